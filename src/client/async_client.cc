@@ -7,14 +7,15 @@
 #include "base/errors.h"
 #include "base/wire.h"
 #include "client/encoding.h"
+#include "client/txn.h"
 #include "fmt/format.h"
 
 namespace holdfast::client {
 namespace {
 
 // CLI-03
-constexpr size_t kMostAttempts = 100;
 constexpr env::Duration kPauseBetweenRounds = std::chrono::milliseconds(25);
+constexpr env::Duration kSyncTimeout = std::chrono::seconds(5);
 
 constexpr const char* kApiVersion = "3.7";
 constexpr const char* kConnectionError = "holdfast.client/connection";  // the payload that connection_error() returns
@@ -27,6 +28,13 @@ bool is_unsent(const absl::Status& status) {
 bool reads_or_writes_keys(std::string_view path) {
   return path == "/etcdserverpb.KV/Range" || path == "/etcdserverpb.KV/Put" || path == "/etcdserverpb.KV/DeleteRange" ||
          path == "/etcdserverpb.KV/Txn";
+}
+
+bool only_reads(const AsyncClient::Request& request) {
+  const std::string_view path = request.path;
+  if (path != path_of<pb::TxnRequest>) return path == path_of<pb::RangeRequest>;
+  pb::RequestOp txn;
+  return txn.mutable_request_txn()->ParseFromString(request.message) && written_ranges(txn).empty();
 }
 
 // Returns header.revision of such a response, or 0.
@@ -89,6 +97,12 @@ class AsyncClient::RepeatedCall final : public Call,
       end(status);
   }
 
+  void on_new_endpoints() {
+    if (!client_ || ticket_ == 0) return;
+    balancer_->forget(std::exchange(ticket_, 0));
+    proceed();
+  }
+
   void write(std::string message) override {
     if (call_)
       call_->write(std::move(message));
@@ -130,6 +144,8 @@ class AsyncClient::RepeatedCall final : public Call,
       client_->log_in();
       return;
     }
+    if (options_.endpoint.empty() && balancer_ != client_->balancer_ && client_->balancer_->status().ok())
+      client_->release(std::exchange(balancer_, client_->balancer_));
     ticket_ = balancer_->wait([this](Channel& channel) { run(channel); });
   }
 
@@ -151,7 +167,8 @@ class AsyncClient::RepeatedCall final : public Call,
     if (!client_) return;
     if (ordered_) {
       const int64_t revision = revision_of(message);
-      outdated_ = revision < newest_revision_;
+      // A write has an older revision if the cluster was restored. It mustn't be executed twice.
+      outdated_ = revision < newest_revision_ && only_reads(request_);
       if (outdated_) return;
       client_->newest_revision_ = std::max(client_->newest_revision_, revision);
     }
@@ -164,10 +181,10 @@ class AsyncClient::RepeatedCall final : public Call,
     if (!client_) return;
     call_.reset();
     if (std::exchange(outdated_, false)) {
+      const absl::Status behind = failed_precondition(
+          "etcdclient: no cluster members have a revision higher than the previously received revision");
       // With high probability, all endpoints have been asked by then (etcd client/v3/ordering).
-      if (attempts_ <= 5 * balancer_->size()) return repeat(status);
-      return end(failed_precondition(
-          "etcdclient: no cluster members have a revision higher than the previously received revision"));
+      return attempts_ <= 5 * balancer_->size() ? repeat(behind) : end(behind);
     }
     if (status.ok() || received_ || request_.body == Request::Body::open) return end(status);
     if (sent == Sent::no || may_repeat(status) || (login_ == Login::needed && client_->renew_token(status, token_)))
@@ -182,7 +199,7 @@ class AsyncClient::RepeatedCall final : public Call,
   }
 
   void repeat(const absl::Status& status) {
-    if (++attempts_ >= kMostAttempts) return end(status);
+    if (++attempts_ >= client_->options_.max_attempts) return end(status);
     timer_ = executor().post_after(client_->pause_after(attempts_, balancer_->size()), [this] {
       timer_ = 0;
       proceed();
@@ -204,9 +221,7 @@ class AsyncClient::RepeatedCall final : public Call,
     client.executor().cancel(deadline_timer_);
     balancer_->forget(ticket_);
     if (call_) std::exchange(call_, nullptr)->cancel();
-    // After set_endpoints(), this may be the last reference. One of its channels may be the caller.
-    if (balancer_.use_count() == 1) client.executor().post([balancer = std::move(balancer_)] {});
-    balancer_.reset();
+    client.release(std::move(balancer_));
     std::swap(client.calls_[index], client.calls_.back());
     client.calls_[index]->index = index;
     client.calls_.pop_back();
@@ -239,16 +254,19 @@ class AsyncClient::RepeatedCall final : public Call,
 AsyncClient::AsyncClient(Transport& transport, Options options)
     : transport_(transport),
       options_(std::move(options)),
-      balancer_(std::make_shared<Balancer>(transport, options_.endpoints)),
+      balancer_(std::make_shared<Balancer>(transport, options_.endpoints, options_.health_check_interval)),
       random_(static_cast<uint64_t>(transport.executor().clock().unix_nanoseconds())),
       token_(options_.token),
       has_token_(!has_password()) {
   if (!options_.token.empty() && !(options_.user.empty() && options_.password.empty()))
     status_ = invalid_argument("Username/Password and Token configurations are mutually exclusive");
+  if (options_.auto_sync_interval.count() > 0) sync_later();
 }
 
 AsyncClient::~AsyncClient() {
   closing_ = true;
+  executor().cancel(sync_timer_);
+  executor().cancel(retire_timer_);
   while (!calls_.empty()) {
     const auto call = calls_.back();
     call->end(make_status(absl::StatusCode::kCancelled, "context canceled"));
@@ -264,7 +282,46 @@ std::shared_ptr<Balancer> AsyncClient::balancer_for(const std::string& endpoint)
 
 void AsyncClient::set_endpoints(std::vector<std::string> endpoints) {
   options_.endpoints = std::move(endpoints);
-  balancer_ = std::make_shared<Balancer>(transport_, options_.endpoints);
+  release(std::exchange(balancer_,
+                        std::make_shared<Balancer>(transport_, options_.endpoints, options_.health_check_interval)));
+  for (const auto& call : std::vector(calls_)) call->on_new_endpoints();
+}
+
+// The last reference is dropped in a task of its own, because one of the balancer's channels may be the caller.
+void AsyncClient::release(std::shared_ptr<Balancer> balancer) {
+  if (balancer.use_count() != 1) return;
+  retired_.push_back(std::move(balancer));
+  if (retire_timer_ != 0 || closing_) return;
+  retire_timer_ = executor().post_after({}, [this] {
+    retire_timer_ = 0;
+    retired_.clear();
+  });
+}
+
+void AsyncClient::sync(const CallOptions& options, UniqueFunction<void(const absl::Status&)> done) {
+  pb::MemberListRequest request;
+  request.set_linearizable(true);
+  call(request, options,
+       [this, done = std::move(done)](const absl::Status& status, const pb::MemberListResponse& list) mutable {
+         if (!status.ok()) return done(status);
+         std::vector<std::string> endpoints;
+         for (const pb::Member& member : list.members())
+           if (!member.name().empty() && !member.islearner())
+             endpoints.insert(endpoints.end(), member.clienturls().begin(), member.clienturls().end());
+         // One unusable endpoint would make all calls fail, including the next sync.
+         std::erase_if(endpoints, [this](const std::string& endpoint) { return !transport_.open(endpoint).ok(); });
+         if (endpoints.empty()) return done(failed_precondition("the members have no client URLs"));
+         if (endpoints != options_.endpoints) set_endpoints(std::move(endpoints));
+         done(status);
+       });
+}
+
+void AsyncClient::sync_later() {
+  if (closing_) return;
+  sync_timer_ = executor().post_after(options_.auto_sync_interval, [this] {
+    sync_timer_ = 0;
+    sync({.timeout = kSyncTimeout}, [this](const absl::Status&) { sync_later(); });
+  });
 }
 
 std::shared_ptr<Call> AsyncClient::start(Request request, const CallOptions& options,

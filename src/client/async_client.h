@@ -63,16 +63,17 @@ class AsyncClient {
     unary({method.path, method.retry, *std::move(message)}, options,
           [done = std::move(done)](const absl::Status& status, std::string_view bytes) mutable {
             ResponseTo<Message> response;
-            if (status.ok() && !response.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())))
-              return done(absl::InternalError("the response can't be parsed"), std::move(response));
-            done(status, std::move(response));
+            absl::Status parsed = status.ok() ? parse_response(bytes, response) : status;
+            done(std::move(parsed), std::move(response));
           });
   }
 
   size_t max_request_bytes() const { return options_.max_request_bytes; }
   const std::vector<std::string>& endpoints() const { return options_.endpoints; }
-  // Calls in progress stay on their connections.
+  // Calls that have been sent stay on their connections.
   void set_endpoints(std::vector<std::string> endpoints);
+  // Replaces the endpoints by the client URLs of all started voting members (CLI-07).
+  void sync(const CallOptions& options, UniqueFunction<void(const absl::Status&)> done);
 
   // Whether `error` means that the token isn't valid and a new one may help. If so, the next call logs in again.
   bool renew_token(const absl::Status& error, const std::string& token);
@@ -86,6 +87,8 @@ class AsyncClient {
  private:
   class RepeatedCall;
   std::shared_ptr<Balancer> balancer_for(const std::string& endpoint);
+  void release(std::shared_ptr<Balancer> balancer);
+  void sync_later();
   bool has_password() const { return !options_.user.empty() && !options_.password.empty(); }
   void log_in();
   void on_login(absl::Status status, const std::string& token);
@@ -97,6 +100,9 @@ class AsyncClient {
   std::shared_ptr<Balancer> balancer_;                          // shared with calls that began before set_endpoints()
   std::map<std::string, std::shared_ptr<Balancer>> dedicated_;  // for CallOptions::endpoint; shared likewise
   std::vector<std::shared_ptr<RepeatedCall>> calls_;            // in progress; shared with their owners
+  std::vector<std::shared_ptr<Balancer>> retired_;              // see release()
+  env::TimerId retire_timer_ = 0;
+  env::TimerId sync_timer_ = 0;
   Random random_;
   int64_t newest_revision_ = 0;  // in any KV response
   std::string token_;

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/wire.h"
 
 namespace holdfast::client {
 namespace {
@@ -15,10 +16,33 @@ constexpr env::Duration kNextAttemptAfter = std::chrono::milliseconds(250);
 constexpr env::Duration kFirstPause = std::chrono::milliseconds(100);
 constexpr env::Duration kLongestPause = std::chrono::seconds(3);
 
+constexpr int64_t kServing = 1;  // grpc.health.v1.HealthCheckResponse.ServingStatus
+
 }  // namespace
 
-Balancer::Balancer(Transport& transport, std::vector<std::string> endpoints)
-    : transport_(transport), random_(static_cast<uint64_t>(transport.executor().clock().unix_nanoseconds())) {
+class Balancer::HealthEvents final : public CallEvents {
+ public:
+  explicit HealthEvents(Endpoint& endpoint) : endpoint_(endpoint) {}
+  void on_message(std::string_view message) override {
+    wire::Reader fields(message);
+    for (wire::Field field; fields.next(field);)
+      if (field.number == 1) serving_ = field.as_int64() == kServing;
+  }
+  void on_end(const absl::Status& status, Sent) override {
+    // etcd's gRPC proxy has no health service.
+    endpoint_.healthy = serving_ || status.code() == absl::StatusCode::kUnimplemented;
+    endpoint_.health_check.reset();
+  }
+
+ private:
+  Endpoint& endpoint_;
+  bool serving_ = false;
+};
+
+Balancer::Balancer(Transport& transport, std::vector<std::string> endpoints, env::Duration health_check_interval)
+    : transport_(transport),
+      random_(static_cast<uint64_t>(transport.executor().clock().unix_nanoseconds())),
+      health_check_interval_(health_check_interval) {
   if (endpoints.empty()) status_ = invalid_argument("etcdclient: no available endpoints");
   endpoints_.resize(endpoints.size());
   for (size_t i = 0; i < endpoints.size(); ++i) {
@@ -28,9 +52,31 @@ Balancer::Balancer(Transport& transport, std::vector<std::string> endpoints)
     else
       status_ = channel.status();
   }
+  if (status_.ok() && endpoints_.size() > 1 && health_check_interval_.count() > 0) check_health();
 }
 
-Balancer::~Balancer() { transport_.executor().cancel(timer_); }
+Balancer::~Balancer() {
+  transport_.executor().cancel(timer_);
+  transport_.executor().cancel(health_timer_);
+  for (const Endpoint& endpoint : endpoints_)
+    if (endpoint.health_check) endpoint.health_check->cancel();
+}
+
+void Balancer::check_health() {
+  for (Endpoint& endpoint : endpoints_) {
+    if (endpoint.health_check) {
+      endpoint.healthy = false;  // until it answers
+    } else if (endpoint.channel->connected()) {
+      endpoint.health_check =
+          endpoint.channel->start({.path = "/grpc.health.v1.Health/Check"}, std::make_shared<HealthEvents>(endpoint));
+      endpoint.health_check->write("");
+      endpoint.health_check->half_close();
+    } else if (may_connect(endpoint)) {
+      connect(endpoint);
+    }
+  }
+  health_timer_ = transport_.executor().post_after(health_check_interval_, [this] { check_health(); });
+}
 
 uint64_t Balancer::wait(Ready ready) {
   if (Channel* channel = next_connected()) {
@@ -48,9 +94,10 @@ uint64_t Balancer::wait(Ready ready) {
 }
 
 Channel* Balancer::next_connected() {
-  for (size_t i = 0; i < endpoints_.size(); ++i) {
+  // The second round also accepts endpoints that aren't healthy.
+  for (size_t i = 0; i < 2 * endpoints_.size(); ++i) {
     const size_t at = (next_ + i) % endpoints_.size();
-    if (!endpoints_[at].channel->connected()) continue;
+    if (!endpoints_[at].channel->connected() || (!endpoints_[at].healthy && i < endpoints_.size())) continue;
     next_ = (at + 1) % endpoints_.size();
     return endpoints_[at].channel.get();
   }

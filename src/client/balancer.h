@@ -1,5 +1,5 @@
 // Distributes calls over the connections to several endpoints, in turn. It connects to further endpoints when there are
-// more calls, and avoids those that can't be reached. Used on the transport's executor.
+// more calls, and avoids those that can't be reached or aren't healthy. Used on the transport's executor.
 #pragma once
 
 #include <cstddef>
@@ -18,7 +18,8 @@ namespace holdfast::client {
 
 class Balancer {
  public:
-  Balancer(Transport& transport, std::vector<std::string> endpoints);
+  // See Options::health_check_interval.
+  Balancer(Transport& transport, std::vector<std::string> endpoints, env::Duration health_check_interval = {});
   ~Balancer();
   Balancer(const Balancer&) = delete;
   Balancer& operator=(const Balancer&) = delete;
@@ -41,7 +42,10 @@ class Balancer {
     bool connecting = false;
     int failures = 0;         // since the last success
     env::Instant retry_at{};  // no attempt before
+    bool healthy = true;
+    std::shared_ptr<Call> health_check;  // not answered yet; shared with the channel
   };
+  class HealthEvents;
 
   Channel* next_connected();
   bool may_connect(const Endpoint& endpoint) const;
@@ -49,6 +53,7 @@ class Balancer {
   void connect_next();
   void on_connected(Endpoint& endpoint, const absl::Status& status);
   void serve_waiting();
+  void check_health();
 
   Transport& transport_;
   absl::Status status_;
@@ -59,6 +64,8 @@ class Balancer {
   std::map<uint64_t, Ready> waiting_;  // by ticket, oldest first
   uint64_t last_ticket_ = 0;
   env::TimerId timer_ = 0;
+  const env::Duration health_check_interval_;
+  env::TimerId health_timer_ = 0;
 };
 
 }  // namespace holdfast::client

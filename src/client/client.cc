@@ -1,15 +1,12 @@
 #include "client/client.h"
 
 #include <chrono>
+#include <cstdio>
 #include <future>
-#include <map>
-#include <mutex>
-#include <optional>
 
 #include "base/check.h"
 #include "base/errors.h"
-#include "client/async_client.h"
-#include "client/lease_keeper.h"
+#include "client/client_core.h"
 #include "client/response_queue.h"
 #include "client/watcher.h"
 
@@ -22,24 +19,6 @@ constexpr size_t kMostBytesOfStream = 4 * 1024 * 1024;
 constexpr size_t kMostRenewals = 16;  // CLI-16
 
 }  // namespace
-
-// Posts tasks to the client's executor until the client is destroyed. Shared by the streams, which may live longer.
-class ClientTasks {
- public:
-  explicit ClientTasks(env::Executor& executor) : executor_(&executor) {}
-  void post(Task task) {
-    const std::lock_guard lock(mutex_);
-    if (executor_ != nullptr) executor_->post(std::move(task));
-  }
-  void close() {
-    const std::lock_guard lock(mutex_);
-    executor_ = nullptr;
-  }
-
- private:
-  std::mutex mutex_;
-  env::Executor* executor_;
-};
 
 // Moves the responses of a call with a single request to a queue, and pauses the call while the queue is full.
 template <class Response>
@@ -105,85 +84,70 @@ class RenewalReader final : public LeaseKeeper::Listener {
   uint64_t number = 0;
 };
 
-// The parts of the client that work on the transport's executor.
-struct Client::Core {
-  Core(std::unique_ptr<Transport> connections, Options options)
-      : key_prefix(options.key_prefix),
-        first_renewal_timeout(options.dial_timeout + std::chrono::seconds(1)),
-        transport(std::move(connections)),
-        tasks(std::make_shared<ClientTasks>(transport->executor())) {
-    run([&] { async.emplace(*transport, std::move(options)); });
-  }
-  ~Core() {
-    run([&] {
-      watchers.clear();
-      leases.reset();
-      async.reset();
-    });
-    tasks->close();
-    run([] {});  // waits for tasks that the first one has posted
-  }
+Client::Core::Core(std::unique_ptr<Transport> connections, Options options)
+    : key_prefix(options.key_prefix),
+      first_renewal_timeout(options.dial_timeout + std::chrono::seconds(1)),
+      transport(std::move(connections)),
+      tasks(std::make_shared<ClientTasks>(transport->executor())) {
+  run([&] {
+    async.emplace(*transport, options);
+    if (options.leasing_prefix.empty()) return;
+    leasing.emplace(*async, LeasingOptions{options.leasing_prefix, key_prefix, options.leasing_ttl_seconds});
+  });
+}
 
-  // Runs `work` on the executor and waits for its end.
-  template <class Work>
-  void run(Work work) {
-    CHECK(!transport->executor().running_here(), "a blocking call on the client's own thread");
-    std::promise<void> promise;
-    auto done = promise.get_future();
-    transport->executor().post([&work, promise = std::move(promise)]() mutable {
-      work();
-      promise.set_value();
-    });
-    done.wait();
-  }
+Client::Core::~Core() {
+  const auto give_up_claims = [this](Steps::Done done) {
+    leasing->close([done = std::move(done)]() mutable { done(absl::OkStatus()); });
+  };
+  if (leasing) await(give_up_claims).IgnoreError();
+  run([&] {
+    leasing.reset();
+    watchers.clear();
+    leases.reset();
+    async.reset();
+  });
+  tasks->close();
+  run([] {});  // waits for tasks that the first one has posted
+}
 
-  // Returns a function that runs `work(reader)` on the executor if the reader still exists.
-  template <class Reader, class Work>
-  UniqueFunction<void()> later(const std::shared_ptr<Reader>& reader, Work work) {  // shared with its call
-    return [tasks = tasks, weak = std::weak_ptr(reader), work] {
-      tasks->post([weak, work] {
-        if (const auto found = weak.lock()) work(*found);
-      });
-    };
-  }
+void Client::Core::run(Task work) {
+  await([&work](Steps::Done done) {
+    work();
+    done(absl::OkStatus());
+  }).IgnoreError();
+}
 
-  absl::StatusOr<std::string> encode(const google::protobuf::MessageLite& request) const;
-  absl::Status decode(const std::string& bytes, google::protobuf::MessageLite& response) const;
-  void start(const char* path, Retry retry, std::string message, const CallOptions& options, AsyncClient::Done done);
+absl::Status Client::Core::await(UniqueFunction<void(Steps::Done)> start) {
+  CHECK(!transport->executor().running_here(), "a blocking call on the client's own thread");
+  std::promise<absl::Status> promise;
+  auto result = promise.get_future();
+  transport->executor().post([start = std::move(start), promise = std::move(promise)]() mutable {
+    start([promise = std::move(promise)](const absl::Status& status) mutable { promise.set_value(status); });
+  });
+  return result.get();
+}
 
-  template <class Response>
-  Stream<Response> open(const char* path, const google::protobuf::MessageLite& request, const CallOptions& options) {
-    using Reader = CallReader<Response>;
-    const auto reader = std::make_shared<Reader>(key_prefix);
-    const auto queue = std::make_shared<ResponseQueue<Response>>(
-        kMostBytesOfStream,
-        typename ResponseQueue<Response>::Hooks{.cancel = later(reader,
-                                                                [](Reader& r) {
-                                                                  if (r.call) r.call->cancel();
-                                                                }),
-                                                .resume = later(reader, [](Reader& r) { r.call->resume(); })});
-    reader->queue = queue;
-    const auto message = serialize(request);
-    if (message.ok())
-      run([&] { reader->call = async->start({path, Retry::always, *message}, options, reader); });
-    else
-      queue->end(message.status());
-    return Stream<Response>(queue);
-  }
-
-  Watcher& watcher(const CallOptions& options) {
-    return watchers.try_emplace(std::pair(options.endpoint, options.require_leader), *async, options).first->second;
-  }
-
-  const std::string key_prefix;
-  const env::Duration first_renewal_timeout;
-  const std::unique_ptr<Transport> transport;
-  const std::shared_ptr<ClientTasks> tasks;  // shared with the streams
-  // Used on the executor only.
-  std::optional<AsyncClient> async;
-  std::optional<LeaseKeeper> leases;
-  std::map<std::pair<std::string, bool>, Watcher> watchers;  // by endpoint and require_leader
-};
+template <class Response>
+Stream<Response> Client::Core::open(const char* path, const google::protobuf::MessageLite& request,
+                                    const CallOptions& options) {
+  using Reader = CallReader<Response>;
+  const auto reader = std::make_shared<Reader>(key_prefix);
+  const auto queue = std::make_shared<ResponseQueue<Response>>(
+      kMostBytesOfStream,
+      typename ResponseQueue<Response>::Hooks{.cancel = later(reader,
+                                                              [](Reader& r) {
+                                                                if (r.call) r.call->cancel();
+                                                              }),
+                                              .resume = later(reader, [](Reader& r) { r.call->resume(); })});
+  reader->queue = queue;
+  const auto message = serialize(request);
+  if (message.ok())
+    run([&] { reader->call = async->start({path, Retry::always, *message}, options, reader); });
+  else
+    queue->end(message.status());
+  return Stream<Response>(queue);
+}
 
 Client::Client(std::unique_ptr<Transport> transport, Options options)
     : core_(std::make_unique<Core>(std::move(transport), std::move(options))) {}
@@ -223,8 +187,8 @@ absl::StatusOr<std::string> Client::Core::encode(const google::protobuf::Message
   return serialize(*prefixed);
 }
 
-absl::Status Client::Core::decode(const std::string& bytes, google::protobuf::MessageLite& response) const {
-  if (!response.ParseFromString(bytes)) return absl::InternalError("the response can't be parsed");
+absl::Status Client::Core::decode(std::string_view bytes, google::protobuf::MessageLite& response) const {
+  if (absl::Status parsed = parse_response(bytes, response); !parsed.ok()) return parsed;
   remove_prefix(key_prefix, response);
   return absl::OkStatus();
 }
@@ -235,7 +199,10 @@ void Client::Core::start(const char* path, Retry retry, std::string message, con
       [this, path, retry, message = std::move(message), options, done = std::move(done)]() mutable {
         // Callbacks may start calls while the client is being destroyed.
         if (!async) return done(make_status(absl::StatusCode::kCancelled, "context canceled"), "");
-        async->unary({path, retry, std::move(message)}, options, std::move(done));
+        if (leasing)
+          leasing->unary({path, retry, std::move(message)}, options, std::move(done));
+        else
+          async->unary({path, retry, std::move(message)}, options, std::move(done));
       });
 }
 
@@ -267,7 +234,7 @@ void Client::start(const char* path, Retry retry, const google::protobuf::Messag
   core_->start(path, retry, *std::move(message), options,
                [core = core_.get(), response = std::move(response), done = std::move(done)](absl::Status status,
                                                                                             std::string_view bytes) {
-                 if (status.ok()) status = core->decode(std::string(bytes), *response);
+                 if (status.ok()) status = core->decode(bytes, *response);
                  done(status, *response);
                });
 }
@@ -310,17 +277,22 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> Client::keep_alive_once(int64_t lease
 }
 
 absl::Status Client::sync(const CallOptions& options) {
-  pb::MemberListRequest request;
-  request.set_linearizable(true);
-  const auto members = call(request, options);
-  if (!members.ok()) return members.status();
-  std::vector<std::string> endpoints;
-  for (const pb::Member& member : members->members())
-    if (!member.name().empty() && !member.islearner())
-      endpoints.insert(endpoints.end(), member.clienturls().begin(), member.clienturls().end());
-  if (endpoints.empty()) return failed_precondition("the members have no client URLs");
-  set_endpoints(std::move(endpoints));
-  return absl::OkStatus();
+  return core_->await([&](Steps::Done done) { core_->async->sync(options, std::move(done)); });
+}
+
+absl::StatusOr<Version> Client::oldest_version(const CallOptions& options) {
+  absl::StatusOr<Version> oldest = invalid_argument("etcdclient: no available endpoints");
+  for (const std::string& endpoint : endpoints()) {
+    CallOptions there = options;
+    there.endpoint = endpoint;
+    const auto status = call(pb::StatusRequest(), there);
+    if (!status.ok()) return status.status();
+    Version version{};
+    if (std::sscanf(status->version().c_str(), "%5d.%5d.%5d", &version[0], &version[1], &version[2]) != 3)
+      return absl::InternalError(endpoint + " has the unknown version " + status->version());
+    if (!oldest.ok() || version < *oldest) oldest = version;
+  }
+  return oldest;
 }
 
 // ---- Streams

@@ -9,6 +9,7 @@
 // and errors have the server's gRPC code and text.
 #pragma once
 
+#include <array>
 #include <chrono>
 #include <cstdint>
 #include <functional>
@@ -28,6 +29,8 @@
 namespace holdfast::client {
 
 class Transport;
+
+using Version = std::array<int, 3>;  // major, minor, patch
 
 class Client {
  public:
@@ -97,6 +100,13 @@ class Client {
   std::chrono::nanoseconds now() const;
   // Replaces the endpoints by the client URLs of all started voting members (CLI-07).
   absl::Status sync(const CallOptions& options = {});
+  // Asks all endpoints for their etcd version, so that a program can reject an old cluster (CLI-08). The timeout is for
+  // each of them.
+  absl::StatusOr<Version> oldest_version(const CallOptions& options = {});
+
+  // For the library's own classes.
+  struct Core;
+  Core& core() { return *core_; }
 
  private:
   absl::Status call(const char* path, Retry retry, const google::protobuf::MessageLite& request,
@@ -106,7 +116,6 @@ class Client {
              std::unique_ptr<google::protobuf::MessageLite> response, const CallOptions& options,
              std::function<void(const absl::Status&, google::protobuf::MessageLite&)> done);
 
-  struct Core;
   std::unique_ptr<Core> core_;
 };
 

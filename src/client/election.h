@@ -5,7 +5,9 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <string>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -14,10 +16,12 @@
 
 namespace holdfast::client {
 
+class AsyncObserver;
+
 class Election {
  public:
   // `session` must outlive the election.
-  Election(Session& session, const std::string& name) : session_(session), prefix_(name + "/") {}
+  Election(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
 
   // Waits until this session leads, and announces `value`. If that fails, the session is no candidate any more.
   absl::Status campaign(const std::string& value, const CallOptions& options = {});
@@ -35,7 +39,7 @@ class Election {
 
  private:
   Session& session_;
-  const std::string prefix_;
+  const std::string name_;
   std::string key_;
   int64_t revision_ = 0;  // 0: no candidate
 };
@@ -45,16 +49,16 @@ class Election {
 class LeaderObserver {
  public:
   // `client` must outlive the observer.
-  LeaderObserver(Client& client, const std::string& name) : client_(client), prefix_(name + "/") {}
+  LeaderObserver(Client& client, const std::string& name);
+  ~LeaderObserver();
 
-  // Waits for the next leader or value. With a timeout, the next call goes on where this one stopped.
+  // Waits for the next leader or value. Of the options, only the timeout is used. After an error, the next call goes
+  // on where this one stopped.
   absl::StatusOr<pb::RangeResponse> next(const CallOptions& options = {});
 
  private:
   Client& client_;
-  const std::string prefix_;
-  std::string key_;       // the leader's; empty: none is known
-  int64_t revision_ = 0;  // of its value
+  std::unique_ptr<AsyncObserver> observer_;
 };
 
 }  // namespace holdfast::client

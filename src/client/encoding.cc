@@ -24,4 +24,9 @@ std::string serialize_small(const google::protobuf::MessageLite& message) {
   return *std::move(bytes);
 }
 
+absl::Status parse_response(std::string_view bytes, google::protobuf::MessageLite& response) {
+  if (response.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return absl::OkStatus();
+  return absl::InternalError("the response can't be parsed");
+}
+
 }  // namespace holdfast::client

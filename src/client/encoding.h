@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <string>
+#include <string_view>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -19,5 +20,8 @@ absl::StatusOr<std::string> serialize(const google::protobuf::MessageLite& messa
 
 // For messages whose size has been checked, or is limited by the code. A larger one is a failed CHECK.
 std::string serialize_small(const google::protobuf::MessageLite& message);
+
+// Returns INTERNAL for malformed bytes.
+absl::Status parse_response(std::string_view bytes, google::protobuf::MessageLite& response);
 
 }  // namespace holdfast::client

@@ -68,6 +68,11 @@ std::string prefix_end(std::string prefix) {
   return prefix;
 }
 
+bool in_range(const std::string& key, const std::string& first, const std::string& range_end) {
+  if (range_end.empty()) return key == first;
+  return key >= first && (key < range_end || range_end == std::string(1, '\0'));
+}
+
 absl::Status add_prefix(const std::string& prefix, google::protobuf::MessageLite& request) {
   if (prefix.empty()) return absl::OkStatus();
   if (auto* range = dynamic_cast<pb::RangeRequest*>(&request)) {

@@ -56,6 +56,11 @@ void LeaseKeeper::remove(uint64_t number) {
   if (lease->second.listeners.empty()) leases_.erase(lease);
 }
 
+env::Instant LeaseKeeper::valid_until(int64_t lease) const {
+  const auto found = leases_.find(lease);
+  return found == leases_.end() ? env::Instant{} : found->second.valid_until;
+}
+
 // Sends what is due, and comes back while there are leases.
 void LeaseKeeper::renew_due() {
   const env::Instant now = client_.executor().now();
@@ -107,6 +112,7 @@ void LeaseKeeper::on_message(std::string_view bytes) {
   Lease& lease = found->second;
   lease.awaited = false;
   lease.ttl = std::chrono::seconds(response.ttl());
+  lease.valid_until = lease.renew_at + lease.ttl;
   lease.renew_at = client_.executor().now() + lease.ttl / 3;
   lease.expires_at = client_.executor().now() + lease.ttl;
   for (const auto& [number, listener] : std::map(lease.listeners)) listener->on_renewed(response);

@@ -33,6 +33,8 @@ class LeaseKeeper {
   uint64_t add(int64_t lease, std::shared_ptr<Listener> listener);
   // Removes a listener without further events. A lease without listeners isn't renewed any more.
   void remove(uint64_t number);
+  // The lease can't expire before this time, which is in the past until the first renewal.
+  env::Instant valid_until(int64_t lease) const;
 
  private:
   class StreamEvents;
@@ -40,6 +42,7 @@ class LeaseKeeper {
     std::map<uint64_t, std::shared_ptr<Listener>> listeners;  // by number; shared with the callers
     env::Duration ttl;
     env::Instant expires_at{};
+    env::Instant valid_until{};  // counted from the request, not from its response
     env::Instant renew_at{};
     bool awaited = false;  // a request was sent at renew_at or later, and isn't answered yet
   };

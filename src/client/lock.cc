@@ -1,13 +1,36 @@
+// Implements lock.h and election.h: they wait for the classes of candidate.h.
 #include "client/lock.h"
 
 #include <utility>
 
 #include "base/errors.h"
-#include "client/deadline.h"
+#include "client/candidate.h"
+#include "client/client_core.h"
+#include "client/election.h"
 #include "client/txn.h"
-#include "fmt/format.h"
 
 namespace holdfast::client {
+namespace {
+
+// Runs a Candidate to its end. Sets its key, and that key's create revision or 0.
+absl::Status compete(Session& session, const std::string& name, Candidate::Request request, const CallOptions& options,
+                     std::string& key, int64_t& revision) {
+  Client::Core& core = session.client().core();
+  request.name = core.key_prefix + name;
+  request.lease = session.lease();
+  std::optional<Candidate> candidate;
+  absl::Status status = core.await([&](Steps::Done done) {
+    candidate.emplace(*core.async, core.watcher(options), std::move(request), options, std::move(done));
+  });
+  core.run([&] {
+    key = candidate->key().substr(core.key_prefix.size());
+    revision = candidate->revision();
+    candidate.reset();
+  });
+  return status;
+}
+
+}  // namespace
 
 // ---- Session
 
@@ -41,54 +64,12 @@ absl::Status Session::close(const CallOptions& options) {
 
 // ---- Mutex
 
-pb::RangeRequest first_created(const std::string& prefix) {
-  pb::RangeRequest request;
-  request.set_key(prefix);
-  request.set_range_end(prefix_end(prefix));
-  request.set_sort_target(pb::RangeRequest::CREATE);
-  request.set_sort_order(pb::RangeRequest::ASCEND);
-  request.set_limit(1);
-  return request;
-}
-
-// Puts the session's key if it doesn't exist. Returns whether it is the oldest one.
-absl::StatusOr<bool> Mutex::acquire(const CallOptions& options) {
-  key_ = fmt::format("{}{:x}", prefix_, static_cast<uint64_t>(session_.lease()));
-  const auto owner = op::get(first_created(prefix_));
-  const auto response = session_.client().call(Txn()
-                                                   .when(create_revision_of(key_) == 0)
-                                                   .then(op::put(key_, "", session_.lease()), owner)
-                                                   .otherwise(op::get(key_), owner)
-                                                   .request(),
-                                               options);
-  if (!response.ok()) return response.status();
-  revision_ = response->succeeded() ? response->header().revision()
-                                    : response->responses(0).response_range().kvs(0).create_revision();
-  const pb::RangeResponse& first = response->responses(1).response_range();
-  return first.kvs_size() == 0 || first.kvs(0).create_revision() == revision_;
-}
-
 absl::Status Mutex::lock(const CallOptions& options) {
-  const Deadline deadline(session_.client(), options);
-  const auto owned = acquire(options);
-  if (!owned.ok() || *owned) return owned.status();
-  absl::Status status = wait_for_deletion(session_.client(), prefix_, revision_ - 1, deadline.left());
-  if (status.ok()) {
-    // The session's own key may be gone as well.
-    const auto own = session_.client().get(key_, deadline.left());
-    status = own.status();
-    if (own.ok() && own->kvs_size() == 0) return failed_precondition("mutex: session is expired");
-  }
-  if (!status.ok()) unlock().IgnoreError();
-  return status;
+  return compete(session_, name_, {.goal = Candidate::Goal::lock}, options, key_, revision_);
 }
 
 absl::Status Mutex::try_lock(const CallOptions& options) {
-  const Deadline deadline(session_.client(), options);
-  const auto owned = acquire(options);
-  if (!owned.ok() || *owned) return owned.status();
-  const absl::Status status = unlock(deadline.left());
-  return status.ok() ? failed_precondition("mutex: Locked by another session") : status;
+  return compete(session_, name_, {.goal = Candidate::Goal::try_lock}, options, key_, revision_);
 }
 
 absl::Status Mutex::unlock(const CallOptions& options) {
@@ -100,26 +81,49 @@ absl::Status Mutex::unlock(const CallOptions& options) {
 
 pb::Compare Mutex::is_owner() const { return create_revision_of(key_) == revision_; }
 
-absl::Status wait_for_deletion(Client& client, const std::string& prefix, int64_t revision,
-                               const CallOptions& options) {
-  const Deadline deadline(client, options);
-  pb::RangeRequest last = first_created(prefix);
-  last.set_sort_order(pb::RangeRequest::DESCEND);
-  last.set_max_create_revision(revision);
-  while (true) {
-    const auto found = client.call(last, deadline.left());
-    if (!found.ok() || found->kvs_size() == 0) return found.status();
-    pb::WatchCreateRequest request;
-    request.set_key(found->kvs(0).key());
-    request.set_start_revision(found->header().revision());
-    auto watch = client.watch(request, deadline.left());
-    pb::WatchResponse response;
-    bool deleted = false;
-    while (!deleted) {
-      if (!watch.next(response, deadline.left().timeout)) return watch.status();
-      for (const mvccpb::Event& event : response.events()) deleted |= event.type() == mvccpb::Event::DELETE;
-    }
-  }
+// ---- Election
+
+absl::Status Election::campaign(const std::string& value, const CallOptions& options) {
+  return compete(session_, name_, {.goal = Candidate::Goal::lead, .value = value}, options, key_, revision_);
+}
+
+absl::Status Election::proclaim(const std::string& value, const CallOptions& options) {
+  if (revision_ == 0) return error(EtcdError::election_not_leader);
+  const auto response = session_.client().call(proclamation(key_, revision_, session_.lease(), value), options);
+  if (!response.ok() || response->succeeded()) return response.status();
+  revision_ = 0;
+  return error(EtcdError::election_not_leader);
+}
+
+absl::Status Election::resign(const CallOptions& options) {
+  if (revision_ == 0) return absl::OkStatus();
+  absl::Status status = session_.client().call(resignation(key_, revision_), options).status();
+  if (status.ok()) revision_ = 0;
+  return status;
+}
+
+absl::StatusOr<pb::RangeResponse> Election::leader(const CallOptions& options) {
+  auto response = session_.client().call(first_created(name_ + "/"), options);
+  if (response.ok() && response->kvs_size() == 0) return error(EtcdError::election_no_leader);
+  return response;
+}
+
+LeaderObserver::LeaderObserver(Client& client, const std::string& name) : client_(client) {
+  Client::Core& core = client.core();
+  core.run([&] { observer_ = std::make_unique<AsyncObserver>(*core.async, core.watcher({}), core.key_prefix + name); });
+}
+
+LeaderObserver::~LeaderObserver() {
+  client_.core().run([this] { observer_.reset(); });
+}
+
+absl::StatusOr<pb::RangeResponse> LeaderObserver::next(const CallOptions& options) {
+  pb::RangeResponse leader;
+  const absl::Status status =
+      client_.core().await([&](Steps::Done done) { observer_->next(leader, options.timeout, std::move(done)); });
+  if (!status.ok()) return status;
+  remove_prefix(client_.core().key_prefix, leader);
+  return leader;
 }
 
 }  // namespace holdfast::client

@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -48,7 +49,7 @@ class Session {
 class Mutex {
  public:
   // Mutexes with the same name exclude each other, if they have different sessions. `session` must outlive the mutex.
-  Mutex(Session& session, const std::string& name) : session_(session), prefix_(name + "/") {}
+  Mutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
 
   // Waits until this session has the lock. If that fails, it stops waiting for it.
   absl::Status lock(const CallOptions& options = {});
@@ -63,18 +64,10 @@ class Mutex {
   pb::Compare is_owner() const;
 
  private:
-  absl::StatusOr<bool> acquire(const CallOptions& options);
-
   Session& session_;
-  const std::string prefix_;
+  const std::string name_;
   std::string key_;
   int64_t revision_ = 0;
 };
-
-// Waits until no key with this prefix has a create revision of at most `revision`.
-absl::Status wait_for_deletion(Client& client, const std::string& prefix, int64_t revision, const CallOptions& options);
-
-// Returns a request for the key with the lowest create revision among all with this prefix.
-pb::RangeRequest first_created(const std::string& prefix);
 
 }  // namespace holdfast::client

@@ -141,4 +141,7 @@ constexpr Method<pb::AuthRoleRevokePermissionResponse> method_of(const pb::AuthR
 template <class Request>
 using ResponseTo = typename decltype(method_of(static_cast<const Request*>(nullptr)))::Response;
 
+template <class Request>
+constexpr const char* path_of = method_of(static_cast<const Request*>(nullptr)).path;
+
 }  // namespace holdfast::client

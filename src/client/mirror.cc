@@ -1,5 +1,7 @@
 #include "client/mirror.h"
 
+#include "client/txn.h"
+
 namespace holdfast::client {
 namespace {
 
@@ -23,11 +25,7 @@ absl::StatusOr<pb::RangeResponse> Mirror::next_page(const CallOptions& options) 
 }
 
 Stream<pb::WatchResponse> Mirror::changes(const CallOptions& options) {
-  pb::WatchCreateRequest request;
-  request.set_key(prefix_.empty() ? std::string(1, '\0') : prefix_);
-  request.set_range_end(prefix_end(prefix_));
-  request.set_start_revision(revision_ + 1);
-  return client_.watch(request, options);
+  return client_.watch(watch_prefix(prefix_, revision_ + 1), options);
 }
 
 }  // namespace holdfast::client

@@ -44,6 +44,18 @@ struct Options {
 
   size_t max_request_bytes = 2 * 1024 * 1024;  // CLI-03
   size_t max_response_bytes = INT32_MAX;
+  size_t max_attempts = 100;  // of a call that may be repeated
+
+  // Asks each endpoint's gRPC health service this often. One that isn't serving, or doesn't answer within this time, gets
+  // no new calls while another is healthy. 0: never.
+  std::chrono::nanoseconds health_check_interval{};
+  // Replaces the endpoints by the members' client URLs this often (CLI-07). 0: never.
+  std::chrono::nanoseconds auto_sync_interval{};
+
+  // Makes a Client answer repeated reads of single keys from memory (CNC-10). They stay linearizable only if ALL writers
+  // of these keys have the same prefix here, or in clientv3's package leasing. No other keys may have the prefix.
+  std::string leasing_prefix;
+  int64_t leasing_ttl_seconds = 60;  // writers wait this long for a client that has crashed
 };
 
 struct CallOptions {

@@ -93,4 +93,33 @@ pb::RequestOp txn(const Txn& txn) {
 }
 
 }  // namespace op
+
+pb::WatchCreateRequest watch_prefix(const std::string& prefix, int64_t start_revision) {
+  pb::WatchCreateRequest request;
+  request.set_key(prefix.empty() ? std::string(1, '\0') : prefix);
+  request.set_range_end(prefix_end(prefix));
+  request.set_start_revision(start_revision);
+  return request;
+}
+
+pb::RangeRequest first_created(const std::string& prefix) {
+  pb::RangeRequest request;
+  request.set_key(prefix);
+  request.set_range_end(prefix_end(prefix));
+  request.set_sort_target(pb::RangeRequest::CREATE);
+  request.set_sort_order(pb::RangeRequest::ASCEND);
+  request.set_limit(1);
+  return request;
+}
+
+KeyRanges written_ranges(const pb::RequestOp& operation) {
+  KeyRanges ranges;
+  if (operation.has_request_put()) ranges.emplace(operation.request_put().key(), "");
+  if (operation.has_request_delete_range())
+    ranges.emplace(operation.request_delete_range().key(), operation.request_delete_range().range_end());
+  for (const pb::RequestOp& nested : operation.request_txn().success()) ranges.merge(written_ranges(nested));
+  for (const pb::RequestOp& nested : operation.request_txn().failure()) ranges.merge(written_ranges(nested));
+  return ranges;
+}
+
 }  // namespace holdfast::client

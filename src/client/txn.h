@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -86,5 +87,14 @@ class Txn {
  private:
   pb::TxnRequest request_;
 };
+
+// Returns a request to watch all keys with the prefix. Revision 0 is the next one.
+pb::WatchCreateRequest watch_prefix(const std::string& prefix, int64_t start_revision = 0);
+// Returns a request for the key with the lowest create revision among all with the prefix.
+pb::RangeRequest first_created(const std::string& prefix);
+
+// Returns key and range end of everything that the operation may change.
+using KeyRanges = std::set<std::pair<std::string, std::string>>;
+KeyRanges written_ranges(const pb::RequestOp& operation);
 
 }  // namespace holdfast::client

@@ -1,11 +1,11 @@
 holdfast_library(client_grpc
-  SOURCES connect.cc network_transport.cc
+  SOURCES connect.cc local_transport.cc network_transport.cc
   DEPENDS base env client net os proto)
 
 # What other programs build with: one archive with everything that isn't in a package of the system, the headers, and
 # files for pkg-config and CMake. Installed as the component "client".
 set(objects)
-foreach(library base env client client_grpc net os proto)
+foreach(library base env json client client_recipes client_grpc net os proto)
   list(APPEND objects $<TARGET_OBJECTS:holdfast_${library}>)
 endforeach()
 add_library(holdfast-client STATIC ${objects})
@@ -19,7 +19,8 @@ install(FILES holdfast-client-config.cmake DESTINATION ${library_folder}/cmake/h
 
 # All headers are in one folder, so they include each other without "client/".
 set(headers ${CMAKE_CURRENT_BINARY_DIR}/include)
-foreach(name client coroutine election key_prefix kubernetes lock methods mirror options stm stream txn deadline)
+foreach(name cache client coroutine deadline election key_prefix kubernetes lock methods mirror naming options recipes stm
+             stream txn)
   set(header ${CMAKE_SOURCE_DIR}/src/client/${name}.h)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${header})
   file(READ ${header} text)

@@ -232,6 +232,14 @@ bool Reader::skip() {
   }
 }
 
+bool Reader::raw(std::string& to) {
+  skip_space();
+  const std::string_view before = rest_;
+  if (!skip()) return false;
+  to = before.substr(0, before.size() - rest_.size());
+  return true;
+}
+
 bool Reader::quoted(std::string& to) {
   if (!ok_ || rest_.empty() || rest_.front() != '"') return false;
   rest_.remove_prefix(1);

@@ -36,6 +36,8 @@ class Reader {
   bool boolean(bool& to);
   // Skips one value of any type.
   bool skip();
+  // Reads one value of any type as its JSON text.
+  bool raw(std::string& to);
   // Returns true if only white space is left.
   bool at_end();
 

@@ -245,6 +245,70 @@ TEST_F(Calls, CanBeMonotonic) {
   EXPECT_EQ((*third)->status().code(), absl::StatusCode::kFailedPrecondition);
 }
 
+// CNC-08: a restored cluster has lower revisions.
+TEST_F(Calls, MonotonicClientDoesNotRepeatWrites) {
+  connect(Options{.endpoints = {"a"}, .monotonic_reads = true});
+  pb::TxnRequest txn;
+  txn.add_failure()->mutable_request_put();
+  for (const int64_t revision : {10, 9}) {
+    const auto write = call(txn);
+    pb::TxnResponse response;
+    response.mutable_header()->set_revision(revision);
+    server("a").last().answer(response);
+    server("a").last().end(absl::OkStatus());
+    transport.run();
+    EXPECT_TRUE(write->has_value());
+  }
+}
+
+TEST_F(Calls, AvoidAnEndpointThatIsNotServing) {
+  connect(Options{.endpoints = {"a", "b"}, .health_check_interval = seconds(1)});
+  const auto calls_of_a = [&](bool a_serves, bool b_serves) {
+    transport.pass(seconds(1));
+    for (const auto& [endpoint, serves] : {std::pair("a", a_serves), {"b", b_serves}}) {
+      EXPECT_EQ(server(endpoint).last().head.path, "/grpc.health.v1.Health/Check");
+      pb::LeaseStatus health;  // encoded like a HealthCheckResponse
+      health.set_id(serves ? 1 : 2);
+      server(endpoint).last().answer(health);
+      server(endpoint).last().end(absl::OkStatus());
+    }
+    transport.run();
+    const size_t before = server("a").calls.size();
+    for (int i = 0; i < 4; ++i) call(pb::PutRequest());
+    return server("a").calls.size() - before;
+  };
+  EXPECT_EQ(calls_of_a(false, true), 0);
+  EXPECT_EQ(calls_of_a(false, false), 2);
+  EXPECT_EQ(calls_of_a(true, false), 4);
+}
+
+// CLI-07
+TEST_F(Calls, FollowTheMembers) {
+  connect(Options{.endpoints = {"a"}, .auto_sync_interval = seconds(10)});
+  transport.pass(seconds(10));
+  pb::MemberListResponse list;
+  for (const char* url : {"b", "bad", "learner"}) {
+    pb::Member& member = *list.add_members();
+    member.set_name(url);
+    member.add_clienturls(url);
+    member.set_islearner(member.name() == "learner");
+  }
+  server("a").last().answer(list);
+  server("a").last().end(absl::OkStatus());
+  transport.pass(seconds(10));
+  EXPECT_EQ(client->endpoints(), std::vector<std::string>{"b"});
+  EXPECT_EQ(server("b").calls.size(), 1);
+}
+
+TEST_F(Calls, DoNotWaitForEndpointsThatWereReplaced) {
+  server("a").up = false;
+  connect({"a"});
+  call(pb::PutRequest());
+  client->set_endpoints({"b"});
+  transport.run();
+  EXPECT_EQ(server("b").calls.size(), 1);
+}
+
 TEST_F(Calls, EndWithTheClient) {
   connect({"a"});
   const auto write = call(pb::PutRequest());

@@ -1,4 +1,4 @@
-// Tests the client library with real servers: Holdfast, and Debian's etcd.
+// Tests the client library with real servers: Holdfast and etcd.
 #include "client/client.h"
 
 #include <gtest/gtest.h>
@@ -20,23 +20,8 @@ namespace {
 
 using std::chrono::seconds;
 
-const CallOptions kPatient{.timeout = seconds(30)};  // the machine may be busy
-
-struct WithServer : testing::TestWithParam<std::string (*)()> {
-  void SetUp() override {
-    if (GetParam()().empty()) GTEST_SKIP() << "the server isn't installed";
-    server.emplace(GetParam()());
-    server->start();
-  }
-  Client connect(Options options = {}) {
-    options.endpoints = {server->endpoint()};
-    return Client(std::move(options));
-  }
-  std::optional<ServerProcess> server;
-};
-
-INSTANTIATE_TEST_SUITE_P(Client, WithServer, testing::Values(&holdfast_program, &etcd_program),
-                         [](const auto& info) { return info.index == 0 ? "Holdfast" : "Etcd34"; });
+INSTANTIATE_TEST_SUITE_P(Client, WithServer, testing::ValuesIn(server_names()),
+                         [](const auto& info) { return info.param; });
 
 TEST_P(WithServer, PutGetErase) {
   Client client = connect();
@@ -56,6 +41,7 @@ TEST_P(WithServer, PutGetErase) {
   const auto status = client.call(pb::StatusRequest(), {.timeout = seconds(30), .endpoint = server->url()});
   ASSERT_TRUE(status.ok()) << status.status();
   EXPECT_NE(status->version(), "");
+  EXPECT_EQ(fmt::format("{}", fmt::join(*client.oldest_version(kPatient), ".")), status->version());  // CLI-08
   ASSERT_TRUE(client.sync(kPatient).ok());
   EXPECT_EQ(client.endpoints(), std::vector{server->url()});
 }
@@ -281,6 +267,42 @@ TEST(Client, VerifiesTheServersCertificate) {
   const absl::Status status = careful.get("k", {.timeout = seconds(1)}).status();
   EXPECT_TRUE(is(status, EtcdError::deadline_exceeded)) << status;
   EXPECT_NE(connection_error(status).find("certificate"), std::string::npos) << connection_error(status);
+}
+
+TEST(Client, ReadsItsTlsFilesAgain) {
+  if (holdfast_program().empty()) GTEST_SKIP() << "the server isn't built";
+  ServerProcess a(holdfast_program(), {"--auto-tls"}, "https"), b(holdfast_program(), {"--auto-tls"}, "https");
+  const std::string trusted = a.folder() + "/trusted.pem";
+  const auto trust = [&](ServerProcess& server) {
+    server.start();
+    ASSERT_TRUE(
+        Client({.endpoints = {server.url()}, .tls = TlsOptions{.verify_server = false}}).get("k", kPatient).ok());
+    std::filesystem::copy_file(server.folder() + "/data/fixtures/client/cert.pem", trusted + ".new");
+    std::filesystem::rename(trusted + ".new", trusted);
+  };
+  trust(a);
+  Client client({.endpoints = {a.url(), b.url()}, .tls = TlsOptions{.ca_file = trusted}});
+  EXPECT_EQ(client.get("k", kPatient).status(), absl::OkStatus());
+  a.stop(SIGKILL);
+  trust(b);
+  EXPECT_EQ(client.get("k", kPatient).status(), absl::OkStatus());
+}
+
+// The connection to a stopped process stays open. Without health checks, it would get every second call.
+TEST_P(WithServer, HealthChecksAvoidAServerThatHangs) {
+  if (holdfast_program().empty()) GTEST_SKIP() << "the server isn't built";
+  ServerProcess hanging(holdfast_program());
+  hanging.start();
+  ASSERT_TRUE(connect().put("k", "v", kPatient).ok());
+  Client client(
+      {.endpoints = {server->endpoint(), hanging.endpoint()}, .health_check_interval = std::chrono::milliseconds(200)});
+  while (client.get("k", kPatient).value().count() != 0) {
+  }
+  hanging.signal(SIGSTOP);
+  for (int in_a_row = 0, calls = 0; in_a_row < 10; ++calls) {
+    ASSERT_LT(calls, 200);
+    in_a_row = client.get("k", {.timeout = std::chrono::milliseconds(500)}).ok() ? in_a_row + 1 : 0;
+  }
 }
 
 TEST(Client, SaysWhyNobodyAnswers) {

@@ -1,6 +1,7 @@
 // Tests locks, elections and software transactional memory with real servers.
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <optional>
@@ -12,6 +13,7 @@
 #include "client/coroutine.h"
 #include "client/election.h"
 #include "client/lock.h"
+#include "client/recipes.h"
 #include "client/stm.h"
 #include "client/txn.h"
 #include "test/client_grpc/server_process.h"
@@ -22,40 +24,35 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-const CallOptions kPatience{.timeout = seconds(30)};
-
-struct Concurrency : testing::TestWithParam<std::string (*)()> {
+struct Concurrency : WithServer {
   void SetUp() override {
-    if (GetParam()().empty()) GTEST_SKIP() << "the server isn't installed";
-    server.emplace(GetParam()());
-    server->start();
-    client.emplace(Options{.endpoints = {server->endpoint()}});
+    WithServer::SetUp();
+    if (server) client = connect({.key_prefix = "app/"});
   }
   Session session() {
-    auto opened = Session::open(*client, {.ttl_seconds = 10}, kPatience);
+    auto opened = Session::open(*client, {.ttl_seconds = 10}, kPatient);
     EXPECT_TRUE(opened.ok()) << opened.status();
     return *std::move(opened);
   }
-  std::optional<ServerProcess> server;
   std::optional<Client> client;
 };
 
-INSTANTIATE_TEST_SUITE_P(Client, Concurrency, testing::Values(&holdfast_program, &etcd_program),
-                         [](const auto& info) { return info.index == 0 ? "Holdfast" : "Etcd34"; });
+INSTANTIATE_TEST_SUITE_P(Client, Concurrency, testing::ValuesIn(server_names()),
+                         [](const auto& info) { return info.param; });
 
 // CLI-13, CLI-19
 TEST_P(Concurrency, TxnComparesAndBranches) {
   const Txn create = Txn().when(version_of("k") == 0).then(op::put("k", "v")).otherwise(op::get("k"));
-  const auto first = client->call(create.request(), kPatience);
+  const auto first = client->call(create.request(), kPatient);
   ASSERT_TRUE(first.ok()) << first.status();
   EXPECT_TRUE(first->succeeded());
-  const auto second = client->call(create.request(), kPatience);
+  const auto second = client->call(create.request(), kPatient);
   EXPECT_FALSE(second->succeeded());
   EXPECT_EQ(second->responses(0).response_range().kvs(0).value(), "v");
   const Txn nested = Txn()
                          .when(value_of("k") == "v", mod_revision_of("k") > 1, lease_of("k") != 1)
                          .then(op::txn(Txn().then(op::erase_prefix("k"))), op::get_prefix(""));
-  const auto third = client->call(nested.request(), kPatience);
+  const auto third = client->call(nested.request(), kPatient);
   ASSERT_TRUE(third.ok()) << third.status();
   EXPECT_EQ(third->responses(1).response_range().count(), 0);
 }
@@ -69,15 +66,15 @@ TEST_P(Concurrency, MutexIsHeldByOneSession) {
       Session own = session();
       Mutex mutex(own, "lock");
       for (int round = 0; round < 5; ++round) {
-        ASSERT_EQ(mutex.lock(kPatience), absl::OkStatus());
+        ASSERT_EQ(mutex.lock(kPatient), absl::OkStatus());
         EXPECT_EQ(holders.fetch_add(1), 0);
-        EXPECT_TRUE(client->call(Txn().when(mutex.is_owner()).request(), kPatience)->succeeded());
+        EXPECT_TRUE(client->call(Txn().when(mutex.is_owner()).request(), kPatient)->succeeded());
         holders.fetch_sub(1);
-        ASSERT_EQ(mutex.unlock(kPatience), absl::OkStatus());
+        ASSERT_EQ(mutex.unlock(kPatient), absl::OkStatus());
       }
     });
   for (std::thread& worker : workers) worker.join();
-  EXPECT_EQ(client->get_prefix("lock/", kPatience)->count(), 0);
+  EXPECT_EQ(client->get_prefix("lock/", kPatient)->count(), 0);
 }
 
 // CNC-01, CNC-02
@@ -86,12 +83,12 @@ TEST_P(Concurrency, MutexOfAnotherSession) {
   Session second = session();
   Mutex held(first, "lock");
   Mutex wanted(second, "lock");
-  ASSERT_EQ(held.lock(kPatience), absl::OkStatus());
-  EXPECT_EQ(wanted.try_lock(kPatience).message(), "mutex: Locked by another session");
+  ASSERT_EQ(held.lock(kPatient), absl::OkStatus());
+  EXPECT_EQ(wanted.try_lock(kPatient).message(), "mutex: Locked by another session");
   EXPECT_EQ(wanted.lock({.timeout = milliseconds(200)}), error(EtcdError::deadline_exceeded));
-  EXPECT_EQ(client->get_prefix("lock/", kPatience)->count(), 1) << "it no longer waits";
-  ASSERT_EQ(first.close(kPatience), absl::OkStatus());
-  EXPECT_EQ(wanted.lock(kPatience), absl::OkStatus());
+  EXPECT_EQ(client->get_prefix("lock/", kPatient)->count(), 1) << "it no longer waits";
+  ASSERT_EQ(first.close(kPatient), absl::OkStatus());
+  EXPECT_EQ(wanted.lock(kPatient), absl::OkStatus());
   EXPECT_EQ(first.wait_for_loss().code(), absl::StatusCode::kCancelled);
 }
 
@@ -101,27 +98,95 @@ TEST_P(Concurrency, ElectionHasOneLeader) {
   Session second = session();
   Election a(first, "e");
   Election b(second, "e");
-  EXPECT_EQ(a.leader(kPatience).status(), error(EtcdError::election_no_leader));
-  EXPECT_EQ(a.proclaim("x", kPatience), error(EtcdError::election_not_leader));
+  EXPECT_EQ(a.leader(kPatient).status(), error(EtcdError::election_no_leader));
+  EXPECT_EQ(a.proclaim("x", kPatient), error(EtcdError::election_not_leader));
   LeaderObserver observer(*client, "e");
-  ASSERT_EQ(a.campaign("a1", kPatience), absl::OkStatus());
-  std::thread successor([&] { EXPECT_EQ(b.campaign("b1", kPatience), absl::OkStatus()); });
-  EXPECT_EQ(observer.next(kPatience)->kvs(0).value(), "a1");
-  ASSERT_EQ(a.proclaim("a2", kPatience), absl::OkStatus());
-  ASSERT_EQ(a.proclaim("a3", kPatience), absl::OkStatus());
-  EXPECT_EQ(observer.next(kPatience)->kvs(0).value(), "a2");
-  EXPECT_EQ(observer.next(kPatience)->kvs(0).value(), "a3");
-  EXPECT_EQ(a.leader(kPatience)->kvs(0).value(), "a3");
-  ASSERT_EQ(a.resign(kPatience), absl::OkStatus());
+  ASSERT_EQ(a.campaign("a1", kPatient), absl::OkStatus());
+  std::thread successor([&] { EXPECT_EQ(b.campaign("b1", kPatient), absl::OkStatus()); });
+  EXPECT_EQ(observer.next(kPatient)->kvs(0).value(), "a1");
+  ASSERT_EQ(a.proclaim("a2", kPatient), absl::OkStatus());
+  ASSERT_EQ(a.proclaim("a3", kPatient), absl::OkStatus());
+  EXPECT_EQ(observer.next(kPatient)->kvs(0).value(), "a2");
+  EXPECT_EQ(observer.next(kPatient)->kvs(0).value(), "a3");
+  EXPECT_EQ(a.leader(kPatient)->kvs(0).value(), "a3");
+  ASSERT_EQ(a.resign(kPatient), absl::OkStatus());
   successor.join();
-  EXPECT_EQ(observer.next(kPatience)->kvs(0).value(), "b1");
+  EXPECT_EQ(observer.next(kPatient)->kvs(0).value(), "b1");
+}
+
+// CNC-06
+TEST_P(Concurrency, Barriers) {
+  Barrier barrier(*client, "gate");
+  ASSERT_TRUE(barrier.hold(kPatient).ok());
+  EXPECT_TRUE(absl::IsAlreadyExists(barrier.hold(kPatient)));
+  EXPECT_TRUE(absl::IsDeadlineExceeded(barrier.wait({.timeout = milliseconds(50)})));
+  std::atomic<int> entering = 0, leaving = 0;
+  std::vector<std::jthread> workers;
+  for (int i = 0; i < 3; ++i)
+    workers.emplace_back([&] {
+      EXPECT_EQ(barrier.wait(kPatient), absl::OkStatus());
+      Session own = session();
+      DoubleBarrier together(own, "work", 3);
+      ++entering;
+      EXPECT_EQ(together.enter(kPatient), absl::OkStatus());
+      EXPECT_EQ(entering, 3);
+      ++leaving;
+      EXPECT_EQ(together.leave(kPatient), absl::OkStatus());
+      EXPECT_EQ(leaving, 3);
+    });
+  EXPECT_TRUE(barrier.release(kPatient).ok());
+  workers.clear();
+  EXPECT_EQ(client->get_prefix("", kPatient)->count(), 0);
+  Session own = session();
+  EXPECT_TRUE(DoubleBarrier(own, "alone", 1).enter(kPatient).ok());
+  EXPECT_TRUE(absl::IsResourceExhausted(DoubleBarrier(own, "alone", 1).enter(kPatient)));
+}
+
+// CNC-06
+TEST_P(Concurrency, Queues) {
+  Queue queue(*client, "q");
+  std::string taken[2];
+  std::vector<std::jthread> readers;
+  for (std::string& own : taken)
+    readers.emplace_back([&] {
+      for (int i = 0; i < 3; ++i) own += queue.pop(kPatient).value_or("?");
+    });
+  for (const char* value : {"a", "b", "c", "d", "e", "f"}) EXPECT_TRUE(queue.push(value, kPatient).ok());
+  readers.clear();
+  std::string all;
+  std::ranges::merge(taken[0], taken[1], std::back_inserter(all));
+  EXPECT_EQ(all, "abcdef");
+
+  PriorityQueue urgent(*client, "p");
+  for (const auto& [value, priority] : {std::pair("b", 10), {"c", 10}, {"a", 9}})
+    EXPECT_TRUE(urgent.push(value, priority, kPatient).ok());
+  EXPECT_EQ(client->get("p/00010/0000000000000001", kPatient)->count(), 1);
+  for (const char* value : {"a", "b", "c"}) EXPECT_EQ(urgent.pop(kPatient).value_or("?"), value);
+}
+
+// CNC-06
+TEST_P(Concurrency, SharedMutexHasReadersOrOneWriter) {
+  Session own = session();
+  SharedMutex first(own, "rw"), second(own, "rw"), writer(own, "rw");
+  ASSERT_TRUE(first.lock_shared(kPatient).ok());
+  ASSERT_TRUE(second.lock_shared(kPatient).ok());
+  std::jthread waiting([&] {
+    EXPECT_EQ(writer.lock(kPatient), absl::OkStatus());
+    EXPECT_EQ(client->get_prefix("rw/read", kPatient)->count(), 0);
+  });
+  while (client->get_prefix("rw/write", kPatient).value().count() == 0) {
+  }
+  EXPECT_TRUE(second.unlock(kPatient).ok());
+  EXPECT_TRUE(first.unlock(kPatient).ok());
+  waiting.join();
+  EXPECT_TRUE(absl::IsDeadlineExceeded(first.lock_shared({.timeout = milliseconds(50)})));
 }
 
 // CNC-05: no money is lost, and none is made.
 TEST_P(Concurrency, StmIsAtomic) {
   for (const Isolation isolation : {Isolation::serializable_snapshot, Isolation::repeatable_reads}) {
-    ASSERT_TRUE(client->put("a", "100", kPatience).ok());
-    ASSERT_TRUE(client->put("b", "100", kPatience).ok());
+    ASSERT_TRUE(client->put("a", "100", kPatient).ok());
+    ASSERT_TRUE(client->put("b", "100", kPatient).ok());
     std::vector<std::thread> workers;
     for (int i = 0; i < 4; ++i)
       workers.emplace_back([&, i] {
@@ -138,13 +203,13 @@ TEST_P(Concurrency, StmIsAtomic) {
                                        stm.put(i % 2 == 0 ? "b" : "a", std::to_string(std::stoi(*to) + 1));
                                        return absl::OkStatus();
                                      },
-                                     {.isolation = isolation, .call = kPatience});
+                                     {.isolation = isolation, .call = kPatient});
           ASSERT_TRUE(moved.ok()) << moved.status();
         }
       });
     for (std::thread& worker : workers) worker.join();
-    EXPECT_EQ(client->get("a", kPatience)->kvs(0).value(), "100");
-    EXPECT_EQ(client->get("b", kPatience)->kvs(0).value(), "100");
+    EXPECT_EQ(client->get("a", kPatient)->kvs(0).value(), "100");
+    EXPECT_EQ(client->get("b", kPatient)->kvs(0).value(), "100");
   }
 }
 
@@ -152,11 +217,11 @@ Coroutine<absl::Status> put_and_get(Client& client, std::string key) {
   pb::PutRequest put;
   put.set_key(key);
   put.set_value(key);
-  const auto stored = co_await async(client, put, kPatience);
+  const auto stored = co_await async(client, put, kPatient);
   if (!stored.ok()) co_return stored.status();
   pb::RangeRequest get;
   get.set_key(key);
-  const auto found = co_await async(client, get, kPatience);
+  const auto found = co_await async(client, get, kPatient);
   if (!found.ok()) co_return found.status();
   co_return found->kvs(0).value() == key ? absl::OkStatus() : absl::InternalError(key);
 }
@@ -188,13 +253,13 @@ TEST_P(Concurrency, CoroutinesNeedNoThreads) {
   pb::WatchCreateRequest request;
   request.set_key("co/");
   request.set_range_end(prefix_end("co/"));
-  auto watch = client->watch(request, kPatience);
+  auto watch = client->watch(request, kPatient);
   Coroutine<int> events = count_events(watch, "co/last");
   EXPECT_EQ(put_two(*client).wait(), absl::OkStatus());
   std::vector<Coroutine<absl::Status>> running;
   for (int i = 0; i < 1000; ++i) running.push_back(put_and_get(*client, "co/many/" + std::to_string(i)));
   for (auto& one : running) EXPECT_EQ(one.wait(), absl::OkStatus());
-  ASSERT_TRUE(client->put("co/last", "", kPatience).ok());
+  ASSERT_TRUE(client->put("co/last", "", kPatient).ok());
   EXPECT_EQ(events.wait(), 1003);
 }
 

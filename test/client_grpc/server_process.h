@@ -14,9 +14,11 @@
 #include <cstdint>
 #include <cstdlib>
 #include <filesystem>
+#include <optional>
 #include <string>
 #include <vector>
 
+#include "client/client.h"
 #include "fmt/format.h"
 
 namespace holdfast::client {
@@ -115,7 +117,41 @@ inline std::string holdfast_program() {
   return path != nullptr && std::filesystem::exists(path) ? path : "";
 }
 
-// Debian's etcd 3.4, or "".
-inline std::string etcd_program() { return std::filesystem::exists("/usr/bin/etcd") ? "/usr/bin/etcd" : ""; }
+// Path of etcd 3.MINOR, or "". 3.4 is Debian's; the others are found like tools/reference_etcd.py does.
+inline std::string etcd_program(char minor) {
+  if (minor == '4') return std::filesystem::exists("/usr/bin/etcd") ? "/usr/bin/etcd" : "";
+  if (const char* path = std::getenv(fmt::format("HOLDFAST_ETCD_3{}", minor).c_str())) return path;
+  std::error_code missing;
+  for (const auto& folder : std::filesystem::directory_iterator("build", missing))
+    if (folder.path().filename().string().starts_with(fmt::format("etcd-3.{}.", minor)) &&
+        exists(folder.path() / "etcd"))
+      return folder.path() / "etcd";
+  return "";
+}
+
+// Holdfast and the oldest and newest etcd, and those between if they are installed.
+inline std::vector<std::string> server_names() {
+  std::vector<std::string> names = {"Holdfast", "Etcd34", "Etcd37"};
+  for (const char minor : {'5', '6'})
+    if (!etcd_program(minor).empty()) names.push_back(fmt::format("Etcd3{}", minor));
+  return names;
+}
+
+inline const CallOptions kPatient{.timeout = std::chrono::seconds(30)};  // the machine may be busy
+
+// Runs a test with each of server_names().
+struct WithServer : testing::TestWithParam<std::string> {
+  void SetUp() override {
+    const std::string program = GetParam() == "Holdfast" ? holdfast_program() : etcd_program(GetParam().back());
+    if (program.empty()) GTEST_SKIP() << GetParam() << " isn't installed";
+    server.emplace(program);
+    server->start();
+  }
+  Client connect(Options options = {}) {
+    options.endpoints = {server->endpoint()};
+    return Client(std::move(options));
+  }
+  std::optional<ServerProcess> server;
+};
 
 }  // namespace holdfast::client

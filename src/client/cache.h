@@ -1,0 +1,55 @@
+// Keeps all keys with a prefix in memory, and serves reads and watches of them with one watch on the server, like
+// etcd's package cache (CCH-01..06).
+//
+//   auto cache = Cache::open(client, "pods/");
+//   const auto pods = cache->get(op::get_prefix("pods/web/").request_range());
+//
+// Thread-safe. The client must be connected to members, not to a gRPC proxy.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <memory>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "client/client.h"
+
+namespace holdfast::client {
+
+struct CacheOptions {
+  size_t history_revisions = 2048;  // changes that are kept for reads of old revisions, and for slow watches
+  std::chrono::nanoseconds wait_timeout = std::chrono::seconds(3);  // for a read, until the cache has caught up
+};
+
+class Cache {
+ public:
+  // Returns when all keys have been read. `client` must outlive the cache.
+  static absl::StatusOr<Cache> open(Client& client, const std::string& prefix, const CacheOptions& cache = {},
+                                    const CallOptions& options = {});
+  // Ends the watches with CANCELLED.
+  ~Cache();
+  Cache(Cache&&) noexcept;
+
+  // A serializable read needs no server. A linearizable one asks for the current revision and waits until the cache has
+  // it, or returns DEADLINE_EXCEEDED. etcd before 3.4.31 and 3.5.13 can't say reliably that a watch is up to date, so
+  // the server answers linearizable reads if open() has found such a version, or couldn't ask all endpoints.
+  //
+  // Revisions before the history count as compacted. Returns INVALID_ARGUMENT for keys without the prefix, and
+  // UNIMPLEMENTED for sorting and for filters by revision.
+  absl::StatusOr<pb::RangeResponse> get(const pb::RangeRequest& request, const CallOptions& options = {});
+
+  // Like Client::watch(); revision 0 is the cache's next one. A watch ends as compacted if it falls behind the history,
+  // or if the cache has missed changes and reads all keys again.
+  Stream<pb::WatchResponse> watch(const pb::WatchCreateRequest& request);
+
+ private:
+  class State;
+  explicit Cache(Client& client);
+
+  Client& client_;
+  bool reliable_progress_ = false;
+  std::shared_ptr<State> state_;  // the only owner; streams have weak references
+};
+
+}  // namespace holdfast::client

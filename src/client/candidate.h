@@ -1,0 +1,97 @@
+// Acquires locks, wins elections and observes their leaders without blocking (CNC-02..04). Mutex, Election and the
+// server's Lock and Election services are built on these classes. Used on the transport's executor. The client and the
+// watcher must outlive them.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <optional>
+#include <string>
+
+#include "client/async_client.h"
+#include "client/steps.h"
+#include "client/watcher.h"
+
+namespace holdfast::client {
+
+// For deleting the key of a failed attempt: long enough for the election of another Raft leader. If it passes, the key
+// remains until its lease ends.
+inline constexpr env::Duration kWithdrawTimeout = std::chrono::seconds(10);
+
+// These transactions change or delete a candidate's key, if it still has the create revision.
+pb::TxnRequest proclamation(const std::string& key, int64_t revision, int64_t lease, const std::string& value);
+pb::TxnRequest resignation(const std::string& key, int64_t revision);
+
+// Waits until no key with this prefix was created before `revision` (CNC-03).
+void wait_for_older_keys(Steps& steps, Watcher& watcher, const std::string& prefix, int64_t revision, Steps::Done done);
+
+// Puts the key "NAME/LEASE", and waits until it is the oldest one below the name. If that fails, it deletes the key.
+class Candidate {
+ public:
+  enum class Goal : uint8_t { lock, try_lock, lead };
+  struct Request {
+    Goal goal;
+    std::string name;
+    int64_t lease = 0;
+    std::string value;  // for `lead`
+  };
+  // `done` runs in a later task, unless the candidate is destroyed before.
+  Candidate(AsyncClient& client, Watcher& watcher, Request request, const CallOptions& options, Steps::Done done);
+
+  // Stops waiting and deletes the key; then `done` gets the reason. A key whose transaction hasn't been answered yet
+  // remains until the lease ends, as with etcd's client.
+  void withdraw(const absl::Status& reason);
+
+  const std::string& key() const { return key_; }
+  // The key's create revision; 0 if it isn't known to exist.
+  int64_t revision() const { return revision_; }
+  const pb::ResponseHeader& header() const { return header_; }
+
+ private:
+  void on_entered(const pb::TxnResponse& response);
+  void replace_value();
+  void wait();
+  void check_key();
+  void finish(const absl::Status& status) { std::exchange(done_, nullptr)(status); }
+
+  Watcher& watcher_;
+  const Request request_;
+  const std::string key_;
+  int64_t revision_ = 0;
+  pb::ResponseHeader header_;
+  Steps::Done done_;  // null after the end
+  Steps steps_;
+};
+
+// Reads the leaders of an election: the current one, then each new value and each new leader. It holds at most one
+// watch response for a caller that is slow.
+class AsyncObserver {
+ public:
+  AsyncObserver(AsyncClient& client, Watcher& watcher, const std::string& name);
+
+  // Sets `leader` to the next one, and calls `done` in a later task. One call at a time. `done` mustn't destroy the
+  // observer.
+  void next(pb::RangeResponse& leader, std::optional<env::Duration> timeout, Steps::Done done);
+
+ private:
+  void find_leader();
+  void watch();
+  void on_events(const pb::WatchResponse& response);
+  void add(const pb::ResponseHeader& header, const mvccpb::KeyValue& kv);
+  void deliver();
+  void fail(const absl::Status& status);
+
+  Watcher& watcher_;
+  const std::string prefix_;
+  std::string key_;            // the leader's; empty: there is none
+  int64_t next_revision_ = 0;  // where the watch continues; 0: the leader must be read
+  int64_t last_added_ = 0;     // mod revision
+  bool running_ = false;       // steps_ has a call or a watch
+  std::deque<pb::RangeResponse> unread_;
+  pb::RangeResponse* result_ = nullptr;
+  Steps::Done done_;  // null: nobody waits
+  Steps steps_;
+  Steps timer_;
+};
+
+}  // namespace holdfast::client

@@ -1,0 +1,80 @@
+// Holds the parts of a Client that work on the transport's executor, and lets other threads wait for them. For the
+// library's own classes; it isn't installed.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "client/async_client.h"
+#include "client/client.h"
+#include "client/lease_keeper.h"
+#include "client/leasing.h"
+#include "client/steps.h"
+#include "client/watcher.h"
+
+namespace holdfast::client {
+
+// Posts tasks to the client's executor until the client is destroyed. Shared by the streams, which may live longer.
+class ClientTasks {
+ public:
+  explicit ClientTasks(env::Executor& executor) : executor_(&executor) {}
+  void post(Task task) {
+    const std::lock_guard lock(mutex_);
+    if (executor_ != nullptr) executor_->post(std::move(task));
+  }
+  void close() {
+    const std::lock_guard lock(mutex_);
+    executor_ = nullptr;
+  }
+
+ private:
+  std::mutex mutex_;
+  env::Executor* executor_;
+};
+
+struct Client::Core {
+  Core(std::unique_ptr<Transport> connections, Options options);
+  ~Core();
+
+  // Runs `work` on the executor and waits for its end.
+  void run(Task work);
+  // Runs `start` on the executor and waits until its argument is called.
+  absl::Status await(UniqueFunction<void(Steps::Done)> start);
+
+  // Returns a function that runs `work(reader)` on the executor if the reader still exists.
+  template <class Reader, class Work>
+  UniqueFunction<void()> later(const std::shared_ptr<Reader>& reader, Work work) {  // shared with its call
+    return [tasks = tasks, weak = std::weak_ptr(reader), work] {
+      tasks->post([weak, work] {
+        if (const auto found = weak.lock()) work(*found);
+      });
+    };
+  }
+
+  absl::StatusOr<std::string> encode(const google::protobuf::MessageLite& request) const;
+  absl::Status decode(std::string_view bytes, google::protobuf::MessageLite& response) const;
+  void start(const char* path, Retry retry, std::string message, const CallOptions& options, AsyncClient::Done done);
+
+  template <class Response>
+  Stream<Response> open(const char* path, const google::protobuf::MessageLite& request, const CallOptions& options);
+
+  Watcher& watcher(const CallOptions& options) {
+    return watchers.try_emplace(std::pair(options.endpoint, options.require_leader), *async, options).first->second;
+  }
+
+  const std::string key_prefix;
+  const env::Duration first_renewal_timeout;
+  const std::unique_ptr<Transport> transport;
+  const std::shared_ptr<ClientTasks> tasks;  // shared with the streams
+  // Used on the executor only.
+  std::optional<AsyncClient> async;
+  std::optional<LeaseKeeper> leases;
+  std::optional<Leasing> leasing;
+  std::map<std::pair<std::string, bool>, Watcher> watchers;  // by endpoint and require_leader
+};
+
+}  // namespace holdfast::client

@@ -1,0 +1,54 @@
+// Registers the endpoints of a service and finds them, in the format of clientv3's package naming (CNC-11). Go programs
+// can dial them as "etcd:///TARGET".
+//
+//   Naming billing(client, "services/billing");
+//   billing.add("services/billing/host-1", {.address = "10.0.0.1:8080"}, session->lease());
+//   const auto endpoints = billing.next();          // now, and then after each change
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "client/options.h"
+
+namespace holdfast::client {
+
+class Client;
+
+struct ServiceEndpoint {
+  std::string address;
+  std::string metadata = "null";  // any JSON value
+  bool operator==(const ServiceEndpoint&) const = default;
+};
+using ServiceEndpoints = std::map<std::string, ServiceEndpoint>;  // by key
+
+// Thread-safe, but only one thread may call next().
+class Naming {
+ public:
+  // `client` must outlive it.
+  Naming(Client& client, std::string target);
+  ~Naming();
+
+  // Return INVALID_ARGUMENT unless the key begins with the target and "/", and the metadata are JSON.
+  absl::Status add(const std::string& key, const ServiceEndpoint& endpoint, int64_t lease = 0,
+                   const CallOptions& options = {});
+  absl::Status remove(const std::string& key, const CallOptions& options = {});
+  // Keys with other values than endpoints are left out.
+  absl::StatusOr<ServiceEndpoints> list(const CallOptions& options = {});
+  // Returns all endpoints. Later calls wait until they have changed. It can be called again after an error.
+  absl::StatusOr<ServiceEndpoints> next(const CallOptions& options = {});
+
+ private:
+  struct Changes;
+  absl::Status check(const std::string& key) const;
+
+  Client& client_;
+  const std::string target_;
+  std::unique_ptr<Changes> changes_;
+};
+
+}  // namespace holdfast::client

@@ -1,0 +1,199 @@
+#include "client/recipes.h"
+
+#include <charconv>
+#include <optional>
+
+#include "base/errors.h"
+#include "client/candidate.h"
+#include "client/client_core.h"
+#include "client/deadline.h"
+#include "client/txn.h"
+#include "fmt/format.h"
+
+namespace holdfast::client {
+namespace {
+
+// Returns the new key's revision, or ALREADY_EXISTS.
+absl::StatusOr<int64_t> create_key(Client& client, const pb::RequestOp& put, const CallOptions& options) {
+  const auto response = client.call(Txn().when(version_of(put.request_put().key()) == 0).then(put).request(), options);
+  if (!response.ok()) return response.status();
+  if (!response->succeeded()) return absl::AlreadyExistsError("key already exists");
+  return response->header().revision();
+}
+
+// Creates "PREFIX/TIME" and returns its revision. `key` is also set after an error, when the key may exist.
+absl::StatusOr<int64_t> create_unique_key(Client& client, const std::string& prefix, const std::string& value,
+                                          int64_t lease, const Deadline& deadline, std::string& key) {
+  while (true) {
+    key = fmt::format("{}/{}", prefix, client.core().transport->executor().clock().unix_nanoseconds());
+    auto revision = create_key(client, op::put(key, value, lease), deadline.left());
+    if (!absl::IsAlreadyExists(revision.status())) return revision;
+  }
+}
+
+// Waits for an event of this type in the range, after `revision`.
+absl::Status wait_for_event(Client& client, const pb::RangeRequest& range, int64_t revision,
+                            mvccpb::Event::EventType type, const Deadline& deadline) {
+  pb::WatchCreateRequest request;
+  request.set_key(range.key());
+  request.set_range_end(range.range_end());
+  request.set_start_revision(revision + 1);
+  auto watch = client.watch(request, deadline.left());
+  for (pb::WatchResponse response; watch.next(response, deadline.left().timeout);)
+    for (const mvccpb::Event& event : response.events())
+      if (event.type() == type) return absl::OkStatus();
+  return watch.status();
+}
+
+absl::Status wait_for_older(Client& client, const std::string& prefix, int64_t revision, const CallOptions& options) {
+  Client::Core& core = client.core();
+  std::optional<Steps> steps;
+  absl::Status status = core.await([&](Steps::Done done) {
+    steps.emplace(*core.async, options);
+    wait_for_older_keys(*steps, core.watcher(options), core.key_prefix + prefix, revision, std::move(done));
+  });
+  core.run([&] { steps.reset(); });
+  return status;
+}
+
+// Deletes the first key that the request finds, and returns its value.
+absl::StatusOr<std::string> take_first(Client& client, const pb::RangeRequest& first, const CallOptions& options) {
+  const Deadline deadline(client, options);
+  while (true) {
+    const auto found = client.call(first, deadline.left());
+    if (!found.ok()) return found.status();
+    if (found->kvs().empty()) {
+      const absl::Status put = wait_for_event(client, first, found->header().revision(), mvccpb::Event::PUT, deadline);
+      if (!put.ok() && !is(put, EtcdError::compacted)) return put;
+      continue;
+    }
+    const mvccpb::KeyValue& kv = found->kvs(0);
+    // Not with the rest of the time: a deletion that times out may lose the value.
+    const auto taken = client.call(resignation(kv.key(), kv.create_revision()), {.timeout = kWithdrawTimeout});
+    if (!taken.ok()) return taken.status();
+    if (taken->succeeded()) return kv.value();
+  }
+}
+
+}  // namespace
+
+// ---- Barriers
+
+absl::Status Barrier::hold(const CallOptions& options) {
+  return create_key(client_, op::put(key_, ""), options).status();
+}
+
+absl::Status Barrier::wait(const CallOptions& options) {
+  const Deadline deadline(client_, options);
+  pb::RangeRequest request = op::get(key_).request_range();
+  request.set_range_end(key_ + '\0');  // a single key could be answered by leasing, with an old revision
+  while (true) {
+    const auto found = client_.call(request, deadline.left());
+    if (!found.ok() || found->kvs().empty()) return found.status();
+    absl::Status status = wait_for_event(client_, request, found->header().revision(), mvccpb::Event::DELETE, deadline);
+    if (!is(status, EtcdError::compacted)) return status;
+  }
+}
+
+absl::Status DoubleBarrier::enter(const CallOptions& options) {
+  if (!key_.empty()) return failed_precondition("the barrier has already been entered");
+  Client& client = session_.client();
+  const Deadline deadline(client, options);
+  const auto revision = create_unique_key(client, name_ + "/waiters", "", session_.lease(), deadline, key_);
+  absl::Status status = revision.ok() ? wait_until_ready(*revision, deadline.left()) : revision.status();
+  if (!status.ok()) client.erase(std::exchange(key_, ""), {.timeout = kWithdrawTimeout}).IgnoreError();
+  return status;
+}
+
+absl::Status DoubleBarrier::wait_until_ready(int64_t revision, const CallOptions& options) {
+  Client& client = session_.client();
+  const Deadline deadline(client, options);
+  pb::RangeRequest waiters = op::get_prefix(name_ + "/waiters/").request_range();
+  waiters.set_revision(revision);
+  waiters.set_count_only(true);
+  const auto entered = client.call(waiters, options);
+  if (!entered.ok()) return entered.status();
+  if (entered->count() > count_) return absl::ResourceExhaustedError("too many clients");
+  if (entered->count() == count_) return client.put(name_ + "/ready", "", deadline.left()).status();
+  return wait_for_event(client, op::get(name_ + "/ready").request_range(), revision, mvccpb::Event::PUT, deadline);
+}
+
+absl::Status DoubleBarrier::leave(const CallOptions& options) {
+  if (key_.empty()) return failed_precondition("the barrier hasn't been entered");
+  Client& client = session_.client();
+  const Deadline deadline(client, options);
+  // All have entered, so their watches have the event of "ready" even if the key is gone.
+  const auto left = client.call(Txn().then(op::erase(key_), op::erase(name_ + "/ready")).request(), options);
+  if (!left.ok()) return left.status();
+  absl::Status status = wait_for_older(client, name_ + "/waiters/", left->header().revision(), deadline.left());
+  if (status.ok()) key_.clear();
+  return status;
+}
+
+// ---- Queues
+
+absl::Status Queue::push(const std::string& value, const CallOptions& options) {
+  std::string key;
+  return create_unique_key(client_, name_, value, 0, Deadline(client_, options), key).status();
+}
+
+absl::StatusOr<std::string> Queue::pop(const CallOptions& options) {
+  return take_first(client_, first_created(name_ + "/"), options);
+}
+
+absl::Status PriorityQueue::push(const std::string& value, uint16_t priority, const CallOptions& options) {
+  const Deadline deadline(client_, options);
+  const std::string level = fmt::format("{}/{:05}", name_, priority);
+  const std::string guard = "__" + level;  // each push changes it
+  pb::RangeRequest last = op::get_prefix(level + "/").request_range();
+  last.set_sort_order(pb::RangeRequest::DESCEND);
+  last.set_limit(1);
+  while (true) {
+    const auto found = client_.call(last, deadline.left());
+    if (!found.ok()) return found.status();
+    uint64_t number = 0;
+    if (!found->kvs().empty()) {
+      const std::string digits = found->kvs(0).key().substr(level.size() + 1);
+      if (std::from_chars(digits.data(), digits.data() + digits.size(), number).ec != std::errc())
+        return failed_precondition(fmt::format("the key \"{}\" doesn't belong to the queue", found->kvs(0).key()));
+      ++number;
+    }
+    const Txn txn = Txn()
+                        .when(mod_revision_of(guard) < found->header().revision() + 1)
+                        .then(op::put(guard, ""), op::put(fmt::format("{}/{:016}", level, number), value));
+    const auto pushed = client_.call(txn.request(), deadline.left());
+    if (!pushed.ok() || pushed->succeeded()) return pushed.status();
+  }
+}
+
+absl::StatusOr<std::string> PriorityQueue::pop(const CallOptions& options) {
+  pb::RangeRequest first = op::get_prefix(name_ + "/").request_range();
+  first.set_limit(1);
+  return take_first(client_, first, options);
+}
+
+// ---- SharedMutex
+
+absl::Status SharedMutex::acquire(const char* own, const char* conflicting, const CallOptions& options) {
+  if (!key_.empty()) return failed_precondition("mutex: unlock() must be called first");
+  Client& client = session_.client();
+  const Deadline deadline(client, options);
+  const auto revision = create_unique_key(client, name_ + own, "", session_.lease(), deadline, key_);
+  absl::Status status = revision.status();
+  if (status.ok()) status = wait_for_older(client, name_ + conflicting, *revision, deadline.left());
+  if (status.ok()) {
+    const auto found = client.get(key_, deadline.left());
+    status = found.ok() && found->kvs().empty() ? failed_precondition("mutex: session is expired") : found.status();
+  }
+  if (!status.ok()) unlock({.timeout = kWithdrawTimeout}).IgnoreError();
+  return status;
+}
+
+absl::Status SharedMutex::unlock(const CallOptions& options) {
+  if (key_.empty()) return failed_precondition("mutex: lock has already been released");
+  absl::Status status = session_.client().erase(key_, options).status();
+  if (status.ok()) key_.clear();
+  return status;
+}
+
+}  // namespace holdfast::client

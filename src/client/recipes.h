@@ -1,0 +1,92 @@
+// Coordinates processes with barriers, queues and read-write locks, with the keys of clientv3's recipes (CNC-06).
+//
+// The client or session must outlive these objects. A timeout is for the whole operation. Barriers and queues are
+// thread-safe; a DoubleBarrier or a SharedMutex is one participant.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <utility>
+
+#include "absl/status/statusor.h"
+#include "client/client.h"
+#include "client/lock.h"
+
+namespace holdfast::client {
+
+// Blocks processes while a key exists.
+class Barrier {
+ public:
+  Barrier(Client& client, std::string key) : client_(client), key_(std::move(key)) {}
+  // Returns ALREADY_EXISTS if the barrier is held.
+  absl::Status hold(const CallOptions& options = {});
+  absl::Status release(const CallOptions& options = {}) { return client_.erase(key_, options).status(); }
+  absl::Status wait(const CallOptions& options = {});
+
+ private:
+  Client& client_;
+  const std::string key_;
+};
+
+// Lets `count` processes begin together and end together.
+class DoubleBarrier {
+ public:
+  DoubleBarrier(Session& session, std::string name, int count)
+      : session_(session), name_(std::move(name)), count_(count) {}
+  // Waits until all have entered. Further ones get RESOURCE_EXHAUSTED.
+  absl::Status enter(const CallOptions& options = {});
+  // Waits until all have called leave(), or lost their session.
+  absl::Status leave(const CallOptions& options = {});
+
+ private:
+  absl::Status wait_until_ready(int64_t revision, const CallOptions& options);
+
+  Session& session_;
+  const std::string name_;
+  const int count_;
+  std::string key_;
+};
+
+// Passes values from any number of writers to any number of readers, oldest first.
+class Queue {
+ public:
+  Queue(Client& client, std::string name) : client_(client), name_(std::move(name)) {}
+  absl::Status push(const std::string& value, const CallOptions& options = {});
+  // Waits for a value. At most one reader gets it: it is lost if the connection breaks while it is being removed.
+  absl::StatusOr<std::string> pop(const CallOptions& options = {});
+
+ private:
+  Client& client_;
+  const std::string name_;
+};
+
+// A Queue in which values with a lower number come first.
+class PriorityQueue {
+ public:
+  PriorityQueue(Client& client, std::string name) : client_(client), name_(std::move(name)) {}
+  absl::Status push(const std::string& value, uint16_t priority, const CallOptions& options = {});
+  absl::StatusOr<std::string> pop(const CallOptions& options = {});
+
+ private:
+  Client& client_;
+  const std::string name_;
+};
+
+// A lock for one writer or many readers, in the order of their arrival.
+class SharedMutex {
+ public:
+  SharedMutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
+  absl::Status lock(const CallOptions& options = {}) { return acquire("/write", "/", options); }
+  absl::Status lock_shared(const CallOptions& options = {}) { return acquire("/read", "/write", options); }
+  // Releases either kind.
+  absl::Status unlock(const CallOptions& options = {});
+
+ private:
+  absl::Status acquire(const char* own, const char* conflicting, const CallOptions& options);
+
+  Session& session_;
+  const std::string name_;
+  std::string key_;
+};
+
+}  // namespace holdfast::client

@@ -1,0 +1,33 @@
+// Connects a client to a gRPC server in the same process, without sockets or HTTP/2. All endpoints lead to that server.
+// Its handlers, permissions and limits apply as to any other client, but its gRPC metrics don't count the calls.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "client/transport.h"
+#include "net/grpc_server.h"
+#include "net/io_thread.h"
+
+namespace holdfast::client {
+
+class LocalTransport final : public Transport {
+ public:
+  // The client runs on `thread`, which must be one of the server's. Both must outlive the transport.
+  LocalTransport(const net::GrpcServer& server, net::IoThread& thread);
+  // The calls have the thread, the token and the certificate of another call.
+  LocalTransport(const net::GrpcServer& server, const net::Call& on_behalf_of);
+
+  env::Executor& executor() override { return thread_; }
+  absl::StatusOr<std::unique_ptr<Channel>> open(const std::string& endpoint) override;
+
+ private:
+  class LocalChannel;
+
+  const net::GrpcServer& server_;
+  net::IoThread& thread_;
+  net::HeaderFields credentials_;
+  const std::shared_ptr<const net::PeerInfo> peer_;  // shared with the calls
+};
+
+}  // namespace holdfast::client

@@ -1,0 +1,193 @@
+// Tests leasing, the cache and naming with real servers.
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <thread>
+
+#include "base/errors.h"
+#include "base/random.h"
+#include "client/async_naming.h"
+#include "client/cache.h"
+#include "client/client_core.h"
+#include "client/deadline.h"
+#include "client/lock.h"
+#include "client/txn.h"
+#include "test/client_grpc/server_process.h"
+
+namespace holdfast::client {
+namespace {
+
+std::string read_value(Client& client, const std::string& key) {
+  const auto found = client.get(key, kPatient);
+  if (!found.ok()) return found.status().ToString();
+  return found->kvs().empty() ? "none" : found->kvs(0).value();
+}
+
+// Reads the key until the client has claimed it, which it does once it has a lease.
+void read_until_claimed(Client& client, const std::string& key) {
+  const Deadline deadline(client, kPatient);
+  while (true) {
+    read_value(client, key);
+    const auto claims = client.get_prefix("claims/" + key, deadline.left());
+    ASSERT_TRUE(claims.ok()) << claims.status();
+    if (claims->count() != 0) return;
+  }
+}
+
+// CNC-10
+TEST_P(WithServer, LeasingReadsWithoutTheServerUntilSomebodyWrites) {
+  const Options leasing{.key_prefix = "app/", .leasing_prefix = "claims/"};
+  Client plain = connect();
+  {
+    Client reader = connect(leasing), writer = connect(leasing);
+    for (const char* key : {"a", "b", "c", "d", "e"}) {
+      ASSERT_TRUE(writer.put(key, "old", kPatient).ok());
+      read_until_claimed(reader, key);
+    }
+    EXPECT_EQ(plain.get_prefix("app/claims/", kPatient)->count(), 5);
+    server->signal(SIGSTOP);
+    EXPECT_EQ(read_value(reader, "a"), "old");
+    server->signal(SIGCONT);
+
+    ASSERT_TRUE(writer.put("a", "new", kPatient).ok());
+    EXPECT_EQ(read_value(reader, "a"), "new");
+    const Txn nested = Txn().when(value_of("b") == "x").otherwise(op::txn(Txn().then(op::put("b", "new"))));
+    EXPECT_FALSE(writer.call(nested.request(), kPatient)->succeeded());
+    EXPECT_EQ(read_value(reader, "b"), "new");
+    ASSERT_TRUE(reader.put("c", "own", kPatient).ok());
+    EXPECT_EQ(read_value(reader, "c"), "own");
+    pb::DeleteRangeRequest rest = op::erase("d").request_delete_range();
+    rest.set_range_end(std::string(1, '\0'));
+    EXPECT_EQ(writer.call(rest, kPatient)->deleted(), 2);
+    EXPECT_EQ(read_value(reader, "e"), "none");
+
+    auto session = Session::open(plain, {}, kPatient);
+    ASSERT_TRUE(writer.call(op::put("f", "leased", session->lease()).request_put(), kPatient).ok());
+    EXPECT_EQ(read_value(reader, "f"), "leased");
+    ASSERT_TRUE(session->close(kPatient).ok());
+    EXPECT_EQ(read_value(reader, "f"), "none");
+  }
+  const Deadline deadline(plain, kPatient);  // shorter than the TTL
+  while (plain.get_prefix("app/claims/", deadline.left()).value().count() != 0) {
+  }
+}
+
+// CNC-10: claims race with the writes of the same client and of another one.
+TEST_P(WithServer, LeasingIsNeverStale) {
+  Client a = connect({.leasing_prefix = "claims/"}), b = connect({.leasing_prefix = "claims/"});
+  read_until_claimed(a, "a");
+  read_until_claimed(b, "b");
+  constexpr int kFirst = 100, kLast = 160;
+  const auto key_of = [](int write) { return std::to_string(write / 4); };
+  std::atomic<int> written = kFirst;
+  ASSERT_TRUE(a.put(key_of(kFirst), std::to_string(kFirst), kPatient).ok());
+  const auto read = [&](Client& client) {
+    for (int known = written; known < kLast; known = written) {
+      ASSERT_GE(std::atoi(read_value(client, key_of(known)).c_str()), known);
+      read_value(client, key_of(known + 1));
+    }
+  };
+  const std::jthread first(read, std::ref(a)), second(read, std::ref(b));
+  for (int i = kFirst + 1; i <= kLast; ++i) {
+    EXPECT_TRUE((i % 5 < 3 ? a : b).put(key_of(i), std::to_string(i), kPatient).ok());
+    written = i;
+  }
+}
+
+// CNC-11
+TEST_P(WithServer, NamingFollowsEndpoints) {
+  Client client = connect({.key_prefix = "app/"});
+  Naming naming(client, "web");
+  const ServiceEndpoint one{"a:1", R"({"zone":[1,"x"]})"};
+  ASSERT_TRUE(naming.add("web/1", one, 0, kPatient).ok());
+  EXPECT_EQ(read_value(client, "web/1"), R"({"Op":0,"Addr":"a:1","Metadata":{"zone":[1,"x"]}})");
+  EXPECT_TRUE(absl::IsInvalidArgument(naming.add("web2/1", one)));
+  EXPECT_TRUE(absl::IsInvalidArgument(naming.add("web/2", {"a:1", "{"})));
+  ASSERT_TRUE(client.put("web/other", "no JSON", kPatient).ok());
+  EXPECT_EQ(*naming.list(kPatient), (ServiceEndpoints{{"web/1", one}}));
+  EXPECT_EQ(*naming.next(kPatient), *naming.list(kPatient));
+  EXPECT_EQ(naming.next({.timeout = std::chrono::milliseconds(1)}).status(), error(EtcdError::deadline_exceeded));
+  ASSERT_TRUE(naming.remove("web/1", kPatient).ok());
+  EXPECT_TRUE(naming.next(kPatient)->empty());
+
+  Client::Core& core = client.core();
+  std::optional<Registration> registration;
+  core.run([&] { registration.emplace(*core.async, "app/web", one, 60, [](const absl::Status&) {}); });
+  EXPECT_EQ(*naming.next(kPatient), (ServiceEndpoints{{"web/a:1", one}}));
+  core.run([&] { registration->close([] {}); });
+  EXPECT_TRUE(naming.next(kPatient)->empty());
+  core.run([&] { registration.reset(); });
+}
+
+std::string without_header(absl::StatusOr<pb::RangeResponse> response) {
+  if (!response.ok()) return response.status().ToString();
+  response->clear_header();
+  return response->DebugString();
+}
+
+std::vector<std::string> events_until(Stream<pb::WatchResponse>& watch, int64_t revision) {
+  std::vector<std::string> events;
+  for (pb::WatchResponse response; watch.next(response, kPatient.timeout);) {
+    for (const mvccpb::Event& event : response.events()) events.push_back(event.SerializeAsString());
+    if (!response.events().empty() && response.events().rbegin()->kv().mod_revision() >= revision) break;
+  }
+  return events;
+}
+
+// CCH-01, CCH-03, CCH-04, CCH-06
+TEST_P(WithServer, CacheAnswersLikeTheServer) {
+  Client client = connect({.key_prefix = "app/"});
+  const int64_t first = client.put("c/0", "loaded", kPatient)->header().revision();
+  auto cache = Cache::open(client, "c/", {.wait_timeout = *kPatient.timeout}, kPatient);
+  ASSERT_TRUE(cache.ok()) << cache.status();
+  pb::WatchCreateRequest all = watch_prefix("c/");
+  all.set_prev_kv(true);
+  auto cached = cache->watch(all), direct = client.watch(all, kPatient);
+  Random random(1);
+  for (int i = 0; i < 40; ++i) {
+    const std::string key = "c/" + std::to_string(random.below(5));
+    const Txn changes[] = {Txn().then(op::put(key, std::to_string(i)), op::put(key + "x", "v")),
+                           Txn().then(op::erase_prefix(key)), Txn().then(op::put("outside", "v"))};
+    const int64_t now = client.call(changes[random.below(3)].request(), kPatient)->header().revision();
+    pb::RangeRequest read = (i % 4 == 0 ? op::get(key) : op::get_prefix("c/")).request_range();
+    EXPECT_EQ(without_header(cache->get(read, kPatient)), without_header(client.call(read, kPatient)));
+    read.set_revision(random.between(first, now + 1));
+    read.set_limit(i % 3);
+    read.set_keys_only(i % 5 == 0);
+    read.set_count_only(i % 7 == 0);
+    EXPECT_EQ(without_header(cache->get(read, kPatient)), without_header(client.call(read, kPatient)));
+  }
+  const int64_t last = client.put("c/last", "v", kPatient)->header().revision();
+  EXPECT_EQ(events_until(cached, last), events_until(direct, last));
+
+  server->stop(SIGKILL);
+  pb::RangeRequest read = op::get("c/last").request_range();
+  read.set_serializable(true);
+  EXPECT_EQ(cache->get(read)->count(), 1);
+  read.set_sort_order(pb::RangeRequest::DESCEND);
+  EXPECT_TRUE(absl::IsUnimplemented(cache->get(read).status()));
+  read.set_range_end("d");
+  EXPECT_TRUE(absl::IsInvalidArgument(cache->get(read).status()));
+  EXPECT_TRUE(absl::IsInvalidArgument(cache->watch(watch_prefix("c")).status()));
+}
+
+// CCH-02, CCH-05: one value fills the queue of a watch.
+TEST_P(WithServer, SlowWatchOfCacheContinuesFromTheHistory) {
+  Client client = connect();
+  auto cache = Cache::open(client, "", {.history_revisions = 4}, kPatient);
+  ASSERT_TRUE(cache.ok()) << cache.status();
+  auto slow = cache->watch(watch_prefix("")), too_slow = cache->watch(watch_prefix(""));
+  for (int round = 0; round < 2; ++round) {
+    int64_t last = 0;
+    for (int i = 0; i < 4; ++i) last = client.put("k", std::string(100'000, 'x'), kPatient)->header().revision();
+    EXPECT_EQ(events_until(slow, last).size(), 4);
+  }
+  EXPECT_EQ(events_until(too_slow, INT64_MAX).size(), 1);
+  EXPECT_EQ(too_slow.status(), error(EtcdError::compacted));
+  pb::RangeRequest old = op::get("k").request_range();
+  old.set_revision(2);
+  EXPECT_EQ(cache->get(old, kPatient).status(), error(EtcdError::compacted));
+}
+
+}  // namespace
+}  // namespace holdfast::client
