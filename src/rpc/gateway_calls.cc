@@ -104,7 +104,7 @@ void fail_exchange(net::HttpExchange& exchange, net::HttpFields common, const ab
 // Converting more JSON or protobuf than this would delay the thread's other connections.
 constexpr size_t kLargeBytes = 64 * 1024;
 
-api::Client client_of(const net::HttpExchange& exchange) {
+api::Client http_client_of(const net::HttpExchange& exchange) {
   static constexpr api::Client::Methods kMethods = {
       [](const void* whom) { return static_cast<const net::HttpExchange*>(whom)->cancelled(); },
       [](const void* whom) -> std::string_view { return static_cast<const net::HttpExchange*>(whom)->peer().address; }};
@@ -116,7 +116,7 @@ api::Client client_of(const net::HttpExchange& exchange) {
 template <class Convert, class Use>
 void convert(server::LongReads* readers, const net::HttpExchange& exchange, size_t bytes, Convert convert, Use use) {
   if (readers == nullptr || bytes <= kLargeBytes) return use(convert());
-  readers->post(client_of(exchange),
+  readers->post(http_client_of(exchange),
                 [thread = &exchange.executor(), convert = std::move(convert), use = std::move(use)]() mutable {
                   thread->post([result = convert(), use = std::move(use)]() mutable { use(std::move(result)); });
                 });
@@ -341,7 +341,8 @@ class Stream : public GatewayStream,
     converting_ = true;
     std::string message = std::move(unconverted_.front());
     unconverted_.pop_front();
-    readers_->post(client_of(out_->exchange()), [self = shared_from_this(), message = std::move(message)]() mutable {
+    readers_->post(http_client_of(out_->exchange()), [self = shared_from_this(),
+                                                      message = std::move(message)]() mutable {
       auto json = to_json(self->route_, message, {}, Html::escaped);
       net::IoThread& thread = *self->thread_;
       thread.post([self = std::move(self), bytes = message.size(), json = std::move(json)]() mutable {

@@ -1,144 +1,251 @@
-// Serves v3lockpb.Lock with transactions, reads and watches of this server (LCK-01, LCK-02, CNC-02, CNC-03; etcd
-// v3lock, client/v3/concurrency/mutex.go).
+// Serves v3lockpb.Lock and v3electionpb.Election with the client library, which calls this server in process with the
+// caller's credentials (LCK-01, LCK-02, ELC-01..06; etcd v3lock, v3election).
 #include <memory>
+#include <optional>
 #include <utility>
 
+#include "apply/serialize.h"
 #include "base/errors.h"
-#include "fmt/format.h"
-#include "rpc/inner_client.h"
+#include "client/candidate.h"
+#include "client/txn.h"
+#include "client_grpc/local_transport.h"
 #include "rpc/rpc.h"
+#include "v3election.pb.h"
 #include "v3lock.pb.h"
 
 namespace holdfast::rpc {
-
 namespace {
 
 namespace pb = etcdserverpb;
+namespace epb = v3electionpb;
+using client::Candidate;
 
-class LockOperation : public std::enable_shared_from_this<LockOperation> {
+constexpr int64_t kSessionTtlSeconds = 60;  // LCK-01
+// An observer pauses while this much waits for its client. It is above GrpcOptions::outbox_low_water_bytes, so that
+// on_drained() is called afterwards.
+constexpr size_t kObserverBytesMax = 80 * 1024;
+
+// Converts the library's error for the caller. etcd's client maps the errors that it knows to a type for which its
+// server has no code, so they become Unknown.
+absl::Status from_library(const absl::Status& status) {
+  if (absl::IsCancelled(status) || absl::IsDeadlineExceeded(status)) return status;
+  // etcd's client doesn't recognise the texts of these errors, and passes them on unchanged (ERR-71).
+  for (const EtcdError raw :
+       {EtcdError::permission_not_given, EtcdError::invalid_client_api_version, EtcdError::timeout_wait_applied_index})
+    if (is(status, raw)) return status;
+  return make_status(absl::StatusCode::kUnknown, message(status));
+}
+
+// The client of one call. Retries are left to the caller, who knows other members, and size limits to the server.
+struct CallersClient {
+  CallersClient(const net::GrpcServer& server, const net::Call& call)
+      : transport(server, call),
+        client(transport, {.max_request_bytes = INT32_MAX, .max_attempts = 1}),
+        watcher(client, {}) {}
+
+  client::LocalTransport transport;
+  client::AsyncClient client;
+  client::Watcher watcher;
+};
+
+// Handles one unary call, and keeps itself alive until it has answered.
+class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCall> {
  public:
-  LockOperation(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call,
-                const v3lockpb::LockRequest& request)
-      : rpc_(rpc),
-        call_(std::move(call)),
-        client_(std::make_shared<InnerClient>(server, *call_)),
-        prefix_(request.name() + "/"),
-        lease_(request.lease()) {}
+  LockOrElectionCall(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call)
+      : rpc_(rpc), call_(std::move(call)), local_(server, *call_), steps_(local_.client) {}
 
-  void run() {
+  template <class Request>
+  void start(const Request& request) {
+    self_ = shared_from_this();
+    handle(request);
+    if (!self_) return;
     call_->on_cancel([weak = weak_from_this()] {
-      if (auto self = weak.lock()) self->give_up();
-    });
-    client_->lease_or_grant(lease_, [self = shared_from_this()](absl::Status status, int64_t lease) {
-      if (!status.ok()) return self->fail(std::move(status));
-      self->lease_ = lease;
-      self->acquire();
+      if (const auto self = weak.lock(); self && self->candidate_) self->candidate_->withdraw(absl::CancelledError());
     });
   }
 
  private:
-  void acquire() {
-    key_ = fmt::format("{}{:x}", prefix_, static_cast<uint64_t>(lease_));
-    if (lease_ < 0) key_ = fmt::format("{}-{:x}", prefix_, -static_cast<uint64_t>(lease_));  // Go's %x
-    pb::TxnRequest txn;
-    pb::Compare& unheld = *txn.add_compare();
-    unheld.set_target(pb::Compare::CREATE);
-    unheld.set_result(pb::Compare::EQUAL);
-    unheld.set_key(key_);
-    unheld.set_create_revision(0);
-    pb::PutRequest& put = *txn.add_success()->mutable_request_put();
-    put.set_key(key_);
-    put.set_lease(lease_);
-    *txn.add_success()->mutable_request_range() = first_created(prefix_);
-    txn.add_failure()->mutable_request_range()->set_key(key_);
-    *txn.add_failure()->mutable_request_range() = first_created(prefix_);
-    client_->txn(txn, [self = shared_from_this()](absl::Status status, pb::TxnResponse& response) {
-      if (!status.ok()) return self->fail(std::move(status));
-      self->wait_for_turn(response);
+  void handle(const v3lockpb::LockRequest& request) {
+    compete({.goal = Candidate::Goal::lock, .name = request.name(), .lease = request.lease()}, [this] {
+      v3lockpb::LockResponse response;
+      response.set_key(candidate_->key());
+      answer(std::move(response), candidate_->header());
     });
   }
 
-  void wait_for_turn(pb::TxnResponse& response) {
-    revision_ = response.succeeded()
-                    ? response.header().revision()
-                    : response.responses(0).response_range().kvs(0).create_revision();
-    const auto& owner = response.responses(1).response_range().kvs();
-    if (owner.empty() || owner[0].create_revision() == revision_) return answer(response.header());
-    client_->wait_deletes(prefix_, revision_ - 1, [self = shared_from_this()](absl::Status status) {
-      if (!status.ok()) return self->release_and_fail(std::move(status));
-      self->check_key();
+  void handle(const v3lockpb::UnlockRequest& request) {
+    ask(client::op::erase(request.key()).request_delete_range(),
+        [this](const pb::DeleteRangeResponse& deleted) { answer(v3lockpb::UnlockResponse(), deleted.header()); });
+  }
+
+  void handle(const epb::CampaignRequest& request) {
+    compete({Candidate::Goal::lead, request.name(), request.lease(), request.value()}, [this, name = request.name()] {
+      epb::CampaignResponse response;
+      epb::LeaderKey& leader = *response.mutable_leader();
+      leader.set_name(name);
+      leader.set_key(candidate_->key());
+      leader.set_rev(candidate_->revision());
+      leader.set_lease(lease_);
+      answer(std::move(response), candidate_->header());
     });
   }
 
-  // The lease may have expired during the wait, which deletes the key.
-  void check_key() {
-    pb::RangeRequest request;
-    request.set_key(key_);
-    client_->range(request,
-                   [self = shared_from_this()](absl::Status status, pb::RangeResponse& response) {
-                     if (!status.ok()) return self->release_and_fail(std::move(status));
-                     if (response.kvs_size() == 0)
-                       return self->fail(make_status(absl::StatusCode::kUnknown,
-                                                     "mutex: session is expired"));
-                     self->answer(response.header());
-                   });
+  void handle(const epb::ProclaimRequest& request) {
+    if (!request.has_leader()) return fail(error(EtcdError::missing_leader_field));
+    with_lease(request.leader().lease(), [this, request] {
+      ask(client::proclamation(request.leader().key(), request.leader().rev(), lease_, request.value()),
+          [this](const pb::TxnResponse& txn) {
+            if (!txn.succeeded()) return fail(error(EtcdError::election_not_leader));
+            answer(epb::ProclaimResponse(), txn.header());
+          });
+    });
   }
 
-  void answer(const pb::ResponseHeader& header) {
-    v3lockpb::LockResponse response;
+  void handle(const epb::ResignRequest& request) {
+    if (!request.has_leader()) return fail(error(EtcdError::missing_leader_field));
+    ask(client::resignation(request.leader().key(), request.leader().rev()),
+        [this](const pb::TxnResponse& txn) { answer(epb::ResignResponse(), txn.header()); });
+  }
+
+  void handle(const epb::LeaderRequest& request) {
+    ask(client::first_created(request.name() + "/"), [this](const pb::RangeResponse& found) {
+      if (found.kvs_size() == 0) return fail(error(EtcdError::election_no_leader));
+      epb::LeaderResponse response;
+      *response.mutable_kv() = found.kvs(0);
+      answer(std::move(response), found.header());
+    });
+  }
+
+  void compete(Candidate::Request request, Task won) {
+    const int64_t lease = request.lease;
+    with_lease(lease, [this, request = std::move(request), won = std::move(won)]() mutable {
+      if (call_->cancelled()) return fail(absl::CancelledError());
+      request.lease = lease_;
+      candidate_.emplace(local_.client, local_.watcher, std::move(request), client::CallOptions(),
+                         [this, won = std::move(won)](const absl::Status& status) mutable {
+                           if (!status.ok()) return fail(status);
+                           won();
+                         });
+    });
+  }
+
+  // Sets lease_. For 0 it grants a lease, which nobody renews.
+  void with_lease(int64_t lease, Task next) {
+    lease_ = lease;
+    if (lease != 0) return next();
+    pb::LeaseGrantRequest request;
+    request.set_ttl(kSessionTtlSeconds);
+    ask(request, [this, next = std::move(next)](const pb::LeaseGrantResponse& granted) mutable {
+      lease_ = granted.id();
+      next();
+    });
+  }
+
+  // Passes the response to `next`, or answers with the error.
+  template <class Request, class Next>
+  void ask(const Request& request, Next next) {
+    steps_.call(request, [this, next = std::move(next)](const absl::Status& status,
+                                                        client::ResponseTo<Request>& response) mutable {
+      if (!status.ok()) return fail(status);
+      next(response);
+    });
+  }
+
+  template <class Response>
+  void answer(Response response, const pb::ResponseHeader& header) {
     *response.mutable_header() = header;
-    response.set_key(key_);
     rpc_.replies.answer(*call_, response);
+    destroy_later();
   }
-  void fail(absl::Status status) { rpc_.replies.answer(*call_, from_inner(std::move(status))); }
-  void release_and_fail(absl::Status status) {
-    client_->erase(key_, [self = shared_from_this(), status = std::move(status)](
-                             const absl::Status&, pb::DeleteRangeResponse&) { self->fail(status); });
+  void fail(const absl::Status& status) {
+    if (!call_->cancelled()) rpc_.replies.answer(*call_, from_library(status));
+    destroy_later();
   }
-  // The client has disconnected: remove its key from the queue. A transaction that was proposed but isn't applied yet
-  // can still create the key; then it stays until the lease ends, as in etcd.
-  void give_up() {
-    client_->cancel();
-    if (revision_ != 0)
-      client_->erase(key_, [self = shared_from_this()](const absl::Status&, pb::DeleteRangeResponse&) {});
+  // The client's methods are on the call stack.
+  void destroy_later() {
+    local_.transport.executor().post([self = std::move(self_)] {});
   }
 
   const Rpc& rpc_;
   const net::UnaryCallRef call_;
-  const std::shared_ptr<InnerClient> client_;  // shared with its current operation
-  const std::string prefix_;
-  int64_t lease_;
-  std::string key_;
-  int64_t revision_ = 0;  // create revision of the lock's key
+  CallersClient local_;
+  client::Steps steps_;
+  int64_t lease_ = 0;
+  std::optional<Candidate> candidate_;
+  std::shared_ptr<LockOrElectionCall> self_;
 };
 
-void unlock(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call,
-            const v3lockpb::UnlockRequest& request) {
-  auto client = std::make_shared<InnerClient>(server, *call);
-  client->erase(request.key(), [&rpc, call = std::move(call)](absl::Status status,
-                                                              pb::DeleteRangeResponse& deleted) {
-    if (!status.ok()) return rpc.replies.answer(*call, from_inner(std::move(status)));
-    v3lockpb::UnlockResponse response;
-    *response.mutable_header() = deleted.header();
-    rpc.replies.answer(*call, response);
-  });
+// Sends each leader of an election, and each value that it proclaims (ELC-04).
+class ObserverSession final : public net::StreamSession {
+ public:
+  ObserverSession(const net::GrpcServer& server, const Rpc& rpc, net::StreamCallRef call)
+      : call_(call), local_(server, *call) {
+    if (CallGate::requires_leader(*call)) ticket_ = rpc.leader.watch(std::move(call));
+  }
+
+  void on_message(std::string_view message) override {
+    if (observer_) return;
+    epb::LeaderRequest request;
+    if (const std::string_view why = parse_request(message, request); !why.empty())
+      return call_->finish(malformed_stream_message(why));
+    observer_.emplace(local_.client, local_.watcher, request.name());
+    read_next();
+  }
+  void on_half_close() override {}
+  void on_drained() override {
+    if (std::exchange(paused_, false)) read_next();
+  }
+
+ private:
+  void read_next() {
+    observer_->next(leader_, std::nullopt, [this](const absl::Status& status) {
+      if (!status.ok()) return call_->finish(absl::OkStatus());  // like etcd, whatever the reason
+      epb::LeaderResponse response;
+      *response.mutable_header() = leader_.header();
+      *response.mutable_kv() = std::move(*leader_.mutable_kvs(0));
+      call_->write(apply::serialize_small(response));
+      paused_ = call_->outbox_bytes() >= kObserverBytesMax;
+      if (!paused_) read_next();
+    });
+  }
+
+  const net::StreamCallRef call_;
+  CallersClient local_;
+  pb::RangeResponse leader_;
+  std::optional<client::AsyncObserver> observer_;
+  bool paused_ = false;
+  LeaderMonitor::Ticket ticket_;
+};
+
+template <class Request>
+void register_on_library(net::GrpcServer& server, const Rpc& rpc, std::string_view path) {
+  register_unary<Request>(
+      server, rpc, path, OnLearner::refused,
+      [&rpc, &server](net::UnaryCallRef call, auto request, const api::CallContext&) {
+        std::make_shared<LockOrElectionCall>(server, rpc, std::move(call))->start(*request);
+      },
+      User::anonymous);
 }
 
 }  // namespace
 
 void register_lock(net::GrpcServer& server, const Rpc& rpc) {
-  register_unary<v3lockpb::LockRequest>(
-      server, rpc, "/v3lockpb.Lock/Lock", OnLearner::refused,
-      [&rpc, &server](net::UnaryCallRef call, auto request, const api::CallContext&) {
-        std::make_shared<LockOperation>(server, rpc, std::move(call), *request)->run();
-      },
-      User::anonymous);
-  register_unary<v3lockpb::UnlockRequest>(
-      server, rpc, "/v3lockpb.Lock/Unlock", OnLearner::refused,
-      [&rpc, &server](net::UnaryCallRef call, auto request, const api::CallContext&) {
-        unlock(server, rpc, std::move(call), *request);
-      },
-      User::anonymous);
+  register_on_library<v3lockpb::LockRequest>(server, rpc, "/v3lockpb.Lock/Lock");
+  register_on_library<v3lockpb::UnlockRequest>(server, rpc, "/v3lockpb.Lock/Unlock");
+}
+
+void register_election(net::GrpcServer& server, const Rpc& rpc) {
+  register_on_library<epb::CampaignRequest>(server, rpc, "/v3electionpb.Election/Campaign");
+  register_on_library<epb::ProclaimRequest>(server, rpc, "/v3electionpb.Election/Proclaim");
+  register_on_library<epb::LeaderRequest>(server, rpc, "/v3electionpb.Election/Leader");
+  register_on_library<epb::ResignRequest>(server, rpc, "/v3electionpb.Election/Resign");
+  server.register_stream("/v3electionpb.Election/Observe", net::MethodKind::server_stream,
+                         [&rpc, &server](net::StreamCallRef call) -> std::unique_ptr<net::StreamSession> {
+                           const absl::Status status = rpc.gate.admit(*call, OnLearner::refused);
+                           if (status.ok()) return std::make_unique<ObserverSession>(server, rpc, std::move(call));
+                           call->finish(to_wire(status));
+                           return nullptr;
+                         });
 }
 
 }  // namespace holdfast::rpc
