@@ -1,5 +1,7 @@
 #include "apps/holdfastutl/data_dir.h"
 
+#include <poll.h>
+
 #include <algorithm>
 #include <optional>
 
@@ -13,27 +15,60 @@
 #include "membership/version.h"
 #include "startup/data_check.h"
 #include "wal/record.h"
+#include "wal/segments.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::utl {
 
-absl::StatusOr<std::unique_ptr<backend::Engine>> open_backend(Console& console, const DataDir& dir) {
-  auto present = console.files.exists(dir.backend());
-  if (!present.ok()) return present.status();
-  if (!*present)
-    return make_status(absl::StatusCode::kNotFound,
-                       fmt::format("{} is no data directory of holdfast: there is no {}", dir.path, dir.backend()));
-  return backend::open_lmdb_engine({.path = dir.backend()}, console.files, console.process, console.log);
-}
-
-absl::Status defragment(Console& console, const DataDir& dir) {
-  auto engine = open_backend(console, dir);
-  return engine.ok() ? (*engine)->defragment() : engine.status();
-}
-
 namespace {
 
 using backend::Bucket;
+
+constexpr int kLockPollMilliseconds = 50;
+
+// Repeats `attempt` while it returns Unavailable.
+template <class Attempt>
+auto when_unlocked(Console& console, Attempt attempt) {
+  const env::Instant end = console.clock.now() + console.lock_timeout;
+  while (true) {
+    auto result = attempt();
+    if (!absl::IsUnavailable(result.status())) return result;
+    if (console.lock_timeout.count() != 0 && console.clock.now() >= end) return result;
+    poll(nullptr, 0, kLockPollMilliseconds);
+  }
+}
+
+absl::StatusOr<std::unique_ptr<backend::Engine>> open_lmdb(Console& console, const backend::LmdbOptions& options) {
+  return when_unlocked(console,
+                       [&] { return backend::open_lmdb_engine(options, console.files, console.process, console.log); });
+}
+
+void remove_lock_files(Console& console, const std::string& lmdb) {
+  for (const char* suffix : {"-lock", ".guard"}) console.files.remove_all(lmdb + suffix).IgnoreError();
+}
+
+// Returns NotFound if the directory has no database at all.
+absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
+  const auto ours = console.files.exists(dir.backend());
+  if (!ours.ok()) return ours;
+  if (*ours) return false;
+  const auto theirs = console.files.exists(dir.etcd_database());
+  if (!theirs.ok() || *theirs) return theirs;
+  return absl::NotFoundError(fmt::format("{} is no data directory: there is no database in {}", dir.path, dir.snap()));
+}
+
+// Locks the newest file of the log, which a running etcd has locked and a starting one needs.
+absl::StatusOr<std::unique_ptr<env::File>> lock_log(Console& console, const DataDir& dir) {
+  const auto segments = wal::list_segments(console.files, console.log, dir.wal());
+  if (!segments.ok())
+    return failed_precondition(fmt::format("{}; use --wal-dir if the log is elsewhere", message(segments.status())));
+  auto file = console.files.open(dir.wal() + "/" + segments->back().text(), env::OpenMode::read_write);
+  const absl::Status locked = file.ok() ? (*file)->try_lock() : file.status();
+  if (absl::IsUnavailable(locked))
+    return absl::UnavailableError(fmt::format("{} is in use by another process", dir.path));
+  if (!locked.ok()) return locked;
+  return file;
+}
 
 absl::Status write_database(Console& console, backend::Engine::Reader& state, const std::string& path) {
   if (absl::Status s = console.files.remove_all(path); !s.ok()) return s;
@@ -47,6 +82,60 @@ absl::Status write_database(Console& console, backend::Engine::Reader& state, co
     written += n;
   }
   return (*file)->sync();
+}
+
+absl::Status write_database(Console& console, backend::Engine& engine, const std::string& path) {
+  const auto state = engine.make_reader();
+  state->begin();
+  absl::Status status = write_database(console, *state, path);
+  state->end();
+  if (!status.ok()) console.files.remove_all(path).IgnoreError();
+  return status;
+}
+
+// Writes the engine's state as etcd's database, atomically.
+absl::Status replace_etcd_database(Console& console, const DataDir& dir, backend::Engine& engine) {
+  // If this is interrupted, the next start of etcd or Holdfast deletes the file (DIR-03).
+  const std::string temporary = dir.etcd_database() + ".tmp-holdfast";
+  if (absl::Status s = write_database(console, engine, temporary); !s.ok()) return s;
+  if (absl::Status s = console.files.rename(temporary, dir.etcd_database()); !s.ok()) return s;
+  return console.files.sync_directory(dir.snap());
+}
+
+// Copies etcd's database into an engine whose files have no names. The log must be locked.
+absl::StatusOr<std::unique_ptr<backend::Engine>> copy_etcd_database(Console& console, const DataDir& dir) {
+  const auto source = open_database(console, dir.etcd_database());
+  if (!source.ok()) return source.status();
+  const std::string path = dir.etcd_database() + ".tmp-lmdb";
+  if (absl::Status s = console.files.remove_all(path); !s.ok()) return s;
+  auto engine = open_lmdb(console, {.path = path, .sync = backend::Sync::no});
+  const absl::Status status =
+      engine.ok() ? backend::import_bbolt(**source, **engine, [] { return false; }) : engine.status();
+  console.files.remove_all(path).IgnoreError();
+  remove_lock_files(console, path);
+  if (!status.ok()) return status;
+  return engine;
+}
+
+// The database of a directory. No member can start there while it exists.
+struct LockedDatabase {
+  std::unique_ptr<env::File> etcd_log;      // null in a directory of Holdfast
+  std::unique_ptr<backend::Engine> engine;  // for etcd, a copy
+};
+
+absl::StatusOr<LockedDatabase> lock_database(Console& console, const DataDir& dir) {
+  const auto is_etcd = belongs_to_etcd(console, dir);
+  if (!is_etcd.ok()) return is_etcd.status();
+  LockedDatabase database;
+  if (*is_etcd) {
+    auto log = when_unlocked(console, [&] { return lock_log(console, dir); });
+    if (!log.ok()) return log.status();
+    database.etcd_log = *std::move(log);
+  }
+  auto engine = *is_etcd ? copy_etcd_database(console, dir) : open_lmdb(console, {.path = dir.backend()});
+  if (!engine.ok()) return engine.status();
+  database.engine = *std::move(engine);
+  return database;
 }
 
 absl::StatusOr<membership::Cluster> read_members(backend::Engine::Reader& state, ClusterId id) {
@@ -88,15 +177,23 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
   return opened->wal->close();
 }
 
-absl::StatusOr<std::optional<membership::Version>> parse_target_version(const std::string& text) {
+absl::StatusOr<std::optional<membership::Version>> parse_target_version(const MigrateOptions& options) {
+  const std::string& text = options.target_version;
   if (text.empty()) return std::nullopt;
   const auto version = membership::parse_version_or_major_minor(text);
-  if (std::count(text.begin(), text.end(), '.') != 1 || !version)
+  if (std::count(text.begin(), text.end(), '.') != 1)
     return invalid_argument(fmt::format("wrong target version format, expected \"X.Y\", got \"{}\"", text));
+  if (!version) {
+    const std::string major = text.substr(0, text.find('.'));
+    const bool bad_major = major.empty() || major.find_first_not_of("0123456789") != std::string::npos;
+    return invalid_argument(
+        fmt::format("failed to parse target version: strconv.ParseInt: parsing \"{}\": invalid syntax",
+                    bad_major ? major : text.substr(major.size() + 1)));
+  }
   const membership::Version kOldest{3, 5, 0, {}};
   if (*version < kOldest)
     return invalid_argument(fmt::format("target version \"{}\" not supported. Minimal \"3.5\"", text));
-  if (membership::parse_version(membership::kEtcdVersion)->without_patch() < *version)
+  if (!options.force && membership::parse_version(membership::kEtcdVersion)->without_patch() < *version)
     return invalid_argument(fmt::format("target version \"{}\" is unknown. This program knows etcd up to {}", text,
                                         membership::kEtcdVersion));
   return version;
@@ -113,37 +210,114 @@ absl::Status set_storage_version(backend::Engine& engine, const membership::Vers
   });
 }
 
-}  // namespace
-
-absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const std::string& target_version) {
-  const auto version = parse_target_version(target_version);
-  if (!version.ok()) return version.status();
-  auto engine = open_backend(console, dir);
-  if (!engine.ok()) return engine.status();
-  if (*version)
-    if (absl::Status s = set_storage_version(**engine, **version); !s.ok()) return s;
-  auto state = (*engine)->make_reader();
-  state->begin();
+struct StoredState {
   raft::SnapshotMetadata at;
-  const backend::ConsistentIndex progress = backend::read_consistent_index(*state);
-  at.index = Index(progress.index);
-  at.term = Term(progress.term);
-  const std::string database = dir.snap() + "/db";
-  // If this is interrupted, the next start of etcd or Holdfast deletes the file (DIR-03).
-  const std::string temporary = database + ".tmp-holdfast";
-  absl::Status status = write_database(console, *state, temporary);
-  if (status.ok()) status = note_snapshot(console, dir, *state, at);
+  membership::Version version{3, 5, 0, {}};
+};
+
+StoredState read_stored_state(backend::Engine& engine) {
+  const auto reader = engine.make_reader();
+  reader->begin();
+  StoredState stored;
+  const backend::ConsistentIndex progress = backend::read_consistent_index(*reader);
+  stored.at.index = Index(progress.index);
+  stored.at.term = Term(progress.term);
+  if (std::string_view text; reader->get(Bucket::meta, backend::kStorageVersionKey, text))
+    stored.version = membership::parse_version(text).value_or(stored.version);
+  reader->end();
+  return stored;
+}
+
+absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine& engine) {
+  const raft::SnapshotMetadata at = read_stored_state(engine).at;
+  const auto state = engine.make_reader();
+  state->begin();
+  absl::Status status = note_snapshot(console, dir, *state, at);
   state->end();
-  state.reset();
-  if (!status.ok()) return status;
-  if (absl::Status s = console.files.rename(temporary, database); !s.ok()) return s;
-  if (absl::Status s = console.files.sync_directory(dir.snap()); !s.ok()) return s;
-  engine->reset();
-  const std::string kept = fmt::format("{}.kept-{:016x}", dir.backend(), at.index.value);
+  return status;
+}
+
+absl::Status set_backend_aside(Console& console, const DataDir& dir, Index applied) {
+  const std::string kept = fmt::format("{}.kept-{:016x}", dir.backend(), applied.value);
   if (absl::Status s = console.files.rename(dir.backend(), kept); !s.ok()) return s;
-  for (const char* suffix : {"-lock", ".guard"}) (void)console.files.remove_all(dir.backend() + suffix);
+  remove_lock_files(console, dir.backend());
   if (absl::Status s = console.files.sync_directory(dir.snap()); !s.ok()) return s;
   fmt::print("{} is etcd's now; holdfast's own file is kept as {}\n", dir.path, kept);
+  return absl::OkStatus();
+}
+
+absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabase database, Index applied) {
+  if (absl::Status s = note_snapshot(console, dir, *database.engine); !s.ok()) return s;
+  if (absl::Status s = replace_etcd_database(console, dir, *database.engine); !s.ok()) return s;
+  database.engine.reset();
+  return set_backend_aside(console, dir, applied);
+}
+
+// The log can't be opened while it is locked. The database is read again afterwards, because etcd may have run between.
+absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, LockedDatabase& database) {
+  database.etcd_log.reset();
+  if (absl::Status s = note_snapshot(console, dir, *database.engine); !s.ok()) return s;
+  database.engine.reset();
+  auto again = lock_database(console, dir);
+  if (again.ok()) database = *std::move(again);
+  return again.status();
+}
+
+// Checks for LMDB's magic number, which is 16 bytes into the file.
+bool is_lmdb(env::File& file) {
+  char magic[4] = {};
+  return file.read_at(16, magic, sizeof magic).ok() && std::string_view(magic, sizeof magic) == "\xDE\xC0\xEF\xBE";
+}
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<backend::BboltFile>> open_database(Console& console, const std::string& path) {
+  auto file = console.files.open(path, env::OpenMode::read);
+  if (absl::IsNotFound(file.status()) && path.ends_with("/db")) {
+    const std::string ours = path.substr(0, path.size() - 2) + "holdfast.lmdb";
+    if (console.files.exists(ours).value_or(false)) return open_database(console, ours);
+  }
+  if (file.ok() && is_lmdb(**file)) {
+    const auto engine = open_lmdb(console, {.path = path});
+    if (!engine.ok()) return engine.status();
+    const std::string copy = path + ".tmp-bbolt";
+    if (absl::Status s = write_database(console, **engine, copy); !s.ok()) return s;
+    file = console.files.open(copy, env::OpenMode::read);
+    console.files.remove(copy).IgnoreError();
+  }
+  if (!file.ok()) return file.status();
+  return backend::BboltFile::open(*std::move(file), path);
+}
+
+absl::Status defragment(Console& console, const DataDir& dir) {
+  const auto database = lock_database(console, dir);
+  if (!database.ok()) return database.status();
+  absl::Status status =
+      database->etcd_log ? replace_etcd_database(console, dir, *database->engine) : database->engine->defragment();
+  if (status.ok()) fmt::print(stderr, "finished defragmenting directory {}\n", dir.path);
+  return status;
+}
+
+absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const MigrateOptions& options) {
+  const auto target = parse_target_version(options);
+  if (!target.ok()) return target.status();
+  auto database = lock_database(console, dir);
+  if (!database.ok()) return database.status();
+  const StoredState stored = read_stored_state(*database->engine);
+  const membership::Version version = target->value_or(stored.version);
+  const bool is_etcd = database->etcd_log != nullptr;
+  const bool changes = version != stored.version;
+  if (is_etcd && stored.at.term == Term(0) && !options.force)
+    return failed_precondition("the database is older than etcd 3.5: start etcd 3.5 or Holdfast on it first");
+  absl::Status status;
+  if (is_etcd && version < stored.version) status = prepare_etcd_downgrade(console, dir, *database);
+  if (status.ok() && changes) status = set_storage_version(*database->engine, version);
+  if (status.ok() && changes && is_etcd) status = replace_etcd_database(console, dir, *database->engine);
+  if (status.ok() && !is_etcd) status = convert_to_etcd(console, dir, *std::move(database), stored.at.index);
+  if (!status.ok()) return status;
+  const char* changed = options.force ? "forcefully set storage version" : "updated storage version";
+  fmt::print(stderr, "{}\t{{\"storage-version\": \"{}\"}}\n", changes ? changed : "storage version up-to-date",
+             version.major_minor());
   return absl::OkStatus();
 }
 

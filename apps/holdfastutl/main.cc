@@ -20,13 +20,12 @@ using cli::Flag;
 
 struct Options {
   std::string format = "simple";
-  env::Duration lock_timeout = std::chrono::seconds(10);
+  utl::Console console;
   utl::DataDir dir;
   utl::RestoreOptions restore;  // only its flags, not `file` and `dir`
   uint64_t initial_map_bytes = 0;
   int64_t revision = 0;
-  std::string target_version;
-  bool force = false;
+  utl::MigrateOptions migrate;
 };
 
 // Ends the program if the status is an error.
@@ -81,8 +80,9 @@ Command snapshot_command(Options& options) {
            [&options](const Arguments& arguments) {
              options.restore.file = only_file(arguments, "snapshot restore");
              options.restore.dir = options.dir;
-             utl::Console console;
-             expect(utl::restore_snapshot(console, options.restore));
+             expect(utl::restore_snapshot(options.console, options.restore));
+             fmt::print(stderr, "added member {} of the new cluster {}\n", options.restore.name,
+                        options.restore.initial_cluster);
            }},
       {.usage = "status <filename>",
        .summary = "Check a snapshot and show its hash, revision, number of keys and size",
@@ -90,8 +90,7 @@ Command snapshot_command(Options& options) {
            [&options](const Arguments& arguments) {
              const std::string& file = only_file(arguments, "snapshot status");
              format_of(options);
-             utl::Console console;
-             print(options, utl::snapshot_status(console, file));
+             print(options, utl::snapshot_status(options.console, file));
            }},
   };
   return command;
@@ -99,13 +98,12 @@ Command snapshot_command(Options& options) {
 
 Command hash_command(Options& options) {
   return {.usage = "hashkv <filename>",
-          .summary = "Show the hash of the keys in a snapshot, to compare it with other members",
+          .summary = "Show the hash of the keys in a snapshot or database, to compare it with other members",
           .flags = {{"rev", &options.revision, "leave out later revisions; 0 means the newest"}},
           .run = [&options](const Arguments& arguments) {
             const std::string& file = only_file(arguments, "hashkv");
             format_of(options);
-            utl::Console console;
-            print(options, utl::hash_kv(console, file, options.revision));
+            print(options, utl::hash_kv(options.console, file, options.revision));
           }};
 }
 
@@ -118,28 +116,27 @@ Flag data_dir_flag(Options& options) {
 Command defrag_command(Options& options) {
   return {.usage = "defrag",
           .summary = "Return the unused space of a member's database to the file system",
-          .flags = {data_dir_flag(options)},
-          .run = [&options](const Arguments&) {
-            utl::Console console;
-            expect(utl::defragment(console, options.dir));
-          }};
+          .flags = {data_dir_flag(options),
+                    {"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log, if it is elsewhere"}},
+          .run = [&options](const Arguments&) { expect(utl::defragment(options.console, options.dir)); }};
 }
 
 Command migrate_command(Options& options) {
-  return {.usage = "migrate",
-          .summary = "Convert a data directory back to etcd's format",
-          .description =
-              "Convert a data directory back to etcd's format, so that etcd can start on it. The other direction "
-              "needs no\ncommand: Holdfast converts etcd's directories when it starts.",
-          .flags = {data_dir_flag(options),
-                    {"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log, if it is elsewhere"},
-                    {"target-version", &options.target_version,
-                     "version of etcd that will start there, as `X.Y`; the default is the cluster's"},
-                    {"force", &options.force, "has no effect; scripts pass it to etcdutl"}},
-          .run = [&options](const Arguments&) {
-            utl::Console console;
-            expect(utl::migrate_to_etcd(console, options.dir, options.target_version));
-          }};
+  return {
+      .usage = "migrate",
+      .summary = "Convert a data directory back to etcd's format",
+      .description =
+          "Convert a data directory back to etcd's format, so that etcd can start on it. The other direction "
+          "needs no\ncommand: Holdfast converts etcd's directories when it starts. In a directory of etcd, only "
+          "the\nstorage version changes.",
+      .flags = {data_dir_flag(options),
+                {"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log, if it is elsewhere"},
+                {"target-version", &options.migrate.target_version,
+                 "version of etcd that will start there, as `X.Y`; the default is the cluster's"},
+                {"force", &options.migrate.force, "write the version even if it is unknown, or the data is too old"}},
+      .run = [&options](const Arguments&) {
+        expect(utl::migrate_to_etcd(options.console, options.dir, options.migrate));
+      }};
 }
 
 Command check_command(Options& options) {
@@ -151,8 +148,7 @@ Command check_command(Options& options) {
           .flags = {{"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log, if it is elsewhere"}},
           .run = [&options](const Arguments& arguments) {
             options.dir.path = only_file(arguments, "check");
-            utl::Console console;
-            expect(utl::check(console, options.dir));
+            expect(utl::check(options.console, options.dir));
           }};
 }
 
@@ -178,7 +174,8 @@ int main(int argc, char** argv) {
   program.root = {
       .usage = name,
       .summary = "Work on the data directories and snapshots of members that don't run",
-      .family_flags = {format, {"timeout", &options.lock_timeout, "has no effect; scripts pass it to etcdutl"}},
+      .family_flags = {format,
+                       {"timeout", &options.console.lock_timeout, "time to wait for the member to stop; 0: no limit"}},
       .commands = {snapshot_command(options), hash_command(options), defrag_command(options), migrate_command(options),
                    check_command(options), version_command(name), cli::completion_command(name)}};
   return cli::run(program, {argv + 1, argv + argc});

@@ -44,12 +44,6 @@ std::optional<std::string_view> key_of(std::string_view record) {
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<backend::BboltFile>> open_database(Console& console, const std::string& path) {
-  auto file = console.files.open(path, env::OpenMode::read);
-  if (!file.ok()) return file.status();
-  return backend::BboltFile::open(*std::move(file), path);
-}
-
 absl::StatusOr<StoredRecord> parse_stored_record(std::string_view stored_key, std::string_view value) {
   StoredRecord record;
   const auto key = key_of(value);
@@ -235,11 +229,11 @@ std::string numbers(std::string_view bytes) {
 }
 
 absl::Status check_digest(Console& console, const RestoreOptions& options) {
+  if (options.skip_hash_check) return absl::OkStatus();
   auto file = console.files.open(options.file, env::OpenMode::read);
   if (!file.ok()) return file.status();
   auto size = (*file)->size();
   if (!size.ok()) return size.status();
-  if (options.skip_hash_check) return absl::OkStatus();
   if (*size % kSectorBytes != kDigestBytes) return failed("snapshot missing hash but --skip-hash-check=false");
   std::string noted(kDigestBytes, '\0');
   auto n = (*file)->read_at(*size - kDigestBytes, noted.data(), noted.size());

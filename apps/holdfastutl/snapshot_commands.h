@@ -19,8 +19,6 @@ namespace holdfast::utl {
 
 // Reads the records in the bucket `key` of a bbolt file, in order of revision.
 
-absl::StatusOr<std::unique_ptr<backend::BboltFile>> open_database(Console& console, const std::string& path);
-
 struct StoredRecord {
   backend::RevisionKey at;
   std::string_view key;    // the user's key

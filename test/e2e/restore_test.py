@@ -104,7 +104,7 @@ class Restore(unittest.TestCase):
         cluster.members[2].kill()
         cluster.leader(cluster.members[:2])
         cluster.members[0].put("while", "away")
-        refused = run(UTL, "defrag", "--data-dir", cluster.members[0].data_dir)
+        refused = run(UTL, "defrag", "--timeout=1ms", "--data-dir", cluster.members[0].data_dir)
         self.assertEqual(refused.returncode, 1)
         self.assertIn("in use", refused.stderr)
         self.assertEqual(run(UTL, "defrag", "--data-dir", cluster.members[2].data_dir).returncode, 0)
@@ -171,6 +171,49 @@ class Restore(unittest.TestCase):
         for form in ("protobuf", "unknown"):
             ours, theirs = (run(tool, "snapshot", "status", path, "-w", form) for tool in (UTL, ETCDUTL))
             self.assertEqual((ours.returncode, ours.stderr), (theirs.returncode, theirs.stderr))
+
+    def filled(self, binary):
+        """Returns a running server with free pages in its database, its data directory, and the hash of its keys."""
+        server = harness.Server(binary).start()
+        self.addCleanup(server.close)
+        for value in ("x" * 1_000_000, "small"):
+            server.etcdctl("put", "key", stdin=value)
+        server.etcdctl("compact", "--physical", "3")
+        return server, os.path.join(server.folder, "data"), server.json("endpoint", "hashkv")[0]["HashKV"]["hash"]
+
+    # UTL-01 UTL-02 UTL-08
+    @unittest.skipUnless(ETCD, harness.NO_ETCD.format("3.7"))
+    def test_defrag_and_migrate_in_a_directory_of_etcd(self):
+        server, data, hashed = self.filled(ETCD)
+        database = os.path.join(data, "member", "snap", "db")
+        self.assertGreater(os.path.getsize(database), 1_000_000)
+        waiting = subprocess.Popen([UTL, "defrag", "--timeout=60s", "--data-dir", data])
+        self.assertIn("in use", run(UTL, "defrag", "--timeout=100ms", "--data-dir", data).stderr)
+        server.process.terminate()
+        self.assertEqual(waiting.wait(), 0)
+        server.process.wait(60)
+        self.assertLess(os.path.getsize(database), 500_000)
+        self.assertEqual(os.listdir(os.path.dirname(database)), ["db"])
+        for flags, code, stored in ((["3.6"], 0, "3.6.0"), (["3.8"], 128, "3.6.0"), (["3.8", "--force"], 0, "3.8.0"),
+                                    (["3.7"], 0, "3.7.0")):
+            result = run(UTL, "migrate", "--data-dir", data, "--target-version", *flags)
+            self.assertEqual(result.returncode, code, result.stderr)
+            self.assertEqual(json.loads(run(UTL, "snapshot", "status", database, "-w", "json").stdout)["version"], stored)
+        server.start()
+        self.assertEqual(server.json("endpoint", "hashkv")[0]["HashKV"]["hash"], hashed)
+
+    # UTL-04 UTL-07: scripts that name etcd's file work as well.
+    def test_hash_and_restore_from_the_database_of_holdfast(self):
+        server, data, hashed = self.filled(harness.HOLDFAST)
+        server.process.terminate()
+        server.process.wait(60)
+        os.rename(data, data + ".old")
+        for name in ("holdfast.lmdb", "db"):
+            database = os.path.join(data + ".old", "member", "snap", name)
+            self.assertEqual(json.loads(run(UTL, "hashkv", database, "-w", "json").stdout)["hash"], hashed)
+        result = run(UTL, "snapshot", "restore", database, "--skip-hash-check", "--data-dir", data)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertEqual(server.start().pairs(), {"key": "small"})
 
     def test_check_finds_damage_and_changes_nothing(self):
         server = harness.Server(harness.HOLDFAST).start()

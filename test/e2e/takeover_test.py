@@ -242,7 +242,7 @@ class AndBack(unittest.TestCase):
         everything = server.everything()
         status = server.json("endpoint", "status")[0]["Status"]["header"]
         data = os.path.join(server.folder, "data")
-        refused = subprocess.run([UTL, "migrate", "--data-dir", data], capture_output=True, text=True)
+        refused = subprocess.run([UTL, "migrate", "--timeout=1ms", "--data-dir", data], capture_output=True, text=True)
         self.assertEqual(refused.returncode, 1)
         self.assertIn("in use", refused.stderr)
         server.process.terminate()
