@@ -1,5 +1,6 @@
 #include <iostream>
 #include <memory>
+#include <sstream>
 
 #include "absl/strings/ascii.h"
 #include "apps/holdfastctl/ctl_commands.h"
@@ -67,8 +68,9 @@ std::string ask_new_password(const std::string& user) {
 
 std::string new_password(const UserOptions& options, const std::string& user) {
   if (options.interactive) return ask_new_password(user);
-  std::string password;
-  std::cin >> password;
+  std::string line, password;
+  std::getline(std::cin, line);
+  std::istringstream(line) >> password;  // the first word, which may be missing
   return password;
 }
 

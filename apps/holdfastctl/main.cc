@@ -42,6 +42,13 @@ int main(int argc, char** argv) {
                    ctl::options_command(session),
                    cli::completion_command(session.program())};
   root.commands.back().group = ctl::kUtilityGroup;
+  for (cli::Command& command : root.commands) {
+    if (command.group != ctl::kKeyValueGroup || !command.run) continue;
+    command.run = [&session, run = std::move(command.run)](const cli::Arguments& arguments) {
+      session.spread_load();
+      run(arguments);
+    };
+  }
   session.set_flags(cli::flags_of({&root}));
   return cli::run(program, {argv + 1, argv + argc});
 }

@@ -9,6 +9,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <random>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_replace.h"
@@ -235,7 +236,9 @@ client::Options Session::client_options() {
 client::Client& Session::client() {
   if (!client_) {
     format();  // a wrong one must be found before anything is sent
-    client_ = std::make_unique<client::Client>(client_options());
+    client::Options settings = client_options();
+    if (spread_load_) std::shuffle(settings.endpoints.begin(), settings.endpoints.end(), std::random_device());
+    client_ = std::make_unique<client::Client>(std::move(settings));
     if (!client_->status().ok()) fail(client_->status(), cli::kExitBadArguments);
   }
   return *client_;

@@ -58,6 +58,8 @@ class Session {
   bool is_set(std::string_view flag);
   client::Options client_options();
   client::Client& client();
+  // Makes client() begin with a random endpoint, so that many short processes don't all load the first member.
+  void spread_load() { spread_load_ = true; }
   // The limits of a short call: --command-timeout.
   client::CallOptions short_call() { return {.timeout = options().command_timeout}; }
   // Returns the endpoints as the user gave them, or the client URLs of all members.
@@ -98,6 +100,7 @@ class Session {
   GlobalOptions options_;
   cli::Flags flags_;
   bool environment_read_ = false;
+  bool spread_load_ = false;
   std::unique_ptr<client::Client> client_;
 };
 

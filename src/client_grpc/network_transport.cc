@@ -1,6 +1,7 @@
 #include "client_grpc/network_transport.h"
 
 #include <algorithm>
+#include <cctype>
 #include <charconv>
 #include <chrono>
 #include <utility>
@@ -14,6 +15,8 @@ namespace {
 
 // Servers disconnect clients that ping more often (grpc-go's internal.KeepaliveMinPingTime).
 constexpr env::Duration kShortestKeepAlive = std::chrono::seconds(10);
+// For a dial timeout of 0, which means none to etcd's clients. grpc-go then gives an attempt this long.
+constexpr env::Duration kUnsetDialTimeout = std::chrono::seconds(20);
 
 absl::Status unusable_endpoint(const std::string& endpoint) {
   return invalid_argument(fmt::format("endpoint \"{}\" isn't host:port", endpoint));
@@ -106,8 +109,11 @@ absl::StatusOr<net::GrpcClientOptions> parse_endpoint(const std::string& endpoin
   if (is_unix) {
     if (rest.empty()) return unusable_endpoint(endpoint);
     client.unix_path = rest;
-    client.authority = "localhost";
     const std::string file = rest.substr(rest.rfind('/') + 1);
+    const auto is_plain = [](unsigned char c) {
+      return std::isalnum(c) || c == ':' || c == '.' || c == '-' || c == '_';
+    };
+    client.authority = !file.empty() && std::all_of(file.begin(), file.end(), is_plain) ? file : "localhost";
     server_name = file.substr(0, file.rfind(':'));
   } else {
     if (const size_t slash = rest.find('/'); slash != std::string::npos) rest.resize(slash);
@@ -126,7 +132,7 @@ absl::StatusOr<net::GrpcClientOptions> parse_endpoint(const std::string& endpoin
     client.tls = tls_options(options.tls.value_or(TlsOptions()));
     if (client.tls->server_name.empty()) client.tls->server_name = server_name;
   }
-  client.connect_timeout = options.dial_timeout;
+  client.connect_timeout = options.dial_timeout.count() > 0 ? options.dial_timeout : kUnsetDialTimeout;
   if (options.keep_alive_time.count() > 0) {
     client.ping_after_idle = std::max<env::Duration>(options.keep_alive_time, kShortestKeepAlive);
     client.ping_timeout = options.keep_alive_timeout;

@@ -29,7 +29,8 @@ TEST(Endpoint, HostsAndUrls) {
   EXPECT_EQ(endpoint("unix:///run/etcd.sock:1").unix_path, "/run/etcd.sock:1");
   EXPECT_EQ(endpoint("unix://localhost:m1").unix_path, "localhost:m1");
   EXPECT_EQ(endpoint("unix:relative").unix_path, "relative");
-  EXPECT_EQ(endpoint("unix:relative").authority, "localhost");
+  EXPECT_EQ(endpoint("unix:///run/m:1").authority, "m:1");
+  EXPECT_EQ(endpoint("unix:no host").authority, "localhost");
   for (const char* bad : {"", "host", ":2379", "http://host", "http://:1", "host:port", "host:99999", "unix://"})
     EXPECT_FALSE(parse_endpoint(bad, {}).ok()) << bad;
 }

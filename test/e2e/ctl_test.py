@@ -6,6 +6,7 @@ which are in the same file.
 
 The file looks like a terminal. A command begins with "$ "; after "$~ ", all numbers count as equal. "< " precedes the
 command's input, "! " the first error on standard error, "= " the exit code unless it is 0."""
+import contextlib
 import os
 import re
 import shlex
@@ -192,6 +193,37 @@ class LongCommands(unittest.TestCase):
         output = subprocess.run([PROGRAM, "__complete", "--endpoints", self.server.url, "get", "complete/"],
                                 capture_output=True, text=True).stdout
         self.assertEqual(output, "complete/a:b\n:4\n")
+
+    def test_an_empty_line_is_an_empty_password(self):  # CMD-21
+        process = self.start("user", "add", "empty", "--interactive=false")
+        process.stdin.write("\n")
+        process.stdin.flush()
+        self.assertEqual(process.wait(60), 0)
+
+    def test_a_dial_timeout_of_zero_is_none(self):  # CTL-01
+        subprocess.run([PROGRAM, f"--endpoints=localhost:{self.server.client_port}", "--dial-timeout=0s",
+                        "--command-timeout=30s", "get", "missing"], check=True)
+
+    def test_short_commands_use_all_endpoints(self):
+        other = harness.Server(harness.HOLDFAST).start()
+        self.addCleanup(other.close)
+        self.run_now("put", "only-there", "v", server=other)
+        get = [PROGRAM, f"--endpoints={self.server.url},{other.url}", "--command-timeout=30s", "get", "only-there"]
+        self.assertEqual({subprocess.check_output(get) for _ in range(40)}, {b"", b"only-there\nv\n"})
+
+    def test_long_work_shows_progress_on_a_terminal_only(self):
+        snapshot = ["snapshot", "save", os.path.join(self.server.folder, "saved")]
+        for command, progress in ((["defrag"], r"\(1 of 1\)"), (snapshot, r"B of \d")):
+            self.assertNotRegex(self.run_now(*command)[1], progress)
+            screen, terminal = os.openpty()
+            self.addCleanup(os.close, screen)
+            subprocess.run([PROGRAM, "--endpoints", self.server.url, *command], stdout=terminal, stderr=terminal, check=True)
+            os.close(terminal)
+            shown = b""
+            with contextlib.suppress(OSError):  # the end of a terminal's output
+                while piece := os.read(screen, 4096):
+                    shown += piece
+            self.assertRegex(shown.decode(), progress)
 
     def test_an_unreachable_member_is_explained(self):  # CTL-05
         result = subprocess.run([PROGRAM, "--endpoints=127.0.0.1:1", "--command-timeout=100ms", "get", "a"],
