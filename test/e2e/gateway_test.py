@@ -229,6 +229,48 @@ class BesideEtcd(unittest.TestCase):
             self.assertEqual(answers[-1][1][0]["leader"]["key"], b64("o/33"))
             self.assertEqual(observer.line()["result"]["kv"]["value"], b64("c"))
 
+    def own_server(self):
+        server = harness.Server(harness.HOLDFAST).start()
+        self.addCleanup(server.close)
+        return server, Gateway(server)
+
+    def test_a_client_that_leaves_stops_waiting(self):  # LCK-01 ELC-01
+        _, gateway = self.own_server()
+        gateway.ask("/v3/lease/grant", {"TTL": "1000", "ID": "-17"})
+        self.assertEqual(gateway.ask("/v3/lock/lock", {"name": b64("w"), "lease": "-17"})[1][0]["key"], b64("w/-11"))
+        watchers = "\netcd_debugging_mvcc_watcher_total {}\n"
+        for path in ("/v3/lock/lock", "/v3/election/campaign"):
+            waiting = Stream(gateway, path)
+            waiting.send({"name": b64("w")})
+            waiting.finish()
+            self.until(lambda: watchers.format(1) in gateway.request("/metrics", None, "GET")[1])
+            waiting.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            waiting.close()
+            self.until(lambda: watchers.format(0) in gateway.request("/metrics", None, "GET")[1])
+            self.until(lambda: gateway.ask("/v3/kv/range", {"key": b64("w/"), "range_end": b64("w0")})[1][0]["count"] == "1")
+
+    def test_a_slow_observer_misses_no_value(self):  # ELC-04
+        _, gateway = self.own_server()
+        gateway.ask("/v3/lease/grant", {"TTL": "1000", "ID": "1"})
+        _, (won,) = gateway.ask("/v3/election/campaign", {"name": b64("s"), "lease": "1"})
+        observer = Stream(gateway, "/v3/election/observe")
+        self.addCleanup(observer.close)
+        observer.send({"name": b64("s")})
+        observer.finish()
+        observer.line()
+        for _ in range(30):
+            gateway.ask("/v3/election/proclaim", {"leader": won["leader"], "value": b64("x" * 300_000)})
+        self.assertEqual([int(observer.line()["result"]["kv"]["version"]) for _ in range(30)], list(range(2, 32)))
+
+    @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
+    def test_locks_have_the_permissions_of_the_caller(self):  # ELC-06
+        server, gateway = self.own_server()
+        server.etcdctl("user", "add", "guest:pw")
+        server.enable_auth()
+        for user, expected in (("guest", "permission denied"), ("root", '"key"')):
+            token = gateway.ask("/v3/auth/authenticate", {"name": user, "password": "pw"})[1][0]["token"]
+            self.assertIn(expected, gateway.request("/v3/lock/lock", json.dumps({"name": b64("p")}), Authorization=token)[1])
+
     def until(self, condition):
         for _ in range(400):
             if condition():
