@@ -2,7 +2,7 @@
 """Builds the etcd programs that tests and benchmarks compare Holdfast with, and prints their folder, build/etcd-VERSION.
 
     tools/reference_etcd.py            the release that test/etcd-programs/go.mod requires: etcd, etcdctl, etcdutl, and
-                                       random-raft-transcripts, which runs etcd's raft
+                                       random-raft-transcripts, which runs etcd's raft, and clientv3-bench
     tools/reference_etcd.py 3.6.14     any other release since 3.5: the server alone
 
 The sources are etcd's published Go modules. The exit code is 77 if Go or the modules are not available, 1 if a build fails.

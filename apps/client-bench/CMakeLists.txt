@@ -1,0 +1,1 @@
+holdfast_app(client-bench SOURCES main.cc DEPENDS client_grpc)
