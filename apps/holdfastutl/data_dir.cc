@@ -51,9 +51,12 @@ void remove_lock_files(Console& console, const std::string& lmdb) {
 absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
   const auto ours = console.files.exists(dir.backend());
   if (!ours.ok()) return ours;
-  if (*ours) return false;
   const auto theirs = console.files.exists(dir.etcd_database());
-  if (!theirs.ok() || *theirs) return theirs;
+  if (!theirs.ok()) return theirs;
+  if (*ours != *theirs) return *theirs;
+  if (*ours)
+    return failed_precondition(fmt::format(
+        "{} has databases of both etcd and Holdfast; start holdfast there once, which finds the valid one", dir.path));
   return absl::NotFoundError(fmt::format("{} is no data directory: there is no database in {}", dir.path, dir.snap()));
 }
 

@@ -199,6 +199,9 @@ class Restore(unittest.TestCase):
             result = run(UTL, "migrate", "--data-dir", data, "--target-version", *flags)
             self.assertEqual(result.returncode, code, result.stderr)
             self.assertEqual(json.loads(run(UTL, "snapshot", "status", database, "-w", "json").stdout)["version"], stored)
+        # An interrupted takeover leaves an empty database of Holdfast, which mustn't replace etcd's.
+        write(os.path.join(os.path.dirname(database), "holdfast.lmdb"), b"")
+        self.assertIn("both etcd and Holdfast", run(UTL, "migrate", "--data-dir", data).stderr)
         server.start()
         self.assertEqual(server.json("endpoint", "hashkv")[0]["HashKV"]["hash"], hashed)
 
