@@ -30,7 +30,7 @@ if(HOLDFAST_BUILD_TESTS)
 endif()
 
 # The dependency order of the house: a library may use only what stands before it.
-set(HOLDFAST_LIBRARIES base env json raft lease auth membership wal backend mvcc api apply client startup
+set(HOLDFAST_LIBRARIES base env json raft lease auth membership wal backend mvcc api apply client startup recovery
                        consensus server net os client_grpc rpc peer config cli sim)
 
 if(EXISTS ${CMAKE_SOURCE_DIR}/proto/CMakeLists.txt AND NOT HOLDFAST_ONLY)

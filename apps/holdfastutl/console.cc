@@ -3,7 +3,9 @@
 #include <cstdio>
 #include <utility>
 
+#include "base/errors.h"
 #include "base/log.h"
+#include "cli/command_tree.h"
 #include "cli/table.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
@@ -49,6 +51,12 @@ std::string render(Format format, const std::vector<Value>& values) {
   if (format == Format::fields) return lines;
   if (format == Format::simple) return fmt::format("{}\n", fmt::join(parts, ", "));
   return fmt::format("{{{}}}\n", fmt::join(parts, ","));
+}
+
+void expect(const absl::Status& status) {
+  if (status.ok()) return;
+  const int code = absl::IsInvalidArgument(status) ? cli::kExitBadArguments : cli::kExitError;
+  throw cli::Exit{code, std::string(message(status)), ""};
 }
 
 void Warnings::write(LogLevel, std::string_view text, const std::vector<LogField>& fields, const char*, int) {

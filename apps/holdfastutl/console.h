@@ -34,6 +34,9 @@ Value number(std::string name, std::string json_name, std::string field_name, in
 // The result ends with a newline.
 std::string render(Format format, const std::vector<Value>& values);
 
+// Ends the program if the status is an error, by throwing cli::Exit.
+void expect(const absl::Status& status);
+
 class Warnings : public Logger {
  public:
   void write(LogLevel level, std::string_view text, const std::vector<LogField>& fields, const char* file,

@@ -5,6 +5,7 @@
 
 #include "apps/holdfastutl/console.h"
 #include "apps/holdfastutl/data_dir.h"
+#include "apps/holdfastutl/recover_command.h"
 #include "apps/holdfastutl/snapshot_commands.h"
 #include "base/errors.h"
 #include "cli/command_tree.h"
@@ -17,6 +18,7 @@ using namespace holdfast;
 using cli::Arguments;
 using cli::Command;
 using cli::Flag;
+using utl::expect;
 
 struct Options {
   std::string format = "simple";
@@ -27,13 +29,6 @@ struct Options {
   int64_t revision = 0;
   utl::MigrateOptions migrate;
 };
-
-// Ends the program if the status is an error.
-void expect(const absl::Status& status) {
-  if (status.ok()) return;
-  const int code = absl::IsInvalidArgument(status) ? cli::kExitBadArguments : cli::kExitError;
-  throw cli::Exit{code, std::string(message(status)), ""};
-}
 
 const std::string& only_file(const Arguments& arguments, std::string_view command) {
   if (arguments.size() != 1) expect(invalid_argument(fmt::format("{} requires exactly one argument", command)));
@@ -177,6 +172,7 @@ int main(int argc, char** argv) {
       .family_flags = {format,
                        {"timeout", &options.console.lock_timeout, "time to wait for the member to stop; 0: no limit"}},
       .commands = {snapshot_command(options), hash_command(options), defrag_command(options), migrate_command(options),
-                   check_command(options), version_command(name), cli::completion_command(name)}};
+                   check_command(options), utl::recover_command(), version_command(name),
+                   cli::completion_command(name)}};
   return cli::run(program, {argv + 1, argv + argc});
 }

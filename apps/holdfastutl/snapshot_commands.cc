@@ -18,14 +18,11 @@
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
-#include "membership/cluster.h"
 #include "membership/initial_cluster.h"
-#include "membership/v2_store.h"
 #include "mvcc/key_value.h"
 #include "os/system_name_resolver.h"
-#include "raft/raftpb.h"
+#include "recovery/new_cluster.h"
 #include "startup/cluster_finder.h"
-#include "wal/snap_file.h"
 
 namespace holdfast::utl {
 
@@ -279,94 +276,19 @@ absl::Status check_target(Console& console, const startup::MemberConfig& config)
   return absl::OkStatus();
 }
 
-// --- the new cluster ---
-
-struct Founding {
-  wal::Metadata self;
-  membership::Cluster cluster;
-  membership::RecordChanges records;  // member records
-  std::vector<raft::Entry> entries;   // one per member, all committed
-  raft::SnapshotMetadata at;          // index and term of the last entry
-};
-
-absl::StatusOr<Founding> found(const startup::MemberConfig& config) {
-  auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
-  if (!members.ok()) return members.status();
-  std::vector<MemberId> ids;
-  for (const membership::Member& member : *members) ids.push_back(member.id);
-  Founding founding;
-  founding.self.cluster_id = membership::cluster_id(ids);
-  founding.cluster = *membership::Cluster::from_records(founding.self.cluster_id, {});
-  for (const membership::Member& member : *members) {
-    if (member.name == config.name) founding.self.node_id = member.id;
-    founding.cluster.add(member, founding.records);
-  }
-  founding.at.term = Term(1);
-  for (const raft::Peer& peer : membership::bootstrap_peers(*members)) {
-    founding.at.index = Index(founding.at.index.value + 1);
-    founding.entries.push_back(
-        {.term = founding.at.term,
-         .index = founding.at.index,
-         .type = raft::EntryType::conf_change,
-         .data = SharedBytes(raft::encoded(raft::ConfChange{.node_id = peer.id, .context = peer.context}))});
-  }
-  founding.at.conf_state = founding.cluster.conf_state();
-  return founding;
-}
-
-absl::Status write_log(Console& console, const startup::MemberConfig& config, const Founding& founding) {
-  if (absl::Status s = console.files.create_directories(config.wal_path()); !s.ok()) return s;
-  auto log = wal::Wal::create(console.wal_world(), {}, config.wal_path(), wal::encode(founding.self));
-  if (!log.ok()) return log.status();
-  const raft::HardState state{founding.at.term, founding.at.conf_state.voters.front(), founding.at.index};
-  if (absl::Status s = (*log)->save(state, founding.entries); !s.ok()) return s;
-  wal::Snapshotter snapshotter(console.wal_world(), config.snap_dir());
-  const raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(founding.cluster)), founding.at};
-  if (absl::Status s = snapshotter.save_snap(snapshot); !s.ok()) return s;
-  if (absl::Status s = (*log)->save_snapshot({founding.at.index, founding.at.term, founding.at.conf_state}); !s.ok())
-    return s;
-  return (*log)->close();
-}
-
-// --- its state ---
-
-void be64(std::string& bytes, uint64_t value) { wire::append_be64(bytes, value); }
-
-std::vector<std::string> keys_of(backend::Engine::Reader& state, Bucket bucket) {
-  std::vector<std::string> keys;
-  state.scan(bucket, {}, {}, [&](std::string_view key, std::string_view) {
-    keys.emplace_back(key);
-    return true;
-  });
-  return keys;
-}
-
-struct Found {
-  std::vector<std::string> members, removed;
-  int64_t last_revision = 0;
-};
-
-Found look_at(backend::Engine& engine) {
+Revision last_stored_revision(backend::Engine& engine) {
   auto state = engine.make_reader();
   state->begin();
-  Found found{keys_of(*state, Bucket::members), keys_of(*state, Bucket::members_removed)};
+  backend::RevisionKey last;
   state->scan_back(Bucket::key, {}, [&](std::string_view key, std::string_view) {
-    backend::RevisionKey at;
-    if (backend::parse_revision_key(key, at)) found.last_revision = at.revision.main;
+    if (!backend::parse_revision_key(key, last)) last = {};
     return false;
   });
   state->end();
-  return found;
+  return Revision(last.revision.main);
 }
 
-void raise_revision(backend::Engine::Writer& writer, int64_t to) {
-  const backend::RevisionKeyBytes at(backend::RevisionPair{to, 0});
-  writer.put(Bucket::key, at, "");
-  writer.put(Bucket::meta, backend::kScheduledCompactKey, at);
-}
-
-absl::Status write_backend(Console& console, const startup::MemberConfig& config, const RestoreOptions& options,
-                           const Founding& founding) {
+absl::Status write_member(Console& console, const startup::MemberConfig& config, const RestoreOptions& options) {
   auto source = open_database(console, options.file);
   if (!source.ok()) return source.status();
   if (absl::Status s = console.files.create_directories(config.snap_dir()); !s.ok()) return s;
@@ -375,24 +297,9 @@ absl::Status write_backend(Console& console, const startup::MemberConfig& config
                                           console.process, console.log);
   if (!engine.ok()) return engine.status();
   if (absl::Status s = backend::import_bbolt(**source, **engine, [] { return false; }); !s.ok()) return s;
-  const Found before = look_at(**engine);
-  absl::Status changed = (*engine)->commit([&](backend::Engine::Writer& writer) {
-    for (const std::string& key : before.members) writer.erase(Bucket::members, key);
-    for (const std::string& key : before.removed) writer.erase(Bucket::members_removed, key);
-    for (const membership::RecordChange& record : founding.records)
-      writer.put(Bucket::members, record.key, record.value.value_or(""));
-    std::string index, term;
-    be64(index, founding.at.index.value);
-    be64(term, founding.at.term.value);
-    writer.put(Bucket::meta, backend::kConsistentIndexKey, index);
-    writer.put(Bucket::meta, backend::kTermKey, term);
-    if (options.bump_revision > 0)
-      raise_revision(writer, before.last_revision + static_cast<int64_t>(options.bump_revision));
-  });
-  if (!changed.ok()) return changed;
-  if (absl::Status s = (*engine)->sync(); !s.ok()) return s;
-  engine->reset();
-  return console.files.sync_directory(config.snap_dir());
+  const auto bump = static_cast<int64_t>(options.bump_revision);
+  return recovery::create_cluster(console.wal_world(), config, **engine,
+                                  bump > 0 ? last_stored_revision(**engine) + bump : Revision(0));
 }
 
 }  // namespace
@@ -405,13 +312,14 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   if (options.dir.path.empty()) options.dir.path = options.name + ".etcd";
   auto config = founding_config(options);
   if (!config.ok()) return config.status();
-  auto founding = found(*config);
-  if (!founding.ok()) return founding.status();
   if (absl::Status s = check_target(console, *config); !s.ok()) return s;
   if (absl::Status s = check_digest(console, options); !s.ok()) return s;
-  if (absl::Status s = write_backend(console, *config, options, *founding); !s.ok()) return s;
-  // The log is written last, because it makes the directory valid.
-  return write_log(console, *config, *founding);
+  if (absl::Status s = write_member(console, *config, options); !s.ok()) return s;
+  if (options.bump_revision == 0)
+    console.log.warn(
+        "The revision is that of the snapshot. If clients such as Kubernetes have cached later ones, restore with "
+        "--bump-revision=1000000000 --mark-compacted instead, so that they notice.");
+  return absl::OkStatus();
 }
 
 }  // namespace holdfast::utl

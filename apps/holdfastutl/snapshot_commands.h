@@ -54,9 +54,6 @@ std::vector<Value> values_of(const SnapshotStatus& status);
 
 // Implements `snapshot restore FILE` (UTL-04..UTL-06; etcdutl snapshot restore): creates the data directory of one
 // member of a new cluster from a snapshot of Holdfast or etcd. Run it for each member with the same --initial-cluster.
-//
-// The new cluster's members replace those in the snapshot. The new log contains the entries that added them, and a
-// .snap file records that the backend contains all of these entries.
 struct RestoreOptions {
   std::string file;
   DataDir dir;  // empty path: {name}.etcd

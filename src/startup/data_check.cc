@@ -6,6 +6,7 @@
 #include "membership/version.h"
 #include "startup/etcd_data.h"
 #include "wal/record.h"
+#include "wal/replay.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::startup {
@@ -57,11 +58,11 @@ absl::StatusOr<Log> read_log(const wal::World& world, const MemberConfig& config
   return log;
 }
 
-// Reads all buckets, and returns the index of the last applied entry.
-absl::StatusOr<Index> read_backend(backend::Engine& engine, const MemberConfig& config) {
+// Reads all buckets, and returns the last applied entry.
+absl::StatusOr<backend::ConsistentIndex> read_backend(backend::Engine& engine, const MemberConfig& config) {
   const auto reader = engine.make_reader();
   reader->begin();
-  const Index applied(backend::read_consistent_index(*reader).index);
+  const backend::ConsistentIndex applied = backend::read_consistent_index(*reader);
   std::string_view found;
   const std::string version =
       reader->get(backend::Bucket::meta, backend::kStorageVersionKey, found) ? std::string(found) : "";
@@ -73,6 +74,34 @@ absl::StatusOr<Index> read_backend(backend::Engine& engine, const MemberConfig& 
   if (version.empty() || is_known_storage_version(version)) return applied;
   return failed_precondition(fmt::format("the storage version {} of {} is newer than this server's, {}", version,
                                          config.backend_path(), membership::kEtcdVersion));
+}
+
+// Reads the database that a start would use, and describes it in `check`.
+absl::Status read_database(const wal::World& world, const MemberConfig& config, const OpenEngine& open_engine,
+                           const DataDirectory& directory, DataCheck& check) {
+  if (directory.has_backend) {
+    const auto engine = open_engine(config.backend_path());
+    if (!engine.ok()) return engine.status();
+    const auto applied = read_backend(**engine, config);
+    if (!applied.ok()) return applied.status();
+    if (!directory.has_etcd_database ||
+        (applied->index > 0 && has_empty_database(world.files, config).value_or(false))) {
+      check.applied = Index(applied->index);
+      check.applied_term = Term(applied->term);
+      return absl::OkStatus();
+    }
+  }
+  check.is_etcd = true;
+  const auto data = examine_etcd_data(world, config);
+  if (!data.ok()) return data.status();
+  check.applied = data->consistent;
+  check.bbolt_file = data->source;
+  return absl::OkStatus();
+}
+
+absl::Status no_log(const MemberConfig& config) {
+  return absl::NotFoundError(fmt::format(
+      "there is no write-ahead log in {}, so this isn't the data directory of a member", config.wal_path()));
 }
 
 }  // namespace
@@ -109,38 +138,36 @@ absl::StatusOr<DataCheck> check_data_directory(const wal::World& world, const Me
                                                const OpenEngine& open_engine) {
   const auto directory = look_at_data_directory(world.files, config);
   if (!directory.ok()) return directory.status();
-  if (!directory->has_log)
-    return make_status(absl::StatusCode::kNotFound,
-                       fmt::format("there is no write-ahead log in {}, so this isn't the data directory of a member",
-                                   config.wal_path()));
+  if (!directory->has_log) return no_log(config);
+  return read_data_directory(world, config, open_engine);
+}
+
+absl::StatusOr<DataCheck> read_data_directory(const wal::World& world, const MemberConfig& config,
+                                              const OpenEngine& open_engine) {
+  const auto directory = look_at_data_directory(world.files, config);
+  if (directory.ok() && !directory->has_log && !directory->has_backend && !directory->has_etcd_database)
+    return no_log(config);
   DataCheck check;
-  check.is_etcd = directory->has_etcd_database;
-  const auto log = read_log(world, config);
+  check.identity = wal::read_metadata(world, config.wal_path()).value_or(wal::Metadata{});
+  check.database = directory.ok() ? read_database(world, config, open_engine, *directory, check) : directory.status();
+  auto log = read_log(world, config);
   check.log = log.status();
-  if (log.ok()) {
-    check.state = log->contents.hard_state;
-    check.snapshot = log->snapshot.index;
-    check.last = last_index(*log);
-  }
-  std::string database = config.backend_path();
-  if (check.is_etcd) {
-    const auto data = examine_etcd_data(world, config);
-    check.database = data.status();
-    if (data.ok()) {
-      check.applied = data->consistent;
-      database = data->source;
+  if (!log.ok()) return check;
+  check.state = log->contents.hard_state;
+  check.snapshot = log->snapshot.index;
+  check.snapshot_term = log->snapshot.term;
+  check.last = last_index(*log);
+  if (check.database.ok()) {
+    // The start installs a snapshot that was received, but not yet installed, before a crash.
+    const std::string received = config.snap_dir() + "/" + wal::database_file_name(check.snapshot);
+    if (check.applied < check.snapshot && world.files.exists(received).value_or(false)) {
+      check.applied = check.snapshot;
+      check.applied_term = check.snapshot_term;
+      check.bbolt_file = received;
     }
-  } else {
-    const auto engine = open_engine(config.backend_path());
-    const auto applied = engine.ok() ? read_backend(**engine, config) : absl::StatusOr<Index>(engine.status());
-    check.database = applied.status();
-    if (applied.ok()) check.applied = *applied;
+    check.both = check_log_matches(*log, check.applied, check.is_etcd ? check.bbolt_file : config.backend_path());
   }
-  if (!log.ok() || !check.database.ok()) return check;
-  // The start installs a snapshot that was received, but not yet installed, before a crash.
-  const auto received = world.files.exists(config.snap_dir() + "/" + wal::database_file_name(check.snapshot));
-  if (received.ok() && *received) check.applied = std::max(check.applied, check.snapshot);
-  check.both = check_log_matches(*log, check.applied, database);
+  check.entries = std::move(log->contents.entries);
   return check;
 }
 

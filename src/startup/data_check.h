@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -32,6 +33,11 @@ struct DataCheck {
   Index snapshot;  // that the log starts from
   Index last;      // entry in the log
   Index applied;   // entry in the database
+  Term snapshot_term;
+  Term applied_term;                 // 0: unknown
+  std::vector<raft::Entry> entries;  // after the snapshot
+  std::string bbolt_file;  // etcd's database or a received snapshot, if a start would import it as the database
+  wal::Metadata identity;  // usually known even for a damaged log; 0 otherwise
 
   bool can_start() const { return log.ok() && database.ok() && both.ok(); }
 };
@@ -40,5 +46,8 @@ struct DataCheck {
 // no member has run there, Unavailable if one is running.
 absl::StatusOr<DataCheck> check_data_directory(const wal::World& world, const MemberConfig& config,
                                                const OpenEngine& open_engine);
+// The same, but a missing log or a missing database counts as damage. NotFound if both are missing.
+absl::StatusOr<DataCheck> read_data_directory(const wal::World& world, const MemberConfig& config,
+                                              const OpenEngine& open_engine);
 
 }  // namespace holdfast::startup

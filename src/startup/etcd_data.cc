@@ -294,14 +294,18 @@ bool is_known_storage_version(std::string_view text) {
   return version && !(ours->without_patch() < version->without_patch());
 }
 
-absl::StatusOr<bool> set_aside_empty_database(const wal::World& world, const MemberConfig& config) {
-  const std::string path = config.snap_dir() + "/db";
-  if (absl::Status s = check_not_in_use(world, config); !s.ok()) return s;
-  auto database = open_database(world.files, path);
+absl::StatusOr<bool> has_empty_database(env::FileSystem& files, const MemberConfig& config) {
+  auto database = open_database(files, config.snap_dir() + "/db");
   if (!database.ok()) return database.status();
   const auto consistent = (*database)->get(Bucket::meta, backend::kConsistentIndexKey);
   if (!consistent.ok()) return consistent.status();
-  if (number_of(*consistent) != 0) return false;
+  return number_of(*consistent) == 0;
+}
+
+absl::StatusOr<bool> set_aside_empty_database(const wal::World& world, const MemberConfig& config) {
+  const std::string path = config.snap_dir() + "/db";
+  if (absl::Status s = check_not_in_use(world, config); !s.ok()) return s;
+  if (auto empty = has_empty_database(world.files, config); !empty.value_or(false)) return empty;
   const std::string aside = path + ".empty";
   if (absl::Status s = world.files.rename(path, aside); !s.ok()) return s;
   if (absl::Status s = world.files.sync_directory(config.snap_dir()); !s.ok()) return s;

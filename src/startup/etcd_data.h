@@ -74,6 +74,8 @@ struct EtcdData {
   std::optional<raft::Snapshot> snapshot;  // content of its .snap file, if readable
 };
 
+// Returns whether etcd's database has applied no entry.
+absl::StatusOr<bool> has_empty_database(env::FileSystem& files, const MemberConfig& config);
 // Renames etcd's database if it is empty. Returns false if it isn't. An etcd that is started on Holdfast's directory by
 // mistake creates such a database, and then ends.
 absl::StatusOr<bool> set_aside_empty_database(const wal::World& world, const MemberConfig& config);

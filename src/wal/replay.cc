@@ -317,4 +317,18 @@ absl::StatusOr<std::vector<raft::Entry>> read_entries(const World& world, const 
   return replay->take_entries();
 }
 
+absl::StatusOr<Metadata> read_metadata(const World& world, const std::string& directory) {
+  const auto names = list_segments(world.files, world.logger, directory);
+  if (!names.ok()) return names.status();
+  for (const SegmentName& name : *names) {
+    const auto open = open_for_read(world.files, directory, {name});
+    if (!open.ok()) continue;
+    Decoder decoder(open->sources);
+    Replay replay(SnapshotRecord{}, Replay::Entries::skipped);
+    replay.scan(decoder).IgnoreError();
+    if (!replay.metadata().empty()) return decode_metadata(replay.metadata());
+  }
+  return absl::DataLossError("no segment in " + directory + " has readable metadata");
+}
+
 }  // namespace holdfast::wal

@@ -1,0 +1,229 @@
+#include "apps/holdfastutl/recover_command.h"
+
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <iostream>
+#include <set>
+
+#include "absl/cleanup/cleanup.h"
+#include "apps/holdfastutl/console.h"
+#include "backend/lmdb_engine.h"
+#include "base/errors.h"
+#include "base/text.h"
+#include "fmt/format.h"
+#include "fmt/ranges.h"
+#include "membership/initial_cluster.h"
+#include "recovery/new_cluster.h"
+#include "recovery/salvage.h"
+
+namespace holdfast::utl {
+
+namespace {
+
+struct RecoverOptions {
+  std::string data_dir = "recovered.etcd";
+  std::vector<std::string> old_wal_dirs;
+  std::string name;
+  std::vector<std::string> peer_urls;
+  uint64_t bump_revision = 1'000'000'000;
+  bool yes = false;
+  bool dry_run = false;
+};
+
+// The new member is built in this folder of the data directory, so that nobody can start it before it is complete.
+constexpr const char* kUnfinished = "unfinished-recovery";
+
+template <class T>
+T value_of(absl::StatusOr<T> result) {
+  expect(result.status());
+  return *std::move(result);
+}
+
+startup::OpenEngine lmdb_opener(Console& console) {
+  return [&console](const std::string& path) {
+    return backend::open_lmdb_engine({.path = path}, console.files, console.process, console.log);
+  };
+}
+
+// LMDB trusts its pages, so a damaged database can end the process that reads it. A child process tries it first.
+bool survives_reading(Console& console, const startup::MemberConfig& paths) {
+  std::fflush(nullptr);
+  const pid_t child = fork();
+  if (child == 0) {
+    const rlimit no_core_dump{};
+    setrlimit(RLIMIT_CORE, &no_core_dump);
+    recovery::examine(console.wal_world(), paths, lmdb_opener(console)).IgnoreError();
+    _exit(0);
+  }
+  int status = 0;
+  return child < 0 || waitpid(child, &status, 0) < 0 || status == 0;
+}
+
+void print_survivor(const recovery::Survivor& survivor) {
+  const startup::DataCheck& data = survivor.data;
+  fmt::print("{}{}\n", survivor.paths.data_dir,
+             data.identity.node_id ? fmt::format(" (member {:x})", data.identity.node_id.value) : "");
+  if (data.log.ok())
+    fmt::print("  The log ends at entry {} of term {}.\n", data.last.value,
+               (data.entries.empty() ? data.snapshot_term : data.entries.back().term).value);
+  else
+    fmt::print("  The log can't be used: {}\n", message(data.log));
+  if (data.database.ok())
+    fmt::print("  The database contains the entries up to {}.\n", data.applied.value);
+  else
+    fmt::print("  The database can't be used: {}\n", message(data.database));
+}
+
+std::vector<recovery::Survivor> examine_all(Console& console, const cli::Arguments& directories,
+                                            const std::vector<std::string>& wal_dirs) {
+  const startup::OpenEngine refuse = [](const std::string& path) { return absl::DataLossError(path + " is damaged"); };
+  std::vector<recovery::Survivor> survivors;
+  for (size_t i = 0; i < directories.size(); ++i) {
+    const startup::MemberConfig paths{.data_dir = directories[i], .wal_dir = wal_dirs.empty() ? "" : wal_dirs[i]};
+    survivors.push_back(value_of(recovery::examine(console.wal_world(), paths,
+                                                   survives_reading(console, paths) ? lmdb_opener(console) : refuse)));
+    print_survivor(survivors.back());
+  }
+  return survivors;
+}
+
+void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& salvage) {
+  fmt::print("\nThe best directory is {}", plan.best->paths.data_dir);
+  if (plan.database != nullptr && plan.database != plan.best)
+    fmt::print(", together with the database of {}", plan.database->paths.data_dir);
+  fmt::print(".\n\nKept:\n- {} keys as of revision {} (log entry {}), with the leases, users and roles.\n",
+             salvage.keys, salvage.revision.value, plan.last.value);
+  if (!salvage.unconfirmed.empty())
+    fmt::print("- This includes the following changes, which the old cluster may or may not have acknowledged:\n");
+  for (const recovery::Salvage::Change& change : salvage.unconfirmed)
+    fmt::print("    revision {}: {} {}\n", change.revision.value, change.deleted ? "delete" : "put",
+               go_quote(change.key));
+  fmt::print("Lost:\n- Any other write that the old cluster made after revision {}.\n", salvage.confirmed.value);
+  if (!plan.dropped.empty()) fmt::print("- These requests, which don't continue the entries that are kept:\n");
+  for (const recovery::DroppedEntry& dropped : plan.dropped)
+    fmt::print("    entry {} in {}: {}\n", dropped.entry.index.value, dropped.found_in->paths.data_dir,
+               recovery::describe(dropped.entry));
+  fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
+}
+
+void print_advice(const std::vector<recovery::Survivor>& survivors, const recovery::Salvage& salvage) {
+  std::set<MemberId> intact;
+  for (const recovery::Survivor& survivor : survivors)
+    if (survivor.data.can_start()) intact.insert(survivor.data.identity.node_id);
+  const std::vector<MemberId> voters = salvage.cluster.voters();
+  std::vector<std::string> missing;
+  for (const MemberId id : voters)
+    if (!intact.contains(id)) missing.push_back(fmt::format("{} ({:x})", salvage.cluster.find(id)->name, id.value));
+  if (2 * missing.size() < voters.size())
+    fmt::print("{} of the {} voters can start. That is a majority: start them instead, and nothing is lost.\n",
+               voters.size() - missing.size(), voters.size());
+  else
+    fmt::print("These voters are missing or damaged, and may have had later writes: {}.\n", fmt::join(missing, ", "));
+  for (const apply::Alarm& alarm : salvage.alarms) {
+    fmt::print("The alarm of member {:x} is kept; `holdfastctl alarm disarm` clears it.\n", alarm.member.value);
+    if (alarm.type == apply::AlarmType::corrupt)
+      fmt::print("It says that the data of this member is corrupt. If you can, recover without its directory.\n");
+  }
+}
+
+// Takes the name and the peer URLs from the flags, or else from the member of the best directory.
+void name_new_member(const RecoverOptions& options, const membership::Member* old, startup::MemberConfig& config) {
+  config.name = options.name.empty() && old != nullptr ? old->name : options.name;
+  const auto& urls = options.peer_urls.empty() && old != nullptr ? old->peer_urls : options.peer_urls;
+  if (config.name.empty() || urls.empty())
+    expect(invalid_argument("the old member isn't known; give --name and --initial-advertise-peer-urls"));
+  config.advertise_peer_urls = value_of(membership::parse_urls(urls));
+  config.initial_cluster = {{config.name, config.advertise_peer_urls}};
+  // The cluster gets a new ID, so that it rejects old members that come back.
+  config.initial_cluster_token = fmt::format("recovered-{:x}", os::SystemRandom().next());
+}
+
+bool user_confirms() {
+  fmt::print("Create it? Type \"yes\": ");
+  std::fflush(stdout);
+  std::string answer;
+  return std::getline(std::cin, answer) && answer == "yes";
+}
+
+void check_arguments(Console& console, const RecoverOptions& options, const cli::Arguments& directories) {
+  if (directories.empty()) expect(invalid_argument("recover needs the data directories that are left"));
+  if (!options.old_wal_dirs.empty() && options.old_wal_dirs.size() != directories.size())
+    expect(invalid_argument("--old-wal-dirs needs one directory for each data directory"));
+  if (options.bump_revision == 0 || options.bump_revision > uint64_t{INT64_MAX} / 4)
+    expect(invalid_argument("--bump-revision must be between 1 and 2^61"));
+  if (options.data_dir.empty()) expect(invalid_argument("--data-dir must not be empty"));
+  if (!value_of(console.files.exists(options.data_dir))) return;
+  for (const std::string& name : value_of(console.files.list(options.data_dir)))
+    if (name != kUnfinished && name != "lost+found")
+      expect(
+          failed_precondition(fmt::format("{} isn't empty; name a new directory with --data-dir", options.data_dir)));
+}
+
+void finish_recovery(Console& console, const startup::MemberConfig& config, Revision revision,
+                     const std::string& data_dir) {
+  expect(recovery::create_cluster(console.wal_world(), config, *value_of(lmdb_opener(console)(config.backend_path())),
+                                  revision));
+  expect(console.files.rename(config.member_dir(), data_dir + "/member"));
+  expect(console.files.sync_directory(data_dir));
+  fmt::print(
+      "\nThe cluster is created. Next:\n"
+      "1. Make sure that no old member starts again. A majority of them would serve the old data to clients.\n"
+      "2. Start {} with --data-dir={} and without --wal-dir. The files must belong to the server's user.\n"
+      "3. Add the other members, with empty data directories: `holdfastctl member add`.\n",
+      config.name, data_dir);
+}
+
+void recover(const RecoverOptions& options, const cli::Arguments& directories) {
+  Console console;
+  check_arguments(console, options, directories);
+  const std::vector<recovery::Survivor> survivors = examine_all(console, directories, options.old_wal_dirs);
+  const recovery::Plan plan = value_of(recovery::make_plan(survivors));
+
+  startup::MemberConfig config{.data_dir = options.data_dir + "/" + kUnfinished};
+  const bool existed = value_of(console.files.exists(options.data_dir));
+  const absl::Cleanup clean_up = [&] {
+    console.files.remove_all(config.data_dir).IgnoreError();
+    if (!existed) console.files.remove(options.data_dir).IgnoreError();  // only if it is empty
+  };
+  expect(console.files.remove_all(config.data_dir));
+  expect(console.files.create_directories(config.snap_dir()));
+  const recovery::Salvage salvage = value_of(
+      recovery::salvage(console.wal_world(), console.process, lmdb_opener(console), plan, config.backend_path()));
+  print_kept_and_lost(plan, salvage);
+  print_advice(survivors, salvage);
+  if (options.dry_run) return;
+
+  name_new_member(options, salvage.cluster.find(plan.best->data.identity.node_id), config);
+  const Revision revision = salvage.revision + static_cast<int64_t>(options.bump_revision);
+  fmt::print("The new cluster in {} will have the one member {}, and start at revision {}.\n", options.data_dir,
+             membership::to_string(config.initial_cluster), revision.value);
+  if (!options.yes && !user_confirms()) expect(absl::CancelledError("not confirmed; nothing was created"));
+  finish_recovery(console, config, revision, options.data_dir);
+}
+
+}  // namespace
+
+cli::Command recover_command() {
+  const auto options = std::make_shared<RecoverOptions>();  // shared by the flags and the function
+  return {.usage = "recover <old-data-dir>... [options]",
+          .summary = "Make a new cluster from the data directories that are left when a majority is lost",
+          .description =
+              "Examine the data directories that are left of a cluster of Holdfast or etcd, name the best one, and say "
+              "what would be\nlost. After a confirmation, create a new cluster of one member from it. The old members "
+              "must be stopped; their\ndirectories aren't changed.",
+          .flags = {{"data-dir", &options->data_dir, "`DIRECTORY` to create; it needs room for a copy of the database"},
+                    {"old-wal-dirs", &options->old_wal_dirs,
+                     "`DIRECTORIES` of the old logs, if they are elsewhere, in the order of the arguments"},
+                    {"name", &options->name, "name of the new member; the default is that of the best old one"},
+                    {"initial-advertise-peer-urls", &options->peer_urls,
+                     "`URLS` of the new member; the default is those of the best old one"},
+                    {"bump-revision", &options->bump_revision,
+                     "add `N` to the revision; must be more than the number of writes that may be lost"},
+                    {"dry-run", &options->dry_run, "only say what would be kept and lost"},
+                    {"yes", &options->yes, "don't ask for a confirmation", 'y'}},
+          .run = [options](const cli::Arguments& arguments) { recover(*options, arguments); }};
+}
+
+}  // namespace holdfast::utl

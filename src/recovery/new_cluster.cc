@@ -1,0 +1,106 @@
+#include "recovery/new_cluster.h"
+
+#include "base/wire.h"
+#include "membership/cluster.h"
+#include "membership/initial_cluster.h"
+#include "membership/v2_store.h"
+#include "wal/snap_file.h"
+
+namespace holdfast::recovery {
+
+namespace {
+
+using backend::Bucket;
+
+struct Founding {
+  wal::Metadata self;
+  membership::Cluster cluster;
+  membership::RecordChanges records;  // member records
+  std::vector<raft::Entry> entries;   // one per member, all committed
+  raft::SnapshotMetadata at;          // index and term of the last entry
+};
+
+absl::StatusOr<Founding> found(const startup::MemberConfig& config) {
+  auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
+  if (!members.ok()) return members.status();
+  std::vector<MemberId> ids;
+  for (const membership::Member& member : *members) ids.push_back(member.id);
+  Founding founding;
+  founding.self.cluster_id = membership::cluster_id(ids);
+  founding.cluster = *membership::Cluster::from_records(founding.self.cluster_id, {});
+  for (const membership::Member& member : *members) {
+    if (member.name == config.name) founding.self.node_id = member.id;
+    founding.cluster.add(member, founding.records);
+  }
+  founding.at.term = Term(1);
+  for (const raft::Peer& peer : membership::bootstrap_peers(*members)) {
+    founding.at.index = Index(founding.at.index.value + 1);
+    founding.entries.push_back(
+        {.term = founding.at.term,
+         .index = founding.at.index,
+         .type = raft::EntryType::conf_change,
+         .data = SharedBytes(raft::encoded(raft::ConfChange{.node_id = peer.id, .context = peer.context}))});
+  }
+  founding.at.conf_state = founding.cluster.conf_state();
+  return founding;
+}
+
+absl::Status write_log(const wal::World& world, const startup::MemberConfig& config, const Founding& founding) {
+  if (absl::Status s = world.files.create_directories(config.wal_path()); !s.ok()) return s;
+  auto log = wal::Wal::create(world, {}, config.wal_path(), wal::encode(founding.self));
+  if (!log.ok()) return log.status();
+  const raft::HardState state{founding.at.term, founding.at.conf_state.voters.front(), founding.at.index};
+  if (absl::Status s = (*log)->save(state, founding.entries); !s.ok()) return s;
+  wal::Snapshotter snapshotter(world, config.snap_dir());
+  const raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(founding.cluster)), founding.at};
+  if (absl::Status s = snapshotter.save_snap(snapshot); !s.ok()) return s;
+  if (absl::Status s = (*log)->save_snapshot({founding.at.index, founding.at.term, founding.at.conf_state}); !s.ok())
+    return s;
+  return (*log)->close();
+}
+
+std::vector<std::string> keys_of(backend::Engine& database, Bucket bucket) {
+  std::vector<std::string> keys;
+  const auto state = database.make_reader();
+  state->begin();
+  state->scan(bucket, {}, {}, [&](std::string_view key, std::string_view) {
+    keys.emplace_back(key);
+    return true;
+  });
+  state->end();
+  return keys;
+}
+
+absl::Status write_database(backend::Engine& database, const Founding& founding, Revision revision) {
+  const std::vector<std::string> members = keys_of(database, Bucket::members);
+  const std::vector<std::string> removed = keys_of(database, Bucket::members_removed);
+  const absl::Status status = database.commit([&](backend::Engine::Writer& writer) {
+    for (const std::string& key : members) writer.erase(Bucket::members, key);
+    for (const std::string& key : removed) writer.erase(Bucket::members_removed, key);
+    for (const membership::RecordChange& record : founding.records)
+      writer.put(Bucket::members, record.key, record.value.value_or(""));
+    std::string index, term;
+    wire::append_be64(index, founding.at.index.value);
+    wire::append_be64(term, founding.at.term.value);
+    writer.put(Bucket::meta, backend::kConsistentIndexKey, index);
+    writer.put(Bucket::meta, backend::kTermKey, term);
+    if (revision == Revision(0)) return;
+    const backend::RevisionKeyBytes at(backend::RevisionPair{revision.value, 0});
+    writer.put(Bucket::key, at, "");
+    writer.put(Bucket::meta, backend::kScheduledCompactKey, at);
+  });
+  return status.ok() ? database.sync() : status;
+}
+
+}  // namespace
+
+absl::Status create_cluster(const wal::World& world, const startup::MemberConfig& config, backend::Engine& database,
+                            Revision revision) {
+  const auto founding = found(config);
+  if (!founding.ok()) return founding.status();
+  if (absl::Status s = write_database(database, *founding, revision); !s.ok()) return s;
+  if (absl::Status s = world.files.sync_directory(config.snap_dir()); !s.ok()) return s;
+  return write_log(world, config, *founding);
+}
+
+}  // namespace holdfast::recovery

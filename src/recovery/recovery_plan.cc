@@ -1,0 +1,151 @@
+#include "recovery/recovery_plan.h"
+
+#include <algorithm>
+#include <optional>
+#include <set>
+#include <tuple>
+
+#include "api/raft_request.h"
+#include "api/request_text.h"
+#include "base/errors.h"
+#include "fmt/format.h"
+
+namespace holdfast::recovery {
+
+namespace {
+
+// Identifies an entry. Two logs with the same entry also agree on all before it (Raft 3.5).
+struct Position {
+  Index index;
+  Term term;  // 0: unknown
+};
+
+// Returns 0 if the log doesn't have the entry.
+Term term_in(const startup::DataCheck& data, Index index) {
+  if (!data.log.ok() || index < data.snapshot || index > data.last) return Term(0);
+  return index == data.snapshot ? data.snapshot_term : data.entries[index.value - data.snapshot.value - 1].term;
+}
+
+// The databases of etcd 3.4 don't store the term.
+Position applied_position(const startup::DataCheck& data) {
+  const Term in_log = data.both.ok() ? term_in(data, data.applied) : Term(0);
+  return {data.applied, data.applied_term == Term(0) ? in_log : data.applied_term};
+}
+
+// Returns the last entry of the log that the member knew to be committed.
+Index committed_in(const startup::DataCheck& data) { return std::clamp(data.state.commit, data.snapshot, data.last); }
+
+// Returns whether the log is known to contain this committed entry.
+bool log_contains(const startup::DataCheck& data, Position committed) {
+  return data.log.ok() && (committed.index <= committed_in(data) ||
+                           (committed.term != Term(0) && term_in(data, committed.index) == committed.term));
+}
+
+// Returns the last entry of the log that any survivor knew to be committed.
+Index confirmed_in(const startup::DataCheck& log, const std::vector<Survivor>& survivors) {
+  Index confirmed = committed_in(log);
+  const auto confirm = [&](Position committed) {
+    if (log_contains(log, committed)) confirmed = std::max(confirmed, committed.index);
+  };
+  for (const Survivor& other : survivors) {
+    if (other.data.database.ok()) confirm(applied_position(other.data));
+    for (const raft::Entry& entry : other.data.entries)
+      if (entry.index <= committed_in(other.data)) confirm({entry.index, entry.term});
+  }
+  return confirmed;
+}
+
+// A database, a log that continues it, or both.
+struct Candidate {
+  const Survivor* database = nullptr;
+  const Survivor* log = nullptr;
+  Position last;
+  Index committed;
+
+  // What is known to be committed comes first, then the rule of Raft's elections (3.6.1). Among equals, an undamaged
+  // directory wins.
+  auto rank() const { return std::tuple(committed, last.term, last.index, database == log, database != nullptr); }
+};
+
+std::vector<Candidate> candidates_among(const std::vector<Survivor>& survivors) {
+  std::vector<Candidate> candidates;
+  for (const Survivor& survivor : survivors) {
+    const startup::DataCheck& data = survivor.data;
+    if (data.database.ok()) candidates.push_back({&survivor, nullptr, applied_position(data), data.applied});
+    if (!data.log.ok()) continue;
+    const Position last{data.last, term_in(data, data.last)};
+    const Index committed = confirmed_in(data, survivors);
+    if (data.snapshot == Index(0)) candidates.push_back({nullptr, &survivor, last, committed});
+    for (const Survivor& other : survivors)
+      if (other.data.database.ok() && other.data.applied >= data.snapshot &&
+          log_contains(data, applied_position(other.data)))
+        candidates.push_back({&other, &survivor, last, committed});
+  }
+  std::erase_if(candidates, [](const Candidate& candidate) { return candidate.last.index == Index(0); });
+  return candidates;
+}
+
+absl::Status check_one_cluster(const std::vector<Survivor>& survivors) {
+  for (const Survivor& survivor : survivors) {
+    const ClusterId cluster = survivor.data.identity.cluster_id;
+    if (!cluster && survivors.size() > 1)
+      return invalid_argument(fmt::format("{} has no log that names its cluster, so it can only be recovered by itself",
+                                          survivor.paths.data_dir));
+    if (cluster != survivors.front().data.identity.cluster_id)
+      return invalid_argument(fmt::format("{} and {} belong to different clusters", survivors.front().paths.data_dir,
+                                          survivor.paths.data_dir));
+  }
+  return absl::OkStatus();
+}
+
+// An entry at an index that is known to be committed is no loss: it is the committed one, or was never acknowledged.
+std::vector<DroppedEntry> dropped_by(const Candidate& chosen, const std::vector<Survivor>& survivors) {
+  std::vector<DroppedEntry> dropped;
+  std::set<std::pair<Index, Term>> listed;
+  for (const Survivor& survivor : survivors)
+    for (const raft::Entry& entry : survivor.data.entries) {
+      if (entry.index <= chosen.committed || entry.data.empty()) continue;
+      if (chosen.log != nullptr && term_in(chosen.log->data, entry.index) == entry.term) continue;
+      if (listed.emplace(entry.index, entry.term).second) dropped.push_back({&survivor, entry});
+    }
+  return dropped;
+}
+
+}  // namespace
+
+absl::StatusOr<Survivor> examine(const wal::World& world, const startup::MemberConfig& paths,
+                                 const startup::OpenEngine& open_engine) {
+  auto data = startup::read_data_directory(world, paths, open_engine);
+  if (!data.ok()) return data.status();
+  for (const absl::Status& status : {data->database, data->log})
+    if (absl::IsUnavailable(status) || absl::IsPermissionDenied(status)) return status;
+  return Survivor{paths, *std::move(data)};
+}
+
+absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
+  if (absl::Status s = check_one_cluster(survivors); !s.ok()) return s;
+  const std::vector<Candidate> candidates = candidates_among(survivors);
+  if (candidates.empty()) return absl::DataLossError("no directory has data that can be used; restore a snapshot");
+  const Candidate& chosen = *std::ranges::max_element(candidates, {}, &Candidate::rank);
+  Plan plan{.best = chosen.log != nullptr ? chosen.log : chosen.database,
+            .database = chosen.database,
+            .last = chosen.last.index,
+            .committed = chosen.committed,
+            .dropped = dropped_by(chosen, survivors)};
+  const Index applied = chosen.database != nullptr ? chosen.database->data.applied : Index(0);
+  if (chosen.log != nullptr)
+    for (const raft::Entry& entry : chosen.log->data.entries)
+      if (entry.index > applied) plan.entries.push_back(entry);
+  return plan;
+}
+
+std::string describe(const raft::Entry& entry) {
+  if (entry.type != raft::EntryType::normal) return "a change of the members";
+  if (entry.data.empty()) return "no request";
+  api::ParsedRequest request;
+  if (!request.parse(entry.data.view())) return "a request that can't be read";
+  const bool may_have_secrets = request.command() >= api::Command::auth_enable;
+  return may_have_secrets ? std::string(api::name(request.command())) : api::loggable(request);
+}
+
+}  // namespace holdfast::recovery

@@ -1,0 +1,49 @@
+// Examines the data directories that are left of a cluster without a majority, and chooses the database and the log that
+// together keep the most (docs/decisions/0079). Changes nothing. Blocks on the disk.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "startup/data_check.h"
+
+namespace holdfast::recovery {
+
+// The data directory of one member.
+struct Survivor {
+  startup::MemberConfig paths;  // only data_dir and wal_dir
+  startup::DataCheck data;
+};
+
+// Damage is reported in `data`. Errors: NotFound if there is neither a log nor a database, Unavailable if the member
+// is running, PermissionDenied.
+absl::StatusOr<Survivor> examine(const wal::World& world, const startup::MemberConfig& paths,
+                                 const startup::OpenEngine& open_engine);
+
+struct DroppedEntry {
+  const Survivor* found_in;
+  raft::Entry entry;
+};
+
+// Points to the survivors that it was made from.
+struct Plan {
+  const Survivor* best = nullptr;
+  // Usually `best`; another one if its database is damaged. Null if the entries start with the cluster's first one.
+  const Survivor* database = nullptr;
+  std::vector<raft::Entry> entries;  // of `best`, to be applied to the database
+  Index last;                        // the last entry that is kept
+  // The kept entries up to here are known to be committed. The rest is kept too, because a member learns of a commit
+  // later than the client does.
+  Index committed;
+  // Entries that only other logs have: a later leader replaced them, or those before them are missing.
+  std::vector<DroppedEntry> dropped;
+};
+
+// Errors: InvalidArgument unless all survivors are known to be of one cluster, DataLoss if none can be used.
+absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors);
+
+// Describes a log entry in one line, without values and passwords.
+std::string describe(const raft::Entry& entry);
+
+}  // namespace holdfast::recovery

@@ -1,0 +1,145 @@
+#include "recovery/salvage.h"
+
+#include <deque>
+
+#include "apply/state_machine.h"
+#include "startup/etcd_data.h"
+
+namespace holdfast::recovery {
+
+namespace {
+
+// Runs tasks on the thread that calls run(). Timers never fire: nothing here has to wait for time.
+class TaskQueue final : public env::Executor {
+ public:
+  explicit TaskQueue(const env::Clock& clock) : clock_(clock) {}
+  void post(Task task) override { tasks_.push_back(std::move(task)); }
+  env::TimerId post_at(env::Instant, Task) override { return 1; }
+  void cancel(env::TimerId) override {}
+  const env::Clock& clock() const override { return clock_; }
+  bool running_here() const override { return true; }
+
+  void run() {
+    while (!tasks_.empty()) {
+      Task task = std::move(tasks_.front());
+      tasks_.pop_front();
+      task();
+    }
+  }
+
+ private:
+  const env::Clock& clock_;
+  std::deque<Task> tasks_;
+};
+
+absl::Status copy_bucket(backend::Engine::Reader& from, backend::Engine& to, backend::Bucket bucket) {
+  constexpr size_t kCommitBytes = 32 << 20;  // limits the memory of a transaction
+  std::string next;
+  do {
+    const std::string first = std::exchange(next, "");
+    size_t bytes = 0;
+    absl::Status status = to.commit([&](backend::Engine::Writer& writer) {
+      from.scan(bucket, first, {}, [&](std::string_view key, std::string_view value) {
+        if (bytes >= kCommitBytes) {
+          next = key;
+          return false;
+        }
+        writer.put(bucket, key, value);
+        bytes += key.size() + value.size();
+        return true;
+      });
+    });
+    if (!status.ok()) return status;
+  } while (!next.empty());
+  return absl::OkStatus();
+}
+
+absl::Status copy_database(env::FileSystem& files, const startup::OpenEngine& open_engine, const Survivor& survivor,
+                           backend::Engine& to) {
+  if (!survivor.data.bbolt_file.empty()) {
+    raft::SnapshotMetadata at;
+    at.index = survivor.data.applied;
+    return startup::import_snapshot(files, survivor.data.bbolt_file, at, to, [] { return false; });
+  }
+  const auto engine = open_engine(survivor.paths.backend_path());
+  if (!engine.ok()) return engine.status();
+  (*engine)->expect_scan();
+  const auto reader = (*engine)->make_reader();
+  reader->begin();
+  absl::Status status;
+  for (const backend::Bucket bucket : backend::kBucketsByName)
+    if (status.ok()) status = copy_bucket(*reader, to, bucket);
+  reader->end();
+  return status;
+}
+
+struct ChangeRecorder : apply::StateObserver {
+  void on_changes(Revision revision, const std::vector<mvcc::Change>& changes) override {
+    for (const mvcc::Change& change : changes)
+      recorded.push_back({revision, std::string(change.pair.key), change.deleted});
+  }
+  std::vector<Salvage::Change> recorded;
+};
+
+void apply_entry(apply::StateMachine& machine, const raft::Entry& entry) {
+  const bool should_apply = machine.begin_entry(entry.index, entry.term);
+  if (entry.type == raft::EntryType::conf_change) {
+    if (const auto change = raft::decode_conf_change(entry.data); change.ok())
+      machine.apply_conf_change(*change, should_apply);
+  } else if (entry.type == raft::EntryType::normal && !entry.data.empty()) {
+    if (const api::ParsedRequest* request = machine.parse(entry)) machine.apply(*request, {should_apply});
+  }
+  machine.backend().entry_boundary();
+}
+
+Salvage apply_entries(apply::StateMachine& machine, TaskQueue& tasks, const Plan& plan) {
+  ChangeRecorder unconfirmed;
+  mvcc::Store& store = *machine.store();
+  Revision confirmed = store.current_revision();
+  for (const raft::Entry& entry : plan.entries) {
+    if (entry.index > plan.committed) machine.set_observer(&unconfirmed);
+    apply_entry(machine, entry);
+    tasks.run();
+    if (entry.index <= plan.committed) confirmed = store.current_revision();
+  }
+  machine.set_observer(nullptr);
+  constexpr std::string_view kAllKeys("\0", 1);
+  return {.confirmed = confirmed,
+          .unconfirmed = std::move(unconfirmed.recorded),
+          .revision = store.current_revision(),
+          .keys = store.read().range(kAllKeys, kAllKeys, {.kind = mvcc::RangeKind::count_only})->count,
+          .cluster = *machine.cluster(),
+          .alarms = machine.alarms().list()};
+}
+
+}  // namespace
+
+absl::StatusOr<Salvage> salvage(const wal::World& world, env::Process& process, const startup::OpenEngine& open_engine,
+                                const Plan& plan, const std::string& path) {
+  auto engine = open_engine(path);
+  if (!engine.ok()) return engine.status();
+  if (plan.database != nullptr) {
+    if (absl::Status s = copy_database(world.files, open_engine, *plan.database, **engine); !s.ok()) return s;
+    if (startup::consistent_index_of(**engine) != plan.database->data.applied)
+      return absl::AbortedError(plan.database->paths.data_dir + " has changed since it was examined");
+  }
+  NullLogger quiet;  // requests that fail here also failed in the old cluster
+  auth::Store users;
+  auth::NoTokens tokens;
+  TaskQueue tasks(world.clock);
+  TaskQueue compactions(world.clock);  // never run: the new member resumes them
+  backend::Backend backend(*std::move(engine), {}, {tasks, tasks, process, world.metrics, world.logger});
+  const auto machine =
+      apply::StateMachine::open(backend, membership::Cluster::provisional(plan.best->data.identity.cluster_id, {}),
+                                {.quota_backend_bytes = -1, .max_learners = INT32_MAX},
+                                {tasks, compactions, process, world.metrics, quiet, users, tokens});
+  if (!machine.ok()) return machine.status();
+  Salvage result = apply_entries(**machine, tasks, plan);
+  bool committed = false;
+  backend.close([&committed] { committed = true; });
+  tasks.run();
+  if (!committed) return absl::ResourceExhaustedError("the disk has no room for " + path);
+  return result;
+}
+
+}  // namespace holdfast::recovery

@@ -1,0 +1,104 @@
+"""Runs `holdfastutl recover` on what is left of real clusters. test/sim/recovery_test.cc tries random wrecks."""
+import os
+import pathlib
+import shutil
+import subprocess
+import unittest
+
+import harness
+from cluster_harness import Cluster
+from restore_test import UTL, digests
+
+
+def recover(*arguments, answer=""):
+    return subprocess.run([UTL, "recover", *arguments], input=answer, capture_output=True, text=True, timeout=120)
+
+
+class Recover(unittest.TestCase):
+    def cluster(self, *binaries, flags=()):
+        cluster = Cluster(*binaries, flags=flags)
+        self.addCleanup(cluster.close)
+        return cluster.start()
+
+    def wreck(self, member):
+        """Kills the member and moves its directory aside. Returns the new path."""
+        member.kill()
+        return shutil.move(member.data_dir, member.data_dir + ".old")
+
+    def test_the_best_directory_becomes_a_new_cluster(self):
+        cluster = self.cluster(*[harness.HOLDFAST] * 3)
+        behind, lost = cluster.followers()
+        best, = set(cluster.members) - {behind, lost}
+        old_cluster = best.status()["header"]["cluster_id"]
+        lease = best.etcdctl("lease", "grant", "1000").stdout.split()[1]
+        best.etcdctl("put", "first", "1", f"--lease={lease}")
+        directories = [self.wreck(behind)]
+        best.wait_ready().put("second", "2")
+        self.assertIn("in use", recover(best.data_dir, f"--data-dir={behind.data_dir}").stderr)
+        directories.append(self.wreck(best))
+        before = [digests(directory) for directory in directories]
+        arguments = [*directories, f"--data-dir={best.data_dir}"]
+
+        for more, answer, code in ([], "no\n", 1), ([], "", 1), (["--dry-run"], "yes\n", 0):
+            result = recover(*arguments, *more, answer=answer)
+            self.assertEqual(result.returncode, code, result.stderr)
+            self.assertFalse(os.path.exists(best.data_dir))
+        result = recover(*arguments, answer="yes\n")
+        self.assertEqual(result.returncode, 0, result.stderr)
+        for text in f"The best directory is {directories[1]}.", "2 keys as of revision 3", "That is a majority":
+            self.assertIn(text, result.stdout)
+        self.assertEqual([digests(directory) for directory in directories], before)
+        self.assertIn("isn't empty", recover(*arguments, "--yes").stderr)
+
+        best.start().wait_ready()  # while a member of the old cluster still runs
+        self.assertEqual([best.get("first"), best.get("second")], ["1", "2"])
+        self.assertIn("first", best.etcdctl("lease", "timetolive", lease, "--keys").stdout)
+        header = best.status()["header"]
+        self.assertEqual(header["revision"], 1_000_000_003)
+        self.assertNotEqual(header["cluster_id"], old_cluster)
+        self.assertIn("compacted", best.etcdctl("get", "first", "--rev=3", check=False).stderr)
+        best.put("third", "3")
+        best.stop()
+        self.assertIn("different clusters", recover(*directories, best.data_dir, f"--data-dir={behind.data_dir}").stderr)
+
+    def test_damage(self):
+        member, = self.cluster(harness.HOLDFAST).members
+        for number in range(5):
+            member.put(f"key{number}", "x" * 1500)
+        member.stop()
+        old = self.wreck(member)
+
+        def overwrite(path, start):
+            with open(path, "r+b") as f:
+                f.seek(start)
+                f.write(b"\xaa" * min(os.path.getsize(path) - start, 1 << 20))
+
+        database = "member/snap/holdfast.lmdb"
+        for number, (damage, text) in enumerate([
+                (lambda d: os.remove(d / database), "The database can't be used"),
+                (lambda d: overwrite(d / database, 2 * os.sysconf("SC_PAGE_SIZE")), "The database can't be used"),
+                (lambda d: overwrite(next(d.glob("member/wal/*.wal")), 1000), "The log can't be used"),
+                (lambda d: shutil.rmtree(d / "member/wal"), "The log can't be used")]):
+            with self.subTest(number):
+                copy = pathlib.Path(shutil.copytree(old, f"{old}{number}", ignore=shutil.ignore_patterns("*.tmp")))
+                damage(copy)
+                result = recover(copy, f"--data-dir={member.data_dir}", "--dry-run")
+                self.assertIn(text, result.stdout, result.stderr)
+                self.assertIn("5 keys as of revision 6", result.stdout, result.stderr)
+        self.assertIn("isn't the data directory", recover(old + "-typo", f"--data-dir={member.data_dir}").stderr)
+
+    def test_directories_of_etcd(self):
+        harness.require(harness.have("etcd"), "etcd is not installed")
+        for binary in filter(None, ["etcd", harness.ETCD_37]):
+            with self.subTest(binary):
+                member, = self.cluster(binary, flags=["--snapshot-count=3"]).members
+                for number in range(6):
+                    member.put("key", str(number))
+                result = recover(self.wreck(member), f"--data-dir={member.data_dir}", "--yes")
+                self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+                member.binary = harness.HOLDFAST
+                self.assertEqual(member.start().wait_ready().get("key"), "5")
+
+
+if __name__ == "__main__":
+    unittest.main()
