@@ -42,12 +42,13 @@ std::string done(uint64_t id, std::string_view did, const pb::ResponseHeader& he
 }
 
 // Returns the variables with which the new member must start.
-std::string variables_for(const pb::MemberAddResponse& response, const std::string& name,
+template <class Response>
+std::string variables_for(const Response& response, uint64_t id, const std::string& name,
                           const std::string& peer_urls) {
   std::vector<std::string> cluster;
   for (const pb::Member& member : response.members())
     for (const std::string& url : member.peerurls())
-      cluster.push_back(fmt::format("{}={}", member.id() == response.member().id() ? name : member.name(), url));
+      cluster.push_back(fmt::format("{}={}", member.id() == id ? name : member.name(), url));
   return fmt::format(
       "\nETCD_NAME={}\nETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\n"
       "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
@@ -69,7 +70,7 @@ void add(Session& session, const MemberOptions& options, const cli::Arguments& a
   session.show(request, [&](const pb::MemberAddResponse& response) {
     const std::string_view did = response.member().islearner() ? "added as learner to" : "added to";
     return done(response.member().id(), did, response.header()) +
-           variables_for(response, arguments[0], options.peer_urls);
+           variables_for(response, response.member().id(), arguments[0], options.peer_urls);
   });
 }
 
@@ -105,6 +106,14 @@ const pb::Member* find_by_url(const pb::MemberListResponse& members, const std::
   return nullptr;
 }
 
+// Attempts to add or remove a member, one a second. The cluster's check of its health looks at the last 5 seconds.
+constexpr int kChangeAttempts = 15;
+
+bool is_temporary(const absl::Status& status) {
+  return absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
+         is(status, EtcdError::member_not_enough_started);
+}
+
 // Waits until the learner has received the data, and lets it vote.
 void promote_when_ready(Session& session, const pb::Member& learner, const std::string& name) {
   pb::MemberPromoteRequest request;
@@ -112,41 +121,57 @@ void promote_when_ready(Session& session, const pb::Member& learner, const std::
   Progress progress;
   for (;;) {
     const absl::Status status = session.client().call(request, session.short_call()).status();
-    if (status.ok()) return;
-    const bool temporary =
-        is(status, EtcdError::learner_not_ready) || absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status);
+    // An attempt that timed out may have succeeded.
+    if (status.ok() || is(status, EtcdError::member_not_learner)) return;
+    const bool temporary = is(status, EtcdError::learner_not_ready) || is_temporary(status);
     if (!temporary) session.fail(status);
     progress.show(fmt::format("waiting until {} has started and received the data", name));
     wait_for(std::chrono::seconds(1));
   }
 }
 
+// A call to a member that is down takes the whole timeout, so a long --command-timeout doesn't apply.
+client::CallOptions call_to_old_member(Session& session, const std::string& url) {
+  return {.timeout = std::min<env::Duration>(session.options().command_timeout, std::chrono::seconds(5)),
+          .endpoint = url};
+}
+
 bool answers(Session& session, const pb::Member& member) {
   return std::any_of(member.clienturls().begin(), member.clienturls().end(), [&](const std::string& url) {
-    const client::CallOptions options{.timeout = session.options().command_timeout, .endpoint = url};
-    return session.client().call(pb::StatusRequest(), options).ok();
+    return session.client().call(pb::StatusRequest(), call_to_old_member(session, url)).ok();
   });
 }
 
-void remove_old(Session& session, uint64_t id) {
+void remove_old(Session& session, uint64_t id, const pb::ResponseHeader& header) {
   pb::MemberRemoveRequest request;
   request.set_id(id);
-  write(done(id, "removed from", session.call(request).header()));
+  for (int attempt = 1;; ++attempt) {
+    const absl::Status status = session.client().call(request, session.short_call()).status();
+    if (status.ok() || is(status, EtcdError::member_not_found)) return write(done(id, "removed from", header));
+    if (!is_temporary(status) || attempt == kChangeAttempts) session.fail(status);
+    wait_for(std::chrono::seconds(1));
+  }
 }
 
-// Adds the new member. The cluster accepts none while a member is down or has just started. If that is the old one, it is
-// removed first; otherwise a few more attempts are made. Returns the answer, and sets `old` to null if it was removed.
-pb::MemberAddResponse add_learner(Session& session, const pb::MemberAddRequest& request, const pb::Member*& old) {
-  constexpr int kAttempts = 15;  // the check looks at the last 5 seconds
+// If the old member leads, makes it hand over, so that its removal doesn't stop writes for an election. Other members
+// reject the request.
+void hand_over_leadership(Session& session, const pb::Member& old, uint64_t successor) {
+  if (old.clienturls().empty()) return;
+  pb::MoveLeaderRequest request;
+  request.set_targetid(successor);
+  session.client().call(request, call_to_old_member(session, old.clienturls(0))).IgnoreError();
+}
+
+// Adds the new member. The cluster accepts none while a member is down or has just started, so this is tried again, and
+// `make_room` is called before each new attempt.
+pb::MemberAddResponse add_learner(Session& session, const pb::MemberAddRequest& request,
+                                  const std::function<void()>& make_room) {
   Progress progress;
   for (int attempt = 1;; ++attempt) {
     auto added = session.client().call(request, session.short_call());
     if (added.ok()) return *std::move(added);
-    if (!is(added.status(), EtcdError::unhealthy) || attempt == kAttempts) session.fail(added.status());
-    if (old != nullptr && !answers(session, *old)) {
-      remove_old(session, old->id());
-      old = nullptr;
-    }
+    if (!is(added.status(), EtcdError::unhealthy) || attempt == kChangeAttempts) session.fail(added.status());
+    make_room();
     progress.show("waiting until all members are connected");
     wait_for(std::chrono::seconds(1));
   }
@@ -170,29 +195,45 @@ void replace(Session& session, const MemberOptions& options, const cli::Argument
   for (const pb::Member& member : members.members())
     if (member.id() == old_id) old = &member;
   const pb::Member* known = find_by_url(members, add.peerurls(0));
-  if (known != nullptr && known == old) {
-    // The new member takes over the address.
-    if (answers(session, *old)) refuse_arguments("the old member still runs at this peer URL", "Stop it first.");
-    remove_old(session, old_id);
-    known = old = nullptr;
-  } else if (old == nullptr && known == nullptr) {
-    session.fail(error(EtcdError::member_not_found));
-  }
+  // A mistyped ID looks the same as a run that ended between the removal and the addition.
+  if (old == nullptr && known == nullptr)
+    throw cli::Exit{cli::kExitError, std::string(text(EtcdError::member_not_found)),
+                    fmt::format("If an earlier run has removed it, run `{} member add {} --learner --peer-urls={}`, "
+                                "and then this command again.",
+                                session.program(), name, options.peer_urls)};
+  if (known != nullptr && known != old && !known->name().empty() && known->name() != name)
+    refuse_arguments(fmt::format("this peer URL belongs to the member {}", known->name()));
+  if (known == old && answers(session, *old))
+    refuse_arguments("the old member still runs at this peer URL", "Stop it first.");
+  write("If this command is interrupted, run it again: it continues.\n");
 
+  // The old member is removed first if the new one takes over its address, or if it is down.
+  const auto remove_first = [&] {
+    remove_old(session, old_id, members.header());
+    known = old = nullptr;
+  };
+  if (known == old) remove_first();
   pb::Member member;
+  std::string variables;
   if (known == nullptr) {
-    const pb::MemberAddResponse added = add_learner(session, add, old);
+    const pb::MemberAddResponse added = add_learner(session, add, [&] {
+      if (old != nullptr && !answers(session, *old)) remove_first();
+    });
     member = added.member();
-    write(done(member.id(), "added as learner to", added.header()) + variables_for(added, name, options.peer_urls));
-    write("\nStart the new member with these variables. If this command is interrupted, run it again: it continues.\n");
+    write(done(member.id(), "added as learner to", added.header()));
+    variables = variables_for(added, member.id(), name, options.peer_urls);
   } else {
     member = *known;
+    variables = variables_for(members, member.id(), name, options.peer_urls);
   }
+  if (member.name().empty()) write(variables + "\nStart the new member with these variables.\n");
   if (member.islearner()) {
     promote_when_ready(session, member, name);
     write(done(member.id(), "promoted in", members.header()));
   }
-  if (old != nullptr) remove_old(session, old_id);
+  if (old == nullptr) return;
+  hand_over_leadership(session, *old, member.id());
+  remove_old(session, old_id, members.header());
 }
 
 void print_members(Session& session, const MemberOptions& options) {

@@ -44,24 +44,47 @@ class DoctorTest(unittest.TestCase):
             metrics = [archive.extractfile(name).read() for name in names if name.endswith("/metrics.txt")]
         self.assertEqual(sum(b"etcd_server_has_leader 1" in page for page in metrics), 2)
 
+    def interrupt_replace(self, endpoints, command):
+        """Ends `member replace` while it waits for the new member. Returns its output."""
+        printed = ""
+        with subprocess.Popen([PROGRAM, f"--endpoints={endpoints}", "--command-timeout=2s", *command],
+                              stdout=subprocess.PIPE, text=True) as process:
+            while "Start the new member" not in printed:
+                line = process.stdout.readline()
+                self.assertTrue(line, printed)
+                printed += line
+            process.terminate()
+        return printed
+
+    def test_replace_the_leader_through_itself(self):
+        cluster = Cluster(harness.HOLDFAST).start()
+        self.addCleanup(cluster.close)
+        old, new = cluster.members[0], Member(cluster, "new", harness.HOLDFAST)
+        old.put("key", "value")
+        command = ["member", "replace", old.hex_id(), "new", f"--peer-urls={new.peer_url}"]
+        cluster.members.append(new)
+        for _ in range(2):  # the second run shows the variables again
+            self.assertIn(f"new={new.peer_url}", self.interrupt_replace(old.url, command))
+        new.start(state="existing")
+        subprocess.run([PROGRAM, f"--endpoints={old.url}", *command], check=True, capture_output=True, timeout=120)
+        self.assertEqual(old.process.wait(60), 0)
+        self.assertEqual(new.wait_ready().get("key"), "value")
+
     def test_replace(self):
         cluster = self.cluster()
         cluster.members[0].put("key", "value")
         old = cluster.members[2]
         old_id = old.hex_id()
+        taken = self.run_program(cluster, "member", "replace", old_id, "new", f"--peer-urls={cluster.members[0].peer_url}")
+        self.assertIn("belongs to the member m1", taken.stderr)
+        unknown = self.run_program(cluster, "member", "replace", "123", "new", "--peer-urls=http://127.0.0.1:1")
+        self.assertIn("member add new --learner", unknown.stderr)
         old.kill()
         new = Member(cluster, "new", harness.HOLDFAST)
         command = ["member", "replace", old_id, "new", f"--peer-urls={new.peer_url}"]
         endpoints = ",".join(member.url for member in cluster.members[:2])
-        # The first run is interrupted before the new member has started.
-        printed = ""
-        first = [PROGRAM, f"--endpoints={endpoints}", "--command-timeout=1s", *command]
-        with subprocess.Popen(first, stdout=subprocess.PIPE, text=True) as process:
-            while "it continues" not in printed:
-                line = process.stdout.readline()
-                self.assertTrue(line, printed)
-                printed += line
-            process.terminate()
+        printed = self.interrupt_replace(endpoints, command)
+        self.assertIn("run it again", printed)
         self.assertIn("removed from cluster", printed)  # first, because it is down
         self.assertIn("added as learner to cluster", printed)
         initial, = [line.split('"')[1] for line in printed.splitlines() if line.startswith("ETCD_INITIAL_CLUSTER=")]
