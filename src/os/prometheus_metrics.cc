@@ -1,6 +1,5 @@
 #include "os/prometheus_metrics.h"
 
-#include <malloc.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -16,6 +15,7 @@
 
 #include "base/check.h"
 #include "fmt/format.h"
+#include "os/heap.h"
 
 namespace holdfast::os {
 
@@ -329,11 +329,12 @@ void add_process_metrics(PrometheusMetrics& metrics) {
     for (env::Gauge* gauge : {&series->max_fds, &series->fd_limit})
       gauge->set(static_cast<double>(usage.descriptors_max));
     for (env::Gauge* gauge : {&series->threads, &series->goroutines}) gauge->set(static_cast<double>(usage.threads));
-    const struct mallinfo2 heap = mallinfo2();
+    const HeapUsage heap = read_heap_usage();
     for (env::Gauge* gauge : {&series->allocated, &series->heap_in_use})
-      gauge->set(static_cast<double>(heap.uordblks + heap.hblkhd));
-    series->heap_idle.set(static_cast<double>(heap.fordblks));
-    series->obtained.set(static_cast<double>(heap.arena + heap.hblkhd));
+      gauge->set(static_cast<double>(heap.allocated_bytes));
+    series->heap_idle.set(
+        static_cast<double>(heap.obtained_bytes - std::min(heap.obtained_bytes, heap.allocated_bytes)));
+    series->obtained.set(static_cast<double>(heap.obtained_bytes));
   });
 }
 

@@ -1,0 +1,30 @@
+// Asks the memory allocator for statistics and samples, and makes it return free pages. The server is linked with
+// jemalloc (docs/decisions/0078); in other programs and under sanitizers, the C library answers. Thread-safe.
+#pragma once
+
+#include <cstdint>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "os/profile.h"
+
+namespace holdfast::os {
+
+struct HeapUsage {
+  uint64_t allocated_bytes = 0;  // in use by the program
+  uint64_t obtained_bytes = 0;   // from the system, including the allocated ones
+};
+HeapUsage read_heap_usage();
+
+// Returns all free pages to the system. Takes about 0.1 ms a megabyte.
+void release_free_pages();
+// Returns the pages that have been free for some seconds. Call it regularly, because jemalloc does it by itself only
+// for threads that allocate.
+void release_old_free_pages();
+
+// From now on, records the stack of one allocation in 512 KiB. Returns Unimplemented without jemalloc.
+absl::Status start_heap_sampling();
+// Estimates from these samples where the memory in use was allocated. Blocks for some milliseconds.
+absl::StatusOr<Profile> read_heap_profile();
+
+}  // namespace holdfast::os
