@@ -1,6 +1,5 @@
 #include "apps/holdfast/limits.h"
 
-#include <malloc.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -13,7 +12,14 @@
 #include "base/text.h"
 #include "fmt/format.h"
 #include "net/listener.h"
+#include "os/heap.h"
 #include "os/prometheus_metrics.h"
+
+// jemalloc reads its options here, and then from the variable MALLOC_CONF. Sampling of allocations is prepared, but off
+// without --enable-pprof. Free pages go back to the system within three seconds instead of ten.
+extern "C" {
+[[gnu::used]] const char* malloc_conf = "prof:true,prof_active:false,dirty_decay_ms:3000";
+}
 
 namespace holdfast::app {
 namespace {
@@ -73,7 +79,8 @@ void watch_descriptors(env::Executor& executor, Logger& log) {
 }
 
 void return_freed_memory(env::Executor& executor, net::MemoryBudget& clients, net::MemoryBudget& peers) {
-  if (clients.take_released() + peers.take_released() > kFreedMemoryMin) malloc_trim(0);
+  if (clients.take_released() + peers.take_released() > kFreedMemoryMin) os::release_free_pages();
+  os::release_old_free_pages();
   executor.post_after(kFreedMemoryInterval, [&] { return_freed_memory(executor, clients, peers); });
 }
 

@@ -26,7 +26,7 @@ absl::Status lock_memory();
 // called on `executor`; the checks end with it.
 void watch_descriptors(env::Executor& executor, Logger& log);
 
-// Returns the heap's free pages to the system after connections have released much memory, because malloc keeps them.
+// Returns the heap's free pages to the system: at once after connections have released much memory, else gradually.
 // Must be called on `executor`, and continues there every half a second. The budgets must outlive it.
 void return_freed_memory(env::Executor& executor, net::MemoryBudget& clients, net::MemoryBudget& peers);
 

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "apps/holdfast/running_server.h"
+#include "apps/holdfast/start_check.h"
 #include "apps/holdfast/tcp_gateway.h"
 #include "base/errors.h"
 #include "config/command_line.h"
@@ -150,14 +151,16 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
 int main(int argc, char** argv) {
   using namespace holdfast;
   app::ignore_signals();
-  const std::vector<std::string> arguments(argv + 1, argv + argc);
+  std::vector<std::string> arguments(argv + 1, argv + argc);
   if (!arguments.empty() && arguments[0] == "gateway") return app::run_gateway(arguments);
+  const bool only_check = !arguments.empty() && arguments[0] == "check";
+  if (only_check) arguments.erase(arguments.begin());
   // Blocked before any thread exists, so that all threads inherit it and only sigwait() receives the signals.
   sigset_t signals;
   sigemptyset(&signals);
   sigaddset(&signals, SIGINT);
   sigaddset(&signals, SIGTERM);
-  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+  if (!only_check) pthread_sigmask(SIG_BLOCK, &signals, nullptr);
 
   os::PosixFileSystem files;
   config::Surroundings surroundings;
@@ -169,9 +172,10 @@ int main(int argc, char** argv) {
   surroundings.default_host = os::find_default_host();
   const config::Outcome outcome =
       config::read_configuration(arguments, surroundings);
+  app::raise_descriptor_limit();
+  if (only_check && outcome.to_stdout.empty()) return app::check_start(outcome);  // unless it is --help or --version
   std::fputs(outcome.to_stdout.c_str(), stdout);
   std::fputs(outcome.to_stderr.c_str(), stderr);
   if (outcome.next == config::Outcome::Next::leave) return app::leave(outcome);
-  app::raise_descriptor_limit();
   return app::serve(outcome, signals);
 }

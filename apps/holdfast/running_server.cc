@@ -12,6 +12,7 @@
 #include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_side.h"
+#include "apps/holdfast/profile_endpoints.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "config/config.h"
@@ -118,6 +119,7 @@ struct RunningServer::Wiring {
   std::vector<Port> client_ports;
 
   std::unique_ptr<server::Member> member;
+  std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
   std::unique_ptr<rpc::AuditLog> audit;  // null without --audit-log
   std::unique_ptr<rpc::GrpcServices> services;
   std::unique_ptr<rpc::WatchService> watch;
@@ -139,7 +141,10 @@ RunningServer::RunningServer(const config::Config& config, const env::Clock& clo
       log_(log),
       process_(process),
       request_stop_(std::move(request_stop)),
-      wiring_(std::make_unique<Wiring>(clock)) {}
+      wiring_(std::make_unique<Wiring>(clock)) {
+  if (config.enable_pprof || config.resolved.log_level == LogLevel::debug)
+    wiring_->profiles = std::make_unique<ProfileEndpoints>(clock);
+}
 
 RunningServer::~RunningServer() = default;
 
@@ -388,6 +393,10 @@ void RunningServer::open_services() {
   w.watch->register_on(*w.grpc);
   w.services->register_all(*w.grpc);
   rpc::HttpEndpoints::Options http;
+  if (w.profiles)
+    http.profiles = [&w, this](const std::string& path, const net::HttpReply& reply) {
+      if (require_root(reply, w.member->authenticator(), config_.client_tls)) w.profiles->handle(path, reply);
+    };
   http.host_whitelist = {config_.host_whitelist.begin(), config_.host_whitelist.end()};
   http.cors_origins = {config_.cors.begin(), config_.cors.end()};
   if (config_.client_tls.client_cert_auth)
@@ -483,6 +492,7 @@ void RunningServer::stop() {
   // Enough for the last line of the gateway's streams.
   constexpr env::Duration kLastLine = std::chrono::milliseconds(200);
   if (w.gateway) w.background.post_after(patience - kLastLine, [&w] { w.gateway->end_streams(); });
+  if (w.profiles) w.profiles->stop();
   std::deque<Latch> closed;
   for (auto* listeners : {&w.listeners, &w.metrics_listeners})
     for (auto& listener : *listeners) listener->stop(patience, closed.emplace_back().opener());

@@ -219,8 +219,8 @@ const Flag kFlags[] = {
      "etcd has no such flag."},
 
     // Profiling and monitoring
-    {"enable-pprof", at<&C::enable_pprof>, "false", "", no_effect, profiling, "",
-     "Go profiles under /debug/pprof/. Holdfast has none; use perf."},
+    {"enable-pprof", at<&C::enable_pprof>, "false", "", built, profiling, "",
+     "Serve profiles of CPU time and memory under /debug/pprof/. --log-level=debug does so too."},
     {"metrics", at<&C::metrics>, "basic", "", built, profiling, "",
      "basic, or extensive to add histograms of gRPC response times."},
     {"listen-metrics-urls", at<&C::listen_metrics_urls>, "", "", built, profiling, "",

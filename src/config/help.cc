@@ -52,6 +52,9 @@ std::string usage_text() {
   holdfast [flags]
     Start a member.
 
+  holdfast check [flags]
+    Try the settings, ports, certificates, disk and data directory, and say what a start would do.
+
   holdfast --version
     Show the version of Holdfast, and the etcd version that it matches.
 

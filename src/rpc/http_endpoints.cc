@@ -132,6 +132,7 @@ void HttpEndpoints::route(const std::string& path, net::HttpExchangeRef exchange
   // Like Go's mux, redirect to the folder.
   if (on_client_port && parts_.gateway != nullptr && path == "/v3") return net::redirect(reply, "/v3/");
   if (path == "/metrics") return serve_metrics(reply);
+  if (options_.profiles && (path + "/").starts_with("/debug/pprof/")) return options_.profiles(path, reply);
   if (health_.handle(path, reply)) return;
   if (on_client_port && path == "/version") return serve_version(reply);
   if (on_client_port && path == "/debug/vars") return serve_debug_vars(reply);

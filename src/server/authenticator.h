@@ -56,6 +56,8 @@ class Authenticator {
   bool enabled() const { return parts_.users.enabled(); }
   // Returns the user, or nobody if there are no credentials or auth is off. Errors: invalid_auth_token.
   absl::StatusOr<auth::Caller> identify(const Credentials& credentials) const;
+  // Returns OK if auth is off, or if the caller has the role root.
+  absl::Status require_admin(const auth::Caller& caller) const { return parts_.users.require_admin(caller); }
   // Returns true if this member hasn't applied the login that created the token. identify() may accept it soon.
   bool is_early(std::string_view token) const { return parts_.tokens.entry_of(token) > parts_.member.applied().value; }
 

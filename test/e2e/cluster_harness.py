@@ -40,16 +40,17 @@ class Member:
     def log_path(self):
         return os.path.join(self.cluster.folder, self.name + ".log")
 
+    def command(self, *flags, state="new"):
+        return [self.binary, "--name", self.name, "--data-dir", self.data_dir,
+                "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
+                "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
+                *(self.bootstrap or ["--initial-cluster", self.cluster.initial_cluster()]),
+                "--initial-cluster-state", state,
+                "--heartbeat-interval=50", "--election-timeout=500", *self.cluster.flags, *self.flags, *flags]
+
     def start(self, *flags, state="new"):
         with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(
-                [*self.prefix, self.binary, "--name", self.name, "--data-dir", self.data_dir,
-                 "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
-                 "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
-                 *(self.bootstrap or ["--initial-cluster", self.cluster.initial_cluster()]),
-                 "--initial-cluster-state", state,
-                 "--heartbeat-interval=50", "--election-timeout=500", *self.cluster.flags, *self.flags, *flags],
-                stdout=log, stderr=log)
+            self.process = subprocess.Popen([*self.prefix, *self.command(*flags, state=state)], stdout=log, stderr=log)
         return self
 
     def start_in_vain(self, *flags, **more):

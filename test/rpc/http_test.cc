@@ -141,7 +141,7 @@ TEST_F(HttpTest, MetricsAndDebugVars) {  // HTTP-08, HTTP-09
             "\"raft.status\": {\"id\":\"abc\"}\n}\n");
 }
 
-// HTTP-10: what etcd's default has. --enable-pprof is taken and changes nothing: the profiles are of Go's runtime.
+// HTTP-10: what etcd's default has. e2e_profiles tests --enable-pprof.
 TEST_F(HttpTest, NoProfiles) {
   for (const char* path : {"/debug/pprof", "/debug/pprof/", "/debug/pprof/heap", "/debug/pprof/profile",
                            "/debug/requests", "/debug/events"})

@@ -1,0 +1,343 @@
+#include "apps/holdfast/start_check.h"
+
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <future>
+
+#include "api/quota.h"
+#include "apps/holdfast/client_ports.h"
+#include "apps/holdfast/limits.h"
+#include "apps/holdfast/member_settings.h"
+#include "backend/lmdb_engine.h"
+#include "base/errors.h"
+#include "base/text.h"
+#include "fmt/format.h"
+#include "net/tls.h"
+#include "os/posix_file_system.h"
+#include "os/system.h"
+#include "os/system_name_resolver.h"
+#include "os/thread_executor.h"
+#include "peer/remote_calls.h"
+#include "startup/data_check.h"
+
+namespace holdfast::app {
+
+namespace {
+
+constexpr int kCertificateDaysMin = 30;
+// The disk is measured with this many syncs, or for this long.
+constexpr size_t kProbeSyncs = 200;
+constexpr env::Duration kProbeTime = std::chrono::seconds(2);
+constexpr env::Duration kSlowSync = std::chrono::milliseconds(10);  // etcd's advice for the 99th percentile
+
+// Prints one line for each result. As a logger, it prints the warnings that a start would log.
+class CheckReport : public Logger {
+ public:
+  void begin(std::string_view topic) { topic_ = topic; }
+  void good(std::string_view text) { print("ok", text); }
+  void warning(std::string_view text) { print("warning", text); }
+  void problem(std::string_view text) {
+    failed_ = true;
+    print("PROBLEM", text);
+  }
+  // Reports an error as a problem, and returns false for it.
+  bool expect(const absl::Status& status) {
+    if (!status.ok()) problem(message(status));
+    return status.ok();
+  }
+  bool failed() const { return failed_; }
+
+  bool enabled(LogLevel level) const override { return level >= LogLevel::warn; }
+  void write(LogLevel level, std::string_view text, const std::vector<LogField>& fields, const char*, int) override {
+    std::string line(text);
+    for (const LogField& field : fields) line += fmt::format(" {}={}", field.name, field.json);
+    level == LogLevel::warn ? warning(line) : problem(line);
+  }
+
+ private:
+  void print(std::string_view result, std::string_view text) {
+    fmt::print("{:8} {}: {}\n", result, topic_, text);
+    std::fflush(stdout);
+  }
+
+  std::string_view topic_;
+  bool failed_ = false;
+};
+
+std::string directory_of(const std::string& path) {
+  const std::string parent = std::filesystem::path(path).parent_path();
+  return parent.empty() ? "." : parent;
+}
+
+std::string nearest_existing(std::string path) {
+  while (access(path.c_str(), F_OK) != 0 && directory_of(path) != path) path = directory_of(path);
+  return path;
+}
+
+// Checks that a file can be written or created.
+absl::Status check_writable(const std::string& path) {
+  if (access(path.c_str(), W_OK) == 0 || (errno == ENOENT && access(directory_of(path).c_str(), W_OK) == 0))
+    return absl::OkStatus();
+  return os::errno_status(errno, "write", path);
+}
+
+class StartCheck {
+ public:
+  StartCheck(const config::Config& config, CheckReport& report) : config_(config), report_(report) { io_.start(); }
+
+  // Returns what a start would do, as the end of a sentence.
+  std::string run() {
+    if (!check_settings()) return "";
+    report_.begin("ports");
+    check_ports();
+    report_.begin("certificates");
+    check_certificates();
+    report_.begin("disk");
+    check_disk(settings_.data_dir);
+    if (!settings_.wal_dir.empty()) check_disk(settings_.wal_dir);
+    report_.begin("data");
+    return check_data();
+  }
+
+ private:
+  bool check_settings() {
+    auto settings = member_settings(config_);
+    if (!report_.expect(settings.status())) return false;
+    settings_ = *std::move(settings);
+    if (report_.expect(read_auth_settings(config_, files_, report_, settings_)) && settings_.auth_token_type == "jwt")
+      report_.expect(auth::JsonWebTokens::create(settings_.jwt, clock_).status());
+    report_.expect(check_descriptor_limit());
+    if (config_.memory_mlock) report_.expect(lock_memory());
+    if (!config_.audit_log.empty()) report_.expect(check_writable(config_.audit_log));
+    for (const std::string& output : config_.log_outputs)
+      if (output != "default" && output != "stderr" && output != "stdout" && output != "systemd/journal")
+        report_.expect(check_writable(output));
+    if (!report_.failed()) report_.good(fmt::format("valid for the member {}", settings_.name));
+    return true;
+  }
+
+  // Returns the files as a start would use them. Those of --auto-tls aren't created.
+  static config::TlsFiles planned_files(config::TlsFiles given) {
+    given.auto_tls = given.auto_tls && given.empty();
+    return given.auto_tls ? config::TlsFiles{.cert_file = "cert.pem", .key_file = "key.pem", .auto_tls = true} : given;
+  }
+
+  void check_ports() {
+    for (const config::Url& url : config_.listen_peer_urls)
+      if (auto options = peer_listener_settings(config_, url, peer_tls_); report_.expect(options.status()))
+        check_port("peers", url.is_unix() ? url.socket_path() : url.host, *options, peer_tls_);
+    if (auto ports = client_ports(config_, client_tls_, report_); report_.expect(ports.status()))
+      for (const Port& port : *ports) check_port("clients", port.address, port.options, client_tls_);
+    if (auto ports = metrics_ports(config_, client_tls_); report_.expect(ports.status()))
+      for (const Port& port : *ports) check_port("metrics", port.address, port.options, client_tls_);
+    listeners_.clear();  // only now, so that ports that collide with each other are found
+  }
+
+  void check_port(std::string_view use, const std::string& address, net::ListenerOptions options,
+                  const config::TlsFiles& tls) {
+    if (options.tls && !tls.auto_tls) report_.expect(net::TlsContext::for_server(*options.tls, report_).status());
+    options.tls.reset();
+    absl::Status status;
+    if (options.unix_path.empty()) {
+      // Otherwise this socket would take connections away from a running member.
+      const bool is_shared = std::exchange(options.reuse_port, false);
+      listeners_.push_back(std::make_unique<net::Listener>(io_, options, report_, nullptr, nullptr));
+      status = listeners_.back()->bind();
+      if (is_shared && message(status).ends_with("already in use"))
+        return report_.warning(fmt::format("{} is in use; --socket-reuse-port may allow to share it", address));
+    } else {
+      status = check_writable(options.unix_path);
+    }
+    if (report_.expect(status)) report_.good(fmt::format("can listen for {} on {}", use, address));
+  }
+
+  void check_certificates() {
+    check_certificates("clients", client_tls_, config_.advertise_client_urls);
+    check_certificates("peers", peer_tls_, config_.initial_advertise_peer_urls);
+  }
+
+  void check_certificates(std::string_view use, const config::TlsFiles& tls, const std::vector<config::Url>& urls) {
+    if (std::ranges::none_of(urls, &config::Url::is_tls)) return report_.good(fmt::format("{} don't use TLS", use));
+    if (tls.auto_tls) return report_.good(fmt::format("{} get a self-signed certificate", use));
+    check_certificate(tls.cert_file, urls);
+    check_certificate(tls.client_cert_file, {});
+    if (!tls.client_cert_file.empty())
+      report_.expect(
+          net::TlsContext::for_client({.certificate_file = tls.client_cert_file, .key_file = tls.client_key_file})
+              .status());
+  }
+
+  // Checks the dates, and that the certificate names the hosts of `urls`. Files that can't be read are reported where
+  // they are loaded.
+  void check_certificate(const std::string& path, const std::vector<config::Url>& urls) {
+    const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
+    const std::unique_ptr<X509, decltype(&X509_free)> certificate(
+        file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr, X509_free);
+    if (!certificate) return;
+    int days = 0, seconds = 0;
+    ASN1_TIME_diff(&days, &seconds, nullptr, X509_get0_notAfter(certificate.get()));
+    if (days < 0 || seconds < 0)
+      report_.problem(fmt::format("{} has expired, so nobody would accept it", path));
+    else if (X509_cmp_current_time(X509_get0_notBefore(certificate.get())) > 0)
+      report_.problem(fmt::format("{} isn't valid yet; check this machine's clock", path));
+    else if (days < kCertificateDaysMin)
+      report_.warning(fmt::format("{} expires in {} days", path, days));
+    else
+      report_.good(fmt::format("{} is valid for {} more days", path, days));
+    for (const config::Url& url : urls) {
+      const std::string host = url.hostname();
+      if (url.is_tls() && !url.is_unix() && X509_check_ip_asc(certificate.get(), host.c_str(), 0) != 1 &&
+          X509_check_host(certificate.get(), host.c_str(), 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, nullptr) != 1)
+        report_.warning(fmt::format("{} doesn't name {}, so it is rejected at {}", path, host, url.text()));
+    }
+  }
+
+  // Appends to a file and syncs it, as the log does. Returns the times in ascending order.
+  absl::StatusOr<std::vector<env::Duration>> measure_syncs(const std::string& directory) {
+    const std::string path = fmt::format("{}/.holdfast-check-{}", directory, getpid());
+    const auto file = files_.open(path, env::OpenMode::create);
+    if (!file.ok()) return file.status();
+    if (absl::Status s = files_.remove(path); !s.ok()) return s;  // at once, so that an interruption leaves nothing
+    const std::string record(2048, 'x');
+    std::vector<env::Duration> times;
+    const env::Instant end = clock_.now() + kProbeTime;
+    do {
+      const env::Instant began = clock_.now();
+      if (absl::Status s = (*file)->write_at(times.size() * record.size(), record); !s.ok()) return s;
+      if (absl::Status s = (*file)->sync_data(); !s.ok()) return s;
+      times.push_back(clock_.now() - began);
+    } while (times.size() < kProbeSyncs && clock_.now() < end);
+    std::ranges::sort(times);
+    return times;
+  }
+
+  void check_disk(const std::string& wanted) {
+    const std::string directory = nearest_existing(wanted);
+    const auto times = measure_syncs(directory);
+    if (!expect_access(times.status(), wanted)) return;
+    const env::Duration slow = (*times)[(times->size() - 1) * 99 / 100];
+    const std::string speed =
+        fmt::format("a sync in {} takes {:.2f} ms, and 99 % take at most {:.2f} ms", directory,
+                    env::in_seconds((*times)[times->size() / 2]) * 1e3, env::in_seconds(slow) * 1e3);
+    if (slow > kSlowSync)
+      report_.warning(speed + "; each write waits for one, so use a faster disk");
+    else
+      report_.good(speed);
+    check_space(directory, wanted == settings_.data_dir ? api::Quota(config_.quota_backend_bytes).limit_bytes() : 0);
+  }
+
+  void check_space(const std::string& directory, int64_t quota_bytes) {
+    const auto space = files_.disk_space(directory);
+    if (!report_.expect(space.status())) return;
+    const auto available = static_cast<int64_t>(space->available_bytes);
+    const std::string text = fmt::format("{} are free in {}", human_bytes(available), directory);
+    if (space->available_bytes < settings_.wal_segment_bytes)
+      report_.problem(text + ", too little for the next file of the log");
+    else if (available < quota_bytes)
+      report_.warning(fmt::format("{}, less than the quota of {}", text, human_bytes(quota_bytes)));
+    else
+      report_.good(text);
+  }
+
+  // Like CheckReport::expect(), but names the owner if the directory belongs to another user.
+  bool expect_access(const absl::Status& status, const std::string& directory) {
+    const std::string owner = absl::IsPermissionDenied(status) ? os::explain_file_owner(directory, geteuid()) : "";
+    if (owner.empty()) return report_.expect(status);
+    report_.problem(fmt::format("{} ({})", message(status), owner));
+    return false;
+  }
+
+  std::string check_data() {
+    const auto directory = startup::look_at_data_directory(files_, settings_);
+    if (!expect_access(directory.status(), settings_.data_dir)) return "";
+    if (directory->has_log) return check_restart();
+    if (directory->has_backend || directory->has_etcd_database)
+      report_.problem(fmt::format("{} has a database, but there is no log in {}; check --wal-dir", settings_.data_dir,
+                                  settings_.wal_path()));
+    else
+      report_.good(fmt::format("no member has run in {} yet", settings_.data_dir));
+    report_.begin("cluster");
+    return check_first_start();
+  }
+
+  std::string check_restart() {
+    os::ProcessExit process(report_);
+    env::NullMetrics metrics;
+    env::NoFaults faults;
+    const auto data = startup::check_data_directory(
+        {files_, clock_, report_, metrics, faults}, settings_,
+        [&](const std::string& path) { return backend::open_lmdb_engine({.path = path}, files_, process, report_); });
+    if (!expect_access(data.status(), settings_.data_dir)) return "";
+    for (const absl::Status& status : {data->log, data->database, data->both})
+      expect_access(status, settings_.data_dir);
+    if (!data->can_start()) return "";
+    report_.good(fmt::format("the log in {} ends at entry {}, and the database at entry {}", settings_.data_dir,
+                             data->last.value, data->applied.value));
+    return fmt::format("{}continue as member {:x} of cluster {:x}{}", data->is_etcd ? "convert etcd's data and " : "",
+                       data->identity.node_id.value, data->identity.cluster_id.value,
+                       settings_.force_new_cluster ? ", and REMOVE ALL OTHER MEMBERS (--force-new-cluster)"
+                                                   : ". It would ignore the --initial-cluster flags");
+  }
+
+  // Asks the other members what a start would ask them. That changes nothing there.
+  std::string check_first_start() {
+    if (!config_.discovery.endpoints.empty())
+      return "register with the discovery service, which wasn't contacted, and wait there for the other members";
+    NullLogger quiet;  // it is normal that the other members of a new cluster don't answer yet
+    os::SystemNameResolver names;
+    PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
+    if (!config_.discovery.srv_domain.empty() &&
+        !report_.expect(find_initial_cluster_by_dns(config_, names, quiet, settings_, dialling.tls_name)))
+      return "";
+    const peer::TransportSettings transport = transport_settings(
+        config_, settings_, peer_tls_.auto_tls ? config::TlsFiles{.auto_tls = true} : peer_tls_, dialling, quiet);
+    peer::RemoteCalls remote(io_.at(0), transport);
+    os::ThreadExecutor executor("check", clock_);
+    startup::ClusterFinder finder({executor, &remote, names, nullptr, quiet}, settings_);
+    std::promise<absl::StatusOr<startup::ClusterOrigin>> found;
+    finder.find([&](absl::StatusOr<startup::ClusterOrigin> origin) { found.set_value(std::move(origin)); });
+    const auto origin = found.get_future().get();
+    io_.stop();
+    executor.stop();
+    if (!report_.expect(origin.status())) return "";
+    if (origin->kind == startup::ClusterOrigin::Kind::joined)
+      return fmt::format("join cluster {:x} as member {:x}", origin->cluster.value, origin->self.value);
+    const size_t members = origin->members.size();
+    if (members == 1) return "create a new cluster with this member alone";
+    return fmt::format("create a new cluster of {} members, and serve when {} of them run", members, members / 2 + 1);
+  }
+
+  const config::Config& config_;
+  CheckReport& report_;
+  const config::TlsFiles client_tls_ = planned_files(config_.client_tls), peer_tls_ = planned_files(config_.peer_tls);
+  startup::MemberConfig settings_;
+  os::SystemClock clock_;
+  os::PosixFileSystem files_;
+  net::IoPool io_{clock_, 1};
+  std::vector<std::unique_ptr<net::Listener>> listeners_;
+};
+
+}  // namespace
+
+int check_start(const config::Outcome& outcome) {
+  const bool valid = outcome.next == config::Outcome::Next::run;
+  CheckReport report;
+  report.begin("settings");
+  for (const config::Notice& notice : outcome.notices) {
+    const bool is_reason = !valid && outcome.to_stderr.empty() && &notice == &outcome.notices.back();
+    if (report.enabled(notice.level))
+      report.write(is_reason ? LogLevel::error : notice.level, notice.message, notice.fields, __FILE__, __LINE__);
+  }
+  // The usage follows the first line.
+  if (!valid && !report.failed()) report.problem(outcome.to_stderr.substr(0, outcome.to_stderr.find('\n')));
+  const std::string action = valid ? StartCheck(outcome.config, report).run() : "";
+  fmt::print("\nA start would {}.\n", report.failed() ? "fail, or the member couldn't serve" : action);
+  return report.failed() ? EXIT_FAILURE : EXIT_SUCCESS;
+}
+
+}  // namespace holdfast::app

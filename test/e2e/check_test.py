@@ -1,0 +1,86 @@
+"""Runs `holdfast check` with the flags of members, and compares what it says with what their start does."""
+import os
+import pathlib
+import socket
+import subprocess
+import unittest
+
+import harness
+from authority import Authority
+from cluster_harness import Cluster, Member
+from restore_test import digests
+
+
+class Check(unittest.TestCase):
+    def setUp(self):
+        self.cluster = Cluster(harness.HOLDFAST)
+        self.addCleanup(self.cluster.close)
+        self.member, = self.cluster.members
+
+    def check(self, code, pattern, *flags, member=None, state="new"):
+        command = (member or self.member).command(*flags, state=state)
+        result = subprocess.run([harness.HOLDFAST, "check", *command[1:]], capture_output=True, text=True, timeout=120)
+        self.assertEqual(result.returncode, code, result.stdout + result.stderr)
+        self.assertRegex(result.stdout, pattern)
+
+    def test_a_first_start_leaves_nothing(self):
+        self.check(0, r"(?s)disk: a sync in .* takes \d.*A start would create a new cluster with this member alone")
+        secure = self.member.url.replace("http", "https")
+        self.check(0, "self-signed", "--auto-tls", f"--listen-client-urls={secure}", f"--advertise-client-urls={secure}")
+        self.cluster.members += [Member(self.cluster, name, harness.HOLDFAST) for name in ("m2", "m3")]
+        self.check(0, "of 3 members, and serve when 2")
+        self.assertEqual(os.listdir(self.cluster.folder), [])
+
+    def test_settings(self):
+        for flag, pattern in [("--no-such-flag", "settings: .*no-such-flag"),
+                              ("--election-timeout=60", "settings: .*election-timeout"),
+                              ("--config-file=/no/such.yml", "settings: .*such.yml"),
+                              ("--log-outputs=/no/such/log", "settings: .*/no/such/log"),
+                              ("--name=other", "cluster: couldn't find local name"),
+                              ("--data-dir=/proc/holdfast", "disk: ")]:
+            with self.subTest(flag):
+                self.check(1, "PROBLEM +" + pattern, flag)
+                self.assertNotEqual(self.member.start(flag).process.wait(60), 0)
+
+    def test_ports(self):
+        with socket.create_server(("127.0.0.1", self.member.peer_port)):
+            self.check(1, f"PROBLEM +ports: .*{self.member.peer_port}.*already in use")
+        self.check(1, "PROBLEM +ports: .*already in use", f"--listen-metrics-urls={self.member.url}")
+
+    def test_certificates(self):
+        authority = Authority()
+        self.addCleanup(authority.folder.cleanup)
+        secure = self.member.url.replace("http", "https")
+        certificate, key = authority.issue("server", names="DNS:elsewhere")
+        flags = [f"--listen-client-urls={secure}", f"--advertise-client-urls={secure}", f"--cert-file={certificate}"]
+        self.check(0, r"expires in \d days\nwarning .*doesn't name 127.0.0.1", *flags, f"--key-file={key}")
+        self.check(1, "PROBLEM .*ca.key", *flags, f"--key-file={authority.file('ca.key')}")
+        authority.sh("x509", "-req", "-in", "server.csr", "-signkey", key, "-days", "-1", "-out", certificate)
+        self.check(1, "PROBLEM .*has expired", *flags, f"--key-file={key}")
+
+    def test_data_directory(self):
+        self.cluster.start()
+        self.check(1, "PROBLEM +data: .*in use by another process")
+        member_id = self.member.hex_id()
+        self.member.stop()
+        before = digests(self.member.data_dir)
+        self.check(0, f"would continue as member {member_id} ")
+        self.check(0, "REMOVE ALL OTHER MEMBERS", "--force-new-cluster")
+        self.assertEqual(digests(self.member.data_dir), before)
+        with open(next(pathlib.Path(self.member.data_dir).glob("member/wal/*.wal")), "r+b") as f:
+            f.seek(150)
+            f.write(b"damage")
+        self.check(1, r"PROBLEM +data: .*\.wal")
+        self.member.start_in_vain()
+
+    def test_joining(self):
+        self.cluster.start()
+        new = Member(self.cluster, "new", harness.HOLDFAST)
+        self.cluster.members.append(new)
+        self.check(1, "PROBLEM +cluster: .*member count is unequal", member=new, state="existing")
+        added = self.member.json("member", "add", "new", "--learner", f"--peer-urls={new.peer_url}")["member"]["ID"]
+        self.check(0, f"would join cluster .* as member {added:x}", member=new, state="existing")
+
+
+if __name__ == "__main__":
+    unittest.main()
