@@ -9,7 +9,7 @@ machine = $(shell dpkg --print-architecture)
 cross = $(filter-out $(machine),$(ARCH))
 PRESET = $(or $(cross),release)
 
-.PHONY: help build image cross-test demo run cluster test hostile package bench lint tidy asan tsan fuzz deps clean
+.PHONY: help build image cross-test demo run cluster test hostile package docs bench lint tidy asan tsan fuzz deps clean
 
 help:
 	@echo 'make build   release build in build/release'
@@ -20,6 +20,7 @@ help:
 	@echo 'make test    all tests, and the unit tests once more under ASan and UBSan'
 	@echo 'make hostile honest clients beside hostile ones: latencies and memory, beside etcd; ARGS="--seconds=2 NAME"'
 	@echo 'make package Debian packages in build/release/packages; ARCH=arm64 cross-compiles, in build/arm64'
+	@echo 'make docs    the documentation site in build/site'
 	@echo 'make bench   figures beside etcd (docs/benchmarks.md)'
 	@echo 'make lint    clang-format and clang-tidy on changed files; ALL=1 for all'
 	@echo 'make tidy    the house rules'
@@ -75,6 +76,10 @@ package:
 	@tools/install-deps build package $(cross:%=cross)
 	@tools/build $(PRESET) holdfast holdfastctl holdfastutl holdfast-bench
 	@tools/package build/$(PRESET)
+
+docs:
+	@tools/install-deps docs
+	mkdocs build
 
 bench:
 	@tools/install-deps build bench

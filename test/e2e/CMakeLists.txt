@@ -11,12 +11,14 @@ set(e2e_tests
     bootstrap
     catch_up
     changes
+    check
     cluster
     cluster_metrics
     corruption
     ctl
     data_dir
     discovery
+    docs
     doctor
     faults
     gateway
@@ -35,6 +37,8 @@ set(e2e_tests
     peer_refusals
     peer_tls
     ports
+    profiles
+    recover
     restore
     rolling
     snapshot

@@ -1,0 +1,31 @@
+# The documentation site: `make docs`. HACKING.md says how to add a page.
+site_name: Holdfast
+site_dir: build/site
+use_directory_urls: false  # so that it can be read without a web server
+strict: true
+theme:
+  name: readthedocs
+  highlightjs: false  # it would be loaded from another site
+extra_css: [site.css]
+hooks: [tools/mkdocs_hooks.py]
+# Pages that aren't listed here are added at the end.
+nav:
+  - index.md
+  - Getting started:
+      - first-steps.md
+      - install.md
+      - cluster.md
+      - from-etcd.md
+  - Operation:
+      - replace-member.md
+      - backup.md
+      - lost-majority.md
+      - tuning.md
+      - security.md
+  - Reference:
+      - flags.md
+      - alarms.md
+      - metrics.md
+      - client.md
+      - benchmarks.md
+      - conformance.md

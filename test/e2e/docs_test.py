@@ -1,0 +1,143 @@
+"""Builds the documentation site, runs the commands of its guides, and checks that its references are complete.
+HACKING.md describes the comments that say where a block of commands runs."""
+import os
+import pathlib
+import re
+import shlex
+import subprocess
+import tempfile
+import unittest
+import urllib.request
+
+import harness
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+DOCS = ROOT / "docs"
+
+
+def blocks(page):
+    """Returns a shell command for each block of the page that can be run."""
+    commands = []
+    for block in re.findall(r"(?ms)^```sh\n(.*?)^```", (DOCS / page).read_text()):
+        if awaited := re.match(r'#.*, after (".*")', block):
+            commands.append(f"until grep -qs {awaited[1]} terminal.log; do sleep 0.05; done")
+        if block.startswith("# On each machine"):
+            commands.append(f"on {shlex.quote(block)} 1 2 3")
+        elif machine := re.match(r"# On m(\d)", block):
+            commands.append(f"on {shlex.quote(block)} {machine[1]}")
+        elif block.startswith("# In a terminal of its own"):
+            commands.append(f"({block}) > >(tee -a terminal.log) & terminal=$!")
+        elif not block.startswith("# Needs: "):
+            commands.append(block)
+    return commands
+
+
+MEMBER = ["systemctl start holdfast", "holdfastctl put greeting hello"]
+CLUSTER = blocks("cluster.md")
+ETCD_CLUSTER = [*CLUSTER[:2], """
+    for n in 1 2 3; do sed "s|/var/lib/holdfast|/var/lib/etcd|; s|etcd/m1|etcd/default|" /etc/holdfast/m$n.yml \\
+        >/etc/holdfast/etcd-m$n.yml; done
+    mv /etc/holdfast/etcd-m1.yml /etc/holdfast/etcd.yml
+    on 'if [ $NAME = m1 ]; then systemctl start etcd; else systemctl start etcd@etcd-$NAME; fi' 1 2 3
+    holdfastctl put greeting hello"""]
+HAS_DATA = "prints hello holdfastctl get greeting"
+HAS_NEW_REVISION = "prints 1000000002 holdfastctl get greeting -w json"
+
+# What runs before and after the commands of a page. Other pages get MEMBER before.
+AROUND = {
+    "first-steps.md": ([], ["prints green holdfastctl get /app/colour", "until grep -q alive terminal.log; do sleep 0.05; done"]),
+    "cluster.md": ([], [HAS_DATA]),
+    "from-etcd.md": (ETCD_CLUSTER, [HAS_DATA]),
+    "replace-member.md": (CLUSTER, ["wait $terminal", "ETCDCTL_ENDPOINTS=10.0.0.3:2379", HAS_DATA]),
+    "backup.md": (CLUSTER, [HAS_DATA, HAS_NEW_REVISION]),
+    "lost-majority.md": ([*CLUSTER, "on 'stop_unit holdfast@$NAME KILL; rm -r /var/lib/holdfast/$NAME' 2 3"],
+                         [HAS_DATA, HAS_NEW_REVISION]),
+    "tuning.md": (CLUSTER, ["gzip -t cpu.pprof heap.pprof"]),
+    "security.md": ([*MEMBER, "ROOT_PASSWORD=one APP_PASSWORD=two"], ["! holdfastctl --user app:two get greeting"]),
+}
+# Reports of results, and generated pages.
+NO_GUIDES = {"flags.md", "benchmarks.md", "conformance.md"}
+
+METRICS_HEAD = """# Metrics
+
+Each member serves these metrics for Prometheus under `/metrics`, on its client ports and on `--listen-metrics-urls`. Names
+that start with `holdfast_` are Holdfast's own; the others are etcd's. Some appear only after their first event, in a
+cluster of several members, or with `--metrics=extensive`.
+
+This page is generated. After adding a metric, run the test `e2e_docs` with `HOLDFAST_REWRITE=1`.
+
+| metric | type | meaning |
+|---|---|---|
+"""
+
+
+def all_metrics():
+    """Returns type and help by name. A new member doesn't serve all metrics yet, and the source code composes some
+    names, so both are read."""
+    metrics = {}
+    for path in sorted([*ROOT.glob("src/*/*.[ch]*"), *ROOT.glob("apps/holdfast/*.[ch]*")]):
+        for kind, name, texts in re.findall(r'(counter|gauge|histogram)\(\s*"(\w+)",((?:\s*"(?:\\.|[^"\\])*")+)',
+                                            path.read_text()):
+            metrics[name] = kind, "".join(re.findall(r'"((?:\\.|[^"\\])*)"', texts))
+    server = harness.Server(harness.HOLDFAST)
+    try:
+        with urllib.request.urlopen(server.start().url + "/metrics", timeout=60) as answer:
+            for name, text, kind in re.findall(r"# HELP (\w+) (.*)\n# TYPE \w+ (\w+)", answer.read().decode()):
+                metrics[name] = kind, text
+    finally:
+        server.close()
+    return metrics
+
+
+class Site(unittest.TestCase):
+    def test_it_builds_and_loads_nothing_from_elsewhere(self):
+        harness.require(harness.have("mkdocs"), "mkdocs is not installed")
+        with tempfile.TemporaryDirectory() as site:
+            result = subprocess.run(["mkdocs", "build", "--site-dir", site], cwd=ROOT, capture_output=True, text=True)
+            self.assertEqual(result.returncode, 0, result.stderr)
+            index = pathlib.Path(site, "index.html").read_text()
+        self.assertNotRegex(index, r'<(script|link)[^>]*="(https?:)?//')
+        for page in DOCS.glob("*.md"):
+            self.assertIn(f'href="{page.stem}.html"', index)
+
+    def test_no_command_is_hidden_from_this_test(self):
+        for page in set(re.findall(r"- (\S+\.md)", (ROOT / "mkdocs.yml").read_text())) - NO_GUIDES:
+            text = re.sub(r"(?ms)^```(sh|cpp|cmake|yaml|json|text)\n.*?^```", "", (DOCS / page).read_text())
+            self.assertEqual(re.findall(r"\n\n {4,}\S.*|```.*", text), [], f"{page}: use ```sh, ```cpp or ```text")
+
+    def test_every_metric_is_listed(self):
+        metrics, page = all_metrics(), DOCS / "metrics.md"
+        if os.environ.get("HOLDFAST_REWRITE"):
+            page.write_text(METRICS_HEAD + "".join(f"| `{name}` | {kind} | {text} |\n"
+                                                   for name, (kind, text) in sorted(metrics.items())))
+        self.assertEqual(set(re.findall(r"(?m)^\| `(\w+)`", page.read_text())), set(metrics), "run with HOLDFAST_REWRITE=1")
+        for guide in "tuning.md", "alarms.md":
+            self.assertEqual(set(re.findall(r"`((?:etcd|holdfast|go)_\w+)`", (DOCS / guide).read_text())) - set(metrics), set())
+
+    def test_every_alarm_is_explained(self):
+        types = re.search(r"enum class AlarmType.*?{(.*?)}", (ROOT / "src/apply/alarm_store.h").read_text())[1]
+        self.assertEqual(re.findall(r"(?m)^## (\w+)", (DOCS / "alarms.md").read_text().lower()),
+                         re.findall(r"(\w+) = [1-9]", types))
+
+
+class Guides(unittest.TestCase):
+    """Has one test for each page with commands."""
+
+    def run_page(self, page):
+        harness.require(os.geteuid() == 0 and harness.have("ip", "curl", "etcd"), "needs root, ip, curl and etcd")
+        before, after = AROUND.get(page, (MEMBER, []))
+        script = "\n".join(['. "$SOURCE/test/e2e/docs_machine.sh"', *before, *blocks(page), *after])
+        environment = {**os.environ, "SOURCE": str(ROOT), "PROGRAMS": os.path.dirname(os.path.abspath(harness.HOLDFAST))}
+        # All processes of the namespace end with the shell.
+        result = subprocess.run(
+            ["timeout", "--signal=KILL", "200", "unshare", "--net", "--pid", "--mount-proc", "--kill-child", "bash", "-c", script],
+            env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        self.assertEqual(result.returncode, 0, result.stdout[-8000:])
+
+
+for guide in DOCS.glob("*.md"):
+    if guide.name not in NO_GUIDES and blocks(guide.name):
+        setattr(Guides, "test_" + guide.stem.replace("-", "_"), lambda self, page=guide.name: self.run_page(page))
+
+if __name__ == "__main__":
+    unittest.main()
