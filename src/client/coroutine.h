@@ -46,9 +46,17 @@ class CallAwaiter {
 };
 
 template <class Request>
-CallAwaiter<Request> async(Client& client, const Request& request, const CallOptions& options = {}) {
+CallAwaiter<Request> async(Client& client, const Request& request, const CallOptions& options) {
   return CallAwaiter<Request>(client, request, options);
 }
+template <class Request>
+CallAwaiter<Request> async(Client& client, const Request& request) {
+  return CallAwaiter<Request>(client, request, {});
+}
+// The options must be a variable. g++ 12 generates code that frees invalid memory for a temporary aggregate in a
+// co_await expression, even for a default argument.
+template <class Request>
+void async(Client& client, const Request& request, CallOptions&& options) = delete;
 
 // Awaits the next message of a stream. Gives false when the stream has ended. Both must outlive it.
 template <class Response>

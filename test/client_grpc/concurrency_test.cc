@@ -221,7 +221,7 @@ Coroutine<absl::Status> put_and_get(Client& client, std::string key) {
   if (!stored.ok()) co_return stored.status();
   pb::RangeRequest get;
   get.set_key(key);
-  const auto found = co_await async(client, get, kPatient);
+  const auto found = co_await async(client, get);
   if (!found.ok()) co_return found.status();
   co_return found->kvs(0).value() == key ? absl::OkStatus() : absl::InternalError(key);
 }
