@@ -110,7 +110,7 @@ void GrpcClient::Session::check_silence() {
     connection_.close_now();
     return;
   }
-  if (now < last_heard_ + options.ping_after_idle || core_.size() == 0) {
+  if (now < last_heard_ + options.ping_after_idle || (core_.size() == 0 && !options.ping_without_calls)) {
     watch_silence(std::max(last_heard_, now - options.ping_after_idle / 2) + options.ping_after_idle);
     return;
   }
@@ -175,6 +175,7 @@ void GrpcClient::Core::add(std::shared_ptr<Stream> stream) {
 
 void GrpcClient::Core::open_link() {
   if (link_.opening()) return;
+  if (session_) draining_.emplace_back(std::exchange(session_, nullptr), link_.connection().shared_from_this());
   link_.open(shared_from_this(), [this](const absl::Status& status) { on_connected(status); });
 }
 
@@ -225,10 +226,14 @@ void GrpcClient::Core::on_connected(const absl::Status& status) {
   auto waiting = streams_;
   for (auto& stream : waiting)
     if (stream->core_ && !stream->session_ && !stream->submit(*session_)) stream->cancel();
+  // A server that sends GOAWAY again and again must not use up the file descriptors.
+  constexpr size_t kDrainingMax = 16;
+  if (draining_.size() > kDrainingMax) draining_.front().second->close_now();
 }
 
 void GrpcClient::Core::session_lost(Session& session, const absl::Status& why) {
   if (session_ == &session) session_ = nullptr;
+  std::erase_if(draining_, [&](const auto& earlier) { return earlier.first == &session; });
   for (auto& stream : std::vector(streams_)) {
     if (stream->session_ != &session) continue;
     stream->session_ = nullptr;
@@ -252,6 +257,7 @@ void GrpcClient::Core::shut() {
   session_ = nullptr;
   connecting_.clear();
   thread_.cancel(std::exchange(greeting_timer_, 0));
+  for (const auto& [session, connection] : std::exchange(draining_, {})) connection->close_now();
   link_.shut();
 }
 

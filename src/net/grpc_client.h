@@ -31,6 +31,7 @@ struct GrpcClientOptions {
   // within ping_timeout. 0: never. Servers disconnect clients that ping too often: use at least 10 s, as grpc-go does.
   env::Duration ping_after_idle{};
   env::Duration ping_timeout = std::chrono::seconds(20);
+  bool ping_without_calls = false;
   size_t max_receive_message_bytes = INT32_MAX;              // etcd's Go client sets the same
   uint32_t stream_window_bytes = 4 * 1024 * 1024;
   uint32_t connection_window_bytes = 16 * 1024 * 1024;

@@ -155,6 +155,8 @@ class GrpcClient::Core : public std::enable_shared_from_this<Core> {
   ClientLink link_;
   Session* session_ = nullptr;
   std::vector<std::shared_ptr<Stream>> streams_;  // shared with the calls' owners
+  // Earlier connections whose calls continue after GOAWAY, oldest first. Shared with link_ until it has a new one.
+  std::vector<std::pair<Session*, std::shared_ptr<Connection>>> draining_;
   std::vector<UniqueFunction<void(const absl::Status&)>> connecting_;
   env::TimerId greeting_timer_ = 0;
 };
