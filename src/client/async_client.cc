@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "base/errors.h"
-#include "base/wire.h"
 #include "client/encoding.h"
 #include "client/txn.h"
 #include "fmt/format.h"
@@ -35,19 +34,6 @@ bool only_reads(const AsyncClient::Request& request) {
   if (path != path_of<pb::TxnRequest>) return path == path_of<pb::RangeRequest>;
   pb::RequestOp txn;
   return txn.mutable_request_txn()->ParseFromString(request.message) && written_ranges(txn).empty();
-}
-
-// Returns header.revision of such a response, or 0.
-int64_t revision_of(std::string_view response) {
-  wire::Reader fields(response);
-  for (wire::Field field; fields.next(field);) {
-    if (field.number != 1 || field.type != wire::Type::bytes) continue;
-    wire::Reader header(field.bytes);
-    for (wire::Field inner; header.next(inner);)
-      if (inner.number == 3) return inner.as_int64();
-    return 0;
-  }
-  return 0;
 }
 
 }  // namespace
@@ -155,6 +141,7 @@ class AsyncClient::RepeatedCall final : public Call,
     if (login_ == Login::needed) token_ = client_->token_;
     if (!token_.empty()) head.metadata.emplace_back("token", token_);
     if (options_.require_leader) head.metadata.emplace_back("hasleader", "true");
+    head.metadata.insert(head.metadata.end(), options_.metadata.begin(), options_.metadata.end());
     if (options_.timeout) head.timeout = std::max(deadline_ - executor().now(), env::Duration(1));
     call_ = channel.start(std::move(head), shared_from_this());
     call_->write(request_.message);

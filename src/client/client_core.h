@@ -63,7 +63,8 @@ struct Client::Core {
   Stream<Response> open(const char* path, const google::protobuf::MessageLite& request, const CallOptions& options);
 
   Watcher& watcher(const CallOptions& options) {
-    return watchers.try_emplace(std::pair(options.endpoint, options.require_leader), *async, options).first->second;
+    const std::tuple key(options.endpoint, options.require_leader, options.metadata);
+    return watchers.try_emplace(key, *async, options).first->second;
   }
 
   const std::string key_prefix;
@@ -74,7 +75,8 @@ struct Client::Core {
   std::optional<AsyncClient> async;
   std::optional<LeaseKeeper> leases;
   std::optional<Leasing> leasing;
-  std::map<std::pair<std::string, bool>, Watcher> watchers;  // by endpoint and require_leader
+  // By endpoint, require_leader and metadata.
+  std::map<std::tuple<std::string, bool, decltype(CallOptions::metadata)>, Watcher> watchers;
 };
 
 }  // namespace holdfast::client

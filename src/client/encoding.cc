@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/wire.h"
 #include "fmt/format.h"
 
 namespace holdfast::client {
@@ -27,6 +28,18 @@ std::string serialize_small(const google::protobuf::MessageLite& message) {
 absl::Status parse_response(std::string_view bytes, google::protobuf::MessageLite& response) {
   if (response.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return absl::OkStatus();
   return absl::InternalError("the response can't be parsed");
+}
+
+int64_t revision_of(std::string_view response) {
+  wire::Reader fields(response);
+  for (wire::Field field; fields.next(field);) {
+    if (field.number != 1 || field.type != wire::Type::bytes) continue;
+    wire::Reader header(field.bytes);
+    for (wire::Field inner; header.next(inner);)
+      if (inner.number == 3) return inner.as_int64();
+    return 0;
+  }
+  return 0;
 }
 
 }  // namespace holdfast::client

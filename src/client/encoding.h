@@ -24,4 +24,7 @@ std::string serialize_small(const google::protobuf::MessageLite& message);
 // Returns INTERNAL for malformed bytes.
 absl::Status parse_response(std::string_view bytes, google::protobuf::MessageLite& response);
 
+// Returns header.revision of an encoded response, or 0.
+int64_t revision_of(std::string_view response);
+
 }  // namespace holdfast::client

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 namespace holdfast::client {
@@ -41,6 +42,8 @@ struct Options {
   // Servers disconnect clients that ping more often than every 5 s.
   std::chrono::nanoseconds keep_alive_time{};
   std::chrono::nanoseconds keep_alive_timeout = std::chrono::seconds(20);
+  bool keep_alive_without_calls =
+      false;  // etcd disconnects such clients; for load balancers that close idle connections
 
   size_t max_request_bytes = 2 * 1024 * 1024;  // CLI-03
   size_t max_response_bytes = INT32_MAX;
@@ -66,6 +69,8 @@ struct CallOptions {
   std::string endpoint;
   // The server refuses the call, or ends the stream, if its cluster has no leader.
   bool require_leader = false;
+  // More gRPC metadata, such as "traceparent". Names must be in lower case.
+  std::vector<std::pair<std::string, std::string>> metadata;
 };
 
 }  // namespace holdfast::client

@@ -54,7 +54,10 @@ class Watcher::StreamEvents final : public CallEvents {
 
 Watcher::Watcher(AsyncClient& client, const CallOptions& options)
     : client_(client),
-      options_{.timeout = {}, .endpoint = options.endpoint, .require_leader = options.require_leader} {}
+      options_{.timeout = {},
+               .endpoint = options.endpoint,
+               .require_leader = options.require_leader,
+               .metadata = options.metadata} {}
 
 Watcher::~Watcher() {
   client_.executor().cancel(timer_);

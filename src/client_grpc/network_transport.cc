@@ -136,6 +136,7 @@ absl::StatusOr<net::GrpcClientOptions> parse_endpoint(const std::string& endpoin
   if (options.keep_alive_time.count() > 0) {
     client.ping_after_idle = std::max<env::Duration>(options.keep_alive_time, kShortestKeepAlive);
     client.ping_timeout = options.keep_alive_timeout;
+    client.ping_without_calls = options.keep_alive_without_calls;
   }
   client.max_receive_message_bytes = options.max_response_bytes;
   return client;
