@@ -48,7 +48,13 @@ absl::Status Consensus::open() {
   if (absl::Status s = snapshotter_.release_databases(state_.machine->consistent_index() + 1); !s.ok()) return s;
   if (absl::Status s = open_raft(); !s.ok()) return s;
   open_apply();
-  raft->connect(*writer_, *apply, *snapshot_sender, *reads);
+  if (dependencies_.config.time_proposals) {
+    proposal_timer = std::make_unique<ProposalTimer>(dependencies_.world.clock, *writer_, *apply, *state_.machine);
+    apply->add_listener(*proposal_timer);
+    raft->connect(*proposal_timer, *proposal_timer, *snapshot_sender, *reads);
+  } else {
+    raft->connect(*writer_, *apply, *snapshot_sender, *reads);
+  }
   raft->publish_status_to([this](raft::Status status) { shared_.view.show_raft_status(std::move(status)); });
   timeouts_ = std::make_unique<ProposalTimeouts>(
       *raft, shared_.waits, shared_.raft_state, dependencies_.peers,

@@ -70,6 +70,7 @@ class Consensus {
   std::unique_ptr<AppliedWaits> applied;
   std::unique_ptr<SnapshotSender> snapshot_sender;
   std::unique_ptr<ElectionAfterLeaderExit> exit_election;
+  std::unique_ptr<ProposalTimer> proposal_timer;  // null without MemberConfig::time_proposals
 
  private:
   absl::Status open_raft();

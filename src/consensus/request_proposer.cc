@@ -33,8 +33,9 @@ bool RequestProposer::too_far_behind(api::Command command) const {
   return committed > applied + (priority ? kMaxApplyGapPriority : kMaxApplyGap);
 }
 
-void RequestProposer::propose(const CallContext& context, api::Command command, std::string_view request,
-                              ProposalDone done) {
+template <class Announce>
+void RequestProposer::submit(const CallContext& context, api::Command command, std::string_view request,
+                             ProposalDone& done, Announce announce) {
   const env::Instant now = clock_.now();
   WaitTable::Waiter waiter{context.reply_on, now, std::min(context.deadline, now + options_.request_timeout), command,
                            std::move(done)};
@@ -57,7 +58,18 @@ void RequestProposer::propose(const CallContext& context, api::Command command, 
   }
   metrics_.on_proposed();
   waits_.add(id, std::move(waiter));
+  announce(id);
   raft_.post_proposal(id, std::move(data), context.only_as_leader);
+}
+
+void RequestProposer::propose(const CallContext& context, api::Command command, std::string_view request,
+                              ProposalDone done) {
+  submit(context, command, request, done, [](uint64_t) {});
+}
+
+void TimedProposer::propose(const CallContext& context, api::Command command, std::string_view request,
+                            ProposalDone done) {
+  proposer_.submit(context, command, request, done, [&](uint64_t id) { timer_.on_proposed(*context.reply_on, id); });
 }
 
 void RequestProposer::propose_v2_put(const CallContext& context, api::Command command, std::string_view path,

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "consensus/peers.h"
+#include "consensus/proposal_timer.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/raft_owner.h"
 #include "consensus/read_index.h"
@@ -38,6 +39,11 @@ class RequestProposer : public Proposer, public V2Proposer, public ConfChangePro
   void propose_conf_change(const CallContext& context, raft::ConfChange change, ProposalDone done) override;
 
  private:
+  friend class TimedProposer;
+  // Calls `announce` with the request id before raft gets the proposal.
+  template <class Announce>
+  void submit(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
+              Announce announce);
   bool too_far_behind(api::Command command) const;
 
   RaftOwner& raft_;
@@ -48,6 +54,17 @@ class RequestProposer : public Proposer, public V2Proposer, public ConfChangePro
   const env::Clock& clock_;
   RequestMetrics& metrics_;
   const Options options_;
+};
+
+// TimedProposer proposes like a RequestProposer, and announces each proposal to a ProposalTimer. Thread-safe.
+class TimedProposer final : public Proposer {
+ public:
+  TimedProposer(RequestProposer& proposer, ProposalTimer& timer) : proposer_(proposer), timer_(timer) {}
+  void propose(const CallContext& context, api::Command command, std::string_view request, ProposalDone done) override;
+
+ private:
+  RequestProposer& proposer_;
+  ProposalTimer& timer_;
 };
 
 // ProposalTimeouts fails proposals whose deadline has passed, with the timeout error that fits raft's state (etcd

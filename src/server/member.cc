@@ -105,6 +105,7 @@ const consensus::MemberInfo& Member::info() const { return parts_->shared.view; 
 const std::shared_ptr<mvcc::WatchFeed>& Member::watch_feed() { return parts_->state.watch_feed; }  // shared with hubs
 consensus::RequestProposer& Member::proposer() { return parts_->services->proposer; }
 consensus::MemberOperations& Member::operations() { return parts_->shared.operations; }
+consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.proposal_timer.get(); }
 
 void Member::receive(raft::Message message) {
   // Without its database, the snapshot would get into the log but could never be installed.

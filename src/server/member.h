@@ -83,6 +83,8 @@ class Member final : public consensus::PeerListener {
   const std::shared_ptr<mvcc::WatchFeed>& watch_feed();
   consensus::RequestProposer& proposer();     // thread-safe
   consensus::MemberOperations& operations();  // thread-safe
+  // Null without MemberConfig::time_proposals.
+  consensus::ProposalTimer* proposal_timer();
 
   // Accepts a message from another member. Any thread. A MsgSnap is dropped: use receive_snapshot().
   void receive(raft::Message message);
