@@ -31,7 +31,7 @@ endif()
 
 # The dependency order of the house: a library may use only what stands before it.
 set(HOLDFAST_LIBRARIES base env json raft lease auth membership wal backend mvcc api apply client startup recovery
-                       consensus server net os client_grpc rpc peer config cli sim)
+                       consensus server net os client_grpc rpc tracing proxy peer config cli sim)
 
 if(EXISTS ${CMAKE_SOURCE_DIR}/proto/CMakeLists.txt AND NOT HOLDFAST_ONLY)
   add_subdirectory(proto)

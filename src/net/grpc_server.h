@@ -108,6 +108,10 @@ class GrpcServer {
     UnaryHandler unary;
     StreamHandler stream;
   };
+  // Lets `wrap` replace the handler of each method. Must be called before a listener uses the server.
+  void wrap_handlers(const std::function<void(Method&)>& wrap) {
+    for (const auto& method : methods_) wrap(*method);
+  }
   // Returns null if there is no such method. unknown_method() returns the error for the client, with grpc-go's text.
   const Method* find(std::string_view path) const {
     auto it = by_path_.find(path);

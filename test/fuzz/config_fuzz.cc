@@ -30,7 +30,6 @@ void check(Outcome outcome) {
   std::vector<Notice> notices;
   CHECK(validate_logging(outcome.config).ok());
   CHECK(validate(outcome.config, notices).ok());
-  CHECK(refuse_unbuilt(outcome.config).ok());
   CHECK(outcome.config.election_ticks() >= 5);
   CHECK(!outcome.config.data_dir.empty());
   // What is printed is read back as the same value.

@@ -1,0 +1,55 @@
+// CallTracer samples a server's gRPC calls and records their spans (TLS-15; docs/tracing.md). It wraps the server's
+// handlers and its observer, so a server without it executes no instruction for tracing.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <mutex>
+
+#include "absl/container/flat_hash_map.h"
+#include "consensus/proposal_timer.h"
+#include "env/process.h"
+#include "net/grpc_server.h"
+#include "tracing/span_exporter.h"
+
+namespace holdfast::tracing {
+
+// Thread-safe.
+class CallTracer final : public net::GrpcObserver {
+ public:
+  // All must outlive the tracer, which must outlive the server's calls.
+  struct Parts {
+    net::GrpcObserver& next;  // gets all events
+    consensus::ProposalTimer& proposals;
+    SpanExporter& exporter;
+    env::RandomSource& random;
+  };
+  // `samples_per_million` applies to calls without a valid `traceparent`. For the others, the caller decides.
+  CallTracer(Parts parts, uint64_t samples_per_million) : parts_(parts), samples_per_million_(samples_per_million) {}
+
+  // Traces the methods that are registered now. The tracer must be the server's observer.
+  void attach(net::GrpcServer& server);
+
+  void call_started(const net::MethodInfo& method) override { parts_.next.call_started(method); }
+  void message_received(const net::MethodInfo& method, size_t bytes) override {
+    parts_.next.message_received(method, bytes);
+  }
+  void message_sent(const net::MethodInfo& method, size_t bytes) override { parts_.next.message_sent(method, bytes); }
+  void call_handled(const net::Call& call, const net::CallSummary& summary) override;
+
+ private:
+  class Trace;
+  class TracedSession;
+  // Returns null if the call isn't sampled. The trace is shared with traces_ until the call ends.
+  std::shared_ptr<Trace> trace_of(const net::Call& call);
+  void run_unary(const net::UnaryHandler& handler, net::UnaryCallRef call);
+  std::unique_ptr<net::StreamSession> open_stream(const net::StreamHandler& handler, net::StreamCallRef call);
+
+  const Parts parts_;
+  const uint64_t samples_per_million_;
+  std::mutex mutex_;
+  // Guarded by mutex_. Each trace is shared with its call's handler, and is used on that thread.
+  absl::flat_hash_map<const net::Call*, std::shared_ptr<Trace>> traces_;
+};
+
+}  // namespace holdfast::tracing

@@ -1,0 +1,43 @@
+// Reads a caller's trace context, and describes etcd's requests in spans, with etcd's names (TLS-15). Pure functions.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "otlp.pb.h"
+
+namespace holdfast::tracing {
+
+// The header `traceparent` of W3C Trace Context.
+struct TraceParent {
+  std::string trace_id;  // 16 bytes
+  std::string span_id;   // 8 bytes
+  bool sampled = false;
+};
+// Returns nothing for an invalid header.
+std::optional<TraceParent> parse_traceparent(std::string_view header);
+
+// Adds attributes to a span or a resource.
+class Attributes {
+ public:
+  template <class Message>
+  explicit Attributes(Message& message) : list_(*message.mutable_attributes()) {}
+
+  // Long values are cut. Those that aren't UTF-8 are quoted, because a collector would reject the whole batch.
+  Attributes& text(const char* key, std::string_view value);
+  Attributes& number(const char* key, int64_t value);
+  Attributes& flag(const char* key, bool value);
+
+ private:
+  otlp::AnyValue& add(const char* key);
+
+  google::protobuf::RepeatedPtrField<otlp::KeyValue>& list_;
+};
+
+// Returns a span with the name and the attributes of a request to the gRPC method `path`. It has keys, but no values.
+// Returns nothing if the request is malformed, or has no span besides that of its call.
+std::optional<otlp::Span> describe_request(std::string_view path, std::string_view request);
+
+}  // namespace holdfast::tracing
