@@ -116,19 +116,22 @@ void HealthEndpoints::serve_health(const net::HttpReply& reply) {
                   });
 }
 
-void HealthEndpoints::finish_health(const net::HttpReply& reply, std::string_view reason) {
-  const bool healthy = reason.empty();
-  std::string body = fmt::format(R"({{"health":"{}","reason":)", healthy);
+std::string answer_health(const net::HttpReply& reply, std::string_view reason) {
+  std::string body = fmt::format(R"({{"health":"{}","reason":)", reason.empty());
   json::append_string(body, reason);
   body += '}';
-  if (healthy) {
-    health_success_.increment();
-    // The type that Go detects from the body.
-    reply.respond(200, {{"Content-Type", "text/plain; charset=utf-8"}}, body);
-    return;
+  if (reason.empty()) {
+    reply.respond(200, {{"Content-Type", "text/plain; charset=utf-8"}}, body);  // the type that Go detects
+  } else {
+    reply.error(503, body);
   }
+  return body;
+}
+
+void HealthEndpoints::finish_health(const net::HttpReply& reply, std::string_view reason) {
+  const std::string body = answer_health(reply, reason);
+  if (reason.empty()) return health_success_.increment();
   health_failures_.increment();
-  reply.error(503, body);
   log_.warn("/health error", {{"output", body}, {"status-code", 503}});
 }
 

@@ -14,6 +14,9 @@
 
 namespace holdfast::rpc {
 
+// Answers in the format of /health, and returns the body. An empty `reason` means healthy.
+std::string answer_health(const net::HttpReply& reply, std::string_view reason);
+
 class HealthEndpoints {
  public:
   struct Options {

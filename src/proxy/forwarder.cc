@@ -1,0 +1,265 @@
+#include "proxy/forwarder.h"
+
+#include <utility>
+#include <vector>
+
+#include "base/check.h"
+#include "base/errors.h"
+#include "client/key_prefix.h"
+#include "rpc/replies.h"
+#include "v3election.pb.h"
+#include "v3lock.pb.h"
+
+namespace holdfast::proxy {
+
+namespace {
+
+// A stream from the cluster pauses while this much is queued for its client. Above the outbox's low-water mark.
+constexpr size_t kForwardedBytesMax = 256 * 1024;
+constexpr env::Duration kAuthCheckInterval = std::chrono::seconds(1);
+
+using client::path_of;
+
+// These only read, so another member may be asked if one fails. Clients decide about all other calls.
+std::set<std::string_view> repeatable_paths() {
+  return {path_of<pb::RangeRequest>, path_of<pb::LeaseTimeToLiveRequest>, path_of<pb::LeaseLeasesRequest>,
+          path_of<pb::MemberListRequest>, path_of<pb::StatusRequest>};
+}
+
+// True if the method removes keys or permissions, and the proxy can't tell which.
+bool clears_cache(const net::MethodInfo& method) {
+  for (const std::string_view name : {"Compact", "LeaseRevoke", "AuthEnable", "UserDelete", "UserChangePassword",
+                                      "UserRevokeRole", "RoleDelete", "RoleGrantPermission", "RoleRevokePermission"})
+    if (method.name == name) return true;
+  return false;
+}
+
+// False if the cluster has certainly refused the request.
+bool may_have_effect(const absl::Status& status) {
+  return !absl::IsInvalidArgument(status) && !absl::IsPermissionDenied(status) && !absl::IsUnauthenticated(status) &&
+         !absl::IsNotFound(status);
+}
+
+using KeyRanges = std::vector<std::pair<std::string, std::string>>;  // key and range end
+
+void add_touched(const pb::PutRequest& put, KeyRanges& to) { to.emplace_back(put.key(), ""); }
+
+void add_touched(const pb::DeleteRangeRequest& deletion, KeyRanges& to) {
+  to.emplace_back(deletion.key(), deletion.range_end());
+}
+
+void add_touched(const pb::TxnRequest& txn, KeyRanges& to) {
+  // A client whose comparison has failed will read the key again, and must then get a newer value.
+  for (const pb::Compare& compare : txn.compare()) to.emplace_back(compare.key(), compare.range_end());
+  for (const auto* branch : {&txn.success(), &txn.failure()}) {
+    for (const pb::RequestOp& operation : *branch) {
+      if (operation.has_request_put()) add_touched(operation.request_put(), to);
+      if (operation.has_request_delete_range()) add_touched(operation.request_delete_range(), to);
+      if (operation.has_request_txn()) add_touched(operation.request_txn(), to);
+    }
+  }
+}
+
+absl::StatusOr<std::string> with_prefix(const std::string& prefix, google::protobuf::MessageLite&& request) {
+  if (absl::Status status = client::add_prefix(prefix, request); !status.ok()) return status;
+  return client::serialize(request);
+}
+
+// `type` is null for a response without keys.
+absl::StatusOr<SharedBytes> without_prefix(const std::string& prefix, const google::protobuf::MessageLite* type,
+                                           std::string_view bytes) {
+  if (prefix.empty() || type == nullptr) return SharedBytes(bytes);
+  const std::unique_ptr<google::protobuf::MessageLite> response(type->New());
+  if (!rpc::parse(bytes, *response)) return absl::InternalError("the response can't be parsed");
+  client::remove_prefix(prefix, *response);
+  return SharedBytes(client::serialize_small(*response));  // no larger than before
+}
+
+// Forwards a call with one request and a stream of responses, no faster than the client reads.
+class ForwardedStream final : public net::StreamSession {
+ public:
+  ForwardedStream(const Upstream& upstream, net::StreamCallRef call) : upstream_(upstream), call_(std::move(call)) {}
+  ~ForwardedStream() override { on_cancel({}); }
+
+  void on_message(std::string_view message) override {
+    upstream_.received(*call_, message);
+    absl::StatusOr<std::string> request = std::string(message);
+    if (call_->method().name == "RangeStream") {
+      pb::RangeRequest range;
+      if (!rpc::parse(message, range)) return call_->finish(rpc::malformed_stream_message());
+      request = with_prefix(upstream_.key_prefix, std::move(range));
+      response_type_ = &pb::RangeStreamResponse::default_instance();
+    }
+    if (!request.ok()) return call_->finish(request.status());
+    source_ = upstream_.client.start({call_->method().path.c_str(), client::Retry::always, *std::move(request)},
+                                     forwarding_options(*call_), std::make_shared<Events>(*this));
+  }
+  void on_half_close() override {}
+  void on_drained() override { source_->resume(); }
+  void on_cancel(const absl::Status&) override {
+    if (source_) source_->cancel();
+  }
+
+ private:
+  struct Events final : client::CallEvents {
+    explicit Events(ForwardedStream& owner) : stream(owner) {}
+    void on_message(std::string_view message) override { stream.pass_on(message); }
+    void on_end(const absl::Status& status, Sent) override { stream.call_->finish(status); }
+    ForwardedStream& stream;
+  };
+
+  void pass_on(std::string_view message) {
+    auto response = without_prefix(upstream_.key_prefix, response_type_, message);
+    if (!response.ok()) return call_->finish(response.status());
+    upstream_.write(*call_, {{}, *std::move(response)});
+    if (call_->outbox_bytes() > kForwardedBytesMax) source_->pause();
+  }
+
+  const Upstream& upstream_;
+  const net::StreamCallRef call_;
+  const google::protobuf::MessageLite* response_type_ = nullptr;
+  std::shared_ptr<client::Call> source_;  // shared with the client
+};
+
+std::vector<const google::protobuf::MethodDescriptor*> api_methods() {
+  std::vector<const google::protobuf::MethodDescriptor*> methods;
+  for (const auto* file : {pb::PutRequest::descriptor()->file(), v3lockpb::LockRequest::descriptor()->file(),
+                           v3electionpb::LeaderRequest::descriptor()->file()})
+    for (int s = 0; s < file->service_count(); ++s)
+      for (int m = 0; m < file->service(s)->method_count(); ++m) methods.push_back(file->service(s)->method(m));
+  return methods;
+}
+
+}  // namespace
+
+Forwarder::Forwarder(const Upstream& upstream, Options options)
+    : upstream_(upstream),
+      options_(options),
+      repeatable_(repeatable_paths()),
+      cache_(upstream.executor().clock(), upstream.metrics),
+      auth_check_(upstream.client) {
+  if (options_.leasing != nullptr) check_for_auth();
+}
+
+void Forwarder::check_for_auth() {
+  pb::RangeRequest request;
+  request.set_key("a");
+  request.set_serializable(true);
+  request.set_count_only(true);
+  auth_check_.set_timeout(kAuthCheckInterval);
+  auth_check_.call(request, [this](const absl::Status& status, pb::RangeResponse&) {
+    if (status.ok() || needs_user(status)) auth_enabled_ = !status.ok();
+    auth_check_.pause(kAuthCheckInterval, [this] { check_for_auth(); });
+  });
+}
+
+void Forwarder::register_on(net::GrpcServer& server) {
+  register_with_keys<pb::RangeRequest>(server);
+  register_with_keys<pb::PutRequest>(server);
+  register_with_keys<pb::DeleteRangeRequest>(server);
+  register_with_keys<pb::TxnRequest>(server);
+  register_with_keys<pb::LeaseTimeToLiveRequest>(server);
+  for (const auto* method : api_methods()) {
+    const std::string path = "/" + method->service()->full_name() + "/" + method->name();
+    if (server.find(path) != nullptr) continue;
+    CHECK(!method->client_streaming(), "{} needs a handler of its own", path);
+    if (method->server_streaming()) {
+      server.register_stream(path, net::MethodKind::server_stream, [this](net::StreamCallRef call) {
+        return std::make_unique<ForwardedStream>(upstream_, std::move(call));
+      });
+    } else {
+      server.register_unary(path, [this](const net::UnaryCallRef& call) { forward(call); });
+    }
+  }
+}
+
+template <class Request>
+void Forwarder::register_with_keys(net::GrpcServer& server) {
+  server.register_unary(path_of<Request>, [this](const net::UnaryCallRef& call) {
+    upstream_.received(*call, call->request());
+    Request request;
+    if (!rpc::parse(call->request(), request)) return call->finish(rpc::malformed_request());
+    serve(call, request);
+  });
+}
+
+void Forwarder::forward(const net::UnaryCallRef& call) {
+  upstream_.received(*call, call->request());
+  send(call, std::string(call->request()), nullptr,
+       [this, &method = call->method()](const absl::Status& status, const SharedBytes& response) {
+         if (clears_cache(method) && may_have_effect(status)) cache_.clear(client::revision_of(response));
+       });
+}
+
+void Forwarder::serve(const net::UnaryCallRef& call, const pb::RangeRequest& request) {
+  const Caller caller(*call);
+  // Only the cluster knows whether it has a leader.
+  if (request.serializable() && !caller.require_leader)
+    if (SharedBytes cached = cache_.find(caller.token, request); !cached.is_nil())
+      return upstream_.finish(*call, {{}, std::move(cached)});
+  auto keep = [this, token = caller.token, request, generation = cache_.generation()](const absl::Status& status,
+                                                                                      const SharedBytes& response) {
+    if (!status.ok()) return;
+    const int64_t revision = client::revision_of(response);
+    note_revision(revision);
+    cache_.add(token, request, generation, revision, response);
+  };
+  send_with_keys(call, request, std::move(keep));
+}
+
+void Forwarder::serve(const net::UnaryCallRef& call, const pb::LeaseTimeToLiveRequest& request) {
+  send_with_keys(call, request, [](const absl::Status&, const SharedBytes&) {});
+}
+
+template <class Write>
+void Forwarder::serve(const net::UnaryCallRef& call, const Write& request) {
+  KeyRanges touched;
+  add_touched(request, touched);
+  auto invalidate = [this, touched = std::move(touched)](const absl::Status& status, const SharedBytes& response) {
+    if (!may_have_effect(status)) return;
+    if (!status.ok()) return cache_.clear();
+    const int64_t revision = client::revision_of(response);
+    note_revision(revision);
+    for (const auto& [key, range_end] : touched) cache_.invalidate(key, range_end, revision);
+  };
+  send_with_keys(call, request, std::move(invalidate));
+}
+
+void Forwarder::note_revision(int64_t revision) {
+  if (!options_.monotonic_reads || revision <= newest_revision_) return;
+  newest_revision_ = revision;
+  cache_.clear(revision);
+}
+
+template <class Request>
+void Forwarder::send_with_keys(const net::UnaryCallRef& call, const Request& request, Inspect inspect) {
+  if (upstream_.key_prefix.empty()) return send(call, std::string(call->request()), nullptr, std::move(inspect));
+  auto bytes = with_prefix(upstream_.key_prefix, Request(request));
+  if (!bytes.ok()) return call->finish(bytes.status());
+  send(call, *std::move(bytes), &client::ResponseTo<Request>::default_instance(), std::move(inspect));
+}
+
+void Forwarder::send(const net::UnaryCallRef& call, std::string request,
+                     const google::protobuf::MessageLite* response_type, Inspect inspect) {
+  auto done = [this, call, response_type, inspect](const absl::Status& status, std::string_view bytes) {
+    auto response = status.ok() ? without_prefix(upstream_.key_prefix, response_type, bytes) : status;
+    inspect(response.status(), response.value_or(SharedBytes()));
+    if (!response.ok()) return call->finish(response.status());
+    upstream_.finish(*call, {{}, *std::move(response)});
+  };
+  const std::string& path = call->method().path;
+  const client::Retry retry = repeatable_.contains(path) ? client::Retry::always : client::Retry::if_not_sent;
+  client::AsyncClient::Request sent{path.c_str(), retry, std::move(request)};
+  const client::CallOptions options = forwarding_options(*call);
+  // Writes must always revoke the claims on their keys.
+  const bool leased = options_.leasing != nullptr &&
+                      (path != path_of<pb::RangeRequest> || (!auth_enabled_ && Caller(*call).token.empty()));
+  auto forwarded = leased ? options_.leasing->unary(std::move(sent), options, std::move(done))
+                          : upstream_.client.unary(std::move(sent), options, std::move(done));
+  call->on_cancel([forwarded = std::move(forwarded), inspect = std::move(inspect)] {
+    inspect(absl::CancelledError(), {});
+    forwarded->cancel();
+  });
+}
+
+}  // namespace holdfast::proxy

@@ -1,0 +1,57 @@
+// Forwarder passes unary calls and server streams on to the cluster. It applies the namespace, answers serializable
+// reads from the cache, and removes from the cache what writes change (PRX-05, PRX-11).
+#pragma once
+
+#include <memory>
+#include <set>
+#include <string_view>
+
+#include "client/leasing.h"
+#include "client/steps.h"
+#include "net/grpc_server.h"
+#include "proxy/range_cache.h"
+#include "proxy/upstream.h"
+
+namespace holdfast::proxy {
+
+class Forwarder {
+ public:
+  struct Options {
+    client::Leasing* leasing = nullptr;  // null: none
+    bool monotonic_reads = false;        // the cache returns nothing that is older than an earlier response
+  };
+  // `upstream` and `leasing` must outlive the forwarder, which must outlive the server's calls.
+  Forwarder(const Upstream& upstream, Options options);
+
+  // Registers all methods of etcd's API that the server doesn't have yet. Those with a stream of requests must exist.
+  void register_on(net::GrpcServer& server);
+
+ private:
+  // Gets the response without the namespace. Also runs with CANCELLED if the client leaves.
+  using Inspect = std::function<void(const absl::Status&, const SharedBytes& response)>;
+  template <class Request>
+  void register_with_keys(net::GrpcServer& server);
+  template <class Request>
+  void send_with_keys(const net::UnaryCallRef& call, const Request& request, Inspect inspect);
+  void send(const net::UnaryCallRef& call, std::string request, const google::protobuf::MessageLite* response_type,
+            Inspect inspect);
+
+  void forward(const net::UnaryCallRef& call);
+  void serve(const net::UnaryCallRef& call, const pb::RangeRequest& request);
+  void serve(const net::UnaryCallRef& call, const pb::LeaseTimeToLiveRequest& request);
+  template <class Write>
+  void serve(const net::UnaryCallRef& call, const Write& request);
+  void note_revision(int64_t revision);
+  void check_for_auth();
+
+  const Upstream& upstream_;
+  const Options options_;
+  const std::set<std::string_view> repeatable_;  // paths
+  RangeCache cache_;
+  int64_t newest_revision_ = 0;
+  // Leased keys are returned without a check of permissions, so they aren't used while authentication is on.
+  bool auth_enabled_ = false;
+  client::Steps auth_check_;
+};
+
+}  // namespace holdfast::proxy

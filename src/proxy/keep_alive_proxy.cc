@@ -1,0 +1,198 @@
+#include "proxy/keep_alive_proxy.h"
+
+#include <algorithm>
+#include <deque>
+#include <set>
+#include <utility>
+
+#include "base/errors.h"
+#include "rpc/replies.h"
+
+namespace holdfast::proxy {
+
+namespace {
+
+// A stream isn't read while it has this many unanswered requests, or unread bytes.
+constexpr size_t kPendingRenewalsMax = 256;
+constexpr size_t kUnreadRenewalBytesMax = 128 * 1024;
+// Another member is asked if one answers nothing for this long. An election usually takes less.
+constexpr env::Duration kRenewalTimeout = std::chrono::seconds(3);
+constexpr env::Duration kPauseAfterBreak = std::chrono::milliseconds(50);
+
+}  // namespace
+
+// A client's stream. Its requests are answered in their order.
+class KeepAliveProxy::Session final : public net::StreamSession {
+ public:
+  Session(KeepAliveProxy& proxy, net::StreamCallRef call);
+  ~Session() override { on_cancel({}); }
+
+  void on_message(std::string_view message) override;
+  void on_half_close() override {
+    half_closed_ = true;
+    update();
+  }
+  void on_drained() override { update(); }
+  void on_cancel(const absl::Status&) override;
+
+  // Returns the leases to renew in the round that begins.
+  const std::deque<int64_t>& enter_round() {
+    in_round_ = leases_.size();
+    return leases_;
+  }
+  bool waits_for(int64_t lease) const { return std::count(leases_.begin(), leases_.end(), lease) > 0; }
+  // Sends the round's answers, up to the first that is missing.
+  void answer(const std::map<int64_t, std::string>& answers) {
+    for (; in_round_ > 0 && answers.contains(leases_.front()); --in_round_, leases_.pop_front())
+      upstream_.write(*call_, {answers.at(leases_.front())});
+    update();
+  }
+  void finish(const absl::Status& status) {
+    on_cancel(status);
+    call_->finish(status);
+  }
+
+ private:
+  void update() {
+    if (half_closed_ && leases_.empty()) return finish(absl::OkStatus());
+    if (leases_.size() >= kPendingRenewalsMax || call_->outbox_bytes() > kUnreadRenewalBytesMax) return call_->pause();
+    call_->resume();
+  }
+
+  const Upstream& upstream_;
+  const net::StreamCallRef call_;
+  const uint64_t number_;
+  Renewer* renewer_;            // null after the end
+  std::deque<int64_t> leases_;  // of the unanswered requests
+  size_t in_round_ = 0;         // how many of them the current round answers
+  bool half_closed_ = false;
+};
+
+// The stream to the cluster. It ends with its last session.
+class KeepAliveProxy::Renewer final : public client::CallEvents, public std::enable_shared_from_this<Renewer> {
+ public:
+  Renewer(KeepAliveProxy& proxy, Caller caller) : proxy_(proxy), caller_(std::move(caller)) {}
+
+  void add(uint64_t number, Session& session) { sessions_.emplace(number, &session); }
+
+  void remove(uint64_t number) {
+    for (Sessions* sessions : {&sessions_, &in_round_, &waiting_}) sessions->erase(number);
+    if (!sessions_.empty()) return;
+    const auto keep = shared_from_this();
+    executor().cancel(timer_);
+    if (stream_) std::exchange(stream_, nullptr)->cancel();
+    proxy_.renewers_.erase(caller_);
+  }
+
+  void request_round(uint64_t number) {
+    waiting_.emplace(number, sessions_.at(number));
+    if (timer_ == 0) set_timer({}, &Renewer::begin_round);
+  }
+
+ private:
+  using Sessions = std::map<uint64_t, Session*>;
+
+  env::Executor& executor() const { return proxy_.upstream_.executor(); }
+
+  void set_timer(env::Duration delay, void (Renewer::*method)()) {
+    executor().cancel(timer_);
+    timer_ = executor().post_after(delay, [this, method] {
+      timer_ = 0;
+      (shared_from_this().get()->*method)();
+    });
+  }
+
+  void begin_round() {
+    in_round_ = std::exchange(waiting_, {});
+    std::set<int64_t> sent;
+    for (const auto& [number, session] : in_round_)
+      for (const int64_t lease : session->enter_round())
+        if (sent.insert(lease).second) send(lease);
+    if (!sent.empty()) set_timer(kRenewalTimeout, &Renewer::repeat_round);
+  }
+
+  void send(int64_t lease) {
+    unanswered_.push_back(lease);
+    pb::LeaseKeepAliveRequest request;
+    request.set_id(lease);
+    if (stream_) return stream_->write(client::serialize_small(request));
+    stream_ =
+        proxy_.upstream_.client.start({"/etcdserverpb.Lease/LeaseKeepAlive", client::Retry::if_not_sent,
+                                       client::serialize_small(request), client::AsyncClient::Request::Body::open},
+                                      caller_.options(), shared_from_this());
+  }
+
+  void on_message(std::string_view message) override {
+    pb::LeaseKeepAliveResponse response;
+    if (!rpc::parse(message, response)) return repeat_round();
+    const auto asked = std::find(unanswered_.begin(), unanswered_.end(), response.id());
+    if (asked == unanswered_.end()) return;
+    unanswered_.erase(asked);
+    answers_[response.id()] = message;
+    if (!unanswered_.empty()) return set_timer(kRenewalTimeout, &Renewer::repeat_round);
+    end_round({});
+  }
+
+  void on_end(const absl::Status& status, Sent) override {
+    const bool broken = status.ok() || absl::IsUnavailable(status) || absl::IsCancelled(status) ||
+                        is(status, EtcdError::not_supported_for_learner);
+    if (broken && !(caller_.require_leader && is(status, EtcdError::no_leader))) return repeat_round();
+    // The cluster answers in order, so it has refused the first lease. That must not end the streams of other clients.
+    const bool one_lease = absl::IsPermissionDenied(status) && !unanswered_.empty();
+    const int64_t refused = one_lease ? unanswered_.front() : 0;
+    repeat_round();
+    for (const auto& [number, session] : Sessions(sessions_))
+      if (!one_lease || session->waits_for(refused)) session->finish(status);
+  }
+
+  // Sends the unanswered requests again, on a new stream.
+  void repeat_round() {
+    if (stream_) std::exchange(stream_, nullptr)->cancel();
+    unanswered_.clear();
+    waiting_.insert(in_round_.begin(), in_round_.end());
+    end_round(kPauseAfterBreak);
+  }
+
+  void end_round(env::Duration pause) {
+    set_timer(pause, &Renewer::begin_round);
+    const auto answers = std::exchange(answers_, {});
+    for (const auto& [number, session] : std::exchange(in_round_, {})) session->answer(answers);
+  }
+
+  KeepAliveProxy& proxy_;
+  const Caller caller_;
+  std::shared_ptr<client::Call> stream_;  // shared with the client
+  Sessions sessions_, in_round_, waiting_;
+  std::deque<int64_t> unanswered_;          // in the order of sending
+  std::map<int64_t, std::string> answers_;  // of this round, by lease
+  env::TimerId timer_ = 0;                  // 0 only if no round is running or due
+};
+
+KeepAliveProxy::Session::Session(KeepAliveProxy& proxy, net::StreamCallRef call)
+    : upstream_(proxy.upstream_), call_(std::move(call)), number_(++proxy.last_session_) {
+  const Caller caller(*call_);
+  auto& renewer = proxy.renewers_[caller];
+  if (!renewer) renewer = std::make_shared<Renewer>(proxy, caller);
+  renewer_ = renewer.get();
+  renewer_->add(number_, *this);
+}
+
+void KeepAliveProxy::Session::on_message(std::string_view message) {
+  upstream_.received(*call_, message);
+  pb::LeaseKeepAliveRequest request;
+  if (!rpc::parse(message, request)) return finish(rpc::malformed_stream_message());
+  leases_.push_back(request.id());
+  renewer_->request_round(number_);
+  update();
+}
+
+void KeepAliveProxy::Session::on_cancel(const absl::Status&) {
+  if (renewer_ != nullptr) std::exchange(renewer_, nullptr)->remove(number_);
+}
+
+KeepAliveProxy::KeepAliveProxy(const Upstream& upstream, net::GrpcServer& server) : upstream_(upstream) {
+  server.register_stream("/etcdserverpb.Lease/LeaseKeepAlive", net::MethodKind::bidi_stream,
+                         [this](net::StreamCallRef call) { return std::make_unique<Session>(*this, std::move(call)); });
+}
+
+}  // namespace holdfast::proxy

@@ -1,0 +1,29 @@
+// KeepAliveProxy renews the leases of all clients with the same token over one stream to the cluster (PRX-08).
+//
+// It works in rounds: requests that arrive during a round wait for the next, which renews each of their leases once. So
+// each answer comes from a renewal after its request, and the proxy never renews a lease that no client asked for.
+#pragma once
+
+#include <map>
+#include <memory>
+
+#include "net/grpc_server.h"
+#include "proxy/upstream.h"
+
+namespace holdfast::proxy {
+
+class KeepAliveProxy {
+ public:
+  // Registers the method. `upstream` must outlive the proxy, which must outlive the server's calls.
+  KeepAliveProxy(const Upstream& upstream, net::GrpcServer& server);
+
+ private:
+  class Session;
+  class Renewer;
+
+  const Upstream& upstream_;
+  std::map<Caller, std::shared_ptr<Renewer>> renewers_;  // each is shared with its call to the cluster
+  uint64_t last_session_ = 0;
+};
+
+}  // namespace holdfast::proxy

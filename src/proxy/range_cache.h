@@ -1,0 +1,71 @@
+// RangeCache keeps recent Range responses for serializable reads, and evicts the least recently used (PRX-05).
+//
+// A response is only returned for the token that it was read with. It expires after a few seconds, because the proxy
+// doesn't see writes and changes of permissions that reach the cluster another way. Not thread-safe.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <list>
+#include <map>
+#include <string>
+#include <string_view>
+#include <tuple>
+
+#include "base/shared_bytes.h"
+#include "env/clock.h"
+#include "env/metrics.h"
+#include "rpc.pb.h"
+
+namespace holdfast::proxy {
+
+class RangeCache {
+ public:
+  static constexpr size_t kEntriesMax = 2048;  // as in etcd
+  static constexpr size_t kBytesMax = 128 << 20;
+  static constexpr size_t kEntryBytesMax = kBytesMax / 16;  // so that one response can't evict all others
+  static constexpr env::Duration kAgeMax = std::chrono::seconds(5);
+
+  RangeCache(const env::Clock& clock, env::Metrics& metrics);
+
+  // Returns the encoded response, or nil.
+  SharedBytes find(const std::string& token, const etcdserverpb::RangeRequest& request);
+
+  // A read must take the generation before it is sent, and pass it to add().
+  uint64_t generation() const { return generation_; }
+  // Keeps a response with the header's `revision`, unless a write or clear() has overtaken it.
+  void add(const std::string& token, const etcdserverpb::RangeRequest& request, uint64_t generation, int64_t revision,
+           SharedBytes response);
+
+  // Removes the responses that overlap the keys which a write has changed. `range_end` has its usual meaning.
+  void invalidate(std::string_view key, std::string_view range_end, int64_t revision);
+  // Removes all responses. Those from before `revision` won't be added any more.
+  void clear(int64_t revision = 0);
+
+ private:
+  // Whether it is a range, the first key, the token, the encoded request. Single keys come first and are in order.
+  using Key = std::tuple<bool, std::string, std::string, std::string>;
+  struct Entry {
+    std::string range_end;
+    SharedBytes response;
+    env::Instant expires;
+    size_t bytes;
+    std::list<const Key*>::iterator use;
+  };
+  using Entries = std::map<Key, Entry>;
+
+  static Key key_of(const std::string& token, etcdserverpb::RangeRequest request);
+  Entries::iterator erase(Entries::iterator entry);
+
+  const env::Clock& clock_;
+  env::Gauge& hits_;
+  env::Gauge& misses_;
+  env::Gauge& keys_;
+  Entries entries_;
+  std::list<const Key*> uses_;  // least recent first
+  size_t bytes_ = 0;
+  uint64_t generation_ = 0;
+  int64_t written_ = 0;  // the revision of the newest write
+};
+
+}  // namespace holdfast::proxy

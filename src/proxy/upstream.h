@@ -1,0 +1,48 @@
+// Upstream holds what all services of the gRPC proxy share: the client of the cluster, the namespace, and the log of
+// messages. Everything in this library runs on one I/O thread, which is the client's executor.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "base/log.h"
+#include "client/async_client.h"
+#include "env/metrics.h"
+#include "net/grpc_call.h"
+
+namespace holdfast::proxy {
+
+namespace pb = etcdserverpb;
+
+// What the cluster learns about a client. Only clients that are equal in this may share a stream to the cluster.
+struct Caller {
+  explicit Caller(const net::Call& call);
+  client::CallOptions options() const;
+  auto operator<=>(const Caller&) const = default;
+
+  std::string token;
+  bool require_leader;
+};
+
+// Returns the options for forwarding one call: its caller, its deadline and its trace context.
+client::CallOptions forwarding_options(const net::Call& call);
+
+// True if the cluster has refused a call because authentication is on, and the proxy itself has no user.
+bool needs_user(const absl::Status& status);
+
+struct Upstream {
+  // Log a client's request, and send it a response.
+  void received(const net::Call& call, std::string_view request) const;
+  void finish(net::UnaryCall& call, net::OutMessage response) const;
+  void write(net::StreamCall& call, net::OutMessage response) const;
+
+  env::Executor& executor() const { return client.executor(); }
+
+  client::AsyncClient& client;
+  env::Metrics& metrics;
+  Logger& log;
+  const std::string key_prefix;  // --namespace
+  const bool logs_messages;      // as JSON, without passwords and tokens
+};
+
+}  // namespace holdfast::proxy

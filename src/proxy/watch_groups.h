@@ -1,0 +1,102 @@
+// WatchGroups serves equal watchers from one watcher at the cluster (PRX-06; docs/decisions/0070).
+//
+// Each new watcher is first created at the cluster, with its own token. So the cluster checks its permission and sends
+// its history. It joins a group of equal watchers as soon as it has all the events that this group has had.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/shared_bytes.h"
+#include "client/watcher.h"
+#include "proxy/upstream.h"
+
+namespace holdfast::proxy {
+
+// Encodes a response with events once for all watchers of a group.
+class EventBatch {
+ public:
+  explicit EventBatch(const pb::WatchResponse& response) : response_(response) {}
+
+  // Returns WatchResponses without a watch id, with the events from `revision` on. There are several fragments if the
+  // events exceed `bytes_max` (WAT-15).
+  const std::vector<SharedBytes>& messages(int64_t revision, size_t bytes_max);
+  int64_t last_revision() const { return response_.events().rbegin()->kv().mod_revision(); }
+
+ private:
+  const pb::WatchResponse& response_;
+  std::map<std::pair<int, size_t>, std::vector<SharedBytes>> encoded_;  // by first event and limit
+};
+
+class WatchGroups {
+  class Group;
+
+ public:
+  // A client's watcher. Its methods may remove and destroy any subscribers, including itself.
+  class Subscriber {
+   public:
+    // `caller` must outlive the subscriber. The keys in `request` are those of the client, without the namespace.
+    Subscriber(const Caller& caller, const pb::WatchCreateRequest& request);
+    virtual ~Subscriber() = default;
+
+    // The first revision that the subscriber hasn't seen; 0 until it is known.
+    int64_t next_revision() const { return next_; }
+
+    // The cluster has accepted the watcher. May be called again later.
+    virtual void on_created(const pb::ResponseHeader& header) = 0;
+    // Returns false to leave the group without these events, and continue after the next add(). Unlike the other
+    // methods, it mustn't remove subscribers.
+    virtual bool on_events(EventBatch& events) = 0;
+    // The subscriber has all events up to the header's revision.
+    enum class Progress : uint8_t { periodic, requested };
+    virtual void on_progress(const pb::ResponseHeader& header, Progress kind) = 0;
+    // The subscriber has been removed. `last` has `canceled` set if the cluster ended only this watcher, and is empty
+    // if the stream failed.
+    virtual void on_end(const absl::Status& status, const pb::WatchResponse& last) = 0;
+
+   private:
+    friend class WatchGroups;
+    const Caller& caller_;
+    const std::string selection_;  // an encoded request with the fields that choose the events
+    int64_t next_;
+    uint64_t number_ = 0;
+    Group* group_ = nullptr;
+  };
+
+  // `upstream` must outlive the groups. All subscribers must be removed before they are destroyed.
+  explicit WatchGroups(const Upstream& upstream);
+  ~WatchGroups();
+
+  // Watches from the subscriber's next revision. Its methods run in later tasks.
+  void add(Subscriber& subscriber);
+  // Does nothing if it isn't added.
+  void remove(Subscriber& subscriber);
+  // Asks the cluster for Progress::requested. There may be no answer (WAT-17).
+  void request_progress(const Subscriber& subscriber);
+
+ private:
+  // Selection, whether a leader is required, and the revision from which the group will still send all events.
+  using Position = std::tuple<std::string, bool, int64_t>;
+  void schedule();
+  void run_scheduled();
+
+  const Upstream& upstream_;
+  env::Gauge& merged_watchers_;
+  env::Counter& merged_events_;
+  uint64_t last_number_ = 0;                   // of subscribers and groups
+  std::map<Caller, client::Watcher> streams_;  // they own the groups
+  std::map<Position, Group*> joinable_;
+
+  // Work for run_scheduled().
+  std::map<uint64_t, Subscriber*> waiting_;  // without a group
+  std::set<Caller> progress_wanted_;
+  std::set<Caller> maybe_unused_;
+  env::TimerId timer_ = 0;
+};
+
+}  // namespace holdfast::proxy

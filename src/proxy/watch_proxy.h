@@ -1,0 +1,27 @@
+// WatchProxy serves the Watch streams of clients from WatchGroups (PRX-06). It keeps a server's promises (WAT-01..20):
+// the watchers of a client that doesn't read leave their groups, and catch up from the cluster later.
+#pragma once
+
+#include <cstddef>
+
+#include "net/grpc_server.h"
+#include "proxy/upstream.h"
+#include "proxy/watch_groups.h"
+
+namespace holdfast::proxy {
+
+class WatchProxy {
+ public:
+  // Registers the method. `upstream` must outlive the proxy, which must outlive the server's calls.
+  WatchProxy(const Upstream& upstream, net::GrpcServer& server);
+
+ private:
+  class Session;
+  class Watch;
+
+  const Upstream& upstream_;
+  WatchGroups groups_;
+  size_t watcher_bytes_ = 0;  // estimated memory of all watchers
+};
+
+}  // namespace holdfast::proxy
