@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "apps/holdfast/proxy_command.h"
 #include "apps/holdfast/running_server.h"
 #include "apps/holdfast/start_check.h"
 #include "apps/holdfast/tcp_gateway.h"
@@ -151,6 +152,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
 int main(int argc, char** argv) {
   using namespace holdfast;
   app::ignore_signals();
+  app::raise_descriptor_limit();
   std::vector<std::string> arguments(argv + 1, argv + argc);
   if (!arguments.empty() && arguments[0] == "gateway") return app::run_gateway(arguments);
   const bool only_check = !arguments.empty() && arguments[0] == "check";
@@ -161,6 +163,7 @@ int main(int argc, char** argv) {
   sigaddset(&signals, SIGINT);
   sigaddset(&signals, SIGTERM);
   if (!only_check) pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+  if (argc > 1 && std::string_view(argv[1]) == "grpc-proxy") return app::run_grpc_proxy(arguments, signals);
 
   os::PosixFileSystem files;
   config::Surroundings surroundings;

@@ -69,6 +69,7 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::Config& conf
   member.max_snapshots = static_cast<int>(config.max_snapshots);
   member.max_wals = static_cast<int>(config.max_wals);
   member.unsafe_no_fsync = config.unsafe_no_fsync;
+  member.time_proposals = config.enable_distributed_tracing;
   member.quota_backend_bytes = config.quota_backend_bytes;
   member.quota_like_etcd = config.quota_like_etcd;
   member.space_check_interval = std::chrono::milliseconds(200);

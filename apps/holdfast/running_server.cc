@@ -15,6 +15,7 @@
 #include "apps/holdfast/profile_endpoints.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
+#include "client_grpc/network_transport.h"
 #include "config/config.h"
 #include "config/settings_report.h"
 #include "membership/initial_cluster.h"
@@ -30,6 +31,7 @@
 #include "rpc/http_endpoints.h"
 #include "rpc/watch_service.h"
 #include "server/member.h"
+#include "tracing/call_tracer.h"
 
 namespace holdfast::app {
 
@@ -67,6 +69,29 @@ class Latch {
 };
 
 }  // namespace
+
+// Sends spans to the collector, on a thread of its own.
+struct SpanOutput {
+  SpanOutput(const config::Config& config, const env::Clock& clock, env::Metrics& metrics, Logger& log)
+      : thread(clock, 1, "tracing"),
+        transport(thread.at(0), {}),
+        exporter(transport, metrics, log,
+                 {config.distributed_tracing_address, config.distributed_tracing_service_name,
+                  config.distributed_tracing_instance_id}) {
+    thread.start();
+    log.info("distributed tracing setup enabled", {{"address", config.distributed_tracing_address}});
+  }
+  ~SpanOutput() {
+    Latch stopped;
+    exporter.stop(stopped.opener());
+    stopped.wait();
+    thread.stop();
+  }
+
+  net::IoPool thread;
+  client::NetworkTransport transport;
+  tracing::SpanExporter exporter;
+};
 
 // All parts of the server. Members are destroyed in reverse order: ports, then the member, then its threads. See
 // stop().
@@ -123,6 +148,9 @@ struct RunningServer::Wiring {
   std::unique_ptr<rpc::AuditLog> audit;  // null without --audit-log
   std::unique_ptr<rpc::GrpcServices> services;
   std::unique_ptr<rpc::WatchService> watch;
+  // Both are null without --enable-distributed-tracing.
+  std::unique_ptr<SpanOutput> spans;
+  std::unique_ptr<tracing::CallTracer> tracer;
   std::unique_ptr<net::GrpcServer> grpc;
   std::unique_ptr<rpc::Gateway> gateway;
   std::unique_ptr<rpc::HttpEndpoints> http;
@@ -158,6 +186,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
     watch_descriptors(w.background, log_);
     return_freed_memory(w.background, w.client_memory, w.peer_memory);
   });
+  if (absl::Status s = open_span_output(); !s.ok()) return s;
   if (absl::Status s = find_names(interrupted); !s.ok()) return s;
   if (absl::Status s = open_peer_side(); !s.ok()) return s;
   if (absl::Status s = bind_client_ports(); !s.ok()) return s;
@@ -349,6 +378,14 @@ absl::Status RunningServer::open_audit_log() {
   return absl::OkStatus();
 }
 
+absl::Status RunningServer::open_span_output() {
+  if (!config_.enable_distributed_tracing) return absl::OkStatus();
+  if (const auto parsed = client::parse_endpoint(config_.distributed_tracing_address, {}); !parsed.ok())
+    return invalid_argument("--distributed-tracing-address: " + std::string(message(parsed.status())));
+  wiring_->spans = std::make_unique<SpanOutput>(config_, clock_, wiring_->metrics, log_);
+  return absl::OkStatus();
+}
+
 absl::Status RunningServer::open_metrics_ports() {
   Wiring& w = *wiring_;
   w.metrics_http = std::make_unique<rpc::HttpEndpoints>(
@@ -385,13 +422,19 @@ void RunningServer::open_services() {
       std::make_unique<rpc::GrpcServices>(rpc::GrpcServices::Parts{w.member->services(), w.member->info(), w.background,
                                                                    w.metrics, log_, &w.member->authenticator()},
                                           std::move(options));
-  w.grpc = std::make_unique<net::GrpcServer>(grpc_settings(config_), &w.services->observer());
+  if (w.spans)
+    w.tracer = std::make_unique<tracing::CallTracer>(
+        tracing::CallTracer::Parts{w.services->observer(), *w.member->proposal_timer(), w.spans->exporter, w.random},
+        config_.distributed_tracing_sampling_rate);
+  w.grpc =
+      std::make_unique<net::GrpcServer>(grpc_settings(config_), w.tracer ? w.tracer.get() : &w.services->observer());
   w.watch = std::make_unique<rpc::WatchService>(
       w.services->rpc(), w.member->watch_feed(), w.metrics, log_,
       rpc::WatchService::Options{config_.max_request_bytes,
                                  config_.watch_progress_notify_interval, w.random.next()});
   w.watch->register_on(*w.grpc);
   w.services->register_all(*w.grpc);
+  if (w.tracer) w.tracer->attach(*w.grpc);
   rpc::HttpEndpoints::Options http;
   if (w.profiles)
     http.profiles = [&w, this](const std::string& path, const net::HttpReply& reply) {
@@ -512,6 +555,8 @@ void RunningServer::stop() {
   w.metrics_http.reset();
   w.gateway.reset();
   w.grpc.reset();
+  w.tracer.reset();
+  w.spans.reset();  // sends the last spans
   w.watch.reset();
   w.services.reset();
   w.audit.reset();  // writes the last lines

@@ -26,9 +26,7 @@ namespace {
 struct Settings {
   std::string listen_address = "127.0.0.1:23790";
   std::vector<std::string> endpoints = {"127.0.0.1:2379"};
-  std::string discovery_domain, discovery_service;
-  bool insecure_discovery = false;
-  std::string trusted_ca_file;
+  SrvDiscovery discovery;
   env::Duration retry_delay = std::chrono::minutes(1);
 };
 
@@ -51,7 +49,7 @@ net::ProxyEndpoint parse_endpoint(std::string text) {
 }
 
 // Returns true if the endpoint has a certificate for `domain` that the trusted CAs have signed.
-bool has_valid_certificate(const net::ProxyEndpoint& endpoint, const Settings& settings) {
+bool has_valid_certificate(const net::ProxyEndpoint& endpoint, const SrvDiscovery& discovery) {
   os::SystemClock clock;
   net::IoThread io(clock, "discovery");
   std::thread thread([&io] { io.run(); });
@@ -59,8 +57,8 @@ bool has_valid_certificate(const net::ProxyEndpoint& endpoint, const Settings& s
   bool valid = false;
   {
     net::HttpClientOptions options{.address = endpoint.host, .port = endpoint.port};
-    options.tls = net::TlsClientOptions{.trusted_ca_file = settings.trusted_ca_file,
-                                        .server_name = settings.discovery_domain,
+    options.tls = net::TlsClientOptions{.trusted_ca_file = discovery.trusted_ca_file,
+                                        .server_name = discovery.domain,
                                         .protocols = net::TlsClientOptions::Protocols::http1};
     net::HttpClient client(io, std::move(options));
     client.send({.target = "/version", .timeout = std::chrono::seconds(5)},
@@ -70,35 +68,6 @@ bool has_valid_certificate(const net::ProxyEndpoint& endpoint, const Settings& s
   io.stop();
   thread.join();
   return valid;
-}
-
-// Finds the client endpoints of a domain in its SRV records. Without --insecure-discovery, only those remain that have a
-// valid certificate.
-std::vector<net::ProxyEndpoint> discover(const Settings& settings, Logger& log) {
-  os::SystemNameResolver names;
-  const std::string suffix = settings.discovery_service.empty() ? "" : "-" + settings.discovery_service;
-  std::vector<net::ProxyEndpoint> found;
-  std::vector<std::string> errors;
-  for (const bool secure : {true, false}) {
-    const std::string service =
-        fmt::format("_{}{}._tcp.{}", secure ? "etcd-client-ssl" : "etcd-client", suffix, settings.discovery_domain);
-    const auto records = names.services(service);
-    if (!records.ok()) errors.emplace_back(message(records.status()));
-    if (!records.ok() || (!secure && !settings.insecure_discovery)) continue;
-    for (const env::NameResolver::Service& record : *records) {
-      net::ProxyEndpoint endpoint{record.target.substr(0, record.target.find_last_not_of('.') + 1), record.port,
-                                  record.priority, record.weight};
-      if (settings.insecure_discovery || has_valid_certificate(endpoint, settings))
-        found.push_back(std::move(endpoint));
-      else
-        log.warn("failed to validate discovered endpoints", {{"endpoints", endpoint.address()}});
-    }
-  }
-  if (errors.size() == 2) fail("dns lookup errors: " + absl::StrJoin(errors, " and "));
-  std::vector<std::string> addresses;
-  for (const net::ProxyEndpoint& endpoint : found) addresses.push_back(endpoint.address());
-  log.info("discovered cluster from SRV", {{"srv-server", settings.discovery_domain}, {"endpoints", addresses}});
-  return found;
 }
 
 std::vector<std::string> resolve(const std::string& host, std::string_view role) {
@@ -144,7 +113,7 @@ void start(const Settings& settings, const std::vector<std::string>& arguments) 
   log.info("Running: ", {{"args", arguments}});
 
   std::vector<net::ProxyEndpoint> endpoints;
-  if (!settings.discovery_domain.empty()) endpoints = discover(settings, log);
+  for (const SrvEndpoint& found : discover_endpoints(settings.discovery, log)) endpoints.push_back(found.endpoint);
   if (endpoints.empty())
     for (const std::string& text : settings.endpoints) endpoints.push_back(parse_endpoint(text));
   if (endpoints.empty()) fail("no endpoints found");
@@ -161,6 +130,34 @@ void start(const Settings& settings, const std::vector<std::string>& arguments) 
 
 }  // namespace
 
+std::vector<SrvEndpoint> discover_endpoints(const SrvDiscovery& discovery, Logger& log) {
+  if (discovery.domain.empty()) return {};
+  os::SystemNameResolver names;
+  const std::string suffix = discovery.service.empty() ? "" : "-" + discovery.service;
+  std::vector<SrvEndpoint> found;
+  std::vector<std::string> errors;
+  for (const bool secure : {true, false}) {
+    const std::string service =
+        fmt::format("_{}{}._tcp.{}", secure ? "etcd-client-ssl" : "etcd-client", suffix, discovery.domain);
+    const auto records = names.services(service);
+    if (!records.ok()) errors.emplace_back(message(records.status()));
+    if (!records.ok() || (!secure && !discovery.insecure)) continue;
+    for (const env::NameResolver::Service& record : *records) {
+      net::ProxyEndpoint endpoint{record.target.substr(0, record.target.find_last_not_of('.') + 1), record.port,
+                                  record.priority, record.weight};
+      if (discovery.insecure || has_valid_certificate(endpoint, discovery))
+        found.push_back({std::move(endpoint), secure});
+      else
+        log.warn("failed to validate discovered endpoints", {{"endpoints", endpoint.address()}});
+    }
+  }
+  if (errors.size() == 2) fail("dns lookup errors: " + absl::StrJoin(errors, " and "));
+  std::vector<std::string> addresses;
+  for (const auto& [endpoint, secure] : found) addresses.push_back(endpoint.address());
+  log.info("discovered cluster from SRV", {{"srv-server", discovery.domain}, {"endpoints", addresses}});
+  return found;
+}
+
 int run_gateway(const std::vector<std::string>& arguments) {
   Settings settings;
   cli::Program program;
@@ -174,10 +171,11 @@ int run_gateway(const std::vector<std::string>& arguments) {
             .flags =
                 {{"listen-addr", &settings.listen_address, "`ADDRESS` to listen on"},
                  {"endpoints", &settings.endpoints, "client addresses of the members, with commas between them"},
-                 {"discovery-srv", &settings.discovery_domain, "`DOMAIN` whose SRV records have the endpoints"},
-                 {"discovery-srv-name", &settings.discovery_service, "suffix of the service's name in these records"},
-                 {"insecure-discovery", &settings.insecure_discovery, "accept endpoints without a valid certificate"},
-                 {"trusted-ca-file", &settings.trusted_ca_file, "`FILE` with the CAs that verify discovered endpoints"},
+                 {"discovery-srv", &settings.discovery.domain, "`DOMAIN` whose SRV records have the endpoints"},
+                 {"discovery-srv-name", &settings.discovery.service, "suffix of the service's name in these records"},
+                 {"insecure-discovery", &settings.discovery.insecure, "accept endpoints without a valid certificate"},
+                 {"trusted-ca-file", &settings.discovery.trusted_ca_file,
+                  "`FILE` with the CAs that verify discovered endpoints"},
                  {"retry-delay", &settings.retry_delay, "time after which an endpoint that failed is tried again"}},
             .run = [&](const cli::Arguments&) { start(settings, arguments); }}}}};
   return cli::run(program, arguments);

@@ -4,7 +4,23 @@
 #include <string>
 #include <vector>
 
+#include "base/log.h"
+#include "net/tcp_proxy.h"
+
 namespace holdfast::app {
+
+struct SrvDiscovery {
+  std::string domain;  // empty: nothing is found
+  std::string service;
+  bool insecure = false;  // also accept endpoints without a valid certificate for the domain
+  std::string trusted_ca_file;
+};
+struct SrvEndpoint {
+  net::ProxyEndpoint endpoint;
+  bool secure;
+};
+// Finds the client endpoints of a domain in its SRV records. Blocks. Throws cli::Exit if DNS fails.
+std::vector<SrvEndpoint> discover_endpoints(const SrvDiscovery& discovery, Logger& log);
 
 // Runs the command. `arguments` begins with "gateway". Returns the exit code if the command can't start; otherwise it
 // serves until a signal ends the process.

@@ -340,7 +340,7 @@ absl::Status complete(Surroundings& surroundings, Outcome& outcome) {
   if (status = validate(config, outcome.notices); !status.ok()) return status;
   enforce_fixed_values(config);
   note_deprecated_flags(config, outcome.notices);
-  return refuse_unbuilt(config);
+  return absl::OkStatus();
 }
 
 }  // namespace
@@ -349,11 +349,6 @@ Outcome read_configuration(const Arguments& arguments, Surroundings& surrounding
   Outcome outcome;
   outcome.config = default_config();
   if (!is_supported(surroundings, outcome.notices)) return leave(std::move(outcome), 1);
-  if (!arguments.empty() && arguments[0] == "grpc-proxy") {
-    outcome.to_stderr =
-        fmt::format("holdfast {} is not supported by this version of holdfast yet\n", arguments[0]);
-    return leave(std::move(outcome), 1);
-  }
   const auto scanned = FlagScanner(arguments, outcome.config).run();
   if (const auto* error = std::get_if<FlagError>(&scanned)) {
     outcome.to_stderr = error->text + "\n" + usage_text();

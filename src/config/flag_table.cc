@@ -14,7 +14,6 @@ template <auto... kPath>
 constexpr auto at = +[](Config& config) -> auto& { return (config.*....*kPath); };
 
 constexpr Support built = Support::built;
-constexpr Support planned = Support::planned;
 constexpr Support no_effect = Support::no_effect;
 constexpr Group member = Group::member;
 constexpr Group clustering = Group::clustering;
@@ -246,16 +245,16 @@ const Flag kFlags[] = {
      "Log entries that take longer to apply."},
 
     // Distributed tracing
-    {"enable-distributed-tracing", at<&C::enable_distributed_tracing>, "false", "", planned, tracing, "",
+    {"enable-distributed-tracing", at<&C::enable_distributed_tracing>, "false", "", built, tracing, "",
      "Send traces to an OpenTelemetry collector."},
-    {"distributed-tracing-address", at<&C::distributed_tracing_address>, "localhost:4317", "", planned, tracing, "",
+    {"distributed-tracing-address", at<&C::distributed_tracing_address>, "localhost:4317", "", built, tracing, "",
      "Address of the collector."},
-    {"distributed-tracing-service-name", at<&C::distributed_tracing_service_name>, "etcd", "", planned, tracing, "",
+    {"distributed-tracing-service-name", at<&C::distributed_tracing_service_name>, "etcd", "", built, tracing, "",
      "Service name in traces; the same for all members."},
-    {"distributed-tracing-instance-id", at<&C::distributed_tracing_instance_id>, "", "", planned, tracing, "",
+    {"distributed-tracing-instance-id", at<&C::distributed_tracing_instance_id>, "", "", built, tracing, "",
      "Instance ID in traces; different for each member."},
-    {"distributed-tracing-sampling-rate", at<&C::distributed_tracing_sampling_rate>, "0", "per million", planned,
-     tracing, "", "Number of spans to sample out of a million."},
+    {"distributed-tracing-sampling-rate", at<&C::distributed_tracing_sampling_rate>, "0", "per million", built, tracing,
+     "", "Number of spans to sample out of a million."},
 
     // Features
     {"corrupt-check-time", at<&C::corrupt_check_time>, "0s", "", built, features, "",

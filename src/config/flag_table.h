@@ -14,7 +14,6 @@ namespace holdfast::config {
 
 enum class Support : uint8_t {
   built,
-  planned,   // any value but the default is rejected
   no_effect  // accepted and ignored
 };
 

@@ -26,8 +26,8 @@ std::string shown_default(const Flag& flag) {
 
 std::string_view support_text(Support support) {
   switch (support) {
-    case Support::built: return "yes";
-    case Support::planned: return "not yet";
+    case Support::built:
+      return "yes";
     case Support::no_effect: return "no effect";
   }
   return "";
@@ -36,7 +36,6 @@ std::string_view support_text(Support support) {
 std::string flag_lines(const Flag& flag) {
   std::string text = fmt::format("  --{} '{}'\n    {}", flag.name, shown_default(flag), flag.help);
   if (!flag.unit.empty()) text += fmt::format(" [{}]", flag.unit);
-  if (flag.support == Support::planned) text += " (Not supported yet: only the default is accepted.)";
   text += "\n";
   if (flag.name == "feature-gates")
     for (const std::string& line : FeatureGates::known_features())
@@ -64,6 +63,12 @@ std::string usage_text() {
   holdfast --config-file
     Read all settings from a YAML or JSON file. Flags and environment variables are then ignored.
     Durations in the file are integer nanoseconds (600000000000 for 10m).
+
+  holdfast gateway start
+    Forward TCP connections to the members of a cluster.
+
+  holdfast grpc-proxy start
+    Serve the gRPC API in front of a cluster, and merge equal watchers.
 )";
 }
 
@@ -86,8 +91,8 @@ std::string flags_markdown() {
 - In a YAML or JSON file named by `--config-file`. Flags and environment variables are then ignored. Durations in the file are
   numbers of nanoseconds.
 
-The column "supported" says "not yet" if Holdfast accepts only the default, and "no effect" if it accepts any value and ignores
-it. [Flags of older etcd versions](#flags-of-older-etcd-versions) lists what replaces them.
+The column "supported" says "no effect" if Holdfast accepts any value and ignores it.
+[Flags of older etcd versions](#flags-of-older-etcd-versions) lists what replaces them.
 
 This page is generated from `flag_table.cc`. After a change there, run `config_help_test` with `HOLDFAST_REWRITE=1`.
 )";

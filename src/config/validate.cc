@@ -238,21 +238,6 @@ absl::StatusOr<int> tls_version(const std::string& text) {
   return refuse(fmt::format("unexpected TLS version {} (must be one of: TLS1.2, TLS1.3)", go_quote(text)));
 }
 
-absl::Status check_tls(const Config& config) {
-  const auto lowest = tls_version(config.tls_min_version);
-  if (!lowest.ok()) return lowest.status();
-  const auto highest = tls_version(config.tls_max_version);
-  if (!highest.ok()) return highest.status();
-  if (*highest != 0 && *lowest > *highest)
-    return refuse(fmt::format("min version ({}) is greater than max version ({})", config.tls_min_version,
-                              config.tls_max_version));
-  if (*lowest == 13 && !config.cipher_suites.empty())
-    return refuse("cipher suites cannot be configured when only TLS1.3 is enabled");
-  for (const std::string& suite : config.cipher_suites)
-    if (!openssl_cipher(suite)) return refuse(fmt::format("unexpected TLS cipher suite {}", go_quote(suite)));
-  return absl::OkStatus();
-}
-
 void warn_of_unwise_values(const Config& config, Notices& notices) {
   if (config.name == "default")
     notices.push_back({LogLevel::warn,
@@ -292,6 +277,21 @@ absl::Status validate_logging(Config& config) {
   return absl::OkStatus();
 }
 
+absl::Status validate_tls(const Config& config) {
+  const auto lowest = tls_version(config.tls_min_version);
+  if (!lowest.ok()) return lowest.status();
+  const auto highest = tls_version(config.tls_max_version);
+  if (!highest.ok()) return highest.status();
+  if (*highest != 0 && *lowest > *highest)
+    return refuse(fmt::format("min version ({}) is greater than max version ({})", config.tls_min_version,
+                              config.tls_max_version));
+  if (*lowest == 13 && !config.cipher_suites.empty())
+    return refuse("cipher suites cannot be configured when only TLS1.3 is enabled");
+  for (const std::string& suite : config.cipher_suites)
+    if (!openssl_cipher(suite)) return refuse(fmt::format("unexpected TLS cipher suite {}", go_quote(suite)));
+  return absl::OkStatus();
+}
+
 absl::Status validate(Config& config, Notices& notices) {
   if (auto status = check_urls(config, notices); !status.ok()) return status;
   if (auto status = check_bootstrap(config); !status.ok()) return status;
@@ -300,20 +300,10 @@ absl::Status validate(Config& config, Notices& notices) {
     return refuse("--advertise-client-urls is required when --listen-client-urls is set explicitly");
   if (auto status = check_compaction(config); !status.ok()) return status;
   if (auto status = check_features(config, notices); !status.ok()) return status;
-  if (auto status = check_tls(config); !status.ok()) return status;
+  if (auto status = validate_tls(config); !status.ok()) return status;
   config.resolved.metrics = config.metrics == "extensive" ? MetricsDetail::extensive : MetricsDetail::basic;
   warn_of_unwise_values(config, notices);
   return absl::OkStatus();
-}
-
-absl::Status refuse_unbuilt(const Config& config) {
-  static const Config kDefaults = default_config();
-  std::vector<std::string> sentences;
-  for (const Flag& flag : flag_table())
-    if (flag.support == Support::planned && value_text(flag, config) != value_text(flag, kDefaults))
-      sentences.push_back(fmt::format("--{} is not supported by this version of holdfast yet", flag.name));
-  if (sentences.empty()) return absl::OkStatus();
-  return refuse(fmt::format("{}", fmt::join(sentences, "; ")));
 }
 
 }  // namespace holdfast::config

@@ -21,7 +21,7 @@ std::optional<std::string_view> openssl_cipher(std::string_view go_name);
 absl::Status validate_logging(Config& config);
 // Validates all other settings and fills the rest of config.resolved. Appends warnings to `notices`.
 absl::Status validate(Config& config, std::vector<Notice>& notices);
-// Returns an error that names each flag that isn't supported yet and differs from its default.
-absl::Status refuse_unbuilt(const Config& config);
+// Validates only the TLS versions and cipher suites.
+absl::Status validate_tls(const Config& config);
 
 }  // namespace holdfast::config

@@ -34,7 +34,7 @@ class ProposalTimer final : public AppendSink, public ApplySink, public ApplyLis
   ProposalTimer(const env::Clock& clock, AppendSink& append, ApplySink& apply, const apply::StateMachine& machine)
       : clock_(clock), append_(append), apply_(apply), machine_(machine) {}
 
-  // Runs `work`, and times the first proposal that it makes for `executor`. Must be called on that executor. Returns the
+  // Runs `work`, and times the first proposal that it makes for `executor`. Must be called there. Returns the
   // request id, which the caller must pass to take() later, or 0 if there was no proposal.
   uint64_t time(const env::Executor& executor, absl::FunctionRef<void()> work);
   // Returns the times so far, and forgets the proposal.

@@ -187,10 +187,8 @@ TEST(CommandLine, HelpAndVersion) {  // FLG-04
 }
 
 // FLG-05
-TEST(CommandLine, GrpcProxyIsKnownByName) {
-  const Outcome outcome = run({"grpc-proxy", "start"});
-  EXPECT_EQ(outcome.exit_code, 1);
-  EXPECT_NE(outcome.to_stderr.find("is not supported by this version of holdfast yet"), std::string::npos);
+TEST(CommandLine, GrpcProxyIsNoCommandAfterAFlag) {
+  EXPECT_NE(refusal(run({"--name=a", "grpc-proxy", "start"})).find("is not a valid flag"), std::string::npos);
 }
 
 // FLG-02, TRP-61
@@ -296,12 +294,7 @@ TEST(CommandLine, OldFlagsAndShortTimeouts) {
   EXPECT_TRUE(has_notice(outcome, "raft-read-timeout increased to minimum value: 5s"));
 }
 
-TEST(CommandLine, UnbuiltFlagsAreRefusedByName) {
-  EXPECT_EQ(refusal(run({"--distributed-tracing-address=a:1"})),
-            R"("--distributed-tracing-address is not supported by this version of holdfast yet")");
-  EXPECT_EQ(refusal(run({"--enable-distributed-tracing", "--distributed-tracing-sampling-rate=1"})),
-            R"("--enable-distributed-tracing is not supported by this version of holdfast yet; )"
-            R"(--distributed-tracing-sampling-rate is not supported by this version of holdfast yet")");
+TEST(CommandLine, FlagsWithoutEffectAreAccepted) {
   EXPECT_EQ(run({"--enable-pprof"}).next, Outcome::Next::run) << "etcd's sample configuration has it";  // HTTP-10
   EXPECT_EQ(run({"--enable-distributed-tracing=false", "--auth-token=simple"}).next, Outcome::Next::run);
   EXPECT_EQ(run({"--feature-gates=TxnModeWriteWithSharedBuffer=false"}).next, Outcome::Next::run);

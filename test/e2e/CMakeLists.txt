@@ -38,6 +38,8 @@ set(e2e_tests
     peer_tls
     ports
     profiles
+    proxy
+    proxy_watch
     recover
     restore
     rolling
@@ -46,6 +48,7 @@ set(e2e_tests
     takeover
     tcp_gateway
     tls
+    tracing
     watch
     watch_scale
 )

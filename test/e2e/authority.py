@@ -20,11 +20,11 @@ class Authority:
         subprocess.run(["openssl", *arguments], check=True, capture_output=True, cwd=self.folder.name)
 
     def issue(self, name, names="IP:127.0.0.1,DNS:localhost", usage="serverAuth,clientAuth",
-              kind=("ec", "-pkeyopt", "ec_paramgen_curve:P-256")):
+              kind=("ec", "-pkeyopt", "ec_paramgen_curve:P-256"), subject=None):
         """Returns the paths of a new certificate and of its key."""
         with open(self.file("extensions"), "w") as f:
             f.write(f"subjectAltName={names}\nextendedKeyUsage={usage}\n")
-        self.sh("req", "-newkey", *kind, "-nodes", "-subj", f"/CN={name}",
+        self.sh("req", "-newkey", *kind, "-nodes", "-subj", subject or f"/CN={name}",
                 "-keyout", self.file(f"{name}.key"), "-out", self.file(f"{name}.csr"))
         self.sh("x509", "-req", "-in", self.file(f"{name}.csr"), "-CA", self.certificate, "-CAkey",
                 self.file("ca.key"), "-CAcreateserial", "-days", "2", "-extfile", self.file("extensions"),

@@ -1,0 +1,287 @@
+#include "apps/holdfast/proxy_command.h"
+
+#include <openssl/ssl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <climits>
+#include <future>
+
+#include "apps/holdfast/client_ports.h"
+#include "apps/holdfast/member_settings.h"
+#include "apps/holdfast/tcp_gateway.h"
+#include "base/errors.h"
+#include "base/text.h"
+#include "cli/command_tree.h"
+#include "config/flag_table.h"
+#include "config/validate.h"
+#include "fmt/format.h"
+#include "net/certificate_names.h"
+#include "os/posix_file_system.h"
+#include "os/prometheus_metrics.h"
+#include "os/system.h"
+#include "os/system_name_resolver.h"
+#include "os/zap_logger.h"
+#include "proxy/grpc_proxy.h"
+
+namespace holdfast::app {
+
+namespace {
+
+struct ProxySettings {
+  proxy::GrpcProxy::Options proxy{.advertised_url = "127.0.0.1:23790"};
+  config::Config server = config::default_config();  // for the flags that a member has, too
+  SrvDiscovery discovery;
+  client::TlsOptions cluster_tls;
+  std::string listen_address = "127.0.0.1:23790";
+  std::string metrics_url;
+  std::string data_dir = "default.proxy";
+  int64_t max_send_bytes = 1536 * 1024;
+  int64_t max_receive_bytes = INT32_MAX;
+  uint64_t max_streams = UINT32_MAX;
+  bool skip_verification = false;
+  bool debug = false;
+};
+
+std::vector<cli::Flag> proxy_flags(ProxySettings& s) {
+  client::Options& cluster = s.proxy.cluster;
+  config::TlsFiles& tls = s.server.client_tls;
+  return {
+      {"listen-addr", &s.listen_address, "`ADDRESS` to listen on"},
+      {"metrics-addr", &s.metrics_url, "another `URL` that serves metrics and health"},
+      {"endpoints", &cluster.endpoints, "client addresses of the members, with commas between them"},
+      {"endpoints-auto-sync-interval", &s.proxy.sync_interval,
+       "how often to ask the cluster for its members; 0: never"},
+      {"discovery-srv", &s.discovery.domain, "`DOMAIN` whose SRV records have the endpoints"},
+      {"discovery-srv-name", &s.discovery.service, "suffix of the service's name in these records"},
+      {"insecure-discovery", &s.discovery.insecure, "accept endpoints without a valid certificate"},
+      {"dial-keepalive-time", &cluster.keep_alive_time, "ping a member that is silent for this long; 0: never"},
+      {"dial-keepalive-timeout", &cluster.keep_alive_timeout, "time for the member's answer to a ping"},
+      {"permit-without-stream", &cluster.keep_alive_without_calls, "also ping members while no call is open"},
+      {"advertise-client-url", &s.proxy.advertised_url, "`ADDRESS` in the list of members; empty: list the cluster's"},
+      {"resolver-prefix", &s.proxy.resolver_prefix, "`PREFIX` of the keys under which proxies register"},
+      {"resolver-ttl", &s.proxy.resolver_ttl_seconds, "`SECONDS` for which a proxy stays registered after a crash"},
+      {"namespace", &s.proxy.key_prefix, "`PREFIX` that is put before all keys"},
+      {"max-send-bytes", &s.max_send_bytes, "largest request to the cluster"},
+      {"max-recv-bytes", &s.max_receive_bytes, "largest response from the cluster"},
+      {"max-concurrent-streams", &s.max_streams, "limit for the open calls on a client's connection"},
+      {"grpc-keepalive-min-time", &s.server.grpc_keepalive_min_time, "shortest allowed time between a client's pings"},
+      {"grpc-keepalive-interval", &s.server.grpc_keepalive_interval, "ping a client that is silent for this long"},
+      {"grpc-keepalive-timeout", &s.server.grpc_keepalive_timeout, "time for the client's answer to a ping"},
+      {"cert", &s.cluster_tls.certificate_file, "`FILE` with the certificate for the cluster, without a common name"},
+      {"key", &s.cluster_tls.key_file, "`FILE` with the key of --cert"},
+      {"cacert", &s.cluster_tls.ca_file, "`FILE` with the CAs that verify members"},
+      {"insecure-skip-tls-verify", &s.skip_verification, "accept any certificate of a member; for tests only"},
+      {"cert-file", &tls.cert_file, "`FILE` with the certificate for clients"},
+      {"key-file", &tls.key_file, "`FILE` with the key of --cert-file"},
+      {"trusted-ca-file", &tls.trusted_ca_file, "`FILE` with the CAs that verify clients, who then need a certificate"},
+      {"client-crl-file", &tls.crl_file, "`FILE` with the revoked certificates of clients"},
+      {"auto-tls", &tls.auto_tls, "create a self-signed certificate for clients"},
+      {"self-signed-cert-validity", &s.server.self_signed_cert_validity_years, "`YEARS` for which it is valid"},
+      {"data-dir", &s.data_dir, "`DIRECTORY` for the certificate of --auto-tls"},
+      {"listen-cipher-suites", &s.server.cipher_suites, "cipher suites for clients with TLS 1.2"},
+      {"tls-min-version", &s.server.tls_min_version, "lowest `VERSION` for clients: TLS1.2 or TLS1.3"},
+      {"tls-max-version", &s.server.tls_max_version, "highest `VERSION` for clients"},
+      {"experimental-serializable-ordering", &cluster.monotonic_reads, "never return an older revision than before"},
+      {"experimental-leasing-prefix", &s.proxy.leasing_prefix, "`PREFIX` of the claims on keys that the proxy caches"},
+      {"experimental-enable-grpc-logging", &s.proxy.log_messages, "log requests and responses, including values"},
+      {"enable-pprof", &s.server.enable_pprof, "has no effect; use perf"},
+      {"debug", &s.debug, "log at level debug"}};
+}
+
+void require(bool condition, std::string_view error, std::string advice = "") {
+  if (!condition) throw cli::Exit{cli::kExitError, std::string(error), std::move(advice)};
+}
+
+void require_ok(const absl::Status& status) { require(status.ok(), message(status)); }
+
+template <class T>
+T required(absl::StatusOr<T> result) {
+  require_ok(result.status());
+  return *std::move(result);
+}
+
+void check_cluster_certificate(const client::TlsOptions& tls) {
+  require(tls.certificate_file.empty() == tls.key_file.empty(), "--cert and --key must both be present");
+  if (tls.certificate_file.empty()) return;
+  const std::unique_ptr<SSL_CTX, decltype(&SSL_CTX_free)> context(SSL_CTX_new(TLS_client_method()), SSL_CTX_free);
+  require_ok(net::load_pair(context.get(), tls.certificate_file, tls.key_file));
+  const std::string name = net::common_name(SSL_CTX_get0_certificate(context.get()));
+  require(name.empty(), fmt::format("cert has non empty Common Name ({}): {}", name, tls.certificate_file),
+          "The cluster would give the rights of this user to every client without a token.");
+}
+
+void check_proxy_settings(const ProxySettings& s) {
+  const bool registers = !s.proxy.resolver_prefix.empty();
+  const int64_t ttl = s.proxy.resolver_ttl_seconds;
+  require(!registers || ttl > 0, fmt::format("invalid resolver-ttl {}", ttl));
+  require(registers || ttl <= 0, R"(invalid resolver-prefix "")");
+  require(!registers || !s.proxy.advertised_url.empty(), R"(invalid advertise-client-url "")");
+  require_ok(config::validate_tls(s.server));
+  const config::TlsFiles& tls = s.server.client_tls;
+  // Otherwise clients that were meant to need a certificate would be served without one.
+  const bool verifies_clients = !tls.trusted_ca_file.empty() || !tls.crl_file.empty();
+  require(!verifies_clients || !tls.empty(), "--trusted-ca-file and --client-crl-file need --cert-file and --key-file");
+  check_cluster_certificate(s.cluster_tls);
+}
+
+proxy::GrpcProxy::Options proxy_options(ProxySettings s, Logger& log) {
+  client::Options& cluster = s.proxy.cluster;
+  s.discovery.trusted_ca_file = s.cluster_tls.ca_file;
+  std::vector<std::string> discovered;
+  for (const SrvEndpoint& found : discover_endpoints(s.discovery, log))
+    discovered.push_back((found.secure ? "https://" : "http://") + found.endpoint.address());
+  if (!discovered.empty()) cluster.endpoints = std::move(discovered);
+  require(!cluster.endpoints.empty(), "no endpoints found");
+
+  s.cluster_tls.verify_server = !s.skip_verification;
+  if (s.skip_verification) log.warn("--insecure-skip-tls-verify was given: members' certificates aren't verified");
+  if (s.skip_verification || !s.cluster_tls.ca_file.empty() || !s.cluster_tls.key_file.empty())
+    cluster.tls = s.cluster_tls;
+  if (cluster.keep_alive_timeout.count() <= 0) cluster.keep_alive_timeout = client::Options().keep_alive_timeout;
+  constexpr int64_t kRequestBytesMax = 1 << 30;  // far below protobuf's limit
+  if (s.max_send_bytes > 0) cluster.max_request_bytes = std::min(s.max_send_bytes, kRequestBytesMax);
+  if (s.max_receive_bytes > 0) cluster.max_response_bytes = std::min<int64_t>(s.max_receive_bytes, INT32_MAX);
+
+  s.server.max_request_bytes = cluster.max_request_bytes;
+  if (s.max_streams > 0) s.server.max_concurrent_streams = std::min<uint64_t>(s.max_streams, UINT32_MAX);
+  s.proxy.server = grpc_settings(s.server);
+  char host[HOST_NAME_MAX + 1] = {};
+  if (gethostname(host, HOST_NAME_MAX) == 0) s.proxy.name = host;
+  return s.proxy;
+}
+
+// Replaces a host name by its address. Like Go, it prefers IPv4, and listens everywhere if there is no host.
+void resolve_listen_address(std::string& host) {
+  if (host.empty()) host = "0.0.0.0";
+  if (config::is_ip_address(host)) return;
+  const std::vector<std::string> addresses = required(os::SystemNameResolver().addresses(host));
+  for (const std::string& address : addresses) {
+    host = address;
+    if (address.find(':') == std::string::npos) return;
+  }
+}
+
+// Returns the port for clients, and then that for metrics.
+std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, Logger& log) {
+  config::Config config = s.server;
+  require_ok(config::split_host_port(s.listen_address).status());
+  const bool secure = config.client_tls.auto_tls || !config.client_tls.empty();
+  config.listen_client_urls = {{secure ? "https" : "http", s.listen_address}};
+  if (!s.metrics_url.empty()) config.listen_metrics_urls = required(config::parse_urls(s.metrics_url));
+  os::PosixFileSystem files;
+  const config::TlsFiles tls = required(self_signed_files(
+      files, log, config.client_tls, net::SelfSignedUse::server, s.data_dir + "/fixtures/proxy",
+      config.listen_client_urls, clock.unix_nanoseconds() / 1'000'000'000, config.self_signed_cert_validity_years));
+  std::vector<Port> ports = required(client_ports(config, tls, log));
+  for (Port& port : required(metrics_ports(config, tls))) ports.push_back(std::move(port));
+  for (Port& port : ports) {
+    resolve_listen_address(port.options.address);
+    require_ok(remove_socket_file(files, port.options));
+  }
+  return ports;
+}
+
+// Owns the proxy, its thread and its ports. The destructor stops them.
+class RunningProxy {
+ public:
+  RunningProxy(const env::Clock& clock, Logger& log) : log_(log), io_(clock, 1) {
+    os::add_process_metrics(metrics_);
+    io_.start();
+  }
+
+  ~RunningProxy() {
+    // Watch streams never end, so this time is for unary calls.
+    constexpr env::Duration kPatience = std::chrono::seconds(1);
+    if (serving_) await([&](Task done) { listeners_.front()->stop(kPatience, std::move(done)); });
+    listeners_.clear();
+    if (proxy_) await([&](Task done) { proxy_->stop(std::move(done)); });
+    await([&](Task done) {
+      proxy_.reset();
+      io_.at(0).post(std::move(done));  // after the tasks that close its connections
+    });
+    io_.stop();
+  }
+
+  void bind(std::vector<Port> ports) {
+    for (Port& port : ports) {
+      port.options.memory = &memory_;
+      require_ok(
+          listeners_.emplace_back(std::make_unique<net::Listener>(io_, port.options, log_, nullptr, nullptr))->bind());
+      log_.info(port.grpc ? "listening for gRPC proxy client requests" : "gRPC proxy listening for metrics",
+                {{"address", port.address}});
+    }
+  }
+
+  // Returns false if a signal comes before the proxy is ready.
+  bool start(const proxy::GrpcProxy::Options& options, const sigset_t& signals) {
+    std::future<absl::Status> ready = ready_.get_future();
+    await([&](Task done) {
+      proxy_.emplace(proxy::GrpcProxy::Parts{io_.at(0), metrics_, log_, [this] { return metrics_.render(); }}, options);
+      proxy_->start([this](const absl::Status& status) { ready_.set_value(status); });
+      done();
+    });
+    constexpr timespec kNoWait{};
+    while (ready.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready)
+      if (sigtimedwait(&signals, nullptr, &kNoWait) > 0) return false;
+    require_ok(ready.get());
+    for (const auto& listener : listeners_) {
+      listener->answer_with(listener == listeners_.front() ? &proxy_->grpc() : nullptr, &proxy_->http());
+      require_ok(listener->start());
+    }
+    serving_ = true;
+    return true;
+  }
+
+ private:
+  // Runs `work` on the I/O thread, and waits until it has called its argument.
+  void await(std::function<void(Task)> work) {
+    std::promise<void> promise;
+    const std::future<void> finished = promise.get_future();
+    Task done = [promise = std::move(promise)]() mutable { promise.set_value(); };
+    io_.at(0).post([work = std::move(work), done = std::move(done)]() mutable { work(std::move(done)); });
+    finished.wait();
+  }
+
+  Logger& log_;
+  os::PrometheusMetrics metrics_;
+  net::MemoryBudget memory_{{}, metrics_, "client"};
+  net::IoPool io_;
+  std::promise<absl::Status> ready_;
+  std::optional<proxy::GrpcProxy> proxy_;
+  std::vector<std::unique_ptr<net::Listener>> listeners_;
+  bool serving_ = false;
+};
+
+void serve_proxy(const ProxySettings& settings, const sigset_t& signals) {
+  check_proxy_settings(settings);
+  const os::SystemClock clock;
+  const auto log = required(os::open_zap_logger({.outputs = {"stderr"}},
+                                                {.level = settings.debug ? LogLevel::debug : LogLevel::info}, clock));
+  const proxy::GrpcProxy::Options options = proxy_options(settings, *log);
+  RunningProxy proxy(clock, *log);
+  proxy.bind(proxy_ports(settings, clock, *log));
+  if (!proxy.start(options, signals)) return;
+  log->info("started gRPC proxy", {{"address", settings.listen_address}});
+  os::notify_systemd("READY=1");
+  int signal = 0;
+  sigwait(&signals, &signal);
+  log->info("stop listening gRPC proxy client requests", {{"address", settings.listen_address}});
+}
+
+}  // namespace
+
+int run_grpc_proxy(const std::vector<std::string>& arguments, const sigset_t& signals) {
+  ProxySettings settings;
+  cli::Program program;
+  program.root.usage = "holdfast";
+  program.root.commands = {{.usage = "grpc-proxy <subcommand>",
+                            .summary = "Serve the gRPC API in front of a cluster",
+                            .commands = {{.usage = "start",
+                                          .summary = "Start the gRPC proxy",
+                                          .flags = proxy_flags(settings),
+                                          .run = [&](const cli::Arguments&) { serve_proxy(settings, signals); }}}}};
+  return cli::run(program, arguments);
+}
+
+}  // namespace holdfast::app
