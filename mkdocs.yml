@@ -22,6 +22,8 @@ nav:
       - lost-majority.md
       - tuning.md
       - security.md
+      - proxy.md
+      - tracing.md
   - Reference:
       - flags.md
       - alarms.md

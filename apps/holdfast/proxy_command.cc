@@ -9,6 +9,7 @@
 
 #include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/member_settings.h"
+#include "apps/holdfast/profile_endpoints.h"
 #include "apps/holdfast/tcp_gateway.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -85,7 +86,7 @@ std::vector<cli::Flag> proxy_flags(ProxySettings& s) {
       {"experimental-serializable-ordering", &cluster.monotonic_reads, "never return an older revision than before"},
       {"experimental-leasing-prefix", &s.proxy.leasing_prefix, "`PREFIX` of the claims on keys that the proxy caches"},
       {"experimental-enable-grpc-logging", &s.proxy.log_messages, "log requests and responses, including values"},
-      {"enable-pprof", &s.server.enable_pprof, "has no effect; use perf"},
+      {"enable-pprof", &s.server.enable_pprof, "serve profiles below /debug/pprof/ to every client"},
       {"debug", &s.debug, "log at level debug"}};
 }
 
@@ -183,18 +184,19 @@ std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, L
 }
 
 // Owns the proxy, its thread and its ports. The destructor stops them.
-class RunningProxy {
+class RunningProxy final : net::HttpHandler {
  public:
   RunningProxy(const env::Clock& clock, Logger& log) : log_(log), io_(clock, 1) {
     os::add_process_metrics(metrics_);
     io_.start();
   }
 
-  ~RunningProxy() {
+  ~RunningProxy() override {
     // Watch streams never end, so this time is for unary calls.
     constexpr env::Duration kPatience = std::chrono::seconds(1);
     if (serving_) await([&](Task done) { listeners_.front()->stop(kPatience, std::move(done)); });
     listeners_.clear();
+    if (profiles_) profiles_->stop();
     if (proxy_) await([&](Task done) { proxy_->stop(std::move(done)); });
     await([&](Task done) {
       proxy_.reset();
@@ -202,6 +204,8 @@ class RunningProxy {
     });
     io_.stop();
   }
+
+  void enable_profiles() { profiles_.emplace(io_.at(0).clock()); }
 
   void bind(std::vector<Port> ports) {
     for (Port& port : ports) {
@@ -226,7 +230,8 @@ class RunningProxy {
       if (sigtimedwait(&signals, nullptr, &kNoWait) > 0) return false;
     require_ok(ready.get());
     for (const auto& listener : listeners_) {
-      listener->answer_with(listener == listeners_.front() ? &proxy_->grpc() : nullptr, &proxy_->http());
+      const bool for_clients = listener == listeners_.front();
+      listener->answer_with(for_clients ? &proxy_->grpc() : nullptr, for_clients ? this : &proxy_->http());
       require_ok(listener->start());
     }
     serving_ = true;
@@ -234,6 +239,12 @@ class RunningProxy {
   }
 
  private:
+  void handle(net::HttpExchangeRef exchange) override {
+    const std::string path(exchange->request().path());
+    if (!profiles_ || !path.starts_with("/debug/pprof")) return proxy_->http().handle(std::move(exchange));
+    profiles_->handle(path, {std::move(exchange), {}});
+  }
+
   // Runs `work` on the I/O thread, and waits until it has called its argument.
   void await(std::function<void(Task)> work) {
     std::promise<void> promise;
@@ -247,6 +258,7 @@ class RunningProxy {
   os::PrometheusMetrics metrics_;
   net::MemoryBudget memory_{{}, metrics_, "client"};
   net::IoPool io_;
+  std::optional<ProfileEndpoints> profiles_;
   std::promise<absl::Status> ready_;
   std::optional<proxy::GrpcProxy> proxy_;
   std::vector<std::unique_ptr<net::Listener>> listeners_;
@@ -260,6 +272,7 @@ void serve_proxy(const ProxySettings& settings, const sigset_t& signals) {
                                                 {.level = settings.debug ? LogLevel::debug : LogLevel::info}, clock));
   const proxy::GrpcProxy::Options options = proxy_options(settings, *log);
   RunningProxy proxy(clock, *log);
+  if (settings.server.enable_pprof) proxy.enable_profiles();
   proxy.bind(proxy_ports(settings, clock, *log));
   if (!proxy.start(options, signals)) return;
   log->info("started gRPC proxy", {{"address", settings.listen_address}});

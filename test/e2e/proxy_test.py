@@ -1,4 +1,5 @@
 """Tests `holdfast grpc-proxy`, except for watches. PRX-03 PRX-04"""
+import gzip
 import hashlib
 import json
 import socket
@@ -6,6 +7,7 @@ import ssl
 import subprocess
 import tempfile
 import unittest
+import urllib.request
 
 import harness
 import rpc
@@ -198,7 +200,10 @@ class ProxyTest(ProxyCase):
                 self.eventually(lambda: page(url + path) == (200, '{"health":"true","reason":""}'))
             self.assertIn("etcd_server_has_leader 1", page(url + "/metrics")[1])
             self.assertNotIn("etcd_server_has_leader", page(url + "/proxy/metrics")[1])
-            self.assertEqual(page(url + "/version")[0], 404)
+            self.assertEqual(page(url + "/debug/pprof/")[0], 404)
+        profile = self.start_proxy(self.server.url, "--enable-pprof").url + "/debug/pprof/profile?seconds=1"
+        with urllib.request.urlopen(profile, timeout=PATIENCE) as answer:
+            self.assertIn(b"nanoseconds", gzip.decompress(answer.read()))
         self.server.kill()
         self.assertEqual(page(extra + "/health"),
                          (503, '{"health":"false","reason":"GET ERROR:context deadline exceeded"}\n'))
