@@ -18,7 +18,11 @@
 // jemalloc reads its options here, and then from the variable MALLOC_CONF. Sampling of allocations is prepared, but off
 // without --enable-pprof. Free pages go back to the system within three seconds instead of ten.
 extern "C" {
+#ifdef __x86_64__
 [[gnu::used]] const char* malloc_conf = "prof:true,prof_active:false,dirty_decay_ms:3000";
+#else  // Debian's build for arm64 can't sample, and would warn about these options
+[[gnu::used]] const char* malloc_conf = "dirty_decay_ms:3000";
+#endif
 }
 
 namespace holdfast::app {

@@ -38,7 +38,7 @@ void command_all_arenas(std::string_view command) {
 }
 
 absl::Status no_heap_profiles() {
-  return absl::UnimplementedError("heap profiles need jemalloc with the option prof:true, and /proc");
+  return absl::UnimplementedError("heap profiles need /proc and a jemalloc that samples, as Debian's does on amd64");
 }
 
 // The dump starts with "heap_v2/PERIOD". Each line "@ ADDRESS..." is followed by "t*: OBJECTS: BYTES".

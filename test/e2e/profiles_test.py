@@ -4,6 +4,7 @@ import concurrent.futures
 import gzip
 import json
 import os
+import platform
 import re
 import signal
 import socket
@@ -14,6 +15,8 @@ import urllib.request
 
 import harness
 from cluster_harness import harness_wait
+
+needs_heap_profiles = unittest.skipUnless(platform.machine() == "x86_64", "Debian's jemalloc samples only on amd64")
 
 
 class Profiles(unittest.TestCase):
@@ -45,6 +48,7 @@ class Profiles(unittest.TestCase):
         self.start()
         self.assertEqual(self.request("/debug/pprof/heap")[0], 404)
 
+    @needs_heap_profiles
     def test_heap_and_cpu(self):
         self.start("--enable-pprof")
         for _ in range(40):  # Raft keeps the entries in memory
@@ -88,6 +92,7 @@ class Profiles(unittest.TestCase):
         with open(f"/proc/{self.server.process.pid}/status") as f:
             return int(re.search(r"SigCgt:\s+(\w+)", f.read())[1], 16) >> (signal.SIGPROF - 1) & 1
 
+    @needs_heap_profiles
     def test_only_root_with_authentication(self):
         self.start("--enable-pprof", "--bcrypt-cost=4").etcdctl("user", "add", "guest:pw")
         self.server.enable_auth()
