@@ -1,7 +1,7 @@
 # The documentation site: `make docs`. HACKING.md says how to add a page.
 site_name: Holdfast
 site_dir: build/site
-use_directory_urls: false  # so that it can be read without a web server
+use_directory_urls: false  # so that it can be read without a web server; only the search needs one
 strict: true
 theme:
   name: readthedocs

@@ -18,6 +18,13 @@ def on_config(config):
     return config
 
 
+def on_post_page(html, config, **_):
+    """The theme in Debian 12 asks for jQuery under a name that it doesn't have. The menu on a phone needs it."""
+    for script in pathlib.Path(config["site_dir"]).glob("js/jquery-*.min.js"):
+        html = re.sub(r"jquery-[\d.]+\.min\.js", script.name, html)
+    return html
+
+
 def on_page_markdown(markdown, page, **_):
     def without_outside_link(link):
         target = os.path.normpath(os.path.join(os.path.dirname(page.file.src_path), link[2]))

@@ -96,6 +96,7 @@ class Site(unittest.TestCase):
             result = subprocess.run(["mkdocs", "build", "--site-dir", site], cwd=ROOT, capture_output=True, text=True)
             self.assertEqual(result.returncode, 0, result.stderr)
             index = pathlib.Path(site, "index.html").read_text()
+            self.assertTrue(pathlib.Path(site, re.search(r'src="(js/jquery.*?)"', index)[1]).exists())
         self.assertNotRegex(index, r'<(script|link)[^>]*="(https?:)?//')
         for page in DOCS.glob("*.md"):
             self.assertIn(f'href="{page.stem}.html"', index)
