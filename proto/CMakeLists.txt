@@ -1,6 +1,6 @@
 find_package(Protobuf REQUIRED)
 
-set(names kv version membership auth rpc raft_internal lease v3lock v3election health otlp)
+set(names kv version membership auth rpc raft_internal lease v3lock v3election health otlp monitor)
 set(sources)
 foreach(name IN LISTS names)
   add_custom_command(

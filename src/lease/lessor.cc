@@ -234,6 +234,14 @@ std::vector<std::string> Lessor::keys_of(LeaseId id) const {
   return keys;
 }
 
+void Lessor::sample(size_t limit, absl::FunctionRef<void(std::string_view key, uint32_t weight)> visit) const {
+  const size_t count = std::min(limit, size());
+  auto lease = leases_.begin();  // the order of a hash table is as good as random
+  for (size_t i = 0; i < count; ++i, ++lease)
+    if (const Item* item = lease->second->items)
+      visit(item->key(), static_cast<uint32_t>((i + 1) * size() / count - i * size() / count));
+}
+
 size_t Lessor::key_count(LeaseId id) const {
   const Lease* lease = find(id);
   return lease == nullptr ? 0 : lease->item_count;

@@ -20,6 +20,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/flat_hash_set.h"
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/types.h"
@@ -144,6 +145,9 @@ class Lessor {
   // Returns the lease's keys, sorted; empty if there is no such lease.
   std::vector<std::string> keys_of(LeaseId id) const;
   size_t key_count(LeaseId id) const;
+  // For statistics: looks at up to `limit` arbitrary leases, and visits the newest key of each. `weight` is the number
+  // of leases that it stands for.
+  void sample(size_t limit, absl::FunctionRef<void(std::string_view key, uint32_t weight)> visit) const;
   // All leases, ordered by expiry and then by id (LEA-12). This is done in two steps: only expiries() needs the lessor,
   // list_of() sorts its result.
   using Expiries = std::vector<std::pair<env::Instant, LeaseId>>;

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "base/random.h"
 #include "base/wire.h"
 
 namespace holdfast::mvcc {
@@ -168,6 +169,27 @@ void WatchHub::send_control(Stream& stream, Revision revision, int64_t id, std::
   response.append(fields);
   stream.sink.send(std::move(response), {});
   metrics_.control_seconds.observe(std::chrono::duration<double>(executor_.now() - began).count());
+}
+
+void WatchHub::sample(size_t limit, absl::FunctionRef<void(const Sampled&)> visit) const {
+  const auto report = [&](const Watcher& w, size_t weight) {
+    if (w.group == kNoGroup) return;  // free, or cancelled by a compaction
+    visit({groups_[w.group].range_at(w.place).key, streams_[w.stream]->sink.client(), w.group != synced_,
+           static_cast<uint32_t>(weight)});
+  };
+  if (watcher_count_ <= limit) {  // watchers_ may have many more free places
+    for (const auto& stream : streams_)
+      if (stream != nullptr)
+        for (const uint32_t watcher : stream->by_id) report(watchers_[watcher], 1);
+    return;
+  }
+  // Picks a random watcher from each run, because clients create their watchers in regular patterns.
+  Random random(watchers_.size());
+  const size_t step = (watchers_.size() + limit - 1) / limit;
+  for (size_t first = 0; first < watchers_.size(); first += step) {
+    const size_t run = std::min(step, watchers_.size() - first);
+    report(watchers_[first + random.below(run)], run);
+  }
 }
 
 // --- groups ---

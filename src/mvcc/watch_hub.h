@@ -66,6 +66,8 @@ class WatchSink {
   // Bytes that were sent but not yet accepted by the client's connection. When this has dropped enough, the owner must
   // call WatchHub::on_drained.
   virtual size_t waiting_bytes() const = 0;
+  // The client's address, for statistics.
+  virtual std::string_view client() const { return {}; }
 };
 
 struct WatchOptions {
@@ -115,6 +117,14 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   Revision position() const { return position_; }
   size_t watchers() const { return watcher_count_; }
   size_t synced_watchers() const { return groups_[synced_].size(); }
+
+  // For statistics: visits all watchers, or a sample if there are more than `limit`.
+  struct Sampled {
+    std::string_view key, client;
+    bool behind;
+    uint32_t weight;  // the number of watchers that it stands for
+  };
+  void sample(size_t limit, absl::FunctionRef<void(const Sampled&)> visit) const;
 
  private:
   static constexpr int kScansMax = 4;

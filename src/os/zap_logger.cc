@@ -334,6 +334,19 @@ void ZapLogger::flush() {
   has_written_.wait_for(lock, kFlushTimeout, [&] { return written_ >= goal; });
 }
 
+namespace {
+
+std::string_view last_lines(std::string_view lines, size_t bytes_max) {
+  return lines.size() <= bytes_max ? lines : lines.substr(lines.find('\n', lines.size() - bytes_max - 1) + 1);
+}
+
+}  // namespace
+
+std::string ZapLogger::tail() {
+  const std::lock_guard lock(mutex_);
+  return std::string(last_lines(tail_, kTailBytes));
+}
+
 void ZapLogger::run() {
   std::string batch;
   std::unique_lock lock(mutex_);
@@ -348,8 +361,11 @@ void ZapLogger::run() {
       batch += encode(LogLevel::warn, "dropped log lines because an output is slow", {{"dropped-lines", dropped}},
                       __FILE__, __LINE__, clock_.unix_nanoseconds());
     for (const auto& output : outputs_) output->write(batch);
-    batch.clear();
     lock.lock();
+    if (tail_.size() + batch.size() > 2 * kTailBytes)
+      tail_ = batch.size() > kTailBytes ? std::string() : std::string(last_lines(tail_, kTailBytes));
+    tail_ += last_lines(batch, kTailBytes);
+    batch.clear();
     written_ += size;
     has_written_.notify_all();
   }

@@ -82,6 +82,9 @@ class ZapLogger final : public Logger {
 
   // Waits until all lines logged so far are written, at most kFlushTimeout.
   void flush();
+  // Returns the last whole lines that were written, at most kTailBytes.
+  static constexpr size_t kTailBytes = 64 * 1024;
+  std::string tail();
 
  private:
   struct SampleSlot {
@@ -105,6 +108,7 @@ class ZapLogger final : public Logger {
   std::condition_variable has_lines_;
   std::condition_variable has_written_;
   std::string pending_;         // the buffer; guarded by mutex_
+  std::string tail_;            // up to twice kTailBytes; guarded by mutex_
   uint64_t appended_ = 0;       // total bytes; guarded by mutex_
   uint64_t written_ = 0;        // total bytes; guarded by mutex_
   uint64_t dropped_lines_ = 0;  // not yet reported; guarded by mutex_

@@ -19,8 +19,9 @@ inline constexpr std::string_view kMinClusterVersion = "3.0.0";
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";
 inline constexpr std::string_view kClusterIdMismatch = "cluster ID mismatch";
 inline constexpr std::string_view kRemovedMember = "removed member";
-// In the answer to /version. Members of etcd don't send it.
+// In the answer to /version. Members of etcd don't send them.
 inline constexpr std::string_view kHoldfastField = "X-Holdfast";
+inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";  // the applied index, in hexadecimal
 
 // This member, as its headers describe it.
 struct Identity {

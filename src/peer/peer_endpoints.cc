@@ -139,7 +139,10 @@ void PeerEndpoints::serve_version(const net::HttpExchangeRef& exchange) {
   if (!net::HttpReply(exchange, {}).require_method("GET")) return;
   const auto version = parts_->member.cluster()->version();
   const std::string storage = parts_->member.storage_version();
-  exchange->respond(200, {{"Content-Type", std::string(kJson)}, {std::string(kHoldfastField), "true"}},
+  exchange->respond(200,
+                    {{"Content-Type", std::string(kJson)},
+                     {std::string(kHoldfastField), "true"},
+                     {std::string(kAppliedField), hex_id(parts_->member.applied().value)}},
                     fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}})", membership::kEtcdVersion,
                                 version ? version->to_string() : "not_decided", storage.empty() ? "unknown" : storage));
 }

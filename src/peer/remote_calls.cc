@@ -78,6 +78,7 @@ void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
     auto versions = parse_versions(response->body);
     if (!versions) return done(unavailable("failed to unmarshal version response"));
     versions->is_holdfast = response->field(kHoldfastField).has_value();
+    versions->applied = Index(parse_hex_id(response->field(kAppliedField).value_or("")).value_or(0));
     done(*std::move(versions));
   });
 }

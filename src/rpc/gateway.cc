@@ -6,6 +6,7 @@
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "google/protobuf/descriptor.h"
+#include "monitor.pb.h"
 #include "net/websocket.h"
 #include "rpc.pb.h"
 #include "rpc/gateway_calls.h"
@@ -74,6 +75,8 @@ inline constexpr GatewayPath kGatewayPaths[] = {
     {"election/leader", "v3electionpb.Election", "Leader"},
     {"election/observe", "v3electionpb.Election", "Observe"},
     {"election/resign", "v3electionpb.Election", "Resign"},
+    {"holdfast/overview", "holdfastpb.Monitor", "Overview"},
+    {"holdfast/top", "holdfastpb.Monitor", "Top"},
 };
 
 namespace {
@@ -94,6 +97,7 @@ Gateway::Gateway(const net::GrpcServer& server, Logger& log, Options options)
     : server_(server), log_(log), options_(options), streams_(std::make_unique<OpenStreams>()) {
   // A descriptor can only be found by name after its file was linked in and loaded.
   (void)etcdserverpb::PutRequest::descriptor();
+  (void)holdfastpb::TopRequest::descriptor();
   (void)v3lockpb::LockRequest::descriptor();
   (void)v3electionpb::LeaderRequest::descriptor();
   for (const GatewayPath& path : kGatewayPaths) add(fmt::format("/v3/{}", path.path), path.service, path.method);

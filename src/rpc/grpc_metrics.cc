@@ -62,6 +62,7 @@ void GrpcMetrics::prepare(const net::GrpcServer& server) {
     const env::Labels labels = {
         {"grpc_type", type_name(info.kind)}, {"grpc_service", info.service}, {"grpc_method", info.name}};
     Method& method = methods_[i];
+    if (traffic_ != nullptr) method.counting = counting_of(info);
     method.started =
         &metrics_.counter("grpc_server_started_total", "Total number of RPCs started on the server.", labels);
     method.received = &metrics_.counter("grpc_server_msg_received_total",
@@ -101,6 +102,49 @@ void GrpcMetrics::call_handled(const net::Call& call, const net::CallSummary& su
   const auto code = static_cast<size_t>(summary.code);
   method.handled[code < kCodes ? code : 2]->increment();
   if (method.seconds) method.seconds->observe(static_cast<double>(summary.duration.count()) / 1e9);
+
+  const Counting counting = method.counting;
+  if (!counting.counted) return;
+  const std::string_view bytes = static_cast<const net::UnaryCall&>(call).request();
+  Traffic::Request request{
+      .kind = counting.kind,
+      .failed = summary.code != absl::StatusCode::kOk,
+      .address = call.peer().address,
+      .key = counting.key == Counting::Key::first_field ? key_of_request(bytes) : std::string_view(),
+      .bytes = summary.bytes_received + summary.bytes_sent,
+      .latency = counting.timed ? summary.duration : Traffic::kNotTimed};
+  if (counting.key == Counting::Key::txn) request.key = key_of_txn(bytes, request.kind);
+  if (traffic_->count(call.executor(), request)) name_user(call);
+}
+
+void GrpcMetrics::count_traffic(Traffic& traffic, std::function<std::string(const net::Call&)> user_of) {
+  traffic_ = &traffic;
+  user_of_ = std::move(user_of);
+}
+
+void GrpcMetrics::count_message(const net::Call& call, RequestKind kind, std::string_view key, size_t bytes) const {
+  if (traffic_ != nullptr &&
+      traffic_->count(call.executor(), {.kind = kind, .address = call.peer().address, .key = key, .bytes = bytes}))
+    name_user(call);
+}
+
+void GrpcMetrics::name_user(const net::Call& call) const {
+  traffic_->name_user(call.executor(), call.peer().address, user_of_(call));
+}
+
+GrpcMetrics::Counting GrpcMetrics::counting_of(const net::MethodInfo& method) {
+  const std::string& name = method.name;
+  // A lock or a defragmentation may take any time, which says nothing about the member's speed.
+  Counting counting{
+      .counted = method.kind == net::MethodKind::unary,
+      .timed = (method.service == "etcdserverpb.KV" && name != "Compact") || method.service == "etcdserverpb.Lease"};
+  if (name == "Range") counting.kind = RequestKind::read;
+  if (name == "Put" || name == "DeleteRange") counting.kind = RequestKind::write;
+  if (name == "LeaseGrant") counting.kind = RequestKind::lease_grant;
+  for (const char* with_key : {"Range", "Put", "DeleteRange", "Lock", "Unlock", "Campaign", "Leader"})
+    if (name == with_key) counting.key = Counting::Key::first_field;
+  if (name == "Txn") counting.key = Counting::Key::txn;
+  return counting;
 }
 
 }  // namespace holdfast::rpc

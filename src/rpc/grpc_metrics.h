@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "env/metrics.h"
 #include "net/grpc_server.h"
+#include "rpc/traffic.h"
 
 namespace holdfast::rpc {
 
@@ -37,6 +38,10 @@ class GrpcMetrics : public net::GrpcObserver {
 
   // Must be called after all methods are registered and before the first call.
   void prepare(const net::GrpcServer& server);
+  // Also counts requests by prefix and client. Must be called before prepare().
+  void count_traffic(Traffic& traffic, std::function<std::string(const net::Call&)> user_of);
+  // Counts a request that is a message of a stream. Unary calls are counted by call_handled().
+  void count_message(const net::Call& call, RequestKind kind, std::string_view key, size_t bytes) const;
 
   void call_started(const net::MethodInfo& method) override;
   void message_received(const net::MethodInfo& method, size_t bytes) override;
@@ -45,18 +50,32 @@ class GrpcMetrics : public net::GrpcObserver {
 
  private:
   static constexpr size_t kCodes = 17;
+  // How Traffic counts the calls of a method.
+  struct Counting {
+    enum class Key : uint8_t { none, first_field, txn };
+    bool counted = false;
+    bool timed = false;
+    RequestKind kind = RequestKind::other;
+    Key key = Key::none;
+  };
+  static Counting counting_of(const net::MethodInfo& method);
+  void name_user(const net::Call& call) const;
+
   struct Method {
     env::Counter* started;
     env::Counter* received;
     env::Counter* sent;
     std::array<env::Counter*, kCodes> handled;
     env::Histogram* seconds = nullptr;
+    Counting counting;
   };
 
   env::Metrics& metrics_;
   const Histograms histograms_;
   env::Counter& received_bytes_;
   env::Counter& sent_bytes_;
+  Traffic* traffic_ = nullptr;
+  std::function<std::string(const net::Call&)> user_of_;
   std::vector<Method> methods_;  // by MethodInfo::index; constant after prepare()
 };
 

@@ -10,13 +10,14 @@ GrpcServices::GrpcServices(Parts parts, Options options)
       replies_(parts.log, {.warning_unary_request_duration = options.warning_unary_request_duration}),
       leader_(parts.member, parts.executor, options.election_timeout),
       stream_failures_(parts.metrics, parts.log),
-      rpc_{parts.services,   gate_,        replies_, leader_, health_, options.during_defragment,
-           stream_failures_, options.audit} {
-  if (options.audit == nullptr) return;
-  options.audit->begin(metrics_, [this](const net::Call& call) {
+      rpc_{parts.services,   gate_,         replies_, leader_, health_, options.during_defragment,
+           stream_failures_, options.audit, metrics_} {
+  const auto user_of = [this](const net::Call& call) {
     const auto context = gate_.context(call);
     return context.ok() ? context->caller.username : std::string();
-  });
+  };
+  if (options.traffic != nullptr) metrics_.count_traffic(*options.traffic, user_of);
+  if (options.audit != nullptr) options.audit->begin(metrics_, user_of);
 }
 
 void GrpcServices::register_all(net::GrpcServer& server) {

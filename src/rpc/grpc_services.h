@@ -42,6 +42,7 @@ class GrpcServices {
     HealthDuringDefragment during_defragment = HealthDuringDefragment::serving;
     CommonName common_name = CommonName::ignored;
     AuditLog* audit = nullptr;  // null: none
+    Traffic* traffic = nullptr;  // null: nothing is counted by prefix and client
   };
   GrpcServices(Parts parts, Options options);
   GrpcServices(const GrpcServices&) = delete;

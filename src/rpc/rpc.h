@@ -29,6 +29,7 @@ struct Rpc {
   HealthDuringDefragment during_defragment;
   const StreamFailures& stream_failures;
   AuditLog* audit;  // null: none
+  const GrpcMetrics& metrics;
 };
 
 // Whether a method needs to know its caller. Logins don't, and neither do Lock and Election: the methods that they call

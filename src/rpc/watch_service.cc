@@ -108,6 +108,7 @@ class WatchSession : public net::StreamSession, public mvcc::WatchSink {
       count_failure(malformed);
       return call_->finish(malformed);
     }
+    rpc_.metrics.count_message(*call_, RequestKind::other, request.create_request().key(), message.size());
     handle(request);
   }
   void handle(const etcdserverpb::WatchRequest& request) {
@@ -143,6 +144,7 @@ class WatchSession : public net::StreamSession, public mvcc::WatchSink {
     call_->write(net::OutMessage{std::move(head), std::move(tail)});
   }
   size_t waiting_bytes() const override { return call_->outbox_bytes(); }
+  std::string_view client() const override { return call_->peer().address; }
 
  private:
   void count_failure(const absl::Status& reason) const { rpc_.stream_failures.on_receive("watch", "watch", reason); }

@@ -101,6 +101,8 @@ api::Services Member::services() { return parts_->services->member_api.services(
 Authenticator& Member::authenticator() { return parts_->services->authenticator; }
 V3Server& Member::v3() { return parts_->services->v3; }
 LeaseRequests& Member::leases() { return parts_->services->leases; }
+const apply::GuardedLessor& Member::lessor() const { return parts_->state.machine->leases(); }
+const auth::Permissions& Member::permissions() const { return parts_->state.auth; }
 const consensus::MemberInfo& Member::info() const { return parts_->shared.view; }
 const std::shared_ptr<mvcc::WatchFeed>& Member::watch_feed() { return parts_->state.watch_feed; }  // shared with hubs
 consensus::RequestProposer& Member::proposer() { return parts_->services->proposer; }

@@ -77,6 +77,8 @@ class Member final : public consensus::PeerListener {
   V3Server& v3();
   Authenticator& authenticator();
   LeaseRequests& leases();
+  const apply::GuardedLessor& lessor() const;
+  const auth::Permissions& permissions() const;
   ClusterServices cluster_services();
   const consensus::MemberInfo& info() const;
   // The feed of all changes to the store, shared with the watch hubs.

@@ -50,6 +50,7 @@ class RemoteCluster {
     std::string server;
     std::string cluster;
     bool is_holdfast = false;  // otherwise etcd
+    Index applied = Index(0);  // etcd doesn't tell
   };
   virtual void get_versions(const Request& request, Done<Versions> done) = 0;
 

@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "membership/v2_store.h"
 #include "raft_internal.pb.h"
+#include "rpc/traffic.h"
 
 namespace {
 
@@ -97,11 +98,19 @@ void check_spliced(std::string_view bytes) {
   CHECK(parsed.parse(entry.view()) && parsed.command() == api::Command::txn && parsed.id() == 7);
 }
 
+// The counts by prefix also read requests that were rejected as malformed.
+void check_counted_keys(std::string_view bytes) {
+  rpc::RequestKind kind{};
+  for (const std::string_view key : {rpc::key_of_request(bytes), rpc::key_of_txn(bytes, kind)})
+    CHECK(bytes.find(key) != std::string_view::npos && key.starts_with(rpc::prefix_of(key, 2)));
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   const std::string_view bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
+  check_counted_keys(bytes);
   switch (data[0] % 6) {
     case 0: check_entry(bytes); break;
     case 1: check_put(bytes); break;

@@ -19,6 +19,21 @@ std::vector<int64_t> values(const std::vector<LeaseId>& ids) {
   return out;
 }
 
+TEST(Lessor, SampleStandsForAllLeases) {
+  Lessor lessor({});
+  for (int64_t id = 1; id <= 1003; ++id) {
+    ASSERT_TRUE(lessor.grant(LeaseId(id), 100, kStart).ok());
+    lessor.attach(LeaseId(id), std::to_string(id));
+  }
+  uint32_t visits = 0, leases = 0;
+  lessor.sample(100, [&](std::string_view, uint32_t weight) {
+    ++visits;
+    leases += weight;
+  });
+  EXPECT_EQ(visits, 100u);
+  EXPECT_EQ(leases, 1003u);
+}
+
 TEST(Lessor, Grants) {  // LEA-01, LEA-02
   Lessor lessor({.ttl_min = 2});
   auto record = lessor.grant(LeaseId(7), 100, kStart);

@@ -31,6 +31,20 @@ TEST_F(WatchHubTest, TellsWhatHappensFromNowOn) {
   EXPECT_EQ(client.responses[3].header().revision(), 3);  // of the transaction
 }
 
+TEST_F(WatchHubTest, SampleIsNotMisledByAPattern) {
+  WatchClient client(*this);
+  for (int i = 0; i < 1000; ++i) client.watch({}, i % 2 == 0 ? "even" : "odd");
+  uint32_t visits = 0, all = 0, even = 0;
+  hub->sample(100, [&](const WatchHub::Sampled& watcher) {
+    ++visits;
+    all += watcher.weight;
+    if (watcher.key == "even") even += watcher.weight;
+  });
+  EXPECT_EQ(visits, 100u);
+  EXPECT_EQ(all, 1000u);
+  EXPECT_NEAR(even, 500, 150);
+}
+
 // WAT-09, TRP-18
 TEST_F(WatchHubTest, RevisionsStayWhole) {
   WatchClient client(*this);

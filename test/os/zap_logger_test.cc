@@ -65,6 +65,19 @@ class ZapLoggerTest : public ::testing::Test {
   Lines lines_;
 };
 
+TEST_F(ZapLoggerTest, KeepsTheLastWholeLines) {
+  auto log = logger();
+  for (int i = 0; i < 500; ++i) {
+    log->info(std::to_string(i) + std::string(1000, 'x'));
+    if (i % 7 == 0) log->flush();
+  }
+  log->flush();
+  const std::string tail = log->tail();
+  EXPECT_TRUE(lines_.get().ends_with("\n" + tail));
+  EXPECT_LE(tail.size(), ZapLogger::kTailBytes);
+  EXPECT_GT(tail.size(), ZapLogger::kTailBytes - 2000);
+}
+
 // TLS-12
 TEST_F(ZapLoggerTest, JsonLine) {
   auto log = logger();

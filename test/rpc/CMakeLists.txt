@@ -1,4 +1,4 @@
-holdfast_test(rpc_json_test SOURCES json_test.cc DEPENDS rpc backend membership)
+holdfast_test(rpc_json_test SOURCES json_test.cc traffic_test.cc DEPENDS rpc backend membership)
 holdfast_test(rpc_gateway_test SOURCES gateway_test.cc DEPENDS rpc os backend membership)
 holdfast_test(rpc_http_test SOURCES http_test.cc DEPENDS rpc os backend membership)
 

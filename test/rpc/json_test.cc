@@ -231,11 +231,12 @@ TEST(JsonMapping, EveryRouteHasTypesThatItKnows) {
   const net::GrpcServer grpc({});
   server::RecordingLogger log;
   const Gateway gateway(grpc, log, {});
-  EXPECT_EQ(gateway.route_count(), 51u);
+  EXPECT_EQ(gateway.route_count(), 53u);
   std::set<std::string> seen;
-  for (const char* path : {"/v3/kv/txn", "/v3/watch", "/v3/election/campaign", "/v3/lock/lock",
-                           "/v3/maintenance/status", "/v3/auth/role/grant", "/v3/cluster/member/list",
-                           "/v3/maintenance/downgrade", "/v3/lease/timetolive", "/v3beta/kv/range"}) {
+  for (const char* path :
+       {"/v3/kv/txn", "/v3/watch", "/v3/election/campaign", "/v3/lock/lock", "/v3/maintenance/status",
+        "/v3/auth/role/grant", "/v3/cluster/member/list", "/v3/maintenance/downgrade", "/v3/lease/timetolive",
+        "/v3beta/kv/range", "/v3/holdfast/top", "/v3/holdfast/overview"}) {
     const Gateway::Route* route = gateway.find(path);
     ASSERT_NE(route, nullptr) << path;
     visit(route->method->input_type(), seen);

@@ -1,0 +1,218 @@
+#include "rpc/monitor_service.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "apply/guarded_lessor.h"
+#include "base/errors.h"
+#include "membership/cluster.h"
+#include "monitor.pb.h"
+
+namespace holdfast::rpc {
+
+namespace {
+
+// Of more watchers in a thread, or more leases, a sample of this size is counted. That keeps the thread's pause short.
+constexpr size_t kSurveyedMax = 2000;
+// Each inspection keeps the disk busy for a moment.
+constexpr int kInspectionsMax = 4;
+// The other members are asked only while somebody calls Overview.
+constexpr env::Duration kContactInterval = std::chrono::seconds(1);
+constexpr env::Duration kContactTimeout = std::chrono::seconds(2);
+constexpr env::Duration kContactAgeMax = std::chrono::seconds(10);
+
+uint32_t whole_us(env::Duration time) { return static_cast<uint32_t>(time / std::chrono::microseconds(1)); }
+uint32_t whole_ms(env::Duration time) { return static_cast<uint32_t>(time / std::chrono::milliseconds(1)); }
+
+void add_rows(const std::vector<Traffic::Row>& rows,
+              google::protobuf::RepeatedPtrField<holdfastpb::TopResponse::Row>& out) {
+  for (const Traffic::Row& row : rows) {
+    if (row.recent.all() == 0 && row.gauges.watchers == 0 && row.gauges.leases == 0) continue;
+    holdfastpb::TopResponse::Row& to = *out.Add();
+    to.set_name(row.name);
+    to.set_example(row.example);
+    to.set_requests(row.recent.all());
+    to.set_reads(row.recent.of(RequestKind::read));
+    to.set_writes(row.recent.of(RequestKind::write));
+    to.set_lease_grants(row.recent.of(RequestKind::lease_grant));
+    to.set_lease_renewals(row.recent.of(RequestKind::lease_renewal));
+    to.set_errors(row.recent.errors);
+    to.set_bytes(row.recent.bytes);
+    to.set_p50_us(whole_us(row.recent.quantile(0.5)));
+    to.set_p99_us(whole_us(row.recent.quantile(0.99)));
+    to.set_watchers(row.gauges.watchers);
+    to.set_slow_watchers(row.gauges.slow_watchers);
+    to.set_leases(row.gauges.leases);
+  }
+}
+
+// `by` is "prefix" or "client".
+void export_row(const Traffic::Row& row, const std::string& by, env::Metrics& metrics) {
+  const std::string name = "holdfast_" + by;
+  const env::Labels labels = {{by, row.name}};
+  for (size_t kind = 0; kind < kRequestKinds.size(); ++kind)
+    if (row.total.requests[kind] > 0)
+      metrics
+          .counter(name + "_requests_total", "Requests that this member has served.",
+                   {labels[0], {"kind", std::string(kRequestKinds[kind])}})
+          .add(static_cast<double>(row.total.requests[kind]));
+  metrics.counter(name + "_errors_total", "Requests that failed.", labels).add(static_cast<double>(row.total.errors));
+  metrics.counter(name + "_bytes_total", "Size of the requests and their answers, without watch events.", labels)
+      .add(static_cast<double>(row.total.bytes));
+  metrics.counter(name + "_request_seconds_total", "Sum of the latencies of key and lease requests.", labels)
+      .add(static_cast<double>(row.total.nanoseconds) / 1e9);
+  metrics.gauge(name + "_latency_p99_seconds", "99th percentile of the latency in the last 5 to 10 seconds.", labels)
+      .set(env::in_seconds(row.recent.quantile(0.99)));
+  metrics.gauge(name + "_watchers", "Watchers on this member.", labels).set(row.gauges.watchers);
+  metrics.gauge(name + "_slow_watchers", "Watchers that are behind.", labels).set(row.gauges.slow_watchers);
+}
+
+}  // namespace
+
+void export_traffic(const Traffic::Report& report, env::Metrics& metrics) {
+  for (const Traffic::Row& row : report.clients) export_row(row, "client", metrics);
+  for (const Traffic::Row& row : report.prefixes) {
+    export_row(row, "prefix", metrics);
+    metrics.gauge("holdfast_prefix_leases", "Leases whose newest key has this prefix.", {{"prefix", row.name}})
+        .set(row.gauges.leases);
+  }
+}
+
+MonitorService::MonitorService(Parts parts) : parts_(std::move(parts)) {
+  parts_.traffic.start([this](env::Executor& thread, Traffic::Found found) { survey(thread, found); });
+}
+
+void MonitorService::survey(env::Executor& thread, Traffic::Found found) {
+  parts_.watch.hub(thread)->sample(kSurveyedMax, [&](const mvcc::WatchHub::Sampled& watcher) {
+    found(watcher.key, watcher.client,
+          {.watchers = watcher.weight, .slow_watchers = watcher.behind ? watcher.weight : 0});
+  });
+  if (&thread != &parts_.first_thread) return;
+  parts_.member.lessor().with([&](const lease::Lessor& lessor) {
+    lessor.sample(kSurveyedMax, [&](std::string_view key, uint32_t weight) { found(key, {}, {.leases = weight}); });
+  });
+}
+
+void MonitorService::register_on(net::GrpcServer& server) {
+  const Rpc& rpc = parts_.rpc;
+  const auth::Permissions& permissions = parts_.member.permissions();
+  const auto permitted = [&rpc](net::UnaryCall& call, const absl::Status& status) {
+    if (!status.ok()) rpc.replies.answer(call, status);
+    return status.ok();
+  };
+  register_unary<holdfastpb::OverviewRequest>(
+      server, rpc, "/holdfastpb.Monitor/Overview", OnLearner::served,
+      [this, permitted, &permissions](net::UnaryCallRef call, auto, const api::CallContext& context) {
+        if (permitted(*call, permissions.require_user(context.caller))) overview(*call);
+      });
+  register_unary<holdfastpb::TopRequest>(
+      server, rpc, "/holdfastpb.Monitor/Top", OnLearner::served,
+      [this, permitted, &permissions](net::UnaryCallRef call, auto, const api::CallContext& context) {
+        if (permitted(*call, permissions.require_admin(context.caller))) top(*call);
+      });
+  register_unary<holdfastpb::InspectRequest>(
+      server, rpc, "/holdfastpb.Monitor/Inspect", OnLearner::served,
+      [this, permitted, &permissions](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+        if (!permitted(*call, permissions.require_admin(context.caller))) return;
+        if (!request->clock_only()) return inspect(std::move(call));
+        holdfastpb::InspectResponse response;
+        response.set_unix_time_ns(call->executor().clock().unix_nanoseconds());
+        parts_.rpc.replies.answer(*call, response);
+      });
+}
+
+void MonitorService::overview(net::UnaryCall& call) {
+  holdfastpb::OverviewResponse response;
+  add_members(response);
+  const std::vector<Traffic::Sample> history = parts_.traffic.history();
+  const env::Instant now = call.executor().now();
+  for (const Traffic::Sample& sample : history) {
+    auto& to = *response.add_history();
+    to.set_age_ms(whole_ms(now - sample.end));
+    to.set_duration_ms(whole_ms(sample.duration));
+    to.set_reads(static_cast<uint32_t>(sample.reads));
+    to.set_writes(static_cast<uint32_t>(sample.writes));
+    to.set_errors(static_cast<uint32_t>(sample.errors));
+    to.set_p50_us(whole_us(sample.p50));
+    to.set_p99_us(whole_us(sample.p99));
+  }
+  response.set_leases(parts_.member.lessor().with([](const lease::Lessor& lessor) { return lessor.size(); }));
+  parts_.rpc.replies.answer(call, response);
+}
+
+void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
+  using Shown = holdfastpb::OverviewResponse::Member;
+  const consensus::MemberInfo& self = parts_.member.info();
+  Contacts known = contacts();
+  // Each member is compared with an index that was committed before it answered, so that load doesn't look like lag.
+  Index newest = self.committed();
+  for (const auto& [id, answer] : known.answers)
+    if (answer) newest = std::max(newest, answer->applied);
+  known.answers[self.member_id()] = {
+      .server = std::string(membership::kEtcdVersion), .is_holdfast = true, .applied = self.applied()};
+
+  const auto cluster = self.cluster();
+  for (const auto& [id, member] : cluster->members()) {
+    Shown& to = *response.add_members();
+    to.set_id(id.value);
+    to.set_name(member.name);
+    for (const std::string& url : member.client_urls) to.add_client_urls(url);
+    to.set_is_learner(member.is_learner);
+    const auto found = known.answers.find(id);
+    if (found == known.answers.end()) continue;
+    const auto& answer = found->second;
+    to.set_contact(answer ? Shown::ANSWERS : Shown::SILENT);
+    if (!answer) continue;
+    to.set_version(answer->server);
+    to.set_is_holdfast(answer->is_holdfast);
+    const Index expected = id == self.member_id() ? newest : known.committed;
+    if (answer->is_holdfast && answer->applied < expected)
+      to.set_entries_behind(expected.value - answer->applied.value);
+  }
+}
+
+// Returns the last answers unless they are old, and asks again. So a member that doesn't answer delays no call.
+MonitorService::Contacts MonitorService::contacts() {
+  const std::lock_guard lock(mutex_);
+  const env::Duration age = contacts_ ? parts_.first_thread.now() - contacts_->time : env::Duration::max();
+  if (age >= kContactInterval && !std::exchange(asking_, true)) {
+    const consensus::MemberInfo& self = parts_.member.info();
+    const auto cluster = self.cluster();
+    std::vector<membership::Member> others;
+    for (const auto& [id, member] : cluster->members())
+      if (id != self.member_id()) others.push_back(member);
+    startup::VersionSurvey{parts_.first_thread, &parts_.remote, parts_.log, kContactTimeout, LogLevel::debug}.ask(
+        others, [this, committed = self.committed()](startup::MemberVersions answers) {
+          const std::lock_guard answered(mutex_);
+          contacts_ = {parts_.first_thread.now(), std::move(answers), committed};
+          asking_ = false;
+        });
+  }
+  return age < kContactAgeMax ? *contacts_ : Contacts();
+}
+
+void MonitorService::top(net::UnaryCall& call) {
+  const Traffic::Report report = parts_.traffic.report();
+  holdfastpb::TopResponse response;
+  response.set_member_id(parts_.member.info().member_id().value);
+  response.set_window_ms(whole_ms(report.window));
+  add_rows(report.prefixes, *response.mutable_prefixes());
+  add_rows(report.clients, *response.mutable_clients());
+  parts_.rpc.replies.answer(call, response);
+}
+
+void MonitorService::inspect(net::UnaryCallRef call) {
+  if (++inspections_ > kInspectionsMax) {
+    --inspections_;
+    return parts_.rpc.replies.answer(*call, error(EtcdError::too_many_requests));
+  }
+  parts_.inspector.post([this, call = std::move(call)]() mutable {
+    holdfastpb::InspectResponse response;
+    if (!call->cancelled()) parts_.inspect(response);
+    response.set_unix_time_ns(parts_.inspector.clock().unix_nanoseconds());
+    --inspections_;
+    net::finish_on_own_thread(std::move(call), net::OutMessage{apply::serialize_small(response), {}});
+  });
+}
+
+}  // namespace holdfast::rpc

@@ -1,0 +1,70 @@
+// MonitorService serves holdfastpb.Monitor (proto/monitor.proto), from which `holdfastctl top`, `holdfastctl doctor`
+// and the web console get what etcd's API doesn't tell. Thread-safe. The parts must outlive it, and their executors
+// must be stopped before it is destroyed.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <mutex>
+#include <optional>
+
+#include "env/metrics.h"
+#include "rpc/rpc.h"
+#include "rpc/traffic.h"
+#include "rpc/watch_service.h"
+#include "server/member.h"
+
+namespace holdfastpb {
+class InspectResponse;
+class OverviewResponse;
+}  // namespace holdfastpb
+
+namespace holdfast::rpc {
+
+class MonitorService {
+ public:
+  struct Parts {
+    const Rpc& rpc;
+    server::Member& member;
+    WatchService& watch;
+    Traffic& traffic;
+    env::Executor& first_thread;  // one of Traffic's
+    startup::RemoteCluster& remote;
+    Logger& log;
+    // Describes the process and its machine. Runs on `inspector`, and may block.
+    std::function<void(holdfastpb::InspectResponse&)> inspect;
+    env::Executor& inspector;
+  };
+  // Starts `traffic`.
+  explicit MonitorService(Parts parts);
+
+  void register_on(net::GrpcServer& server);
+
+ private:
+  // The answers of the other members.
+  struct Contacts {
+    env::Instant time;
+    startup::MemberVersions answers;
+    Index committed;  // here, before they were asked
+  };
+
+  void survey(env::Executor& thread, Traffic::Found found);
+  void overview(net::UnaryCall& call);
+  void add_members(holdfastpb::OverviewResponse& response);
+  Contacts contacts();
+  void top(net::UnaryCall& call);
+  void inspect(net::UnaryCallRef call);
+
+  const Parts parts_;
+  std::atomic<int> inspections_{0};  // running or waiting
+
+  std::mutex mutex_;  // guards what follows
+  std::optional<Contacts> contacts_;
+  bool asking_ = false;
+};
+
+// Writes a report as the metrics holdfast_prefix_* and holdfast_client_*. Names come and go, so `metrics` must be a new
+// registry for each page.
+void export_traffic(const Traffic::Report& report, env::Metrics& metrics);
+
+}  // namespace holdfast::rpc
