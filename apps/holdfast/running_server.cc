@@ -9,10 +9,12 @@
 #include <thread>
 
 #include "apps/holdfast/client_ports.h"
+#include "apps/holdfast/inspection.h"
 #include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_side.h"
 #include "apps/holdfast/profile_endpoints.h"
+#include "apps/holdfast/web_console.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "client_grpc/network_transport.h"
@@ -29,6 +31,7 @@
 #include "rpc/gateway.h"
 #include "rpc/grpc_services.h"
 #include "rpc/http_endpoints.h"
+#include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
 #include "server/member.h"
 #include "tracing/call_tracer.h"
@@ -101,6 +104,7 @@ struct RunningServer::Wiring {
         apply("apply", clock),
         backend("backend", clock),
         background("background", clock),
+        inspector("inspector", clock),
         io(clock, io_threads()) {
     // One reader thread never takes the longest reads (LongReads).
     constexpr size_t kReadersMin = 2;
@@ -127,6 +131,7 @@ struct RunningServer::Wiring {
   os::ThreadExecutor apply;
   os::ThreadExecutor backend;
   os::ThreadExecutor background;
+  os::ThreadExecutor inspector;                                // measures the disk, which must delay nothing else
   std::vector<std::unique_ptr<os::ThreadExecutor>> readers;    // one per I/O thread, but at least two
   std::vector<std::unique_ptr<os::ThreadExecutor>> passwords;  // one per I/O thread
   net::IoPool io;
@@ -146,15 +151,18 @@ struct RunningServer::Wiring {
   std::unique_ptr<server::Member> member;
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
   std::unique_ptr<rpc::AuditLog> audit;  // null without --audit-log
+  std::unique_ptr<rpc::Traffic> traffic;
   std::unique_ptr<rpc::GrpcServices> services;
   std::unique_ptr<rpc::WatchService> watch;
   // Both are null without --enable-distributed-tracing.
   std::unique_ptr<SpanOutput> spans;
   std::unique_ptr<tracing::CallTracer> tracer;
+  std::unique_ptr<rpc::MonitorService> monitor;
   std::unique_ptr<net::GrpcServer> grpc;
   std::unique_ptr<rpc::Gateway> gateway;
   std::unique_ptr<rpc::HttpEndpoints> http;
   std::unique_ptr<rpc::HttpEndpoints> metrics_http;
+  std::deque<WebConsole> consoles;  // one per client port with HTTP
   std::vector<std::unique_ptr<net::Listener>> listeners;
   std::vector<std::unique_ptr<net::Listener>> metrics_listeners;
 
@@ -162,7 +170,7 @@ struct RunningServer::Wiring {
   bool stopping = false;  // guarded by `serving`
 };
 
-RunningServer::RunningServer(const config::Config& config, const env::Clock& clock, Logger& log,
+RunningServer::RunningServer(const config::Config& config, const env::Clock& clock, os::ZapLogger& log,
                              os::ProcessExit& process, Task request_stop)
     : config_(config),
       clock_(clock),
@@ -172,6 +180,9 @@ RunningServer::RunningServer(const config::Config& config, const env::Clock& clo
       wiring_(std::make_unique<Wiring>(clock)) {
   if (config.enable_pprof || config.resolved.log_level == LogLevel::debug)
     wiring_->profiles = std::make_unique<ProfileEndpoints>(clock);
+  std::vector<env::Executor*> threads;
+  for (size_t i = 0; i < wiring_->io.size(); ++i) threads.push_back(&wiring_->io.at(i));
+  wiring_->traffic = std::make_unique<rpc::Traffic>(threads, config.traffic_prefix_depth);
 }
 
 RunningServer::~RunningServer() = default;
@@ -390,7 +401,7 @@ absl::Status RunningServer::open_metrics_ports() {
   Wiring& w = *wiring_;
   w.metrics_http = std::make_unique<rpc::HttpEndpoints>(
       rpc::HttpEndpoints::Parts{
-          w.member->v3(), w.metrics, log_, [&w] { return w.metrics.render(); }, {}, nullptr},
+          w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::separate); }, {}, nullptr},
       rpc::HttpEndpoints::Options{.port = rpc::HttpEndpoints::Port::metrics});
   auto ports = metrics_ports(config_, w.client_tls);
   if (!ports.ok()) return ports.status();
@@ -417,6 +428,7 @@ void RunningServer::open_services() {
           ? rpc::HealthDuringDefragment::not_serving
           : rpc::HealthDuringDefragment::serving;
   options.audit = w.audit.get();
+  options.traffic = w.traffic.get();
   options.common_name = config_.client_tls.client_cert_auth ? rpc::CommonName::is_user : rpc::CommonName::ignored;
   w.services =
       std::make_unique<rpc::GrpcServices>(rpc::GrpcServices::Parts{w.member->services(), w.member->info(), w.background,
@@ -433,6 +445,7 @@ void RunningServer::open_services() {
       rpc::WatchService::Options{config_.max_request_bytes,
                                  config_.watch_progress_notify_interval, w.random.next()});
   w.watch->register_on(*w.grpc);
+  open_monitor();
   w.services->register_all(*w.grpc);
   if (w.tracer) w.tracer->attach(*w.grpc);
   rpc::HttpEndpoints::Options http;
@@ -450,13 +463,35 @@ void RunningServer::open_services() {
         rpc::Gateway::Options{.max_json_bytes = json_bytes_max(config_), .readers = w.member->v3().long_reads()});
   w.http = std::make_unique<rpc::HttpEndpoints>(
       rpc::HttpEndpoints::Parts{
-          w.member->v3(), w.metrics, log_, [&w] { return w.metrics.render(); }, {},
-          w.gateway.get()},
+          w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::client); }, {}, w.gateway.get()},
       std::move(http));
 
-  for (size_t i = 0; i < w.client_ports.size(); ++i)
-    w.listeners[i]->answer_with(w.client_ports[i].grpc ? w.grpc.get() : nullptr,
-                                w.client_ports[i].http ? w.http.get() : nullptr);
+  for (size_t i = 0; i < w.client_ports.size(); ++i) {
+    const Port& port = w.client_ports[i];
+    w.listeners[i]->answer_with(port.grpc ? w.grpc.get() : nullptr,
+                                port.http ? &w.consoles.emplace_back(config_, port.options, *w.http) : nullptr);
+  }
+}
+
+void RunningServer::open_monitor() {
+  Wiring& w = *wiring_;
+  auto inspect = [inspection = Inspection(config_, w.settings.wal_path(), log_, w.files, clock_)](
+                     holdfastpb::InspectResponse& response) mutable { inspection.describe(response); };
+  w.monitor = std::make_unique<rpc::MonitorService>(
+      rpc::MonitorService::Parts{w.services->rpc(), *w.member, *w.watch, *w.traffic, w.io.at(0), w.peers->remote(),
+                                 log_, std::move(inspect), w.inspector});
+  w.monitor->register_on(*w.grpc);
+}
+
+// /metrics asks nobody for a password. So by default, it names prefixes only on a port that gives all keys to anybody.
+std::string RunningServer::metrics_page(MetricsPort port) {
+  Wiring& w = *wiring_;
+  const bool keys_are_public = port == MetricsPort::client && !w.member->authenticator().enabled() &&
+                               (config_.enable_grpc_gateway || config_.listen_client_http_urls.empty());
+  os::PrometheusMetrics traffic;
+  if (config_.traffic_metrics == "always" || (config_.traffic_metrics == "auto" && keys_are_public))
+    rpc::export_traffic(w.traffic->report(), traffic);
+  return w.metrics.render() + traffic.render();
 }
 
 // MEM-15. Continues for a second, so that the others can still learn from this member that the removal was committed.
@@ -543,6 +578,7 @@ void RunningServer::stop() {
   for (const Port& port : w.client_ports) remove_socket_file(w.files, port.options).IgnoreError();
   for (const auto& reader : w.readers) reader->stop();  // before the store, which they read
   for (const auto& worker : w.passwords) worker->stop();
+  w.inspector.stop();
   Latch stopped;
   w.member->stop(stopped.opener());
   stopped.wait();
@@ -557,6 +593,7 @@ void RunningServer::stop() {
   w.grpc.reset();
   w.tracer.reset();
   w.spans.reset();  // sends the last spans
+  w.monitor.reset();
   w.watch.reset();
   w.services.reset();
   w.audit.reset();  // writes the last lines

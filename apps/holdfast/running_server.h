@@ -15,6 +15,7 @@
 #include "os/prometheus_metrics.h"
 #include "os/system.h"
 #include "os/thread_executor.h"
+#include "os/zap_logger.h"
 
 namespace holdfast::app {
 
@@ -22,8 +23,8 @@ class RunningServer {
  public:
   // `request_stop` is called once, on any thread, when the member was removed from its cluster. The caller should then
   // call stop().
-  RunningServer(const config::Config& config, const env::Clock& clock, Logger& log,
-                os::ProcessExit& process, Task request_stop);
+  RunningServer(const config::Config& config, const env::Clock& clock, os::ZapLogger& log, os::ProcessExit& process,
+                Task request_stop);
   ~RunningServer();
 
   // Opens the data directory, binds the ports and starts the member. Returns when the member runs; it may not be ready
@@ -49,12 +50,15 @@ class RunningServer {
   absl::Status open_span_output();
   absl::Status open_metrics_ports();
   void open_services();
+  void open_monitor();
+  enum class MetricsPort : uint8_t { client, separate };
+  std::string metrics_page(MetricsPort port);
   void on_ready();
   void export_facts();
 
   const config::Config& config_;
   const env::Clock& clock_;
-  Logger& log_;
+  os::ZapLogger& log_;
   os::ProcessExit& process_;
   Task request_stop_;
   std::unique_ptr<Wiring> wiring_;

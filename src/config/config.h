@@ -143,6 +143,9 @@ struct Config {
 
   // Monitoring and logging
   bool enable_pprof = false;
+  bool enable_console = false;  // if not in explicitly_set: for local browsers only
+  std::string traffic_metrics;  // "auto", "always" or "never"
+  uint32_t traffic_prefix_depth = 0;
   std::string metrics;
   bool enable_grpc_gateway = false;
   std::string logger;

@@ -226,6 +226,14 @@ const Flag kFlags[] = {
      "Additional URLs on which to serve /metrics and health checks."},
     {"enable-grpc-gateway", at<&C::enable_grpc_gateway>, "true", "", built, profiling, "",
      "Serve the JSON API under /v3/."},
+    {"enable-console", at<&C::enable_console>, "false", "", built, profiling, "",
+     "Serve the web console under /console/ on all client URLs, or on none. Without this flag, only loopback URLs "
+     "serve it, to requests with a local Host header. etcd has no such flag."},
+    {"traffic-metrics", Choice{at<&C::traffic_metrics>, "auto|always|never"}, "auto", "", built, profiling, "",
+     "Whether /metrics names key prefixes and clients: always, never, or auto for only where its reader could read "
+     "all keys anyway. etcd has no such flag."},
+    {"traffic-prefix-depth", at<&C::traffic_prefix_depth>, "2", "", built, profiling, "",
+     "Number of a key's parts, separated by slashes, by which requests are counted. etcd has no such flag."},
 
     // Logging
     {"logger", at<&C::logger>, "zap", "", built, logging, "", "Logger to use. Only zap is supported."},

@@ -1,0 +1,44 @@
+// Inspection describes the server's process and machine for `holdfastctl doctor`: settings and log without secrets, the
+// expiry of certificates, and the speed of the disk. Not thread-safe. Its arguments must outlive it.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "config/config.h"
+#include "env/clock.h"
+#include "env/file_system.h"
+#include "os/zap_logger.h"
+
+namespace holdfastpb {
+class InspectResponse;
+}
+
+namespace holdfast::app {
+
+class Inspection {
+ public:
+  Inspection(const config::Config& config, std::string wal_directory, os::ZapLogger& log, env::FileSystem& files,
+             const env::Clock& clock)
+      : config_(config), wal_directory_(std::move(wal_directory)), log_(log), files_(files), clock_(clock) {}
+
+  // Blocks while it measures the disk: half a second and one sync at most.
+  void describe(holdfastpb::InspectResponse& response);
+
+ private:
+  void add_certificates(holdfastpb::InspectResponse& response) const;
+  absl::StatusOr<std::vector<env::Duration>> measure_disk() const;
+
+  const config::Config& config_;
+  const std::string wal_directory_;
+  os::ZapLogger& log_;
+  env::FileSystem& files_;
+  const env::Clock& clock_;
+
+  std::optional<env::Instant> measured_at_;
+  absl::StatusOr<std::vector<env::Duration>> syncs_;
+};
+
+}  // namespace holdfast::app
