@@ -21,6 +21,13 @@ namespace holdfast::ctl {
 
 namespace {
 
+// The server's clock showed a time in [earliest, latest] at a moment between the question and the answer. Returns how
+// far it is ahead at least.
+double least_difference(double earliest, double latest, double asked_at, double answered_at) {
+  if (earliest > answered_at) return earliest - answered_at;
+  return latest < asked_at ? latest - asked_at : 0;
+}
+
 // Returns how far the server's clock is ahead. Its answer has the time in full seconds.
 std::optional<double> clock_ahead(const net::HttpResponse& response, double asked_at, double answered_at) {
   const auto date = response.field("Date");
@@ -28,10 +35,7 @@ std::optional<double> clock_ahead(const net::HttpResponse& response, double aske
   if (!date || strptime(std::string(*date).c_str(), "%a, %d %b %Y %H:%M:%S GMT", &parts) == nullptr)
     return std::nullopt;
   const auto earliest = static_cast<double>(timegm(&parts));
-  // The server's clock showed a time in [earliest, earliest + 1) at a moment between the question and the answer.
-  if (earliest > answered_at) return earliest - answered_at;
-  if (earliest + 1 < asked_at) return earliest + 1 - asked_at;
-  return 0;
+  return least_difference(earliest, earliest + 1, asked_at, answered_at);
 }
 
 double unix_time() {
@@ -79,6 +83,49 @@ std::optional<int> certificate_days(const config::Url& url, env::Duration timeou
   return seconds < 0 ? days - 1 : days;
 }
 
+// Reads what a member tells without gRPC, and so without a login.
+void read_pages(const client::Options& options, env::Duration timeout, MemberReport& report) {
+  const auto urls = config::parse_urls(report.endpoint);
+  if (!urls.ok()) return;
+  report.certificate_days = certificate_days(urls->front(), options.dial_timeout);
+  const double asked_at = unix_time();
+  const auto version = get_page(report.endpoint, "/version", options, timeout);
+  if (!version.ok()) return;
+  report.clock_ahead = clock_ahead(*version, asked_at, unix_time());
+  auto page = get_page(report.endpoint, "/metrics", options, timeout);
+  if (!page.ok() || page->status != 200) return;
+  report.metrics_page = std::move(page->body);
+  report.metrics = parse_metrics(report.metrics_page);
+
+  // Each watcher that starts in the past is behind for a moment.
+  constexpr const char* kSlowWatchers = "etcd_debugging_mvcc_slow_watcher_total";
+  if (report.metrics[kSlowWatchers] == 0) return;
+  wait_for(std::chrono::seconds(1));
+  page = get_page(report.endpoint, "/metrics", options, timeout);
+  if (page.ok())
+    report.lagging_watchers = std::min(report.metrics[kSlowWatchers], parse_metrics(page->body)[kSlowWatchers]);
+}
+
+// Asks for what only members of Holdfast tell.
+absl::Status inspect_member(Session& session, MemberReport& report) {
+  const client::CallOptions call{.timeout = session.options().command_timeout, .endpoint = report.endpoint};
+  holdfastpb::InspectRequest clock_only;
+  clock_only.set_clock_only(true);
+  const double asked_at = unix_time();
+  const auto clock = session.client().call(clock_only, call);
+  if (!clock.ok()) return absl::IsUnimplemented(clock.status()) ? absl::OkStatus() : clock.status();
+  const double time = static_cast<double>(clock->unix_time_ns()) / 1e9;
+  report.clock_ahead = least_difference(time, time, asked_at, unix_time());
+
+  auto top = session.client().call(holdfastpb::TopRequest(), call);
+  if (!top.ok()) return top.status();
+  report.top = *std::move(top);
+  auto inspection = session.client().call(holdfastpb::InspectRequest(), call);
+  if (!inspection.ok()) return inspection.status();
+  report.inspection = *std::move(inspection);
+  return absl::OkStatus();
+}
+
 void examine(Session& session, const client::Options& options, MemberReport& report) {
   if (report.member.clienturls().empty()) {
     report.error = absl::UnavailableError("it was never started");
@@ -94,17 +141,8 @@ void examine(Session& session, const client::Options& options, MemberReport& rep
     report.status = *std::move(status);
     break;
   }
-  const auto urls = config::parse_urls(report.endpoint);
-  if (!report.answers() || !urls.ok()) return;
-  const env::Duration timeout = session.options().command_timeout;
-  const double asked_at = unix_time();
-  const auto version = get_page(report.endpoint, "/version", options, timeout);
-  if (version.ok()) report.clock_ahead = clock_ahead(*version, asked_at, unix_time());
-  if (auto page = get_page(report.endpoint, "/metrics", options, timeout); page.ok() && page->status == 200) {
-    report.metrics_page = std::move(page->body);
-    report.metrics = parse_metrics(report.metrics_page);
-  }
-  report.certificate_days = certificate_days(urls->front(), options.dial_timeout);
+  read_pages(options, session.options().command_timeout, report);
+  if (report.answers()) report.inspection_error = inspect_member(session, report);
 }
 
 // Hashes are comparable at a revision that all members have. The lowest one may be compacted soon, so a failure isn't
@@ -143,16 +181,26 @@ std::map<std::string, double> parse_metrics(std::string_view page) {
 ClusterReport collect_report(Session& session) {
   ClusterReport report;
   const auto members = session.client().call(pb::MemberListRequest(), session.short_call());
-  if (!members.ok()) {
-    report.error = members.status();
-    return report;
-  }
-  for (const pb::Member& member : members->members()) report.members.push_back({.member = member});
-
   const client::Options options = session.client_options();
+  report.error = members.status();
+  if (members.ok()) {
+    for (const pb::Member& member : members->members()) report.members.push_back({.member = member});
+  } else {
+    for (const std::string& endpoint : options.endpoints) {
+      const char* scheme = endpoint.find("://") != std::string::npos ? "" : options.tls ? "https://" : "http://";
+      report.members.push_back({.endpoint = scheme + endpoint, .error = report.error});
+      report.members.back().member.set_name(endpoint);
+    }
+  }
+
   std::vector<std::thread> threads;
-  for (MemberReport& member : report.members) threads.emplace_back([&] { examine(session, options, member); });
+  for (MemberReport& member : report.members)
+    threads.emplace_back([&] {
+      if (members.ok()) return examine(session, options, member);
+      read_pages(options, session.options().command_timeout, member);
+    });
   for (std::thread& thread : threads) thread.join();
+  if (!members.ok()) return report;
 
   compare_data(session, report.members);
   if (const auto alarms = session.client().call(pb::AlarmRequest(), session.short_call()); alarms.ok())

@@ -1,4 +1,4 @@
-// Collects what the members of a cluster say about themselves, for `doctor`. It only reads.
+// Collects what the members of a cluster say about themselves, for `doctor`. It changes no data.
 #pragma once
 
 #include <map>
@@ -8,6 +8,15 @@
 
 #include "absl/status/status.h"
 #include "apps/holdfastctl/session.h"
+#include "monitor.pb.h"
+
+// Lets client::Client call Holdfast's own methods; see client/methods.h.
+namespace holdfastpb {
+constexpr holdfast::client::Method<TopResponse> method_of(const TopRequest*) { return {"/holdfastpb.Monitor/Top"}; }
+constexpr holdfast::client::Method<InspectResponse> method_of(const InspectRequest*) {
+  return {"/holdfastpb.Monitor/Inspect"};
+}
+}  // namespace holdfastpb
 
 namespace holdfast::ctl {
 
@@ -19,8 +28,13 @@ struct MemberReport {
   std::optional<pb::HashKVResponse> hash;
   std::string metrics_page;               // empty if the member doesn't serve /metrics on its client port
   std::map<std::string, double> metrics;  // value by name with labels, as in the page
-  std::optional<double> clock_ahead;      // of this machine's clock, in seconds; precise to one second
+  std::optional<double> clock_ahead;      // of this machine's clock, in seconds: at least so much
   std::optional<int> certificate_days;    // until the server's certificate expires
+  double lagging_watchers = 0;            // behind at two moments, a second apart
+  // Empty for a member of etcd, and after `inspection_error`.
+  holdfastpb::InspectResponse inspection;
+  holdfastpb::TopResponse top;
+  absl::Status inspection_error;
 
   std::string name() const;
   bool answers() const { return error.ok(); }
@@ -28,7 +42,7 @@ struct MemberReport {
 
 struct ClusterReport {
   absl::Status error;  // why no member could list the others
-  std::vector<MemberReport> members;
+  std::vector<MemberReport> members;  // after `error`: the given endpoints, with what they tell without gRPC
   std::vector<pb::AlarmMember> alarms;
 };
 

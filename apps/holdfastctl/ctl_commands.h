@@ -29,6 +29,7 @@ cli::Command move_leader_command(Session& session);
 cli::Command snapshot_command(Session& session);
 cli::Command downgrade_command(Session& session);
 cli::Command doctor_command(Session& session);
+cli::Command top_command(Session& session);
 
 cli::Command lock_command(Session& session);
 cli::Command elect_command(Session& session);

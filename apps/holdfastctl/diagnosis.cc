@@ -1,10 +1,12 @@
 #include "apps/holdfastctl/diagnosis.h"
 
 #include <algorithm>
+#include <cmath>
 #include <set>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
+#include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
 
@@ -13,35 +15,43 @@ namespace holdfast::ctl {
 namespace {
 
 constexpr double kQuotaWarning = 0.8, kQuotaCritical = 0.95;
-constexpr double kSlowSyncSeconds = 0.1;
+constexpr double kSlowSyncSeconds = 0.1;           // one in 100 syncs of the log
+constexpr double kSlowMeasuredSyncSeconds = 0.05;  // the median
 constexpr double kSyncsMin = 100;  // fewer are no measurement
 constexpr double kClockDifferenceSeconds = 1;
 constexpr int kCertificateDaysWarning = 30, kCertificateDaysCritical = 7;
 constexpr double kPendingEvents = 10'000;
-constexpr double kRevisionsKept = 1'000'000, kRevisionsPerKey = 20;
+constexpr double kRevisionsKept = 1'000'000, kRevisionsNeverCompacted = 50'000, kRevisionsPerKey = 20;
 constexpr uint64_t kEntriesBehind = 5'000;  // there, a member rejects writes
 constexpr double kDescriptorsInUse = 0.8;
-constexpr int64_t kUnusedBytes = 1 << 30;
+constexpr int64_t kUnusedBytes = 1 << 30;  // or a quarter of the quota
 
 // The findings about one cluster. Each check adds its own.
 class Examination {
  public:
-  Examination(const ClusterReport& cluster, std::string program) : cluster_(cluster), program_(std::move(program)) {}
+  Examination(const ClusterReport& cluster, std::string program, uint64_t flood_rate)
+      : cluster_(cluster), program_(std::move(program)), flood_rate_(static_cast<double>(flood_rate)) {}
 
   std::vector<Finding> run() {
-    check_majority();
-    check_alarms();
-    check_data();
-    check_versions();
-    check_clocks();
-    check_voters();
+    if (cluster_.error.ok()) {
+      check_majority();
+      check_alarms();
+      check_data();
+      check_versions();
+      check_clocks();
+      check_voters();
+    } else {
+      explain_failure();
+    }
     for (const MemberReport& member : cluster_.members) {
+      check_certificates(member);  // may be why it doesn't answer
       if (!member.answers()) continue;
       check_database(member);
-      check_certificate(member);
       check_disk(member);
       check_progress(member);
-      check_load(member);
+      check_watchers(member);
+      check_clients(member);
+      check_inspection(member);
     }
     std::stable_sort(findings_.begin(), findings_.end(),
                      [](const Finding& a, const Finding& b) { return a.severity < b.severity; });
@@ -67,6 +77,27 @@ class Examination {
     findings_.push_back({severity, std::move(id), std::move(problem), std::move(meaning), std::move(advice)});
   }
 
+  // No endpoint has listed the members.
+  void explain_failure() {
+    const absl::Status& status = cluster_.error;
+    for (const EtcdError refusal :
+         {EtcdError::user_empty, EtcdError::auth_failed, EtcdError::invalid_auth_token, EtcdError::permission_denied})
+      if (is(status, refusal))
+        return add(
+            Severity::critical, "not-permitted", fmt::format("The cluster refuses to answer: {}.", error_text(status)),
+            "Authentication is on, and nothing was examined.", fmt::format("Run `{} doctor --user=root`.", program_));
+    const auto leaderless = members([](const MemberReport& m) {
+      return m.metrics.contains("etcd_server_has_leader") && metric(m, "etcd_server_has_leader") == 0;
+    });
+    if (!leaderless.empty())
+      return add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names(leaderless)),
+                 "They reach no majority. Writes, linearizable reads and logins fail.",
+                 "Start the members that are down, and check the network on the port of their peer URLs.");
+    add(Severity::critical, "no-answer", fmt::format("No endpoint answers: {}.", error_text(status)),
+        "Either all members are down, or this machine can't reach them.",
+        "Check --endpoints and the TLS flags, and whether the members run: `systemctl status holdfast`.");
+  }
+
   void check_majority() {
     const auto voters = members([](const MemberReport& m) { return !m.member.islearner(); });
     const auto down = members([](const MemberReport& m) { return !m.answers(); });
@@ -77,14 +108,19 @@ class Examination {
       const std::string at = member->endpoint.empty() ? "" : " at " + member->endpoint;
       add(up <= majority && !member->member.islearner() ? Severity::critical : Severity::warning, "member-down",
           fmt::format("Member {}{} doesn't answer: {}.", member->name(), at, error_text(member->error)),
-          up == majority ? "If one more member fails, the cluster stops." : "The cluster tolerates fewer failures.",
-          fmt::format("Start the member. If its data is lost, run `{} member remove {:x}` and add a new one.", program_,
-                      member->member.id()));
+          up < majority    ? "The cluster has stopped."
+          : up == majority ? "If one more member fails, the cluster stops."
+                           : "The cluster tolerates fewer failures.",
+          up < majority
+              ? "Start the member: `systemctl start holdfast`."
+              : fmt::format("Start the member. If its data is lost, run `{} member replace {:x} NAME --peer-urls=URL`.",
+                            program_, member->member.id()));
     }
     if (up < majority)
       add(Severity::critical, "no-majority", fmt::format("Only {} of {} voting members answer.", up, voters.size()),
           fmt::format("All writes and linearizable reads fail until {} voting members run.", majority),
-          "Start members that are down. If their data is lost, restore the cluster from a snapshot.");
+          "Start members that are down. If their data is lost, run `holdfastutl recover` on the data directories that "
+          "are left, or `holdfastutl snapshot restore`.");
     const auto leaderless = members([](const MemberReport& m) { return m.answers() && m.status.leader() == 0; });
     if (up >= majority && !leaderless.empty())
       add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names(leaderless)),
@@ -121,8 +157,9 @@ class Examination {
       add(Severity::critical, "different-data",
           fmt::format("The members' data differ: {}.", absl::StrJoin(groups, " and ")),
           "Clients get different answers from different members.",
-          "Save a snapshot of each member. Then remove the members with wrong data, and add them again with empty data "
-          "directories.");
+          fmt::format(
+              "Run `{0} snapshot save` for each member, and then `{0} member replace` for those with wrong data.",
+              program_));
     }
   }
 
@@ -130,13 +167,20 @@ class Examination {
     std::map<std::string, std::vector<std::string>> versions;
     for (const MemberReport& member : cluster_.members)
       if (member.answers()) versions[member.status.version()].push_back(member.name());
+    if (versions.size() < 2) {  // releases of Holdfast may follow the same version of etcd
+      versions.clear();
+      for (const MemberReport& member : cluster_.members)
+        if (!member.inspection.version().empty())
+          versions["Holdfast " + member.inspection.version()].push_back(member.name());
+    }
     if (versions.size() < 2) return;
     std::vector<std::string> groups;
     for (const auto& [version, names] : versions)
       groups.push_back(fmt::format("{} ({})", version, absl::StrJoin(names, ", ")));
     add(Severity::note, "mixed-versions",
         fmt::format("The members have different versions: {}.", absl::StrJoin(groups, ", ")),
-        "That is normal during an upgrade. New features are off until it is finished.", "Finish the upgrade.");
+        "That is normal during an upgrade. New features are off until it is finished.",
+        fmt::format("Finish the upgrade. `{} endpoint status --cluster -w table` shows its progress.", program_));
   }
 
   void check_clocks() {
@@ -151,7 +195,7 @@ class Examination {
         fmt::format("The clocks of {} and {} differ by at least {:.0f} s.", first->name(), last->name(),
                     *last->clock_ahead - *first->clock_ahead),
         "Certificates and tokens may be rejected, and the times in logs can't be compared.",
-        "Run a time service, such as chrony, on each machine.");
+        "Run a time service on each machine: `timedatectl set-ntp true`.");
   }
 
   void check_voters() {
@@ -166,7 +210,10 @@ class Examination {
     const pb::StatusResponse& status = member.status;
     const double quota = status.dbsizequota() > 0 ? static_cast<double>(status.dbsizequota())
                                                   : metric(member, "etcd_server_quota_backend_bytes");
-    const double used = quota > 0 ? static_cast<double>(status.dbsize()) / quota : 0;
+    double used = quota > 0 ? static_cast<double>(status.dbsize()) / quota : 0;
+    // Holdfast doesn't count free pages.
+    if (member.metrics.contains("holdfast_server_quota_used_ratio"))
+      used = metric(member, "holdfast_server_quota_used_ratio");
     if (used >= kQuotaWarning)
       add(used >= kQuotaCritical ? Severity::critical : Severity::warning, "nearly-full",
           fmt::format("The database of {} fills {:.0f} % of its quota ({}).", member.name(), used * 100,
@@ -174,36 +221,68 @@ class Examination {
           "At 100 %, the cluster rejects writes.",
           fmt::format("Run `{0} compaction REVISION` and `{0} defrag`, or raise --quota-backend-bytes.", program_));
     const int64_t unused = status.dbsize() - status.dbsizeinuse();
-    if (unused > kUnusedBytes && unused > status.dbsizeinuse())
+    const int64_t tolerated = quota > 0 ? std::min(kUnusedBytes, static_cast<int64_t>(quota / 4)) : kUnusedBytes;
+    if (unused > tolerated && unused > status.dbsizeinuse())
       add(Severity::note, "unused-space",
           fmt::format("{} of the database file of {} is unused.", human_bytes(unused), member.name()),
           "New data will use the space, but other programs can't.",
           fmt::format("Run `{} defrag --endpoints={}`.", program_, member.endpoint));
-    const double kept =
-        metric(member, "etcd_debugging_mvcc_current_revision") - metric(member, "etcd_debugging_mvcc_compact_revision");
+    const double revision = metric(member, "etcd_debugging_mvcc_current_revision");
+    const double compacted = std::max(0.0, metric(member, "etcd_debugging_mvcc_compact_revision"));
+    const double kept = revision - compacted;
     const double keys = metric(member, "etcd_debugging_mvcc_keys_total");
-    if (kept > kRevisionsKept && kept > keys * kRevisionsPerKey)
+    if (kept > (compacted > 0 ? kRevisionsKept : kRevisionsNeverCompacted) && kept > keys * kRevisionsPerKey)
       add(Severity::warning, "many-revisions",
           fmt::format("{} keeps {:.0f} old revisions of {:.0f} keys.", member.name(), kept, keys),
           "They fill the database and make the start slower.",
-          "Set --auto-compaction-retention on the members, or let the clients compact (Kubernetes does).");
+          fmt::format("Run `{} compaction {:.0f}` if no client needs the history, and set --auto-compaction-retention "
+                      "on the members.",
+                      program_, revision));
   }
 
-  void check_certificate(const MemberReport& member) {
-    if (!member.certificate_days || *member.certificate_days > kCertificateDaysWarning) return;
-    const int days = *member.certificate_days;
-    add(days <= kCertificateDaysCritical ? Severity::critical : Severity::warning, "certificate-expires",
-        days < 0 ? fmt::format("The certificate of {} has expired.", member.name())
-                 : fmt::format("The certificate of {} expires in {} days.", member.name(), days),
-        "After that, no client can connect.",
-        "Replace the files of --cert-file and --key-file. The member reads them again for each connection.");
+  void check_certificates(const MemberReport& member) {
+    std::map<std::string, int> days_by_flag;
+    if (member.certificate_days) days_by_flag["cert-file"] = *member.certificate_days;
+    for (const auto& certificate : member.inspection.certificates())
+      days_by_flag[certificate.flag()] =
+          static_cast<int>(std::floor(static_cast<double>(certificate.expires_in_s()) / (24 * 3600)));
+    for (const auto& [flag, days] : days_by_flag) {
+      if (days > kCertificateDaysWarning) continue;
+      const std::string when = days < 0   ? "has expired"
+                               : days < 2 ? "expires within two days"
+                                          : fmt::format("expires in {} days", days);
+      add(days <= kCertificateDaysCritical ? Severity::critical : Severity::warning, "certificate-expires",
+          fmt::format("The certificate in --{} of {} {}.", flag, member.name(), when),
+          flag.starts_with("peer-") ? "Without it, the members can't connect to each other."
+                                    : "Without it, no client can connect.",
+          "Replace the file (with kubeadm: `kubeadm certs renew all`). Holdfast reads it again without a restart.");
+    }
+  }
+
+  void add_slow_disk(std::string problem) {
+    add(Severity::warning, "slow-disk", std::move(problem),
+        "Each write of a client waits for the disk, and the leader may change.",
+        "Look for other programs that use the disk (`pidstat -d 1`), or give the data directory an SSD of its own.");
   }
 
   void check_disk(const MemberReport& member) {
+    if (!member.inspection.sync_error().empty())
+      add(Severity::critical, "disk-fails",
+          fmt::format("{} can't write to its disk: {}.", member.name(), member.inspection.sync_error()),
+          "A member stops when it can't write its log.", "Run `df` and `dmesg` on its machine.");
+    std::vector<uint64_t> syncs(member.inspection.sync_us().begin(), member.inspection.sync_us().end());
+    std::sort(syncs.begin(), syncs.end());
+    const double median = syncs.empty() ? 0 : static_cast<double>(syncs[(syncs.size() - 1) / 2]) / 1e6;
+    if (median <= kSlowMeasuredSyncSeconds) return check_past_syncs(member);
+    add_slow_disk(
+        fmt::format("A write to the disk of {} takes {:.0f} ms, measured just now.", member.name(), median * 1e3));
+  }
+
+  void check_past_syncs(const MemberReport& member) {
     constexpr std::string_view kBucket = "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"";
     const double total = metric(member, "etcd_disk_wal_fsync_duration_seconds_count");
     if (total < kSyncsMin) return;
-    double slowest = 0;  // upper limit of 99 % of the syncs
+    double exceeded = 0;  // by more than 1 % of the syncs
     std::map<double, double> buckets;
     for (auto i = member.metrics.lower_bound(std::string(kBucket));
          i != member.metrics.end() && i->first.starts_with(kBucket); ++i) {
@@ -211,15 +290,11 @@ class Examination {
       if (absl::SimpleAtod(i->first.substr(kBucket.size(), i->first.rfind('"') - kBucket.size()), &limit))
         buckets[limit] = i->second;
     }
-    for (const auto& [limit, count] : buckets) {
-      slowest = limit;
-      if (count >= total * 0.99) break;
-    }
-    if (slowest <= kSlowSyncSeconds) return;
-    add(Severity::warning, "slow-disk",
-        fmt::format("One in 100 writes to the disk of {} takes more than {:.0f} ms.", member.name(), slowest * 500),
-        "Each write of a client waits for the disk, and the leader may change.",
-        "Give the data directory a disk of its own, preferably an SSD.");
+    for (const auto& [limit, count] : buckets)
+      if (count < total * 0.99) exceeded = limit;
+    if (exceeded * 2 <= kSlowSyncSeconds) return;  // each bucket ends at twice its start
+    add_slow_disk(
+        fmt::format("One in 100 writes to the disk of {} takes more than {:.0f} ms.", member.name(), exceeded * 1e3));
   }
 
   void check_progress(const MemberReport& member) {
@@ -235,13 +310,48 @@ class Examination {
           fmt::format("Run `{} member promote {:x}` when it has caught up.", program_, member.member.id()));
   }
 
-  void check_load(const MemberReport& member) {
-    if (const double pending = metric(member, "etcd_debugging_mvcc_pending_events_total"); pending > kPendingEvents)
-      add(Severity::warning, "slow-watchers",
-          fmt::format("{:.0f} events wait for {:.0f} slow watchers of {}.", pending,
-                      metric(member, "etcd_debugging_mvcc_slow_watcher_total"), member.name()),
-          "These clients see changes late.",
-          "Look for clients that are overloaded, or that watch more keys than they need.");
+  void check_watchers(const MemberReport& member) {
+    const double pending = metric(member, "etcd_debugging_mvcc_pending_events_total");
+    if (member.lagging_watchers == 0 && pending <= kPendingEvents) return;
+    std::string problem =
+        member.lagging_watchers > 0
+            ? fmt::format("{} has watchers that stay behind: {:.0f}.", member.name(), member.lagging_watchers)
+            : fmt::format("{:.0f} events wait for the watchers of {}.", pending, member.name());
+    const auto& clients = member.top.clients();
+    const auto worst = std::max_element(clients.begin(), clients.end(), [](const auto& a, const auto& b) {
+      return a.slow_watchers() < b.slow_watchers();
+    });
+    if (worst != clients.end() && worst->slow_watchers() > 0)
+      problem += fmt::format(" Client {} has the most.", worst->name());
+    add(Severity::warning, "slow-watchers", std::move(problem),
+        "These clients see changes late, and a compaction may cancel their watches.",
+        fmt::format("Look for clients that are overloaded or watch too many keys: `{} top --cluster --sort=slow`.",
+                    program_));
+  }
+
+  void check_inspection(const MemberReport& member) {
+    if (member.inspection_error.ok()) return;
+    const bool refused = is(member.inspection_error, EtcdError::permission_denied);
+    add(refused ? Severity::note : Severity::warning, "not-examined",
+        fmt::format("{} wasn't examined completely: {}.", member.name(), error_text(member.inspection_error)),
+        refused ? "Its data, disk, clients and peer certificates weren't checked." : "Its disk may hang.",
+        fmt::format("Run `{} doctor {}`.", program_, refused ? "--user=root" : "--command-timeout=1m"));
+  }
+
+  void check_clients(const MemberReport& member) {
+    double all = 0;
+    for (const auto& client : member.top.clients()) all += static_cast<double>(client.requests());
+    for (const auto& client : member.top.clients()) {
+      const auto requests = static_cast<double>(client.requests());
+      const double rate = requests * 1e3 / member.top.window_ms();
+      if (rate < flood_rate_ || requests <= all / 2 || client.name() == "(other)") continue;
+      add(Severity::warning, "client-floods",
+          fmt::format("Client {} sends {:.0f} requests a second to {}, {:.0f} % of all. One came from {}.",
+                      client.name(), rate, member.name(), requests / all * 100, client.example()),
+          "Other clients wait longer. The usual causes are polling instead of a watch, and retries without a pause.",
+          fmt::format("Run `{} top --endpoints={}` to see the keys. If this load is normal, raise --flood-rate.",
+                      program_, member.endpoint));
+    }
     const double open = metric(member, "process_open_fds"), limit = metric(member, "process_max_fds");
     if (limit > 0 && open > limit * kDescriptorsInUse)
       add(Severity::warning, "few-descriptors",
@@ -252,17 +362,14 @@ class Examination {
 
   const ClusterReport& cluster_;
   const std::string program_;
+  const double flood_rate_;
   std::vector<Finding> findings_;
 };
 
 }  // namespace
 
-std::vector<Finding> diagnose(const ClusterReport& report, const std::string& program) {
-  if (!report.error.ok())
-    return {{Severity::critical, "no-answer", fmt::format("No endpoint answers: {}.", error_text(report.error)),
-             "Either all members are down, or this machine can't reach them.",
-             "Check --endpoints and the TLS flags, and whether the members run."}};
-  return Examination(report, program).run();
+std::vector<Finding> diagnose(const ClusterReport& report, const std::string& program, uint64_t flood_rate) {
+  return Examination(report, program, flood_rate).run();
 }
 
 }  // namespace holdfast::ctl

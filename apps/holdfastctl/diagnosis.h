@@ -22,7 +22,11 @@ struct Finding {
   std::string advice;
 };
 
+// Requests per second from which a client floods a member, if it also sends more than all other clients together.
+inline constexpr uint64_t kDefaultFloodRate = 2000;
+
 // Returns the findings, worst first. `program` is the name to use in commands.
-std::vector<Finding> diagnose(const ClusterReport& report, const std::string& program);
+std::vector<Finding> diagnose(const ClusterReport& report, const std::string& program,
+                              uint64_t flood_rate = kDefaultFloodRate);
 
 }  // namespace holdfast::ctl

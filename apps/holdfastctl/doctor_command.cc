@@ -1,3 +1,5 @@
+#include <sys/stat.h>
+
 #include <cstdio>
 #include <ctime>
 #include <memory>
@@ -5,6 +7,7 @@
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/diagnosis.h"
+#include "config/settings_report.h"
 #include "fmt/format.h"
 #include "json/reader.h"
 #include "net/gzip.h"
@@ -51,7 +54,9 @@ std::string to_text(const ClusterReport& report, const std::vector<Finding>& fin
   for (const Finding& finding : findings)
     text += fmt::format("{}: {}\n  {}\n  {}\n", name_of(finding.severity), finding.problem, finding.meaning,
                         finding.advice);
-  if (findings.empty()) text = fmt::format("Checked {} members and found no problem.\n", report.members.size());
+  if (findings.empty())
+    text = fmt::format("Checked {} and found no problem.\n",
+                       report.members.size() == 1 ? "1 member" : fmt::format("{} members", report.members.size()));
   return text;
 }
 
@@ -74,30 +79,55 @@ void append_to_archive(std::string& archive, const std::string& path, std::strin
   archive.resize((archive.size() + kBlock - 1) / kBlock * kBlock);
 }
 
-// Writes everything that was collected into one archive for support. It has no keys, values or secrets.
+std::string versions_text(const ClusterReport& report) {
+  std::string text = fmt::format("holdfastctl: {}\n", config::kHoldfastVersion);
+  for (const MemberReport& member : report.members) {
+    const std::string& own = member.inspection.version();
+    text += fmt::format("{}: {}{}\n", member.name(), own.empty() ? "" : "Holdfast " + own + ", ",
+                        member.answers() ? "API " + member.status.version() : "unknown");
+  }
+  return text;
+}
+
+std::string measurements_json(const MemberReport& member) {
+  return fmt::format(R"({{"clock_ahead_seconds":{},"disk_sync_microseconds":[{}]}})",
+                     member.clock_ahead ? fmt::format("{:.6f}", *member.clock_ahead) : "null",
+                     fmt::join(member.inspection.sync_us(), ","));
+}
+
+// Writes everything that was collected into one archive for support. It has no values or secrets, but the log and the
+// counts name keys, users and addresses.
 void write_bundle(const std::string& path, const ClusterReport& report, const std::vector<Finding>& findings) {
   std::string archive;
   append_to_archive(archive, "report.txt", to_text(report, findings));
   append_to_archive(archive, "report.json", to_json(findings));
+  append_to_archive(archive, "versions.txt", versions_text(report));
   for (const MemberReport& member : report.members) {
-    const std::string folder = fmt::format("{:x}/", member.member.id());
+    const std::string folder = report.error.ok() ? fmt::format("{:x}/", member.member.id())
+                                                 : fmt::format("endpoint-{}/", &member - report.members.data() + 1);
     append_to_archive(archive, folder + "member.json", json_text(member.member, true) + "\n");
     append_to_archive(archive, folder + "status.json", json_text(member.status, true) + "\n");
     append_to_archive(archive, folder + "metrics.txt", member.metrics_page);
+    append_to_archive(archive, folder + "measurements.json", measurements_json(member) + "\n");
+    if (member.inspection.version().empty()) continue;
+    append_to_archive(archive, folder + "settings.txt", member.inspection.settings());
+    append_to_archive(archive, folder + "log.txt", member.inspection.log());
+    append_to_archive(archive, folder + "top.json", json_text(member.top, false) + "\n");
   }
   archive.append(1024, '\0');
   const std::string packed = net::gzip(archive);
+  umask(S_IRWXG | S_IRWXO);
   std::FILE* file = std::fopen(path.c_str(), "wb");
   const bool written = file != nullptr && std::fwrite(packed.data(), 1, packed.size(), file) == packed.size();
   if (file == nullptr || std::fclose(file) != 0 || !written)
     throw cli::Exit{cli::kExitError, fmt::format("can't write {}", path), ""};
 }
 
-void examine_cluster(Session& session, const std::string& bundle) {
+void examine_cluster(Session& session, const std::string& bundle, uint64_t flood_rate) {
   const Format format = session.format();
   if (format != Format::simple && format != Format::json) refuse_format(format);
   const ClusterReport report = collect_report(session);
-  const std::vector<Finding> findings = diagnose(report, session.program());
+  const std::vector<Finding> findings = diagnose(report, session.program(), flood_rate);
   write(format == Format::json ? to_json(findings) : to_text(report, findings));
   if (!bundle.empty()) write_bundle(bundle, report, findings);
   if (!findings.empty() && findings.front().severity != Severity::note) throw cli::Exit{cli::kExitError, "", ""};
@@ -107,15 +137,20 @@ void examine_cluster(Session& session, const std::string& bundle) {
 
 cli::Command doctor_command(Session& session) {
   const auto bundle = std::make_shared<std::string>();
+  const auto flood_rate = std::make_shared<uint64_t>(kDefaultFloodRate);
   return {
       .usage = "doctor [options]",
       .summary = "Find out what is wrong with the cluster, and what helps",
       .description =
           R"(Ask all members for their state, and show what is wrong, what it means and what helps, the worst first.
-This changes nothing. The exit code is 0 if there is nothing but notes. --write-out=json serves scripts.)",
+This changes no data; members of Holdfast measure their disk with a temporary file of 80 KiB.
+The exit code is 0 if there is nothing but notes. --write-out=json serves scripts.)",
       .group = kClusterGroup,
-      .flags = {{"bundle", bundle.get(), "also write the members' state and metrics to `FILE` (.tar.gz), for support"}},
-      .run = [&session, bundle](const cli::Arguments&) { examine_cluster(session, *bundle); }};
+      .flags = {{"bundle", bundle.get(),
+                 "also write versions, settings, metrics and logs to `FILE` (.tar.gz), for support"},
+                {"flood-rate", flood_rate.get(),
+                 "report a client that sends `N` requests a second, and more than all others"}},
+      .run = [&session, bundle, flood_rate](const cli::Arguments&) { examine_cluster(session, *bundle, *flood_rate); }};
 }
 
 }  // namespace holdfast::ctl

@@ -24,6 +24,7 @@ int main(int argc, char** argv) {
                    ctl::watch_command(session),
                    ctl::lease_command(session),
                    ctl::doctor_command(session),
+                   ctl::top_command(session),
                    ctl::endpoint_command(session),
                    ctl::member_command(session),
                    ctl::alarm_command(session),

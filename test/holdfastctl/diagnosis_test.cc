@@ -119,6 +119,7 @@ TEST(Diagnosis, DatabaseSize) {
 TEST(Diagnosis, SlowMachines) {
   ClusterReport cluster = healthy();
   cluster.members[0].metrics["etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.004\"}"] = 950;
+  cluster.members[0].metrics["etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.128\"}"] = 960;
   cluster.members[0].metrics["etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.256\"}"] = 999;
   EXPECT_EQ(summary(cluster), "warning slow-disk");
   cluster.members[0].metrics["etcd_disk_wal_fsync_duration_seconds_count"] = 10;
@@ -148,6 +149,33 @@ TEST(Diagnosis, Load) {
   cluster.members[0].metrics["etcd_debugging_mvcc_pending_events_total"] = 50'000;
   cluster.members[1].metrics["process_open_fds"] = 900;
   EXPECT_EQ(summary(cluster), "warning slow-watchers, warning few-descriptors");
+}
+
+TEST(Diagnosis, ClientFloodsOnlyIfItIsFastAndAheadOfAllOthers) {
+  const auto with_requests = [](std::initializer_list<uint64_t> counts) {
+    ClusterReport cluster = healthy();
+    cluster.members[0].top.set_window_ms(10'000);
+    for (const uint64_t count : counts) cluster.members[0].top.add_clients()->set_requests(count);
+    return summary(cluster);
+  };
+  EXPECT_EQ(with_requests({30'000, 100}), "warning client-floods");
+  EXPECT_EQ(with_requests({19'000, 100}), "");
+  EXPECT_EQ(with_requests({30'000, 29'000, 28'000}), "");
+}
+
+TEST(Diagnosis, OneSlowSyncIsNoSlowDisk) {
+  ClusterReport cluster = healthy();
+  for (const uint64_t microseconds : {900, 600'000}) cluster.members[0].inspection.add_sync_us(microseconds);
+  EXPECT_EQ(summary(cluster), "");
+  cluster.members[0].inspection.add_sync_us(80'000);
+  EXPECT_EQ(summary(cluster), "warning slow-disk");
+}
+
+TEST(Diagnosis, ReleasesOfHoldfastDiffer) {
+  ClusterReport cluster = healthy();
+  cluster.members[0].inspection.set_version("0.1.0");
+  cluster.members[1].inspection.set_version("0.2.0");
+  EXPECT_EQ(summary(cluster), "note mixed-versions");
 }
 
 }  // namespace
