@@ -55,7 +55,8 @@ groups:
             CORRUPT: the members' data differ. `etcdctl alarm list` names the member to replace.
 
       - alert: EtcdDatabaseNearlyFull
-        expr: holdfast_server_quota_used_ratio > 0.8
+        # etcd counts the whole file, Holdfast what is in use.
+        expr: (holdfast_server_quota_used_ratio or etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes) > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -112,6 +113,24 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           description: Without a free descriptor, the member can't accept connections. Raise the limit (`LimitNOFILE` in the unit), or look for a client that opens too many connections.
+
+      - alert: EtcdSlowWatchers
+        expr: etcd_debugging_mvcc_slow_watcher_total > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} watchers of {{ $labels.instance }} stay behind"
+          description: Their clients see changes late. `holdfastctl top --cluster --sort=slow` names them.
+
+      - alert: HoldfastClientFloods
+        expr: >-
+          sum by (job, instance, client) (rate(holdfast_client_requests_total{client!="(other)"}[5m])) > 2000
+          > on (job, instance) group_left sum by (job, instance) (rate(holdfast_client_requests_total[5m])) / 2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.client }} sends {{ $value | humanize }} requests a second to {{ $labels.instance }}"
+          description: That is more than all other clients together. `holdfastctl top` shows the keys. If this load is normal, raise the limit in this rule.
 
       - alert: HoldfastFailedLogins
         expr: rate(holdfast_auth_failed_logins_total[5m]) * 60 > 30

@@ -57,3 +57,23 @@ tests:
           - {labels: 'ALERTS{alertname="EtcdNoLeader", alertstate="firing", job="etcd", severity="critical"}', value: 1}
           - {labels: 'ALERTS{alertname="EtcdAlarm", alertstate="firing", job="etcd", alarm_type="NOSPACE", severity="critical"}', value: 1}
           - {labels: 'ALERTS{alertname="EtcdDatabaseNearlyFull", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}
+
+  - name: a client floods a, b has equally busy ones and slow watchers, and only etcd counts free pages
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_client_requests_total{job="etcd", instance="a", client="x"}', values: '0+180000x20'}
+      - {series: 'holdfast_client_requests_total{job="etcd", instance="b", client="x"}', values: '0+180000x20'}
+      - {series: 'holdfast_client_requests_total{job="etcd", instance="b", client="y"}', values: '0+180000x20'}
+      - {series: 'etcd_debugging_mvcc_slow_watcher_total{job="etcd", instance="b"}', values: '3x20'}
+      - {series: 'holdfast_server_quota_used_ratio{job="etcd", instance="a"}', values: '0.1x20'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a"}', values: '90x20'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="a"}', values: '100x20'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="c"}', values: '90x20'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="c"}', values: '100x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 18m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="HoldfastClientFloods", alertstate="firing", job="etcd", instance="a", client="x", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="EtcdSlowWatchers", alertstate="firing", job="etcd", instance="b", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="EtcdDatabaseNearlyFull", alertstate="firing", job="etcd", instance="c", severity="warning"}', value: 1}
