@@ -14,9 +14,11 @@ set(e2e_tests
     check
     cluster
     cluster_metrics
+    console
     corruption
     ctl
     data_dir
+    diagnoses
     discovery
     docs
     doctor
@@ -48,6 +50,7 @@ set(e2e_tests
     takeover
     tcp_gateway
     tls
+    top
     tracing
     watch
     watch_scale

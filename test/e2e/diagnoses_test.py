@@ -1,0 +1,201 @@
+"""Triggers each finding of `holdfastctl doctor` in a real cluster, and checks the bundle."""
+import json
+import os
+import pathlib
+import re
+import resource
+import shutil
+import subprocess
+import tarfile
+import tempfile
+import unittest
+
+import harness
+from authority import Authority
+from bench_case import BENCH
+from cluster_harness import Member
+from corruption_test import WRITTEN, alter
+from monitor_case import PATIENCE, MonitorCase, ctl, enable_auth, post, put
+
+HERE = pathlib.Path(__file__).resolve().parent
+SHORT = "--command-timeout=1s"  # where a call is expected to hang
+
+
+class Diagnoses(MonitorCase):
+    def findings(self, member, *flags):
+        result = ctl(member, "doctor", "-w", "json", *flags)
+        findings = json.loads(result.stdout)["findings"]
+        severities = [finding["severity"] for finding in findings]
+        self.assertEqual(severities, sorted(severities, key=["critical", "warning", "note"].index))
+        self.assertEqual(result.returncode, 1 if set(severities) - {"note"} else 0)
+        return findings
+
+    def expect(self, member, wanted, *flags, load=lambda: None):
+        """Waits until the doctor reports each ID of `wanted`, with a problem that matches its pattern."""
+        def look():
+            load()
+            return self.findings(member, *flags)
+        self.eventually(look, lambda findings: all(
+            any(f["id"] == name and re.search(pattern, f["problem"]) for f in findings)
+            for name, pattern in wanted.items()))
+
+    def expect_health(self, member, *flags):
+        # The disk of a busy test machine may really be slow.
+        self.eventually(lambda: {f["id"] for f in self.findings(member, *flags)}, lambda ids: ids <= {"slow-disk"})
+
+    def load(self, member, puts):
+        subprocess.run([BENCH, "put", f"--endpoint=127.0.0.1:{member.client_port}", f"--requests={puts}",
+                        "--key-space=10", "--value-size=1"], capture_output=True, timeout=PATIENCE)
+
+    def test_each_finding_has_a_case_and_is_documented(self):
+        source = (HERE / "../../apps/holdfastctl/diagnosis.cc").read_text()
+        names = re.findall(r'Severity::\w+,\s+"([a-z-]+)"', source)
+        self.assertGreater(len(names), 20)
+        for name in names:
+            self.assertTrue(f'"{name}": ' in pathlib.Path(__file__).read_text(), name)
+            self.assertTrue(f"| `{name}` |" in (HERE / "../../docs/monitoring.md").read_text(), name)
+
+    def test_members(self):
+        cluster = self.new_cluster(2, "--strict-reconfig-check=false").start()
+        first, second = cluster.members
+        learner = Member(cluster, "m3", harness.HOLDFAST)
+        first.etcdctl("member", "add", "m3", "--learner", f"--peer-urls={learner.peer_url}")
+        cluster.members.append(learner)
+        second.get("key")  # it knows the learner now
+        learner.start(state="existing")
+        self.expect(first, {"even-voters": "2 voting", "learner": "m3"})
+        second.kill()
+        self.expect(first, {"member-down": "m2", "no-majority": "1 of 2"}, SHORT)
+        self.expect(second, {"no-answer": ""}, SHORT)
+
+    @unittest.skipUnless(harness.have("gcc", BENCH), "gcc or holdfast-bench is missing")
+    def test_sick_machines(self):
+        cluster = self.new_cluster(3)
+        library = os.path.join(cluster.folder, "sick_machine.so")
+        subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, HERE / "sick_machine.c"], check=True)
+        first, second, third = cluster.members
+        for member in cluster.members:
+            member.prefix = ["env", f"LD_PRELOAD={library}", f"MACHINE={member.data_dir}"]
+        third.prefix.append("CLOCK_AHEAD=30")
+        cluster.start()
+        pathlib.Path(third.data_dir + ".slow").touch()
+        self.expect(first, {"slow-disk": "m3 takes .* measured just now", "clocks-differ": "and m3 .* 30 s"})
+        pathlib.Path(third.data_dir + ".stuck").touch()
+        self.expect(first, {"member-behind": "m3"}, SHORT, load=lambda: self.load(first, 6000))
+        # The console shows the same lag.
+        self.eventually(lambda: post(first, "holdfast/overview")["members"], lambda members: [
+            member["name"] for member in members if int(member.get("entries_behind", 0)) > 5000] == ["m3"])
+        pathlib.Path(second.data_dir + ".stuck").touch()
+        self.expect(first, {"no-leader": "m1"}, SHORT, load=lambda: ctl(first, "put", "k", "v", SHORT))
+
+    def test_different_data(self):
+        first, _, victim = self.new_cluster(3).start().members
+        victim.put("key", WRITTEN.decode())
+        self.expect_health(first)
+        victim.stop()
+        alter(victim)
+        victim.start().wait_ready()
+        self.expect(first, {"different-data": "m3"})
+        self.expect(first, {"corrupt": victim.hex_id()}, load=lambda: post(
+            first, "maintenance/alarm", action="ACTIVATE", alarm="CORRUPT", memberID=victim.id()))
+
+    def test_full_database(self):
+        member = self.single("--quota-backend-bytes=4000000")
+        self.expect(member, {"nearly-full": "m1", "no-space": member.hex_id()},
+                    load=lambda: [post(member, "kv/put", key="aw==", value="x" * 100_000) for _ in range(20)])
+
+    @unittest.skipUnless(harness.have(BENCH), "holdfast-bench is missing")
+    def test_flood(self):
+        member = self.single()
+        self.load(member, 51_000)
+        self.expect(member, {"many-revisions": "of 10 keys", "client-floods": r"Client 127\.0\.0\.1 "},
+                    "--flood-rate=20", load=lambda: self.load(member, 1000))
+        member.etcdctl("compaction", str(put(member, "key")))
+        self.expect_health(member, "--flood-rate=100000000")
+
+    def test_watcher_that_does_not_read(self):
+        member = self.single()
+        watcher = self.watch(member, "key", source="127.0.0.7")
+        self.expect(member, {"slow-watchers": r"Client 127\.0\.0\.7 "},
+                    load=lambda: [put(member, "key", "x" * 500_000) for _ in range(8)])
+        watcher.close()
+        self.expect_health(member)
+
+    def test_exhausted_resources(self):
+        member = self.single()
+        resource.prlimit(member.process.pid, resource.RLIMIT_NOFILE, (300, 300))
+        for _ in range(255 - len(os.listdir(f"/proc/{member.process.pid}/fd"))):
+            self.watch(member, "key")
+        os.mkdir(f"{member.data_dir}/member/wal/doctor.tmp")  # so that the file can't be created
+        self.expect(member, {"few-descriptors": "of 300", "disk-fails": "doctor.tmp"})
+
+    @unittest.skipUnless(harness.have("openssl"), "openssl is not installed")
+    def test_certificates(self):
+        authority = Authority()
+        self.addCleanup(authority.folder.cleanup)
+        certificate, key = authority.issue("m1")
+        secure = f"https://127.0.0.1:{harness.free_ports(1)[0]}"
+        member, = self.new_cluster(1, f"--cert-file={certificate}", f"--key-file={key}",
+                                   f"--peer-cert-file={certificate}", f"--peer-key-file={key}").members
+        member.scheme = "https"
+        member.start(f"--listen-client-urls={member.url},{secure}", f"--advertise-client-urls={secure}").wait_ready()
+        self.expect(member, {"certificate-expires": "--peer-cert-file of m1"}, f"--cacert={authority.certificate}")
+        # Also if the certificate is why the member can't be asked.
+        self.expect(member, {"certificate-expires": "--cert-file of m1", "member-down": "m1"}, SHORT)
+
+    @unittest.skipUnless(harness.have("etcd"), "etcd is not installed")
+    def test_member_of_etcd(self):
+        cluster = self.new_cluster(2, "--quota-backend-bytes=16000000")
+        ours, theirs = cluster.members
+        theirs.binary = shutil.which("etcd")
+        cluster.start()
+        for _ in range(12):
+            theirs.etcdctl("put", "key", stdin="x" * 500_000)
+        theirs.etcdctl("compaction", "--physical", str(put(ours, "key")))
+        self.expect(ours, {"mixed-versions": "m2", "unused-space": "m2"}, load=lambda: theirs.put("key", "v"))
+        self.assertNotIn("not-examined", [finding["id"] for finding in self.findings(ours)])
+        self.assertIn("only members of Holdfast", ctl(theirs, "top").stderr)
+
+    def test_without_majority_nobody_can_log_in(self):
+        first, second = self.new_cluster(2).start().members
+        enable_auth(first)
+        second.kill()
+        self.expect(first, {"no-leader": first.url}, "--user=root:pw", SHORT)
+
+    def bundle(self, member, user):
+        with tempfile.TemporaryDirectory(prefix="holdfast-doctor-") as folder:
+            ctl(member, "doctor", f"--user={user}:pw", f"--bundle={folder}/bundle")
+            self.assertEqual(os.stat(f"{folder}/bundle").st_mode & 0o777, 0o600)
+            with tarfile.open(f"{folder}/bundle") as archive:
+                return {os.path.basename(file.name): archive.extractfile(file).read().decode() for file in archive}
+
+    def test_permissions_and_bundle(self):
+        member, = self.new_cluster(1, "--discovery-password=hush1", "--initial-cluster-token=hush2").members
+        member.prefix = ["env", "ETCD_DISCOVERY_USER=me:hush3", "ETCD_UNKNOWN=hush4"]
+        member.start("--max-txn-ops=77", "--log-level=debug", "--warning-apply-duration=1ns").wait_ready()
+        put(member, "/private/key", "hush5")
+        enable_auth(member)
+        self.expect(member, {"not-permitted": "user name is empty"})
+        self.expect(member, {"not-examined": "permission denied"}, "--user=alice:pw")
+        self.expect_health(member, "--user=root:pw")
+
+        member.etcdctl("put", "/private/key", "hush5", "--user=root:pw")
+        files = self.bundle(member, "root")
+        self.assertRegex(files["versions.txt"], r"m1: Holdfast \d")
+        self.assertIn("--max-txn-ops=77\n", files["settings.txt"])
+        self.assertIn("holdfastpb.Monitor/Top", files["log.txt"])
+        self.assertIn("etcd_server_has_leader 1", files["metrics.txt"])
+        measurements = json.loads(files["measurements.json"])
+        self.assertTrue(measurements["disk_sync_microseconds"])
+        self.assertIsNotNone(measurements["clock_ahead_seconds"])
+        self.assertTrue(member.has_said("hush"))
+        self.assertNotIn("hush", str(files))
+        self.assertNotIn("doctor.tmp", os.listdir(f"{member.data_dir}/member/wal"))
+
+        files = self.bundle(member, "alice")
+        self.assertFalse({"log.txt", "settings.txt", "top.json"} & set(files))
+        self.assertNotIn("/private/", str(files))
+
+
+if __name__ == "__main__":
+    unittest.main()

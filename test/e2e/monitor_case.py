@@ -1,0 +1,77 @@
+"""Base class and small clients for the tests of `holdfastctl doctor`, `holdfastctl top` and the web console."""
+import base64
+import contextlib
+import http.client
+import json
+import os
+import subprocess
+import unittest
+
+import harness
+from cluster_harness import Cluster, harness_wait
+
+CTL = os.path.join(os.path.dirname(harness.HOLDFAST), "holdfastctl")
+PATIENCE = 90  # seconds; only a limit
+
+
+def encoded(data):
+    return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
+
+
+def connect(member, source="127.0.0.1"):
+    return http.client.HTTPConnection("127.0.0.1", member.client_port, PATIENCE, (source, 0))
+
+
+def post(member, method, source="127.0.0.1", token="", **request):
+    """Calls the JSON gateway from the address `source`, and returns its answer or error."""
+    with contextlib.closing(connect(member, source)) as connection:
+        connection.request("POST", "/v3/" + method, json.dumps(request), {"Authorization": token} if token else {})
+        return json.load(connection.getresponse())
+
+
+def put(member, key, value="v", **more):
+    return int(post(member, "kv/put", key=encoded(key), value=encoded(value), **more)["header"]["revision"])
+
+
+def ctl(member, *arguments):
+    return subprocess.run([CTL, f"--endpoints={member.url}", "--command-timeout=20s", *arguments],
+                          capture_output=True, text=True, timeout=2 * PATIENCE)
+
+
+def enable_auth(member):
+    """Creates root, and alice who may use the keys under /alice/. Both have the password "pw"."""
+    for command in ("role add root", "user add root:pw", "user grant-role root root", "role add app",
+                    "role grant-permission app readwrite /alice/ --prefix", "user add alice:pw",
+                    "user grant-role alice app", "auth enable"):
+        member.etcdctl(*command.split())
+
+
+@unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
+class MonitorCase(unittest.TestCase):
+    def new_cluster(self, size, *flags):
+        """Returns a cluster that isn't started yet."""
+        cluster = Cluster(*[harness.HOLDFAST] * size, flags=["--bcrypt-cost=4", *flags])
+        self.addCleanup(cluster.close)
+        self.addCleanup(lambda: [member.kill() for member in cluster.members if member.running()])  # it may be stuck
+        return cluster
+
+    def single(self, *flags):
+        return self.new_cluster(1, *flags).start().members[0]
+
+    def watch(self, member, key, source="127.0.0.1"):
+        """Creates a watcher that never reads its events. Returns its connection."""
+        connection = connect(member, source)
+        self.addCleanup(connection.close)
+        connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": encoded(key)}}))
+        self.assertIn(b'"created":true', connection.getresponse().readline())
+        return connection
+
+    def eventually(self, get, accept):
+        """Returns the first result of get() that is accepted."""
+        last = [None]
+
+        def look():
+            last[0] = get()
+            return accept(last[0])
+        harness_wait(look, PATIENCE, lambda: f"the last result was: {last[0]}")
+        return last[0]
