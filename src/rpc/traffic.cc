@@ -40,8 +40,31 @@ std::string_view client_name(std::string_view address) {
   return address.substr(0, std::min(address.rfind(':'), kTrafficNameBytesMax));
 }
 
+template <class Word>
+uint64_t word_at(const char* bytes) {
+  Word word;
+  std::memcpy(&word, bytes, sizeof word);
+  return word;
+}
+
+// A hash that stands for the name, because a comparison would cost as much again. If two names collide in a thread,
+// they share their counts for a second.
+uint64_t fingerprint_of(std::string_view name) {
+  const auto mix = [](uint64_t hash, uint64_t word) { return (std::rotl(hash, 29) ^ word) * 0x9e3779b97f4a7c15; };
+  const char* next = name.data();
+  const char* const end = next + name.size();
+  uint64_t hash = mix(0, name.size());
+  if (name.size() >= 8) {
+    for (; next < end - 8; next += 8) hash = mix(hash, word_at<uint64_t>(next));
+    return mix(hash, word_at<uint64_t>(end - 8));
+  }
+  if (name.size() >= 4) return mix(hash, word_at<uint32_t>(next) << 32 | word_at<uint32_t>(end - 4));
+  for (; next < end; ++next) hash = mix(hash, word_at<uint8_t>(next));
+  return hash;
+}
+
 // Returns the first of a message's fields with this number; empty if it isn't among the first few.
-std::string_view early_field(std::string_view message, uint32_t number) {
+[[gnu::noinline]] std::string_view early_field(std::string_view message, uint32_t number) {
   wire::Reader reader(message);
   wire::Field field;
   for (int i = 0; i < kFieldsReadMax && reader.next(field); ++i)
@@ -122,25 +145,8 @@ void TrafficGauges::add(const TrafficGauges& more) {
 // among them.
 class Traffic::ThreadTable {
  public:
-  // The first and the last bytes of a name. With the size, they identify a name of up to 16 bytes.
-  struct NameEnds {
-    uint64_t first = 0, last = 0;
-
-    NameEnds() = default;
-    explicit NameEnds(std::string_view name) {
-      if (name.size() >= sizeof first) {
-        std::memcpy(&first, name.data(), sizeof first);
-        std::memcpy(&last, name.data() + name.size() - sizeof last, sizeof last);
-      } else {
-        for (const char c : name) first = first << 8 | static_cast<uint8_t>(c);
-      }
-    }
-    bool operator==(const NameEnds&) const = default;
-    uint8_t hash() const { return static_cast<uint8_t>((first + std::rotl(last, 29)) * 0x9e3779b97f4a7c15 >> 56); }
-  };
-
   struct Slot {
-    NameEnds ends;
+    uint64_t fingerprint = 0;
     uint32_t size = 0;
     TrafficGauges gauges;
     RequestCounts counts;
@@ -155,14 +161,13 @@ class Traffic::ThreadTable {
     clear();
   }
 
-  // `name` must have at most kTrafficNameBytesMax bytes. Inlined, because each request calls it twice.
-  [[gnu::always_inline]] Slot& find(std::string_view name) {
-    const NameEnds ends(name);
-    for (uint8_t place = ends.hash();; ++place) {
+  Slot& find(std::string_view name) {
+    const uint64_t fingerprint = fingerprint_of(name);
+    for (auto place = static_cast<uint8_t>(fingerprint >> 56);; ++place) {
       Slot* slot = index_[place];
-      if (slot == nullptr) return slots_.size() > kNamesPerThread ? slots_[0] : *(index_[place] = &append(name));
-      if (slot->ends == ends && slot->size == name.size() && (name.size() <= sizeof ends || slot->name() == name))
-        return *slot;
+      if (slot == nullptr) [[unlikely]]
+        return slots_.size() > kNamesPerThread ? slots_[0] : *(index_[place] = &append(name));
+      if (slot->fingerprint == fingerprint) return *slot;
     }
   }
   std::span<Slot> slots() { return slots_; }
@@ -173,9 +178,9 @@ class Traffic::ThreadTable {
   }
 
  private:
-  [[gnu::noinline]] Slot& append(std::string_view name) {
+  [[gnu::noinline, gnu::cold]] Slot& append(std::string_view name) {
     Slot& slot = slots_.emplace_back();
-    slot.ends = NameEnds(name);
+    slot.fingerprint = fingerprint_of(name);
     slot.size = static_cast<uint32_t>(name.copy(slot.text, sizeof slot.text));
     return slot;
   }
@@ -203,7 +208,7 @@ void Traffic::start(Survey survey) {
   shards_[0].thread->post_after(kRoundInterval, [this] { collect(0); });
 }
 
-inline Traffic::Shard& Traffic::shard_of(const env::Executor& thread) {
+Traffic::Shard& Traffic::shard_of(const env::Executor& thread) {
   auto shard = shards_.begin();
   while (shard->thread != &thread) {
     ++shard;
@@ -212,15 +217,17 @@ inline Traffic::Shard& Traffic::shard_of(const env::Executor& thread) {
   return *shard;
 }
 
-bool Traffic::count(const env::Executor& thread, const Request& request) {
+// Runs for each request, so all that it calls is inlined.
+[[gnu::flatten]] bool Traffic::count(const env::Executor& thread, const Request& request) {
   Shard& shard = shard_of(thread);
   RequestCounts* prefix =
       request.key.empty() ? nullptr : &shard.prefixes.find(prefix_of(request.key, prefix_depth_)).counts;
   ThreadTable::Slot& client = shard.clients.find(client_name(request.address));
 
   const int64_t latency = request.latency.count();
-  const size_t bucket = std::min<size_t>(std::bit_width(static_cast<uint64_t>(latency) >> kFirstBucketBits),
-                                         client.counts.latencies.size() - 1);
+  const size_t bucket =
+      std::min<size_t>(std::bit_width(static_cast<uint64_t>(latency) >> (kFirstBucketBits - 1) | 1) - 1,
+                       client.counts.latencies.size() - 1);
   const auto add_to = [&](RequestCounts& counts) {
     ++counts.requests[static_cast<size_t>(request.kind)];
     counts.errors += request.failed;

@@ -62,7 +62,7 @@ struct TrafficGauges {
 class Traffic {
  public:
   static constexpr size_t kNamesPerThread = 128;  // in one second, of prefixes and of clients each
-  static constexpr size_t kNamesMax = 256;        // in a report
+  static constexpr size_t kNamesMax = 200;        // in a report
   static constexpr size_t kHistorySeconds = 300;  // a name that is unused for so long is forgotten
 
   // Reports the watchers or leases of `key`. `address` is their client's, or empty.

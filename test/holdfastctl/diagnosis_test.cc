@@ -98,6 +98,7 @@ TEST(Diagnosis, AlarmsAndDifferentData) {
 TEST(Diagnosis, DatabaseSize) {
   ClusterReport cluster = healthy();
   cluster.members[0].status.set_dbsize(85'000'000);
+  cluster.members[0].status.set_dbsizeinuse(80'000'000);
   EXPECT_EQ(summary(cluster), "warning nearly-full");
   cluster.members[0].status.set_dbsize(96'000'000);
   EXPECT_EQ(summary(cluster), "critical nearly-full");
