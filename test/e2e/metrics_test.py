@@ -105,7 +105,7 @@ SERIES = {
     "promhttp_metric_handler_requests_total": ("counter", "code"),
     "promhttp_metric_handler_requests_in_flight": ("gauge", ""),
 }
-LINE = re.compile(r'^([a-z_]+)(?:\{(.*)\})? (\S+)$')
+LINE = re.compile(r'^([a-z0-9_]+)(?:\{(.*)\})? (\S+)$')
 LABEL = re.compile(r'([a-z_A-Z]+)="((?:[^"\\]|\\.)*)"')
 
 
