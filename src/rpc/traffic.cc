@@ -1,5 +1,9 @@
 #include "rpc/traffic.h"
 
+#ifdef __SSE2__
+#include <emmintrin.h>
+#endif
+
 #include <algorithm>
 #include <bit>
 #include <cstring>
@@ -41,7 +45,7 @@ std::string_view client_name(std::string_view address) {
 }
 
 template <class Word>
-uint64_t word_at(const char* bytes) {
+Word word_at(const char* bytes) {
   Word word;
   std::memcpy(&word, bytes, sizeof word);
   return word;
@@ -58,7 +62,7 @@ uint64_t fingerprint_of(std::string_view name) {
     for (; next < end - 8; next += 8) hash = mix(hash, word_at<uint64_t>(next));
     return mix(hash, word_at<uint64_t>(end - 8));
   }
-  if (name.size() >= 4) return mix(hash, word_at<uint32_t>(next) << 32 | word_at<uint32_t>(end - 4));
+  if (name.size() >= 4) return mix(hash, uint64_t{word_at<uint32_t>(next)} << 32 | word_at<uint32_t>(end - 4));
   for (; next < end; ++next) hash = mix(hash, word_at<uint8_t>(next));
   return hash;
 }
@@ -104,7 +108,21 @@ std::string_view key_of_txn(std::string_view request, RequestKind& kind) {
 
 std::string_view prefix_of(std::string_view key, uint32_t depth) {
   if (key.empty()) return key;
-  const char* const limit = key.data() + std::min(key.size(), kTrafficNameBytesMax);
+  const size_t size = std::min(key.size(), kTrafficNameBytesMax);
+#ifdef __SSE2__
+  if (size >= 16) {  // cheaper than the calls of memchr() below
+    const auto slashes_at = [&](size_t offset) {
+      const __m128i equal = _mm_cmpeq_epi8(word_at<__m128i>(key.data() + offset), _mm_set1_epi8('/'));
+      return uint64_t{static_cast<uint32_t>(_mm_movemask_epi8(equal))} << offset;
+    };
+    static_assert(kTrafficNameBytesMax <= 3 * 16);
+    const uint64_t slashes = slashes_at(0) | slashes_at(size - 16) | (size > 32 ? slashes_at(16) : 0);  // a bit each
+    uint64_t later = slashes & ~uint64_t{1};
+    for (; depth > 0 && later != 0; --depth) later &= later - 1;
+    return {key.data(), static_cast<size_t>(std::bit_width(slashes ^ later))};
+  }
+#endif
+  const char* const limit = key.data() + size;
   const char* end = key.data() + (key[0] == '/' ? 1 : 0);
   for (; depth > 0; --depth) {
     const void* slash = std::memchr(end, '/', static_cast<size_t>(limit - end));

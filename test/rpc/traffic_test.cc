@@ -53,6 +53,19 @@ TEST(TrafficPrefix, EndsWithASlash) {
   EXPECT_EQ(prefix_of("/a/" + std::string(100, 'b') + "/", 2), "/a/");
 }
 
+TEST(TrafficPrefix, FindsASlashAnywhereInKeysOfAnySize) {
+  for (size_t size = 4; size <= 60; ++size) {
+    for (size_t slash = 3; slash < size; ++slash) {
+      std::string key(size, 'x');
+      key[0] = key[2] = key[slash] = '/';
+      EXPECT_EQ(prefix_of(key, 0), "/");
+      EXPECT_EQ(prefix_of(key, 1), "/x/");
+      EXPECT_EQ(prefix_of(key, 5).size(), slash < kTrafficNameBytesMax ? slash + 1 : 3) << key;
+    }
+    EXPECT_EQ(prefix_of(std::string(size, 'x'), 2), "");
+  }
+}
+
 TEST_F(TrafficTest, AddsUpThreadsAndConnections) {
   watchers = 2;
   for (const char* address : {"10.0.0.1:40000", "10.0.0.1:80", "[::1]:40000", "[::1]:80", "@"})
