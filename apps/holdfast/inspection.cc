@@ -25,6 +25,8 @@ constexpr std::string_view kSecretFlags[] = {"discovery-password", "discovery-us
 // The log repeats the command line, the environment and the settings. Lines with these words are left out.
 constexpr std::string_view kSecretWords[] = {"password", "token", "discovery-user", "environment variable"};
 
+constexpr size_t kMeasuredSyncs = 20;
+constexpr env::Duration kMeasurementTime = std::chrono::milliseconds(500);
 // A measurement is reused for so long, so that calls can't keep the disk busy.
 constexpr env::Duration kMeasurementAgeMax = std::chrono::seconds(3);
 
@@ -77,7 +79,9 @@ void Inspection::describe(holdfastpb::InspectResponse& response) {
   response.set_log(log_without_secrets(log_.tail(), config_));
   add_certificates(response);
   if (!measured_at_ || clock_.now() - *measured_at_ > kMeasurementAgeMax) {
-    syncs_ = measure_disk();
+    const std::string path = wal_directory_ + "/doctor.tmp";
+    files_.remove(path).IgnoreError();  // a crash may have left it
+    syncs_ = measure_syncs(files_, clock_, path, kMeasuredSyncs, kMeasurementTime);
     measured_at_ = clock_.now();
   }
   if (!syncs_.ok()) return response.set_sync_error(std::string(message(syncs_.status())));
@@ -97,22 +101,22 @@ void Inspection::add_certificates(holdfastpb::InspectResponse& response) const {
   }
 }
 
-absl::StatusOr<std::vector<env::Duration>> Inspection::measure_disk() const {
-  constexpr size_t kSyncs = 20;
-  const std::string path = wal_directory_ + "/doctor.tmp";
-  const auto file = files_.open(path, env::OpenMode::create_or_open);
+absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files, const env::Clock& clock,
+                                                         const std::string& path, size_t count, env::Duration limit) {
+  const auto file = files.open(path, env::OpenMode::create);
   if (!file.ok()) return file.status();
-  if (absl::Status status = files_.remove(path); !status.ok()) return status;  // at once, so that nothing is left
+  if (absl::Status status = files.remove(path); !status.ok()) return status;  // at once, so that nothing is left
   const std::string block(4096, 'x');
-  const env::Instant end = clock_.now() + std::chrono::milliseconds(500);
+  const env::Instant end = clock.now() + limit;
   std::vector<env::Duration> syncs;
   do {
-    const env::Instant start = clock_.now();
+    const env::Instant start = clock.now();
     absl::Status status = (*file)->write_at(syncs.size() * block.size(), block);
     if (status.ok()) status = (*file)->sync_data();
     if (!status.ok()) return status;
-    syncs.push_back(clock_.now() - start);
-  } while (syncs.size() < kSyncs && clock_.now() < end);
+    syncs.push_back(clock.now() - start);
+  } while (syncs.size() < count && clock.now() < end);
+  std::ranges::sort(syncs);
   return syncs;
 }
 

@@ -18,6 +18,11 @@ class InspectResponse;
 
 namespace holdfast::app {
 
+// Appends to a temporary file and syncs it, as the log does: `count` times, or until `limit` has passed. Returns the
+// times in ascending order, at least one. `path` must not exist.
+absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files, const env::Clock& clock,
+                                                         const std::string& path, size_t count, env::Duration limit);
+
 class Inspection {
  public:
   Inspection(const config::Config& config, std::string wal_directory, os::ZapLogger& log, env::FileSystem& files,
@@ -29,7 +34,6 @@ class Inspection {
 
  private:
   void add_certificates(holdfastpb::InspectResponse& response) const;
-  absl::StatusOr<std::vector<env::Duration>> measure_disk() const;
 
   const config::Config& config_;
   const std::string wal_directory_;

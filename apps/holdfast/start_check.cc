@@ -11,6 +11,7 @@
 
 #include "api/quota.h"
 #include "apps/holdfast/client_ports.h"
+#include "apps/holdfast/inspection.h"
 #include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_settings.h"
 #include "backend/lmdb_engine.h"
@@ -197,28 +198,10 @@ class StartCheck {
     }
   }
 
-  // Appends to a file and syncs it, as the log does. Returns the times in ascending order.
-  absl::StatusOr<std::vector<env::Duration>> measure_syncs(const std::string& directory) {
-    const std::string path = fmt::format("{}/.holdfast-check-{}", directory, getpid());
-    const auto file = files_.open(path, env::OpenMode::create);
-    if (!file.ok()) return file.status();
-    if (absl::Status s = files_.remove(path); !s.ok()) return s;  // at once, so that an interruption leaves nothing
-    const std::string record(2048, 'x');
-    std::vector<env::Duration> times;
-    const env::Instant end = clock_.now() + kProbeTime;
-    do {
-      const env::Instant began = clock_.now();
-      if (absl::Status s = (*file)->write_at(times.size() * record.size(), record); !s.ok()) return s;
-      if (absl::Status s = (*file)->sync_data(); !s.ok()) return s;
-      times.push_back(clock_.now() - began);
-    } while (times.size() < kProbeSyncs && clock_.now() < end);
-    std::ranges::sort(times);
-    return times;
-  }
-
   void check_disk(const std::string& wanted) {
     const std::string directory = nearest_existing(wanted);
-    const auto times = measure_syncs(directory);
+    const auto times = measure_syncs(files_, clock_, fmt::format("{}/.holdfast-check-{}", directory, getpid()),
+                                     kProbeSyncs, kProbeTime);
     if (!expect_access(times.status(), wanted)) return;
     const env::Duration slow = (*times)[(times->size() - 1) * 99 / 100];
     const std::string speed =

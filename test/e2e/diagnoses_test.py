@@ -126,7 +126,7 @@ class Diagnoses(MonitorCase):
         resource.prlimit(member.process.pid, resource.RLIMIT_NOFILE, (300, 300))
         for _ in range(255 - len(os.listdir(f"/proc/{member.process.pid}/fd"))):
             self.watch(member, "key")
-        os.mkdir(f"{member.data_dir}/member/wal/doctor.tmp")  # so that the file can't be created
+        os.makedirs(f"{member.data_dir}/member/wal/doctor.tmp/folder")  # so that the file can't be created
         self.expect(member, {"few-descriptors": "of 300", "disk-fails": "doctor.tmp"})
 
     @unittest.skipUnless(harness.have("openssl"), "openssl is not installed")
