@@ -17,6 +17,7 @@ nav:
       - cluster.md
       - from-etcd.md
   - Operation:
+      - monitoring.md
       - replace-member.md
       - backup.md
       - lost-majority.md

@@ -10,6 +10,7 @@ import unittest
 import urllib.request
 
 import harness
+from cluster_harness import harness_wait
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -81,9 +82,14 @@ def all_metrics():
             metrics[name] = kind, "".join(re.findall(r'"((?:\\.|[^"\\])*)"', texts))
     server = harness.Server(harness.HOLDFAST)
     try:
-        with urllib.request.urlopen(server.start().url + "/metrics", timeout=60) as answer:
-            for name, text, kind in re.findall(r"# HELP (\w+) (.*)\n# TYPE \w+ (\w+)", answer.read().decode()):
-                metrics[name] = kind, text
+        server.start().etcdctl("put", "/a/b", "c")
+
+        def page():
+            with urllib.request.urlopen(server.url + "/metrics", timeout=60) as answer:
+                return answer.read().decode()
+        harness_wait(lambda: 'prefix="/a/"' in page(), 60, page)  # these counts appear a second later
+        for name, text, kind in re.findall(r"# HELP (\w+) (.*)\n# TYPE \w+ (\w+)", page()):
+            metrics[name] = kind, text
     finally:
         server.close()
     return metrics
