@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "absl/strings/match.h"
+#include "absl/strings/str_split.h"
 #include "base/errors.h"
 #include "client/steps.h"
 #include "client/watcher.h"
@@ -16,6 +18,17 @@ constexpr env::Duration kHealthReadTimeout = std::chrono::seconds(1);
 constexpr env::Duration kHealthWatchTimeout = std::chrono::seconds(3);
 constexpr env::Duration kMemberMetricsTimeout = std::chrono::seconds(10);  // Prometheus waits no longer
 constexpr size_t kWaitingRepliesMax = 256;  // for one page; far more than there are probes
+
+// The member shows its key prefixes and clients to the proxy. The proxy's readers may be limited to a namespace, or have
+// no certificate.
+std::string without_prefixes_and_clients(const std::string& page) {
+  std::string rest;
+  for (const absl::string_view line : absl::StrSplit(page, '\n', absl::SkipEmpty()))
+    if (!absl::StrContains(line, "{prefix=") && !absl::StrContains(line, ",prefix=") &&
+        !absl::StrContains(line, "{client="))
+      rest.append(line.data(), line.size()).push_back('\n');
+  return rest;
+}
 
 void send_metrics(const net::HttpReply& reply, std::string text) {
   reply.respond(200, {{"Content-Type", "text/plain; version=0.0.4"}}, std::move(text));
@@ -122,7 +135,8 @@ void StatusPages::get_member_metrics(const net::HttpReply& reply) {
 void StatusPages::answer_member_metrics(const absl::Status& status, const net::HttpResponse& response) {
   const auto replies = std::exchange(waiting_for_member_, {});
   if (status.ok() && response.status == 200) {
-    for (const net::HttpReply& reply : replies) send_metrics(reply, response.body);
+    const std::string page = without_prefixes_and_clients(response.body);
+    for (const net::HttpReply& reply : replies) send_metrics(reply, page);
     return;
   }
   upstream_.log.warn("failed to get a member's metrics",

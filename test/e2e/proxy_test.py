@@ -195,10 +195,13 @@ class ProxyTest(ProxyCase):
     def test_pages(self):  # PRX-10
         extra = f"http://127.0.0.1:{harness.free_ports(1)[0]}"
         self.start(f"--metrics-addr={extra}")
+        self.client.Put(key=b"/private/key")
+        self.eventually(lambda: "/private/" in page(self.server.url + "/metrics")[1])
         for url in (self.proxy.url, extra):
             for path in ("/health", "/proxy/health"):
                 self.eventually(lambda: page(url + path) == (200, '{"health":"true","reason":""}'))
             self.assertIn("etcd_server_has_leader 1", page(url + "/metrics")[1])
+            self.assertNotRegex(page(url + "/metrics")[1], '/private/|client="')
             self.assertNotIn("etcd_server_has_leader", page(url + "/proxy/metrics")[1])
             self.assertEqual(page(url + "/debug/pprof/")[0], 404)
         profile = self.start_proxy(self.server.url, "--enable-pprof").url + "/debug/pprof/profile?seconds=1"
