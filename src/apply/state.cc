@@ -39,6 +39,11 @@ void ApplyMetrics::observe_range(bool success, env::Duration took) {
       .observe(env::in_seconds(took));
 }
 
+void ApplyMetrics::show(const auth::Store& auth) {
+  metrics.gauge("etcd_debugging_auth_revision", "Revision of the users and roles.")
+      .set(static_cast<double>(auth.revision()));
+}
+
 void ApplyMetrics::show(const membership::Cluster& cluster, MemberId self) {
   const std::string version = cluster.version() ? cluster.version()->major_minor() : "";
   const auto version_gauge = [&](const std::string& which) -> env::Gauge& {
@@ -136,6 +141,7 @@ void State::write(const membership::RecordChanges& records) { write_records(*bac
 
 void State::write(const auth::RecordChanges& records) {
   new_auth_records.clear();  // each later change has its own revision
+  if (!records.empty()) metrics->show(environment.auth);
   write_records(*backend, records);
 }
 

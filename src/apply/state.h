@@ -37,6 +37,7 @@ struct ApplyMetrics {
   void observe_apply(api::Command kind, bool success, env::Duration took);
   void observe_range(bool success, env::Duration took);
   void show(const membership::Cluster& cluster, MemberId self);
+  void show(const auth::Store& auth);
 
   env::Metrics& metrics;
   env::Counter& slow;

@@ -138,6 +138,7 @@ absl::Status StateMachine::load_auth(backend::Backend& backend) {
   auto changes = state_.environment.auth.load(records);
   if (!changes.ok()) return changes.status();
   state_.new_auth_records = *std::move(changes);
+  state_.metrics->show(state_.environment.auth);
   return absl::OkStatus();
 }
 

@@ -163,6 +163,7 @@ class Metrics(unittest.TestCase):
         lease = ctl("lease", "grant", "100").stdout.split()[1]
         ctl("lease", "revoke", lease)
         ctl("compaction", "4", "--physical")
+        ctl("role", "add", "r")
         ctl("defrag")
         ctl("endpoint", "hashkv")
         cls.last = scrape(cls.server.url)
@@ -212,14 +213,15 @@ class Metrics(unittest.TestCase):
         self.assertEqual(grpc("LeaseGrant", service="etcdserverpb.Lease"), 1)
         self.assertEqual(self.grown("grpc_server_handling_seconds_count", grpc_type="unary",
                                     grpc_service="etcdserverpb.KV", grpc_method="Put"), 6)
+        self.assertEqual(self.grown("etcd_debugging_auth_revision"), 1)
         self.assertEqual(self.grown("etcd_mvcc_put_total"), 7)
         self.assertEqual(self.grown("etcd_mvcc_delete_total"), 1)
         self.assertEqual(self.grown("etcd_mvcc_txn_total"), 1)
         self.assertEqual(self.grown("etcd_debugging_lease_granted_total"), 1)
         self.assertEqual(self.grown("etcd_debugging_lease_revoked_total"), 1)
         # 6 puts, a deletion, a txn, a compaction, a lease granted and revoked.
-        self.assertEqual(self.grown("etcd_server_proposals_applied_total"), 11)
-        self.assertEqual(self.grown("etcd_server_proposals_committed_total"), 11)
+        self.assertEqual(self.grown("etcd_server_proposals_applied_total"), 12)
+        self.assertEqual(self.grown("etcd_server_proposals_committed_total"), 12)
         self.assertEqual(self.last.value("etcd_server_proposals_pending"), 0)
         self.assertGreaterEqual(self.grown("etcd_disk_wal_fsync_duration_seconds_count"), 11)
         self.assertEqual(self.grown("etcd_server_request_duration_seconds_count", type="Put", success="true"), 6)
