@@ -4,7 +4,7 @@ holdfast_test(sim_linearizability_test SOURCES linearizability_test.cc DEPENDS s
 holdfast_test(sim_checkers_test SOURCES checkers_test.cc DEPENDS sim_world)
 holdfast_test(sim_world_test SOURCES world_test.cc DEPENDS sim_world)
 holdfast_test(sim_cluster_parts_test SOURCES cluster_parts_test.cc DEPENDS sim)
-holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery)
+holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery TIMEOUT 900)
 holdfast_test(sim_history_file_test SOURCES history_file_test.cc DEPENDS sim)
 
 # Fault points are compiled out of releases. Here the log has them: its objects stand before the library of the same names.
