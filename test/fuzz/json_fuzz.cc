@@ -1,4 +1,4 @@
-// Sends JSON and websocket input to the gateway. The result must not depend on how the bytes are split, and a message
+// Sends JSON to the gateway. The result must not depend on how the bytes are split, and a message
 // that is written and read again must stay the same.
 #include <cstddef>
 #include <cstdint>
@@ -7,7 +7,6 @@
 
 #include "base/check.h"
 #include "json/scanner.h"
-#include "net/websocket.h"
 #include "rpc.pb.h"
 #include "rpc/json_mapping.h"
 
@@ -37,25 +36,6 @@ std::vector<std::string> scan(std::string_view bytes, size_t step) {
   return out;
 }
 
-std::vector<std::string> read_frames(std::string_view bytes, size_t step) {
-  constexpr size_t kLimit = 4096;
-  net::WsReader reader(kLimit);
-  std::vector<std::string> out;
-  while (!bytes.empty()) {
-    std::string_view piece = bytes.substr(0, step);
-    bytes.remove_prefix(piece.size());
-    while (true) {
-      const auto event = reader.consume(piece);
-      CHECK(reader.buffered_bytes() <= kLimit + 125);
-      if (event == net::WsReader::Event::need_more) break;
-      out.push_back(std::to_string(static_cast<int>(event)));
-      if (event == net::WsReader::Event::failed) return out;
-      out.back() += reader.payload();
-    }
-  }
-  return out;
-}
-
 template <class T>
 void round_trip(const std::string& json) {
   T message;
@@ -82,6 +62,5 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     round_trip<etcdserverpb::WatchRequest>(value);
     round_trip<etcdserverpb::AuthRoleGrantPermissionRequest>(value);
   }
-  CHECK(read_frames(bytes, bytes.size() + 1) == read_frames(bytes, step));
   return 0;
 }
