@@ -38,6 +38,7 @@ struct MethodInfo {
   size_t index;  // 0, 1, ... in order of registration; an observer's array index
 };
 
+class CallLife;
 class GrpcStream;
 class LocalCall;
 struct OutMessage;
@@ -144,6 +145,7 @@ class Call {
   void add_trailer(std::string_view key, std::string_view value);
 
  protected:
+  friend class CallLife;
   friend class GrpcStream;
   friend class LocalCall;
   template <class T>
@@ -207,8 +209,7 @@ class UnaryCall final : public Call {
   bool repeat_if_held_back();
 
  private:
-  friend class GrpcStream;
-  friend class LocalCall;
+  friend class CallLife;
   template <class T>
   friend class CallPool;
   void last_reference_gone() override;

@@ -1,12 +1,8 @@
 #include "net/grpc_stream.h"
 
-#include <algorithm>
 #include <utility>
 
-#include "base/check.h"
 #include "base/errors.h"
-#include "net/call_pool.h"
-#include "net/http2_http_stream.h"
 #include "net/http2_session.h"
 
 namespace holdfast::net {
@@ -16,27 +12,15 @@ using absl::StatusCode;
 
 // A paused stream frees a larger input buffer when it closes.
 constexpr size_t kWaitingKept = 4096;
-// Limits for the body of a rejected request: enough for requests made by hand.
-constexpr size_t kRefusedBodyMax = 64 * 1024;
-constexpr env::Duration kRefusedBodyPatience = std::chrono::seconds(1);
-// Limit for the header fields of a connection's open calls. Ten thousand watches with tokens have a tenth of it.
-constexpr size_t kHeadBytesMax = 64 * 1024 * 1024;
 
 absl::Status status(StatusCode code, std::string_view text) { return make_status(code, text); }
 
 }  // namespace
 
-GrpcStream::GrpcStream(Http2Session& session) : session_(session) {}
-GrpcStream::~GrpcStream() = default;
-
 void GrpcStream::begin(int32_t id) {
   id_ = id;
-  head_.begin(session_.grpc_options().max_header_list_bytes);
-  deadline_.reset();
-  method_ = nullptr;
   waiting_.clear();
   single_request_.clear();
-  refusal_ = 0;
   has_single_request_ = input_done_ = half_closed_ = end_delivered_ = paused_ = false;
   answer_ = Answer::none;
   output_deferred_ = finishing_ = above_low_water_ = message_dropped_ = false;
@@ -46,63 +30,16 @@ void GrpcStream::begin(int32_t id) {
   headers_.clear();
   trailers_.clear();
   request_bytes_ = 0;
-  summary_ = {};
 }
 
-void GrpcStream::on_headers_done() {
-  arrived_ = session_.thread().now();
-  if (head_.too_long()) {
-    input_done_ = true;
-    session_.reset_stream(id_, NGHTTP2_FRAME_SIZE_ERROR);  // as grpc-go
-    return;
-  }
-  accounted_head_ = head_.list_bytes();
-  session_.head_bytes_ += accounted_head_;
-  if (session_.head_bytes_ > kHeadBytesMax) {
-    input_done_ = true;
-    session_.reset_stream(id_, NGHTTP2_REFUSED_STREAM);
-    return;
-  }
-  const bool grpc = head_.grpc() && session_.grpc_ != nullptr;
-  const bool http = session_.http_ && session_.requests_ == ListenerOptions::Http2Requests::all;
-  if (!grpc && http) return serve_http();
-  using HostCheck = GrpcRequestHead::HostCheck;
-  const GrpcRequestHead::Judgement judgement =
-      head_.judge(session_.grpc_, http ? HostCheck::no : HostCheck::yes, arrived_);
-  method_ = judgement.method;
-  deadline_ = judgement.deadline;
-  if (judgement.status.ok()) return start_grpc();
-  if (judgement.http_status == 200) return refuse(200, judgement.status);
-  if (http) return serve_http();  // refuse_malformed_grpc()
-  refuse_behind_body(judgement.http_status, judgement.status);
-}
-
-// Rejects a request from a client that doesn't speak gRPC. Some clients (curl 7) lose an answer that arrives while they
-// still send. So the answer waits for the end of the body, within limits on size and time.
-void GrpcStream::refuse_behind_body(int http_status, const absl::Status& status) {
-  status_ = status;
-  refusal_ = http_status;
-  body_allowance_ = kRefusedBodyMax;
-  deadline_timer_ = session_.thread().post_after(kRefusedBodyPatience, [this] {
-    deadline_timer_ = 0;
-    refuse_now();
-  });
-}
-
-void GrpcStream::refuse_now() {
-  if (const int http_status = std::exchange(refusal_, 0)) refuse(http_status, status_);
-}
-
-void GrpcStream::serve_http() {
-  http_ = std::make_unique<Http2HttpStream>(session_, id_);
-  http_->on_head(head_.method(), head_.path(), head_.fields());
-}
-
-void GrpcStream::start_grpc() {
+void GrpcStream::start(const GrpcRequestHead::Judgement& accepted, env::Instant arrived) {
+  method_ = accepted.method;
+  deadline_ = accepted.deadline;
+  arrived_ = arrived;
   reader_.reset(session_.grpc_options().max_receive_message_bytes, head_.encoding());
   compressing_ = head_.encoding() == kGrpcGzip;
   if (deadline_) start_deadline();
-  if (method_->info.kind != MethodKind::unary) start_stream_call();
+  if (method_->info.kind != MethodKind::unary) session_.retire(life_.start_stream(call_start()));
 }
 
 void GrpcStream::start_deadline() {
@@ -112,72 +49,43 @@ void GrpcStream::start_deadline() {
   });
 }
 
-void GrpcStream::drop_input() {
+void GrpcStream::drop_input(const absl::Status& reason) {
+  give_up(reason);
   reader_.reset(0, {});
   account();
 }
 
 void GrpcStream::give_up(const absl::Status& reason) {
-  if (call()) {
+  if (life_.call()) {
     cancel_call(reason, Notify::client);
   } else if (!finishing_) {
     end_answer(reason);
   }
 }
 
-void GrpcStream::set_up_call(Call& call) {
-  call.method_ = &method_->info;
-  call.thread_ = &session_.thread();
-  call.peer_ = session_.connection_.peer();
-  call.deadline_ = deadline_;
-  call.started_at_ = arrived_;
-  std::swap(call.fields_, head_.fields());
-  call.stream_ = this;
-  if (auto* observer = session_.grpc_->observer()) observer->call_started(method_->info);
-}
-
-void GrpcStream::start_stream_call() {
-  stream_call_ = StreamCallRef(CallPool<StreamCall>::take());
-  StreamCallRef handle = stream_call_;
-  set_up_call(*handle);
-  auto session = method_->stream(handle);
-  if (handle->done()) {
-    if (session) session_.retired_sessions_.push_back(std::move(session));
-    return;
-  }
-  CHECK(session != nullptr, "{}: no session and no answer", method_->info.path);
-  stream_session_ = std::move(session);
+CallLife::Start GrpcStream::call_start() {
+  return {*this,    *method_,      session_.grpc()->observer(), session_.thread(), session_.peer(), deadline_,
+          arrived_, head_.fields()};
 }
 
 void GrpcStream::start_unary_call() {
-  unary_ = CallPool<UnaryCall>::take();
-  if (has_single_request_) {
-    unary_->request_.swap(single_request_);
+  life_.start_unary(call_start(), [this](std::string& request) {
+    if (!has_single_request_) return reader_.take_message(request);
+    request.swap(single_request_);
     single_request_.clear();
-  } else {
-    reader_.take_message(unary_->request_);
-  }
-  request_bytes_ = unary_->request_.size();
+  });
+  request_bytes_ = life_.unary()->request().size();
   input_done_ = true;
-  set_up_call(*unary_);
-  summary_.messages_received = 1;
-  summary_.bytes_received = request_bytes_;
-  if (auto* observer = session_.grpc_->observer())
-    observer->message_received(method_->info, request_bytes_);
   account();
-  if (session_.delayed_.holds_back()) hold_back();
-  method_->unary(UnaryCallRef(unary_));
+  if (session_.delayed().holds_back()) hold_back();
+  method_->unary(UnaryCallRef(life_.unary()));
 }
 
 void GrpcStream::start_delayed() {
-  if (http_) {
-    http_->start_request();
-  } else if (!finishing_) {  // the deadline hasn't passed
-    start_unary_call();
-  }
+  if (!finishing_) start_unary_call();  // unless the deadline has passed
 }
 
-void GrpcStream::repeat_later() { session_.delayed_.repeat(id_, UnaryCallRef(unary_)); }
+void GrpcStream::repeat_later() { session_.delayed().repeat(id_, UnaryCallRef(life_.unary())); }
 
 void GrpcStream::repeat(const UnaryCallRef& call, Attempt attempt) {
   attempt_ = attempt;
@@ -186,28 +94,24 @@ void GrpcStream::repeat(const UnaryCallRef& call, Attempt attempt) {
 }
 
 void GrpcStream::end_attempt() {
-  if (std::exchange(attempt_, Attempt::first) != Attempt::first) session_.delayed_.repeated_call_ended();
+  if (std::exchange(attempt_, Attempt::first) != Attempt::first) session_.delayed().repeated_call_ended();
 }
 
 void GrpcStream::hold_back() {
-  if (unary_ != nullptr && attempt_ == Attempt::first) unary_->held_back_.store(true, std::memory_order_relaxed);
+  if (life_.unary() != nullptr && attempt_ == Attempt::first)
+    life_.unary()->held_back_.store(true, std::memory_order_relaxed);
 }
 
-void GrpcStream::on_data(std::string_view bytes) {
-  if (http_) {
-    http_->on_data(bytes);
-  } else if (refusal_ != 0) {
-    body_allowance_ -= std::min(body_allowance_, bytes.size());
-    if (body_allowance_ == 0) refuse_now();
-  } else if (input_done_ || method_ == nullptr) {
-    return;
-  } else if (holds_window()) {
+size_t GrpcStream::on_data(std::string_view bytes) {
+  if (input_done_) return 0;
+  const size_t waiting = waiting_.size();
+  if (holds_window()) {
     waiting_.append(bytes);
-    account();
   } else {
     feed(bytes);
-    account();
   }
+  account();
+  return waiting_.size() - waiting;
 }
 
 void GrpcStream::feed(std::string_view bytes) {
@@ -228,10 +132,10 @@ void GrpcStream::feed(std::string_view bytes) {
 
 void GrpcStream::deliver_message() {
   if (method_->info.kind == MethodKind::unary) {
-    if (!session_.delayed_.must_wait()) return start_unary_call();
+    if (!session_.delayed().must_wait()) return start_unary_call();
     reader_.take_message(single_request_);
     has_single_request_ = input_done_ = true;
-    session_.delayed_.start_later(id_);
+    session_.delayed().start_later(id_);
     return;
   }
   if (method_->info.kind == MethodKind::server_stream) {
@@ -248,24 +152,14 @@ void GrpcStream::deliver_message() {
     reader_.take_message(single_request_);
     return;
   }
-  std::string_view message = reader_.message();
-  ++summary_.messages_received;
-  summary_.bytes_received += message.size();
-  if (auto* observer = session_.grpc_->observer())
-    observer->message_received(method_->info, message.size());
-  stream_session_->on_message(message);
+  life_.deliver(reader_.message());
 }
 
 void GrpcStream::on_end_of_input() {
   half_closed_ = true;
-  if (http_) {
-    http_->on_end();
-  } else if (refusal_ != 0) {
-    refuse_now();
-  } else if (!input_done_ && method_ != nullptr && !holds_window()) {
-    deliver_end();
-    account();
-  }
+  if (input_done_ || holds_window()) return;
+  deliver_end();
+  account();
 }
 
 void GrpcStream::deliver_end() {
@@ -285,22 +179,15 @@ void GrpcStream::deliver_end() {
                 Notify::client);
     return;
   }
-  if (method_->info.kind == MethodKind::server_stream) {
-    std::string request = std::move(single_request_);
-    ++summary_.messages_received;
-    summary_.bytes_received += request.size();
-    if (auto* observer = session_.grpc_->observer())
-      observer->message_received(method_->info, request.size());
-    stream_session_->on_message(request);
-  }
-  if (stream_session_) stream_session_->on_half_close();
+  if (method_->info.kind == MethodKind::server_stream) life_.deliver(std::exchange(single_request_, {}));
+  if (life_.session()) life_.session()->on_half_close();
 }
 
 void GrpcStream::pause() { paused_ = true; }
 
 void GrpcStream::resume() {
   if (!std::exchange(paused_, false)) return;
-  session_.thread().post([call = stream_call_] {
+  session_.thread().post([call = life_.stream()] {
     if (GrpcStream* stream = of(call)) stream->deliver_waiting();
   });
 }
@@ -317,11 +204,7 @@ void GrpcStream::deliver_waiting() {
 }
 
 void GrpcStream::on_closed() {
-  if (http_) {
-    http_->on_closed();
-    http_.reset();
-  }
-  if (call()) cancel_call(status(StatusCode::kCancelled, "context canceled"), Notify::none);
+  if (life_.call()) cancel_call(status(StatusCode::kCancelled, "context canceled"), Notify::none);
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
   input_done_ = true;
   outbox_.close();
@@ -330,57 +213,22 @@ void GrpcStream::on_closed() {
   single_request_ = {};
   request_bytes_ = 0;
   reader_.reset(0, {});
-  session_.head_bytes_ -= std::exchange(accounted_head_, 0);
-  head_.trim();
   account();
 }
 
 void GrpcStream::cancel_call(const absl::Status& reason, Notify notify) {
-  if (unary_ != nullptr) {
-    UnaryCall* call = unary_;
-    bool held = call->try_retain();
-    call->cancel_reason_ = reason;
-    call->cancelled_.store(true, std::memory_order_release);
-    Task hook = std::exchange(call->cancel_hook_, {});
-    end_call(*call, reason.code());
-    if (held && hook) hook();
-    if (held) call->release();
-  } else {
-    StreamCallRef call = stream_call_;
-    call->cancel_reason_ = reason;
-    call->cancelled_.store(true, std::memory_order_release);
-    Task hook = std::exchange(call->cancel_hook_, {});
-    StreamSession* session = stream_session_.get();
-    end_call(*call, reason.code());
-    if (hook) hook();
-    if (session) session->on_cancel(reason);
-  }
+  life_.cancel(reason, [&] { end_call(reason.code()); });
   if (notify == Notify::client) end_answer(reason);
 }
 
-// Detaches the handler from the call, and reports the call to the observer.
-void GrpcStream::end_call(Call& call, absl::StatusCode code) {
-  call.done_ = true;
-  call.stream_ = nullptr;
-  call.cancel_hook_ = Task();
-  headers_.swap(call.headers_);
-  trailers_.swap(call.trailers_);
+void GrpcStream::end_call(absl::StatusCode code) {
+  Call& ended = *life_.call();
+  headers_.swap(ended.headers_);
+  trailers_.swap(ended.trailers_);
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
   input_done_ = true;
   end_attempt();
-  if (auto* observer = session_.grpc_->observer()) {
-    summary_.code = code;
-    summary_.duration = session_.thread().now() - arrived_;
-    observer->call_handled(call, summary_);
-  }
-  retire_session();
-  unary_ = nullptr;
-  stream_call_ = StreamCallRef();
-}
-
-// The session's methods may be on the call stack, so it is destroyed later.
-void GrpcStream::retire_session() {
-  if (stream_session_) session_.retired_sessions_.push_back(std::move(stream_session_));
+  session_.retire(life_.end(code));
 }
 
 }  // namespace holdfast::net

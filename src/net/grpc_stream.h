@@ -1,5 +1,5 @@
-// Serves one HTTP/2 request on the server: collects its headers, decides whether it is a gRPC call, splits the body
-// into messages, and passes the answer to nghttp2. Objects are reused for later streams of the same connection.
+// GrpcStream carries one gRPC call over an HTTP/2 stream: it splits the body into messages, and passes the answer to
+// nghttp2. Objects are reused for later streams of the same connection.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -12,27 +12,28 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "net/call_life.h"
 #include "net/grpc_call.h"
 #include "net/grpc_outbox.h"
 #include "net/grpc_request_head.h"
 #include "net/grpc_server.h"
 #include "net/grpc_wire.h"
+#include "net/http2_session.h"
 
 namespace holdfast::net {
 
-class Http2Session;
-class Http2HttpStream;
-
 class GrpcStream final : public CallCarrier {
  public:
-  explicit GrpcStream(Http2Session& session);
-  ~GrpcStream();
+  // `head` has the headers of the current request, and must outlive this object.
+  GrpcStream(Http2Session& session, GrpcRequestHead& head) : session_(session), head_(head) {}
 
-  // Called by the session, in this order.
+  // Called by Http2Stream, in this order. begin() is followed by either start() or refuse().
   void begin(int32_t id);
-  void on_header(std::string_view name, std::string_view value) { head_.add(name, value); }
-  void on_headers_done();
-  void on_data(std::string_view bytes);
+  void start(const GrpcRequestHead::Judgement& accepted, env::Instant arrived);
+  // Sends an answer that consists of one HEADERS frame ("trailers-only").
+  void refuse(int http_status, const absl::Status& status);
+  // Returns how many of the bytes aren't delivered yet. They must not be returned to the stream's window.
+  size_t on_data(std::string_view bytes);
   void on_end_of_input();
   // nghttp2 has closed the stream, or the connection is closed. The object may be reused afterwards.
   void on_closed();
@@ -57,22 +58,14 @@ class GrpcStream final : public CallCarrier {
   void repeat(const UnaryCallRef& call, Attempt attempt);
   void hold_back();
 
-  // Frees the memory of an incomplete message. Must be called after give_up().
-  void drop_input();
-
-  int32_t id() const { return id_; }
-  size_t index_in_session = 0;
-  // True while received DATA must not be returned to the stream's window, because it isn't delivered yet.
-  bool holds_window() const { return paused_ || !waiting_.empty(); }
+  // Ends the call with an error, and frees the memory of an incomplete message.
+  void drop_input(const absl::Status& reason);
 
  private:
-  friend class Http2Session;
   enum class Answer : uint8_t { none, headers_sent, ended };
-  void start_grpc();
-  void serve_http();
-  void start_stream_call();
+  bool holds_window() const { return paused_ || !waiting_.empty(); }
+  CallLife::Start call_start();
   void start_unary_call();
-  void set_up_call(Call& call);
   void start_deadline();
   // Ends the request from the server's side, whether or not a call has started.
   void give_up(const absl::Status& reason);
@@ -84,11 +77,7 @@ class GrpcStream final : public CallCarrier {
   // client.
   enum class Notify : uint8_t { client, none };
   void cancel_call(const absl::Status& status, Notify notify);
-  void end_call(Call& call, absl::StatusCode code);
-  void retire_session();
-  void refuse(int http_status, const absl::Status& status);
-  void refuse_behind_body(int http_status, const absl::Status& status);
-  void refuse_now();
+  void end_call(absl::StatusCode code);
   void end_answer(const absl::Status& status);
   void submit_headers();
   void submit_trailers();
@@ -98,15 +87,12 @@ class GrpcStream final : public CallCarrier {
   void resume_output();
   void account();
   // For posted tasks: returns the stream that still carries this call, or null.
-  static GrpcStream* of(const StreamCallRef& call) {
-    return static_cast<GrpcStream*>(call->stream_);
-  }
-  Call* call() { return unary_ ? static_cast<Call*>(unary_) : stream_call_.get(); }
+  static GrpcStream* of(const StreamCallRef& call) { return static_cast<GrpcStream*>(call->stream_); }
 
   Http2Session& session_;
   int32_t id_ = 0;
   // Request.
-  GrpcRequestHead head_;
+  GrpcRequestHead& head_;
   env::Instant arrived_;
   std::optional<env::Instant> deadline_;
   env::TimerId deadline_timer_ = 0;
@@ -115,17 +101,11 @@ class GrpcStream final : public CallCarrier {
   std::string waiting_;         // body bytes that arrived while paused; at most a stream window
   std::string single_request_;  // of a server_stream method, until the half-close; of a unary method that is delayed
   bool has_single_request_ = false;
-  int refusal_ = 0;             // HTTP status to refuse with (and status_), once the body has arrived
-  size_t body_allowance_ = 0;   // how many bytes of it may still arrive
   bool input_done_ = false;     // further input is dropped
   bool half_closed_ = false;    // by the client
   bool end_delivered_ = false;
   bool paused_ = false;
-  // The call. Unary calls are kept alive by their handles only, stream calls by this reference too.
-  UnaryCall* unary_ = nullptr;
-  StreamCallRef stream_call_;
-  std::unique_ptr<StreamSession> stream_session_;
-  std::unique_ptr<Http2HttpStream> http_;
+  CallLife life_;
   // Answer.
   Answer answer_ = Answer::none;
   bool output_deferred_ = false;  // nghttp2 waits for resume_output()
@@ -139,9 +119,8 @@ class GrpcStream final : public CallCarrier {
   absl::Status status_;
   std::vector<Call::ExtraField> headers_, trailers_;
   // Bytes that this stream has added to the session's counters.
-  size_t accounted_incomplete_ = 0, accounted_complete_ = 0, accounted_out_ = 0, accounted_head_ = 0;
+  HeldBytes accounted_;
   size_t request_bytes_ = 0;
-  CallSummary summary_{};
 };
 
 }  // namespace holdfast::net

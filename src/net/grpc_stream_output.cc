@@ -32,15 +32,13 @@ void GrpcStream::finish_unary(OutMessage message) {
                             fmt::format("grpc: trying to send message larger than max ({} vs. {})", size, limit)));
     return;
   }
-  if (attempt_ == Attempt::small_answer && size > Http2DelayedCalls::kSmallAnswer && session_.delayed_.holds_back()) {
+  if (attempt_ == Attempt::small_answer && size > Http2DelayedCalls::kSmallAnswer && session_.delayed().holds_back()) {
     end_attempt();
-    return session_.delayed_.repeat_large(id_, UnaryCallRef(unary_));
+    return session_.delayed().repeat_large(id_, UnaryCallRef(life_.unary()));
   }
   if (session_.has_unread_limit_exceeded()) return finish_call(too_much_unread());
-  summary_.messages_sent = 1;
-  summary_.bytes_sent = size;
-  if (auto* observer = session_.grpc_->observer()) observer->message_sent(method_->info, size);
-  end_call(*unary_, absl::StatusCode::kOk);
+  life_.count_sent(size);
+  end_call(absl::StatusCode::kOk);
   push(std::move(message));
   finishing_ = true;
   submit_headers();
@@ -48,7 +46,7 @@ void GrpcStream::finish_unary(OutMessage message) {
 }
 
 void GrpcStream::finish_call(const absl::Status& status) {
-  end_call(*call(), status.code());
+  end_call(status.code());
   finishing_ = true;
   status_ = status;
   if (answer_ == Answer::none && outbox_.bytes() == 0 && headers_.empty()) {
@@ -72,7 +70,7 @@ void GrpcStream::end_answer(const absl::Status& status) {
   if (answer_ == Answer::ended) return;
   finishing_ = true;
   status_ = status;
-  if (nghttp2_session_get_stream_remote_window_size(session_.session_, id_) <= 0) {
+  if (nghttp2_session_get_stream_remote_window_size(session_.nghttp2(), id_) <= 0) {
     session_.reset_stream(id_, NGHTTP2_CANCEL);  // trailers would wait behind DATA, which has no window
   } else {
     resume_output();
@@ -82,17 +80,14 @@ void GrpcStream::end_answer(const absl::Status& status) {
 // The handler is on the call stack, so the call is cancelled later.
 void GrpcStream::drop_message() {
   if (std::exchange(message_dropped_, true)) return;
-  session_.thread().post([call = stream_call_] {
+  session_.thread().post([call = life_.stream()] {
     if (GrpcStream* stream = of(call)) stream->cancel_call(too_much_unread(), Notify::client);
   });
 }
 
 void GrpcStream::write_message(OutMessage message) {
   if (message_dropped_ || session_.has_unread_limit_exceeded()) return drop_message();
-  size_t size = message.size();
-  ++summary_.messages_sent;
-  summary_.bytes_sent += size;
-  if (auto* observer = session_.grpc_->observer()) observer->message_sent(method_->info, size);
+  life_.count_sent(message.size());
   push(std::move(message));
   if (answer_ == Answer::none) {
     send_headers();
@@ -104,7 +99,7 @@ void GrpcStream::write_message(OutMessage message) {
 
 void GrpcStream::send_headers() {
   if (answer_ != Answer::none) return;
-  headers_.swap(stream_call_->headers_);
+  headers_.swap(life_.stream()->headers_);
   submit_headers();
 }
 
@@ -112,13 +107,13 @@ void GrpcStream::push(OutMessage message) {
   if (compressing_ && message.size() != 0 && message.size() <= kCompressedMax)
     message = {gzip(message.head.append(message.tail.view())), {}, true};
   outbox_.push(std::move(message));
-  if (stream_call_) stream_call_->outbox_bytes_ = outbox_.bytes();
+  if (life_.stream()) life_.stream()->outbox_bytes_ = outbox_.bytes();
   if (outbox_.bytes() > session_.grpc_options().outbox_low_water_bytes) above_low_water_ = true;
 }
 
 void GrpcStream::resume_output() {
   session_.flush_soon();
-  if (std::exchange(output_deferred_, false)) nghttp2_session_resume_data(session_.session_, id_);
+  if (std::exchange(output_deferred_, false)) nghttp2_session_resume_data(session_.nghttp2(), id_);
 }
 
 void GrpcStream::submit_headers() {
@@ -137,11 +132,10 @@ void GrpcStream::submit_headers() {
                               nghttp2_data_source* source,
                               void*) -> ssize_t { return static_cast<GrpcStream*>(source->ptr)->produce(max, flags); };
   answer_ = Answer::headers_sent;
-  nghttp2_submit_response(session_.session_, id_, fields.data(), fields.size(), &provider);
+  nghttp2_submit_response(session_.nghttp2(), id_, fields.data(), fields.size(), &provider);
   session_.flush_soon();
 }
 
-// Sends an answer that consists of one HEADERS frame ("trailers-only").
 void GrpcStream::refuse(int http_status, const absl::Status& status) {
   FieldList fields;
   std::string text = http_status == 200 ? std::string() : std::to_string(http_status);
@@ -152,7 +146,7 @@ void GrpcStream::refuse(int http_status, const absl::Status& status) {
   answer_ = Answer::ended;
   input_done_ = finishing_ = true;
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
-  nghttp2_submit_response(session_.session_, id_, fields.data(), fields.size(), nullptr);
+  nghttp2_submit_response(session_.nghttp2(), id_, fields.data(), fields.size(), nullptr);
   session_.flush_soon();
 }
 
@@ -161,7 +155,7 @@ void GrpcStream::submit_trailers() {
   fields.add_status(status_, FieldList::Message::unless_ok);
   for (const auto& field : trailers_) fields.add(field.name, field.value);
   answer_ = Answer::ended;
-  nghttp2_submit_trailer(session_.session_, id_, fields.data(), fields.size());
+  nghttp2_submit_trailer(session_.nghttp2(), id_, fields.data(), fields.size());
 }
 
 ssize_t GrpcStream::produce(size_t max, uint32_t* flags) {
@@ -193,28 +187,22 @@ void GrpcStream::write_frame(const uint8_t* frame_header, size_t size, std::stri
   outbox_.take(size, out);
   if (trailers_behind_data_) append_ok_trailers(out, frame_header);
   account();
-  if (!stream_call_) return;
-  stream_call_->outbox_bytes_ = outbox_.bytes();
+  if (!life_.stream()) return;
+  life_.stream()->outbox_bytes_ = outbox_.bytes();
   if (above_low_water_ && outbox_.bytes() <= session_.grpc_options().outbox_low_water_bytes) {
     above_low_water_ = false;
     // Posted because the session may write or finish, while nghttp2 is sending.
-    session_.thread().post([call = stream_call_] {
+    session_.thread().post([call = life_.stream()] {
       GrpcStream* stream = of(call);
-      if (stream && stream->stream_session_) stream->stream_session_->on_drained();
+      if (stream && stream->life_.session()) stream->life_.session()->on_drained();
     });
   }
 }
 
 void GrpcStream::account() {
-  size_t incomplete = reader_.buffered_bytes();
-  size_t complete = waiting_.size() + single_request_.size() + request_bytes_;
-  session_.incomplete_bytes_ += incomplete - accounted_incomplete_;
-  session_.complete_bytes_ += complete - accounted_complete_;
-  session_.outgoing_bytes_ += outbox_.bytes() - accounted_out_;
-  accounted_incomplete_ = incomplete;
-  accounted_complete_ = complete;
-  accounted_out_ = outbox_.bytes();
-  if (session_.outgoing_bytes_ > Http2DelayedCalls::kUnreadMin) session_.delayed_.answer_queued();
+  session_.account(accounted_, {.incomplete = reader_.buffered_bytes(),
+                                .complete = waiting_.size() + single_request_.size() + request_bytes_,
+                                .outgoing = outbox_.bytes()});
 }
 
 }  // namespace holdfast::net

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "net/http2_session.h"
+#include "net/http2_stream.h"
 
 namespace holdfast::net {
 namespace {
@@ -16,7 +17,7 @@ constexpr size_t kRepeatingMax = 8;
 }  // namespace
 
 bool Http2DelayedCalls::has_too_much_unread() const {
-  const size_t unread = session_.outgoing_bytes_;
+  const size_t unread = session_.held_.outgoing;
   return unread > kUnreadMin && (unread > kUnreadMax || session_.connection_.memory().scarce());
 }
 
@@ -40,11 +41,11 @@ void Http2DelayedCalls::repeated_call_ended() {
 void Http2DelayedCalls::answer_queued() {
   if (holding_back_ || !has_too_much_unread()) return;
   holding_back_ = true;
-  for (GrpcStream* stream : session_.streams_) stream->hold_back();
+  for (Http2Stream* stream : session_.streams_) stream->grpc().hold_back();
 }
 
 void Http2DelayedCalls::output_written() {
-  if (!holding_back_ || session_.outgoing_bytes_ > kUnreadMax / 2 || has_too_much_unread()) return;
+  if (!holding_back_ || session_.held_.outgoing > kUnreadMax / 2 || has_too_much_unread()) return;
   holding_back_ = false;
   if (!large_reads_.empty()) run_soon();
 }
@@ -85,13 +86,14 @@ bool Http2DelayedCalls::run_one() {
   }
   const Delayed next = std::move(queue->front());
   queue->pop_front();
-  GrpcStream* stream = session_.stream(next.stream);
+  Http2Stream* stream = session_.stream(next.stream);
   if (stream == nullptr) return true;  // the client has cancelled the call
   if (!next.call) {
     stream->start_delayed();
   } else if (!next.call->done()) {
     ++repeating_;
-    stream->repeat(next.call, queue == &reads_ ? GrpcStream::Attempt::small_answer : GrpcStream::Attempt::any_answer);
+    stream->grpc().repeat(next.call,
+                          queue == &reads_ ? GrpcStream::Attempt::small_answer : GrpcStream::Attempt::any_answer);
   }
   return true;
 }

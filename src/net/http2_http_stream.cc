@@ -31,12 +31,12 @@ void Http2HttpStream::on_head(std::string_view method, std::string_view target,
     request.fields.emplace_back(name == ":authority" ? "host" : name, fields.value(i));
   }
   head_request_ = method == "HEAD";
-  request_ = open_exchange(std::move(request), session_.connection_.peer(), session_.thread());
+  request_ = open_exchange(std::move(request), session_.peer(), session_.thread());
 }
 
 void Http2HttpStream::begin_body() {
   if (std::exchange(body_begun_, true)) return;
-  sink_ = session_.http_->receive(request_);
+  sink_ = session_.http()->receive(request_);
   if (sink_) request_ = HttpExchangeRef();
 }
 
@@ -49,7 +49,7 @@ void Http2HttpStream::on_data(std::string_view bytes) {
   } else if (sink_) {
     sink_->on_piece(bytes);
   } else if (request_ && has_exchange()) {
-    if (request_body().size() + bytes.size() > session_.http_options_.max_body_bytes)
+    if (request_body().size() + bytes.size() > session_.http_options().max_body_bytes)
       return refuse(413, "Request Entity Too Large");
     request_body().append(bytes);
   }
@@ -67,23 +67,19 @@ void Http2HttpStream::refuse(int status, std::string_view text) {
 void Http2HttpStream::start_request() {
   if (!request_) return;
   running_ = true;
-  session_.delayed_.request_started();
-  session_.http_->handle(std::move(request_));
+  session_.delayed().request_started();
+  session_.http()->handle(std::move(request_));
 }
 
 void Http2HttpStream::answered() {
-  if (std::exchange(running_, false)) session_.delayed_.request_answered();
+  if (std::exchange(running_, false)) session_.delayed().request_answered();
 }
 
 void Http2HttpStream::account() {
   const size_t body = has_exchange() ? request_body().size() + held_by_handler() : 0;
-  const size_t incomplete = waiting_.size() + (body_complete_ ? 0 : body);
-  const size_t complete = body_complete_ ? body : 0;
-  const size_t out = output_.size() - output_offset_;
-  session_.incomplete_bytes_ += incomplete - std::exchange(accounted_incomplete_, incomplete);
-  session_.complete_bytes_ += complete - std::exchange(accounted_complete_, complete);
-  session_.outgoing_bytes_ += out - std::exchange(accounted_out_, out);
-  if (session_.outgoing_bytes_ > Http2DelayedCalls::kUnreadMin) session_.delayed_.answer_queued();
+  session_.account(accounted_, {.incomplete = waiting_.size() + (body_complete_ ? 0 : body),
+                                .complete = body_complete_ ? body : 0,
+                                .outgoing = output_.size() - output_offset_});
 }
 
 void Http2HttpStream::on_end() {
@@ -96,7 +92,7 @@ void Http2HttpStream::on_end() {
   } else if (request_) {
     body_complete_ = true;
     account();
-    if (session_.delayed_.request_must_wait()) return session_.delayed_.start_request_later(id_);
+    if (session_.delayed().request_must_wait()) return session_.delayed().start_request_later(id_);
     start_request();
   }
 }
@@ -172,8 +168,7 @@ void Http2HttpStream::submit(int status, const HttpFields& fields, bool with_bod
                               nghttp2_data_source* source, void*) -> ssize_t {
     return static_cast<Http2HttpStream*>(source->ptr)->produce(to, max, flags);
   };
-  nghttp2_submit_response(session_.session_, id_, list.data(), list.size(),
-                          with_body ? &provider : nullptr);
+  nghttp2_submit_response(session_.nghttp2(), id_, list.data(), list.size(), with_body ? &provider : nullptr);
   session_.flush_soon();
 }
 
@@ -203,7 +198,7 @@ void Http2HttpStream::end() {
 void Http2HttpStream::abandon() { session_.reset_stream(id_, NGHTTP2_INTERNAL_ERROR); }
 
 void Http2HttpStream::resume_output() {
-  if (std::exchange(output_deferred_, false)) nghttp2_session_resume_data(session_.session_, id_);
+  if (std::exchange(output_deferred_, false)) nghttp2_session_resume_data(session_.nghttp2(), id_);
   session_.flush_soon();
 }
 

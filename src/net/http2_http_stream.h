@@ -8,10 +8,9 @@
 #include <string_view>
 
 #include "net/http.h"
+#include "net/http2_session.h"
 
 namespace holdfast::net {
-
-class Http2Session;
 
 class Http2HttpStream final : public HttpStream {
  public:
@@ -64,7 +63,7 @@ class Http2HttpStream final : public HttpStream {
   bool ended_ = false;
   bool body_complete_ = false;
   bool running_ = false;  // the handler has the request and hasn't answered
-  size_t accounted_incomplete_ = 0, accounted_complete_ = 0, accounted_out_ = 0;
+  HeldBytes accounted_;
   std::shared_ptr<Http2HttpStream*> self_ = std::make_shared<Http2HttpStream*>(this);  // shared with posted tasks
 };
 

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
-#include "net/http2_http_stream.h"
+#include "net/http2_stream.h"
 
 namespace holdfast::net {
 namespace {
@@ -77,7 +77,7 @@ struct Http2Session::Callbacks {
   }
   static int header(nghttp2_session*, const nghttp2_frame*, const uint8_t* name,
                     size_t name_size, const uint8_t* value, size_t value_size, uint8_t, void* user) {
-    if (GrpcStream* stream = self(user).pending_stream_)
+    if (Http2Stream* stream = self(user).pending_stream_)
       stream->on_header(view(name, name_size), view(value, value_size));
     return 0;
   }
@@ -90,7 +90,7 @@ struct Http2Session::Callbacks {
     return self(user).on_body(id, view(data, size));
   }
   static int stream_closed(nghttp2_session*, int32_t id, uint32_t, void* user) {
-    if (GrpcStream* stream = self(user).stream(id)) self(user).stream_closed(*stream);
+    if (Http2Stream* stream = self(user).stream(id)) self(user).stream_closed(*stream);
     return 0;
   }
   static int frame_sent(nghttp2_session*, const nghttp2_frame* frame, void* user) {
@@ -131,7 +131,7 @@ Http2Session::Http2Session(const Wiring& wiring)
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
   // Old Go clients send a whole URL as :authority ("http://127.0.0.1:2379"). nghttp2's check rejects that with a stream
-  // error; grpc-go accepts it. GrpcStream checks the relevant fields: content type, method, path.
+  // error; grpc-go accepts it. Http2Stream checks the relevant fields: content type, method, path.
   nghttp2_option_set_no_http_messaging(option, 1);
   nghttp2_option_set_max_outbound_ack(option, kAcksWaitingMax);
   nghttp2_option_set_max_settings(option, kSettingsPerFrameMax);
@@ -206,10 +206,10 @@ bool Http2Session::finished() const {
   return !nghttp2_session_want_read(session_) && !nghttp2_session_want_write(session_);
 }
 
-GrpcStream& Http2Session::open_stream(int32_t id) {
-  std::unique_ptr<GrpcStream> stream;
+Http2Stream& Http2Session::open_stream(int32_t id) {
+  std::unique_ptr<Http2Stream> stream;
   if (spare_.empty()) {
-    stream = std::make_unique<GrpcStream>(*this);
+    stream = std::make_unique<Http2Stream>(*this);
   } else {
     stream = std::move(spare_.back());
     spare_.pop_back();
@@ -221,13 +221,13 @@ GrpcStream& Http2Session::open_stream(int32_t id) {
   return *streams_.back();
 }
 
-void Http2Session::stream_closed(GrpcStream& stream) {
+void Http2Session::stream_closed(Http2Stream& stream) {
   nghttp2_session_set_stream_user_data(session_, stream.id(), nullptr);
   size_t index = stream.index_in_session;
   streams_[index] = streams_.back();
   streams_[index]->index_in_session = index;
   streams_.pop_back();
-  std::unique_ptr<GrpcStream> owned(&stream);
+  std::unique_ptr<Http2Stream> owned(&stream);
   if (pending_stream_ == &stream) pending_stream_ = nullptr;
   stream.on_closed();
   give_connection_window();
@@ -238,14 +238,14 @@ void Http2Session::on_frame(const nghttp2_frame& frame) {
   switch (frame.hd.type) {
     case NGHTTP2_HEADERS: {
       headers_pending_ = false;
-      GrpcStream* stream = this->stream(frame.hd.stream_id);
+      Http2Stream* stream = this->stream(frame.hd.stream_id);
       if (stream == nullptr) return;
       if (frame.headers.cat == NGHTTP2_HCAT_REQUEST) stream->on_headers_done();
       if (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) stream->on_end_of_input();
       return;
     }
     case NGHTTP2_DATA: {
-      GrpcStream* stream = this->stream(frame.hd.stream_id);
+      Http2Stream* stream = this->stream(frame.hd.stream_id);
       if (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) {
         if (stream) stream->on_end_of_input();
       } else if (frame.hd.length == 0) {
@@ -267,23 +267,13 @@ void Http2Session::count_empty_frame() {
 
 int Http2Session::on_body(int32_t id, std::string_view bytes) {
   connection_window_owed_ += bytes.size();
-  GrpcStream* stream = this->stream(id);
+  Http2Stream* stream = this->stream(id);
   size_t withheld = 0;
   if (stream != nullptr) {
-    size_t before = stream->waiting_.size();
-    stream->on_data(bytes);
-    withheld = stream->waiting_.size() - before;
-    if (stream->http_) withheld = stream->http_->take_withheld();
-    size_t limit = std::max(kIncompleteBytesMax,
-                            kIncompleteMessages * grpc_options().max_receive_message_bytes);
-    if (incomplete_bytes_ > limit && stream->http_) {
-      stream->http_->refuse(503, "Service Unavailable");
-    } else if (incomplete_bytes_ > limit) {
-      stream->give_up(
-          make_status(absl::StatusCode::kResourceExhausted,
-                      "grpc: too many unfinished messages on one connection"));
+    withheld = stream->on_data(bytes);
+    if (held_.incomplete > kIncompleteBytesMax &&
+        held_.incomplete > kIncompleteMessages * grpc_options().max_receive_message_bytes)
       stream->drop_input();
-    }
   }
   if (bytes.size() > withheld)
     nghttp2_session_consume_stream(session_, id, bytes.size() - withheld);
@@ -297,7 +287,7 @@ void Http2Session::give_window(int32_t id, size_t size) {
 }
 
 void Http2Session::give_connection_window() {
-  if (connection_window_owed_ == 0 || complete_bytes_ > kCompleteBytesMax) return;
+  if (connection_window_owed_ == 0 || held_.complete > kCompleteBytesMax) return;
   nghttp2_session_consume_connection(session_, std::exchange(connection_window_owed_, 0));
 }
 
@@ -436,11 +426,10 @@ void Http2Session::publish_counters() {
     published = now;
   };
   publish(counters.calls_open, published_calls_, static_cast<int64_t>(streams_.size()));
-  publish(counters.request_bytes_held, published_in_,
-          static_cast<int64_t>(incomplete_bytes_ + complete_bytes_));
-  publish(counters.response_bytes_held, published_out_, static_cast<int64_t>(outgoing_bytes_));
-  connection_.set_protocol_memory(incomplete_bytes_ + complete_bytes_ + head_bytes_ + streams_.size() * kStreamBytes,
-                                  outgoing_bytes_);
+  publish(counters.request_bytes_held, published_in_, static_cast<int64_t>(held_.incomplete + held_.complete));
+  publish(counters.response_bytes_held, published_out_, static_cast<int64_t>(held_.outgoing));
+  connection_.set_protocol_memory(held_.incomplete + held_.complete + head_bytes_ + streams_.size() * kStreamBytes,
+                                  held_.outgoing);
 }
 
 void Http2Session::on_closed() {

@@ -14,12 +14,20 @@
 #include "net/call_pool.h"
 #include "net/connection.h"
 #include "net/grpc_server.h"
-#include "net/grpc_stream.h"
 #include "net/http.h"
 #include "net/http2_delayed_calls.h"
 #include "net/listener.h"
 
 namespace holdfast::net {
+
+class Http2Stream;
+
+// The memory that a stream occupies, or all streams of a connection.
+struct HeldBytes {
+  size_t incomplete = 0;  // parts of requests
+  size_t complete = 0;    // requests of open calls
+  size_t outgoing = 0;    // unread answers
+};
 
 // A token bucket that limits how often a client may do something.
 class RateLimit {
@@ -52,27 +60,50 @@ class Http2Session final : public Protocol {
   void drain() override;
   void on_closed() override;
 
+  // For the connection's streams.
+  IoThread& thread() { return connection_.thread(); }
+  const std::shared_ptr<const PeerInfo>& peer() const { return connection_.peer(); }  // shared with the calls
+  nghttp2_session* nghttp2() { return session_; }
+  const GrpcServer* grpc() const { return grpc_; }
+  const GrpcOptions& grpc_options() const;
+  bool serves_http() const { return http_ != nullptr && requests_ == ListenerOptions::Http2Requests::all; }
+  HttpHandler* http() const { return http_; }
+  const HttpOptions& http_options() const { return http_options_; }
+  Http2DelayedCalls& delayed() { return delayed_; }
+  void flush_soon() { connection_.flush_soon(); }
+  void reset_stream(int32_t id, uint32_t code);
+  // Returns `size` bytes to a stream's window after they were delivered.
+  void give_window(int32_t id, size_t size);
+  // True if no further answer may be queued.
+  bool has_unread_limit_exceeded() const { return held_.outgoing > unread_limit_; }
+  // Changes a stream's share of the connection's memory from `accounted` to `now`.
+  void account(HeldBytes& accounted, const HeldBytes& now) {
+    held_.incomplete += now.incomplete - accounted.incomplete;
+    held_.complete += now.complete - accounted.complete;
+    held_.outgoing += now.outgoing - accounted.outgoing;
+    accounted = now;
+    if (held_.outgoing > Http2DelayedCalls::kUnreadMin) delayed_.answer_queued();
+  }
+  // The same for header fields. Returns the bytes of all streams.
+  size_t account_head(size_t& accounted, size_t now) { return head_bytes_ += now - std::exchange(accounted, now); }
+  // Destroys `session`, which may be null, once its methods are no longer on the call stack.
+  void retire(std::unique_ptr<StreamSession> session) {
+    if (session != nullptr) retired_sessions_.push_back(std::move(session));
+  }
+
  private:
-  friend class GrpcStream;
   friend class Http2DelayedCalls;
-  friend class Http2HttpStream;
   struct Callbacks;
 
-  IoThread& thread() { return connection_.thread(); }
-  const GrpcOptions& grpc_options() const;
-  void flush_soon() { connection_.flush_soon(); }
-  GrpcStream* stream(int32_t id) {
-    return static_cast<GrpcStream*>(nghttp2_session_get_stream_user_data(session_, id));
+  Http2Stream* stream(int32_t id) {
+    return static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session_, id));
   }
-  GrpcStream& open_stream(int32_t id);
-  void stream_closed(GrpcStream& stream);
+  Http2Stream& open_stream(int32_t id);
+  void stream_closed(Http2Stream& stream);
   void on_frame(const nghttp2_frame& frame);
   void on_frame_sent(const nghttp2_frame& frame);
   int on_body(int32_t id, std::string_view bytes);
   void on_ping(const nghttp2_frame& frame);
-  void reset_stream(int32_t id, uint32_t code);
-  // Returns `size` bytes to a stream's window after they were delivered.
-  void give_window(int32_t id, size_t size);
   void give_connection_window();
   void go_away(uint32_t code, std::string_view reason);
   void second_goaway();
@@ -82,8 +113,6 @@ class Http2Session final : public Protocol {
   void watch_header_block();
   void count_empty_frame();
   void publish_counters();
-  // True if no further answer may be queued.
-  bool has_unread_limit_exceeded() const { return outgoing_bytes_ > unread_limit_; }
 
   Connection& connection_;
   const GrpcServer* const grpc_;
@@ -92,17 +121,15 @@ class Http2Session final : public Protocol {
   const ListenerOptions::Http2Requests requests_;
   BlockCache memory_;
   nghttp2_session* session_ = nullptr;
-  std::vector<GrpcStream*> streams_;                // open streams, in any order
-  std::vector<std::unique_ptr<GrpcStream>> spare_;  // for reuse
+  std::vector<Http2Stream*> streams_;                             // open streams, in any order
+  std::vector<std::unique_ptr<Http2Stream>> spare_;               // for reuse
   std::vector<std::unique_ptr<StreamSession>> retired_sessions_;  // may still be on the call stack
   std::string* out_ = nullptr;  // during produce()
   size_t out_limit_ = 0;
 
   // Memory that the peer's requests occupy.
-  size_t incomplete_bytes_ = 0;  // parts of messages
-  size_t complete_bytes_ = 0;    // messages of open calls
-  size_t head_bytes_ = 0;        // header fields of open calls
-  size_t outgoing_bytes_ = 0;    // unread answers
+  HeldBytes held_;
+  size_t head_bytes_ = 0;  // header fields of open calls
   const size_t unread_limit_;
   Http2DelayedCalls delayed_;
   size_t connection_window_owed_ = 0;
@@ -127,7 +154,7 @@ class Http2Session final : public Protocol {
   env::TimerId goaway_timer_ = 0;
   // True while a header block is incomplete. No other frame may come before its end.
   bool headers_pending_ = false;
-  GrpcStream* pending_stream_ = nullptr;  // stream of the block; null for trailers
+  Http2Stream* pending_stream_ = nullptr;  // stream of the block; null for trailers
   env::TimerId headers_timer_ = 0;
 };
 

@@ -2,10 +2,8 @@
 
 #include <utility>
 
-#include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
-#include "net/call_pool.h"
 
 namespace holdfast::net {
 
@@ -48,31 +46,14 @@ void LocalCall::begin(std::string path) {
       self->abort(make_status(absl::StatusCode::kDeadlineExceeded, "context deadline exceeded"));
     });
   }
-  if (method_->info.kind != MethodKind::unary) {
-    stream_call_ = StreamCallRef(CallPool<StreamCall>::take());
-    StreamCallRef handle = stream_call_;
-    set_up(*handle);
-    auto session = method_->stream(handle);
-    if (over_) {
-      // The service refused the call, so its session isn't used.
-      thread_.post([session = std::move(session)] {});
-      return;
-    }
-    CHECK(session != nullptr, "{}: no session and no answer", path);
-    session_ = std::move(session);
-  }
+  if (method_->info.kind != MethodKind::unary)
+    if (auto unused = life_.start_stream(call_start())) thread_.post([unused = std::move(unused)] {});
   deliver();
 }
 
-void LocalCall::set_up(Call& call) {
-  call.method_ = &method_->info;
-  call.thread_ = &thread_;
-  call.peer_ = peer_;
-  call.deadline_ = deadline_;
-  call.started_at_ = started_;
-  std::swap(call.fields_, metadata_);
-  call.stream_ = this;
-  if (auto* o = observer()) o->call_started(method_->info);
+CallLife::Start LocalCall::call_start() {
+  GrpcObserver* const observer = counted_ == Counted::yes ? server_.observer() : nullptr;
+  return {*this, *method_, observer, thread_, peer_, deadline_, started_, metadata_};
 }
 
 void LocalCall::send(std::string message) {
@@ -97,8 +78,8 @@ void LocalCall::deliver() {
   }
   if (over_ || paused_) return;
   if (std::exchange(was_full_, false) && client_ != nullptr) client_->on_accepting();
-  if (half_closed_ && waiting_.empty() && session_ && !std::exchange(half_close_delivered_, true))
-    session_->on_half_close();
+  if (half_closed_ && waiting_.empty() && life_.session() && !std::exchange(half_close_delivered_, true))
+    life_.session()->on_half_close();
 }
 
 void LocalCall::deliver_message(std::string message) {
@@ -107,27 +88,19 @@ void LocalCall::deliver_message(std::string message) {
     const absl::Status refused = make_status(
         absl::StatusCode::kResourceExhausted,
         fmt::format("grpc: received message larger than max ({} vs. {})", message.size(), limit));
-    return call() != nullptr ? abort(refused) : tell_end(refused);
+    return life_.call() != nullptr ? abort(refused) : tell_end(refused);
   }
   if (method_->info.kind == MethodKind::unary) return start_unary(std::move(message));
-  ++summary_.messages_received;
-  summary_.bytes_received += message.size();
-  if (auto* o = observer()) o->message_received(method_->info, message.size());
-  session_->on_message(message);
-  if (method_->info.kind == MethodKind::server_stream && session_) {
+  life_.deliver(message);
+  if (method_->info.kind == MethodKind::server_stream && life_.session()) {
     half_closed_ = true;
   }
 }
 
 void LocalCall::start_unary(std::string message) {
-  if (unary_ != nullptr) return;  // a unary call takes one message
-  unary_ = CallPool<UnaryCall>::take();
-  unary_->request_ = std::move(message);
-  set_up(*unary_);
-  summary_.messages_received = 1;
-  summary_.bytes_received = unary_->request_.size();
-  if (auto* o = observer()) o->message_received(method_->info, unary_->request_.size());
-  method_->unary(UnaryCallRef(unary_));
+  if (life_.unary() != nullptr) return;  // a unary call takes one message
+  life_.start_unary(call_start(), [&](std::string& request) { request = std::move(message); });
+  method_->unary(UnaryCallRef(life_.unary()));
 }
 
 void LocalCall::take_headers(Call* call) {
@@ -138,22 +111,12 @@ void LocalCall::take_headers(Call* call) {
 }
 
 void LocalCall::end(absl::StatusCode code) {
-  Call& call = *this->call();
   over_ = true;
-  call.done_ = true;
-  call.stream_ = nullptr;
-  call.cancel_hook_ = Task();
-  take_headers(&call);
+  take_headers(life_.call());
   thread_.cancel(std::exchange(deadline_timer_, 0));
-  if (auto* o = observer()) {
-    summary_.code = code;
-    summary_.duration = thread_.now() - started_;
-    o->call_handled(call, summary_);
-  }
-  unary_ = nullptr;
   // The session's methods and this object's may be on the call stack: destroy both later.
-  thread_.post([self = std::move(self_), session = std::move(session_),
-                held = std::exchange(stream_call_, StreamCallRef())] {});
+  StreamCallRef held = life_.stream();
+  thread_.post([self = std::move(self_), session = life_.end(code), held = std::move(held)] {});
   waiting_.clear();
   unaccepted_bytes_ = 0;
 }
@@ -171,9 +134,7 @@ void LocalCall::tell_end(const absl::Status& status) {
 
 void LocalCall::finish_unary(OutMessage message) {
   const auto alive = shared_from_this();
-  summary_.messages_sent = 1;
-  summary_.bytes_sent = message.size();
-  if (auto* o = observer()) o->message_sent(method_->info, message.size());
+  life_.count_sent(message.size());
   end(absl::StatusCode::kOk);
   if (client_ != nullptr) client_->on_answer(std::move(message));
   tell_end(absl::OkStatus());
@@ -186,10 +147,8 @@ void LocalCall::finish_call(const absl::Status& status) {
 }
 
 void LocalCall::write_message(OutMessage message) {
-  ++summary_.messages_sent;
-  summary_.bytes_sent += message.size();
-  if (auto* o = observer()) o->message_sent(method_->info, message.size());
-  take_headers(call());
+  life_.count_sent(message.size());
+  take_headers(life_.call());
   if (client_ != nullptr) client_->on_message(message.head, message.tail.view());
 }
 
@@ -199,31 +158,21 @@ void LocalCall::resume() {
 }
 
 void LocalCall::report_outbox(size_t bytes) {
-  if (over_ || !stream_call_) return;
-  stream_call_->outbox_bytes_ = bytes;
+  if (over_ || !life_.stream()) return;
+  life_.stream()->outbox_bytes_ = bytes;
   const size_t low_water = server_.options().outbox_low_water_bytes;
   if (bytes > low_water) above_low_water_ = true;
   if (!above_low_water_ || bytes > low_water) return;
   above_low_water_ = false;
   post([](LocalCall& self) {
-    if (self.session_) self.session_->on_drained();
+    if (self.life_.session()) self.life_.session()->on_drained();
   });
 }
 
 void LocalCall::abort(const absl::Status& reason) {
   if (over_) return;
   const auto alive = shared_from_this();
-  Call* call = this->call();
-  if (call == nullptr) return tell_end(reason);
-  const bool held = call->try_retain();
-  call->cancel_reason_ = reason;
-  call->cancelled_.store(true, std::memory_order_release);
-  Task hook = std::exchange(call->cancel_hook_, {});
-  StreamSession* session = session_.get();
-  end(reason.code());
-  if (held && hook) hook();
-  if (session != nullptr) session->on_cancel(reason);
-  if (held) call->release();
+  if (life_.call() != nullptr) life_.cancel(reason, [&] { end(reason.code()); });
   tell_end(reason);
 }
 

@@ -12,6 +12,7 @@
 #include <string>
 #include <string_view>
 
+#include "net/call_life.h"
 #include "net/grpc_call.h"
 #include "net/grpc_server.h"
 
@@ -69,12 +70,12 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   void finish_unary(OutMessage message) override;
   void finish_call(const absl::Status& status) override;
   void write_message(OutMessage message) override;
-  void send_headers() override { take_headers(call()); }
+  void send_headers() override { take_headers(life_.call()); }
   void pause() override { paused_ = true; }
   void resume() override;
 
   void begin(std::string path);
-  void set_up(Call& call);
+  CallLife::Start call_start();
   void deliver();
   void deliver_message(std::string message);
   void start_unary(std::string message);
@@ -82,12 +83,6 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   void abort(const absl::Status& reason);
   void tell_end(const absl::Status& status);
   void take_headers(Call* call);
-  GrpcObserver* observer() const {
-    return counted_ == Counted::yes ? server_.observer() : nullptr;
-  }
-  Call* call() const {
-    return unary_ != nullptr ? static_cast<Call*>(unary_) : stream_call_.get();
-  }
   template <class Run>
   void post(Run run);
 
@@ -111,13 +106,9 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   bool begun_ = false;
   bool over_ = false;
 
-  // As in GrpcStream: unary calls are kept alive by their handles only, stream calls by this reference too.
-  UnaryCall* unary_ = nullptr;
-  StreamCallRef stream_call_;
-  std::unique_ptr<StreamSession> session_;
+  CallLife life_;
   bool above_low_water_ = false;
   std::vector<std::pair<std::string, std::string>> headers_;
-  CallSummary summary_{};
   std::shared_ptr<LocalCall> self_;  // keeps the object alive until the call is over
 };
 
