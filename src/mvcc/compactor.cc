@@ -140,7 +140,8 @@ void Compactor::finish() {
         "previous compaction was interrupted, skip storing compaction hash value");
   }
   kept_.reset();
-  kept_list_ = {};
+  kept_list_.clear();
+  kept_list_.shrink_to_fit();
   core_.backend.release_pages();
   if (job->done) job->done();
   start_next();

@@ -264,7 +264,8 @@ void WatchHub::forget(uint32_t watcher) {
   if (--watcher_count_ == 0) {
     watchers_.clear();
     watchers_.shrink_to_fit();
-    free_watchers_ = {};
+    free_watchers_.clear();
+    free_watchers_.shrink_to_fit();
   }
 }
 

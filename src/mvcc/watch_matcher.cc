@@ -240,7 +240,8 @@ void WatchMatcher::clear() {
   for (KeyGroup& group : keys_) delete[] group.key;
   keys_.clear();
   keys_.shrink_to_fit();
-  free_keys_ = {};
+  free_keys_.clear();
+  free_keys_.shrink_to_fit();
   ranges_.clear();
   size_ = 0;
 }

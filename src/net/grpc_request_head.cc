@@ -38,7 +38,9 @@ void GrpcRequestHead::begin(size_t max_list_bytes) {
 
 void GrpcRequestHead::trim() {
   constexpr size_t kTextKept = 4096, kFieldsKept = 64;
-  if (fields_.text.capacity() > kTextKept || fields_.fields.capacity() > kFieldsKept) fields_ = {};
+  if (fields_.text.capacity() > kTextKept || fields_.fields.capacity() > kFieldsKept) {
+    const HeaderFields freed = std::exchange(fields_, {});
+  }
 }
 
 void GrpcRequestHead::add(std::string_view name, std::string_view value) {

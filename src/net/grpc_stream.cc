@@ -208,9 +208,10 @@ void GrpcStream::on_closed() {
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
   input_done_ = true;
   outbox_.close();
-  if (waiting_.capacity() > kWaitingKept) waiting_ = {};
+  if (waiting_.capacity() > kWaitingKept) std::string().swap(waiting_);
   waiting_.clear();
-  single_request_ = {};
+  if (single_request_.capacity() > kWaitingKept) std::string().swap(single_request_);
+  single_request_.clear();
   request_bytes_ = 0;
   reader_.reset(0, {});
   account();

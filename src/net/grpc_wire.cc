@@ -189,7 +189,7 @@ void MessageReader::reset(size_t max_message_bytes, std::string_view encoding) {
   prefix_size_ = 0;
   length_ = 0;
   buffer_.clear();
-  if (buffer_.capacity() > kBufferKept) buffer_ = {};
+  if (buffer_.capacity() > kBufferKept) std::string().swap(buffer_);
   message_ = {};
   message_is_buffer_ = false;
   error_ = absl::OkStatus();

@@ -88,7 +88,7 @@ void Http1Session::parse_buffered() {
   parse(rest);
   input_offset_ = input_.size() - rest.size();
   if (rest.empty()) {
-    input_ = {};
+    std::string().swap(input_);
     input_offset_ = 0;
   } else if (input_offset_ > input_.size() / 2) {
     input_.erase(0, input_offset_);

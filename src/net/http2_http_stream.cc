@@ -58,7 +58,7 @@ void Http2HttpStream::on_data(std::string_view bytes) {
 
 void Http2HttpStream::refuse(int status, std::string_view text) {
   if (std::exchange(refused_, true)) return;
-  waiting_ = {};
+  std::string().swap(waiting_);
   if (!request_) return abandon();  // a sink receives the body
   HttpExchangeRef exchange = std::move(request_);
   exchange->respond(status, {{"Content-Type", "text/plain; charset=utf-8"}}, fmt::format("{}\n", text));
@@ -124,8 +124,8 @@ void Http2HttpStream::on_closed() {
   cancel_exchange();
   request_ = HttpExchangeRef();
   sink_.reset();
-  waiting_ = {};
-  output_ = {};
+  std::string().swap(waiting_);
+  std::string().swap(output_);
   output_offset_ = 0;
   account();
 }

@@ -81,7 +81,7 @@ std::optional<std::string_view> HttpRequestParser::take_line(std::string_view& i
 void HttpRequestParser::reset() {
   phase_ = Phase::request_line;
   line_.clear();
-  if (line_.capacity() > kChunkLineMax) line_ = {};
+  if (line_.capacity() > kChunkLineMax) std::string().swap(line_);
   line_complete_ = false;
   section_bytes_ = field_bytes_ = 0;
   request_ = {};
