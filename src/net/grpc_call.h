@@ -20,6 +20,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "base/pieces.h"
 #include "base/shared_bytes.h"
 #include "base/task.h"
 #include "env/clock.h"
@@ -47,9 +48,9 @@ struct OutMessage;
 // methods call it.
 class CallCarrier {
  public:
-  virtual void finish_unary(OutMessage message) = 0;
+  virtual void finish_unary(OutMessage&& message) = 0;
   virtual void finish_call(const absl::Status& status) = 0;
-  virtual void write_message(OutMessage message) = 0;
+  virtual void write_message(OutMessage&& message) = 0;
   virtual void send_headers() = 0;
   virtual void pause() = 0;
   virtual void resume() = 0;
@@ -191,7 +192,10 @@ struct OutMessage {
   std::string head;
   SharedBytes tail;
   bool compressed = false;  // by the stream that sends it
-  size_t size() const { return head.size() + tail.size(); }
+  // A server's large message, instead of `head` and `tail`. It is read on the I/O thread, as fast as the client takes
+  // it. If that fails, the call ends with the error, in the middle of the message.
+  std::unique_ptr<Pieces> pieces;
+  size_t size() const { return pieces != nullptr ? pieces->size() : head.size() + tail.size(); }
 };
 
 class UnaryCall final : public Call {

@@ -3,6 +3,8 @@
 #include <string_view>
 #include <utility>
 
+#include "base/check.h"
+
 namespace holdfast::net {
 namespace {
 
@@ -14,13 +16,37 @@ constexpr size_t kIdleSlotsKept = 512;
 
 }  // namespace
 
-void GrpcOutbox::push(OutMessage message) {
-  messages_.emplace_back();
-  Outgoing& last = messages_.back();
-  write_message_prefix(last.prefix, message.size());
+void GrpcOutbox::push(OutMessage&& message) {
+  const size_t size = message.size();
+  if (message.pieces != nullptr) {
+    CHECK(size != 0);
+    unread_ += size;
+    pieces_memory_ += message.pieces->memory_bytes();
+  }
+  Outgoing& last = messages_.emplace_back();
+  write_message_prefix(last.prefix, size);
   last.prefix[0] = static_cast<char>(message.compressed);
   last.message = std::move(message);
-  bytes_ += last.size();
+  bytes_ += sizeof last.prefix + size;
+}
+
+absl::Status GrpcOutbox::read_piece() {
+  OutMessage& message = messages_[first_].message;
+  pieces_memory_ -= message.pieces->memory_bytes();
+  if (absl::Status status = message.pieces->read(message.head); !status.ok()) return status;
+  unread_ -= message.head.size();
+  if (message.pieces->size() == 0) {
+    message.pieces = nullptr;
+  } else {
+    pieces_memory_ += message.pieces->memory_bytes();
+  }
+  return absl::OkStatus();
+}
+
+size_t GrpcOutbox::bytes_before_piece(size_t enough) const {
+  size_t bytes = messages_[first_].size() - first_offset_;
+  for (size_t i = first_; bytes < enough && messages_[i].message.pieces == nullptr;) bytes += messages_[++i].size();
+  return bytes;
 }
 
 void GrpcOutbox::take(size_t size, std::string& out) {
@@ -41,8 +67,12 @@ void GrpcOutbox::take(size_t size, std::string& out) {
       offset = 0;
       if (left == 0) break;
     }
-    if (first_offset_ == first.size()) {
-      first.message = {};
+    if (first_offset_ != first.size()) continue;
+    if (first.message.pieces != nullptr) {
+      first.message.head.clear();
+      first_offset_ = sizeof first.prefix;
+    } else {
+      const OutMessage sent = std::move(first.message);  // assigning an empty message would keep the memory
       ++first_;
       first_offset_ = 0;
     }
@@ -59,13 +89,14 @@ void GrpcOutbox::take(size_t size, std::string& out) {
 }
 
 void GrpcOutbox::drop() {
+  unread_ = pieces_memory_ = 0;
   if (announced_ != 0) {
     bytes_ = announced_;
     dropped_ = true;
     return;
   }
   messages_.clear();
-  if (messages_.capacity() > kIdleSlotsKept) messages_ = {};
+  if (messages_.capacity() > kIdleSlotsKept) messages_.shrink_to_fit();
   first_ = first_offset_ = bytes_ = 0;
 }
 
@@ -73,7 +104,7 @@ void GrpcOutbox::close() {
   announced_ = 0;
   dropped_ = false;
   drop();
-  if (messages_.capacity() > kSlotsKept) messages_ = {};
+  if (messages_.capacity() > kSlotsKept) messages_.shrink_to_fit();
 }
 
 }  // namespace holdfast::net

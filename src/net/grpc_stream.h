@@ -43,9 +43,9 @@ class GrpcStream final : public CallCarrier {
   void write_frame(const uint8_t* frame_header, size_t size, std::string& out);
 
   // Called by the calls.
-  void finish_unary(OutMessage message) override;
+  void finish_unary(OutMessage&& message) override;
   void finish_call(const absl::Status& status) override;
-  void write_message(OutMessage message) override;
+  void write_message(OutMessage&& message) override;
   void send_headers() override;
   void pause() override;
   void resume() override;
@@ -82,8 +82,9 @@ class GrpcStream final : public CallCarrier {
   void submit_headers();
   void submit_trailers();
   void end_attempt();
-  void push(OutMessage message);
-  void drop_message();
+  void push(OutMessage&& message);
+  void drop_message(absl::Status reason);
+  bool read_pieces();
   void resume_output();
   void account();
   // For posted tasks: returns the stream that still carries this call, or null.

@@ -22,16 +22,17 @@ absl::Status too_much_unread() {
   return make_status(absl::StatusCode::kResourceExhausted, "grpc: too many unread answers on one connection");
 }
 
+absl::Status too_large_to_send(size_t size, size_t limit) {
+  return make_status(absl::StatusCode::kResourceExhausted,
+                     fmt::format("grpc: trying to send message larger than max ({} vs. {})", size, limit));
+}
+
 }  // namespace
 
-void GrpcStream::finish_unary(OutMessage message) {
+void GrpcStream::finish_unary(OutMessage&& message) {
   size_t size = message.size();
   size_t limit = session_.grpc_options().max_send_message_bytes;
-  if (size > limit) {
-    finish_call(make_status(absl::StatusCode::kResourceExhausted,
-                            fmt::format("grpc: trying to send message larger than max ({} vs. {})", size, limit)));
-    return;
-  }
+  if (size > limit) return finish_call(too_large_to_send(size, limit));
   if (attempt_ == Attempt::small_answer && size > Http2DelayedCalls::kSmallAnswer && session_.delayed().holds_back()) {
     end_attempt();
     return session_.delayed().repeat_large(id_, UnaryCallRef(life_.unary()));
@@ -78,15 +79,17 @@ void GrpcStream::end_answer(const absl::Status& status) {
 }
 
 // The handler is on the call stack, so the call is cancelled later.
-void GrpcStream::drop_message() {
+void GrpcStream::drop_message(absl::Status reason) {
   if (std::exchange(message_dropped_, true)) return;
-  session_.thread().post([call = life_.stream()] {
-    if (GrpcStream* stream = of(call)) stream->cancel_call(too_much_unread(), Notify::client);
+  session_.thread().post([call = life_.stream(), reason = std::move(reason)] {
+    if (GrpcStream* stream = of(call)) stream->cancel_call(reason, Notify::client);
   });
 }
 
-void GrpcStream::write_message(OutMessage message) {
-  if (message_dropped_ || session_.has_unread_limit_exceeded()) return drop_message();
+void GrpcStream::write_message(OutMessage&& message) {
+  if (message_dropped_ || session_.has_unread_limit_exceeded()) return drop_message(too_much_unread());
+  const size_t limit = session_.grpc_options().max_send_message_bytes;
+  if (message.size() > limit) return drop_message(too_large_to_send(message.size(), limit));
   life_.count_sent(message.size());
   push(std::move(message));
   if (answer_ == Answer::none) {
@@ -103,8 +106,8 @@ void GrpcStream::send_headers() {
   submit_headers();
 }
 
-void GrpcStream::push(OutMessage message) {
-  if (compressing_ && message.size() != 0 && message.size() <= kCompressedMax)
+void GrpcStream::push(OutMessage&& message) {
+  if (compressing_ && message.pieces == nullptr && message.size() != 0 && message.size() <= kCompressedMax)
     message = {gzip(message.head.append(message.tail.view())), {}, true};
   outbox_.push(std::move(message));
   if (life_.stream()) life_.stream()->outbox_bytes_ = outbox_.bytes();
@@ -158,8 +161,23 @@ void GrpcStream::submit_trailers() {
   nghttp2_submit_trailer(session_.nghttp2(), id_, fields.data(), fields.size());
 }
 
+// Reads pieces until there is something to send. Returns false if the connection's turn ends first.
+bool GrpcStream::read_pieces() {
+  while (outbox_.needs_piece()) {
+    if (!session_.may_read_piece()) return false;
+    const absl::Status status = outbox_.read_piece();
+    if (status.ok()) continue;
+    if (life_.call() != nullptr) cancel_call(status, Notify::none);
+    outbox_.drop();
+    finishing_ = true;
+    status_ = status;
+  }
+  return true;
+}
+
 ssize_t GrpcStream::produce(size_t max, uint32_t* flags) {
-  size_t size = std::min(max, outbox_.bytes());
+  if (outbox_.needs_piece() && !read_pieces()) return NGHTTP2_ERR_PAUSE;
+  size_t size = outbox_.ready_bytes(max);
   if (size == outbox_.bytes() && finishing_) {
     *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (size != 0 && status_.ok() && trailers_.empty()) {
@@ -202,7 +220,7 @@ void GrpcStream::write_frame(const uint8_t* frame_header, size_t size, std::stri
 void GrpcStream::account() {
   session_.account(accounted_, {.incomplete = reader_.buffered_bytes(),
                                 .complete = waiting_.size() + single_request_.size() + request_bytes_,
-                                .outgoing = outbox_.bytes()});
+                                .outgoing = outbox_.memory_bytes()});
 }
 
 }  // namespace holdfast::net

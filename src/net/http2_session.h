@@ -86,6 +86,9 @@ class Http2Session final : public Protocol {
   }
   // The same for header fields. Returns the bytes of all streams.
   size_t account_head(size_t& accounted, size_t now) { return head_bytes_ += now - std::exchange(accounted, now); }
+  // Must be asked before each piece of a large answer is encoded. If it returns false, the connection has used up its
+  // turn, and produce() will be called again in the next one.
+  bool may_read_piece();
   // Destroys `session`, which may be null, once its methods are no longer on the call stack.
   void retire(std::unique_ptr<StreamSession> session) {
     if (session != nullptr) retired_sessions_.push_back(std::move(session));
@@ -126,6 +129,8 @@ class Http2Session final : public Protocol {
   std::vector<std::unique_ptr<StreamSession>> retired_sessions_;  // may still be on the call stack
   std::string* out_ = nullptr;  // during produce()
   size_t out_limit_ = 0;
+  std::optional<env::Instant> pieces_until_;  // set by the first piece of a produce()
+  bool pieces_paused_ = false;
 
   // Memory that the peer's requests occupy.
   HeldBytes held_;

@@ -132,11 +132,25 @@ void LocalCall::tell_end(const absl::Status& status) {
   if (LocalClient* client = std::exchange(client_, nullptr)) client->on_end(status);
 }
 
-void LocalCall::finish_unary(OutMessage message) {
+// Makes a message in pieces an ordinary one, unless the client takes it as it is.
+absl::Status LocalCall::join_pieces(OutMessage& message) const {
+  if (message.pieces == nullptr || client_ == nullptr || client_->takes_pieces()) return absl::OkStatus();
+  absl::StatusOr<std::string> whole = read_whole(*message.pieces);
+  if (!whole.ok()) return whole.status();
+  message = {*std::move(whole)};
+  return absl::OkStatus();
+}
+
+void LocalCall::finish_unary(OutMessage&& message) {
+  if (const absl::Status status = join_pieces(message); !status.ok()) return finish_call(status);
   const auto alive = shared_from_this();
   life_.count_sent(message.size());
   end(absl::StatusCode::kOk);
-  if (client_ != nullptr) client_->on_answer(std::move(message));
+  if (client_ != nullptr && message.pieces != nullptr) {
+    client_->on_pieces(std::move(message.pieces));
+  } else if (client_ != nullptr) {
+    client_->on_answer(std::move(message));
+  }
   tell_end(absl::OkStatus());
 }
 
@@ -146,10 +160,17 @@ void LocalCall::finish_call(const absl::Status& status) {
   tell_end(status);
 }
 
-void LocalCall::write_message(OutMessage message) {
+void LocalCall::write_message(OutMessage&& message) {
+  if (message_lost_) return;
+  if (const absl::Status status = join_pieces(message); !status.ok()) {
+    message_lost_ = true;
+    return post([status](LocalCall& self) { self.abort(status); });  // the service is on the call stack
+  }
   life_.count_sent(message.size());
   take_headers(life_.call());
-  if (client_ != nullptr) client_->on_message(message.head, message.tail.view());
+  if (client_ == nullptr) return;
+  if (message.pieces != nullptr) return client_->on_pieces(std::move(message.pieces));
+  client_->on_message(message.head, message.tail.view());
 }
 
 void LocalCall::resume() {

@@ -26,6 +26,9 @@ class LocalClient {
   virtual void on_message(std::string_view head, std::string_view tail) = 0;
   // The same for the answer of a unary call, which may be large: the client can keep it without a copy.
   virtual void on_answer(OutMessage message) { on_message(message.head, message.tail.view()); }
+  // A client that returns true gets messages in pieces through on_pieces(). For others they are read at once.
+  virtual bool takes_pieces() const { return false; }
+  virtual void on_pieces(std::unique_ptr<Pieces> message) {}
   // Called once at the end, also if the call was refused, but not after LocalCall::cancel(). The response headers are
   // complete.
   virtual void on_end(const absl::Status& status) = 0;
@@ -67,9 +70,9 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   LocalCall(const GrpcServer& server, IoThread& thread, LocalClient& client, Counted counted);
 
   // CallCarrier
-  void finish_unary(OutMessage message) override;
+  void finish_unary(OutMessage&& message) override;
   void finish_call(const absl::Status& status) override;
-  void write_message(OutMessage message) override;
+  void write_message(OutMessage&& message) override;
   void send_headers() override { take_headers(life_.call()); }
   void pause() override { paused_ = true; }
   void resume() override;
@@ -79,6 +82,7 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   void deliver();
   void deliver_message(std::string message);
   void start_unary(std::string message);
+  absl::Status join_pieces(OutMessage& message) const;
   void end(absl::StatusCode code);
   void abort(const absl::Status& reason);
   void tell_end(const absl::Status& status);
@@ -105,6 +109,7 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   bool paused_ = false;
   bool begun_ = false;
   bool over_ = false;
+  bool message_lost_ = false;  // the call will be aborted
 
   CallLife life_;
   bool above_low_water_ = false;

@@ -88,8 +88,8 @@ WsReader::Event WsReader::consume(std::string_view& bytes) {
   }
 }
 
-void append_ws_frame(std::string& out, WsOpcode opcode, std::string_view payload) {
-  out += static_cast<char>(kFinal | static_cast<unsigned>(opcode));
+void append_ws_frame(std::string& out, WsOpcode opcode, std::string_view payload, WsFinal final) {
+  out += static_cast<char>((final == WsFinal::yes ? kFinal : 0) | static_cast<unsigned>(opcode));
   const size_t size = payload.size();
   if (size < 126) {
     out += static_cast<char>(size);

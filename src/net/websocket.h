@@ -57,8 +57,9 @@ class WsReader {
   uint16_t failure_ = 0;
 };
 
-// Appends a complete frame of a server, unmasked.
-void append_ws_frame(std::string& out, WsOpcode opcode, std::string_view payload);
+// Appends a complete frame of a server, unmasked. WsFinal::no: its message continues in the next data frame.
+enum class WsFinal : uint8_t { no, yes };
+void append_ws_frame(std::string& out, WsOpcode opcode, std::string_view payload, WsFinal final = WsFinal::yes);
 void append_ws_close(std::string& out, uint16_t code);
 
 // Returns the value for Sec-WebSocket-Accept, or nothing if `key` isn't the base64 of sixteen bytes.

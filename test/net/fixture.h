@@ -15,6 +15,22 @@
 
 namespace holdfast::net {
 
+// A message of three megabytes whose source fails after the first.
+class LostPieces final : public Pieces {
+ public:
+  size_t size() const override { return (3 << 20) - read_; }
+  size_t memory_bytes() const override { return 0; }
+  absl::Status read(std::string& out) override {
+    if (read_ == 1 << 20) return absl::UnavailableError("lost");
+    out.append(kPieceBytesUsual, 'p');
+    read_ += kPieceBytesUsual;
+    return absl::OkStatus();
+  }
+
+ private:
+  size_t read_ = 0;
+};
+
 class SystemClock final : public env::Clock {
  public:
   env::Instant now() const override {
@@ -118,6 +134,17 @@ struct EchoServer {
       call->add_header("raw-bin", std::string("\0\1\2\xff", 4));
       call->add_trailer("after", "all");
       call->finish(std::string(call->metadata(key).value_or("<none>")));
+    });
+    grpc.register_unary("/test.Echo/LostPieces",
+                        [](UnaryCallRef call) { call->finish(OutMessage{.pieces = std::make_unique<LostPieces>()}); });
+    grpc.register_stream("/test.Echo/LostPiecesOfStream", MethodKind::bidi_stream, [](StreamCallRef call) {
+      struct Silent : StreamSession {
+        void on_message(std::string_view) override {}
+        void on_half_close() override {}
+      };
+      call->write(OutMessage{.pieces = std::make_unique<LostPieces>()});
+      call->write("must not arrive");
+      return std::make_unique<Silent>();
     });
     // Both answer with a megabyte. Only the read can be held back.
     grpc.register_unary("/test.Echo/LargeRead", [](UnaryCallRef call) {

@@ -89,5 +89,30 @@ TEST(GrpcOutbox, CloseForgetsEverything) {
   EXPECT_EQ(out, framed("next"));
 }
 
+TEST(GrpcOutbox, ReadsPiecesWhenTheyAreNeeded) {
+  const std::string expected = framed("one") + framed("in three pieces") + framed("in three pieces") + framed("last");
+  for (size_t frame = 1; frame <= expected.size(); ++frame) {
+    GrpcOutbox outbox;
+    outbox.push(message_of("one"));
+    for (int i = 0; i < 2; ++i) {
+      auto pieces = std::make_unique<JoinedPieces>();
+      for (const char* piece : {"in ", "three ", "pieces"}) pieces->append(piece);
+      outbox.push({.pieces = std::move(pieces)});
+    }
+    outbox.push(message_of("last"));
+    EXPECT_FALSE(outbox.needs_piece());
+    std::string out;
+    while (outbox.bytes() != 0) {
+      ASSERT_TRUE(!outbox.needs_piece() || outbox.read_piece().ok());
+      const size_t size = outbox.ready_bytes(frame);
+      ASSERT_GT(size, 0u);
+      outbox.announce(size);
+      outbox.take(size, out);
+    }
+    ASSERT_EQ(out, expected) << "frames of " << frame;
+    EXPECT_EQ(outbox.memory_bytes(), 0u);
+  }
+}
+
 }  // namespace
 }  // namespace holdfast::net

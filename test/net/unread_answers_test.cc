@@ -86,5 +86,18 @@ TEST(UnreadAnswers, Http1) {
   for (int i = 0; i < 300 && raw.send(request, 200); ++i) EXPECT_LT(unread(server), 2 * kMegabyte);
 }
 
+TEST(UnreadAnswers, LostPiecesEndOnlyTheirCall) {
+  EchoServer server;
+  BlockingGrpc client(server.listener->port());
+  EXPECT_EQ(client.unary("/test.Echo/LostPieces", "").status, absl::UnavailableError("lost"));
+  size_t bytes = 0;
+  std::vector<std::string> received;
+  EXPECT_EQ(client.stream("/test.Echo/LostPiecesOfStream", {}, &bytes, &received).status,
+            absl::UnavailableError("lost"));
+  EXPECT_TRUE(received.empty());
+  EXPECT_EQ(client.unary("/test.Echo/Unary", "fine").message, "fine");
+  EXPECT_TRUE(eventually([&] { return unread(server) == 0; }));
+}
+
 }  // namespace
 }  // namespace holdfast::net

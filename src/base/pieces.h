@@ -1,0 +1,57 @@
+// Pieces is a byte string that is produced piece by piece while it is read, so that it is never in memory as a whole.
+// Large answers have this form on their way from the store to a connection (docs/decisions/0060).
+//
+// Any thread, but one at a time.
+#pragma once
+
+#include <cstddef>
+#include <list>
+#include <memory>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+
+namespace holdfast {
+
+// The usual size of a piece. One that ends with a large value is larger.
+inline constexpr size_t kPieceBytesUsual = 64 * 1024;
+// What a reader should count for its current piece: more than a piece with the largest default value.
+inline constexpr size_t kPieceBytesCounted = 2 * 1024 * 1024;
+
+class Pieces {
+ public:
+  virtual ~Pieces() = default;
+  // The bytes that haven't been read.
+  virtual size_t size() const = 0;
+  // About how much memory this object occupies.
+  virtual size_t memory_bytes() const = 0;
+  // Appends the next piece, which may be empty. Takes about a millisecond at most. Must not be called if size() is 0,
+  // or after an error. An error means that the rest is lost; it is meant for the client.
+  virtual absl::Status read(std::string& out) = 0;
+};
+
+// Reads all that is left.
+absl::StatusOr<std::string> read_whole(Pieces& pieces);
+
+// Concatenates strings and other Pieces.
+class JoinedPieces final : public Pieces {
+ public:
+  void append(std::string bytes);
+  void append(std::unique_ptr<Pieces> pieces);
+
+  size_t size() const override { return size_; }
+  size_t memory_bytes() const override { return memory_bytes_; }
+  absl::Status read(std::string& out) override;
+
+ private:
+  struct Part {
+    std::string bytes;
+    std::unique_ptr<Pieces> pieces;  // instead of `bytes`, if not null
+  };
+  std::list<Part> parts_;  // none is empty
+  size_t size_ = 0;
+  size_t memory_bytes_ = 0;
+};
+
+}  // namespace holdfast
