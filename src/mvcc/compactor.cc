@@ -10,6 +10,8 @@ namespace {
 
 // How often to check whether the old readers are done. A reader exists as long as one request.
 constexpr env::Duration kReaderPoll = std::chrono::milliseconds(1);
+// The same for pins, which exist until a client has read a large answer.
+constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
 // Number of index steps in one task, so that the executor can run other tasks in between.
 constexpr int kIndexStepsPerTask = 8;
 
@@ -20,6 +22,7 @@ double milliseconds(env::Duration d) {
 }  // namespace
 
 void Compactor::add(std::shared_ptr<CompactionJob> job) {
+  job->requested = core_.environment.background.now();
   jobs_.push_back(std::move(job));
   start_next();
 }
@@ -56,6 +59,9 @@ void Compactor::turn_gate() {
 void Compactor::wait_for_readers() {
   if (!core_.gate.old_side_is_empty())
     return core_.post_step_after(kReaderPoll, &Compactor::wait_for_readers);
+  const CompactionJob& job = *jobs_.front();
+  if (!core_.pins.clear_below(Revision(job.at), job.requested, core_.environment.background.now()))
+    return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
   index_position_.clear();
   kept_list_.clear();
   compact_index();

@@ -2,7 +2,7 @@
 // server/storage/mvcc/kvstore_compaction.go). Private to mvcc/.
 //
 // One compaction:
-//  1. Wait until the scheduled revision is durable and all readers of older revisions are done.
+//  1. Wait until the scheduled revision is durable and all readers and pins of older revisions are gone.
 //  2. Compact the index. This returns the list of revisions that must stay.
 //  3. Scan Bucket::key up to the revision, delete the records that aren't in the list, and compute the hash on the way.
 //  4. Store the finished revision in `meta`, together with the last deletions.
@@ -37,6 +37,7 @@ struct CompactionJob {
   } hash = Hash::whole;  // partial: the previous compaction hasn't finished its deletions
   Task done;
   bool durable = false;
+  env::Instant requested;
 };
 
 // All methods run on the background executor, with StoreCore's step mutex held.

@@ -36,6 +36,8 @@ absl::StatusOr<RangeSummary> ReadTxn::visit(std::string_view key, std::string_vi
   return core_.visit(key, end, options, revision_.value, compacted_.value, visit);
 }
 
+std::shared_ptr<Pin> ReadTxn::pin(Revision oldest) { return core_.pins.add(core_, oldest); }
+
 // --- writing ---
 
 WriteTxn::WriteTxn(StoreCore& core) : core_(core), begin_revision_(core.current.load(std::memory_order_relaxed)) {}
@@ -49,6 +51,8 @@ absl::StatusOr<RangeSummary> WriteTxn::visit(std::string_view key, std::string_v
   ++ranges_;
   return core_.visit(key, end, options, result_revision().value, core_.compacted.load(), visit);
 }
+
+std::shared_ptr<Pin> WriteTxn::pin(Revision oldest) { return core_.pins.add(core_, oldest); }
 
 Revision WriteTxn::put(std::string_view key, std::string_view value, LeaseId lease) {
   ++puts_;
@@ -156,29 +160,7 @@ std::vector<CompactionHash> Store::compaction_hashes() const { return core_->has
 absl::Status Store::visit_changes(Revision from, Revision to, absl::FunctionRef<bool(const Change&)> visit) {
   const ReadTxn txn = read();  // prevents the deletion of the records that it can see
   if (from < txn.compacted_revision()) return error(EtcdError::compacted);
-  const int64_t last = std::min(to, txn.revision()).value;
-  absl::Status status;
-  // Short views, as in hash_kv.
-  constexpr int kRecordsPerView = 1024;
-  RevisionPair position{from.value, 0};
-  int records = 0;
-  bool going = true;
-  do {
-    records = 0;
-    backend::ReadView view = core_->backend.view();
-    view.scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view bytes) {
-      Change change{.revision = key.revision, .deleted = key.tombstone};
-      if (!decode(bytes, change.pair)) {
-        status = make_status(absl::StatusCode::kDataLoss, "mvcc: a record is damaged");
-        return going = false;
-      }
-      if (key.tombstone) change.pair.mod_revision = Revision(key.revision.main);
-      position = {key.revision.main, key.revision.sub + 1};
-      going = visit(change);
-      return going && ++records < kRecordsPerView;
-    });
-  } while (going && records == kRecordsPerView);
-  return status;
+  return core_->visit_changes({from.value, 0}, std::min(to, txn.revision()).value, visit);
 }
 
 }  // namespace holdfast::mvcc

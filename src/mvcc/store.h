@@ -55,6 +55,7 @@ class NoLeases : public LeaseAttacher {
   LeaseId lease_of(std::string_view) const override { return LeaseId(0); }
 };
 
+class Pin;  // mvcc/pin.h
 class StoreCore;
 
 enum class RangeKind : uint8_t {
@@ -107,6 +108,10 @@ class TxnRead {
   virtual Revision compacted_revision() const = 0;
   virtual absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                              PairVisitor visit) = 0;
+  // The revision that visit() reads by default: revision(), or revision() + 1 once the transaction has changes.
+  virtual Revision result_revision() const { return revision(); }
+  // Keeps `oldest` and all later revisions readable after the transaction. compacted_revision() <= oldest <= revision().
+  virtual std::shared_ptr<Pin> pin(Revision oldest) = 0;
   absl::StatusOr<RangeResult> range(std::string_view key, std::string_view end, const RangeOptions& options);
   // Returns the pair as this transaction sees it. A write transaction sees its own changes.
   std::optional<KeyValue> get(std::string_view key);
@@ -123,6 +128,7 @@ class ReadTxn final : public TxnRead {
   Revision compacted_revision() const override { return compacted_; }
   absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                      PairVisitor visit) override;
+  std::shared_ptr<Pin> pin(Revision oldest) override;
 
  private:
   friend class Store;
@@ -157,6 +163,7 @@ class WriteTxn final : public TxnRead {
   // changes.
   absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                      PairVisitor visit) override;
+  std::shared_ptr<Pin> pin(Revision oldest) override;
 
   // Stores the pair. This always creates a new revision, even if the value is the same (KV-20, TRP-14). `key` must not
   // be empty. The lease must exist or be 0; the key is detached from its old lease and attached to this one (KV-21).
@@ -167,8 +174,7 @@ class WriteTxn final : public TxnRead {
 
   // The changes so far, for watchers. Their bytes stay valid until the backend's next entry boundary, also after end().
   const std::vector<Change>& changes() const { return changes_; }
-  // revision() + 1 if there are changes, else revision().
-  Revision result_revision() const { return changes_.empty() ? begin_revision_ : begin_revision_ + 1; }
+  Revision result_revision() const override { return changes_.empty() ? begin_revision_ : begin_revision_ + 1; }
   // Makes the changes visible to readers. After it, only changes() and the revisions may be called.
   void end();
 

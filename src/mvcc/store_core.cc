@@ -52,6 +52,7 @@ void StoreCore::post_step_after(env::Duration delay, void (Compactor::*step)()) 
 void StoreCore::stop() {
   std::lock_guard lock(step_mutex_);
   stopped_ = true;
+  pins.revoke_all();
 }
 
 absl::Status StoreCore::compact(Revision revision, Task physically_done) {
@@ -97,10 +98,7 @@ absl::StatusOr<RangeSummary> StoreCore::visit_one(std::string_view key, const Ra
   KeyVersions::State state;
   if (!index.get(key, at, state)) return RangeSummary{0, Revision(now)};
   if (range.kind == RangeKind::keys_only) {
-    visit({.key = key,
-           .create_revision = Revision(state.created),
-           .mod_revision = Revision(state.modified.main),
-           .version = state.version});
+    visit(indexed_pair(key, state));
   } else if (range.kind == RangeKind::pairs) {
     if (range.cancelled != nullptr && (*range.cancelled)()) return absl::CancelledError();
     backend::ReadView view = backend.view();
@@ -157,10 +155,7 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
         if (given_up()) return absl::CancelledError();
         const size_t begin = found[i].key_begin;
         const size_t behind = i + 1 < found.size() ? found[i + 1].key_begin : keys.size();
-        visit({.key = std::string_view(keys).substr(begin, behind - begin),
-               .create_revision = Revision(found[i].state.created),
-               .mod_revision = Revision(found[i].state.modified.main),
-               .version = found[i].state.version});
+        visit(indexed_pair(std::string_view(keys).substr(begin, behind - begin), found[i].state));
       }
     } else if (!found.empty()) {
       backend::ReadView view = backend.view();
@@ -172,6 +167,31 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
     }
   } while (step == KeyIndex::Step::more);
   return RangeSummary{count, Revision(now)};
+}
+
+absl::Status StoreCore::visit_changes(RevisionPair position, int64_t last,
+                                      absl::FunctionRef<bool(const Change&)> visit) {
+  absl::Status status;
+  // Short views, as in hash_kv.
+  constexpr int kRecordsPerView = 1024;
+  int records = 0;
+  bool going = true;
+  do {
+    records = 0;
+    backend::ReadView view = backend.view();
+    view.scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view bytes) {
+      Change change{.revision = key.revision, .deleted = key.tombstone};
+      if (!decode(bytes, change.pair)) {
+        status = make_status(absl::StatusCode::kDataLoss, "mvcc: a record is damaged");
+        return going = false;
+      }
+      if (key.tombstone) change.pair.mod_revision = Revision(key.revision.main);
+      position = {key.revision.main, key.revision.sub + 1};
+      going = visit(change);
+      return going && ++records < kRecordsPerView;
+    });
+  } while (going && records == kRecordsPerView);
+  return status;
 }
 
 // --- hashes ---

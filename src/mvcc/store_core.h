@@ -12,6 +12,7 @@
 #include "env/metrics.h"
 #include "mvcc/compactor.h"
 #include "mvcc/key_index.h"
+#include "mvcc/pin.h"
 #include "mvcc/store.h"
 
 namespace holdfast::mvcc {
@@ -78,6 +79,14 @@ struct StoreMetrics {
   env::Counter& db_compaction_keys;
 };
 
+// Returns what the index knows of a pair (KV-07).
+inline KeyValueView indexed_pair(std::string_view key, const KeyVersions::State& state) {
+  return {.key = key,
+          .create_revision = Revision(state.created),
+          .mod_revision = Revision(state.modified.main),
+          .version = state.version};
+}
+
 class StoreCore : public std::enable_shared_from_this<StoreCore> {
  public:
   StoreCore(backend::Backend& backend, LeaseAttacher& leases, const StoreOptions& options,
@@ -94,6 +103,10 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   absl::Status compact(Revision revision, Task physically_done);
   absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& range, int64_t now,
                                      int64_t oldest, PairVisitor visit);
+  // Visits one record, and returns its size.
+  size_t tell(backend::ReadView& view, RevisionPair revision, PairVisitor visit);
+  // Visits the changes from `position` to the end of revision `last`, which must be safe from compaction.
+  absl::Status visit_changes(RevisionPair position, int64_t last, absl::FunctionRef<bool(const Change&)> visit);
   absl::StatusOr<HashResult> hash_kv(Revision revision);
   void add_hash(const CompactionHash& hash);
   std::vector<CompactionHash> hashes();
@@ -118,6 +131,7 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   StoreMetrics metrics;
   KeyIndex index;
   ReaderGate gate;
+  Pins pins;
 
   // Written by the apply owner. A reader must enter the gate before it loads these two.
   std::atomic<int64_t> current = 1;
@@ -132,8 +146,6 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   std::vector<RevisionPair> keep_list(int64_t at);
   absl::StatusOr<RangeSummary> visit_one(std::string_view key, const RangeOptions& range, int64_t at, int64_t now,
                                          PairVisitor visit);
-  // Returns the size of the record.
-  size_t tell(backend::ReadView& view, RevisionPair revision, PairVisitor visit);
 
   std::mutex step_mutex_;  // held by every background step
   bool stopped_ = false;

@@ -7,6 +7,7 @@
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "mvcc/watch_hub.h"
+#include "mvcc/watch_pieces.h"
 
 namespace holdfast::mvcc {
 
@@ -148,6 +149,11 @@ bool WatchHub::tell(uint32_t watcher, std::span<const uint32_t> list, WatchRespo
   Stream& stream = stream_of(w);
   if (is_full(stream)) return false;
   const PreviousPairs previous = (w.flags & kPrevKv) != 0 ? PreviousPairs::yes : PreviousPairs::no;
+  if (responses.is_large(list, previous) && stream.sink.takes_pieces()) {
+    const WatchEvents& events = responses.events();
+    start_large_response(watcher, events.revision_of(list.front()), events.revision_of(list.back()));
+    return true;
+  }
   std::string head;
   wire::Writer(head).put_nonzero_int64(watch_field::kWatchId, w.id);
   SharedBytes body = responses.body(list, previous);
@@ -210,6 +216,8 @@ constexpr int64_t kSliceRevisions = 1000;
 // Maximum size of the events that a slice collects, and so of a response. The events of one revision stay together,
 // however many they are.
 constexpr size_t kSliceBytesMax = 256 * 1024;
+// If a revision makes a slice larger than this, watchers with many events leave the scan and get them in pieces.
+constexpr size_t kLargeSliceBytes = 1024 * 1024;
 // A watcher that is at most this many revisions behind needs only a short scan, of some 10 ms.
 constexpr int64_t kNear = 20'000;
 
@@ -229,6 +237,7 @@ void WatchHub::post_scans() {
 void WatchHub::run_scans() {
   const std::shared_ptr<Store> store = feed_->store();  // shared with its other readers
   if (store == nullptr) return;
+  if (!large_.empty()) continue_large_response();
   while (start_scan()) {
   }
   bool any = false;
@@ -237,7 +246,7 @@ void WatchHub::run_scans() {
     run_slice(group, *store);
     any = true;
   }
-  if (any) post_scans();
+  if (any || !large_.empty()) post_scans();
   report_metrics();
 }
 
@@ -293,11 +302,18 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
   int64_t reached = to;
   int records = 0;
   Revision last;
+  size_t large_bytes = kLargeSliceBytes;
+  std::vector<Hit> large;
   const absl::Status status = store.visit_changes(Revision(from), Revision(to), [&](const Change& change) {
     const Revision revision(change.revision.main);
     if (revision != last && (records >= kSliceRecords || events.memory_bytes() >= kSliceBytesMax)) {
       reached = revision.value - 1;
       return false;
+    }
+    if (events.memory_bytes() >= large_bytes) {
+      large = find_large_responses(events);
+      if (!large.empty()) return false;
+      large_bytes *= 2;
     }
     last = revision;
     ++records;
@@ -307,6 +323,8 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
   });
   if (is(status, EtcdError::compacted)) return cancel_compacted(group, store.compacted_revision());
   CHECK(status.ok(), "{}", message(status));
+  for (const Hit& first : large) start_large_response(first.watcher, events.revision_of(first.event), last);
+  if (!large.empty()) return;  // the slice is repeated for the other watchers
   scan_next_[group] = reached + (mutant("mvcc.watch_reads_a_revision_twice") ? 0 : 1);
   if (!hits_.empty()) {
     std::sort(hits_.begin(), hits_.end());
@@ -353,6 +371,70 @@ void WatchHub::cancel_compacted(uint32_t watcher, Revision compacted) {
   writer.put_bool(watch_field::kCanceled, true);
   writer.put_int64(watch_field::kCompactRevision, compacted.value);
   send_control(stream, Revision(0), w.id, fields);
+}
+
+// The large responses of a WatchHub: they are measured in turns, and then sent in pieces.
+
+std::vector<WatchHub::Hit> WatchHub::find_large_responses(const WatchEvents& events) {
+  std::sort(hits_.begin(), hits_.end());
+  std::vector<Hit> large;
+  for (size_t i = 0; i < hits_.size();) {
+    const Hit first = hits_[i];
+    size_t bytes = 0;
+    for (; i < hits_.size() && hits_[i].watcher == first.watcher; ++i)
+      bytes += sizeof(WatchEvents::Event) + events[hits_[i].event].body_size;
+    if (bytes >= kSliceBytesMax && stream_of(watchers_[first.watcher]).sink.takes_pieces()) large.push_back(first);
+  }
+  return large;
+}
+
+// Takes the watcher out of its group. It must have received everything before `from`.
+void WatchHub::start_large_response(uint32_t watcher, Revision from, Revision to) {
+  Watcher& w = watchers_[watcher];
+  const std::shared_ptr<Store> store = feed_->store();  // shared with its other readers
+  if (store == nullptr || is_full(stream_of(w))) return park(watcher, from);
+  ReadTxn txn = store->read();
+  if (from < txn.compacted_revision()) return cancel_compacted(watcher, txn.compacted_revision());
+  move(watcher, kIdle);
+  w.min_revision = from.value;
+  const WatchMatcher::Range range = groups_[kIdle].range_at(w.place);
+  LargeWatchResponse::Selection selection{
+      .pin = txn.pin(std::max(from - 1, txn.compacted_revision())),
+      .from = from,
+      .to = to,
+      .key = std::string(range.key),
+      .end = std::string(range.end),
+      .no_put = (w.flags & kNoPut) != 0,
+      .no_delete = (w.flags & kNoDelete) != 0,
+      .previous = (w.flags & kPrevKv) != 0 ? PreviousPairs::yes : PreviousPairs::no};
+  std::string head;
+  options_.append_header(head, std::max(position_, to));
+  wire::Writer(head).put_nonzero_int64(watch_field::kWatchId, w.id);
+  const size_t fragment_bytes_max = (w.flags & kFragment) != 0 ? options_.fragment_bytes_max : SIZE_MAX;
+  large_[watcher] = std::make_unique<LargeWatchResponse>(std::move(selection), std::move(head), fragment_bytes_max);
+  post_scans();
+}
+
+void WatchHub::continue_large_response() {
+  auto turn = large_.upper_bound(large_turn_);
+  if (turn == large_.end()) turn = large_.begin();
+  const uint32_t watcher = large_turn_ = turn->first;
+  const absl::StatusOr<bool> measured = turn->second->measure();
+  if (measured.ok() && !*measured) return;
+  const std::unique_ptr<LargeWatchResponse> response = std::move(turn->second);
+  large_.erase(turn);
+  if (!measured.ok()) return wait_for_scan(watcher);  // the scan finds out whether the events still exist
+
+  Watcher& w = watchers_[watcher];
+  Stream& stream = stream_of(w);
+  response->send([&](std::unique_ptr<Pieces> message) { stream.sink.send_pieces(std::move(message)); });
+  events_sent_ += response->events();
+  // The watcher's start is behind it now, so min_revision must not hold back its progress notifications.
+  w.flags &= ~(kProgressDue | kStartsAt);
+  stream.starting_later.erase(watcher);
+  w.min_revision = response->last_revision().value + 1;
+  if (w.min_revision <= position_.value) return wait_for_scan(watcher);
+  move(watcher, synced_);
 }
 
 }  // namespace holdfast::mvcc

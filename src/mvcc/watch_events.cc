@@ -22,6 +22,10 @@ constexpr size_t kBytesMin = 1024;
 constexpr size_t kSpares = 4;
 constexpr size_t kSpareBytesMax = 256 * 1024;
 
+constexpr uint32_t kPrevKv = 3;  // of Event
+
+size_t bytes_field_size(size_t size) { return 1 + wire::varint_size(size) + size; }
+
 }  // namespace
 
 char* WatchEvents::room_for(size_t bytes) {
@@ -98,6 +102,18 @@ void WatchEvents::add(const Change& change) {
   events_.push_back(event);
 }
 
+void WatchEvents::append_to(std::string& out, size_t i, std::string_view previous) const {
+  if (previous.empty()) {
+    out.append(framed(i, i));
+    return;
+  }
+  wire::Writer writer(out);
+  writer.tag(watch_field::kEvents, wire::Type::bytes);
+  writer.varint(events_[i].body_size + bytes_field_size(previous.size()));
+  out.append(body(events_[i]));
+  writer.put_bytes(kPrevKv, previous);
+}
+
 // --- pool ---
 
 std::shared_ptr<WatchEvents> WatchEventsPool::take() {
@@ -127,10 +143,6 @@ namespace {
 // Maximum number of event lists whose response is cached. More different lists are rare in one batch.
 constexpr size_t kListsMax = 64;
 
-constexpr uint32_t kPrevKv = 3;  // of Event
-
-size_t bytes_field_size(size_t size) { return 1 + wire::varint_size(size) + size; }
-
 }  // namespace
 
 WatchResponses::WatchResponses(const WatchEvents& events, size_t first, size_t count, Header header, FindPair find_pair)
@@ -154,18 +166,20 @@ size_t WatchResponses::framed_size(uint32_t event, PreviousPairs previous) {
   return bytes_field_size(size);
 }
 
-void WatchResponses::append_event(std::string& out, uint32_t event, PreviousPairs previous) {
-  const std::string* pair = previous == PreviousPairs::yes ? &previous_of(event) : nullptr;
-  if (pair == nullptr || pair->empty()) {
-    out.append(events_.framed(event, event));
-    return;
+bool WatchResponses::is_large(std::span<const uint32_t> list, PreviousPairs previous) {
+  // Previous pairs are copied several times on their way into a response, events only once.
+  const size_t bytes_max = previous == PreviousPairs::yes ? 1 << 20 : 3 << 20;
+  if (list.size() == 1 || (previous == PreviousPairs::no && events_.memory_bytes() <= bytes_max)) return false;
+  size_t bytes = 0;
+  for (const uint32_t event : list) {
+    bytes += framed_size(event, previous);
+    if (bytes > bytes_max) return true;
   }
-  const std::string_view body = events_.body(events_[event]);
-  wire::Writer writer(out);
-  writer.tag(watch_field::kEvents, wire::Type::bytes);
-  writer.varint(body.size() + bytes_field_size(pair->size()));
-  out.append(body);
-  writer.put_bytes(kPrevKv, *pair);
+  return false;
+}
+
+void WatchResponses::append_event(std::string& out, uint32_t event, PreviousPairs previous) {
+  events_.append_to(out, event, previous == PreviousPairs::yes ? previous_of(event) : std::string_view());
 }
 
 SharedBytes WatchResponses::build(std::span<const uint32_t> list, PreviousPairs previous) {
@@ -194,13 +208,12 @@ SharedBytes WatchResponses::body(std::span<const uint32_t> list, PreviousPairs p
 
 void WatchResponses::fragments(std::span<const uint32_t> list, PreviousPairs previous, size_t id_size, size_t bytes_max,
                                absl::FunctionRef<void(SharedBytes)> send) {
-  constexpr char kMore[] = {watch_field::kFragment << 3, 1};
   std::string header;
   header_(header, list);
   size_t at = 0;
   while (at < list.size()) {
     const size_t first = at;
-    size_t size = id_size + header.size() + sizeof kMore;
+    size_t size = id_size + header.size() + kMoreFragments.size();
     std::string events;
     while (at < list.size()) {
       size += framed_size(list[at], previous);
@@ -208,7 +221,7 @@ void WatchResponses::fragments(std::span<const uint32_t> list, PreviousPairs pre
       append_event(events, list[at], previous);
       ++at;
     }
-    const std::string_view more(kMore, at < list.size() ? sizeof kMore : 0);
+    const std::string_view more = at < list.size() ? kMoreFragments : std::string_view();
     send(SharedBytes::concat(header, more, events));
   }
 }

@@ -51,6 +51,8 @@ class WatchEvents {
     const size_t begin = events_[first].body - events_[first].frame_size;
     return {bytes_.get() + begin, events_[last].body + events_[last].body_size - begin};
   }
+  // Appends event `i` as field 11, with the encoded previous pair unless that is empty.
+  void append_to(std::string& out, size_t i, std::string_view previous) const;
   std::string_view key(const Event& e) const { return {bytes_.get() + e.body + e.key_offset, e.key_size}; }
   const std::vector<OfRevision>& revisions() const { return revisions_; }
   Revision revision_of(size_t i) const { return revisions_[events_[i].revision].revision; }
@@ -92,6 +94,10 @@ inline constexpr uint32_t kWatchId = 2, kCreated = 3, kCanceled = 4, kCompactRev
                           kFragment = 7, kEvents = 11;
 }
 
+// The field `fragment` with the value true.
+inline constexpr std::string_view kMoreFragments = "\x38\x01";
+static_assert(kMoreFragments[0] == watch_field::kFragment << 3);
+
 enum class PreviousPairs : uint8_t { no, yes };
 
 // Builds serialized etcdserverpb.WatchResponse messages with events, once for all watchers that receive the same
@@ -106,6 +112,9 @@ class WatchResponses {
   // For `count` events from index `first` on. `events` must outlive this object.
   WatchResponses(const WatchEvents& events, size_t first, size_t count, Header header, FindPair find_pair);
 
+  const WatchEvents& events() const { return events_; }
+  // True if a response with these events would take too much memory; see LargeWatchResponse.
+  bool is_large(std::span<const uint32_t> list, PreviousPairs previous);
   // Returns a response with these events (ascending indices), without the watch id.
   SharedBytes body(std::span<const uint32_t> list, PreviousPairs previous);
   // The same, split into fragments as etcd's sendFragments does: a fragment with more than one event is smaller than

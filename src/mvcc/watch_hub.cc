@@ -4,6 +4,7 @@
 #include "base/mutant.h"
 #include "base/random.h"
 #include "base/wire.h"
+#include "mvcc/watch_pieces.h"
 
 namespace holdfast::mvcc {
 
@@ -243,6 +244,7 @@ void WatchHub::leave_queues(uint32_t watcher) {
     w.flags &= ~kWaiting;
   } else if (w.group == kIdle) {
     stream_of(w).parked.erase(watcher);
+    large_.erase(watcher);
   }
 }
 

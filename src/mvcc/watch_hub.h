@@ -9,6 +9,7 @@
 //              kScansMax scans run at the same time, in small slices. One scan serves many watchers.
 // A stream's outbox is limited to kWatchOutboxBytesMax plus one response. Events that don't fit aren't stored: their
 // watcher falls behind and reads them later. So a slow client neither delays other clients nor uses more memory.
+// A response of megabytes is encoded while the client reads it. Its watcher is behind until its size is known.
 //
 // Guarantees: a watcher gets its events in order, without gaps or duplicates. All events of one revision are in one
 // response (unless the client asked for fragments). The `created` response comes before all events. A progress response
@@ -26,7 +27,9 @@
 #include <utility>
 #include <vector>
 
+#include "absl/container/btree_map.h"
 #include "absl/container/btree_set.h"
+#include "base/pieces.h"
 #include "base/shared_bytes.h"
 #include "env/executor.h"
 #include "env/metrics.h"
@@ -35,6 +38,8 @@
 #include "mvcc/watch_matcher.h"
 
 namespace holdfast::mvcc {
+
+class LargeWatchResponse;
 
 // The metrics of watches (MET-27, MET-31), shared by all hubs.
 struct WatchMetrics {
@@ -63,6 +68,9 @@ class WatchSink {
   virtual ~WatchSink() = default;
   // Must not call the hub.
   virtual void send(std::string head, SharedBytes tail) = 0;
+  // A sink that returns true gets large responses through send_pieces(). If they fail, it must end the stream.
+  virtual bool takes_pieces() const { return false; }
+  virtual void send_pieces(std::unique_ptr<Pieces> response) {}
   // Bytes that were sent but not yet accepted by the client's connection. When this has dropped enough, the owner must
   // call WatchHub::on_drained.
   virtual size_t waiting_bytes() const = 0;
@@ -195,6 +203,12 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void cancel_compacted(uint8_t group, Revision compacted);
   void cancel_compacted(uint32_t watcher, Revision compacted);
 
+  // --- responses in pieces ---
+  // Returns the first hit of each watcher that has many of `events` in hits_ and can get them in pieces.
+  std::vector<Hit> find_large_responses(const WatchEvents& events);
+  void start_large_response(uint32_t watcher, Revision from, Revision to);
+  void continue_large_response();
+
   // --- progress notifications ---
   void arm_progress(Stream& stream);
   void tick(Stream& stream);
@@ -223,6 +237,8 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   std::array<int64_t, kGroups> scan_next_{};  // each scan's first revision not yet read; 0: no scan
   absl::btree_set<std::pair<int64_t, uint32_t>> waiting_;  // watchers that wait for a scan, by min_revision
   bool scans_posted_ = false;
+  absl::btree_map<uint32_t, std::unique_ptr<LargeWatchResponse>> large_;  // being measured, by watcher
+  uint32_t large_turn_ = 0;                                               // the watcher that had the last turn
 
   std::shared_ptr<WatchInbox> inbox_;  // shared with the feed; null while there are no watchers
   Revision position_;

@@ -340,5 +340,53 @@ TEST_F(WatchHubTest, StreamsComeAndGo) {
   EXPECT_EQ(io.next_timer(), INT64_MAX);
 }
 
+struct LargeWatchResponses : WatchHubTest {
+  void put_megabytes() {
+    apply([](WriteTxn& txn) {
+      for (int i = 100; i < 200; ++i) txn.put("k" + std::to_string(i), std::string(40'000, 'v'), LeaseId(0));
+    });
+  }
+};
+
+// WAT-09 WAT-13 WAT-15
+TEST_F(LargeWatchResponses, ComeInPieces) {
+  for (const bool past : {false, true}) {
+    std::deque<WatchClient> clients;
+    const Revision start = store->current_revision() + 1;
+    const auto watch = [&] {
+      clients.emplace_back(*this).watch({.start = start, .prev_kv = true}, "k150");
+      clients.emplace_back(*this).watch({.start = start}, "k", "l");
+      clients.emplace_back(*this).watch({.start = start, .prev_kv = true, .fragment = true}, "k", kNoEndText);
+      clients.emplace_back(*this).watch({.start = start, .prev_kv = true, .no_put = true}, "k110", "k190");
+    };
+    if (!past) watch();
+    put("k150", "before");
+    put_megabytes();
+    for (int i = 100; i < 150; ++i) erase("k" + std::to_string(i));
+    erase("k", "l");
+    put("k150", "after");
+    if (past) watch();
+    for (int i = 0; i < 10; ++i) {
+      settle();
+      for (WatchClient& client : clients) client.drain();
+    }
+    for (WatchClient& client : clients) {
+      client.expect_complete();
+      EXPECT_EQ(client.in_pieces == 0, &client == &clients[0]);
+    }
+    EXPECT_EQ(hub->synced_watchers(), clients.size());
+  }
+}
+
+TEST_F(LargeWatchResponses, EndWithTheirWatcher) {
+  put_megabytes();
+  WatchClient client(*this);
+  const int64_t id = client.watch(at(1), "k", "l");
+  for (int i = 0; i < 5; ++i) ASSERT_TRUE(io.run_one());
+  hub->cancel(*client.stream, id);
+  settle();
+  EXPECT_EQ(client.in_pieces, 0u);
+}
+
 }  // namespace
 }  // namespace holdfast::mvcc

@@ -145,6 +145,11 @@ struct WatchClient : WatchSink {
     responses.push_back(r);
     check(r);
   }
+  bool takes_pieces() const override { return true; }
+  void send_pieces(std::unique_ptr<Pieces> response) override {
+    ++in_pieces;
+    send(*read_whole(*response), {});
+  }
   size_t waiting_bytes() const override { return waiting; }
   void drain() {
     waiting = 0;
@@ -254,6 +259,7 @@ struct WatchClient : WatchSink {
   size_t waiting = 0;
   size_t fragments_seen = 0;
   size_t fragments = 0;
+  size_t in_pieces = 0;
   size_t manual_progress = 0;
 };
 

@@ -1,0 +1,89 @@
+// A Pin keeps a revision of the store readable after its transaction has ended, for answers that are encoded while a
+// client reads them. Unlike a transaction, it holds no pages of the database and doesn't keep the store alive.
+//
+// A compaction above the pinned revision waits with its deletions, but only for a limited time; then it revokes the
+// pin. Closing the store revokes it, too.
+//
+// Thread-safe. TxnRead::pin() creates one.
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "mvcc/store.h"
+
+namespace holdfast::mvcc {
+
+// A compaction doesn't wait for a pin that hasn't been read for this long.
+inline constexpr env::Duration kPinIdleMax = std::chrono::minutes(1);
+// Nor does it wait longer than this, so that a slow client can't keep the database from shrinking.
+inline constexpr env::Duration kCompactionDelayMax = std::chrono::minutes(3);
+
+class Pin {
+ public:
+  Pin(StoreCore& core, Revision revision);
+
+  // The oldest revision that may be read.
+  Revision revision() const { return revision_; }
+
+  // Reads through a pin. It locks the pin, so it must be short-lived unless the pin's transaction is still open.
+  class Reader {
+   public:
+    explicit Reader(Pin& pin);
+    // UNAVAILABLE if the pin was revoked. No other method may be called then.
+    absl::Status status() const;
+
+    // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records().
+    KeyValueView get(RevisionPair record);
+    // Lets the database reuse its pages. A long read should call it often.
+    void release_records() { view_.reset(); }
+    // Returns the record of a key at revision `at`, if it existed.
+    std::optional<RevisionPair> find(std::string_view key, Revision at) const;
+
+    // Visits up to kIndexStepKeys keys of [from, end) at revision `at`; see RangeOptions. The pairs are those of
+    // RangeKind::keys_only. If `visit` returns false, its key is left for the next call. Returns false at the end of
+    // the range; otherwise `from` is where to continue.
+    using KeyVisitor = absl::FunctionRef<bool(const KeyValueView& indexed, RevisionPair record)>;
+    bool scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit) const;
+    // Visits the changes from `from` to the end of revision `to`, until `visit` returns false.
+    absl::Status scan_changes(RevisionPair from, Revision to, absl::FunctionRef<bool(const Change&)> visit) const;
+
+   private:
+    const std::lock_guard<std::mutex> lock_;
+    StoreCore* const core_;
+    std::optional<backend::ReadView> view_;
+  };
+
+ private:
+  friend class Pins;
+  void revoke();
+
+  const Revision revision_;
+  std::atomic<env::Instant> last_read_;
+  std::mutex mutex_;  // guards core_
+  StoreCore* core_;   // null once revoked
+};
+
+// The pins of a store. Thread-safe. Private to mvcc/.
+class Pins {
+ public:
+  // Returns a pin for the parts of an answer to share.
+  std::shared_ptr<Pin> add(StoreCore& core, Revision revision);
+  // For a compaction at `at` that has waited since `requested`: revokes the pins for which it waits no longer. Returns
+  // true if it may start to delete.
+  bool clear_below(Revision at, env::Instant requested, env::Instant now);
+  void revoke_all();
+
+ private:
+  std::mutex mutex_;  // guards what follows
+  std::vector<std::weak_ptr<Pin>> pins_;
+  size_t prune_at_ = 0;  // size of pins_ at which the expired ones are removed
+};
+
+}  // namespace holdfast::mvcc

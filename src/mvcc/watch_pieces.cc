@@ -1,0 +1,109 @@
+#include "mvcc/watch_pieces.h"
+
+#include <utility>
+
+#include "base/check.h"
+#include "mvcc/key_index.h"
+
+namespace holdfast::mvcc {
+namespace {
+
+using Selection = LargeWatchResponse::Selection;
+
+// Reading this many records and their previous pairs takes about a millisecond.
+constexpr int kRecordsPerPiece = 1000;
+
+bool selects(const Selection& selection, const Change& change) {
+  if (change.deleted ? selection.no_delete : selection.no_put) return false;
+  const std::string_view key = change.pair.key;
+  return selection.end.empty() ? key == selection.key : key >= selection.key && before_end(key, selection.end);
+}
+
+// Returns an empty string if the previous pair isn't wanted, didn't exist or was compacted (WAT-13).
+std::string_view previous_pair(const Selection& selection, Pin::Reader& reader, const Change& change) {
+  const Revision before(change.revision.main - 1);
+  if (selection.previous == PreviousPairs::no || before < selection.pin->revision()) return {};
+  if (change.pair.create_revision > before) return {};
+  const auto record = reader.find(change.pair.key, before);
+  return record ? reader.get(*record).encoded : std::string_view();
+}
+
+// Appends one piece of events to `out` and advances `position`. Calls `appended` after each event, and stops if it
+// returns false. Returns true if it has found the end of the selection.
+absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& position, std::string& out,
+                                 absl::FunctionRef<bool(RevisionPair event, size_t bytes)> appended) {
+  Pin::Reader reader(*selection.pin);
+  if (absl::Status status = reader.status(); !status.ok()) return status;
+  const size_t full = out.size() + kPieceBytesUsual;
+  WatchEvents one;
+  int records = 0;
+  bool going = true;
+  const absl::Status status = reader.scan_changes(position, selection.to, [&](const Change& change) {
+    position = {change.revision.main, change.revision.sub + 1};
+    if (selects(selection, change)) {
+      one.clear();
+      one.add(change);
+      const size_t before = out.size();
+      one.append_to(out, 0, previous_pair(selection, reader, change));
+      going = appended(change.revision, out.size() - before);
+    }
+    going = going && ++records < kRecordsPerPiece && out.size() < full;
+    return going;
+  });
+  CHECK(status.ok(), "{}", status.ToString());
+  return going;
+}
+
+class EventPieces final : public Pieces {
+ public:
+  EventPieces(std::shared_ptr<const Selection> selection, RevisionPair first, size_t bytes)
+      : selection_(std::move(selection)), position_(first), left_(bytes) {}
+
+  size_t size() const override { return left_; }
+  size_t memory_bytes() const override { return sizeof *this + selection_->key.size() + selection_->end.size(); }
+  absl::Status read(std::string& out) override {
+    const auto ended = read_events(*selection_, position_, out, [this](RevisionPair, size_t bytes) {
+      CHECK(bytes <= left_, "pinned events have grown");
+      left_ -= bytes;
+      return left_ != 0;
+    });
+    CHECK(!ended.value_or(false), "pinned events are missing");
+    return ended.status();
+  }
+
+ private:
+  const std::shared_ptr<const Selection> selection_;  // shared with the other fragments
+  RevisionPair position_;
+  size_t left_;
+};
+
+}  // namespace
+
+LargeWatchResponse::LargeWatchResponse(Selection selection, std::string head, size_t fragment_bytes_max)
+    : selection_(std::make_shared<Selection>(std::move(selection))),
+      head_(std::move(head)),
+      fragment_bytes_max_(fragment_bytes_max),
+      position_{selection_->from.value, 0} {}
+
+absl::StatusOr<bool> LargeWatchResponse::measure() {
+  std::string dropped;
+  return read_events(*selection_, position_, dropped, [this](RevisionPair event, size_t bytes) {
+    const size_t overhead = head_.size() + kMoreFragments.size();
+    if (fragments_.empty() || overhead + fragments_.back().bytes + bytes >= fragment_bytes_max_)
+      fragments_.push_back({event, 0});
+    fragments_.back().bytes += bytes;
+    ++events_;
+    return true;
+  });
+}
+
+void LargeWatchResponse::send(absl::FunctionRef<void(std::unique_ptr<Pieces>)> send) const {
+  for (const Fragment& fragment : fragments_) {
+    auto message = std::make_unique<JoinedPieces>();
+    message->append(&fragment == &fragments_.back() ? head_ : head_ + std::string(kMoreFragments));
+    message->append(std::make_unique<EventPieces>(selection_, fragment.first, fragment.bytes));
+    send(std::move(message));
+  }
+}
+
+}  // namespace holdfast::mvcc
