@@ -10,6 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "auth/permissions.h"
+#include "base/pieces.h"
 #include "base/task.h"
 #include "env/executor.h"
 
@@ -29,6 +30,18 @@ struct CallContext {
 // Gets the serialized response with its header, or an error. Holds small callables without an allocation, and fits into
 // the callbacks of proposals.
 using Done = UniqueFunction<void(absl::StatusOr<std::string>), 32>;
+
+// A serialized response that may be too large to keep in memory.
+struct Answer {
+  std::string bytes;               // if there are `pieces`: only for the log; it may lack its pairs
+  std::unique_ptr<Pieces> pieces;  // the whole response if it is large, otherwise null
+  size_t size() const { return pieces != nullptr ? pieces->size() : bytes.size(); }
+};
+using AnswerDone = UniqueFunction<void(absl::StatusOr<Answer>&&), 32>;
+
+// Convert the two kinds of callbacks into each other.
+Done without_pieces(AnswerDone done);
+AnswerDone joining_pieces(Done done);
 
 // Whether a read sees all that was committed before it, or what this member has applied so far.
 enum class Consistency : uint8_t { local, linearizable };

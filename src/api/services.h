@@ -67,6 +67,13 @@ class Kv {
                    std::string_view bytes, Client client, Done done) = 0;
   virtual void compact(const CallContext& context, const etcdserverpb::CompactionRequest& request,
                        std::string_view bytes, Done done) = 0;
+
+  // For callers that can send large responses in pieces. By default, they call the methods above.
+  virtual void range_in_pieces(const CallContext& context, const RangeView& request, Client client, AnswerDone&& done);
+  virtual void delete_range_in_pieces(const CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
+                                      std::string_view bytes, Client client, AnswerDone&& done);
+  virtual void txn_in_pieces(const CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
+                             std::string_view bytes, Client client, AnswerDone&& done);
 };
 
 class Lease {

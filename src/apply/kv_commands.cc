@@ -19,7 +19,8 @@ void apply_range(State& state, const Call& call, Result& result) {
   const env::Instant began = state.environment.owner.now();
   auto response = std::make_unique<pb::RangeResponse>();
   mvcc::ReadTxn txn = state.store->read();
-  result.status = execute_range(txn, api::view_of(range), nullptr, *response);
+  AnswerRoom room{&result.left_out};
+  result.status = execute_range(txn, api::view_of(range), nullptr, *response, &room);
   state.metrics->observe_range(result.status.ok(), state.environment.owner.now() - began);
   if (result.status.ok()) result.response = std::move(response);
 }
@@ -49,7 +50,8 @@ void apply_delete_range(State& state, const Call& call, Result& result) {
   std::unique_ptr<pb::DeleteRangeResponse> response;
   if (call.has_waiter) response = std::make_unique<pb::DeleteRangeResponse>();
   mvcc::WriteTxn txn = state.store->write();
-  execute_delete_range(txn, range, response.get());
+  AnswerRoom room{&result.left_out};
+  execute_delete_range(txn, range, response.get(), room);
   state.end(txn);
   result.response = std::move(response);
 }
@@ -67,7 +69,7 @@ void apply_txn(State& state, const Call& call, Result& result) {
   const bool has_room = state.quota.has_room(state.backend->quota_size(), cost);
   if (is_txn_read_only(txn)) {
     mvcc::ReadTxn read = state.store->read();
-    auto response = read_txn(read, txn);
+    auto response = read_txn(read, txn, nullptr, {&result.left_out});
     result.status = response.status();
     if (response.ok()) result.response = *std::move(response);
     return;
@@ -83,7 +85,7 @@ void apply_txn(State& state, const Call& call, Result& result) {
   std::unique_ptr<pb::TxnResponse> response;
   if (call.has_waiter) response = std::make_unique<pb::TxnResponse>();
   mvcc::WriteTxn write = state.store->write();
-  result.status = execute_txn(write, txn, path, response.get());
+  result.status = execute_txn(write, txn, path, response.get(), {&result.left_out});
   state.end(write);
   if (!result.status.ok()) response.reset();
   if (!has_room) result.status = error(EtcdError::no_space);

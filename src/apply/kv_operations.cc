@@ -4,7 +4,7 @@
 #include <optional>
 #include <span>
 
-#include "apply/range.h"
+#include "apply/range_pieces.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "rpc.pb.h"
@@ -36,12 +36,41 @@ Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb:
   return revision;
 }
 
+namespace {
+
+// Gives `response` the pairs that are about to be changed: to `copy` while there is room, otherwise as left out.
+// Returns false in that case; the caller must remove the copies.
+bool add_previous_pairs(mvcc::WriteTxn& txn, const api::RangeView& range, const google::protobuf::MessageLite& response,
+                        uint32_t field, AnswerRoom& room, mvcc::PairVisitor copy) {
+  bool copying = true;
+  const std::function<bool()> stop = [&] { return !copying; };
+  const auto summary = txn.visit(range.key, range.range_end, {.cancelled = &stop}, [&](const mvcc::KeyValueView& pair) {
+    copying = room.may_copy(pair);
+    if (copying) copy(pair);
+  });
+  CHECK(summary.ok() || !copying, "reading what is about to be changed failed");
+  if (!copying)
+    room.left_out->push_back({&response, field, std::move(select_pairs(txn, range, field, nullptr)->pairs)});
+  return copying;
+}
+
+// The previous values of a txn's puts may be large together.
+void execute_put_in_txn(mvcc::WriteTxn& txn, api::PutView put, etcdserverpb::PutResponse* response, AnswerRoom& room) {
+  if (std::exchange(put.prev_kv, false) && response != nullptr)
+    add_previous_pairs(txn, {.key = put.key}, *response, etcdserverpb::PutResponse::kPrevKvFieldNumber, room,
+                       [&](const mvcc::KeyValueView& pair) { copy_pair(pair, *response->mutable_prev_kv()); });
+  execute_put(txn, put, response);
+}
+
+}  // namespace
+
 void execute_delete_range(mvcc::WriteTxn& txn, const etcdserverpb::DeleteRangeRequest& request,
-                          etcdserverpb::DeleteRangeResponse* response) {
+                          etcdserverpb::DeleteRangeResponse* response, AnswerRoom& room) {
   if (request.prev_kv() && response != nullptr) {
-    auto summary = txn.visit(request.key(), request.range_end(), {},
-                             [&](const mvcc::KeyValueView& pair) { copy_pair(pair, *response->add_prev_kvs()); });
-    CHECK(summary.ok(), "reading what is about to be deleted failed");
+    const auto copy = [&](const mvcc::KeyValueView& pair) { copy_pair(pair, *response->add_prev_kvs()); };
+    if (!add_previous_pairs(txn, {.key = request.key(), .range_end = request.range_end()}, *response,
+                            etcdserverpb::DeleteRangeResponse::kPrevKvsFieldNumber, room, copy))
+      response->clear_prev_kvs();
   }
   const int64_t deleted = txn.delete_range(request.key(), request.range_end());
   if (response == nullptr) return;
@@ -219,7 +248,7 @@ absl::Status check_branch(mvcc::TxnRead& txn, const LeaseLookup& leases, const p
 // --- execution ---
 
 absl::Status read_branch(mvcc::TxnRead& txn, const pb::TxnRequest& request, PathWalk& walk,
-                         const std::function<bool()>* cancelled, pb::TxnResponse& response, size_t room) {
+                         const std::function<bool()>* cancelled, pb::TxnResponse& response, AnswerRoom& room) {
   const Operations& operations = walk.take_branch(request);
   response.set_succeeded(walk.succeeded());
   for (const pb::RequestOp& operation : operations) {
@@ -232,7 +261,7 @@ absl::Status read_branch(mvcc::TxnRead& txn, const pb::TxnRequest& request, Path
 }
 
 // `answered` becomes answer_too_large() when a range doesn't fit. The ranges after it are skipped.
-void write_branch(mvcc::WriteTxn& txn, const pb::TxnRequest& request, PathWalk& walk, size_t& room,
+void write_branch(mvcc::WriteTxn& txn, const pb::TxnRequest& request, PathWalk& walk, AnswerRoom& room,
                   absl::Status& answered, pb::TxnResponse* response) {
   const Operations& operations = walk.take_branch(request);
   if (response != nullptr) {
@@ -251,12 +280,12 @@ void write_branch(mvcc::WriteTxn& txn, const pb::TxnRequest& request, PathWalk& 
         break;
       }
       case pb::RequestOp::kRequestPut:
-        execute_put(txn, api::view_of(operation.request_put()),
-                    answer != nullptr ? answer->mutable_response_put() : nullptr);
+        execute_put_in_txn(txn, api::view_of(operation.request_put()),
+                           answer != nullptr ? answer->mutable_response_put() : nullptr, room);
         break;
       case pb::RequestOp::kRequestDeleteRange:
         execute_delete_range(txn, operation.request_delete_range(),
-                             answer != nullptr ? answer->mutable_response_delete_range() : nullptr);
+                             answer != nullptr ? answer->mutable_response_delete_range() : nullptr, room);
         break;
       case pb::RequestOp::kRequestTxn:
         write_branch(txn, operation.request_txn(), walk, room, answered,
@@ -293,7 +322,7 @@ absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const
 }
 
 absl::StatusOr<std::unique_ptr<pb::TxnResponse>> read_txn(mvcc::TxnRead& txn, const pb::TxnRequest& request,
-                                                          const std::function<bool()>* cancelled, size_t bytes_max) {
+                                                          const std::function<bool()>* cancelled, AnswerRoom room) {
   TxnPath path;
   append_path(txn, request, cancelled, path);
   if (cancelled != nullptr && (*cancelled)()) return absl::CancelledError();  // the path may be wrong
@@ -301,17 +330,16 @@ absl::StatusOr<std::unique_ptr<pb::TxnResponse>> read_txn(mvcc::TxnRead& txn, co
   if (absl::Status status = check_txn_path(txn, no_lease, request, path); !status.ok()) return status;
   auto response = std::make_unique<pb::TxnResponse>();
   PathWalk walk(path);
-  if (absl::Status status = read_branch(txn, request, walk, cancelled, *response, bytes_max); !status.ok())
-    return status;
+  if (absl::Status status = read_branch(txn, request, walk, cancelled, *response, room); !status.ok()) return status;
   response->mutable_header()->set_revision(txn.revision().value);
   return response;
 }
 
 absl::Status execute_txn(mvcc::WriteTxn& txn, const pb::TxnRequest& request, const TxnPath& path,
-                         pb::TxnResponse* response, size_t bytes_max) {
+                         pb::TxnResponse* response, AnswerRoom room) {
   PathWalk walk(path);
   absl::Status answered;
-  write_branch(txn, request, walk, bytes_max, answered, response);
+  write_branch(txn, request, walk, room, answered, response);
   if (response != nullptr) response->mutable_header()->set_revision(txn.result_revision().value);
   return answered;
 }

@@ -10,7 +10,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "api/request_views.h"
-#include "apply/serialize.h"
+#include "apply/range.h"
 #include "base/types.h"
 #include "mvcc/store.h"
 
@@ -36,7 +36,7 @@ Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb:
 
 // `response` may be null if nobody needs it.
 void execute_delete_range(mvcc::WriteTxn& txn, const etcdserverpb::DeleteRangeRequest& request,
-                          etcdserverpb::DeleteRangeResponse* response);
+                          etcdserverpb::DeleteRangeResponse* response, AnswerRoom& room);
 
 // Executes Txn requests (etcd txn/txn.go; TXN-05..17) in three steps. The compares are evaluated against the state
 // before the txn; this selects a branch of the txn and of all nested ones (the path). Then all operations on the path
@@ -56,16 +56,16 @@ absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const
                             const TxnPath& path);
 
 // Executes a read-only txn (TXN-13). Any thread. `cancelled` is as in mvcc::RangeOptions. Errors: those of
-// check_txn_path(), CANCELLED, answer_too_large() if the ranges return more than `bytes_max`.
+// check_txn_path(), CANCELLED, answer_too_large() if the ranges return more than `room.bytes`.
 absl::StatusOr<std::unique_ptr<etcdserverpb::TxnResponse>> read_txn(mvcc::TxnRead& txn,
                                                                     const etcdserverpb::TxnRequest& request,
                                                                     const std::function<bool()>* cancelled = nullptr,
-                                                                    size_t bytes_max = kMessageBytesMax);
+                                                                    AnswerRoom room = {});
 
 // Executes the operations on the path. If `response` is null, nobody waits for it: no response is built, and ranges are
-// skipped (TXN-17). Returns answer_too_large() if the ranges return more than `bytes_max`. All writes are executed then
+// skipped (TXN-17). Returns answer_too_large() if the ranges return more than `room.bytes`. All writes are executed then
 // too, but the response is incomplete.
 absl::Status execute_txn(mvcc::WriteTxn& txn, const etcdserverpb::TxnRequest& request, const TxnPath& path,
-                         etcdserverpb::TxnResponse* response, size_t bytes_max = kMessageBytesMax);
+                         etcdserverpb::TxnResponse* response, AnswerRoom room = {});
 
 }  // namespace holdfast::apply

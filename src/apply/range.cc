@@ -3,31 +3,20 @@
 #include <algorithm>
 #include <limits>
 
-#include "apply/serialize.h"
+#include "apply/range_pieces.h"
 #include "rpc.pb.h"
 
 namespace holdfast::apply {
 
-namespace {
-
 namespace pb = etcdserverpb;
 
-// Returns the limit for the store: one more than requested, to find out whether there are more keys. There is no limit
-// if the request has an order or filters of its own (KV-04, KV-11).
 int64_t fetch_limit(const api::RangeView& request) {
   if (!request.has_default_order() || request.has_revision_filters()) return 0;
   const int64_t limit = request.limit;
   return limit > 0 && limit < std::numeric_limits<int64_t>::max() ? limit + 1 : limit;
 }
 
-mvcc::RangeKind fetch_kind(const api::RangeView& request) {
-  if (request.count_only) return mvcc::RangeKind::count_only;
-  if (request.keys_only && request.sort_target != pb::RangeRequest::VALUE) return mvcc::RangeKind::keys_only;  // KV-07
-  return mvcc::RangeKind::pairs;
-}
-
-// Checks the revision filters (KV-12).
-bool passes(const api::RangeView& request, const mvcc::KeyValueView& pair) {
+bool passes_filters(const api::RangeView& request, const mvcc::KeyValueView& pair) {
   const auto within = [](int64_t revision, int64_t min, int64_t max) {
     return (max == 0 || revision <= max) && (min == 0 || revision >= min);
   };
@@ -37,6 +26,14 @@ bool passes(const api::RangeView& request, const mvcc::KeyValueView& pair) {
 
 bool is_sorted_afterwards(const api::RangeView& request) {
   return request.sort_target != pb::RangeRequest::KEY || request.sort_order == pb::RangeRequest::DESCEND;
+}
+
+namespace {
+
+mvcc::RangeKind fetch_kind(const api::RangeView& request) {
+  if (request.count_only) return mvcc::RangeKind::count_only;
+  if (request.keys_only && request.sort_target != pb::RangeRequest::VALUE) return mvcc::RangeKind::keys_only;  // KV-07
+  return mvcc::RangeKind::pairs;
 }
 
 using Pairs = google::protobuf::RepeatedPtrField<mvccpb::KeyValue>;
@@ -87,7 +84,28 @@ size_t keep_first(Pairs& pairs, const api::RangeView& request) {
   return bytes;
 }
 
+// Fills `response`, except for its pairs.
+absl::Status execute_large_range(mvcc::TxnRead& txn, const api::RangeView& request,
+                                 const std::function<bool()>* cancelled, pb::RangeResponse& response,
+                                 AnswerRoom& room) {
+  auto selected = select_pairs(txn, request, pb::RangeResponse::kKvsFieldNumber, cancelled);
+  if (!selected.ok()) return selected.status();
+  const size_t size = selected->pairs->size();
+  if (size > room.bytes) return answer_too_large(kMessageBytesMax - room.bytes + size);
+  room.bytes -= size;
+  response.mutable_header()->set_revision(txn.result_revision().value);
+  response.set_more(selected->more);
+  response.set_count(selected->count);
+  room.left_out->push_back({&response, pb::RangeResponse::kKvsFieldNumber, std::move(selected->pairs)});
+  return absl::OkStatus();
+}
+
 }  // namespace
+
+bool AnswerRoom::may_copy(const mvcc::KeyValueView& pair) {
+  copied += sizeof(mvccpb::KeyValue) + 2 * sizeof(std::string) + pair.key.size() + pair.value.size();
+  return left_out == nullptr || copied <= kCopiedBytesMax;
+}
 
 void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to) {
   to.set_key(from.key.data(), from.key.size());
@@ -108,7 +126,7 @@ void move_pair(mvcc::KeyValue&& from, mvccpb::KeyValue& to) {
 }
 
 absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, const std::function<bool()>* cancelled,
-                           pb::RangeResponse& response, size_t* room_left) {
+                           pb::RangeResponse& response, AnswerRoom* room_left) {
   mvcc::RangeOptions options{.revision = Revision(request.revision),
                              .limit = fetch_limit(request),
                              .kind = fetch_kind(request),
@@ -121,14 +139,18 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, co
   constexpr int64_t kUnsortedMin = 1000;
   const int64_t pairs_max =
       sorted && limit > 0 && limit < std::numeric_limits<int>::max() / 4 ? 2 * limit + kUnsortedMin : 0;
-  size_t no_limit = std::numeric_limits<size_t>::max();
-  size_t& room = room_left != nullptr ? *room_left : no_limit;
+  AnswerRoom own_room;
+  AnswerRoom& answer = room_left != nullptr ? *room_left : own_room;
+  size_t room = answer.bytes;
+  bool copying = true;
   size_t too_large = 0;  // size of the answer with the first pair that doesn't fit
 
-  const std::function<bool()> stop = [&] { return too_large != 0 || (cancelled != nullptr && (*cancelled)()); };
+  const std::function<bool()> stop = [&] {
+    return too_large != 0 || !copying || (cancelled != nullptr && (*cancelled)());
+  };
   if (!request.range_end.empty()) options.cancelled = &stop;
   auto summary = txn.visit(request.key, request.range_end, options, [&](const mvcc::KeyValueView& pair) {
-    if (filtered && !passes(request, pair)) return;
+    if (filtered && !passes_filters(request, pair)) return;
     if (!sorted && limit > 0 && pairs.size() == limit) {
       response.set_more(true);
       return;
@@ -138,6 +160,8 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, co
       too_large = kMessageBytesMax - std::min(room, kMessageBytesMax) + size;
       return;
     }
+    copying = answer.may_copy(pair);
+    if (!copying) return;
     room -= size;
     copy_pair(pair, *pairs.Add());
     if (pairs_max == 0 || pairs.size() < pairs_max) return;
@@ -145,7 +169,12 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, co
     response.set_more(true);
   });
   if (too_large != 0) return answer_too_large(too_large);
+  if (!copying) {
+    Pairs().Swap(&pairs);
+    return execute_large_range(txn, request, cancelled, response, answer);
+  }
   if (!summary.ok()) return summary.status();
+  answer.bytes = room;
 
   if (sorted) {
     sort(pairs, request);

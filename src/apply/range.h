@@ -6,6 +6,8 @@
 
 #include "absl/status/status.h"
 #include "api/request_views.h"
+#include "apply/result.h"
+#include "apply/serialize.h"
 #include "mvcc/store.h"
 
 namespace etcdserverpb {
@@ -18,12 +20,29 @@ class KeyValue;
 
 namespace holdfast::apply {
 
+// The room that is left in one answer. All operations of a txn share it.
+struct AnswerRoom {
+  LeftOutPairs* left_out = nullptr;  // gets the pairs that aren't copied; null: all are copied
+  size_t bytes = kMessageBytesMax;   // by which the answer may still grow
+  size_t copied = 0;                 // memory of the pairs that were copied
+
+  // Counts the pair and returns true if it should be copied into the response.
+  bool may_copy(const mvcc::KeyValueView& pair);
+};
+
 // Fills `response`, which must be empty: pairs, more, count, and a header with only the revision. `request` must have
-// passed check_range_request(). `cancelled` is as in mvcc::RangeOptions (KV-15). `room_left` is the number of bytes by
-// which the answer may still grow, or null; the pairs that are added are subtracted. Errors: compacted, future_rev,
-// CANCELLED, answer_too_large(). May run on any thread that may use `txn`.
+// passed check_range_request(). `cancelled` is as in mvcc::RangeOptions (KV-15). `room` may be null. Errors: compacted,
+// future_rev, CANCELLED, answer_too_large(). May run on any thread that may use `txn`.
 absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, const std::function<bool()>* cancelled,
-                           etcdserverpb::RangeResponse& response, size_t* room_left = nullptr);
+                           etcdserverpb::RangeResponse& response, AnswerRoom* room = nullptr);
+
+// Returns the limit for the store: one more than requested, to find out whether there are more keys. There is no limit
+// if the request has an order or filters of its own (KV-04, KV-11).
+int64_t fetch_limit(const api::RangeView& request);
+// Checks the revision filters (KV-12).
+bool passes_filters(const api::RangeView& request, const mvcc::KeyValueView& pair);
+// True if the request wants another order than the store's.
+bool is_sorted_afterwards(const api::RangeView& request);
 
 void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to);
 void move_pair(mvcc::KeyValue&& from, mvccpb::KeyValue& to);

@@ -2,8 +2,10 @@
 #pragma once
 
 #include <memory>
+#include <vector>
 
 #include "absl/status/status.h"
+#include "base/pieces.h"
 #include "base/task.h"
 #include "base/types.h"
 #include "env/executor.h"
@@ -19,6 +21,14 @@ class CompactionBarrier {
   virtual void on_done(env::Executor& executor, Task done) = 0;
 };
 
+// Pairs that belong into a response, but were left in the store because they are large; see serialize_answer().
+struct LeftOut {
+  const google::protobuf::MessageLite* message;  // the response, or one of a txn's
+  uint32_t field;
+  std::unique_ptr<Pieces> pairs;
+};
+using LeftOutPairs = std::vector<LeftOut>;
+
 struct Result {
   absl::Status status;  // an error of base/errors.h, or OK
   // The command's response message (etcdserverpb.DeleteRangeResponse for a delete, ...); null after an error. Its
@@ -27,6 +37,7 @@ struct Result {
   // The revision, if `response` is null because it would contain nothing else. This is so for most puts.
   Revision revision{};
   std::shared_ptr<CompactionBarrier> compaction;  // shared by the store and the waiting request; may be null
+  LeftOutPairs left_out;                          // of `response`
 
   // Returns the response, which must be of type T. Only if `status` is OK.
   template <class T>

@@ -14,6 +14,7 @@
 #include "net/local_call.h"
 #include "rpc/gateway_metadata.h"
 #include "rpc/json_mapping.h"
+#include "rpc/json_pieces.h"
 #include "rpc/replies.h"
 
 namespace holdfast::rpc {
@@ -122,6 +123,31 @@ void convert(server::LongReads* readers, const net::HttpExchange& exchange, size
                 });
 }
 
+// Writes the body of a large answer, as fast as the client reads it. The exchange's hook and posted tasks share it.
+struct LargeBody : std::enable_shared_from_this<LargeBody> {
+  LargeBody(net::HttpExchangeRef to, const gpb::Descriptor& type, std::unique_ptr<Pieces> message)
+      : exchange(std::move(to)), json(type, std::move(message)) {}
+
+  void write_soon() {
+    if (exchange->outbox_bytes() > net::kHttpOutboxLowWater || std::exchange(writing, true)) return;
+    exchange->executor().post([self = shared_from_this()] { self->write(); });
+  }
+  void write() {
+    if (exchange->cancelled()) return;
+    std::string part;
+    if (!json.read(part).ok()) return exchange->abandon();
+    exchange->report_held(json.memory_bytes());
+    exchange->write(std::move(part));
+    if (json.is_done()) return exchange->end();
+    writing = false;
+    write_soon();
+  }
+
+  const net::HttpExchangeRef exchange;
+  JsonPieces json;
+  bool writing = false;  // write() is posted, or has ended the answer
+};
+
 // One unary request. Keeps itself alive until on_end() or until the client disconnects.
 class UnaryExchange : public net::LocalClient {
  public:
@@ -142,16 +168,22 @@ class UnaryExchange : public net::LocalClient {
   }
 
   void on_message(std::string_view, std::string_view) override {}  // see on_answer()
+  bool takes_pieces() const override { return true; }
+  void on_pieces(std::unique_ptr<Pieces> message) override {
+    if (exchange_->cancelled()) return;
+    const auto body = std::make_shared<LargeBody>(exchange_, *route_.method->output_type(), std::move(message));
+    exchange_->start(200, all_fields());
+    exchange_->on_drained([body] { body->write_soon(); });
+    body->write_soon();
+  }
   void on_answer(net::OutMessage message) override {
-    net::HttpFields fields = answer_fields(*call_);
-    fields.insert(fields.end(), common_.begin(), common_.end());
     const size_t bytes = message.size();
     convert(
         readers_, *exchange_, bytes,
         [&route = route_, message = std::move(message)] {
           return to_json(route, message.head, message.tail.view(), Html::plain);
         },
-        [exchange = exchange_, common = common_, fields = std::move(fields)](absl::StatusOr<std::string> json) mutable {
+        [exchange = exchange_, common = common_, fields = all_fields()](absl::StatusOr<std::string> json) mutable {
           if (!json.ok()) return fail_exchange(*exchange, std::move(common), json.status());
           exchange->respond(200, std::move(fields), *std::move(json));
         });
@@ -162,6 +194,11 @@ class UnaryExchange : public net::LocalClient {
   }
 
  private:
+  net::HttpFields all_fields() const {
+    net::HttpFields fields = answer_fields(*call_);
+    fields.insert(fields.end(), common_.begin(), common_.end());
+    return fields;
+  }
   // Destroyed later, because its methods are on the call stack. The answer may still be converted by then.
   void let_go() {
     net::IoThread& thread = exchange_->executor();
@@ -189,6 +226,7 @@ class HttpOut : public GatewayOut {
     exchange_->start(200, std::move(fields));
     started_ = true;
   }
+  void write_part(std::string json) override { exchange_->write(std::move(json)); }
   void write(std::string json) override {
     json += '\n';
     exchange_->write(std::move(json));
@@ -245,7 +283,10 @@ class Stream : public GatewayStream,
     call_ = net::LocalCall::start(server, thread, *std::move(request), *this,
                                   net::LocalCall::Counted::yes);
     thread_ = &thread;
-    out_->on_drained([this] { report_outbox(); });
+    out_->on_drained([this] {
+      report_outbox();
+      write_piece_soon();
+    });
     out_->on_gone([this] {
       call_->cancel();
       let_go();
@@ -288,16 +329,15 @@ class Stream : public GatewayStream,
 
   void on_message(std::string_view head, std::string_view tail) override {
     const size_t size = head.size() + tail.size();
-    if (readers_ == nullptr || (size <= kLargeBytes && !converting_))
+    if (!converting_ && (readers_ == nullptr || size <= kLargeBytes))
       return write(to_json(route_, head, tail, Html::escaped));
     std::string message;
     message.reserve(size);
     message.append(head).append(tail);
-    unconverted_bytes_ += size;
-    unconverted_.push_back(std::move(message));
-    report_outbox();
-    if (!converting_) convert_next();
+    convert_later({std::move(message)});
   }
+  bool takes_pieces() const override { return true; }
+  void on_pieces(std::unique_ptr<Pieces> message) override { convert_later({.pieces = std::move(message)}); }
   void on_end(const absl::Status& status) override {
     if (converting_) {
       end_ = status;
@@ -330,31 +370,64 @@ class Stream : public GatewayStream,
     call_->half_close();
   }
   void wait_if_full() {
-    out_->report_held(scanner_.buffered_bytes() + call_->unaccepted_bytes());
+    report_held();
     constexpr size_t kUnacceptedMax = 64 * 1024;  // above it, LocalCall calls on_accepting()
     if (input_over_ || input_paused_ || call_->unaccepted_bytes() <= kUnacceptedMax) return;
     input_paused_ = true;
     out_->pause_input();
   }
-  // Converts a message on a reader thread. One at a time, so that their order is kept.
-  void convert_next() {
-    converting_ = true;
-    std::string message = std::move(unconverted_.front());
-    unconverted_.pop_front();
-    readers_->post(http_client_of(out_->exchange()), [self = shared_from_this(),
-                                                      message = std::move(message)]() mutable {
-      auto json = to_json(self->route_, message, {}, Html::escaped);
-      net::IoThread& thread = *self->thread_;
-      thread.post([self = std::move(self), bytes = message.size(), json = std::move(json)]() mutable {
-        self->converted(bytes, std::move(json));
-      });
-    });
+  void convert_later(net::OutMessage message) {
+    unconverted_bytes_ += message.size();
+    unconverted_.push_back(std::move(message));
+    report_outbox();
+    if (!converting_) convert_next();
   }
-  void converted(size_t bytes, absl::StatusOr<std::string> json) {
-    converting_ = false;
-    unconverted_bytes_ -= bytes;
-    write(std::move(json));
+  // Converts a message in pieces or on a reader thread. One at a time, so that their order is kept.
+  void convert_next() {
+    net::OutMessage message = std::move(unconverted_.front());
+    unconverted_.pop_front();
+    converting_ = true;
+    converting_bytes_ = message.size();
+    if (message.pieces != nullptr) {
+      large_.emplace(*route_.method->output_type(), std::move(message.pieces));
+      start_answer();
+      out_->write_part("{\"result\":");
+      return write_piece_soon();
+    }
+    Task task = [self = shared_from_this(), bytes = std::move(message.head)]() mutable {
+      auto json = to_json(self->route_, bytes, {}, Html::escaped);
+      net::IoThread& thread = *self->thread_;
+      thread.post([self = std::move(self), json = std::move(json)]() mutable {
+        self->write(std::move(json));
+        self->converted();
+      });
+    };
+    if (readers_ == nullptr) return task();
+    readers_->post(http_client_of(out_->exchange()), std::move(task));
+  }
+  void write_piece_soon() {
+    if (!large_ || out_->outbox_bytes() > net::kHttpOutboxLowWater || std::exchange(piece_posted_, true)) return;
+    thread_->post([self = shared_from_this()] { self->write_piece(); });
+  }
+  void write_piece() {
+    piece_posted_ = false;
     if (over_) return;
+    std::string part;
+    if (const absl::Status status = large_->read(part); !status.ok()) return end_with(status);
+    report_held();
+    if (!large_->is_done()) {
+      if (!part.empty()) out_->write_part(std::move(part));
+      return write_piece_soon();
+    }
+    large_.reset();
+    out_->write(std::move(part) + '}');
+    converted();
+  }
+  void converted() {
+    converting_ = false;
+    unconverted_bytes_ -= converting_bytes_;
+    if (over_) return;
+    report_outbox();
     if (!unconverted_.empty()) {
       convert_next();
     } else if (end_) {
@@ -363,22 +436,23 @@ class Stream : public GatewayStream,
   }
   void write(absl::StatusOr<std::string> json) {
     if (over_) return;
-    if (!json.ok()) {
-      call_->cancel();
-      return finish(json.status());
-    }
+    if (!json.ok()) return end_with(json.status());
     start_answer();
     out_->write(fmt::format("{{\"result\":{}}}", *json));
     report_outbox();
   }
   void finish(const absl::Status& status) {
     if (std::exchange(over_, true)) return;
+    if (large_) out_->write({});  // ends the incomplete text, so that the client can read the error
     if (status.ok()) {
       out_->end();
     } else {
       out_->end_with(status);
     }
     let_go();
+  }
+  void report_held() {
+    out_->report_held(scanner_.buffered_bytes() + call_->unaccepted_bytes() + (large_ ? large_->memory_bytes() : 0));
   }
   void report_outbox() { call_->report_outbox(out_->outbox_bytes() + unconverted_bytes_); }
   void start_answer() {
@@ -403,9 +477,12 @@ class Stream : public GatewayStream,
   bool input_paused_ = false;
   bool over_ = false;
   // Messages that wait for their conversion, because they are large or follow a large one.
-  std::deque<std::string> unconverted_;
+  std::deque<net::OutMessage> unconverted_;
   size_t unconverted_bytes_ = 0;  // with the one that is being converted
+  size_t converting_bytes_ = 0;
   bool converting_ = false;
+  std::optional<JsonPieces> large_;  // the one that is being converted, if it is in pieces
+  bool piece_posted_ = false;
   std::optional<absl::Status> end_;  // the call's, if it ended meanwhile
   std::shared_ptr<Stream> self_;  // keeps the object alive during the call
 };

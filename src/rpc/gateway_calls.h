@@ -58,6 +58,8 @@ class GatewayOut {
   virtual ~GatewayOut() = default;
   // Starts a successful answer. `fields` are the method's headers.
   virtual void start(net::HttpFields fields) = 0;
+  // Writes a part of a JSON text. The last part must be written with write().
+  virtual void write_part(std::string json) = 0;
   // Writes one JSON text.
   virtual void write(std::string json) = 0;
   // Sends an error instead of an answer, in the format of unary methods.

@@ -40,10 +40,10 @@ struct Socket {
 
   void report_held() { exchange->report_held(frame_bytes + stream_bytes); }
 
-  void send(net::WsOpcode opcode, std::string_view payload) {
+  void send(net::WsOpcode opcode, std::string_view payload, net::WsFinal final = net::WsFinal::yes) {
     if (closed) return;
     std::string frame;
-    net::append_ws_frame(frame, opcode, payload);
+    net::append_ws_frame(frame, opcode, payload, final);
     exchange->write(std::move(frame));
   }
   void close(uint16_t code) {
@@ -59,7 +59,10 @@ class WebSocketOut : public GatewayOut {
  public:
   explicit WebSocketOut(std::shared_ptr<Socket> socket) : socket_(std::move(socket)) {}
   void start(net::HttpFields) override {}
-  void write(std::string json) override { socket_->send(net::WsOpcode::text, json); }
+  void write_part(std::string json) override {
+    socket_->send(std::exchange(opcode_, net::WsOpcode::continuation), json, net::WsFinal::no);
+  }
+  void write(std::string json) override { socket_->send(std::exchange(opcode_, net::WsOpcode::text), json); }
   void fail(const absl::Status& status) override {
     write(status_json(status, false));
     end();
@@ -87,6 +90,7 @@ class WebSocketOut : public GatewayOut {
 
  private:
   const std::shared_ptr<Socket> socket_;
+  net::WsOpcode opcode_ = net::WsOpcode::text;  // of the next data frame
   Task gone_;
 };
 

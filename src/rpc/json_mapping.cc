@@ -438,24 +438,6 @@ bool Reader::read_scalar(gpb::Message& message, const FieldDescriptor& field) {
 
 // --- writing ---
 
-void append_base64(std::string& out, std::string_view bytes) {
-  static constexpr char kDigits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  const auto at = [&](size_t i) { return static_cast<uint32_t>(static_cast<unsigned char>(bytes[i])); };
-  out.reserve(out.size() + (bytes.size() + 2) / 3 * 4 + 2);
-  size_t i = 0;
-  for (; i + 3 <= bytes.size(); i += 3) {
-    const uint32_t group = at(i) << 16 | at(i + 1) << 8 | at(i + 2);
-    for (int shift = 18; shift >= 0; shift -= 6) out += kDigits[group >> shift & 63];
-  }
-  const size_t left = bytes.size() - i;
-  if (left == 0) return;
-  const uint32_t group = at(i) << 16 | (left == 2 ? at(i + 1) << 8 : 0);
-  out += kDigits[group >> 18 & 63];
-  out += kDigits[group >> 12 & 63];
-  out += left == 2 ? kDigits[group >> 6 & 63] : '=';
-  out += '=';
-}
-
 class Writer {
  public:
   Writer(std::string& out, Html html) : out_(out), html_(html) {}
@@ -513,7 +495,7 @@ class Writer {
         out_ += fmt::format("\"{}\"", one ? r.GetUInt64(m, f) : r.GetRepeatedUInt64(m, f, index));
         return;
       case FieldDescriptor::CPPTYPE_ENUM:
-        return write_enum(field, one ? r.GetEnumValue(m, f) : r.GetRepeatedEnumValue(m, f, index));
+        return append_json_enum(out_, field, one ? r.GetEnumValue(m, f) : r.GetRepeatedEnumValue(m, f, index));
       case FieldDescriptor::CPPTYPE_STRING: {
         std::string scratch;
         const std::string& text = one ? r.GetStringReference(m, f, &scratch)
@@ -531,11 +513,6 @@ class Writer {
     }
   }
 
-  void write_enum(const FieldDescriptor& field, int number) {
-    const gpb::EnumValueDescriptor* value = field.enum_type()->FindValueByNumber(number);
-    out_ += value != nullptr ? fmt::format("\"{}\"", value->name()) : fmt::format("{}", number);
-  }
-
   std::string& out_;
   const Html html_;
 };
@@ -550,6 +527,29 @@ std::optional<std::string> from_json(std::string_view json, gpb::Message& messag
 
 void append_json(std::string& out, const gpb::Message& message, Html html) {
   Writer(out, html).write_message(message);
+}
+
+void append_base64(std::string& out, std::string_view bytes) {
+  static constexpr char kDigits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+  const auto at = [&](size_t i) { return static_cast<uint32_t>(static_cast<unsigned char>(bytes[i])); };
+  out.reserve(out.size() + (bytes.size() + 2) / 3 * 4 + 2);
+  size_t i = 0;
+  for (; i + 3 <= bytes.size(); i += 3) {
+    const uint32_t group = at(i) << 16 | at(i + 1) << 8 | at(i + 2);
+    for (int shift = 18; shift >= 0; shift -= 6) out += kDigits[group >> shift & 63];
+  }
+  const size_t left = bytes.size() - i;
+  if (left == 0) return;
+  const uint32_t group = at(i) << 16 | (left == 2 ? at(i + 1) << 8 : 0);
+  out += kDigits[group >> 18 & 63];
+  out += kDigits[group >> 12 & 63];
+  out += left == 2 ? kDigits[group >> 6 & 63] : '=';
+  out += '=';
+}
+
+void append_json_enum(std::string& out, const FieldDescriptor& field, int number) {
+  const gpb::EnumValueDescriptor* value = field.enum_type()->FindValueByNumber(number);
+  out += value != nullptr ? fmt::format("\"{}\"", value->name()) : fmt::format("{}", number);
 }
 
 void append_json_string(std::string& out, std::string_view text, Html html) {

@@ -20,5 +20,8 @@ std::optional<std::string> from_json(std::string_view json, google::protobuf::Me
 enum class Html : uint8_t { plain, escaped };
 void append_json(std::string& out, const google::protobuf::Message& message, Html html);
 void append_json_string(std::string& out, std::string_view text, Html html);
+void append_json_enum(std::string& out, const google::protobuf::FieldDescriptor& field, int number);
+// With padding, without quotes.
+void append_base64(std::string& out, std::string_view bytes);
 
 }  // namespace holdfast::rpc

@@ -107,7 +107,7 @@ void range(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call
   const auto context = rpc.gate.context(*call);
   if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
   const api::Client client = client_of(*call);
-  rpc.services.kv.range(*context, *request, client, rpc.replies.of_bytes(std::move(call)));
+  rpc.services.kv.range_in_pieces(*context, *request, client, rpc.replies.of_answer(std::move(call)));
 }
 
 void put(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call) {
@@ -133,15 +133,16 @@ void register_kv(net::GrpcServer& server, const Rpc& rpc) {
                                          [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
                                            const std::string_view bytes = call->request();
                                            const api::Client client = client_of(*call);
-                                           rpc.services.kv.delete_range(context, *request, bytes, client,
-                                                                        rpc.replies.of_bytes(std::move(call)));
+                                           rpc.services.kv.delete_range_in_pieces(
+                                               context, *request, bytes, client,
+                                               rpc.replies.of_answer(std::move(call)));
                                          });
   register_unary<pb::TxnRequest>(server, rpc, "/etcdserverpb.KV/Txn", OnLearner::refused,
                                  [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
                                    const std::string_view bytes = call->request();
                                    const api::Client client = client_of(*call);
-                                   rpc.services.kv.txn(context, std::move(request), bytes, client,
-                                                       rpc.replies.of_bytes(std::move(call)));
+                                   rpc.services.kv.txn_in_pieces(context, std::move(request), bytes, client,
+                                                                 rpc.replies.of_answer(std::move(call)));
                                  });
   register_unary<pb::CompactionRequest>(server, rpc, "/etcdserverpb.KV/Compact", OnLearner::refused,
                                         [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {

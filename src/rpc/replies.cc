@@ -152,9 +152,10 @@ std::string_view parse_request(std::string_view bytes, google::protobuf::Message
   return parse(known, message) ? std::string_view() : kMalformed;
 }
 
-void Replies::log_request(const net::UnaryCall& call, std::string_view response,
+void Replies::log_request(const net::UnaryCall& call, std::string_view response, const Pieces* pieces,
                           env::Duration took) const {
-  const Stats stats = stats_of(call, response);
+  Stats stats = stats_of(call, response);
+  if (pieces != nullptr) stats.response_size = static_cast<int64_t>(pieces->size());
   const LogLevel level = log_.enabled(LogLevel::debug) ? LogLevel::debug : LogLevel::warn;
   const int64_t started = call.executor().clock().unix_nanoseconds() - took.count();
   log_.write(level, "request stats",

@@ -6,6 +6,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "api/call.h"
 #include "apply/serialize.h"
 #include "base/log.h"
 #include "env/clock.h"
@@ -69,14 +70,24 @@ class Replies {
       answer(*call, *std::move(response));
     };
   }
+  auto of_answer(net::UnaryCallRef call) const {
+    return [this, call = std::move(call)](absl::StatusOr<api::Answer>&& response) {
+      if (!response.ok()) return answer_or_repeat(*call, response.status());
+      if (response->pieces == nullptr) return answer(*call, std::move(response->bytes));
+      log_if_slow(*call, response->bytes, response->pieces.get());
+      call->finish(net::OutMessage{.pieces = std::move(response->pieces)});
+    };
+  }
 
  private:
-  void log_if_slow(const net::UnaryCall& call, std::string_view response) const {
+  // `response` and `pieces` are as in api::Answer.
+  void log_if_slow(const net::UnaryCall& call, std::string_view response, const Pieces* pieces = nullptr) const {
     const env::Duration took = call.executor().now() - call.started_at();
     if (took > options_.warning_unary_request_duration || log_.enabled(LogLevel::debug))
-      log_request(call, response, took);
+      log_request(call, response, pieces, took);
   }
-  void log_request(const net::UnaryCall& call, std::string_view response, env::Duration took) const;
+  void log_request(const net::UnaryCall& call, std::string_view response, const Pieces* pieces,
+                   env::Duration took) const;
 
   Logger& log_;
   const Options options_;

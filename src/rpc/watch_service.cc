@@ -143,6 +143,10 @@ class WatchSession : public net::StreamSession, public mvcc::WatchSink {
   void send(std::string head, SharedBytes tail) override {
     call_->write(net::OutMessage{std::move(head), std::move(tail)});
   }
+  bool takes_pieces() const override { return true; }
+  void send_pieces(std::unique_ptr<Pieces> response) override {
+    call_->write(net::OutMessage{.pieces = std::move(response)});
+  }
   size_t waiting_bytes() const override { return call_->outbox_bytes(); }
   std::string_view client() const override { return call_->peer().address; }
 

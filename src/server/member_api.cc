@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "apply/range_pieces.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -18,34 +19,6 @@ namespace holdfast::server {
 namespace {
 
 namespace pb = etcdserverpb;
-
-// Estimates whether a response takes more than about a millisecond to serialize.
-class ResponseSize {
- public:
-  bool is_large() const { return pairs_ > 1000 || bytes_ > (1 << 20); }
-  void add(const pb::RangeResponse& range) { add(range.kvs()); }
-  void add(const pb::DeleteRangeResponse& deletion) { add(deletion.prev_kvs()); }
-  void add(const pb::TxnResponse& txn) {
-    for (const pb::ResponseOp& op : txn.responses()) {
-      if (is_large()) return;
-      if (op.has_response_range()) add(op.response_range());
-      if (op.has_response_delete_range()) add(op.response_delete_range());
-      if (op.has_response_txn()) add(op.response_txn());
-    }
-  }
-
- private:
-  void add(const google::protobuf::RepeatedPtrField<mvccpb::KeyValue>& pairs) {
-    pairs_ += pairs.size();
-    for (const mvccpb::KeyValue& pair : pairs) {
-      if (is_large()) return;
-      bytes_ += pair.value().size();
-    }
-  }
-
-  int pairs_ = 0;
-  size_t bytes_ = 0;
-};
 
 // Reads the chunks on a reader thread, if there is one. A chunk may be large, and the last one counts all further keys.
 class ChunkStream final : public api::ResponseStream {
@@ -132,18 +105,13 @@ consensus::ProposalDone MemberApi::answer(api::Done done) const {
   return [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable { done(encode(*result)); };
 }
 
-// The same for responses that may be large. Those are serialized on a reader thread.
+// The same for responses that may be large.
 template <class Response>
-consensus::ProposalDone MemberApi::answer_large(const api::CallContext& context, api::Client client,
-                                                api::Done done) const {
-  return [this, &reply_on = *context.reply_on, client,
-          done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
+consensus::ProposalDone MemberApi::answer_large(api::AnswerDone done) const {
+  return [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
     if (!result->status.ok()) return done(std::move(result->status));
-    ResponseSize size;
-    size.add(result->as<Response>());
-    if (!size.is_large()) return done(encode(*result));
     fill_header(*result->as<Response>().mutable_header(), member());
-    parts_.v3.serialize(reply_on, client, std::move(result->response), std::move(done));
+    done(apply::serialize_answer(*result->response, std::move(result->left_out)));
   };
 }
 
@@ -152,6 +120,11 @@ consensus::ProposalDone MemberApi::answer_large(const api::CallContext& context,
 void MemberApi::range(const api::CallContext& context, const api::RangeView& request, api::Client client,
                       api::Done done) {
   parts_.v3.range(context, request, client, std::move(done));
+}
+
+void MemberApi::range_in_pieces(const api::CallContext& context, const api::RangeView& request, api::Client client,
+                                api::AnswerDone&& done) {
+  parts_.v3.range_in_pieces(context, request, client, std::move(done));
 }
 
 void MemberApi::range_stream(const api::CallContext& context, const api::RangeView& request, api::Client client,
@@ -172,14 +145,22 @@ void MemberApi::put(const api::CallContext& context, const api::PutView& request
 
 void MemberApi::delete_range(const api::CallContext& context, const pb::DeleteRangeRequest& request,
                              std::string_view bytes, api::Client client, api::Done done) {
-  parts_.v3.delete_range(context, request, bytes,
-                         answer_large<pb::DeleteRangeResponse>(context, client, std::move(done)));
+  delete_range_in_pieces(context, request, bytes, client, api::joining_pieces(std::move(done)));
+}
+
+void MemberApi::delete_range_in_pieces(const api::CallContext& context, const pb::DeleteRangeRequest& request,
+                                       std::string_view bytes, api::Client client, api::AnswerDone&& done) {
+  parts_.v3.delete_range(context, request, bytes, answer_large<pb::DeleteRangeResponse>(std::move(done)));
 }
 
 void MemberApi::txn(const api::CallContext& context, std::unique_ptr<pb::TxnRequest> request, std::string_view bytes,
                     api::Client client, api::Done done) {
-  parts_.v3.txn(context, std::move(request), bytes, client,
-                answer_large<pb::TxnResponse>(context, client, std::move(done)));
+  txn_in_pieces(context, std::move(request), bytes, client, api::joining_pieces(std::move(done)));
+}
+
+void MemberApi::txn_in_pieces(const api::CallContext& context, std::unique_ptr<pb::TxnRequest> request,
+                              std::string_view bytes, api::Client client, api::AnswerDone&& done) {
+  parts_.v3.txn(context, std::move(request), bytes, client, answer_large<pb::TxnResponse>(std::move(done)));
 }
 
 void MemberApi::compact(const api::CallContext& context, const pb::CompactionRequest& request, std::string_view bytes,

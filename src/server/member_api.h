@@ -44,6 +44,12 @@ class MemberApi final : public api::Kv,
            api::Client client, api::Done done) override;
   void compact(const api::CallContext& context, const etcdserverpb::CompactionRequest& request, std::string_view bytes,
                api::Done done) override;
+  void range_in_pieces(const api::CallContext& context, const api::RangeView& request, api::Client client,
+                       api::AnswerDone&& done) override;
+  void delete_range_in_pieces(const api::CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
+                              std::string_view bytes, api::Client client, api::AnswerDone&& done) override;
+  void txn_in_pieces(const api::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
+                     std::string_view bytes, api::Client client, api::AnswerDone&& done) override;
 
   // Lease
   void grant(const api::CallContext& context, const etcdserverpb::LeaseGrantRequest& request, std::string_view bytes,
@@ -97,7 +103,7 @@ class MemberApi final : public api::Kv,
   absl::StatusOr<std::string> encode(apply::Result& result) const;
   consensus::ProposalDone answer(api::Done done) const;
   template <class Response>
-  consensus::ProposalDone answer_large(const api::CallContext& context, api::Client client, api::Done done) const;
+  consensus::ProposalDone answer_large(api::AnswerDone done) const;
   template <class Response>
   MembershipChanges::MembersDone answer_with_members(api::Done done) const;
 

@@ -4,6 +4,7 @@
 #include <limits>
 
 #include "apply/range.h"
+#include "apply/range_pieces.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -12,24 +13,6 @@
 #include "server/response_header.h"
 
 namespace holdfast::server {
-
-namespace {
-
-void append_pair(std::string& out, const mvcc::KeyValueView& pair) {
-  wire::Writer writer(out);
-  if (!pair.encoded.empty()) {
-    writer.put_bytes(2, pair.encoded);
-    return;
-  }
-  const size_t size = mvcc::encoded_size(pair);
-  writer.tag(2, wire::Type::bytes);
-  writer.varint(size);
-  const size_t at = out.size();
-  out.resize(at + size);
-  mvcc::encode(pair, out.data() + at);
-}
-
-}  // namespace
 
 absl::StatusOr<EncodedRange> append_pairs(std::string& out, mvcc::TxnRead& txn, const api::RangeView& range,
                                           const RangeEncoding& encoding) {
@@ -42,21 +25,26 @@ absl::StatusOr<EncodedRange> append_pairs(std::string& out, mvcc::TxnRead& txn, 
                  : range.keys_only ? mvcc::RangeKind::keys_only
                                    : mvcc::RangeKind::pairs;
   options.count = encoding.count;
-  options.cancelled = encoding.cancelled;
 
-  EncodedRange result;
+  EncodedRange result{.revision = txn.result_revision()};
+  const std::function<bool()> stop = [&] {
+    return result.cut || (encoding.cancelled.ask != nullptr && encoding.cancelled.ask(encoding.cancelled.whom));
+  };
+  options.cancelled = &stop;
   auto summary = txn.visit(range.key, range.range_end, options, [&](const mvcc::KeyValueView& pair) {
-    if (range.limit > 0 && result.pairs == range.limit) {
+    const bool at_limit = range.limit > 0 && result.pairs == range.limit;
+    if (at_limit || (result.pairs != 0 && out.size() + pair.value.size() > encoding.bytes_max)) {
       result.more = true;
+      result.cut = !at_limit;
+      result.next_key.assign(pair.key);
       return;
     }
-    append_pair(out, pair);
+    apply::append_pair(out, etcdserverpb::RangeResponse::kKvsFieldNumber, pair);
     ++result.pairs;
-    if (encoding.want_last_key && result.pairs == range.limit) result.last_key.assign(pair.key);
   });
+  if (result.cut) return result;
   if (!summary.ok()) return summary.status();
   result.count = summary->count;
-  result.revision = summary->revision;
   return result;
 }
 
@@ -69,13 +57,18 @@ void append_more_and_count(std::string& out, bool more, int64_t count) {
 namespace {
 
 constexpr int64_t kFirstChunkLimit = 10;  // RS-03
+// etcd only limits the number of keys, so its chunks have gigabytes where large values follow small ones. With the
+// default target, they don't grow beyond this size while values are equal.
+constexpr size_t kChunkBytesMax = 1536 * 1024;
 
 // Returns a serialized RangeStreamResponse whose range_response (field 1) is `body`.
-std::string wrap(std::string_view body) {
-  std::string message;
-  message.reserve(body.size() + 11);
-  wire::Writer(message).put_bytes(1, body);
-  return message;
+std::string wrap(std::string body) {
+  std::string prefix;
+  wire::Writer writer(prefix);
+  writer.tag(1, wire::Type::bytes);
+  writer.varint(body.size());
+  body.insert(0, prefix);
+  return body;
 }
 
 }  // namespace
@@ -85,7 +78,7 @@ RangeStream::RangeStream(const consensus::MemberInfo& member, const auth::Permis
     : member_(member),
       permissions_(permissions),
       caller_(std::move(caller)),
-      cancelled_(cancelled.as_function()),
+      cancelled_(cancelled),
       options_(options),
       range_end_(request.range_end),
       next_key_(request.key),
@@ -102,12 +95,12 @@ absl::StatusOr<std::string> RangeStream::count_only() {
   std::string body;
   auto read =
       append_pairs(body, txn, {.key = next_key_, .range_end = range_end_, .revision = revision_, .count_only = true},
-                   {.cancelled = cancelled()});
+                   {.cancelled = cancelled_});
   if (!read.ok()) return read.status();
   append_header(body, member_, read->revision);
   append_more_and_count(body, false, read->count);
   done_ = true;
-  return wrap(body);
+  return wrap(std::move(body));
 }
 
 absl::StatusOr<std::string> RangeStream::next() {
@@ -121,22 +114,23 @@ absl::StatusOr<std::string> RangeStream::next() {
                             .limit = chunk_limit_,
                             .revision = revision_,
                             .keys_only = keys_only_},
-                           {.count = mvcc::Count::up_to_limit, .want_last_key = true, .cancelled = cancelled()});
+                           {.count = mvcc::Count::up_to_limit, .bytes_max = kChunkBytesMax, .cancelled = cancelled_});
   if (!read.ok()) return read.status();
   if (header_revision_ == 0) {
     header_revision_ = read->revision.value;
     if (revision_ == 0) revision_ = header_revision_;
   }
   if (sort_target_ != 0) {
-    auto sorted = sorted_pairs(txn, read->more ? read->last_key + '\0' : range_end_);
+    auto sorted = sorted_pairs(txn, read->more ? read->next_key : range_end_);
     if (!sorted.ok()) return sorted.status();
     pairs = *std::move(sorted);
   }
   sent_ += read->pairs;
-  if (read->more) next_key_ = read->last_key + '\0';
+  if (read->more) next_key_ = read->next_key;
   if (read->more && sent_ != total_limit_) {
-    choose_next_limit(static_cast<int64_t>(pairs.size()));
-    return wrap(pairs);
+    if (!read->cut) choose_next_limit(static_cast<int64_t>(pairs.size()));
+    if (total_limit_ > 0) chunk_limit_ = std::min(chunk_limit_, total_limit_ - sent_);
+    return wrap(std::move(pairs));
   }
 
   // RS-05: only the last message has a header, `more` and `count`.
@@ -145,26 +139,26 @@ absl::StatusOr<std::string> RangeStream::next() {
     std::string nothing;
     auto rest = append_pairs(nothing, txn,
                              {.key = next_key_, .range_end = range_end_, .revision = revision_, .count_only = true},
-                             {.cancelled = cancelled()});
+                             {.cancelled = cancelled_});
     if (!rest.ok()) return rest.status();
     count += rest->count;
   }
   done_ = true;
-  std::string body;
-  body.reserve(kHeaderBytesMax + pairs.size() + 13);
-  append_header(body, member_, Revision(header_revision_));
-  body += pairs;
-  append_more_and_count(body, read->more, count);
-  return wrap(body);
+  std::string header;
+  append_header(header, member_, Revision(header_revision_));
+  pairs.insert(0, header);
+  append_more_and_count(pairs, read->more, count);
+  return wrap(std::move(pairs));
 }
 
 // Returns the pairs from next_key_ to `end`, sorted by the sort target.
 absl::StatusOr<std::string> RangeStream::sorted_pairs(mvcc::TxnRead& txn, std::string_view end) const {
+  const std::function<bool()> ask = cancelled_.as_function();
   etcdserverpb::RangeResponse response;
   absl::Status status = apply::execute_range(
       txn,
       {.key = next_key_, .range_end = end, .revision = revision_, .sort_target = sort_target_, .keys_only = keys_only_},
-      cancelled(), response);
+      ask ? &ask : nullptr, response);
   if (!status.ok()) return status;
   response.clear_header();
   response.clear_count();
@@ -178,7 +172,6 @@ void RangeStream::choose_next_limit(int64_t chunk_bytes) {
   else if (chunk_bytes > options_.target_chunk_bytes * 2)
     chunk_limit_ /= 2;
   chunk_limit_ = std::max<int64_t>(chunk_limit_, 1);
-  chunk_limit_ = std::min(chunk_limit_, total_limit_ - sent_);
 }
 
 absl::Status RangeStream::final_status() const { return permissions_.check_revision(caller_); }

@@ -24,13 +24,14 @@ struct EncodedRange {
   int64_t count = 0;     // RangeResponse.count
   bool more = false;     // the range has more pairs than the limit
   Revision revision;     // the store's current one, for the header
-  std::string last_key;  // of the last pair written, if want_last_key is set and the limit was reached
+  bool cut = false;      // bytes_max ended the read; `more` is set, `count` isn't
+  std::string next_key;  // if `more`: of the first pair that wasn't written
 };
 
 struct RangeEncoding {
   mvcc::Count count = mvcc::Count::total;
-  bool want_last_key = false;
-  const std::function<bool()>* cancelled = nullptr;  // as in mvcc::RangeOptions
+  size_t bytes_max = SIZE_MAX;  // about how long `out` may get; the first pair is always appended
+  api::Cancelled cancelled;
 };
 
 // Appends each pair as field 2 (kvs) of the response. The caller adds `more` and `count` with append_more_and_count(),
@@ -66,12 +67,11 @@ class RangeStream {
   absl::StatusOr<std::string> count_only();
   absl::StatusOr<std::string> sorted_pairs(mvcc::TxnRead& txn, std::string_view end) const;
   void choose_next_limit(int64_t chunk_bytes);
-  const std::function<bool()>* cancelled() const { return cancelled_ ? &cancelled_ : nullptr; }
 
   const consensus::MemberInfo& member_;
   const auth::Permissions& permissions_;
   const auth::Caller caller_;
-  const std::function<bool()> cancelled_;  // may be empty
+  const api::Cancelled cancelled_;
   const Options options_;
 
   std::string range_end_;

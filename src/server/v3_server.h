@@ -88,11 +88,15 @@ class V3Server {
   // --- KV ---
 
   void range(const consensus::CallContext& context, const api::RangeView& request, api::Client client, RangeDone done);
+  // The same, but a large answer comes in pieces.
+  void range_in_pieces(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
+                       api::AnswerDone&& done);
   // Checks the request, waits for the read index if the stream is linearizable, and returns the stream to read from.
   using StreamOpened = UniqueFunction<void(absl::StatusOr<std::unique_ptr<RangeStream>>)>;
   void range_stream(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
                     StreamOpened opened);
-  // The response headers contain only the revision; the caller completes them with fill_header().
+  // The response headers contain only the revision; the caller completes them with fill_header(). Large responses
+  // lack pairs; see apply::serialize_answer().
   void put(const consensus::CallContext& context, const api::PutView& request, consensus::ProposalDone done);
   void delete_range(const consensus::CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
                     std::string_view bytes, consensus::ProposalDone done);
@@ -102,9 +106,6 @@ class V3Server {
   void compact(const consensus::CallContext& context, const etcdserverpb::CompactionRequest& request,
                std::string_view bytes, consensus::ProposalDone done);
 
-  // Serializes an answer that may be large, on a reader thread if there is one. `done` runs on `reply_on`.
-  void serialize(env::Executor& reply_on, api::Client client, std::unique_ptr<google::protobuf::MessageLite> answer,
-                 RangeDone done);
   // Null: the I/O threads have to do everything.
   LongReads* long_reads() { return long_reads_.has_threads() ? &long_reads_ : nullptr; }
 
@@ -166,25 +167,23 @@ class V3Server {
   enum class Authorization : uint8_t { caller, root };
 
   void start_range(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
-                   Authorization authorization, RangeDone done);
+                   Authorization authorization, api::AnswerDone&& done);
   // Reads on the caller's executor, or on one for long reads if it takes long (LongReads). `done` always runs on the
   // caller's.
   void carry_out(std::unique_ptr<WaitingRange> waiting);
   void carry_out(std::unique_ptr<WaitingTxn> waiting);
-  absl::StatusOr<std::string> read_range(const consensus::CallContext& context, const api::RangeView& request,
+  absl::StatusOr<api::Answer> read_range(const consensus::CallContext& context, const api::RangeView& request,
                                          api::Cancelled cancelled, Authorization authorization) const;
-  absl::StatusOr<std::string> encode_range(const api::RangeView& request, api::Cancelled cancelled) const;
-  absl::StatusOr<std::string> encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
+  absl::StatusOr<api::Answer> encode_range(const api::RangeView& request, api::Cancelled cancelled) const;
+  absl::StatusOr<api::Answer> encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
                                                   api::Cancelled cancelled) const;
-  absl::StatusOr<std::string> encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
+  absl::StatusOr<api::Answer> encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
                                             api::Cancelled cancelled) const;
-  void finish_range(const api::RangeView& request, env::Instant started, absl::StatusOr<std::string> answer,
-                    RangeDone& done) const;
-  absl::StatusOr<std::unique_ptr<etcdserverpb::TxnResponse>> read_txn(const consensus::CallContext& context,
-                                                                      const etcdserverpb::TxnRequest& request,
-                                                                      api::Cancelled cancelled) const;
-  void finish_txn(const etcdserverpb::TxnRequest& request, env::Instant started,
-                  absl::StatusOr<std::unique_ptr<etcdserverpb::TxnResponse>> response,
+  void finish_range(const api::RangeView& request, env::Instant started, absl::StatusOr<api::Answer>&& answer,
+                    api::AnswerDone& done) const;
+  std::unique_ptr<apply::Result> read_txn(const consensus::CallContext& context,
+                                          const etcdserverpb::TxnRequest& request, api::Cancelled cancelled) const;
+  void finish_txn(const etcdserverpb::TxnRequest& request, env::Instant started, std::unique_ptr<apply::Result> result,
                   consensus::ProposalDone& done) const;
   void warn_of_slow_read(env::Duration took, std::string_view prefix, const std::string& request,
                          const std::string& response, const absl::Status& status) const;

@@ -8,6 +8,7 @@
 #include "api/request_text.h"
 #include "apply/kv_operations.h"
 #include "apply/range.h"
+#include "apply/range_pieces.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -33,13 +34,35 @@ bool in_key_order(const api::RangeView& request) {
          request.sort_order != pb::RangeRequest::DESCEND && !request.has_revision_filters();
 }
 
-std::string loggable_response(const pb::TxnResponse& response) {
+// Completes an answer of which `begun` has the header and the pairs that `read` describes.
+absl::StatusOr<api::Answer> continue_in_pieces(std::string begun, const EncodedRange& read, mvcc::ReadTxn& txn,
+                                               api::RangeView request, api::Cancelled cancelled) {
+  request.key = read.next_key;
+  if (request.limit > 0) request.limit -= read.pairs;
+  const std::function<bool()> ask = cancelled.as_function();
+  auto rest = apply::select_pairs(txn, request, pb::RangeResponse::kKvsFieldNumber, ask ? &ask : nullptr);
+  if (!rest.ok()) return rest.status();
+  std::string end;
+  append_more_and_count(end, rest->more, read.pairs + rest->count);
+  auto pieces = std::make_unique<JoinedPieces>();
+  pieces->append(std::move(begun));
+  pieces->append(std::move(rest->pairs));
+  pieces->append(end);
+  if (pieces->size() > apply::kMessageBytesMax) return apply::answer_too_large(pieces->size());
+  return api::Answer{std::move(end), std::move(pieces)};
+}
+
+std::string loggable_response(apply::Result& result) {
+  const auto& response = result.as<pb::TxnResponse>();
+  size_t size = response.ByteSizeLong();
+  for (const apply::LeftOut& each : result.left_out) size += each.pairs->size();
+  if (!result.left_out.empty()) return fmt::format("size:{}", size);
   std::string counts;
   for (const pb::ResponseOp& op : response.responses())
     if (op.has_response_range())
       counts += fmt::format("{}range_response_count:{}", counts.empty() ? "" : " ",
                             op.response_range().kvs_size());
-  return fmt::format("responses:<{}> size:{}", counts, response.ByteSizeLong());
+  return fmt::format("responses:<{}> size:{}", counts, size);
 }
 
 }  // namespace
@@ -51,7 +74,7 @@ struct V3Server::WaitingRange {
   api::Client client;
   Authorization authorization;
   env::Instant started;
-  RangeDone done;
+  api::AnswerDone done;
 };
 
 // A read-only transaction that waits in the same way.
@@ -65,6 +88,11 @@ struct V3Server::WaitingTxn {
 
 void V3Server::range(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
                      RangeDone done) {
+  range_in_pieces(context, request, client, api::joining_pieces(std::move(done)));
+}
+
+void V3Server::range_in_pieces(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
+                               api::AnswerDone&& done) {
   if (absl::Status status = api::check_range_request(request); !status.ok()) return done(std::move(status));
   start_range(context, request, client, Authorization::caller, std::move(done));
 }
@@ -75,18 +103,19 @@ void V3Server::health_read(const consensus::CallContext& context, Consistency co
   request.limit = 1;
   request.serializable = consistency == Consistency::local;
   start_range(context, request, {}, Authorization::root,
-              [done = std::move(done)](absl::StatusOr<std::string> answer) mutable {
-                done(answer.status());
-              });
+              [done = std::move(done)](absl::StatusOr<api::Answer>&& answer) mutable { done(answer.status()); });
 }
 
 void V3Server::start_range(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
-                           Authorization authorization, RangeDone done) {
+                           Authorization authorization, api::AnswerDone&& done) {
   const env::Instant started = parts_.clock.now();
-  auto waiting =
-      std::make_unique<WaitingRange>(WaitingRange{context, request, client, authorization, started, std::move(done)});
   // A health check must wait for raft, because it finds out whether raft still works.
   const bool at_once = authorization == Authorization::caller && parts_.reader.can_read_now();
+  // The most frequent read needs no WaitingRange.
+  if ((request.serializable || at_once) && request.range_end.empty())
+    return finish_range(request, started, read_range(context, request, client.cancelled(), authorization), done);
+  auto waiting =
+      std::make_unique<WaitingRange>(WaitingRange{context, request, client, authorization, started, std::move(done)});
   if (request.serializable || at_once) return carry_out(std::move(waiting));
   parts_.reader.wait_read(context, [this, waiting = std::move(waiting)](absl::Status status) mutable {
     if (status.ok()) return carry_out(std::move(waiting));
@@ -98,7 +127,7 @@ void V3Server::carry_out(std::unique_ptr<WaitingRange> waiting) {
   const auto read = [this](WaitingRange& w, api::Cancelled cancelled) {
     return read_range(w.context, w.request, cancelled, w.authorization);
   };
-  const auto finish = [this](WaitingRange& w, absl::StatusOr<std::string> answer) {
+  const auto finish = [this](WaitingRange& w, absl::StatusOr<api::Answer>&& answer) {
     finish_range(w.request, w.started, std::move(answer), w.done);
   };
   // A read of one key is never long, and it is the most frequent read.
@@ -106,7 +135,7 @@ void V3Server::carry_out(std::unique_ptr<WaitingRange> waiting) {
   long_reads_.carry_out(std::move(waiting), read, finish);
 }
 
-absl::StatusOr<std::string> V3Server::read_range(const consensus::CallContext& context, const api::RangeView& request,
+absl::StatusOr<api::Answer> V3Server::read_range(const consensus::CallContext& context, const api::RangeView& request,
                                                  api::Cancelled cancelled, Authorization authorization) const {
   if (authorization == Authorization::root) return encode_range(request, cancelled);
   if (absl::Status status = parts_.permissions.may_range(context.caller, request.key, request.range_end); !status.ok())
@@ -117,7 +146,7 @@ absl::StatusOr<std::string> V3Server::read_range(const consensus::CallContext& c
   return answer;
 }
 
-absl::StatusOr<std::string> V3Server::encode_range(const api::RangeView& request, api::Cancelled cancelled) const {
+absl::StatusOr<api::Answer> V3Server::encode_range(const api::RangeView& request, api::Cancelled cancelled) const {
   const env::Instant began = parts_.clock.now();
   const auto store = parts_.member.store();
   mvcc::ReadTxn txn = store->read();
@@ -127,34 +156,32 @@ absl::StatusOr<std::string> V3Server::encode_range(const api::RangeView& request
   return answer;
 }
 
-absl::StatusOr<std::string> V3Server::encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
+absl::StatusOr<api::Answer> V3Server::encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
                                                           api::Cancelled cancelled) const {
   std::string out;
   out.reserve(kUsualAnswerBytes);
   append_header(out, parts_.member, txn.revision());
-  const std::function<bool()> stop = [&] {
-    return out.size() > apply::kMessageBytesMax || (cancelled.ask != nullptr && cancelled.ask(cancelled.whom));
-  };
-  const auto read = append_pairs(out, txn, request, {.cancelled = &stop});
-  if (!read.ok() && out.size() > apply::kMessageBytesMax) return apply::answer_too_large(out.size());
+  const auto read = append_pairs(out, txn, request, {.bytes_max = apply::kCopiedBytesMax, .cancelled = cancelled});
   if (!read.ok()) return read.status();
+  if (read->cut) return continue_in_pieces(std::move(out), *read, txn, request, cancelled);
   append_more_and_count(out, read->more, read->count);
-  return out;
+  return api::Answer{std::move(out)};
 }
 
-absl::StatusOr<std::string> V3Server::encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
+absl::StatusOr<api::Answer> V3Server::encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
                                                     api::Cancelled cancelled) const {
   const std::function<bool()> ask = cancelled.as_function();
   pb::RangeResponse response;
-  size_t room = apply::kMessageBytesMax;
+  apply::LeftOutPairs left_out;
+  apply::AnswerRoom room{&left_out};
   absl::Status status = apply::execute_range(txn, request, ask ? &ask : nullptr, response, &room);
   if (!status.ok()) return status;
   fill_identity(*response.mutable_header(), parts_.member);
-  return apply::serialize(response);
+  return apply::serialize_answer(response, std::move(left_out));
 }
 
-void V3Server::finish_range(const api::RangeView& request, env::Instant started, absl::StatusOr<std::string> answer,
-                            RangeDone& done) const {
+void V3Server::finish_range(const api::RangeView& request, env::Instant started, absl::StatusOr<api::Answer>&& answer,
+                            api::AnswerDone& done) const {
   const env::Duration took = parts_.clock.now() - started;
   metrics_->range.observe(took, answer.ok());
   if (took > options_.warning_apply_duration) {
@@ -231,42 +258,30 @@ void V3Server::carry_out(std::unique_ptr<WaitingTxn> waiting) {
       [this](WaitingTxn& w, auto response) { finish_txn(*w.request, w.started, std::move(response), w.done); });
 }
 
-absl::StatusOr<std::unique_ptr<pb::TxnResponse>> V3Server::read_txn(const consensus::CallContext& context,
-                                                                    const pb::TxnRequest& request,
-                                                                    api::Cancelled cancelled) const {
+std::unique_ptr<apply::Result> V3Server::read_txn(const consensus::CallContext& context, const pb::TxnRequest& request,
+                                                  api::Cancelled cancelled) const {
+  auto result = std::make_unique<apply::Result>();
   const auto no_keys = [](LeaseId) { return std::vector<std::string>(); };  // a read-only txn attaches none
-  if (absl::Status status = api::check_txn(parts_.permissions, no_keys, context.caller, request); !status.ok())
-    return status;
+  result->status = api::check_txn(parts_.permissions, no_keys, context.caller, request);
+  if (!result->status.ok()) return result;
   const std::function<bool()> ask = cancelled.as_function();
   const auto store = parts_.member.store();
   mvcc::ReadTxn txn = store->read();
-  auto response = apply::read_txn(txn, request, ask ? &ask : nullptr);
-  if (absl::Status status = parts_.permissions.check_revision(context.caller); !status.ok()) return status;
-  return response;
+  auto response = apply::read_txn(txn, request, ask ? &ask : nullptr, {&result->left_out});
+  result->status = parts_.permissions.check_revision(context.caller);
+  result->status.Update(response.status());
+  if (result->status.ok()) result->response = *std::move(response);
+  return result;
 }
 
-void V3Server::finish_txn(const pb::TxnRequest& request, env::Instant started,
-                          absl::StatusOr<std::unique_ptr<pb::TxnResponse>> response,
+void V3Server::finish_txn(const pb::TxnRequest& request, env::Instant started, std::unique_ptr<apply::Result> result,
                           consensus::ProposalDone& done) const {
   const env::Duration took = parts_.clock.now() - started;
-  metrics_->read_only_txn.observe(took, response.ok());
+  metrics_->read_only_txn.observe(took, result->status.ok());
   if (took > options_.warning_apply_duration)
     warn_of_slow_read(took, "read-only txn ", api::loggable(request),
-                      response.ok() ? loggable_response(**response) : "", response.status());
-  if (!response.ok()) return fail(done, response.status());
-  auto result = std::make_unique<apply::Result>();
-  result->response = *std::move(response);
+                      result->status.ok() ? loggable_response(*result) : "", result->status);
   done(std::move(result));
-}
-
-void V3Server::serialize(env::Executor& reply_on, api::Client client,
-                         std::unique_ptr<google::protobuf::MessageLite> answer, RangeDone done) {
-  if (!long_reads_.has_threads()) return done(apply::serialize(*answer));
-  long_reads_.post(client, [&reply_on, answer = std::move(answer), done = std::move(done)]() mutable {
-    absl::StatusOr<std::string> bytes = apply::serialize(*answer);
-    answer.reset();  // takes long, too
-    reply_on.post([bytes = std::move(bytes), done = std::move(done)]() mutable { done(std::move(bytes)); });
-  });
 }
 
 }  // namespace holdfast::server

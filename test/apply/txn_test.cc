@@ -236,14 +236,16 @@ TEST_F(Txns, AnswersThatAreTooLargeAreErrors) {
                        .txn());
   mvcc::ReadTxn read = machine->store()->read();
   EXPECT_TRUE(read_txn(read, ranges).ok());
-  EXPECT_EQ(read_txn(read, ranges, nullptr, kBytesMax).status().code(), absl::StatusCode::kResourceExhausted);
+  EXPECT_EQ(read_txn(read, ranges, nullptr, {.bytes = kBytesMax}).status().code(),
+            absl::StatusCode::kResourceExhausted);
 
   Txn writes = ranges;
   writes.add_success()->mutable_request_put()->set_key("c");
   {
     etcdserverpb::TxnResponse response;
     mvcc::WriteTxn write = machine->store()->write();
-    const absl::Status answered = execute_txn(write, writes, compare_to_path(read, writes), &response, kBytesMax);
+    const absl::Status answered =
+        execute_txn(write, writes, compare_to_path(read, writes), &response, {.bytes = kBytesMax});
     EXPECT_EQ(answered.code(), absl::StatusCode::kResourceExhausted);
   }
   backend->entry_boundary();

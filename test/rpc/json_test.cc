@@ -11,6 +11,7 @@
 #include "rpc.pb.h"
 #include "rpc/gateway.h"
 #include "rpc/json_mapping.h"
+#include "rpc/json_pieces.h"
 #include "test/server/v3_world.h"
 
 namespace holdfast::rpc {
@@ -244,6 +245,27 @@ TEST(JsonMapping, EveryRouteHasTypesThatItKnows) {
   }
   EXPECT_EQ(gateway.find("/v3alpha/kv/range"), nullptr);
   EXPECT_EQ(gateway.find("/v3/kv/range/"), nullptr);
+}
+
+TEST(JsonPieces, WritesTheSameTextWhereverTheInputIsCut) {
+  const std::string json =
+      R"({"header":{"cluster_id":"18446744073709551615"},"succeeded":true,"responses":[{},)"
+      R"({"response_range":{"header":{},"kvs":[{"key":"YQ==","lease":"-1"},{"value":")" +
+      std::string(99, 'A') +
+      R"(="}],"count":"2"}},{"response_txn":{"responses":[{"response_put":{"prev_kv":{"key":"YWJj"}}}]}}]})";
+  pb::TxnResponse message;
+  ASSERT_EQ(from_json(json, message), std::nullopt);
+  const auto convert = [](const std::string& bytes, size_t step) -> std::string {
+    auto input = std::make_unique<JoinedPieces>();
+    for (size_t at = 0; at < bytes.size(); at += step) input->append(bytes.substr(at, step));
+    std::string out;
+    for (JsonPieces pieces(*pb::TxnResponse::descriptor(), std::move(input)); !pieces.is_done();)
+      if (!pieces.read(out).ok()) return "error";
+    return out;
+  };
+  const std::string bytes = message.SerializeAsString();
+  for (size_t step = 1; step <= bytes.size(); ++step) ASSERT_EQ(convert(bytes, step), json) << step;
+  EXPECT_EQ(convert(bytes.substr(0, bytes.size() - 1), 7), "error");
 }
 
 }  // namespace

@@ -36,6 +36,22 @@ class RangeStreamTest : public testing::Test {
   V3World w;
 };
 
+TEST_F(RangeStreamTest, LargeValuesEndAChunkEarly) {
+  for (int i = 0; i < 7; ++i) w.put(fmt::format("k{}", i), std::string(600'000, 'v'));
+  for (const int limit : {0, -1, 3, 4}) {
+    pb::RangeRequest request = all_keys();
+    request.set_limit(limit);
+    pb::RangeResponse merged;
+    for (auto stream = open(request); !stream->is_done();) {
+      const pb::RangeResponse chunk = next(*stream);
+      EXPECT_LE(chunk.kvs_size(), 2);
+      merged.MergeFrom(chunk);
+    }
+    EXPECT_EQ(merged.kvs_size(), limit > 0 ? limit : 7);
+    EXPECT_TRUE(merged.SerializeAsString() == ask_range(w, request)->SerializeAsString()) << limit;
+  }
+}
+
 TEST_F(RangeStreamTest, ChunksMergeToTheRange) {  // RS-01, RS-03, RS-05, VD-16
   for (int i = 0; i < 95; ++i) w.put(fmt::format("k{:03}", i), "v");
   pb::RangeRequest request = all_keys();
@@ -103,11 +119,11 @@ TEST_F(RangeStreamTest, CountOnlyAndEmpty) {  // RS-06
 }
 
 TEST_F(RangeStreamTest, ChunksShrinkWithBigValues) {  // RS-03
-  for (int i = 0; i < 30; ++i) w.put(fmt::format("k{:02}", i), std::string(400'000, 'x'));
-  auto stream = open(all_keys());
-  EXPECT_EQ(next(*stream).kvs_size(), 10);  // 4 MB: more than twice the target
-  EXPECT_EQ(next(*stream).kvs_size(), 5);   // 2 MB: near enough
-  EXPECT_EQ(next(*stream).kvs_size(), 5);
+  for (int i = 0; i < 30; ++i) w.put(fmt::format("k{:02}", i), std::string(40'000, 'x'));
+  RangeStream stream(w.member, w.access, {}, {.key = "k", .range_end = "l"}, {}, {.target_chunk_bytes = 150'000});
+  EXPECT_EQ(next(stream).kvs_size(), 10);  // 400 KB: more than twice the target
+  EXPECT_EQ(next(stream).kvs_size(), 5);   // 200 KB: near enough
+  EXPECT_EQ(next(stream).kvs_size(), 5);
 }
 
 TEST_F(RangeStreamTest, SortsWithinChunks) {  // RS-02

@@ -1,0 +1,304 @@
+#include "apply/range_pieces.h"
+
+#include <algorithm>
+#include <deque>
+#include <limits>
+#include <utility>
+
+#include "absl/container/flat_hash_map.h"
+#include "apply/range.h"
+#include "apply/serialize.h"
+#include "base/check.h"
+#include "base/wire.h"
+#include "mvcc/pin.h"
+#include "rpc.pb.h"
+
+namespace holdfast::apply {
+
+void append_pair(std::string& out, uint32_t field, const mvcc::KeyValueView& pair) {
+  wire::Writer writer(out);
+  if (!pair.encoded.empty()) return writer.put_bytes(field, pair.encoded);
+  const size_t size = mvcc::encoded_size(pair);
+  writer.tag(field, wire::Type::bytes);
+  writer.varint(size);
+  const size_t at = out.size();
+  out.resize(at + size);
+  mvcc::encode(pair, out.data() + at);
+}
+
+namespace {
+
+namespace pb = etcdserverpb;
+using mvcc::KeyValueView;
+using mvcc::Pin;
+using mvcc::RevisionPair;
+
+size_t pair_field_size(const KeyValueView& pair) {
+  const size_t size = pair.encoded.empty() ? mvcc::encoded_size(pair) : pair.encoded.size();
+  return 1 + wire::varint_size(size) + size;
+}
+
+// A list of records is a string with two varints for each.
+void append_record(std::string& list, RevisionPair record) {
+  wire::Writer writer(list);
+  writer.varint(static_cast<uint64_t>(record.main));
+  writer.varint(static_cast<uint64_t>(record.sub));
+}
+
+RevisionPair consume_record(std::string_view& list) {
+  uint64_t main = 0, sub = 0;
+  CHECK(wire::consume_varint(list, main) && wire::consume_varint(list, sub));
+  return {static_cast<int64_t>(main), static_cast<int64_t>(sub)};
+}
+
+// Sorts records as a request says, and keeps the first `limit`. Equal ones stay in the order of add().
+class RecordSorter {
+ public:
+  explicit RecordSorter(const api::RangeView& request) : request_(request) {}
+
+  // If the target is the value, its bytes must stay valid.
+  void add(const KeyValueView& pair, RevisionPair record) {
+    Entry entry{
+        {.number = number_of(pair)}, static_cast<uint32_t>(pair.value.size()), static_cast<uint32_t>(list_.size())};
+    if (request_.sort_target == pb::RangeRequest::VALUE) entry.value = pair.value.data();
+    entries_.push_back(entry);
+    append_record(list_, record);
+    ++added_;
+    constexpr int64_t kSurplusMin = 1000;  // so that it sorts rarely
+    if (request_.limit > 0 && (std::ssize(entries_) - kSurplusMin) / 2 > request_.limit) sort_and_limit();
+  }
+  std::string take_list() {
+    sort_and_limit();
+    return std::move(list_);
+  }
+
+ private:
+  // 16 bytes, because there is one for each pair.
+  struct Entry {
+    union {
+      int64_t number;
+      const char* value;
+    };
+    uint32_t value_size;
+    uint32_t offset;  // in list_
+  };
+
+  int64_t number_of(const KeyValueView& pair) const {
+    if (request_.sort_target == pb::RangeRequest::VERSION) return pair.version;
+    if (request_.sort_target == pb::RangeRequest::CREATE) return pair.create_revision.value;
+    if (request_.sort_target == pb::RangeRequest::MOD) return pair.mod_revision.value;
+    return added_;  // keys are added in order
+  }
+  void sort_and_limit() {
+    std::sort(entries_.begin(), entries_.end(), [this](const Entry& a, const Entry& b) {
+      const auto order = request_.sort_target == pb::RangeRequest::VALUE
+                             ? std::string_view(a.value, a.value_size) <=> std::string_view(b.value, b.value_size)
+                             : a.number <=> b.number;
+      if (std::is_eq(order)) return a.offset < b.offset;
+      return std::is_gt(order) == (request_.sort_order == pb::RangeRequest::DESCEND);
+    });
+    if (request_.limit > 0 && std::ssize(entries_) > request_.limit)
+      entries_.resize(static_cast<size_t>(request_.limit));
+    std::string sorted;
+    sorted.reserve(list_.size());
+    for (Entry& entry : entries_) {
+      std::string_view record = std::string_view(list_).substr(entry.offset);
+      entry.offset = static_cast<uint32_t>(sorted.size());
+      append_record(sorted, consume_record(record));
+    }
+    list_ = std::move(sorted);
+  }
+
+  const api::RangeView& request_;
+  std::deque<Entry> entries_;  // a vector would need twice the memory to grow
+  std::string list_;
+  int64_t added_ = 0;
+};
+
+// The pairs of a range. It finds them again by scanning the index or, where that is impossible, in a list of records.
+class RangePieces final : public Pieces {
+ public:
+  RangePieces(mvcc::TxnRead& txn, const api::RangeView& request, uint32_t field)
+      : request_(request),
+        field_(field),
+        at_(request.revision > 0 ? Revision(request.revision) : txn.result_revision()),
+        pin_(txn.pin(std::min(at_, txn.revision()))),
+        // Later changes of an open transaction get the same revision, so a second scan would see them.
+        listed_(is_sorted_afterwards(request) || at_ > txn.revision()),
+        from_(request.key),
+        end_(request.range_end) {
+    request_.bytes = request_.key = request_.range_end = {};
+  }
+
+  // Must be called once, before the transaction continues. Returns false if it was cancelled.
+  bool select(const std::function<bool()>* cancelled, SelectedPairs& selected);
+
+  size_t size() const override { return left_; }
+  size_t memory_bytes() const override { return sizeof *this + from_.size() + end_.size() + list_.size(); }
+  absl::Status read(std::string& out) override;
+
+ private:
+  // Returns a pair as the answer has it (KV-07).
+  KeyValueView answered(Pin::Reader& reader, RevisionPair record) const {
+    KeyValueView pair = reader.get(record);
+    if (!request_.keys_only) return pair;
+    pair.value = pair.encoded = {};
+    if (request_.sort_target != pb::RangeRequest::VALUE) pair.lease = LeaseId(0);
+    return pair;
+  }
+
+  api::RangeView request_;  // without its strings
+  const uint32_t field_;
+  const Revision at_;
+  const std::shared_ptr<Pin> pin_;  // shared with the store
+  const bool listed_;
+  std::string from_;
+  const std::string end_;
+  std::string list_;
+  std::string_view unread_list_;
+  size_t left_ = 0;
+};
+
+bool RangePieces::select(const std::function<bool()>* cancelled, SelectedPairs& selected) {
+  const bool sorted = is_sorted_afterwards(request_);
+  const bool by_value = request_.sort_target == pb::RangeRequest::VALUE;
+  const auto or_all = [](int64_t limit) { return limit > 0 ? limit : std::numeric_limits<int64_t>::max(); };
+  const int64_t taken_max = or_all(sorted ? fetch_limit(request_) : request_.limit);
+  bool going = true;
+  const auto step = [&](size_t steps) {
+    for (; cancelled != nullptr && going && steps > 0; --steps) going = !(*cancelled)();
+    return going;
+  };
+  Pin::Reader reader(*pin_);
+  RecordSorter sorter(request_);
+  int64_t passed = 0;
+  const auto take = [&](const KeyValueView& indexed, RevisionPair record) {
+    ++selected.count;
+    if (!passes_filters(request_, indexed) || ++passed > taken_max)
+      return selected.count % mvcc::kSkippedKeysPerStep != 0 || step(1);
+    if (sorted) {
+      const KeyValueView pair = by_value ? reader.get(record) : indexed;
+      sorter.add(pair, record);
+      return step(1 + pair.value.size() / mvcc::kBytesPerStep);
+    }
+    left_ += pair_field_size(request_.keys_only ? indexed : reader.get(record));
+    if (listed_) append_record(list_, record);
+    return step(1);
+  };
+  for (std::string from = from_; reader.scan_keys(from, end_, at_, take) && step(1);)
+    if (!by_value) reader.release_records();
+  if (sorted && going) {
+    list_ = sorter.take_list();
+    for (std::string_view rest = list_; !rest.empty() && step(1);)
+      left_ += pair_field_size(answered(reader, consume_record(rest)));
+  }
+  unread_list_ = list_;
+  selected.more = passed > or_all(request_.limit);
+  return going;
+}
+
+absl::Status RangePieces::read(std::string& out) {
+  Pin::Reader reader(*pin_);
+  if (absl::Status status = reader.status(); !status.ok()) return status;
+  const size_t end = out.size() + left_;
+  const size_t full = std::min(end, out.size() + kPieceBytesUsual);
+  if (listed_) {
+    for (int i = 0; i < mvcc::kIndexStepKeys && out.size() < full; ++i)
+      append_pair(out, field_, answered(reader, consume_record(unread_list_)));
+  } else {
+    const bool more = reader.scan_keys(from_, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
+      if (out.size() >= full) return false;
+      if (passes_filters(request_, indexed))
+        append_pair(out, field_, request_.keys_only ? indexed : reader.get(record));
+      return true;
+    });
+    CHECK(more || out.size() == end, "pinned pairs are missing");
+  }
+  CHECK(out.size() <= end, "pinned pairs have grown");
+  left_ = end - out.size();
+  return absl::OkStatus();
+}
+
+// Inserts pairs into the serialized messages that lack them. Fields stay in the order of their numbers.
+class PairInserter {
+ public:
+  explicit PairInserter(LeftOutPairs& left_out) {
+    for (LeftOut& each : left_out) by_message_[each.message] = &each;
+  }
+
+  // `bytes` is the serialized `message`. Returns null if nothing was left out of it.
+  std::unique_ptr<Pieces> complete(const google::protobuf::MessageLite& message, std::string_view bytes) {
+    if (const auto* txn = dynamic_cast<const pb::TxnResponse*>(&message)) return complete_txn(*txn, bytes);
+    const auto found = by_message_.find(&message);
+    if (found == by_message_.end()) return nullptr;
+    std::string_view behind = bytes;
+    wire::Reader reader(bytes);
+    for (wire::Field field; reader.next(field) && field.number < found->second->field;) behind = reader.rest();
+    auto joined = std::make_unique<JoinedPieces>();
+    joined->append(std::string(bytes.substr(0, bytes.size() - behind.size())));
+    joined->append(std::move(found->second->pairs));
+    joined->append(std::string(behind));
+    return joined;
+  }
+
+ private:
+  static const google::protobuf::MessageLite& response_in(const pb::ResponseOp& operation) {
+    if (operation.has_response_range()) return operation.response_range();
+    if (operation.has_response_put()) return operation.response_put();
+    if (operation.has_response_delete_range()) return operation.response_delete_range();
+    return operation.response_txn();
+  }
+
+  std::unique_ptr<Pieces> complete_txn(const pb::TxnResponse& txn, std::string_view bytes) {
+    auto joined = std::make_unique<JoinedPieces>();
+    const char* unchanged = bytes.data();  // the first byte that isn't in `joined`
+    auto operation = txn.responses().begin();
+    wire::Reader reader(bytes);
+    wire::Field field, response;
+    for (const char* begin = bytes.data(); reader.next(field); begin = reader.rest().data()) {
+      if (field.number != pb::TxnResponse::kResponsesFieldNumber) continue;
+      const auto& message = response_in(*operation++);
+      std::unique_ptr<Pieces> inner =
+          wire::Reader(field.bytes).next(response) ? complete(message, response.bytes) : nullptr;
+      if (inner == nullptr) continue;
+      std::string before(unchanged, begin);
+      wire::Writer writer(before);
+      writer.tag(field.number, wire::Type::bytes);
+      writer.varint(1 + wire::varint_size(inner->size()) + inner->size());
+      writer.tag(response.number, wire::Type::bytes);
+      writer.varint(inner->size());
+      joined->append(std::move(before));
+      joined->append(std::move(inner));
+      unchanged = reader.rest().data();
+    }
+    if (joined->size() == 0) return nullptr;
+    joined->append(std::string(unchanged, bytes.data() + bytes.size()));
+    return joined;
+  }
+
+  absl::flat_hash_map<const google::protobuf::MessageLite*, LeftOut*> by_message_;
+};
+
+}  // namespace
+
+absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeView& request, uint32_t field,
+                                           const std::function<bool()>* cancelled) {
+  auto pairs = std::make_unique<RangePieces>(txn, request, field);
+  SelectedPairs selected;
+  if (!pairs->select(cancelled, selected)) return absl::CancelledError();
+  selected.pairs = std::move(pairs);
+  return selected;
+}
+
+absl::StatusOr<api::Answer> serialize_answer(const google::protobuf::MessageLite& response, LeftOutPairs left_out) {
+  absl::StatusOr<std::string> bytes = serialize(response);
+  if (!bytes.ok()) return bytes.status();
+  api::Answer answer{*std::move(bytes)};
+  if (left_out.empty()) return answer;
+  answer.pieces = PairInserter(left_out).complete(response, answer.bytes);
+  CHECK(answer.pieces != nullptr, "the pairs belong to another response");
+  if (answer.size() > kMessageBytesMax) return answer_too_large(answer.size());
+  return answer;
+}
+
+}  // namespace holdfast::apply

@@ -1,0 +1,42 @@
+// select_pairs() finds and measures the pairs of a large range without copying them. They are read from the store
+// again while the client receives them (docs/decisions/0060).
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "api/call.h"
+#include "api/request_views.h"
+#include "apply/result.h"
+#include "base/pieces.h"
+#include "mvcc/store.h"
+
+namespace holdfast::apply {
+
+// Pairs are copied into an answer until it takes this much memory. Below it, reading them twice isn't worth the time.
+inline constexpr size_t kCopiedBytesMax = 512 * 1024;
+
+// Appends the pair as a field of type mvccpb.KeyValue.
+void append_pair(std::string& out, uint32_t field, const mvcc::KeyValueView& pair);
+
+struct SelectedPairs {
+  std::unique_ptr<Pieces> pairs;  // may outlive the transaction and the store; see mvcc::Pin
+  int64_t count = 0;              // as in a RangeResponse
+  bool more = false;
+};
+
+// Selects what execute_range() would return, each pair as field `field` (below 16). `txn` must be able to read the
+// request's revision. `cancelled` is as in mvcc::RangeOptions. Errors: CANCELLED.
+//
+// A range in key order takes constant memory. A sorted one, or one that sees changes of its own transaction, takes about
+// 5 bytes for each pair, and 25 while it is sorted.
+absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeView& request, uint32_t field,
+                                           const std::function<bool()>* cancelled);
+
+// Serializes `response` with the pairs that were left out of it or of the messages in it. Errors: answer_too_large().
+absl::StatusOr<api::Answer> serialize_answer(const google::protobuf::MessageLite& response, LeftOutPairs left_out);
+
+}  // namespace holdfast::apply

@@ -1,0 +1,150 @@
+// Tests answers whose pairs stay in the store: they must have the same bytes as answers that are built in memory.
+#include "apply/range_pieces.h"
+
+#include "apply/kv_operations.h"
+#include "base/random.h"
+#include "mvcc/pin.h"
+#include "rpc.pb.h"
+#include "test/mvcc/store_world.h"
+
+namespace holdfast::apply {
+namespace {
+
+struct FilledStore : mvcc::StoreWorld {
+  static constexpr int kKeys = 1300;  // several steps of the index, and enough for a sort with a limit to drop some
+  static std::string key(Random& random) {
+    const uint64_t number = random.below(kKeys);
+    return std::to_string(1000 + number) + std::string(number % 400 == 0 ? 40'000 : 0, 'k');
+  }
+  FilledStore() {
+    open();
+    Random random(1);
+    for (int i = 0; i < 3 * kKeys; ++i) {
+      const std::string value(random.below(300), static_cast<char>('a' + i % 3));
+      put(key(random), value, i % 2);
+      if (i % 30 == 0) erase(key(random));
+    }
+  }
+  std::string execute(const etcdserverpb::TxnRequest& request, AnswerRoom room) {
+    etcdserverpb::TxnResponse response;
+    {
+      mvcc::WriteTxn txn = store->write();
+      EXPECT_TRUE(execute_txn(txn, request, compare_to_path(txn, request), &response, room).ok());
+    }
+    put("1500", "a later change");
+    auto answer = serialize_answer(response, room.left_out != nullptr ? std::move(*room.left_out) : LeftOutPairs());
+    if (answer->pieces == nullptr) return answer->bytes;
+    ++answers_in_pieces;
+    return *read_whole(*answer->pieces);
+  }
+  int answers_in_pieces = 0;
+};
+
+void choose_range(Random& random, etcdserverpb::RangeRequest& range) {
+  const auto sometimes = [&](uint64_t below) {
+    return static_cast<int64_t>(random.below(4) ? 0 : random.below(below));
+  };
+  range.set_key(random.below(3) ? "1" : FilledStore::key(random));
+  if (random.below(8)) range.set_range_end(random.below(3) ? std::string(1, '\0') : FilledStore::key(random));
+  range.set_limit(sometimes(20) + sometimes(1500) - sometimes(2));
+  range.set_revision(sometimes(3000));
+  range.set_min_mod_revision(sometimes(4000));
+  range.set_max_create_revision(sometimes(4000));
+  range.set_keys_only(random.below(3) == 0);
+  if (random.below(3) == 0) return;
+  range.set_sort_order(static_cast<etcdserverpb::RangeRequest::SortOrder>(random.below(3)));
+  range.set_sort_target(static_cast<etcdserverpb::RangeRequest::SortTarget>(random.below(5)));
+}
+
+void choose_operations(Random& random, etcdserverpb::TxnRequest& txn) {
+  for (int i = 0; i < 4; ++i) {
+    etcdserverpb::RequestOp& operation = *txn.add_success();
+    const std::string key = FilledStore::key(random);
+    const uint64_t kind = random.below(10);
+    if (kind == 0) {
+      choose_operations(random, *operation.mutable_request_txn());
+    } else if (kind == 1) {
+      operation.mutable_request_delete_range()->set_key(key);
+      operation.mutable_request_delete_range()->set_range_end(key.substr(0, 3) + "9");
+      operation.mutable_request_delete_range()->set_prev_kv(true);
+    } else if (kind < 4) {
+      operation.mutable_request_put()->set_key(key);
+      operation.mutable_request_put()->set_prev_kv(true);
+    } else {
+      choose_range(random, *operation.mutable_request_range());
+    }
+  }
+}
+
+// KV-04 KV-05 KV-07 KV-10 KV-11 KV-12
+TEST(AnswersInPieces, EqualAnswersInMemory) {
+  FilledStore in_memory, in_pieces;
+  Random random(2);
+  for (int i = 0; i < 100; ++i) {
+    etcdserverpb::TxnRequest request;
+    choose_operations(random, request);
+    LeftOutPairs left_out;
+    const AnswerRoom room{.left_out = &left_out, .copied = kCopiedBytesMax - (i % 2 ? 0 : 20'000)};
+    ASSERT_TRUE(in_pieces.execute(request, room) == in_memory.execute(request, {})) << "txn " << i;
+  }
+  EXPECT_GT(in_pieces.answers_in_pieces, 80);
+}
+
+struct UnreadAnswer : testing::Test, mvcc::StoreWorld {
+  UnreadAnswer() {
+    open();
+    for (int i = 0; i < 20; ++i) put("k" + std::to_string(i), std::string(kPieceBytesUsual, 'v'));
+    mvcc::ReadTxn txn = store->read();
+    pairs = std::move(select_pairs(txn, {.key = "k", .range_end = "l"}, 2, nullptr)->pairs);
+  }
+  void delete_and_compact() {
+    erase("k", "l");
+    ASSERT_TRUE(store->compact(store->current_revision(), [this] { compacted = true; }).ok());
+    backend->entry_boundary();
+    wait(std::chrono::seconds(5));
+  }
+  void wait(env::Duration time) {
+    for (int i = 0; i < 10; ++i) pass(time / 10);
+  }
+  std::unique_ptr<Pieces> pairs;
+  std::string read;
+  bool compacted = false;
+};
+
+TEST_F(UnreadAnswer, SurvivesACompaction) {
+  delete_and_compact();
+  EXPECT_FALSE(compacted);
+  EXPECT_TRUE(read_whole(*pairs).ok());
+  pairs.reset();
+  wait(std::chrono::seconds(5));
+  EXPECT_TRUE(compacted);
+}
+
+TEST_F(UnreadAnswer, DoesNotDelayACompactionOfItsOwnRevision) {
+  EXPECT_TRUE(compact(store->current_revision().value).ok());
+  EXPECT_TRUE(read_whole(*pairs).ok());
+}
+
+TEST_F(UnreadAnswer, IsGivenUpAfterAMinute) {
+  delete_and_compact();
+  wait(mvcc::kPinIdleMax * 3 / 2);
+  EXPECT_TRUE(compacted);
+  EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
+}
+
+TEST_F(UnreadAnswer, DelaysACompactionOnlyForALimitedTime) {
+  delete_and_compact();
+  env::Duration waited{};
+  for (; pairs->size() != 0 && pairs->read(read).ok(); waited += mvcc::kPinIdleMax / 2) wait(mvcc::kPinIdleMax / 2);
+  EXPECT_EQ(waited, mvcc::kCompactionDelayMax);
+  wait(std::chrono::seconds(5));
+  EXPECT_TRUE(compacted);
+}
+
+TEST_F(UnreadAnswer, MayOutliveTheStore) {
+  close();
+  EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
+}
+
+}  // namespace
+}  // namespace holdfast::apply
