@@ -28,6 +28,7 @@ set(e2e_tests
     image
     kubernetes
     kv
+    large_answers
     lease
     lease_scale
     membership
@@ -63,5 +64,8 @@ foreach(name IN LISTS e2e_tests)
   endif()
 endforeach()
 if(TARGET holdfast)
+  add_test(NAME e2e_hostile_clients COMMAND ${SYSTEM_PYTHON} ${CMAKE_SOURCE_DIR}/test/hostile/hostile_clients_test.py -v)
+  set_tests_properties(e2e_hostile_clients PROPERTIES LABELS system TIMEOUT 480
+                       ENVIRONMENT "HOLDFAST_BIN=$<TARGET_FILE:holdfast>")
   set_tests_properties(e2e_kubernetes PROPERTIES TIMEOUT 720)  # compiles Kubernetes' API types, once a machine
 endif()

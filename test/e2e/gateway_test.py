@@ -73,7 +73,7 @@ class Stream:
             self.head = self.file.readline()
             while self.file.readline() != b"\r\n":
                 pass
-        out = b""
+        out = bytearray()
         while not out.endswith(b"\n"):
             size = int(self.file.readline(), 16)
             out += self.file.read(size)
@@ -107,6 +107,16 @@ class WebSocket:
                             bytes(b ^ mask[i & 3] for i, b in enumerate(payload)))
 
     def receive(self):
+        """Returns the opcode and the payload of the next message, or None at the end of the connection."""
+        frames = []
+        while not frames or not frames[-1][0] & 0x80:
+            frames.append(self.frame())
+            if frames[-1] is None:
+                return None
+        assert all(first & 15 == 0 for first, _ in frames[1:]), "not a continuation"
+        return frames[0][0] & 15, b"".join(payload for _, payload in frames)
+
+    def frame(self):
         head = self.file.read(2)
         if len(head) < 2:
             return None
@@ -115,7 +125,7 @@ class WebSocket:
             size = struct.unpack(">H", self.file.read(2))[0]
         elif size == 127:
             size = struct.unpack(">Q", self.file.read(8))[0]
-        return head[0] & 15, self.file.read(size)
+        return head[0], self.file.read(size)
 
     def close(self):
         self.file.close()

@@ -60,6 +60,11 @@ class Server:
         with open(os.path.join(self.folder, "log")) as log:
             return log.read()
 
+    def memory(self):
+        """Bytes of memory that the member has allocated. Mapped files don't count: the kernel can drop them."""
+        with open(f"/proc/{self.process.pid}/status") as f:
+            return next((int(line.split()[1]) << 10 for line in f if line.startswith("RssAnon")), 0)  # 0: it has ended
+
     def listens(self):
         return listens(self.client_port)
 

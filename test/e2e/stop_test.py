@@ -38,8 +38,19 @@ class WhileWorking(unittest.TestCase):
         pb, numbers = rpc.pb, itertools.count()
 
         def stream(path, request, response):
-            return lambda: list(client.channel.unary_stream(
-                path, request_serializer=lambda m: m.SerializeToString(), response_deserializer=response.FromString)(request))
+            # Streams that share a channel of python3-grpcio can hang after the server has ended.
+            own = rpc.Client(address, **{"grpc.use_local_subchannel_pool": 1})
+            self.addCleanup(own.close)
+            call = own.channel.unary_stream(path, lambda m: m.SerializeToString(), response.FromString)
+            return lambda: list(call(request, timeout=20))
+
+        def watch():
+            connection = http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=10)
+            try:
+                connection.request("POST", "/v3/watch", '{"create_request":{"key":"AA==","range_end":"AA=="}}')
+                connection.getresponse().readline()
+            finally:
+                connection.close()
 
         def compact():
             client.Compact(revision=client.Put(key=b"compacted", value=b"v").header.revision)
@@ -63,6 +74,9 @@ class WhileWorking(unittest.TestCase):
             lambda: client.Put(key=b"%d" % next(numbers), value=b"v" * 1000),
             lambda: client.Range(key=b"\0", range_end=b"\0"),
             lambda: client.Range(key=b"\0", range_end=b"\0", serializable=True),
+            lambda: client.Txn(success=[{"request_range": {"key": b"\0", "range_end": b"\0"}}] * 10),  # in pieces
+            stream("/etcdserverpb.KV/RangeStream", pb.RangeRequest(key=b"\0", range_end=b"\0"), pb.RangeStreamResponse),
+            watch,
             compact,
             lambda: client.Defragment(),
             lambda: client.Hash(),

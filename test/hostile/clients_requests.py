@@ -84,3 +84,12 @@ def sorted_reads(target):
     for _ in range(10):
         s = target.connect(OPEN)
         target.send(s, calls(b"/etcdserverpb.KV/Range", payload, range(1, 400, 2)))
+
+
+@hostile
+def unread_lists(target):
+    "Transactions that read everything 128 times, 80 MB each, and whose answers nobody reads."
+    fill(target)
+    begin, end = EVERYTHING
+    payload = txn(field(1, field(1, begin) + field(2, end))) * 128
+    target.send(target.connect(OPEN), calls(b"/etcdserverpb.KV/Txn", payload, range(1, 8, 2)))

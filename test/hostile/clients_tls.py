@@ -15,4 +15,4 @@ def unfinished_handshakes(target):
     for _ in range(300):
         if target.over():
             return
-        target.connect(tls=False)
+        target.connect(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", tls="raw")

@@ -49,7 +49,7 @@ class Target:
         """Opens a connection to the client port (the peer port, the TLS client port) and sends the given bytes."""
         port = self.server.peer_port if peer else self.server.tls_port if tls else self.server.client_port
         s = socket.create_connection(("127.0.0.1", port), timeout=1, source_address=(self.address, 0))
-        if tls:
+        if tls and tls != "raw":
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
             if tls == "h2":
@@ -111,12 +111,6 @@ def start(binary, *flags):
     return server.start()
 
 
-def memory(server):
-    """Bytes of memory that the member has allocated. Mapped files don't count: the kernel can drop them."""
-    with open(f"/proc/{server.process.pid}/status") as f:
-        return next(int(line.split()[1]) << 10 for line in f if line.startswith("RssAnon"))
-
-
 class Honest:
     """The honest clients of a server. Use as a context; `report` has their errors and latencies afterwards."""
 
@@ -136,6 +130,7 @@ class Honest:
         self.process.wait(120)
         self.out.seek(0)
         self.report = json.loads(self.out.read() or '{"errors": ["the honest clients have failed"]}')
+        self.out.close()
 
 
 def steady(server, patience=20):
@@ -143,7 +138,7 @@ def steady(server, patience=20):
     end = time.monotonic() + patience
     most = grown = 0
     while time.monotonic() < min(end, grown + 2 if grown else end):
-        if (now := memory(server)) > most * 1.02:
+        if (now := server.memory()) > most * 1.02:
             most, grown = now, time.monotonic()
         time.sleep(0.05)
     return most
@@ -152,11 +147,11 @@ def steady(server, patience=20):
 def attack(server, client, seconds, number=itertools.count(2)):
     """Runs one hostile client for some seconds. Returns the largest amount of memory meanwhile."""
     target = Target(server, f"127.0.0.{next(number) % 250 + 2}", seconds)
-    samples = [memory(server)]
+    samples = [server.memory()]
 
     def watch():
         while not target.closed and server.process.poll() is None:
-            samples.append(memory(server))
+            samples.append(server.memory())
             time.sleep(0.05)
 
     watcher = threading.Thread(target=watch)
@@ -184,6 +179,6 @@ def allowed(before):
 def settled(server, before, patience=20):
     """Waits until the member has no more memory than it may have. Returns the last measurement."""
     end = time.monotonic() + patience
-    while (now := memory(server)) > allowed(before) and time.monotonic() < end:
+    while (now := server.memory()) > allowed(before) and time.monotonic() < end:
         time.sleep(0.1)
     return now
