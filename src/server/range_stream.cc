@@ -68,6 +68,7 @@ std::string wrap(std::string body) {
   writer.tag(1, wire::Type::bytes);
   writer.varint(body.size());
   body.insert(0, prefix);
+  if (body.size() < body.capacity() / 4) body.shrink_to_fit();  // the limit for unread answers counts only the size
   return body;
 }
 
@@ -108,6 +109,8 @@ absl::StatusOr<std::string> RangeStream::next() {
   const auto store = member_.store();
   mvcc::ReadTxn txn = store->read();
   std::string pairs;
+  // A growing string would leave as much again with the allocator, in blocks of all sizes.
+  if (sent_ != 0) pairs.reserve(kChunkBytesMax + kPieceBytesUsual);
   auto read = append_pairs(pairs, txn,
                            {.key = next_key_,
                             .range_end = range_end_,

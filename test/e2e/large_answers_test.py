@@ -35,7 +35,10 @@ class LargeAnswers(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.server = harness.Server(harness.HOLDFAST, "--max-txn-ops=1000", "--snapshot-count=10").start()
+        # Otherwise jemalloc keeps freed pages for some seconds, and the figures depend on the machine's speed.
+        environment = {"MALLOC_CONF": os.environ.get("MALLOC_CONF", "dirty_decay_ms:0")}
+        cls.server = harness.Server(harness.HOLDFAST, "--max-txn-ops=1000", "--snapshot-count=10",
+                                    environment=environment).start()
         cls.addClassCleanup(cls.server.close)
         client = rpc.Client(f"127.0.0.1:{cls.server.client_port}")
         for batch in [PAIRS[i:min(i + 1000, KEYS)] for i in range(0, KEYS, 1000)] + [[pair] for pair in PAIRS[KEYS:]]:
