@@ -36,8 +36,10 @@ RaftOwner::Options owner_options(const startup::MemberConfig& config, raft::Conf
   // RAL-17: compacts raft's in-memory log every 100 applied entries, or as often as snapshots are taken if that is more
   // often.
   constexpr uint64_t kCompactEvery = 100;
-  return {std::move(raft), config.heartbeat_interval, Index(config.snapshot_catchup_entries), config.held_log_bytes_max,
-          std::min<uint64_t>(config.snapshot_count, kCompactEvery - 1) + 1};
+  return {std::move(raft),
+          config.heartbeat_interval,
+          {Index(config.snapshot_catchup_entries), config.held_log_bytes_max,
+           std::min<uint64_t>(config.snapshot_count, kCompactEvery - 1) + 1}};
 }
 
 }  // namespace

@@ -10,18 +10,6 @@
 
 namespace holdfast::consensus {
 
-namespace {
-
-// Membership changes are rare, and each member submits one at a time.
-constexpr size_t kEarlyChangesMax = 64;
-
-bool has_conf_change(const raft::Message& message) {
-  return std::any_of(message.entries.begin(), message.entries.end(),
-                     [](const raft::Entry& entry) { return entry.type != raft::EntryType::normal; });
-}
-
-}  // namespace
-
 raft::Config RaftOwner::with_parts(raft::Config config, Parts& parts) {
   config.storage = &parts.storage;
   config.logger = &parts.raft_log;
@@ -38,7 +26,7 @@ RaftOwner::RaftOwner(Parts parts, Options options)
       peers_(parts.peers),
       options_(options),
       node_(with_parts(options.config, parts)),
-      conf_state_(parts.storage.initial_state().conf_state) {
+      retention_(parts.storage, parts.log, options.retention) {
   env::Metrics& m = parts.metrics;
   metrics_ = {
       &m.gauge("etcd_server_has_leader", "Whether or not a leader exists."),
@@ -50,7 +38,7 @@ RaftOwner::RaftOwner(Parts parts, Options options)
   };
   raft_state_.set_term(node_.term());
   raft_state_.set_committed(node_.committed());
-  show_role_in_configuration();
+  raft_state_.set_is_learner(node_.is_learner());
 }
 
 RaftOwner::~RaftOwner() { executor_.cancel(tick_timer_); }
@@ -91,7 +79,7 @@ void RaftOwner::arm_tick() {
 void RaftOwner::tick() {
   if (stopped_) return;
   const env::Instant now = executor_.now();
-  const bool alone = conf_state_.voters.size() + conf_state_.learners.size() <= 1;
+  const bool alone = node_.conf_state().voters.size() + node_.conf_state().learners.size() <= 1;
   if (raft_state_.is_leader() && !alone && now - last_tick_ > 2 * options_.heartbeat_interval) {
     metrics_.heartbeat_failures->increment();
     log_.warn("leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
@@ -101,7 +89,7 @@ void RaftOwner::tick() {
   last_tick_ = now;
   raft_state_.set_ticked(now);
   node_.tick();
-  if (show_status_) show_status_(node_.status());
+  if (publish_status_) publish_status_(node_.raw().status());
   arm_tick();
   schedule_ready();
 }
@@ -123,43 +111,17 @@ void RaftOwner::post_conf_change(const raft::ConfChange& change) {
 
 void RaftOwner::post_message(raft::Message message) {
   executor_.post([this, message = std::move(message)]() mutable {
-    step(std::move(message));
+    node_.step_from_peer(std::move(message));
     schedule_ready();
   });
 }
 
 void RaftOwner::post_messages(std::vector<raft::Message> messages, Task taken) {
   executor_.post([this, messages = std::move(messages), taken = std::move(taken)]() mutable {
-    for (raft::Message& message : messages) step(std::move(message));
+    for (raft::Message& message : messages) node_.step_from_peer(std::move(message));
     schedule_ready();
     taken();
   });
-}
-
-void RaftOwner::step(raft::Message message) {
-  if (message.from == node_.id()) return;  // raft would accept itself as its leader
-  // Learners send their read-index requests to the leader. If it is the only voter, drop requests that come too early.
-  // The learners repeat them when they have applied the first entry of its term.
-  const bool only_voter = conf_state_.voters.size() <= 1 && conf_state_.voters_outgoing.empty();
-  const bool too_early =
-      only_voter && !knows_what_is_committed() && !mutant("server.only_voter_tells_learners_too_early");
-  if (message.type == raft::MessageType::read_index && too_early) return;
-  if (message.type == raft::MessageType::prop && has_conf_change(message) && !accepts_conf_change()) {
-    if (early_changes_.size() < kEarlyChangesMax) early_changes_.push_back(std::move(message));
-    return;
-  }
-  (void)node_.step(std::move(message));
-}
-
-// A leader's raft drops a conf change while the last one isn't applied, and its client waits in vain. But another member
-// may have applied that one, and answered its client, before this one has. So early changes wait here.
-bool RaftOwner::accepts_conf_change() const { return node_.raft().pending_conf_index() <= node_.applied(); }
-
-void RaftOwner::submit_early_changes() {
-  while (!early_changes_.empty() && accepts_conf_change()) {
-    (void)node_.step(std::move(early_changes_.front()));
-    early_changes_.pop_front();
-  }
 }
 
 // Removes the conf changes that must wait from proposals_, except those that no client waits for any more.
@@ -168,7 +130,7 @@ std::vector<RaftOwner::Proposal> RaftOwner::take_early_changes() {
   std::vector<Proposal> early;
   if (std::none_of(proposals_.begin(), proposals_.end(), is_change)) return early;
   std::vector<Proposal> others;
-  bool accepted = accepts_conf_change();
+  bool accepted = node_.accepts_conf_change();
   for (Proposal& p : proposals_) {
     const bool waits = is_change(p) && !std::exchange(accepted, false);
     (waits ? early : others).push_back(std::move(p));
@@ -188,7 +150,7 @@ absl::StatusOr<RaftControl::Match> RaftOwner::match_of(MemberId id) const {
   if (node_.state() != raft::StateType::leader) return error(EtcdError::not_leader);
   Match match;
   bool known = false;
-  node_.visit_progress([&](MemberId member, const raft::Progress& progress) {
+  node_.raw().visit_progress([&](MemberId member, const raft::Progress& progress) {
     if (member == id) match.member = progress.match;
     if (member == node_.id()) match.leader = progress.match;
     known = known || member == id;
@@ -203,24 +165,11 @@ void RaftOwner::ask_match(MemberId id, env::Executor& reply_on, UniqueFunction<v
   });
 }
 
-// False if this member leads but hasn't committed an entry of its own term yet. Until then it may not know everything
-// that was acknowledged before its term. Raft delays read-index requests in that state, except if there is only one
-// voter. After a restart, that voter would answer with a commit index that is older than what its clients have already
-// seen.
-bool RaftOwner::knows_what_is_committed() const {
-  const raft::Raft& raft = node_.raft();
-  if (raft.state() != raft::StateType::leader) return true;
-  const auto term = raft.log().term(raft.log().committed());
-  return term.ok() && *term == raft.term();
-}
-
 void RaftOwner::request_read_index(uint64_t request_id) {
-  // ReadIndex repeats the request after the first commit of the term.
-  if (!knows_what_is_committed() && !mutant("server.only_voter_reads_too_early")) return;
   std::string context;
   wire::append_be64(context, request_id);
-  node_.read_index(SharedBytes(context));
-  schedule_ready();
+  // Otherwise, ReadIndex repeats the request after the first commit of the term.
+  if (node_.read_index(SharedBytes(context))) schedule_ready();
 }
 
 void RaftOwner::transfer_leader(MemberId to) {
@@ -244,32 +193,19 @@ void RaftOwner::report_snapshot(MemberId id, raft::SnapshotStatus status) {
 }
 
 void RaftOwner::apply_conf_change(const raft::ConfChange& change, Index entry) {
-  conf_state_ = node_.apply_conf_change(change, entry);
-  show_role_in_configuration();
+  node_.apply_conf_change(change, entry);
+  raft_state_.set_is_learner(node_.is_learner());
   publish_alone_since();  // before the client that added a member gets its answer
   schedule_ready();
 }
 
 void RaftOwner::publish_alone_since() {
-  if (!leads_alone()) {
+  if (!node_.leads_alone()) {
     alone_since_ = Index(0);
-  } else if (alone_since_ == Index(0) && knows_what_is_committed()) {
+  } else if (alone_since_ == Index(0) && node_.knows_commit_index()) {
     alone_since_ = node_.committed();
   }
   raft_state_.set_alone_since(alone_since_);
-}
-
-bool RaftOwner::leads_alone() const {
-  const raft::ConfState& members = conf_state_;
-  if (node_.state() != raft::StateType::leader) return false;
-  if (mutant("server.leader_reads_as_if_alone")) return true;
-  return members.voters.size() == 1 && members.voters_outgoing.empty() && members.learners.empty() &&
-         members.learners_next.empty();
-}
-
-void RaftOwner::show_role_in_configuration() {
-  const std::vector<MemberId>& learners = conf_state_.learners;
-  raft_state_.set_is_learner(std::find(learners.begin(), learners.end(), node_.id()) != learners.end());
 }
 
 void RaftOwner::schedule_ready() {
@@ -321,7 +257,7 @@ void RaftOwner::submit_proposals() {
 // responses in the order to the log writer, which delivers them after the sync.
 void RaftOwner::run_ready() {
   if (stopped_) return;
-  submit_early_changes();
+  node_.propose_delayed_changes();
   submit_proposals();
   while (node_.has_ready()) {
     raft::Ready ready = node_.ready();
@@ -342,22 +278,7 @@ void RaftOwner::run_ready() {
   }
 }
 
-// Delays vote requests until the candidate's own vote is on disk (Raft paper 5.2, 5.6): they become responses of the
-// order to the log writer. etcd's members also send messages only after saving, unless they lead. With asynchronous
-// storage writes, raft itself would send the requests at once and delay only its own vote. Then a candidate could be
-// elected, forget the term in a crash, and be elected in the same term again, with other entries.
-void RaftOwner::ask_for_votes_when_saved(std::vector<raft::Message>& messages) {
-  const auto order = std::find_if(messages.begin(), messages.end(),
-                                  [](const raft::Message& m) { return m.to == raft::kLocalAppendThread; });
-  if (order == messages.end()) return;
-  const auto is_question = [](const raft::Message& m) { return m.type == raft::MessageType::vote; };
-  for (raft::Message& message : messages)
-    if (is_question(message)) order->responses.push_back(std::move(message));
-  std::erase_if(messages, is_question);
-}
-
 void RaftOwner::dispatch(std::vector<raft::Message> messages) {
-  if (!mutant("server.asks_for_votes_before_saved")) ask_for_votes_when_saved(messages);
   std::vector<raft::Message> outgoing;
   for (raft::Message& message : messages) {
     if (message.to == raft::kLocalAppendThread) {
@@ -394,45 +315,22 @@ void RaftOwner::on_append_done(raft::Message order) {
   if (order.snapshot && !order.snapshot->empty()) {
     const bool newer = storage_.apply_snapshot(*order.snapshot);
     CHECK(newer, "snapshot at index {} is older than the log", order.snapshot->metadata.index.value);
-    conf_state_ = order.snapshot->metadata.conf_state;
-    show_role_in_configuration();
+    node_.on_snapshot_saved(order.snapshot->metadata);
+    raft_state_.set_is_learner(node_.is_learner());
   }
   if (!order.entries.empty()) storage_.append(order.entries);
-  if (compaction_held_)
-    for (const raft::Entry& entry : order.entries) held_bytes_ += sizeof(raft::Entry) + entry.data.size();
+  retention_.on_appended(order.entries);
   for (raft::Message& response : order.responses) {
-    if (response.to == node_.id()) (void)node_.step(std::move(response));
+    if (response.to == node_.id()) node_.step_from_storage(std::move(response));
   }
   schedule_ready();
 }
 
 void RaftOwner::on_apply_done(std::vector<raft::Message> responses) {
-  for (raft::Message& response : responses) (void)node_.step(std::move(response));
+  for (raft::Message& response : responses) node_.step_from_storage(std::move(response));
   reads_->on_applied();
-  compact_memory();
+  retention_.on_applied(node_);
   schedule_ready();
-}
-
-void RaftOwner::hold_compaction(bool hold) {
-  compaction_held_ = hold;
-  held_bytes_ = 0;
-}
-
-void RaftOwner::compact_memory() {
-  const Index applied = node_.applied();
-  const bool held = compaction_held_ && held_bytes_ <= options_.held_bytes_max;
-  if (held || applied - compacted_at_ < options_.compact_every) return;
-  if (applied > storage_.last_index()) return;  // applied from memory before its append was acknowledged
-  // Keep the whole log while it is short. A follower that needs it from the first entry then needs no snapshot.
-  const Index keep = options_.snapshot_catchup_entries;
-  if (applied <= keep) return;
-  compacted_at_ = applied;
-  if (!storage_.create_snapshot(applied, &conf_state_, SharedBytes()).ok()) return;
-  if (std::exchange(held_bytes_, 0) > options_.held_bytes_max)
-    log_.warn("compacting the log while a snapshot is being sent; its member may need another one",
-              {{"local-member-id", node_.id()}, {"held-bytes-max", options_.held_bytes_max}});
-  const Index compact_to = Index(applied - keep);
-  if (compact_to >= storage_.first_index()) (void)storage_.compact(compact_to);
 }
 
 }  // namespace holdfast::consensus

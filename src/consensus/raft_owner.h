@@ -2,12 +2,12 @@
 // executes the node's output in run_ready(). Only the raft executor touches the node.
 #pragma once
 
-#include <deque>
 #include <functional>
 #include <memory>
 #include <vector>
 
 #include "base/log.h"
+#include "consensus/guarded_node.h"
 #include "consensus/listeners.h"
 #include "consensus/peers.h"
 #include "consensus/published_raft_state.h"
@@ -16,7 +16,6 @@
 #include "consensus/wait_table.h"
 #include "env/executor.h"
 #include "env/metrics.h"
-#include "raft/raw_node.h"
 #include "raft/storage.h"
 
 namespace holdfast::consensus {
@@ -26,9 +25,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   struct Options {
     raft::Config config;  // RaftOwner sets storage, logger and async_storage_writes
     env::Duration heartbeat_interval;
-    Index snapshot_catchup_entries;  // kept in memory behind the applied index for slow followers
-    uint64_t held_bytes_max;
-    uint64_t compact_every;  // applied entries between two compactions of the log in memory
+    LogRetention::Options retention;
   };
   struct Parts {
     env::Executor& executor;
@@ -46,8 +43,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
 
   // Sets where the node's output goes. Call it before start().
   void connect(AppendSink& append, ApplySink& apply, SnapshotSink& snapshots, ReadIndex& reads);
-  // Calls `show` with the node's status at every tick, on the raft executor (HTTP-09).
-  void publish_status_to(std::function<void(raft::Status)> show) { show_status_ = std::move(show); }
+  // Calls `publish` with the node's status at every tick, on the raft executor (HTTP-09).
+  void publish_status_to(std::function<void(raft::Status)> publish) { publish_status_ = std::move(publish); }
   void add_listener(LeadershipListener& listener) { listeners_.push_back(&listener); }
 
   // Writes the first members of a new cluster to the log (RAL-15). Call it before start().
@@ -77,12 +74,10 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void request_read_index(uint64_t request_id) override;
   void report_unreachable(MemberId id);
   void report_snapshot(MemberId id, raft::SnapshotStatus status);
-  // While set, the log in memory isn't compacted, so that a follower finds the entries after the snapshot that it
-  // receives (RAFT-18). If more than Options::held_bytes_max bytes are appended meanwhile, the log is compacted anyway,
-  // and the follower needs another snapshot.
-  void hold_compaction(bool hold);
+  // See LogRetention::hold().
+  void hold_compaction(bool hold) { retention_.hold(hold); }
 
-  raft::RawNode& node() { return node_; }
+  const raft::RawNode& node() const { return node_.raw(); }
   env::Executor& executor() { return executor_; }
   // When this member last became leader; for PUT-10.
   env::Instant leader_elected_at() const { return leader_elected_at_; }
@@ -100,22 +95,13 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void schedule_ready();
   void run_ready();
   void post(Proposal proposal);
-  void step(raft::Message message);
-  bool knows_what_is_committed() const;
   absl::StatusOr<Match> match_of(MemberId id) const;
-  bool accepts_conf_change() const;
-  void submit_early_changes();
   std::vector<Proposal> take_early_changes();
   void submit_proposals();
   void drop_proposals_of_a_leader();
-  // True if this member leads and the cluster has no other member, not even a learner.
-  bool leads_alone() const;
   void publish_alone_since();
-  void show_role_in_configuration();
   void publish(const raft::SoftState& state);
-  void ask_for_votes_when_saved(std::vector<raft::Message>& messages);
   void dispatch(std::vector<raft::Message> messages);
-  void compact_memory();
 
   env::Executor& executor_;
   raft::MemoryStorage& storage_;
@@ -124,25 +110,21 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   WaitTable& waits_;
   Peers& peers_;
   const Options options_;
-  raft::RawNode node_;
+  GuardedNode node_;
+  LogRetention retention_;
 
   AppendSink* append_ = nullptr;
   ApplySink* apply_ = nullptr;
   ReadIndex* reads_ = nullptr;
   SnapshotSink* snapshots_ = nullptr;
   std::vector<LeadershipListener*> listeners_;
-  std::function<void(raft::Status)> show_status_;
+  std::function<void(raft::Status)> publish_status_;
 
-  raft::ConfState conf_state_;  // at the applied index
   Index alone_since_;           // as in PublishedRaftState
   std::vector<Proposal> proposals_;
-  std::deque<raft::Message> early_changes_;  // other members' conf changes that wait until the last one is applied
   bool ready_scheduled_ = false;
-  bool compaction_held_ = false;
-  uint64_t held_bytes_ = 0;  // appended since hold_compaction() or the last compaction
   bool started_ = false;
   bool stopped_ = false;
-  Index compacted_at_;  // applied index at the last compaction of the memory log
   env::TimerId tick_timer_ = 0;
   env::Instant next_tick_;
   env::Instant last_tick_;

@@ -31,9 +31,7 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
   void make_owner() {
     RaftOwner::Options options{.config = {},
                                .heartbeat_interval = std::chrono::milliseconds(100),
-                               .snapshot_catchup_entries = Index(kCatchUp),
-                               .held_bytes_max = kHeldBytes,
-                               .compact_every = kEvery};
+                               .retention = {Index(kCatchUp), kHeldBytes, kEvery}};
     options.config.id = MemberId(1);
     options.config.applied = kFounded;
     owner_ = std::make_unique<RaftOwner>(
@@ -89,8 +87,53 @@ class RaftOwnerTest : public OwnerTest {
   }
 };
 
+// A node whose storage writes finish when the test says so.
+class GuardedNodeTest : public OwnerTest {
+ protected:
+  GuardedNode make_node(std::vector<MemberId> voters) {
+    EXPECT_TRUE(storage_.apply_snapshot(founded_by(std::move(voters))));
+    raft::Config config;
+    config.id = MemberId(1);
+    config.applied = kFounded;
+    config.storage = &storage_;
+    config.logger = &raft_log_;
+    config.async_storage_writes = true;
+    config.pre_vote = false;
+    return GuardedNode(config);
+  }
+  void finish_write(GuardedNode& node) {
+    for (raft::Message& order : node.ready().messages) {
+      if (order.to != raft::kLocalAppendThread) continue;
+      if (!order.entries.empty()) storage_.append(order.entries);
+      for (raft::Message& response : order.responses) node.step_from_storage(std::move(response));
+    }
+  }
+};
+
+TEST_F(GuardedNodeTest, VoteRequestsWaitForTheDisk) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  (void)node.campaign();
+  const std::vector<raft::Message> messages = node.ready().messages;
+  ASSERT_EQ(messages.size(), 1u);
+  EXPECT_EQ(messages[0].to, raft::kLocalAppendThread);
+  EXPECT_EQ(std::ranges::count(messages[0].responses, raft::MessageType::vote, &raft::Message::type), 2);
+}
+
+TEST_F(GuardedNodeTest, OnlyVoterConfirmsNoReadBeforeItsFirstCommit) {
+  GuardedNode node = make_node({MemberId(1)});
+  (void)node.campaign();
+  finish_write(node);  // its vote
+  ASSERT_EQ(node.state(), raft::StateType::leader);
+  EXPECT_FALSE(node.read_index(SharedBytes(std::string_view("early"))));
+  finish_write(node);  // its first entry
+  EXPECT_TRUE(node.read_index(SharedBytes(std::string_view("late"))));
+  const std::vector<raft::ReadState> reads = node.ready().read_states;
+  ASSERT_EQ(reads.size(), 1u);
+  EXPECT_EQ(reads[0].index, kFounded + 1);
+}
+
 // RAL-17
-TEST_F(RaftOwnerTest, LetsGoOfEntriesAHundredAtATimeAndKeepsThoseToCatchUpWith) {
+TEST_F(RaftOwnerTest, CompactsInStepsAndKeepsCatchUpEntries) {
   apply_up_to(99);
   EXPECT_EQ(storage_.first_index(), kFounded + 1);
   apply_up_to(100);
@@ -113,7 +156,7 @@ TEST_F(RaftOwnerTest, KeepsAllWhileASnapshotIsOnItsWay) {
   EXPECT_EQ(storage_.first_index(), Index(251 - kCatchUp + 1));
 }
 
-TEST_F(RaftOwnerTest, ButNotMoreThanMayBeHeld) {
+TEST_F(RaftOwnerTest, CompactsDuringASnapshotAboveTheByteLimit) {
   owner_->hold_compaction(true);
   apply_up_to(300, kHeldBytes / 100);
   EXPECT_GT(storage_.first_index(), kFounded + 1);

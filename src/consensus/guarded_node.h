@@ -1,0 +1,85 @@
+// GuardedNode is a raft node with the rules that a server needs in addition to those of etcd's raft library:
+//  - It drops messages that claim to come from this member.
+//  - A leader confirms no read index before it has committed an entry of its term, even if it is the only voter.
+//  - A candidate asks for votes only when its own vote is on disk.
+//  - A forwarded conf change waits until the previous one is applied.
+// LogRetention decides how many applied entries stay in memory. Both classes are pure and not thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <vector>
+
+#include "base/log.h"
+#include "raft/raw_node.h"
+#include "raft/storage.h"
+
+namespace holdfast::consensus {
+
+class GuardedNode : private raft::RawNode {
+ public:
+  // `config.async_storage_writes` must be set.
+  explicit GuardedNode(const raft::Config& config);
+
+  using RawNode::applied, RawNode::committed, RawNode::has_leader, RawNode::id, RawNode::state, RawNode::term;
+  using RawNode::bootstrap, RawNode::campaign, RawNode::has_ready, RawNode::propose, RawNode::tick;
+  using RawNode::report_snapshot, RawNode::report_unreachable, RawNode::transfer_leader;
+  const RawNode& raw() const { return *this; }
+
+  void step_from_peer(raft::Message message);
+  // Processes a response of the log writer or of the apply thread.
+  void step_from_storage(raft::Message response) { (void)step(std::move(response)); }
+  // Returns false if it is too early. The caller must then ask again after the first commit of the term.
+  bool read_index(SharedBytes context);
+  raft::Ready ready();
+
+  // False while a conf change isn't applied. Raft would drop another one, and its client would wait in vain.
+  bool accepts_conf_change() const;
+  // Proposes the forwarded conf changes that had to wait, as far as they are accepted now.
+  void propose_delayed_changes();
+  void apply_conf_change(const raft::ConfChange& change, Index entry);
+  // Must be called when a received snapshot is on disk.
+  void on_snapshot_saved(const raft::SnapshotMetadata& snapshot) { conf_state_ = snapshot.conf_state; }
+  // The configuration at the applied index.
+  const raft::ConfState& conf_state() const { return conf_state_; }
+
+  // False if this member leads but hasn't committed an entry of its term. Its commit index may then be older than
+  // writes that clients have seen (Raft paper 6.4).
+  bool knows_commit_index() const;
+  // True if this member leads and the cluster has no other member, not even a learner.
+  bool leads_alone() const;
+  bool is_learner() const;
+
+ private:
+  raft::ConfState conf_state_;
+  std::deque<raft::Message> delayed_changes_;
+};
+
+class LogRetention {
+ public:
+  struct Options {
+    Index catchup_entries;    // kept behind the applied index for slow followers
+    uint64_t held_bytes_max;  // see hold()
+    uint64_t compact_every;   // applied entries between two compactions
+  };
+  LogRetention(raft::MemoryStorage& storage, Logger& log, Options options)
+      : storage_(storage), log_(log), options_(options) {}
+
+  // While set, the log isn't compacted, so that a follower finds the entries after the snapshot that it receives
+  // (RAFT-18). If more than held_bytes_max bytes are appended meanwhile, the log is compacted anyway, and the follower
+  // needs another snapshot.
+  void hold(bool held);
+  void on_appended(const raft::Entries& entries);
+  // Compacts the log if that is due.
+  void on_applied(const GuardedNode& node);
+
+ private:
+  raft::MemoryStorage& storage_;
+  Logger& log_;
+  const Options options_;
+  bool held_ = false;
+  uint64_t held_bytes_ = 0;  // appended since hold() or the last compaction
+  Index compacted_at_;       // applied index at the last compaction
+};
+
+}  // namespace holdfast::consensus
