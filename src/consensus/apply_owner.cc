@@ -23,18 +23,16 @@ ApplyOwner::ApplyOwner(Parts parts, MemberId self, Index applied)
   parts_.raft_state.set_applied(applied_);
 }
 
-void ApplyOwner::apply(raft::Message order) {
+void ApplyOwner::apply(raft::Message order) { enqueue(std::move(order)); }
+
+void ApplyOwner::install(std::shared_ptr<const raft::Snapshot> snapshot) { enqueue(snapshot->metadata); }
+
+void ApplyOwner::enqueue(Order order) {
   parts_.executor.post([this, order = std::move(order)]() mutable {
     if (stopped_) return;
     orders_.push_back(std::move(order));
     if (!running_) run();
   });
-}
-
-void ApplyOwner::install(std::shared_ptr<const raft::Snapshot> snapshot) {
-  raft::Message order;
-  order.snapshot = std::move(snapshot);
-  apply(std::move(order));
 }
 
 void ApplyOwner::removed_by_peers() {
@@ -60,11 +58,12 @@ void ApplyOwner::run() {
       backend.when_uncongested([this] { run(); });
       return;
     }
-    raft::Message order = std::move(orders_.front());
+    Order order = std::move(orders_.front());
     orders_.pop_front();
-    if (order.has_snapshot()) return begin_install(order.snapshot->metadata);
-    carry_out(order);
-    finish(std::move(order));
+    if (const auto* snapshot = std::get_if<raft::SnapshotMetadata>(&order)) return begin_install(*snapshot);
+    auto& entries = std::get<raft::Message>(order);
+    carry_out(entries);
+    finish(std::move(entries));
   }
 }
 

@@ -6,6 +6,7 @@
 #include <deque>
 #include <functional>
 #include <memory>
+#include <variant>
 #include <vector>
 
 #include "apply/state_machine.h"
@@ -59,6 +60,10 @@ class ApplyOwner : public ApplySink {
     uint64_t id;
     std::unique_ptr<apply::Result> result;
   };
+  // Committed entries to apply, or a snapshot to install.
+  using Order = std::variant<raft::Message, raft::SnapshotMetadata>;
+
+  void enqueue(Order order);
   void run();
   void begin_install(const raft::SnapshotMetadata& snapshot);
   void finish_install(const raft::SnapshotMetadata& snapshot);
@@ -75,7 +80,7 @@ class ApplyOwner : public ApplySink {
   env::Gauge& applied_total_;
   std::function<void(Task)> raise_no_space_;
   std::vector<ApplyListener*> listeners_;
-  std::deque<raft::Message> orders_;
+  std::deque<Order> orders_;
   // Processing is paused until the backend has room or a snapshot is installed; run() then continues.
   bool running_ = false;
   Term term_begun_{0};  // the latest term whose first entry is applied

@@ -11,6 +11,7 @@
 #include "absl/status/statusor.h"
 #include "api/call.h"
 #include "api/command.h"
+#include "api/request_views.h"
 #include "apply/result.h"
 #include "auth/permissions.h"
 #include "base/task.h"
@@ -32,10 +33,14 @@ class Proposer {
   // Proposes a write and returns its result. These are steps 3 to 10 of the Put path (etcd
   // processInternalRaftRequestOnce): back-pressure, request id, size limit, wait table, proposal, apply. `request` is
   // the serialized request message; its bytes are copied into the raft entry. Fields that older members can't read are
-  // removed first, except from a Put: there, the caller must remove them. The result's status is etcd's:
+  // removed first. The result's status is etcd's:
   // too_many_requests, request_too_large, timeout*, canceled, stopped, or what apply returned.
   virtual void propose(const CallContext& context, api::Command command, std::string_view request,
                        ProposalDone done) = 0;
+  // The same for a Put. Its view usually shows that there is nothing to remove, which saves a pass over the bytes.
+  virtual void propose_put(const CallContext& context, const api::PutView& request, ProposalDone done) {
+    propose(context, api::Command::put, request.bytes, std::move(done));
+  }
 };
 
 class V2Proposer {

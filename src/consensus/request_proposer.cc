@@ -35,7 +35,7 @@ bool RequestProposer::too_far_behind(api::Command command) const {
 
 // Inlined, so that a proposal without tracing needs no further call.
 template <class Announce>
-[[gnu::always_inline]] inline void RequestProposer::submit(const CallContext& context, api::Command command,
+[[gnu::always_inline]] inline void RequestProposer::submit_plain(const CallContext& context, api::Command command,
                                                            std::string_view request, ProposalDone& done,
                                                            Announce announce) {
   const env::Instant now = clock_.now();
@@ -44,13 +44,6 @@ template <class Announce>
   if (too_far_behind(command)) {
     WaitTable::answer(std::move(waiter), error(EtcdError::too_many_requests));
     return;
-  }
-  // Remove fields that older members can't read. V3Server::put() has already done this for puts, the most frequent
-  // writes.
-  std::string known;
-  if (command != api::Command::put && !api::is_plain(request, api::message_type(command))) {
-    known = api::without_unknown_fields(request, api::message_type(command));
-    request = known;
   }
   const uint64_t id = ids_.next();
   SharedBytes data = api::internal_raft_request(id, context.caller, command, request);
@@ -62,6 +55,19 @@ template <class Announce>
   waits_.add(id, std::move(waiter));
   announce(id);
   raft_.post_proposal(id, std::move(data), context.only_as_leader);
+}
+
+template <class Announce>
+void RequestProposer::submit(const CallContext& context, api::Command command, std::string_view request,
+                             ProposalDone& done, Announce announce) {
+  const auto& type = api::message_type(command);
+  if (api::is_plain(request, type)) return submit_plain(context, command, request, done, announce);
+  submit_plain(context, command, api::without_unknown_fields(request, type), done, announce);
+}
+
+void RequestProposer::propose_put(const CallContext& context, const api::PutView& request, ProposalDone done) {
+  if (is_plain(request)) return submit_plain(context, api::Command::put, request.bytes, done, [](uint64_t) {});
+  propose(context, api::Command::put, request.bytes, std::move(done));
 }
 
 void RequestProposer::propose(const CallContext& context, api::Command command, std::string_view request,

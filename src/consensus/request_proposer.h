@@ -34,6 +34,7 @@ class RequestProposer : public Proposer, public V2Proposer, public ConfChangePro
   void wait_read(const CallContext& context, ReadDone done) override;
   bool can_read_now() const override;
 
+  void propose_put(const CallContext& context, const api::PutView& request, ProposalDone done) override;
   void propose_v2_put(const CallContext& context, api::Command command, std::string_view path, std::string_view value,
                       ProposalDone done) override;
   void propose_conf_change(const CallContext& context, raft::ConfChange change, ProposalDone done) override;
@@ -44,6 +45,10 @@ class RequestProposer : public Proposer, public V2Proposer, public ConfChangePro
   template <class Announce>
   void submit(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
               Announce announce);
+  // The same for a request without fields that older members can't read.
+  template <class Announce>
+  void submit_plain(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
+                    Announce announce);
   bool too_far_behind(api::Command command) const;
 
   RaftOwner& raft_;

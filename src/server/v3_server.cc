@@ -62,12 +62,7 @@ void V3Server::refuse_for_room(const consensus::CallContext& context, consensus:
 void V3Server::put(const consensus::CallContext& context, const api::PutView& request, consensus::ProposalDone done) {
   if (!has_room(api::put_cost(request.key, request.value))) return refuse_for_room(context, std::move(done));
   if (absl::Status status = api::check_put_request(request); !status.ok()) return fail(done, std::move(status));
-  const google::protobuf::Descriptor& type = *pb::PutRequest::descriptor();
-  if (is_plain(request) || api::is_plain(request.bytes, type))
-    return parts_.proposer.propose(context, api::Command::put, request.bytes, std::move(done));
-  // Remove fields that older members can't read. RequestProposer does this for all other requests.
-  parts_.proposer.propose(context, api::Command::put, api::without_unknown_fields(request.bytes, type),
-                          std::move(done));
+  parts_.proposer.propose_put(context, request, std::move(done));
 }
 
 void V3Server::delete_range(const consensus::CallContext& context, const pb::DeleteRangeRequest& request,
