@@ -289,70 +289,22 @@ bool Lessor::is_consistent() const {
 
 // The time-dependent part of the Lessor: promotion, renewal, expiry and checkpoints. Only the primary uses it.
 
-namespace {
-// Orders leases by `due`, then by id. Promotion fills the queue from a hash table, and that table's order must not
-// affect the order of expiry.
-template <class Lease>
-bool sooner(const Lease& a, const Lease& b) {
-  return a.due != b.due ? a.due < b.due : a.id < b.id;
-}
-}  // namespace
-
 // --- the queue ---
 
-void Lessor::place(Lease* lease, size_t at) {
-  queue_[at] = lease;
-  lease->place = static_cast<uint32_t>(at);
-}
+// Equal times are ordered by id. Promotion fills the queue from a hash table, and that table's order must not affect
+// the order of expiry.
+bool Lessor::ByDue::less(const Lease* a, const Lease* b) { return a->due != b->due ? a->due < b->due : a->id < b->id; }
 
-void Lessor::sift_up(size_t at) {
-  Lease* lease = queue_[at];
-  while (at > 0 && sooner(*lease, *queue_[(at - 1) / 2])) {
-    place(queue_[(at - 1) / 2], at);
-    at = (at - 1) / 2;
-  }
-  place(lease, at);
-}
-
-void Lessor::sift_down(size_t at) {
-  Lease* lease = queue_[at];
-  while (true) {
-    size_t child = 2 * at + 1;
-    if (child >= queue_.size()) break;
-    if (child + 1 < queue_.size() && sooner(*queue_[child + 1], *queue_[child])) ++child;
-    if (!sooner(*queue_[child], *lease)) break;
-    place(queue_[child], at);
-    at = child;
-  }
-  place(lease, at);
-}
+void Lessor::ByDue::moved(Lease* lease, size_t position) { lease->place = static_cast<uint32_t>(position); }
 
 void Lessor::queue_put(Lease& lease, env::Instant due) {
-  if (lease.place == kNotQueued) {
-    lease.due = due;
-    queue_.push_back(nullptr);
-    place(&lease, queue_.size() - 1);
-    sift_up(lease.place);
-    return;
-  }
-  const bool earlier = due < lease.due;
   lease.due = due;
-  if (earlier)
-    sift_up(lease.place);
-  else
-    sift_down(lease.place);
+  if (lease.place == kNotQueued) return queue_.push(&lease);
+  queue_.update(lease.place);
 }
 
 void Lessor::queue_erase(Lease& lease) {
-  if (lease.place == kNotQueued) return;
-  const size_t at = lease.place;
-  Lease* last = queue_.back();
-  queue_.pop_back();
-  lease.place = kNotQueued;
-  if (last == &lease) return;
-  place(last, at);
-  sift_up(at);
-  sift_down(last->place);
+  if (lease.place != kNotQueued) queue_.erase(std::exchange(lease.place, kNotQueued));
 }
 
 // --- expiry ---
@@ -366,7 +318,6 @@ void Lessor::promote(env::Duration extend, env::Instant now) {
   primary_ = true;
   scheduled_.clear();
   queue_.clear();
-  queue_.reserve(leases_.size());
   for (auto& [id, lease] : leases_) {
     lease->place = kNotQueued;
     if (mutant("lease.expiry_of_an_earlier_reign") && lease->expiry != kForever)

@@ -23,6 +23,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "base/heap.h"
 #include "base/types.h"
 #include "env/clock.h"
 
@@ -187,15 +188,16 @@ class Lessor {
   // The queue of leases by `due`: a binary heap. Each lease knows its position.
   void queue_put(Lease& lease, env::Instant due);
   void queue_erase(Lease& lease);
-  void sift_up(size_t place);
-  void sift_down(size_t place);
-  void place(Lease* lease, size_t at);
+  struct ByDue {
+    static bool less(const Lease* a, const Lease* b);
+    static void moved(Lease* lease, size_t position);
+  };
 
   const Options options_;
   bool primary_ = false;
   absl::flat_hash_map<int64_t, std::unique_ptr<Lease>> leases_;
   absl::flat_hash_set<Item*, ItemHash, ItemEqual> items_;
-  std::vector<Lease*> queue_;                   // filled on the primary only
+  IndexedHeap<Lease*, ByDue> queue_;            // filled on the primary only
   std::vector<ScheduledCheckpoint> scheduled_;  // a heap, the earliest first
 };
 

@@ -18,6 +18,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/heap.h"
 
 namespace holdfast::net {
 
@@ -129,9 +130,7 @@ class IoThread::Timers {
     }
     Node& node = nodes_[slot];
     node.task = std::move(task);
-    node.position = heap_.size();
-    heap_.push_back({when, slot});
-    sift_up(node.position);
+    heap_.push({when, slot});
     return (uint64_t{node.generation} << 32) | (slot + 1);
   }
   void remove(env::TimerId id) {
@@ -185,49 +184,23 @@ class IoThread::Timers {
     env::Instant when;
     uint32_t slot;
   };
+  struct ByTime {
+    bool less(const Entry& a, const Entry& b) const { return a.when < b.when; }
+    void moved(const Entry& entry, size_t position) const { (*nodes)[entry.slot].position = position; }
+    std::vector<Node>* nodes;
+  };
 
   Task take_out(uint32_t slot) {
     Node& node = nodes_[slot];
-    size_t hole = node.position;
-    Entry last = heap_.back();
-    heap_.pop_back();
-    if (hole < heap_.size()) {
-      place(hole, last);
-      sift_up(hole);
-      sift_down(nodes_[last.slot].position);
-    }
+    heap_.erase(node.position);
     node.position = kNotInHeap;
     node.generation = (node.generation + 1) & 0x7fffffff;
     free_.push_back(slot);
     return std::move(node.task);
   }
-  void place(size_t position, Entry entry) {
-    heap_[position] = entry;
-    nodes_[entry.slot].position = position;
-  }
-  void sift_up(size_t at) {
-    Entry entry = heap_[at];
-    while (at > 0 && entry.when < heap_[(at - 1) / 2].when) {
-      place(at, heap_[(at - 1) / 2]);
-      at = (at - 1) / 2;
-    }
-    place(at, entry);
-  }
-  void sift_down(size_t at) {
-    Entry entry = heap_[at];
-    for (;;) {
-      size_t child = 2 * at + 1;
-      if (child >= heap_.size()) break;
-      if (child + 1 < heap_.size() && heap_[child + 1].when < heap_[child].when) ++child;
-      if (entry.when <= heap_[child].when) break;
-      place(at, heap_[child]);
-      at = child;
-    }
-    place(at, entry);
-  }
 
-  std::vector<Entry> heap_;
   std::vector<Node> nodes_;
+  IndexedHeap<Entry, ByTime> heap_{ByTime{&nodes_}};
   std::vector<uint32_t> free_;
   std::unordered_map<env::TimerId, env::TimerId> remote_;
   std::unordered_map<env::TimerId, uint64_t> cancelled_early_;
@@ -416,14 +389,14 @@ void IoPool::stop() {
     if (runner->thread.joinable()) runner->thread.join();
 }
 
-IoThread& IoPool::least_loaded() {
+size_t IoPool::least_loaded() {
   size_t start = next_.fetch_add(1, std::memory_order_relaxed);
   size_t best = start % threads_.size();
   for (size_t i = 1; i < threads_.size(); ++i) {
     size_t candidate = (start + i) % threads_.size();
     if (threads_[candidate]->connections() < threads_[best]->connections()) best = candidate;
   }
-  return *threads_[best];
+  return best;
 }
 
 }  // namespace holdfast::net

@@ -167,8 +167,8 @@ class IoPool {
 
   size_t size() const { return threads_.size(); }
   IoThread& at(size_t i) { return *threads_[i]; }
-  // Returns the thread with the fewest connections; ties go round robin. Thread-safe.
-  IoThread& least_loaded();
+  // Returns the index of the thread with the fewest connections; ties go round robin. Thread-safe.
+  size_t least_loaded();
 
  private:
   struct Runner;

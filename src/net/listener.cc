@@ -239,7 +239,8 @@ void Listener::Core::accept() {
   if (accepting_ || state_ != State::open) return;
   for (int i = 0; i < kAcceptsPerEvent; ++i) {
     if (counters_.open.load(std::memory_order_relaxed) >= max_connections_) return;  // remove() resumes
-    IoThread& thread = pool_.least_loaded();
+    const size_t index = pool_.least_loaded();
+    IoThread& thread = pool_.at(index);
     StreamSocket socket(thread.context());
     error_code error;
     acceptor_.accept(socket, error);
@@ -251,13 +252,8 @@ void Listener::Core::accept() {
       return;
     }
     counters_.accepted.fetch_add(1, std::memory_order_relaxed);
-    for (size_t index = 0; index < pool_.size(); ++index) {
-      if (&pool_.at(index) != &thread) continue;
-      thread.post([self = shared_from_this(), index, s = std::move(socket)]() mutable {
-        self->serve(index, std::move(s));
-      });
-      break;
-    }
+    thread.post(
+        [self = shared_from_this(), index, s = std::move(socket)]() mutable { self->serve(index, std::move(s)); });
   }
   accepting_ = true;
   acceptor_.async_wait(Acceptor::wait_read, [self = shared_from_this()](const error_code& e) {
