@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/log.h"
+#include "base/text.h"
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "net/grpc_client.h"

@@ -6,6 +6,7 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "cli/command_tree.h"
+#include "base/text.h"
 #include "cli/table.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"

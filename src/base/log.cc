@@ -19,37 +19,6 @@ std::string_view to_string(LogLevel level) {
   return "unknown";
 }
 
-void append_json_string(std::string& out, std::string_view text) {
-  out.push_back('"');
-  while (!text.empty()) {
-    const char c = text[0];
-    const size_t n = utf8_length(text);
-    if (n == 0) {
-      out.append("\\ufffd");
-      text.remove_prefix(1);
-      continue;
-    }
-    if (n > 1) {
-      out.append(text.substr(0, n));
-    } else if (c == '"' || c == '\\') {
-      out.push_back('\\');
-      out.push_back(c);
-    } else if (c == '\n') {
-      out.append("\\n");
-    } else if (c == '\r') {
-      out.append("\\r");
-    } else if (c == '\t') {
-      out.append("\\t");
-    } else if (static_cast<uint8_t>(c) < 0x20 || c == 0x7f) {
-      fmt::format_to(std::back_inserter(out), "\\u{:04x}", static_cast<uint8_t>(c));
-    } else {
-      out.push_back(c);
-    }
-    text.remove_prefix(n);
-  }
-  out.push_back('"');
-}
-
 std::string hex_id(uint64_t id) { return fmt::format("{:x}", id); }
 
 LogField::LogField(std::string_view n, std::string_view v) : name(n) { append_json_string(json, v); }

@@ -38,8 +38,6 @@ struct LogField {
   LogField(std::string_view n, Strong<Tag, Rep> v) : LogField(n, v.value) {}
 };
 
-// Appends `text` as a JSON string literal. Bytes that aren't valid UTF-8 become U+FFFD.
-void append_json_string(std::string& out, std::string_view text);
 // Returns the id in lower-case hex without leading zeros, as etcd prints it (RAFT-02).
 std::string hex_id(uint64_t id);
 

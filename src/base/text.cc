@@ -1,9 +1,11 @@
 #include "base/text.h"
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 #include <iterator>
 
+#include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
 namespace holdfast {
@@ -47,12 +49,30 @@ void append_utf8(std::string& out, uint32_t code) {
   }
 }
 
-std::string ascii_lower(std::string_view text) {
-  std::string lower(text);
-  for (char& c : lower)
-    if (c >= 'A' && c <= 'Z') c = static_cast<char>(c + 32);
-  return lower;
+void append_json_string(std::string& out, std::string_view text, Html html) {
+  constexpr std::string_view kShortEscapes = "\"\\\b\f\n\r\t", kLetters = "\"\\bfnrt";
+  const bool for_html = html == Html::escaped;
+  out += '"';
+  while (!text.empty()) {
+    const char c = text[0];
+    const std::string_view character = text.substr(0, utf8_length(text));
+    if (character.empty()) {
+      out += "\\ufffd";
+    } else if (const size_t at = kShortEscapes.find(c); at != std::string_view::npos) {
+      out += {'\\', kLetters[at]};
+    } else if (static_cast<uint8_t>(c) < 0x20 || (for_html && (c == '<' || c == '>' || c == '&'))) {
+      fmt::format_to(std::back_inserter(out), "\\u{:04x}", static_cast<uint8_t>(c));
+    } else if (for_html && (character == "\u2028" || character == "\u2029")) {
+      out += character == "\u2028" ? "\\u2028" : "\\u2029";
+    } else {
+      out += character;
+    }
+    text.remove_prefix(std::max<size_t>(character.size(), 1));
+  }
+  out += '"';
 }
+
+std::string ascii_lower(std::string_view text) { return absl::AsciiStrToLower({text.data(), text.size()}); }
 
 int hex_value(char c) {
   if (c >= '0' && c <= '9') return c - '0';

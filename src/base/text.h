@@ -15,6 +15,11 @@ namespace holdfast {
 size_t utf8_length(std::string_view text);
 void append_utf8(std::string& out, uint32_t code_point);
 
+// Whether JSON strings escape '<', '>', '&', U+2028 and U+2029. Go's encoding/json does; protojson and zap don't.
+enum class Html : uint8_t { plain, escaped };
+// Appends `text` as a JSON string literal. Bytes that aren't valid UTF-8 become U+FFFD.
+void append_json_string(std::string& out, std::string_view text, Html html = Html::plain);
+
 // Converts A to Z to lower case, in every locale.
 std::string ascii_lower(std::string_view text);
 

@@ -14,58 +14,9 @@ namespace {
 constexpr int kDepthMax = 32;
 constexpr std::string_view kReplacement = "\xEF\xBF\xBD";
 
-void append_ascii(std::string& out, char c) {
-  switch (c) {
-    case '"':
-      out += "\\\"";
-      break;
-    case '\\':
-      out += "\\\\";
-      break;
-    case '\b':
-      out += "\\b";
-      break;
-    case '\f':
-      out += "\\f";
-      break;
-    case '\n':
-      out += "\\n";
-      break;
-    case '\r':
-      out += "\\r";
-      break;
-    case '\t':
-      out += "\\t";
-      break;
-    default:
-      if (static_cast<unsigned char>(c) < 0x20 || c == '<' || c == '>' || c == '&')
-        out += fmt::format("\\u{:04x}", static_cast<unsigned>(c));
-      else
-        out += c;
-  }
-}
-
 }  // namespace
 
-void append_string(std::string& out, std::string_view text) {
-  out += '"';
-  while (!text.empty()) {
-    const size_t length = utf8_length(text);
-    const std::string_view character = text.substr(0, length);
-    if (length == 0)
-      out += "\\ufffd";
-    else if (length == 1)
-      append_ascii(out, text[0]);
-    else if (character == "\xE2\x80\xA8")
-      out += "\\u2028";
-    else if (character == "\xE2\x80\xA9")
-      out += "\\u2029";
-    else
-      out += character;
-    text.remove_prefix(std::max<size_t>(length, 1));
-  }
-  out += '"';
-}
+void append_string(std::string& out, std::string_view text) { append_json_string(out, text, Html::escaped); }
 
 void append_strings(std::string& out, const std::vector<std::string>& texts) {
   out += '[';

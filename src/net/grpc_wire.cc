@@ -5,6 +5,7 @@
 #include <cstring>
 #include <limits>
 
+#include "absl/strings/escaping.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -30,7 +31,6 @@ constexpr std::array<Unit, 6> kUnits = {{{'n', 1},
 constexpr int64_t kEightDigits = 99'999'999;
 
 constexpr char kHex[] = "0123456789ABCDEF";
-constexpr char kBase64[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 void append_percent(std::string& out, char c) {
   auto byte = static_cast<unsigned char>(c);
@@ -123,46 +123,17 @@ bool is_grpc_content_type(std::string_view value) {
 }
 
 std::optional<std::string> decode_base64(std::string_view text) {
-  static constexpr auto kValues = [] {
-    std::array<int8_t, 256> values{};
-    for (auto& v : values) v = -1;
-    for (int8_t i = 0; i < 64; ++i) values[static_cast<unsigned char>(kBase64[i])] = i;
-    return values;
-  }();
-  if (text.size() % 4 == 0 && text.ends_with('=')) text.remove_suffix(text.ends_with("==") ? 2 : 1);
-  if (text.size() % 4 == 1) return std::nullopt;
-  std::string out;
-  out.reserve(text.size() * 3 / 4);
-  uint32_t bits = 0;
-  int count = 0;
-  for (char c : text) {
-    int8_t value = kValues[static_cast<unsigned char>(c)];
-    if (value < 0) return std::nullopt;
-    bits = bits << 6 | static_cast<uint32_t>(value);
-    count += 6;
-    if (count >= 8) {
-      count -= 8;
-      out += static_cast<char>(bits >> count & 0xff);
-    }
-  }
-  return out;
+  // Abseil would skip white space, and take '.' for padding.
+  if (std::ranges::any_of(text, [](unsigned char c) { return c <= ' ' || c == '.'; })) return std::nullopt;
+  std::string bytes;
+  if (!absl::Base64Unescape({text.data(), text.size()}, &bytes)) return std::nullopt;
+  return bytes;
 }
 
 std::string encode_base64(std::string_view bytes) {
-  std::string out;
-  out.reserve(bytes.size() * 4 / 3 + 2);
-  uint32_t bits = 0;
-  int count = 0;
-  for (char c : bytes) {
-    bits = bits << 8 | static_cast<unsigned char>(c);
-    count += 8;
-    while (count >= 6) {
-      count -= 6;
-      out += kBase64[bits >> count & 63];
-    }
-  }
-  if (count > 0) out += kBase64[bits << (6 - count) & 63];
-  return out;
+  std::string text = absl::Base64Escape({bytes.data(), bytes.size()});
+  while (text.ends_with('=')) text.pop_back();
+  return text;
 }
 
 absl::StatusCode grpc_code(std::string_view decimal) {

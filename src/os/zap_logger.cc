@@ -14,6 +14,7 @@
 #include <set>
 #include <vector>
 
+#include "base/text.h"
 #include "fmt/format.h"
 #include "os/posix_file_system.h"
 

@@ -5,6 +5,7 @@
 #include <set>
 #include <vector>
 
+#include "absl/strings/escaping.h"
 #include "base/check.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -502,7 +503,7 @@ class Writer {
                                       : r.GetRepeatedStringReference(m, f, index, &scratch);
         if (field.type() != FieldDescriptor::TYPE_BYTES) return append_json_string(out_, text, html_);
         out_ += '"';
-        append_base64(out_, text);
+        out_ += absl::Base64Escape({text.data(), text.size()});
         out_ += '"';
         return;
       }
@@ -529,48 +530,9 @@ void append_json(std::string& out, const gpb::Message& message, Html html) {
   Writer(out, html).write_message(message);
 }
 
-void append_base64(std::string& out, std::string_view bytes) {
-  static constexpr char kDigits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  const auto at = [&](size_t i) { return static_cast<uint32_t>(static_cast<unsigned char>(bytes[i])); };
-  out.reserve(out.size() + (bytes.size() + 2) / 3 * 4 + 2);
-  size_t i = 0;
-  for (; i + 3 <= bytes.size(); i += 3) {
-    const uint32_t group = at(i) << 16 | at(i + 1) << 8 | at(i + 2);
-    for (int shift = 18; shift >= 0; shift -= 6) out += kDigits[group >> shift & 63];
-  }
-  const size_t left = bytes.size() - i;
-  if (left == 0) return;
-  const uint32_t group = at(i) << 16 | (left == 2 ? at(i + 1) << 8 : 0);
-  out += kDigits[group >> 18 & 63];
-  out += kDigits[group >> 12 & 63];
-  out += left == 2 ? kDigits[group >> 6 & 63] : '=';
-  out += '=';
-}
-
 void append_json_enum(std::string& out, const FieldDescriptor& field, int number) {
   const gpb::EnumValueDescriptor* value = field.enum_type()->FindValueByNumber(number);
   out += value != nullptr ? fmt::format("\"{}\"", value->name()) : fmt::format("{}", number);
-}
-
-void append_json_string(std::string& out, std::string_view text, Html html) {
-  out += '"';
-  for (size_t i = 0; i < text.size(); ++i) {
-    const char c = text[i];
-    static constexpr std::string_view kShort = "\b\f\n\r\t", kCodes = "bfnrt";
-    if (c == '"' || c == '\\') {
-      out += '\\';
-      out += c;
-    } else if (const size_t code = kShort.find(c); code != std::string_view::npos) {
-      out += '\\';
-      out += kCodes[code];
-    } else if (static_cast<unsigned char>(c) < 0x20 ||
-               (html == Html::escaped && (c == '<' || c == '>' || c == '&'))) {
-      out += fmt::format("\\u{:04x}", static_cast<unsigned>(c));
-    } else {
-      out += c;
-    }
-  }
-  out += '"';
 }
 
 }  // namespace holdfast::rpc

@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/text.h"
 #include "google/protobuf/message.h"
 
 namespace holdfast::rpc {
@@ -15,13 +16,8 @@ namespace holdfast::rpc {
 // error text ("proto: (line 1:8): invalid value for bytes field key: ..."); `message` is then incomplete.
 std::optional<std::string> from_json(std::string_view json, google::protobuf::Message& message);
 
-// Whether strings escape '<', '>' and '&'. protojson doesn't, but encoding/json does, which etcd uses for the messages
-// of a stream.
-enum class Html : uint8_t { plain, escaped };
+// etcd uses Html::escaped for the messages of a stream.
 void append_json(std::string& out, const google::protobuf::Message& message, Html html);
-void append_json_string(std::string& out, std::string_view text, Html html);
 void append_json_enum(std::string& out, const google::protobuf::FieldDescriptor& field, int number);
-// With padding, without quotes.
-void append_base64(std::string& out, std::string_view bytes);
 
 }  // namespace holdfast::rpc

@@ -6,6 +6,7 @@
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "rpc/json_mapping.h"
+#include "absl/strings/escaping.h"
 
 namespace holdfast::rpc {
 
@@ -90,7 +91,7 @@ void JsonPieces::begin_value(std::string& out, const FieldDescriptor& field) {
 void JsonPieces::convert_bytes(std::string& out) {
   size_t size = std::min({bytes_left_, input_.size(), kPieceBytesUsual});
   if (size != bytes_left_) size -= size % 3;  // base64 has padding only at its end
-  append_base64(out, input_.substr(0, size));
+  out += absl::Base64Escape({input_.data(), size});
   input_.remove_prefix(size);
   bytes_left_ -= size;
   if (bytes_left_ == 0) out += '"';
