@@ -42,12 +42,6 @@ void report_quota(Logger& log, int64_t configured_bytes) {
     log.info("disabled backend quota", {{"quota-name", kQuotaName}, {"quota-size-bytes", configured_bytes}});
     return;
   }
-  if (limit > api::kQuotaBytesSuggestedMax)
-    log.warn("quota exceeds the maximum value", {{"quota-name", kQuotaName},
-                                                 {"quota-size-bytes", limit},
-                                                 {"quota-size", human_bytes(limit)},
-                                                 {"quota-maximum-size-bytes", api::kQuotaBytesSuggestedMax},
-                                                 {"quota-maximum-size", human_bytes(api::kQuotaBytesSuggestedMax)}});
   log.info(configured_bytes == 0 ? "enabled backend quota with default value" : "enabled backend quota",
            {{"quota-name", kQuotaName}, {"quota-size-bytes", limit}, {"quota-size", human_bytes(limit)}});
 }

@@ -14,7 +14,7 @@ class TxnRequest;
 namespace holdfast::api {
 
 inline constexpr int64_t kQuotaBytesDefault = int64_t{2} << 30;
-inline constexpr int64_t kQuotaBytesSuggestedMax = int64_t{8} << 30;  // a larger quota causes a warning
+
 inline constexpr int64_t kPutOverheadBytes = 256;
 inline constexpr int64_t kLeaseCostBytes = 64;
 

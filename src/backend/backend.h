@@ -1,4 +1,4 @@
-// The backend stores the data of mvcc, leases, alarms, auth and membership in ten ordered buckets. Writes are collected
+// The backend stores the data of mvcc, leases, alarms, auth and membership in ordered buckets. Writes are collected
 // in memory and committed to disk in batches, in the background.
 // A client's request waits for the raft log only, not for the backend. After a crash, the entries above the stored
 // consistent index are applied again from the log (PUT-20, BKT-09, TRP-54; etcd server/storage/backend).
@@ -108,7 +108,7 @@ class CommittedView {
   ReaderSlot* slot_;
 };
 
-// Changes that don't belong to a log entry (those of physical compaction). They are committed as a transaction of their
+// Changes that don't belong to a log entry (physical compaction, index snapshot). They are committed as a transaction of their
 // own.
 struct SideBatch {
   struct Put {
@@ -117,7 +117,8 @@ struct SideBatch {
     std::string value;
   };
   std::vector<RevisionKey> erased;  // of Bucket::key
-  std::vector<Put> puts;
+  std::vector<std::string> erased_chunks;  // of Bucket::index
+  std::vector<Put> puts;                   // written after the erasures
 };
 
 class Backend : public std::enable_shared_from_this<Backend> {

@@ -205,6 +205,7 @@ bool BackendCore::execute(Work& work) {
   if (work.side) {
     const bool written = write([&](Engine::Writer& writer) {
       for (const RevisionKey& key : work.side->erased) writer.erase(Bucket::key, RevisionKeyBytes(key));
+      for (const std::string& key : work.side->erased_chunks) writer.erase(Bucket::index, key);
       for (const SideBatch::Put& put : work.side->puts) writer.put(put.bucket, put.key, put.value);
     });
     if (!written) return false;

@@ -27,14 +27,15 @@ enum class Bucket : uint8_t {
   members_removed,
   auth,
   auth_users,
-  auth_roles
+  auth_roles,
+  index  // only in Holdfast: the snapshot of the key index, which is never hashed or sent (mvcc/index_snapshot.h)
 };
-inline constexpr size_t kBucketCount = 10;
+inline constexpr size_t kBucketCount = 11;
 
 std::string_view name(Bucket bucket);
 
-// All buckets in the byte order of their names. Hash and snapshots use this order, as etcd does.
-inline constexpr std::array<Bucket, kBucketCount> kBucketsByName = {
+// etcd's buckets in the byte order of their names. Hash and snapshots use this order, as etcd does.
+inline constexpr std::array kBucketsByName = {
     Bucket::alarm, Bucket::auth,  Bucket::auth_roles, Bucket::auth_users,      Bucket::cluster,
     Bucket::key,   Bucket::lease, Bucket::members,    Bucket::members_removed, Bucket::meta};
 
@@ -132,6 +133,8 @@ class Engine {
     virtual void scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) = 0;
     // Visits the keys below `before`, descending. An empty `before` means: start at the last key.
     virtual void scan_back(Bucket bucket, std::string_view before, Visitor visit) = 0;
+    // Begins to load a value that get() or a scan has returned, without waiting for the disk.
+    virtual void prefetch(std::string_view value) {}
   };
   // Thread-safe. The engine must outlive its readers.
   virtual std::unique_ptr<Reader> make_reader() = 0;

@@ -4,6 +4,7 @@
 #include <lmdb.h>
 #include <sys/mman.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <atomic>
@@ -41,6 +42,37 @@ int reason_for(int rc, const std::string& path) {
   return space.f_bavail * space.f_frsize < kRoomBytesMin ? ENOSPC : rc;
 }
 
+void load_pages(uintptr_t begin, size_t bytes) {
+  const uintptr_t offset = begin % static_cast<uintptr_t>(getpagesize());
+  madvise(reinterpret_cast<void*>(begin - offset), bytes + offset, MADV_WILLNEED);
+}
+
+// Loads the pages ahead of a scan while its values follow each other in the file. The kernel's read-ahead is off, because
+// most reads are random. Without this, a compaction or a backup of a large database would wait for each page.
+class ReadAhead {
+ public:
+  void on_value(std::string_view value) {
+    const auto begin = reinterpret_cast<uintptr_t>(value.data());
+    // Small values are stored in the leaf, which lies before the pages of the large ones.
+    if (begin + kWindowBytes < read_to_ || begin > read_to_ + kWindowBytes) {
+      read_to_ = loaded_to_ = begin;
+      run_bytes_ = 0;
+    }
+    read_to_ = std::max(read_to_, begin + value.size());
+    loaded_to_ = std::max(loaded_to_, begin);
+    run_bytes_ = std::min(run_bytes_ + value.size(), kWindowBytes);
+    // Stays as far ahead as the run is long, so that short runs load little that isn't needed.
+    for (; loaded_to_ + kStepBytes <= read_to_ + run_bytes_; loaded_to_ += kStepBytes)
+      load_pages(loaded_to_, kStepBytes);
+  }
+
+ private:
+  static constexpr size_t kWindowBytes = 4 << 20;
+  static constexpr size_t kStepBytes = 128 << 10;  // the kernel may shorten larger requests
+  uintptr_t read_to_ = 0, loaded_to_ = 0;
+  size_t run_bytes_ = 0;
+};
+
 class LmdbEngine;
 
 class LmdbReader : public Engine::Reader {
@@ -53,6 +85,9 @@ class LmdbReader : public Engine::Reader {
   bool get(Bucket bucket, std::string_view key, std::string_view& value) override;
   void scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) override;
   void scan_back(Bucket bucket, std::string_view before, Visitor visit) override;
+  void prefetch(std::string_view value) override {
+    load_pages(reinterpret_cast<uintptr_t>(value.data()), value.size());
+  }
 
  private:
   void leave_env() {
@@ -65,6 +100,7 @@ class LmdbReader : public Engine::Reader {
   std::shared_ptr<LmdbEnv>
       env_;  // shared with the engine until a defragmentation replaces it there
   MDB_txn* txn_ = nullptr;
+  ReadAhead read_ahead_;
 };
 
 class LmdbWriter : public Engine::Writer {
@@ -210,6 +246,7 @@ void LmdbReader::scan(Bucket bucket, std::string_view from, std::string_view to,
     if (!to.empty() && at >= to) break;
     for (; going && other != other_end && other->first < at; ++other)
       going = visit(other->first, other->second);
+    if (bucket == Bucket::key) read_ahead_.on_value(to_view(value));
     if (going) going = visit(at, to_view(value));
     if (!going) break;
   }

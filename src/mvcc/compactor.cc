@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "mvcc/index_snapshot.h"
 #include "mvcc/store_core.h"
 
 namespace holdfast::mvcc {
@@ -27,7 +28,7 @@ void Compactor::add(std::shared_ptr<CompactionJob> job) {
   start_next();
 }
 
-void Compactor::wish_is_durable(CompactionJob& job) {
+void Compactor::on_scheduled(CompactionJob& job) {
   job.durable = true;
   start_next();
 }
@@ -46,6 +47,28 @@ void Compactor::start_next() {
     deleted_ = 0;
     turn_gate();
   }
+  if (!running_ && snapshot_requested_ && !core_.backend.disk_full()) extend_snapshot();
+}
+
+void Compactor::request_index_snapshot() {
+  snapshot_requested_ = true;
+  start_next();
+}
+
+void Compactor::extend_snapshot() {
+  constexpr uint64_t kSteps = 4;  // for index_snapshot_bytes; other jobs get the executor in between
+  running_ = true;
+  backend::SideBatch side;
+  snapshot_requested_ = extend_index_snapshot(core_.backend.committed_view().reader(),
+                                              core_.options.index_snapshot_bytes / kSteps + 1, side);
+  core_.backend.commit_side(std::move(side),
+                            [self = core_.shared_from_this()] { self->post_step(&Compactor::on_snapshot_extended); });
+}
+
+void Compactor::on_snapshot_extended() {
+  running_ = false;
+  if (!snapshot_requested_) core_.backend.release_pages();
+  start_next();
 }
 
 void Compactor::turn_gate() {
@@ -105,6 +128,7 @@ void Compactor::walk() {
                           return ++records < limit;
                         });
   }
+  compact_index_snapshot(core_.backend.committed_view().reader(), side);
   deleted_ += static_cast<int64_t>(side.erased.size());
   const bool last = records < limit;
   if (last) {

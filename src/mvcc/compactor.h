@@ -6,6 +6,8 @@
 //  2. Compact the index. This returns the list of revisions that must stay.
 //  3. Scan Bucket::key up to the revision, delete the records that aren't in the list, and compute the hash on the way.
 //  4. Store the finished revision in `meta`, together with the last deletions.
+//
+// Between compactions, it extends the index snapshot. One class does both, because they must not overlap.
 #pragma once
 
 #include <cstdint>
@@ -46,7 +48,8 @@ class Compactor {
   explicit Compactor(StoreCore& core) : core_(core) {}
 
   void add(std::shared_ptr<CompactionJob> job);
-  void wish_is_durable(CompactionJob& job);
+  void on_scheduled(CompactionJob& job);
+  void request_index_snapshot();
 
  private:
   using Step = void (Compactor::*)();
@@ -58,12 +61,15 @@ class Compactor {
   void walk();
   void sleep_then_walk();
   void finish();
+  void extend_snapshot();
+  void on_snapshot_extended();
 
   StoreCore& core_;
   // Shared with the task that reports that the scheduled revision is durable. Only the number of compactions that
   // clients request limits its length.
   std::deque<std::shared_ptr<CompactionJob>> jobs_;
-  bool running_ = false;
+  bool running_ = false;  // a compaction, or a step of the index snapshot
+  bool snapshot_requested_ = false;
 
   // State of the running job.
   env::Instant began_;

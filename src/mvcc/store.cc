@@ -126,6 +126,7 @@ void WriteTxn::end() {
   if (puts_ > 0) {
     metrics.puts.add(puts_);
     metrics.put_bytes.add(static_cast<double>(put_bytes_));
+    core_.add_uncovered_bytes(static_cast<uint64_t>(put_bytes_));
   }
 }
 

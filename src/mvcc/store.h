@@ -211,6 +211,8 @@ struct CompactionHash {
 struct StoreOptions {
   int compaction_batch_limit = 1000;  // --compaction-batch-limit: records scanned between two sleeps
   env::Duration compaction_sleep_interval = std::chrono::milliseconds(10);  // --compaction-sleep-interval
+  // The index snapshot is extended after this many bytes of puts. A start reads about as much of the database.
+  uint64_t index_snapshot_bytes = 64 << 20;
 };
 
 struct StoreEnvironment {
@@ -221,7 +223,7 @@ struct StoreEnvironment {
 
 class Store {
  public:
-  // Builds the index from the backend and attaches the keys to their leases, in key order (BKT-11). Resumes an
+  // Builds the index from the backend's committed state and attaches the keys to their leases, in key order (BKT-11). Resumes an
   // interrupted compaction (TRP-56). Call it on the apply owner's executor. The backend and `leases` must outlive the
   // store. Returns DataLoss if a record is damaged.
   static absl::StatusOr<std::unique_ptr<Store>> open(backend::Backend& backend, LeaseAttacher& leases,

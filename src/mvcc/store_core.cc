@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "mvcc/index_snapshot.h"
 
 namespace holdfast::mvcc {
 
@@ -76,9 +77,16 @@ absl::Status StoreCore::compact(Revision revision, Task physically_done) {
   backend.put(backend::Bucket::meta, backend::kScheduledCompactKey,
               backend::RevisionKeyBytes(RevisionPair{revision.value, 0}));
   backend.commit_at_boundary([self = shared_from_this(), job] {
-    self->post_call([job](Compactor& compactor) { compactor.wish_is_durable(*job); });
+    self->post_call([job](Compactor& compactor) { compactor.on_scheduled(*job); });
   });
   return absl::OkStatus();
+}
+
+void StoreCore::add_uncovered_bytes(uint64_t bytes) {
+  uncovered_bytes_ += bytes;
+  if (uncovered_bytes_ < options.index_snapshot_bytes) return;
+  uncovered_bytes_ = 0;
+  post_step(&Compactor::request_index_snapshot);
 }
 
 // --- reading ---
@@ -279,12 +287,11 @@ absl::StatusOr<int64_t> read_compaction(backend::ReadView& view, std::string_vie
 
 }  // namespace
 
-absl::Status StoreCore::restore_records(std::vector<std::pair<std::string, LeaseId>>& leased) {
+absl::StatusOr<uint64_t> StoreCore::restore_records(std::vector<std::pair<std::string, LeaseId>>& leased) {
   absl::flat_hash_map<std::string, LeaseId> lease_of_key;
-  absl::Status status;
-  backend::ReadView view = backend.view();
+  backend::CommittedView view = backend.committed_view();
   int64_t last = 1;
-  // Point into the backend's memory and are valid until `view` is destroyed.
+  std::array<std::string, KeyIndex::kRestoreMax> key_bytes;
   std::array<std::string_view, KeyIndex::kRestoreMax> keys;
   std::array<KeyIndex::Record, KeyIndex::kRestoreMax> records;
   size_t waiting = 0;
@@ -294,32 +301,23 @@ absl::Status StoreCore::restore_records(std::vector<std::pair<std::string, Lease
     });
     waiting = 0;
   };
-  view.scan_revisions({1, 0}, {INT64_MAX, INT64_MAX}, [&](const RevisionKey& key, std::string_view value) {
-    KeyValueView pair;
-    // An empty record only raises the revision (UTL-06). As in etcd, it is in the index under the empty key, and
-    // therefore in the hashes. Clients can't put the empty key, but a log entry from elsewhere can.
-    const bool is_whole = decode(value, pair) && (!pair.key.empty() || value.empty() || pair.version > 0);
-    if (!is_whole || key.revision.sub > UINT32_MAX) {
-      status = make_status(absl::StatusCode::kDataLoss, fmt::format("mvcc: the record of revision {}.{} is damaged",
-                                                                    key.revision.main, key.revision.sub));
-      return false;
-    }
-    last = key.revision.main;
-    keys[waiting] = pair.key;
-    records[waiting] = {key.revision, key.tombstone, pair.create_revision.value, pair.version};
-    if (++waiting == keys.size()) restore_waiting();
-    if (!key.tombstone && pair.lease) {
-      lease_of_key[std::string(pair.key)] = pair.lease;
+  const auto uncovered = visit_summaries(view.reader(), [&](const RecordSummary& record) {
+    last = record.id.revision.main;
+    const std::string& key = key_bytes[waiting].assign(record.key);
+    if (!record.id.tombstone && record.lease) {
+      lease_of_key[key] = record.lease;
     } else if (!lease_of_key.empty()) {
-      lease_of_key.erase(std::string(pair.key));
+      lease_of_key.erase(key);
     }
-    return true;
+    keys[waiting] = key;
+    records[waiting] = {record.id.revision, record.id.tombstone, record.created, record.version};
+    if (++waiting == keys.size()) restore_waiting();
   });
   restore_waiting();
   current.store(last);
   leased.assign(lease_of_key.begin(), lease_of_key.end());
   std::sort(leased.begin(), leased.end());
-  return status;
+  return uncovered;
 }
 
 absl::Status StoreCore::restore() {
@@ -335,8 +333,8 @@ absl::Status StoreCore::restore() {
     scheduled = *scheduled_found;
   }
   std::vector<std::pair<std::string, LeaseId>> leased;
-  backend.expect_scan();
-  if (absl::Status status = restore_records(leased); !status.ok()) return status;
+  const absl::StatusOr<uint64_t> uncovered = restore_records(leased);
+  if (!uncovered.ok()) return uncovered.status();
   backend.release_pages();
   // A compaction may have deleted the newest record, so its revision counts too (BKT-11).
   current.store(std::max({current.load(), compacted.load(), scheduled}));
@@ -345,6 +343,7 @@ absl::Status StoreCore::restore() {
   metrics.current_revision.set(static_cast<double>(current.load()));
   metrics.compact_revision.set(static_cast<double>(compacted.load()));
   environment.log.info("kvstore restored", {{"current-rev", current.load()}});
+  add_uncovered_bytes(*uncovered);
   if (scheduled > compacted.load()) {
     environment.log.info("resume scheduled compaction", {{"scheduled-compact-revision", scheduled}});
     finished.store(-2);  // store no hash for the resumed compaction

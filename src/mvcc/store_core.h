@@ -110,6 +110,8 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   absl::StatusOr<HashResult> hash_kv(Revision revision);
   void add_hash(const CompactionHash& hash);
   std::vector<CompactionHash> hashes();
+  // Counts bytes that the index snapshot doesn't cover, and has it extended if they are many. Apply owner only.
+  void add_uncovered_bytes(uint64_t bytes);
 
   // Run a compactor step on the background executor. No step runs after stop() has returned.
   void post_step(void (Compactor::*step)());
@@ -142,11 +144,13 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   Compactor compactor;
 
  private:
-  absl::Status restore_records(std::vector<std::pair<std::string, LeaseId>>& leased);
+  // Returns the bytes that the index snapshot didn't cover.
+  absl::StatusOr<uint64_t> restore_records(std::vector<std::pair<std::string, LeaseId>>& leased);
   std::vector<RevisionPair> keep_list(int64_t at);
   absl::StatusOr<RangeSummary> visit_one(std::string_view key, const RangeOptions& range, int64_t at, int64_t now,
                                          PairVisitor visit);
 
+  uint64_t uncovered_bytes_ = 0;
   std::mutex step_mutex_;  // held by every background step
   bool stopped_ = false;
   std::mutex hash_mutex_;               // guards hashes_

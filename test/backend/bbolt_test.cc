@@ -28,7 +28,7 @@ Contents small() {
 
 TEST(Bbolt, AnEmptyStateHasAllBuckets) {  // BKT-01
   const std::string bytes = write_bbolt(Contents{});
-  EXPECT_EQ(bytes.size(), (3 + kBucketCount + 1) * bbolt::kPageBytes);
+  EXPECT_EQ(bytes.size(), (3 + kBucketsByName.size() + 1) * bbolt::kPageBytes);
   auto back = read_bbolt(bytes);
   ASSERT_TRUE(back.ok()) << back.status();
   EXPECT_TRUE(back->empty());
@@ -67,7 +67,7 @@ TEST(Bbolt, RandomStates) {
     const uint64_t largest = uint64_t{1} << random.below(14);
     const uint64_t records = random.below(3000);
     for (uint64_t i = 0; i < records; ++i) {
-      const Bucket bucket = kBucketsByName[random.below(kBucketCount)];
+      const Bucket bucket = kBucketsByName[random.below(kBucketsByName.size())];
       std::string key = bucket == Bucket::key
                             ? revision(static_cast<int64_t>(random.below(1 << 20)))
                             : std::string(1 + random.below(random.below(20) == 0 ? 3000 : 30),

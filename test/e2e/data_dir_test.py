@@ -293,7 +293,7 @@ class Flags(unittest.TestCase):
         for quota, text in ((0, '"msg":"enabled backend quota with default value","quota-name":"v3-applier",'
                                 '"quota-size-bytes":2147483648,"quota-size":"2.1 GB"'),
                             (-1, '"msg":"disabled backend quota"'),
-                            (10 << 30, '"msg":"quota exceeds the maximum value"')):
+                            (30 << 30, '"quota-size":"32 GB"')):
             server = harness.Server(harness.HOLDFAST, f"--quota-backend-bytes={quota}")
             self.addCleanup(server.close)
             server.start()

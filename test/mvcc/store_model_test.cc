@@ -29,6 +29,7 @@ class Model : public StoreWorld {
   Model(uint64_t seed, bool on_lmdb) : random_(seed), on_lmdb_(on_lmdb) {
     options.compaction_batch_limit = static_cast<int>(random_.between(1, 40));
     backend_options.batch_limit = random_.between(1, 60);
+    if (seed % 4 != 0) options.index_snapshot_bytes = random_.between(1, 3000);
   }
 
   void run(int steps) {
@@ -148,11 +149,25 @@ class Model : public StoreWorld {
     EXPECT_EQ(compactions_open_, 0);
   }
 
+  void damage_index_snapshot() {
+    run_ready();
+    backend::SideBatch side;
+    backend->view().scan(backend::Bucket::index, {}, {}, [&](std::string_view key, std::string_view chunk) {
+      if (chunk.empty() || !random_.chance(1, 5)) return true;
+      side.puts.push_back({backend::Bucket::index, std::string(key), std::string(chunk)});
+      side.puts.back().value[random_.below(chunk.size())] ^= 0x10;
+      return true;
+    });
+    backend->commit_side(std::move(side), [] {});
+    run_ready();
+  }
+
   void restart() {
     if (random_.chance(1, 2)) {
       backend->force_commit({});
       run_ready();
     }
+    if (random_.chance(1, 3)) damage_index_snapshot();
     close();
     compactions_open_ = 0;
     start();
@@ -242,6 +257,33 @@ TEST(StoreModel, InMemory) {
     Model(seed, false).run(1500);
     if (testing::Test::HasFailure()) FAIL() << "seed " << seed;
   }
+}
+
+// The records are made unreadable, so the index can only come from its snapshot.
+TEST(IndexSnapshot, StartDoesNotReadTheValues) {
+  StoreWorld world;
+  world.open();
+  for (int i = 0; i < 3000; ++i) world.put("key" + std::to_string(i % 1000), "value", i % 7);
+  world.erase("key5", "key6");
+  world.pass(milliseconds(200));
+  world.close();
+  world.options.index_snapshot_bytes = 50'000;  // a database of an earlier version gets its snapshot after the start
+  world.open();
+  world.run_ready();
+  ASSERT_TRUE(world.compact(1500).ok());
+  const std::string keys = world.text("a", "z", {.kind = RangeKind::keys_only});
+  const auto leases = world.leases.attached;
+
+  backend::SideBatch damage;
+  for (const auto& [revision, record] : world.image->state->buckets[0])
+    damage.puts.push_back({backend::Bucket::key, revision, "\xff"});
+  world.backend->commit_side(std::move(damage), [] {});
+  world.run_ready();
+  world.close();
+  ASSERT_NO_FATAL_FAILURE(world.open());
+  EXPECT_EQ(world.text("a", "z", {.kind = RangeKind::keys_only}), keys);
+  EXPECT_EQ(world.leases.attached, leases);
+  world.close();
 }
 
 TEST(StoreModel, OnLmdb) {

@@ -1,0 +1,168 @@
+#include "mvcc/index_snapshot.h"
+
+#include <algorithm>
+#include <string>
+
+#include "base/check.h"
+#include "base/crc32c.h"
+#include "base/errors.h"
+#include "base/wire.h"
+#include "fmt/format.h"
+#include "mvcc/key_value.h"
+
+namespace holdfast::mvcc {
+namespace {
+
+using backend::Bucket;
+
+// A chunk is a sequence of records, followed by their CRC-32C as 8 bytes, big-endian. A record is seven varints and the
+// end of its key:
+//   main revision - that of the previous record, sub revision * 2 + tombstone, main revision - create revision,
+//   version, lease, bytes shared with the previous key, number of other bytes.
+constexpr size_t kRecordNumbers = 7;
+constexpr size_t kChecksumBytes = 8;
+constexpr size_t kChunkBytes = 4080;  // an LMDB page without its header
+
+class ChunkWriter {
+ public:
+  explicit ChunkWriter(backend::SideBatch& side) : side_(side) {}
+
+  void add(const RecordSummary& record) {
+    if (chunk_.size() + kRecordNumbers * wire::kVarintBytesMax + record.key.size() + kChecksumBytes > kChunkBytes)
+      flush();
+    const auto main = static_cast<uint64_t>(record.id.revision.main);
+    const auto shared = static_cast<size_t>(std::ranges::mismatch(key_, record.key).in1 - key_.begin());
+    wire::Writer writer(chunk_);
+    writer.varint(main - static_cast<uint64_t>(last_.revision.main));
+    writer.varint(static_cast<uint64_t>(record.id.revision.sub) * 2 + record.id.tombstone);
+    writer.varint(main - static_cast<uint64_t>(record.created));
+    writer.varint(static_cast<uint64_t>(record.version));
+    writer.varint(static_cast<uint64_t>(record.lease.value));
+    writer.varint(shared);
+    writer.varint(record.key.size() - shared);
+    chunk_.append(record.key.substr(shared));
+    last_ = record.id;
+    key_.assign(record.key);
+  }
+
+  void flush() {
+    if (chunk_.empty()) return;
+    wire::append_be64(chunk_, crc32c(chunk_));
+    side_.puts.push_back({Bucket::index, std::string(backend::RevisionKeyBytes(last_)), std::exchange(chunk_, {})});
+    last_ = {};
+    key_.clear();
+  }
+
+ private:
+  backend::SideBatch& side_;
+  std::string chunk_;
+  RevisionKey last_;  // of the last record in chunk_
+  std::string key_;   // of the same
+};
+
+// Returns false and visits nothing if the chunk is damaged.
+bool visit_chunk(std::string_view chunk, absl::FunctionRef<void(const RecordSummary&)> visit) {
+  if (chunk.size() <= kChecksumBytes) return false;
+  chunk.remove_suffix(kChecksumBytes);
+  if (wire::read_be64(chunk.data() + chunk.size()) != crc32c(chunk)) return false;
+  uint64_t main = 0;
+  std::string key;
+  while (!chunk.empty()) {
+    uint64_t numbers[kRecordNumbers];
+    for (uint64_t& number : numbers) CHECK(wire::consume_varint(chunk, number));
+    const auto [step, sub, age, version, lease, shared, others] = numbers;
+    CHECK(shared <= key.size() && others <= chunk.size());
+    main += step;
+    key.erase(shared).append(chunk.substr(0, others));
+    chunk.remove_prefix(others);
+    visit({.id = {{static_cast<int64_t>(main), static_cast<int64_t>(sub / 2)}, sub % 2 == 1},
+           .key = key,
+           .created = static_cast<int64_t>(main - age),
+           .version = static_cast<int64_t>(version),
+           .lease = LeaseId(static_cast<int64_t>(lease))});
+  }
+  return true;
+}
+
+std::string key_after(std::string_view key) { return std::string(key) + '\0'; }
+
+std::string first_revision_key() { return std::string(backend::RevisionKeyBytes(RevisionPair{1, 0})); }
+
+// Visits the records of Bucket::key in [from, to) until `bytes_max` bytes are read. Returns the bytes read.
+absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::string_view from, std::string_view to,
+                                       uint64_t bytes_max, absl::FunctionRef<void(const RecordSummary&)> visit) {
+  absl::StatusOr<uint64_t> bytes = 0;
+  state.scan(Bucket::key, from, to, [&](std::string_view key, std::string_view value) {
+    RevisionKey id;
+    KeyValueView pair;
+    // An empty record only raises the revision (UTL-06). As in etcd, it is in the index under the empty key, and
+    // therefore in the hashes. Clients can't put the empty key, but a log entry from elsewhere can.
+    const bool is_whole = backend::parse_revision_key(key, id) && id.revision.sub <= UINT32_MAX &&
+                          decode(value, pair) && (!pair.key.empty() || value.empty() || pair.version > 0);
+    if (!is_whole) {
+      bytes = make_status(absl::StatusCode::kDataLoss, fmt::format("mvcc: the record of revision {}.{} is damaged",
+                                                                   id.revision.main, id.revision.sub));
+      return false;
+    }
+    visit({id, pair.key, pair.create_revision.value, pair.version, pair.lease});
+    *bytes += value.size();
+    return *bytes < bytes_max;
+  });
+  return bytes;
+}
+
+}  // namespace
+
+absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
+                                         absl::FunctionRef<void(const RecordSummary&)> visit) {
+  // The chunks are spread over the file. Ask for all of them at once.
+  state.scan(Bucket::index, {}, {}, [&](std::string_view, std::string_view chunk) {
+    state.prefetch(chunk);
+    return true;
+  });
+  absl::Status status;
+  std::string from = first_revision_key();
+  state.scan(Bucket::index, {}, {}, [&](std::string_view last, std::string_view chunk) {
+    if (!visit_chunk(chunk, visit)) status = visit_records(state, from, key_after(last), UINT64_MAX, visit).status();
+    from = key_after(last);
+    return status.ok();
+  });
+  if (!status.ok()) return status;
+  return visit_records(state, from, {}, UINT64_MAX, visit);
+}
+
+bool extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max, backend::SideBatch& side) {
+  std::string from = first_revision_key();
+  state.scan_back(Bucket::index, {}, [&](std::string_view last, std::string_view) {
+    from = key_after(last);
+    return false;
+  });
+  ChunkWriter writer(side);
+  // The snapshot ends before a damaged record, so that the next start reports it.
+  const auto bytes =
+      visit_records(state, from, {}, bytes_max, [&](const RecordSummary& record) { writer.add(record); });
+  writer.flush();
+  return bytes.ok() && *bytes >= bytes_max;
+}
+
+void compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side) {
+  if (side.erased.empty()) return;
+  const backend::RevisionKeyBytes first_erased(side.erased.front()), last_erased(side.erased.back());
+  ChunkWriter writer(side);
+  const auto keep_others = [&](const RecordSummary& record) {
+    if (!std::binary_search(side.erased.begin(), side.erased.end(), record.id)) writer.add(record);
+  };
+  state.scan(Bucket::index, first_erased, {}, [&](std::string_view last, std::string_view chunk) {
+    if (visit_chunk(chunk, keep_others)) {
+      side.erased_chunks.emplace_back(last);
+    } else {
+      // An empty chunk takes its place, which can never be mistaken for a valid one.
+      writer.flush();
+      side.puts.push_back({Bucket::index, std::string(last), {}});
+    }
+    return last < last_erased.view();
+  });
+  writer.flush();
+}
+
+}  // namespace holdfast::mvcc

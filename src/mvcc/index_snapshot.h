@@ -1,0 +1,42 @@
+// Reads and maintains the index snapshot: a compact list of the records of Bucket::key without their values. A start
+// builds the key index from it instead of reading the whole database (docs/decisions/0053). Private to mvcc/.
+//
+// The snapshot is stored in Bucket::index as chunks of about one page. A chunk's key is the revision of its last record,
+// and it lists exactly the records between the previous chunk's key and its own. Records after the last chunk, and
+// those of a damaged chunk, are read from Bucket::key.
+//
+// `state` is the backend's committed state. The changes that one call adds to `side` must be committed before the next
+// call reads the state; the Compactor ensures that.
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "backend/backend.h"
+#include "base/types.h"
+
+namespace holdfast::mvcc {
+
+// A record of Bucket::key without its value.
+struct RecordSummary {
+  backend::RevisionKey id;
+  std::string_view key;  // valid until the visitor returns
+  int64_t created = 0;
+  int64_t version = 0;
+  LeaseId lease;
+};
+
+// Visits all records in the order of their revisions. Returns the size in bytes of those that the snapshot doesn't
+// cover, or DataLoss if one of them is damaged.
+absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
+                                         absl::FunctionRef<void(const RecordSummary&)> visit);
+
+// Adds chunks for the next records, of about `bytes_max` bytes with their values. Returns true if more may be left.
+bool extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max, backend::SideBatch& side);
+
+// Rewrites the chunks that list records of `side.erased`, which must be sorted.
+void compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side);
+
+}  // namespace holdfast::mvcc
