@@ -30,6 +30,7 @@
 #include "os/zap_logger.h"
 #include "rpc/gateway.h"
 #include "rpc/grpc_services.h"
+#include "rpc/health_endpoints.h"
 #include "rpc/http_endpoints.h"
 #include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
@@ -147,6 +148,7 @@ struct RunningServer::Wiring {
   std::atomic<bool> removed{false};
   config::TlsFiles client_tls;  // given by flags or self-signed
   std::vector<Port> client_ports;
+  rpc::StartupProbes probes;
 
   std::unique_ptr<server::Member> member;
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
@@ -201,17 +203,19 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   if (absl::Status s = find_names(interrupted); !s.ok()) return s;
   if (absl::Status s = open_peer_side(); !s.ok()) return s;
   if (absl::Status s = bind_client_ports(); !s.ok()) return s;
+  if (absl::Status s = bind_metrics_ports(); !s.ok()) return s;
+  wiring_->io.start();
   if (absl::Status s = open_audit_log(); !s.ok()) return s;
   if (absl::Status s = wait_for_database(interrupted); !s.ok()) return s;
   report_settings();
   if (absl::Status s = find_cluster(interrupted); !s.ok()) return s;
   if (absl::Status s = open_member(); !s.ok()) return s;
-  wiring_->io.start();
   if (absl::Status s = open_metrics_ports(); !s.ok()) return s;
   open_services();
   export_facts();
   if (absl::Status s = check_for_corruption(); !s.ok()) return s;
   if (absl::Status s = wiring_->peers->serve(*wiring_->member); !s.ok()) return s;
+  wiring_->probes.set_step("applying the log and waiting for a leader");
   wiring_->member->start({.ready = [this] { on_ready(); }, .removed = [this] { on_removed(); }});
   return absl::OkStatus();
 }
@@ -247,6 +251,7 @@ absl::Status RunningServer::wait_for_database(const std::function<bool()>& inter
   Wiring& w = *wiring_;
   const std::string path = w.settings.backend_path();
   if (!backend::is_in_use(w.files, path)) return absl::OkStatus();
+  w.probes.set_step("waiting for another process to close the database");
   log_.warn("db file is flocked by another process, or taking too long", {{"path", path}});
   while (backend::is_in_use(w.files, path)) {
     if (interrupted()) return absl::CancelledError("interrupted while waiting for another process");
@@ -290,6 +295,7 @@ void RunningServer::report_settings() {
 absl::Status RunningServer::find_cluster(const std::function<bool()>& interrupted) {
   Wiring& w = *wiring_;
   if (w.has_log) return absl::OkStatus();
+  w.probes.set_step("looking for the other members");
   if (!config_.discovery.endpoints.empty())
     w.meeting = std::make_unique<DiscoveryMeeting>(config_.discovery, clock_, log_);
   w.finder = std::make_unique<startup::ClusterFinder>(
@@ -316,6 +322,7 @@ absl::Status RunningServer::open_member() {
   Wiring& w = *wiring_;
   absl::Status status;
   Latch opened;
+  w.probes.set_step("reading the log and loading the key index");
   std::vector<env::Executor*> readers;
   for (const auto& reader : w.readers) readers.push_back(reader.get());
   std::vector<env::Executor*> passwords;
@@ -342,6 +349,7 @@ absl::Status RunningServer::open_member() {
 absl::Status RunningServer::check_for_corruption() {
   absl::Status status;
   Latch checked;
+  wiring_->probes.set_step("comparing the data with the other members");
   wiring_->member->check_for_corruption([&, done = checked.opener()](absl::Status s) mutable {
     status = std::move(s);
     done();
@@ -361,8 +369,8 @@ absl::Status RunningServer::find_certificates() {
   return absl::OkStatus();
 }
 
-// Binds the ports early, so that an error is reported before a data directory is created. They are served once the
-// member is ready.
+// Binds the ports early, so that an error is reported before a data directory is created. They answer only probes
+// until the member is ready.
 absl::Status RunningServer::bind_client_ports() {
   Wiring& w = *wiring_;
   log_.info("configuring client listeners", {{"listen-client-urls", config::url_texts(config_.listen_client_urls)}});
@@ -375,6 +383,7 @@ absl::Status RunningServer::bind_client_ports() {
     if (absl::Status s = remove_socket_file(w.files, port.options); !s.ok()) return s;
     w.listeners.push_back(std::make_unique<net::Listener>(w.io, port.options, log_, nullptr, nullptr));
     if (absl::Status s = w.listeners.back()->bind(); !s.ok()) return s;
+    if (port.http) w.listeners.back()->answer_probes(w.probes);
   }
   return absl::OkStatus();
 }
@@ -403,13 +412,23 @@ absl::Status RunningServer::open_metrics_ports() {
       rpc::HttpEndpoints::Parts{
           w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::separate); }, {}, nullptr},
       rpc::HttpEndpoints::Options{.port = rpc::HttpEndpoints::Port::metrics});
+  for (const auto& listener : w.metrics_listeners) {
+    listener->answer_with(nullptr, w.metrics_http.get());
+    if (absl::Status s = listener->start(); !s.ok()) return s;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status RunningServer::bind_metrics_ports() {
+  Wiring& w = *wiring_;
   auto ports = metrics_ports(config_, w.client_tls);
   if (!ports.ok()) return ports.status();
   for (Port& port : *ports) {
     port.options.memory = &w.client_memory;
-    w.metrics_listeners.push_back(std::make_unique<net::Listener>(w.io, std::move(port.options), log_, nullptr,
-                                                                  w.metrics_http.get()));
-    if (absl::Status s = w.metrics_listeners.back()->start(); !s.ok()) return s;
+    w.metrics_listeners.push_back(
+        std::make_unique<net::Listener>(w.io, std::move(port.options), log_, nullptr, nullptr));
+    if (absl::Status s = w.metrics_listeners.back()->bind(); !s.ok()) return s;
+    w.metrics_listeners.back()->answer_probes(w.probes);
     log_.info("serving metrics", {{"address", port.address}});
   }
   return absl::OkStatus();

@@ -46,6 +46,7 @@ class RunningServer {
   void on_removed();
   absl::Status find_certificates();
   absl::Status bind_client_ports();
+  absl::Status bind_metrics_ports();
   absl::Status open_audit_log();
   absl::Status open_span_output();
   absl::Status open_metrics_ports();

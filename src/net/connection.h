@@ -84,6 +84,11 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   // Must be called from the current protocol's on_input(), which is destroyed when that returns. `next` gets `bytes` as
   // input.
   void replace_protocol(std::unique_ptr<Protocol> next, std::string bytes);
+  // Calls the protocol's on_input() without new bytes, so that it can process what it has kept.
+  void resume_protocol() {
+    receive_plain({});
+    flush_soon();
+  }
 
   // Schedules a flush at the end of the loop's turn. The flush also checks finished() and wants_input() again.
   void flush_soon() { thread_.flush_later(*this); }

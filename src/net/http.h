@@ -147,6 +147,7 @@ struct HttpOptions {
   env::Duration read_body_timeout = std::chrono::minutes(5);
   // Limit for pipelined requests that are buffered while another one is answered. Reading stops there.
   size_t max_pipelined_bytes = 64 * 1024;
+  bool keep_alive = true;  // false: an HTTP/1.1 connection is closed after its first answer
 };
 
 // Low-water mark of an answer's queued bytes: HttpExchange::on_drained() runs when they fall to it.

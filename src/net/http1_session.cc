@@ -186,6 +186,7 @@ void Http1Session::write_head(int status, const HttpFields& fields, bool chunked
   auto reason = beast_http::obsolete_reason(beast_http::int_to_status(static_cast<unsigned>(status)));
   // The answer precedes the end of the request. The rest would be parsed as the next request.
   if (!body_done_) keep_alive_ = false;
+  if (!options_.keep_alive) keep_alive_ = false;
   output_ += fmt::format("HTTP/1.1 {} {}\r\n", status, view(reason));
   for (const auto& [name, value] : fields)
     output_ += fmt::format("{}: {}\r\n", one_line(name), one_line(value));

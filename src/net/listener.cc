@@ -4,14 +4,15 @@
 #include <sys/un.h>
 
 #include <algorithm>
-#include <boost/asio/io_context.hpp>
 #include <boost/asio/generic/stream_protocol.hpp>
+#include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/local/stream_protocol.hpp>
 #include <boost/asio/socket_base.hpp>
 #include <cstring>
 #include <future>
 #include <mutex>
+#include <set>
 #include <utility>
 
 #include "absl/strings/ascii.h"
@@ -74,6 +75,11 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
     grpc_ = grpc;
     http_ = http;
   }
+  void answer_probes(HttpHandler& probes) {
+    probes_ = &probes;
+    probe_options_.keep_alive = false;  // the next request may be no probe
+    accept_soon();
+  }
   uint16_t port() const { return port_; }
   void drain(env::Duration patience, Task done);
   void close_all(Task done);
@@ -87,6 +93,7 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   class Sniffer;
   struct Shard {
     std::vector<std::shared_ptr<Connection>> connections;
+    std::set<Connection*> waiting;  // for start()
   };
   enum class State : uint8_t { open, draining, closed };
 
@@ -108,6 +115,9 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   Logger& log_;
   const GrpcServer* grpc_;
   HttpHandler* http_;
+  HttpHandler* probes_ = nullptr;
+  HttpOptions probe_options_;
+  std::atomic<bool> started_{false};  // grpc_ and http_ may change until then
   std::shared_ptr<TlsContext> tls_;  // shared with connections
   size_t max_connections_ = 0;
   bool bound_ = false;
@@ -126,7 +136,7 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
 // Reads the first bytes of a connection and replaces itself with the protocol that they indicate.
 class Listener::Core::Sniffer final : public Protocol {
  public:
-  Sniffer(Core& core, Connection& connection) : core_(core), connection_(connection) {
+  Sniffer(Core& core, Shard& shard, Connection& connection) : core_(core), shard_(shard), connection_(connection) {
     timer_ = connection_.thread().post_after(core_.options_.http.read_header_timeout, [this] {
       timer_ = 0;
       connection_.count_refused();
@@ -139,7 +149,15 @@ class Listener::Core::Sniffer final : public Protocol {
     seen_.append(bytes);
     std::string_view begin = std::string_view(seen_).substr(0, kPreface.size());
     if (begin.size() < kPreface.size() && kPreface.starts_with(begin)) return;
-    auto next = core_.protocol_for(connection_, begin);
+    const bool started = core_.started_;
+    if (!started && !begin.starts_with("GET /livez") && !begin.starts_with("GET /readyz")) {
+      shard_.waiting.insert(&connection_);
+      connection_.set_protocol_memory(seen_.size(), 0);
+      return;
+    }
+    shard_.waiting.erase(&connection_);
+    auto next = started ? core_.protocol_for(connection_, begin)
+                        : std::make_unique<Http1Session>(connection_, *core_.probes_, core_.probe_options_);
     connection_.thread().cancel(std::exchange(timer_, 0));
     if (next) {
       connection_.replace_protocol(std::move(next), std::move(seen_));
@@ -151,10 +169,17 @@ class Listener::Core::Sniffer final : public Protocol {
   bool produce(std::string&, size_t) override { return false; }
   bool finished() const override { return closing_; }
   void drain() override { closing_ = true; }
-  void on_closed() override { connection_.thread().cancel(std::exchange(timer_, 0)); }
+  // A waiting connection reads on for a while, to notice if its client gives up.
+  bool wants_input() const override { return seen_.size() < kWaitingBytesMax; }
+  void on_closed() override {
+    shard_.waiting.erase(&connection_);
+    connection_.thread().cancel(std::exchange(timer_, 0));
+  }
 
  private:
+  static constexpr size_t kWaitingBytesMax = 4096;
   Core& core_;
+  Shard& shard_;
   Connection& connection_;
   std::string seen_;
   env::TimerId timer_ = 0;
@@ -176,6 +201,11 @@ absl::Status Listener::Core::prepare() {
 
 absl::Status Listener::Core::start() {
   if (absl::Status prepared = prepare(); !prepared.ok()) return prepared;
+  started_ = true;
+  const auto resume = [](Shard& shard) {
+    while (!shard.waiting.empty()) shard.waiting.extract(shard.waiting.begin()).value()->resume_protocol();
+  };
+  on_every_thread(resume, nullptr);
   accept_soon();
   return absl::OkStatus();
 }
@@ -299,7 +329,7 @@ void Listener::Core::serve(size_t thread_index, StreamSocket socket) {
   auto& connections = shards_[thread_index].connections;
   connection->index_in_owner = connections.size();
   connections.push_back(connection);
-  connection->start(std::make_unique<Sniffer>(*this, *connection));
+  connection->start(std::make_unique<Sniffer>(*this, shards_[thread_index], *connection));
 }
 
 // The same fields as in etcd's embed/config_logging.go. Clients that only disconnect are logged at debug level.
@@ -431,6 +461,7 @@ Listener::~Listener() {
 }
 
 void Listener::answer_with(const GrpcServer* grpc, HttpHandler* http) { core_->answer_with(grpc, http); }
+void Listener::answer_probes(HttpHandler& probes) { core_->answer_probes(probes); }
 absl::Status Listener::bind() { return core_->prepare(); }
 absl::Status Listener::start() { return core_->start(); }
 uint16_t Listener::port() const { return core_->port(); }

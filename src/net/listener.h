@@ -98,6 +98,9 @@ class Listener {
   // Replaces the constructor's `grpc` and `http`. Must be called before start(). For a port that is bound before they
   // exist.
   void answer_with(const GrpcServer* grpc, HttpHandler* http);
+  // Begins to accept before start(), and passes HTTP/1 requests for /livez and /readyz to `probes`. All other connections
+  // wait until start(). Must be called after bind(). `probes` must outlive the listener.
+  void answer_probes(HttpHandler& probes);
   // Binds the port, unless bind() did, and starts to accept. INVALID_ARGUMENT for a bad address or TLS file;
   // UNAVAILABLE "listen tcp ADDRESS: bind: ..." if the system refuses.
   absl::Status start();

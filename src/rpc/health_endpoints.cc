@@ -233,4 +233,10 @@ void HealthEndpoints::finish(const Run& run) {
       (verbose ? run.output : "") + "ok\n");
 }
 
+void StartupProbes::handle(net::HttpExchangeRef exchange) {
+  const net::HttpReply reply(std::move(exchange), {});
+  const int status = reply.request().path().starts_with("/livez") ? 200 : 503;
+  reply.respond(status, {{"Content-Type", "text/plain; charset=utf-8"}}, fmt::format("starting: {}\n", step_.load()));
+}
+
 }  // namespace holdfast::rpc

@@ -2,6 +2,7 @@
 // runs its checks one after the other, in etcd's order.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -16,6 +17,18 @@ namespace holdfast::rpc {
 
 // Answers in the format of /health, and returns the body. An empty `reason` means healthy.
 std::string answer_health(const net::HttpReply& reply, std::string_view reason);
+
+// Answers /livez and /readyz while a member starts: it is alive but not ready, and both answers name the current step.
+// Thread-safe.
+class StartupProbes final : public net::HttpHandler {
+ public:
+  // `step` must be a string literal.
+  void set_step(const char* step) { step_ = step; }
+  void handle(net::HttpExchangeRef exchange) override;
+
+ private:
+  std::atomic<const char*> step_ = "opening the ports";
+};
 
 class HealthEndpoints {
  public:

@@ -38,8 +38,8 @@ class Server:
         self.inherited = ()  # file descriptors that the process inherits
         self.process = None
 
-    def start(self, patience=30):
-        """Starts the member and waits until it serves, at most `patience` seconds."""
+    def launch(self):
+        """Starts the process, without waiting for it."""
         peer = f"http://127.0.0.1:{self.peer_port}"
         with open(os.path.join(self.folder, "log"), "ab") as log:
             self.process = subprocess.Popen(
@@ -48,6 +48,10 @@ class Server:
                  "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
                  "--initial-cluster", f"m={peer}", *self.flags],
                 stdout=log, stderr=log, env=self.environment, pass_fds=self.inherited)
+
+    def start(self, patience=30):
+        """Starts the member and waits until it serves, at most `patience` seconds."""
+        self.launch()
         end = time.monotonic() + patience
         while time.monotonic() < end and self.process.poll() is None:
             # etcdctl is slow if nobody listens on the port.

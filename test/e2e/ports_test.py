@@ -7,9 +7,48 @@ import os
 import socket
 import subprocess
 import tempfile
+import time
 import unittest
 
 import harness
+
+
+class WhileStarting(unittest.TestCase):
+    def connect(self, port):
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+        self.addCleanup(connection.close)
+        return connection
+
+    def get(self, port, path):
+        connection = self.connect(port)
+        connection.request("GET", path)
+        answer = connection.getresponse()
+        return answer.status, answer.read().decode(), answer.will_close
+
+    def test_probes_are_answered_and_other_requests_wait(self):
+        """The second process can't finish its start while the first one has the database."""
+        first = harness.Server(harness.HOLDFAST)
+        self.addCleanup(first.close)
+        first.start()
+        metrics_port, = harness.free_ports(1)
+        second = harness.Server(harness.HOLDFAST, f"--data-dir={first.folder}/data",
+                                f"--listen-metrics-urls=http://127.0.0.1:{metrics_port}")
+        self.addCleanup(second.close)
+        second.launch()
+        while "flocked" not in second.log():
+            self.assertIsNone(second.process.poll(), second.log())
+            time.sleep(0.02)
+        early = self.connect(second.client_port)
+        early.request("POST", "/v3/kv/put", json.dumps({"key": "a2V5", "value": "QUFB" * 5000}))
+        step = "starting: waiting for another process to close the database\n"
+        for port in (second.client_port, metrics_port):
+            self.assertEqual(self.get(port, "/livez"), (200, step, True))
+            self.assertEqual(self.get(port, "/readyz?verbose"), (503, step, True))
+        first.kill()
+        self.assertEqual(early.getresponse().status, 200)
+        self.assertEqual(second.pairs(), {"key": "A" * 15000})
+        for port in (second.client_port, metrics_port):
+            self.assertEqual(self.get(port, "/readyz"), (200, "ok\n", False))
 
 
 class Taken(unittest.TestCase):
