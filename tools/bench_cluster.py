@@ -90,12 +90,12 @@ class ClusterMeasurements:
     """Mixin of Bench."""
 
     @contextlib.contextmanager
-    def cluster(self, label, count=MEMBERS):
+    def cluster(self, label, count=MEMBERS, environment=None):
         servers = [self.new_server(label, f"m{n}") for n in range(1, count + 1)]
         together = ",".join(f"{s.name}={s.peer_url}" for s in servers)
         try:
             for server in servers:
-                server.initial_cluster = together
+                server.initial_cluster, server.environment = together, environment or {}
                 server.launch()
             for server in servers:
                 server.wait_healthy()

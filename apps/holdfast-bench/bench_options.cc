@@ -24,6 +24,8 @@ constexpr uint64_t kKeySpaceMax = 10'000'000'000;
 constexpr std::pair<std::string_view, Operation> kOperations[] = {
     {"put", Operation::put},
     {"range", Operation::range},
+    {"list", Operation::list},
+    {"kubernetes", Operation::kubernetes},
     {"txn-put", Operation::txn_put},
     {"health", Operation::health},
     {"status", Operation::status},
@@ -114,6 +116,8 @@ const std::vector<Flag>& flags() {
       {"requests", Kind::value, "N", "end after so many calls", store_number(&Options::requests, 1, UINT64_MAX)},
       {"duration", Kind::value, "TIME", "end after this time (5s if neither is given)",
        store_duration(&Options::duration)},
+      {"rate", Kind::value, "N", "calls a second; latency then counts from when a call was due",
+       store_number(&Options::rate, 1, 100'000'000)},
       {"warm-up", Kind::value, "TIME", "do not count the calls of the first TIME (0s)",
        store_duration(&Options::warm_up)},
       {"timeout", Kind::value, "TIME", "a call without an answer fails after it (10s)",
@@ -147,6 +151,8 @@ const std::vector<Flag>& flags() {
        store_number(&Options::key_bytes, kKeyBytesMin, kKeyBytesMax)},
       {"value-size", Kind::value, "BYTES", "length of a value (128)",
        store_number(&Options::value_bytes, 0, kValueBytesMax)},
+      {"value-size-max", Kind::value, "BYTES", "random lengths, from --value-size up to this",
+       store_number(&Options::value_bytes_max, 0, kValueBytesMax)},
       {"ttl", Kind::value, "SECONDS", "lease-grant: how long the leases live (3600)",
        store_number(&Options::ttl_seconds, 1, 9'000'000'000)},
       {"sequential", Kind::toggle, "",
@@ -174,6 +180,11 @@ const std::vector<Flag>& flags() {
       {"folder", Kind::value, "PATH", "sync: where the file is written (.)",
        [](std::string_view text, Options& o) {
          o.folder = std::string(text);
+         return absl::OkStatus();
+       }},
+      {"svg", Kind::value, "FILE", "plot the latency over time",
+       [](std::string_view text, Options& o) {
+         o.svg_file = std::string(text);
          return absl::OkStatus();
        }},
       {"json", Kind::toggle, "", "print one JSON object",
@@ -235,6 +246,10 @@ absl::StatusOr<CommandLine> parse(const std::vector<std::string>& arguments) {
   line.options.operation = *operation;
   if (line.options.tls && line.options.tls->certificate.empty() != line.options.tls->key.empty())
     return wrong("--cert and --key go together");
+  const bool has_own_loop =
+      operation == Operation::watch || operation == Operation::sync || operation == Operation::lease_keep_alive;
+  if (has_own_loop && (line.options.rate > 0 || !line.options.svg_file.empty()))
+    return wrong(fmt::format("{} has neither --rate nor --svg", name_of(*operation)));
   if (!line.options.requests && !line.options.duration) line.options.duration = std::chrono::seconds(5);
   line.options.threads = std::min(line.options.threads, line.options.connections);
   return line;
@@ -245,6 +260,8 @@ std::string usage() {
       "holdfast-bench OPERATION [FLAGS]: load for a server that speaks etcd's API, and what came of it.\n\n"
       "  put       write keys\n"
       "  range     read one key\n"
+      "  list      read 500 keys\n"
+      "  kubernetes        the calls and watches of a kube-apiserver; try --connections=200 --streams=1\n"
       "  txn-put   write keys, each in a transaction\n"
       "  health    ask for the health: a call that does nothing\n"
       "  status    ask for the member's status\n"
@@ -254,7 +271,9 @@ std::string usage() {
       "  sync      no server: write --value-size bytes and fdatasync, one after the other\n\n";
   for (const Flag& flag : flags())
     text += fmt::format("  {:<34}{}\n", fmt::format("--{} {}", flag.name, flag.form), flag.help);
-  text += "\nExit status: 0, 1 if a call failed, 2 if the command line is wrong.\n";
+  text +=
+      "\nCtrl-C ends the calls and prints the results so far (not for watch and sync).\n"
+      "Exit status: 0, 1 if a call failed, 2 if the command line is wrong.\n";
   return text;
 }
 

@@ -15,6 +15,8 @@ namespace holdfast::bench {
 enum class Operation : uint8_t {
   put,               // KV.Put
   range,             // KV.Range of one key
+  list,              // KV.Range of 500 keys
+  kubernetes,        // see KubernetesLoad
   txn_put,           // KV.Txn of one put, without conditions
   health,            // grpc.health.v1.Health.Check: a call without work
   status,            // Maintenance.Status
@@ -44,6 +46,9 @@ struct Options {
   // Ends after this many calls or this time, whichever comes first. The default is 5 s.
   std::optional<uint64_t> requests;
   std::optional<env::Duration> duration;
+  // Calls per second; 0: as many as possible. With a rate, latency counts from the time at which a call was due, so a
+  // stall shows in all calls that it delays (no coordinated omission).
+  uint64_t rate = 0;
   // Calls that begin in this initial time aren't counted.
   env::Duration warm_up{0};
   // A call fails if it takes longer.
@@ -56,11 +61,13 @@ struct Options {
   uint64_t key_space = 10'000;
   uint32_t key_bytes = 32;
   uint32_t value_bytes = 128;
+  uint32_t value_bytes_max = 0;  // if above value_bytes, sizes are random between the two
   int64_t ttl_seconds = 3600;  // of granted leases
   KeyOrder order = KeyOrder::random;
   uint64_t seed = 1;
   Consistency consistency = Consistency::linearizable;
   std::string folder = ".";  // Operation::sync
+  std::string svg_file;      // for a plot of the latency over time
   ReportFormat format = ReportFormat::text;
 };
 

@@ -2,17 +2,15 @@
 
 #include <algorithm>
 #include <atomic>
-#include <bit>
-#include <cmath>
+#include <deque>
 #include <future>
 #include <memory>
 #include <optional>
 #include <vector>
 
+#include "apps/holdfast-bench/kubernetes_load.h"
 #include "base/check.h"
 #include "base/errors.h"
-#include "base/log.h"
-#include "base/text.h"
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "net/grpc_client.h"
@@ -21,56 +19,11 @@
 
 namespace holdfast::bench {
 
-// Each value below kParts has its own bucket. Above that there are kParts buckets per power of two.
-Latencies::Latencies() : counts_((64 - 6 + 1) * kParts) {}
-
-size_t Latencies::slot_of(uint64_t nanoseconds) {
-  if (nanoseconds < kParts) return nanoseconds;
-  const auto shift = static_cast<uint64_t>(std::bit_width(nanoseconds / kParts)) - 1;
-  return (shift + 1) * kParts + (nanoseconds >> shift) - kParts;
-}
-
-uint64_t Latencies::upper_end_of(size_t slot) {
-  if (slot < kParts) return slot;
-  const uint64_t shift = slot / kParts - 1;
-  return ((kParts + slot % kParts + 1) << shift) - 1;
-}
-
-void Latencies::add(env::Duration duration) {
-  const auto nanoseconds = static_cast<uint64_t>(std::max<int64_t>(duration.count(), 0));
-  ++counts_[slot_of(nanoseconds)];
-  ++count_;
-  max_ = std::max(max_, nanoseconds);
-  sum_ += static_cast<double>(nanoseconds);
-}
-
-void Latencies::add(const Latencies& others) {
-  for (size_t i = 0; i < counts_.size(); ++i) counts_[i] += others.counts_[i];
-  count_ += others.count_;
-  max_ = std::max(max_, others.max_);
-  sum_ += others.sum_;
-}
-
-env::Duration Latencies::mean() const {
-  return count_ == 0 ? env::Duration(0) : env::Duration(std::llround(sum_ / static_cast<double>(count_)));
-}
-
-env::Duration Latencies::quantile(double share) const {
-  if (count_ == 0) return env::Duration(0);
-  const auto wanted =
-      std::clamp<uint64_t>(static_cast<uint64_t>(std::ceil(share * static_cast<double>(count_))), 1, count_);
-  uint64_t seen = 0;
-  for (size_t slot = 0; slot < counts_.size(); ++slot) {
-    seen += counts_[slot];
-    if (seen >= wanted) return env::Duration(static_cast<int64_t>(std::min(upper_end_of(slot), max_)));
-  }
-  return max();
-}
-
 namespace {
 
 // Upper limit for tags, lengths and a lease.
 constexpr size_t kPutFramingBytes = 32;
+constexpr uint64_t kListKeys = 500;  // a page of kubectl
 
 // Returns a random value, so that compression can't help.
 std::string value_of(size_t bytes, uint64_t seed) {
@@ -87,6 +40,7 @@ std::string_view method_of(Operation operation) {
     case Operation::put:
       return "/etcdserverpb.KV/Put";
     case Operation::range:
+    case Operation::list:
       return "/etcdserverpb.KV/Range";
     case Operation::txn_put:
       return "/etcdserverpb.KV/Txn";
@@ -95,6 +49,7 @@ std::string_view method_of(Operation operation) {
     case Operation::status:
       return "/etcdserverpb.Maintenance/Status";
     case Operation::watch:
+    case Operation::kubernetes:  // its other calls name their own methods
       return "/etcdserverpb.Watch/Watch";
     case Operation::lease_grant:
       return "/etcdserverpb.Lease/LeaseGrant";
@@ -108,7 +63,9 @@ std::string_view method_of(Operation operation) {
 }
 
 Requests::Requests(const Options& options, uint64_t seed)
-    : options_(options), value_(value_of(options.value_bytes, seed)), random_(seed) {}
+    : options_(options),
+      value_(value_of(std::max(options.value_bytes, options.value_bytes_max), seed)),
+      random_(seed) {}
 
 std::string Requests::key(uint64_t n) const {
   constexpr std::string_view kPrefix = "bench/";
@@ -116,6 +73,11 @@ std::string Requests::key(uint64_t n) const {
   std::string key(kPrefix);
   if (key.size() + digits.size() < options_.key_bytes) key.append(options_.key_bytes - key.size() - digits.size(), '0');
   return key + digits;
+}
+
+std::string_view Requests::value() {
+  const size_t spread = value_.size() - options_.value_bytes;
+  return std::string_view(value_).substr(spread == 0 ? 0 : random_.below(spread + 1));
 }
 
 std::string Requests::make(uint64_t n) {
@@ -128,7 +90,7 @@ std::string Requests::make(uint64_t n) {
       put.reserve(options_.key_bytes + value_.size() + kPutFramingBytes);
       wire::Writer writer(put);
       writer.put_bytes(1, key(which));
-      writer.put_bytes(2, value_);
+      writer.put_bytes(2, value());
       if (options_.attach) writer.put_int64(3, static_cast<int64_t>(which) + 1);
       return put;
     }
@@ -136,12 +98,14 @@ std::string Requests::make(uint64_t n) {
       etcdserverpb::TxnRequest txn;
       auto* put = txn.add_success()->mutable_request_put();
       put->set_key(key(which));
-      put->set_value(value_);
+      put->set_value(std::string(value()));
       return txn.SerializeAsString();
     }
-    case Operation::range: {
+    case Operation::range:
+    case Operation::list: {
       etcdserverpb::RangeRequest range;
       range.set_key(key(which));
+      if (options_.operation == Operation::list) range.set_range_end(key(which + kListKeys));
       range.set_serializable(options_.consistency == Consistency::serializable);
       return range.SerializeAsString();
     }
@@ -159,6 +123,7 @@ std::string Requests::make(uint64_t n) {
     case Operation::health:
     case Operation::status:
     case Operation::watch:
+    case Operation::kubernetes:
     case Operation::sync:
       break;
   }
@@ -176,15 +141,25 @@ constexpr uint64_t kHopelessFailures = 100;
 struct LoadState {
   const Options& options;
   const env::Clock& clock;
+  const std::atomic<bool>& interrupted;
   env::Instant began, counted_from, until;
   std::atomic<uint64_t> taken{0};
   std::atomic<bool> hopeless{false};
+  std::atomic<uint64_t> resources{0};  // Operation::kubernetes
+
+  // Returns when call number `n` should begin.
+  env::Instant due(uint64_t n) const {
+    if (options.rate == 0) return clock.now();
+    return began +
+           env::Duration(static_cast<int64_t>(1e9 * static_cast<double>(n) / static_cast<double>(options.rate)));
+  }
 
   // Returns the number of the next call, or nullopt when the benchmark is over.
   std::optional<uint64_t> take() {
-    if (hopeless || (options.duration && clock.now() >= until)) return std::nullopt;
+    if (hopeless || interrupted) return std::nullopt;
     const uint64_t n = taken.fetch_add(1, std::memory_order_relaxed);
     if (options.requests && n >= *options.requests) return std::nullopt;
+    if (options.duration && due(n) >= until) return std::nullopt;
     return n;
   }
 };
@@ -227,9 +202,12 @@ class Worker {
     // Distributes the first calls over all connections, so that each gets one early.
     const bool streaming = shared_.options.operation == Operation::lease_keep_alive;
     for (uint32_t stream = 0; stream < shared_.options.streams; ++stream)
-      for (auto& client : clients_) streaming ? Stream::open(*this, *client) : next(*client);
+      for (auto& client : clients_) streaming ? Stream::open(*this, *client) : next(add_caller(*client));
   }
-  void drop_clients() { clients_.clear(); }
+  void drop_clients() {
+    clients_.clear();
+    callers_.clear();
+  }
   const Outcome& outcome() const { return outcome_; }
   env::Instant last_answer() const { return last_answer_; }
 
@@ -279,19 +257,71 @@ class Worker {
     if (--open_ == 0) thread_.post(std::move(done_));
   }
 
-  void next(net::GrpcClient& client) {
-    const std::optional<uint64_t> n = shared_.take();
-    if (!n) return end_one();
-    const env::Instant began = shared_.clock.now();
-    client.unary(
-        path_, requests_.make(*n), call_options_,
-        [this, &client, began](const absl::Status& status, std::string_view) { on_answer(client, began, status); });
+  // Makes one call at a time.
+  struct Caller {
+    net::GrpcClient& client;
+    std::optional<KubernetesLoad> kubernetes;
+    std::shared_ptr<net::ClientCall> watch;  // of `kubernetes`; shared with the client
+  };
+
+  struct KubernetesCall : net::ClientCallEvents {
+    KubernetesCall(Worker& worker, Caller& caller, env::Instant began) : worker(worker), caller(caller), began(began) {}
+    void on_message(std::string_view message) override { caller.kubernetes->on_response(message); }
+    void on_finished(const absl::Status& status) override {
+      worker.on_answer(caller, began, caller.kubernetes->on_finished(status));
+    }
+    Worker& worker;
+    Caller& caller;
+    const env::Instant began;
+  };
+
+  struct KubernetesWatch : net::ClientCallEvents {
+    explicit KubernetesWatch(Worker& worker) : worker(worker) {}
+    void on_message(std::string_view) override {}
+    void on_finished(const absl::Status& status) override {
+      worker.count({}, status.ok() ? absl::UnavailableError("the watch ended") : status);
+    }
+    Worker& worker;
+  };
+
+  Caller& add_caller(net::GrpcClient& client) {
+    const Options& options = shared_.options;
+    Caller& caller = callers_.emplace_back(Caller{client});
+    if (options.operation != Operation::kubernetes) return caller;
+    const uint64_t objects = std::max<uint64_t>(options.key_space / options.connections / options.streams, 1);
+    caller.kubernetes.emplace(shared_.resources++, objects, options.seed);
+    caller.watch = client.start(path_, {}, std::make_unique<KubernetesWatch>(*this));
+    caller.watch->write(caller.kubernetes->watch_request());
+    return caller;
   }
 
-  void on_answer(net::GrpcClient& client, env::Instant began, const absl::Status& status) {
+  void next(Caller& caller) {
+    const std::optional<uint64_t> n = shared_.take();
+    if (!n) return end_one();
+    const env::Instant due = shared_.due(*n);
+    if (shared_.options.rate == 0) return call(caller, *n, due);
+    thread_.post_at(due, [this, &caller, n = *n, due] { call(caller, n, due); });
+  }
+
+  void call(Caller& caller, uint64_t n, env::Instant began) {
+    if (!caller.kubernetes) {
+      caller.client.unary(
+          path_, requests_.make(n), call_options_,
+          [this, &caller, began](const absl::Status& status, std::string_view) { on_answer(caller, began, status); });
+      return;
+    }
+    KubernetesLoad::Step step = caller.kubernetes->next(requests_.value());
+    if (step.requests_progress) caller.watch->write(KubernetesLoad::progress_request());
+    const auto started =
+        caller.client.start(step.method, call_options_, std::make_unique<KubernetesCall>(*this, caller, began));
+    started->write(std::move(step.request));
+    started->half_close();
+  }
+
+  void on_answer(Caller& caller, env::Instant began, const absl::Status& status) {
     count(began, status);
-    if (status.ok()) return next(client);
-    thread_.post_after(kPauseAfterFailure, [this, &client] { next(client); });
+    if (status.ok()) return next(caller);
+    thread_.post_after(kPauseAfterFailure, [this, &caller] { next(caller); });
   }
 
   void count(env::Instant began, const absl::Status& status) {
@@ -306,6 +336,8 @@ class Worker {
       const env::Instant now = shared_.clock.now();
       ++outcome_.calls;
       outcome_.latencies.add(now - began);
+      outcome_.add_to_timeline(static_cast<size_t>((began - shared_.counted_from) / Interval::kLength),
+                               {1, now - began, now - began});
       last_answer_ = now;
     }
   }
@@ -317,6 +349,7 @@ class Worker {
   net::CallOptions call_options_;
   net::GrpcClientOptions client_options_;
   std::vector<std::unique_ptr<net::GrpcClient>> clients_;
+  std::deque<Caller> callers_;
   size_t open_ = 0;
   bool answered_ = false;
   Task done_;
@@ -326,17 +359,24 @@ class Worker {
 
 }  // namespace
 
+void Outcome::add_to_timeline(size_t position, const Interval& more) {
+  if (position >= timeline.size()) timeline.resize(position + 1);
+  Interval& interval = timeline[position];
+  interval = {interval.calls + more.calls, interval.sum + more.sum, std::max(interval.max, more.max)};
+}
+
 void Outcome::add(const Outcome& other) {
   calls += other.calls;
   failures += other.failures;
   latencies.add(other.latencies);
+  for (size_t i = 0; i < other.timeline.size(); ++i) add_to_timeline(i, other.timeline[i]);
   for (const auto& [text, times] : other.errors) count_error(*this, text, times);
 }
 
-Outcome run_load(const Options& options, const env::Clock& clock) {
+Outcome run_load(const Options& options, const env::Clock& clock, const std::atomic<bool>& interrupted) {
   net::IoPool pool(clock, options.threads, "bench");
   pool.start();
-  LoadState shared{options, clock, clock.now(), {}, {}};
+  LoadState shared{options, clock, interrupted, clock.now(), {}, {}};
   shared.counted_from = shared.began + options.warm_up;
   shared.until = shared.counted_from + options.duration.value_or(env::Duration(0));
 
@@ -411,45 +451,6 @@ absl::StatusOr<Outcome> run_syncs(const Options& options, env::FileSystem& files
   files.remove(path).IgnoreError();
   if (!status.ok()) return status;
   return outcome;
-}
-
-namespace {
-
-constexpr std::pair<const char*, double> kQuantiles[] = {{"p50", 0.5}, {"p90", 0.9}, {"p99", 0.99}, {"p99.9", 0.999}};
-
-double microseconds(env::Duration d) { return static_cast<double>(d.count()) / 1e3; }
-
-}  // namespace
-
-std::string to_text(const Options& options, const Outcome& outcome) {
-  std::string text = fmt::format("{}: {} in {:.3f} s, {:.0f} a second, {} failed\n", name_of(options.operation),
-                                 outcome.calls, env::in_seconds(outcome.took), outcome.rate(), outcome.failures);
-  text += fmt::format("latency in us: mean {:.1f}", microseconds(outcome.latencies.mean()));
-  for (const auto& [name, share] : kQuantiles)
-    text += fmt::format(", {} {:.1f}", name, microseconds(outcome.latencies.quantile(share)));
-  text += fmt::format(", max {:.1f}\n", microseconds(outcome.latencies.max()));
-  for (const auto& [error, times] : outcome.errors) text += fmt::format("{} x {}\n", times, error);
-  return text;
-}
-
-std::string to_json(const Options& options, const Outcome& outcome) {
-  std::string json =
-      fmt::format(R"({{"operation":"{}","connections":{},"streams":{},"keySpace":{},"keyBytes":{},"valueBytes":{},)"
-                  R"("calls":{},"failures":{},"seconds":{:.6f},"rate":{:.1f},"latency":{{"mean":{:.1f})",
-                  name_of(options.operation), options.connections, options.streams, options.key_space,
-                  options.key_bytes, options.value_bytes, outcome.calls, outcome.failures,
-                  env::in_seconds(outcome.took), outcome.rate(), microseconds(outcome.latencies.mean()));
-  for (const auto& [name, share] : kQuantiles)
-    json += fmt::format(R"(,"{}":{:.1f})", name, microseconds(outcome.latencies.quantile(share)));
-  json += fmt::format(R"(,"max":{:.1f}}},"errors":{{)", microseconds(outcome.latencies.max()));
-  const char* comma = "";
-  for (const auto& [error, times] : outcome.errors) {
-    json += comma;
-    append_json_string(json, error);
-    json += fmt::format(":{}", times);
-    comma = ",";
-  }
-  return json + "}}\n";
 }
 
 }  // namespace holdfast::bench

@@ -1,6 +1,7 @@
 // Sends requests to a server and measures rate, latency and errors.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <string>
@@ -55,6 +56,7 @@ class Requests {
   std::string make(uint64_t n);
   // Returns "bench/000...0042", `options.key_bytes` long.
   std::string key(uint64_t n) const;
+  std::string_view value();
 
  private:
   const Options options_;
@@ -62,23 +64,32 @@ class Requests {
   Random random_;
 };
 
+// Latencies of the calls that began in 100 ms.
+struct Interval {
+  static constexpr env::Duration kLength = std::chrono::milliseconds(100);
+  uint64_t calls = 0;
+  env::Duration sum{0}, max{0};
+};
+
 struct Outcome {
   uint64_t calls = 0;     // successful calls, without the warm-up (Options::warm_up)
   uint64_t failures = 0;  // failed calls, including the warm-up
   env::Duration took{0};  // measured time, in which `calls` succeeded
   Latencies latencies;
+  std::vector<Interval> timeline;
   std::map<std::string, uint64_t> errors;  // number of errors by text; at most kErrorsKept different texts
   static constexpr size_t kErrorsKept = 10;
 
   void add(const Outcome& other);
+  void add_to_timeline(size_t position, const Interval& more);
   double rate() const {
     return took.count() == 0 ? 0 : static_cast<double>(calls) * 1e9 / static_cast<double>(took.count());
   }
 };
 
 // Runs the benchmark and blocks until it ends. Not for Operation::sync and Operation::watch. Ends early if only
-// failures come back.
-Outcome run_load(const Options& options, const env::Clock& clock);
+// failures come back, or when `interrupted` is set.
+Outcome run_load(const Options& options, const env::Clock& clock, const std::atomic<bool>& interrupted);
 
 // Measures the disk's part of a log write: write and fdatasync into a preallocated file, one at a time. Writes
 // options.value_bytes at a time into a new file in options.folder, and removes it at the end.
@@ -88,5 +99,7 @@ absl::StatusOr<Outcome> run_syncs(const Options& options, env::FileSystem& files
 std::string to_text(const Options& options, const Outcome& outcome);
 // Returns one line with a JSON object. Latencies are in microseconds, `seconds` is in seconds.
 std::string to_json(const Options& options, const Outcome& outcome);
+// Returns a plot of the mean and the longest latency of each interval, on a logarithmic scale.
+std::string to_svg(const Options& options, const Outcome& outcome);
 
 }  // namespace holdfast::bench

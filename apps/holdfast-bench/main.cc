@@ -1,6 +1,7 @@
 // holdfast-bench: benchmark for servers with etcd's API. See --help.
 #include <csignal>
 #include <cstdio>
+#include <fstream>
 
 #include "apps/holdfast-bench/load.h"
 #include "apps/holdfast-bench/watch.h"
@@ -8,6 +9,25 @@
 #include "fmt/format.h"
 #include "os/posix_file_system.h"
 #include "os/system.h"
+
+namespace holdfast::bench {
+namespace {
+
+absl::StatusOr<Outcome> run(const Options& options) {
+  os::SystemClock clock;
+  os::PosixFileSystem files;
+  if (options.operation == Operation::sync) return run_syncs(options, files, clock);
+  if (options.operation == Operation::watch) return run_watch(options, clock);
+  static std::atomic<bool> interrupted;
+  std::signal(SIGINT, [](int) {
+    interrupted = true;
+    std::signal(SIGINT, SIG_DFL);
+  });
+  return run_load(options, clock, interrupted);
+}
+
+}  // namespace
+}  // namespace holdfast::bench
 
 int main(int argc, char** argv) {
   using namespace holdfast;
@@ -22,18 +42,16 @@ int main(int argc, char** argv) {
     return 0;
   }
   const bench::Options& options = line->options;
-  os::SystemClock clock;
-  os::PosixFileSystem files;
-  absl::StatusOr<bench::Outcome> outcome = options.operation == bench::Operation::sync
-                                               ? bench::run_syncs(options, files, clock)
-                                           : options.operation == bench::Operation::watch
-                                               ? bench::run_watch(options, clock)
-                                               : bench::run_load(options, clock);
+  const absl::StatusOr<bench::Outcome> outcome = bench::run(options);
   if (!outcome.ok()) {
     fmt::print(stderr, "holdfast-bench: {}\n", message(outcome.status()));
     return 1;
   }
   fmt::print("{}", options.format == bench::ReportFormat::json ? bench::to_json(options, *outcome)
                                                                : bench::to_text(options, *outcome));
+  if (!options.svg_file.empty() && !(std::ofstream(options.svg_file) << bench::to_svg(options, *outcome)).flush()) {
+    fmt::print(stderr, "holdfast-bench: can't write {}\n", options.svg_file);
+    return 1;
+  }
   return outcome->failures == 0 ? 0 : 1;
 }

@@ -18,6 +18,7 @@ def load(name):
 
 
 bench = load("bench")
+bench_server = importlib.import_module("bench_server")
 count_instructions = load("count-instructions")
 
 H2LOAD = """
@@ -37,13 +38,13 @@ class Parsing(unittest.TestCase):
     def test_metric(self):
         text = ('h{grpc_code="OK",grpc_method="Put"} 7\nh{grpc_code="OK",grpc_method="Range"} 9\n'
                 'h{grpc_code="Aborted",grpc_method="Put"} 2\nh_other{grpc_code="OK",grpc_method="Put"} 1\n')
-        self.assertEqual(bench.parse_metric(text, "h", {"grpc_code": "OK", "grpc_method": "Put"}), 7)
-        self.assertEqual(bench.parse_metric(text, "h", {"grpc_method": "Put"}), 9)
+        self.assertEqual(bench_server.parse_metric(text, "h", {"grpc_code": "OK", "grpc_method": "Put"}), 7)
+        self.assertEqual(bench_server.parse_metric(text, "h", {"grpc_method": "Put"}), 9)
 
     def test_proc(self):
         stat = "42 (a (b) c) S 1 42 42 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 7 0 100 1 2"
-        self.assertEqual(bench.parse_cpu_ticks(stat), 300)
-        self.assertEqual(bench.parse_memory("VmPeak:\t9 kB\nVmRSS:\t  10 kB\nRssAnon:\t4 kB\nRssFile:\t6 kB\n"),
+        self.assertEqual(bench_server.parse_cpu_ticks(stat), 300)
+        self.assertEqual(bench_server.parse_memory("VmPeak:\t9 kB\nVmRSS:\t  10 kB\nRssAnon:\t4 kB\nRssFile:\t6 kB\n"),
                          {"VmRSS": 10240, "RssAnon": 4096, "RssFile": 6144})
 
     def test_messages(self):

@@ -31,6 +31,7 @@ set(e2e_tests
     large_answers
     lease
     lease_scale
+    load_generator
     membership
     metrics
     mixed

@@ -1,4 +1,5 @@
-// For LD_PRELOAD: while the file named by BROKEN_DISK exists, syncing fails with EIO.
+// For LD_PRELOAD: while the file named by BROKEN_DISK exists, syncing fails with EIO. If SYNC_MICROSECONDS is set,
+// each sync takes that much longer.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -11,10 +12,13 @@ static int broken(void) {
   return path != NULL && access(path, F_OK) == 0;
 }
 
-static int fail(void) {
+static int sync_with(const char* function, int fd) {
+  const char* delay = getenv("SYNC_MICROSECONDS");
+  if (delay != NULL) usleep(atoi(delay));
+  if (!broken()) return ((int (*)(int))dlsym(RTLD_NEXT, function))(fd);
   errno = EIO;
   return -1;
 }
 
-int fsync(int fd) { return broken() ? fail() : ((int (*)(int))dlsym(RTLD_NEXT, "fsync"))(fd); }
-int fdatasync(int fd) { return broken() ? fail() : ((int (*)(int))dlsym(RTLD_NEXT, "fdatasync"))(fd); }
+int fsync(int fd) { return sync_with("fsync", fd); }
+int fdatasync(int fd) { return sync_with("fdatasync", fd); }

@@ -1,0 +1,144 @@
+"""Starts, observes and stops the servers of tools/bench and tools/big."""
+import http.client
+import json
+import os
+import pathlib
+import re
+import shutil
+import signal
+import ssl
+import subprocess
+import tempfile
+import time
+
+from free_ports import free_ports
+
+START_SECONDS_MAX = 120
+# growth writes ten million keys, more than fit into the default of 2 GB.
+QUOTA_BYTES = 16 << 30
+
+
+class Failure(Exception):
+    """A measurement that failed or has no meaning. The text is for the user."""
+
+
+def parse_metric(text, name, labels):
+    """Returns the sum of all samples of `name` that have these labels."""
+    total = 0.0
+    for line in text.splitlines():
+        if line.startswith(name + "{") and all(f'{k}="{v}"' in line for k, v in labels.items()):
+            total += float(line.rsplit(" ", 1)[1])
+    return total
+
+
+def parse_cpu_ticks(stat):
+    """Returns utime + stime from /proc/PID/stat. The program's name may contain spaces and brackets."""
+    fields = stat.rsplit(")", 1)[1].split()
+    return int(fields[11]) + int(fields[12])
+
+
+def parse_memory(status):
+    """Returns VmRSS, RssAnon and RssFile from /proc/PID/status in bytes."""
+    return {name: int(kib) * 1024
+            for name, kib in re.findall(r"^(VmRSS|RssAnon|RssFile):\s+(\d+) kB", status, re.MULTILINE)}
+
+
+class Server:
+    def __init__(self, label, binary, base, name="m"):
+        self.label, self.binary, self.name = label, binary, name
+        self.folder = tempfile.mkdtemp(prefix=f"bench-{label}-", dir=base)
+        self.port, self.peer_port = free_ports(2)
+        self.peer_url = f"http://127.0.0.1:{self.peer_port}"
+        self.initial_cluster, self.state, self.flags = f"{name}={self.peer_url}", "new", []
+        self.tls, self.environment = False, {}
+        self.process = None
+
+    def url(self):
+        return f"{'https' if self.tls else 'http'}://127.0.0.1:{self.port}"
+
+    def command(self):
+        client = self.url()
+        return [self.binary, "--name", self.name, "--data-dir", os.path.join(self.folder, "data"),
+                "--listen-client-urls", client, "--advertise-client-urls", client,
+                "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
+                "--initial-cluster", self.initial_cluster, "--initial-cluster-state", self.state,
+                "--quota-backend-bytes", str(QUOTA_BYTES), *(["--auto-tls"] if self.tls else []), *self.flags]
+
+    def start(self, seconds_max=START_SECONDS_MAX):
+        """Returns the seconds until the server was healthy."""
+        began = time.monotonic()
+        self.launch()
+        self.wait_healthy(seconds_max)
+        return time.monotonic() - began
+
+    def launch(self):
+        with open(os.path.join(self.folder, "log"), "ab") as log:
+            self.process = subprocess.Popen(self.command(), stdout=log, stderr=log, env=os.environ | self.environment)
+
+    def wait_healthy(self, seconds_max=START_SECONDS_MAX):
+        began = time.monotonic()
+        while time.monotonic() - began < seconds_max:
+            if self.process.poll() is not None:
+                break
+            try:
+                status, body = self.get("/health")
+                if status == 200 and json.loads(body).get("health") == "true":
+                    return
+            except (OSError, ValueError, http.client.HTTPException):
+                pass
+            time.sleep(0.002)
+        raise Failure(f"{self.label} did not start:\n" +
+                      pathlib.Path(self.folder, "log").read_text(errors="replace")[-2000:])
+
+    def kill(self):
+        self.process.send_signal(signal.SIGKILL)
+        self.process.wait()
+
+    def get(self, path):
+        if self.tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # the certificate is self-signed
+            connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=10, context=context)
+        else:
+            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
+        try:
+            connection.request("GET", path)
+            answer = connection.getresponse()
+            return answer.status, answer.read().decode()
+        finally:
+            connection.close()
+
+    def answered_well(self, method):
+        return parse_metric(self.get("/metrics")[1], "grpc_server_handled_total",
+                            {"grpc_method": method, "grpc_code": "OK"})
+
+    def value(self, name):
+        """Returns the value of a metric without labels."""
+        return float(re.search(rf"^{name} (\S+)", self.get("/metrics")[1], re.MULTILINE).group(1))
+
+    def cpu_seconds(self):
+        return parse_cpu_ticks(self.proc("stat")) / os.sysconf("SC_CLK_TCK")
+
+    def cpu_nanoseconds(self):
+        """Returns the CPU time of all living threads. More precise than cpu_seconds(), for short times."""
+        tasks = pathlib.Path(f"/proc/{self.process.pid}/task").iterdir()
+        return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks)
+
+    def memory(self):
+        return parse_memory(self.proc("status"))
+
+    def proc(self, name):
+        return pathlib.Path(f"/proc/{self.process.pid}/{name}").read_text()
+
+    def stop(self):
+        if self.process is None or self.process.poll() is not None:
+            return
+        self.process.terminate()
+        try:
+            self.process.wait(60)
+        except subprocess.TimeoutExpired:
+            self.kill()
+
+    def close(self):
+        self.stop()
+        shutil.rmtree(self.folder, ignore_errors=True)
