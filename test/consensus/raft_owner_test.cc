@@ -92,6 +92,7 @@ class GuardedNodeTest : public OwnerTest {
  protected:
   GuardedNode make_node(std::vector<MemberId> voters) {
     EXPECT_TRUE(storage_.apply_snapshot(founded_by(std::move(voters))));
+    storage_.set_hard_state({.term = Term(1), .commit = kFounded});
     raft::Config config;
     config.id = MemberId(1);
     config.applied = kFounded;
