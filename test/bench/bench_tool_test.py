@@ -90,7 +90,7 @@ class Table(unittest.TestCase):
         rows = self.rows({("put-1", f, "holdfast"): [v]
                           for f, v in (("sync", 100), ("empty", 50), ("p50", 165), ("rate", 6000), ("ratio", 1.1))})
         self.assertEqual(rows["Put, 1 x 1, p50 / (fdatasync 100.0 us + empty call 50.0 us)"][1:],
-                         ("1.10", "-", "at most 1.4", True))
+                         ("1.10", "-", "at most 1.3", True))
 
     def test_growth(self):
         rows = self.rows({("growth", "rate small", "holdfast"): [100], ("growth", "rate large", "holdfast"): [70],
