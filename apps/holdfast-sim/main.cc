@@ -6,11 +6,15 @@
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
+#include <fstream>
+#include <iterator>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "apps/holdfast-sim/check_history.h"
+#include "base/errors.h"
+#include "fmt/format.h"
+#include "sim/history_file.h"
 #include "sim/lease_simulation.h"
 #include "sim/simulation.h"
 
@@ -138,6 +142,32 @@ int run_share(const Flags& flags, uint64_t first, uint64_t step) {
   return good ? 0 : 1;
 }
 
+// Checks the file (sim/history_file.h) and prints the result to stdout, or a read error to stderr. Returns 0 if there
+// is no violation, 1 if there is one or the check gave up, and 2 if the file can't be read or parsed.
+int check_history(const std::string& path) {
+  std::ifstream file(path, std::ios::binary);
+  const std::string text{std::istreambuf_iterator<char>(file), {}};
+  if (!file.good() && !file.eof()) {
+    std::fputs(fmt::format("{}: cannot be read\n", path).c_str(), stderr);
+    return 2;
+  }
+  const auto run = holdfast::sim::parse_history(text);
+  if (!run.ok()) {
+    std::fputs(fmt::format("{}: {}\n", path, holdfast::message(run.status())).c_str(), stderr);
+    return 2;
+  }
+  const holdfast::sim::Verdict verdict = holdfast::sim::check_run(*run);
+  if (verdict.holds()) {
+    std::fputs(fmt::format("good: {} operations, {} changes, {} watches, {} stores\n", run->history.size(),
+                           run->truth.size(), run->watches.size(), run->stores.size())
+                   .c_str(),
+               stdout);
+    return 0;
+  }
+  std::fputs(fmt::format("{}: {}\n", verdict.violated() ? "VIOLATION" : "UNDECIDED", verdict.what).c_str(), stdout);
+  return 1;
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -148,7 +178,7 @@ int main(int argc, char** argv) {
     std::fputs(("holdfast-sim: " + wrong + "\n" + kUsage).c_str(), stderr);
     return 2;
   }
-  if (!flags.history.empty()) return holdfast::check_history(flags.history);
+  if (!flags.history.empty()) return check_history(flags.history);
   for (const int signal : {SIGSEGV, SIGABRT, SIGBUS, SIGFPE}) std::signal(signal, last_words);
   if (flags.jobs == 1) return run_share(flags, flags.first, 1);
   std::vector<pid_t> workers;
