@@ -231,7 +231,7 @@ class GivenBack(unittest.TestCase):
 
 
 # A cluster of holdfast has version 3.7, which older members reject.
-@unittest.skipUnless(os.path.exists(UTL) and harness.version_of(ETCD) >= (3, 7), "holdfastutl or etcd 3.7 is missing")
+@unittest.skipUnless(os.path.exists(UTL) and harness.ETCD_37, "holdfastutl or etcd 3.7 is missing")
 class AndBack(unittest.TestCase):
     def test_etcd_goes_on_with_ours(self):
         server = Server(HOLDFAST)
@@ -253,7 +253,7 @@ class AndBack(unittest.TestCase):
         ours = json.loads(subprocess.run([UTL, "snapshot", "status", database, "-w", "json"], check=True,
                                          capture_output=True, text=True).stdout)
         self.assertEqual((ours["revision"], ours["totalKey"]), (31, 30))
-        server.binary = ETCD
+        server.binary = harness.ETCD_37
         server.start()
         self.assertEqual(server.everything(), everything)
         after = server.json("endpoint", "status")[0]["Status"]["header"]
