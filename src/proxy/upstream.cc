@@ -27,7 +27,7 @@ std::string message_as_json(const net::MethodInfo& info, Direction direction, st
   for (const char* secret : {"password", "hashedPassword", "token"})
     if (const auto* field = type->FindFieldByName(secret)) parsed->GetReflection()->ClearField(parsed.get(), field);
   std::string json;
-  rpc::append_json(json, *parsed, rpc::Html::plain);
+  rpc::append_json(json, *parsed, Html::plain);
   return json;
 }
 
