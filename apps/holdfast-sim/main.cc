@@ -24,7 +24,8 @@ using holdfast::sim::SimOptions;
 using holdfast::sim::SimReport;
 
 constexpr const char* kUsage =
-    R"(usage: holdfast-sim (--seed=N | --seeds=A..B) [--members=N] [--hours=H] [--until=T] [--jobs=N] [--leases] [--trace]
+    R"(usage: holdfast-sim (--seed=N | --seeds=A..B) [--members=N] [--hours=H] [--until=T] [--jobs=N]
+                    [--leases] [--direct] [--auth] [--trace]
        holdfast-sim --check-history=FILE
 
   --seed=N       one run
@@ -34,6 +35,8 @@ constexpr const char* kUsage =
   --until=T      stop at virtual second T without judging, to look at a beginning with --trace
   --jobs=N       processes at once (1)
   --leases       clients with leases instead of keys: none may end early
+  --direct       clients send each request to one member, once, instead of using the client library
+  --auth         clients log in, and their rights change; not with --leases or --direct
   --trace        what happens, on stderr
   --check-history=FILE  no run: judges what clients of a real cluster recorded (src/sim/history_file.h)
 
@@ -85,7 +88,8 @@ bool take_flag(std::string_view arg, Flags& flags) {
   const size_t equals = arg.find('=');
   const std::string_view name = arg.substr(0, equals);
   const std::string_view value = equals == std::string_view::npos ? "" : arg.substr(equals + 1);
-  if (name == "--members" || name == "--hours" || arg == "--leases") flags.repeated += " " + std::string(arg);
+  if (name == "--members" || name == "--hours" || arg == "--leases" || arg == "--direct" || arg == "--auth")
+    flags.repeated += " " + std::string(arg);
   if (name == "--seed" || name == "--seeds") return parse_seeds(value, flags);
   if (name == "--members")
     return parse(value, flags.options.members) && flags.options.members >= 1 && flags.options.members <= 7;
@@ -93,6 +97,8 @@ bool take_flag(std::string_view arg, Flags& flags) {
   if (name == "--until") return parse_time(value, kSecond, flags.options.until);
   if (name == "--jobs") return parse(value, flags.jobs) && flags.jobs >= 1 && flags.jobs <= kMostJobs;
   if (arg == "--leases") return flags.leases = true;
+  if (arg == "--direct") return flags.options.direct = true;
+  if (arg == "--auth") return flags.options.auth = true;
   if (arg == "--trace") return flags.options.trace = true;
   if (name != "--check-history") return false;
   flags.history = value;
@@ -104,6 +110,8 @@ std::string parse_flags(int argc, char** argv, Flags& flags) {
   for (int i = 1; i < argc; ++i)
     if (!take_flag(argv[i], flags)) return std::string(argv[i]) + " is not a flag, or not a value of it";
   if (!flags.history.empty()) return argc == 2 ? "" : "--check-history stands alone";
+  if (flags.options.auth && (flags.leases || flags.options.direct))
+    return "--auth can't be used with --leases or --direct";
   return flags.has_seeds ? "" : "which seed?";
 }
 

@@ -265,9 +265,7 @@ void Administrator::ask(std::string_view what, Request request, uint64_t* acknow
   };
   scheduler_.after(kAnswerMax, [answer] { answer(absl::UnknownError("no answer")); });
   machine.rpc().post([&machine, answer, request = std::move(request)]() mutable {
-    consensus::CallContext context;
-    context.reply_on = &machine.rpc();
-    request(machine.member(), context, answer);
+    request(machine.member(), machine.root_context(), answer);
   });
 }
 

@@ -41,7 +41,7 @@ inline constexpr int64_t kNeverReturned = std::numeric_limits<int64_t>::max();
 
 struct HistoryEntry {
   int client = 0;
-  MemberId member;  // that received the request
+  MemberId member;  // that received the request; 0: the client library chose it
   KvOp op;
   // Logical times from one counter, so no two are equal.
   int64_t invoked = 0;

@@ -54,6 +54,8 @@ class ClusterRun {
   virtual void judge() = 0;
   // Called after each task of a member's apply executor.
   virtual void on_task(Machine& machine) {}
+  // Called after each change of a member's raft state.
+  virtual void on_step(const raft::Raft& raft) {}
   // Adds the clients' counters to the report and to the digest.
   virtual void report_clients(SimReport& report) = 0;
 

@@ -98,6 +98,14 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos) {
   return knobs;
 }
 
+void draw_tokens(Random& random, startup::MemberConfig& config) {
+  config.bcrypt_cost = auth::kMinBcryptCost;
+  config.auth_token_ttl = seconds(pick(random, {3, 300, 300}));
+  if (random.chance(2, 3)) return;
+  config.auth_token_type = "jwt";
+  config.jwt = {.sign_method = "HS256", .private_key = "secret", .ttl = seconds(pick(random, {10, 300}))};
+}
+
 startup::MemberConfig config_of(const Knobs& knobs, int machine) {
   startup::MemberConfig config = knobs.config;
   config.name = name_of(machine);

@@ -14,6 +14,8 @@
 namespace holdfast::sim {
 
 struct ClientKnobs {
+  // The clients use the client library. Otherwise, each request goes to one member, once.
+  bool library = false;
   int clients = 4;
   bool keeps_a_key = false;       // one key is put before all others and never deleted
   bool monitors = false;          // also one client per machine that reads from it all the time
@@ -53,6 +55,9 @@ struct Knobs {
 
 // Draws the parameters. `members` or `chaos` 0: chosen from the seed.
 Knobs draw_knobs(Random& random, int members, env::Duration chaos);
+
+// Draws the kind and the lifetime of tokens.
+void draw_tokens(Random& random, startup::MemberConfig& config);
 
 // Settings of one member: the common ones with its name, directories and addresses, and the founding members.
 startup::MemberConfig config_of(const Knobs& knobs, int machine);

@@ -1,11 +1,8 @@
 #include "sim/kv_client.h"
 
-#include <memory>
 #include <string>
 #include <utility>
 
-#include "apply/result.h"
-#include "apply/serialize.h"
 #include "base/errors.h"
 #include "rpc.pb.h"
 
@@ -238,95 +235,43 @@ void fill(pb::TxnRequest& out, const KvOp& op, int64_t lease) {
   for (const KvOp& child : op.else_ops) fill(*out.add_failure(), child, lease);
 }
 
-template <class Response>
-consensus::ProposalDone answer_with(const KvOp& op, KvAnswered answered) {
-  return [op, answered = std::move(answered)](std::unique_ptr<apply::Result> result) mutable {
-    if (!result->status.ok()) return answered({outcome_of(op, result->status), {}, result->status, 0});
-    answered({Outcome::ok, result_of(result->as<Response>()), {}, 0});
-  };
-}
-
-}  // namespace
-
-void grant_lease(server::V3Server& server, const consensus::CallContext& context, int64_t id, int64_t ttl_seconds,
-                 KvAnswered answered) {
-  pb::LeaseGrantRequest request;
-  request.set_id(id);
-  request.set_ttl(ttl_seconds);
-  server.lease_grant(context, request, apply::serialize_small(request),
-                     [answered = std::move(answered)](std::unique_ptr<apply::Result> result) mutable {
-                       if (!result->status.ok()) return answered({Outcome::unknown, {}, result->status, 0});
-                       answered({Outcome::ok, {}, {}, result->as<pb::LeaseGrantResponse>().ttl()});
-                     });
-}
-
-void revoke_lease(server::V3Server& server, const consensus::CallContext& context, int64_t id, KvAnswered answered) {
-  pb::LeaseRevokeRequest request;
-  request.set_id(id);
-  server.lease_revoke(context, request, apply::serialize_small(request),
-                      [answered = std::move(answered)](std::unique_ptr<apply::Result> result) mutable {
-                        answered({result->status.ok() ? Outcome::ok : Outcome::unknown, {}, result->status, 0});
-                      });
-}
-
+// Derives from an error whether the operation may have taken effect.
 Outcome outcome_of(const KvOp& op, const absl::Status& status) {
   if (status.ok()) return Outcome::ok;
   if (is(status, EtcdError::compacted)) return Outcome::compacted;
   if (is(status, EtcdError::future_rev)) return Outcome::future_revision;
-  if (is(status, EtcdError::too_many_requests) || is(status, EtcdError::request_too_large) ||
-      is(status, EtcdError::lease_not_found))
-    return Outcome::refused;
+  for (const EtcdError refusal :
+       {EtcdError::too_many_requests, EtcdError::request_too_large, EtcdError::lease_not_found,
+        EtcdError::not_supported_for_learner, EtcdError::permission_denied, EtcdError::auth_failed,
+        EtcdError::auth_old_revision, EtcdError::invalid_auth_token, EtcdError::user_empty})
+    if (is(status, refusal)) return Outcome::refused;
   return op.writes() || op.kind == KvKind::compact ? Outcome::unknown : Outcome::refused;
 }
 
-void perform(server::V3Server& server, const consensus::CallContext& context, const KvOp& op, int64_t lease,
-             KvAnswered answered) {
-  switch (op.kind) {
-    case KvKind::put: {
-      // The view refers to `bytes`, which must exist until the response arrives.
-      auto bytes = std::make_unique<std::string>(apply::serialize_small(put_request(op, lease)));
-      const auto view = api::parse_put(*bytes);
-      server.put(context, *view,
-                 [bytes = std::move(bytes), done = answer_with<pb::PutResponse>(op, std::move(answered))](
-                     std::unique_ptr<apply::Result> result) mutable { done(std::move(result)); });
-      return;
-    }
-    case KvKind::range: {
-      auto request = std::make_unique<pb::RangeRequest>(range_request(op));
-      const api::RangeView view = api::view_of(*request);
-      server.range(context, view, {},
-                   [op, request = std::move(request),
-                    answered = std::move(answered)](absl::StatusOr<std::string> bytes) mutable {
-                     if (!bytes.ok()) return answered({outcome_of(op, bytes.status()), {}, bytes.status(), 0});
-                     pb::RangeResponse response;
-                     response.ParseFromString(*bytes);
-                     answered({Outcome::ok, result_of(response), {}, 0});
-                   });
-      return;
-    }
-    case KvKind::delete_range: {
-      const pb::DeleteRangeRequest request = delete_request(op);
-      server.delete_range(context, request, apply::serialize_small(request),
-                          answer_with<pb::DeleteRangeResponse>(op, std::move(answered)));
-      return;
-    }
-    case KvKind::txn: {
-      auto request = std::make_unique<pb::TxnRequest>();
-      fill(*request, op, lease);
-      const std::string bytes = apply::serialize_small(*request);
-      server.txn(context, std::move(request), bytes, {}, answer_with<pb::TxnResponse>(op, std::move(answered)));
-      return;
-    }
-    case KvKind::compact: {
-      pb::CompactionRequest request;
-      request.set_revision(op.revision);
-      server.compact(context, request, apply::serialize_small(request),
-                     [op, answered = std::move(answered)](std::unique_ptr<apply::Result> result) mutable {
-                       answered({outcome_of(op, result->status), {}, result->status, 0});
-                     });
-      return;
-    }
+}  // namespace
+
+EncodedRequest request_of(const KvOp& op, int64_t lease) {
+  if (op.kind == KvKind::put) return encode(put_request(op, lease));
+  if (op.kind == KvKind::range) return encode(range_request(op));
+  if (op.kind == KvKind::delete_range) return encode(delete_request(op));
+  if (op.kind == KvKind::txn) {
+    pb::TxnRequest txn;
+    fill(txn, op, lease);
+    return encode(txn);
   }
+  pb::CompactionRequest compaction;
+  compaction.set_revision(op.revision);
+  return encode(compaction);
+}
+
+KvAnswer answer_of(const KvOp& op, const absl::StatusOr<std::string>& response) {
+  KvAnswer answer{.outcome = outcome_of(op, response.status()), .status = response.status()};
+  if (!response.ok()) return answer;
+  if (op.kind == KvKind::put) answer.result = result_of(decode<pb::PutResponse>(*response));
+  if (op.kind == KvKind::range) answer.result = result_of(decode<pb::RangeResponse>(*response));
+  if (op.kind == KvKind::delete_range) answer.result = result_of(decode<pb::DeleteRangeResponse>(*response));
+  if (op.kind == KvKind::txn) answer.result = result_of(decode<pb::TxnResponse>(*response));
+  return answer;
 }
 
 }  // namespace holdfast::sim

@@ -1,11 +1,10 @@
-// Sends the model's operations to a member as etcd requests, and converts the answers back.
+// Converts the model's operations to etcd requests, and the answers back.
 #pragma once
 
-#include "base/task.h"
 #include "rpc.pb.h"
-#include "server/v3_server.h"
 #include "sim/checkers.h"
 #include "sim/kv_model.h"
+#include "sim/library_client.h"
 
 namespace holdfast::sim {
 
@@ -29,20 +28,11 @@ struct KvAnswer {
   KvResult result;
   absl::Status status;      // as the client sees it
   int64_t ttl_seconds = 0;  // of a granted lease
+  int64_t lease_id = 0;     // of a granted lease
 };
-using KvAnswered = UniqueFunction<void(KvAnswer)>;
 
-// Must be called on context.reply_on, and calls `answered` there at most once: never, if the member ends first. Puts
-// attach their keys to `lease`, if it isn't 0.
-void perform(server::V3Server& server, const consensus::CallContext& context, const KvOp& op, int64_t lease,
-             KvAnswered answered);
-
-// The same for lease requests, which aren't part of the model.
-void grant_lease(server::V3Server& server, const consensus::CallContext& context, int64_t id, int64_t ttl_seconds,
-                 KvAnswered answered);
-void revoke_lease(server::V3Server& server, const consensus::CallContext& context, int64_t id, KvAnswered answered);
-
-// Derives from an error whether the operation may have taken effect.
-Outcome outcome_of(const KvOp& op, const absl::Status& status);
+// Puts attach their keys to `lease`, if it isn't 0.
+EncodedRequest request_of(const KvOp& op, int64_t lease);
+KvAnswer answer_of(const KvOp& op, const absl::StatusOr<std::string>& response);
 
 }  // namespace holdfast::sim

@@ -5,7 +5,6 @@
 #include <utility>
 #include <vector>
 
-#include "apply/serialize.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
@@ -30,6 +29,9 @@ LeaseWorkload::LeaseWorkload(SimScheduler& scheduler, std::vector<std::unique_pt
                              const ClientKnobs& knobs)
     : scheduler_(scheduler), machines_(machines), knobs_(knobs), random_(scheduler.random().fork()) {
   for (int i = 0; i < knobs_.clients; ++i) clients_.push_back({.id = i});
+  if (!knobs_.library) return;
+  for (Client& client : clients_)
+    client.library = std::make_unique<LibraryClient>(scheduler_, machines_, knobs_, random_.next(), "");
 }
 
 void LeaseWorkload::start() {
@@ -59,48 +61,28 @@ void LeaseWorkload::grant(Client& client) {
   const env::Instant asked = scheduler_.now();
   pb::LeaseGrantRequest request;
   request.set_ttl(random_.between(1, kTtlMax));
-  send(
-      client,
-      [request](server::Member& member, const consensus::CallContext& context, Answered answered) {
-        member.v3().lease_grant(context, request, apply::serialize_small(request),
-                                [answered = std::move(answered)](std::unique_ptr<apply::Result> result) mutable {
-                                  if (!result->status.ok()) return answered({});
-                                  answered({.ok = true, .number = result->as<pb::LeaseGrantResponse>().id()});
-                                });
-      },
-      [this, &client, asked, ttl = request.ttl()](const Answer& answer) {
-        // The lease may have been granted anyway; it then expires unobserved.
-        if (!answer.ok) return later(client, milliseconds(200), &LeaseWorkload::grant);
-        client.lease = {.id = answer.number};
-        // The member may have granted a longer TTL, but never a shorter one.
-        client.lease.renewals.push_back({asked, scheduler_.now(), ttl});
-        client.key = fmt::format("leased/{}/{}", client.id, answer.number);
-        client.renewals_left = static_cast<int>(random_.below(kRenewalsMax + 1));
-        hang_key(client);
-      });
+  send(client, encode(request), [this, &client, asked, ttl = request.ttl()](const Answer& answer) {
+    // The lease may have been granted anyway; it then expires unobserved.
+    if (!answer.ok()) return later(client, milliseconds(200), &LeaseWorkload::grant);
+    client.lease = {.id = decode<pb::LeaseGrantResponse>(*answer).id()};
+    // The member may have granted a longer TTL, but never a shorter one.
+    client.lease.renewals.push_back({asked, scheduler_.now(), ttl});
+    client.key = fmt::format("leased/{}/{}", client.id, client.lease.id);
+    client.renewals_left = static_cast<int>(random_.below(kRenewalsMax + 1));
+    hang_key(client);
+  });
 }
 
 void LeaseWorkload::hang_key(Client& client) {
   pb::PutRequest put;
   put.set_key(client.key);
   put.set_lease(client.lease.id);
-  send(
-      client,
-      [bytes = std::make_shared<std::string>(
-           apply::serialize_small(put))](  // shared with the answer: a view points into it
-          server::Member& member, const consensus::CallContext& context, Answered answered) {
-        const auto view = api::parse_put(*bytes);
-        member.v3().put(context, *view,
-                        [bytes, answered = std::move(answered)](std::unique_ptr<apply::Result> result) mutable {
-                          answered({.ok = result->status.ok()});
-                        });
-      },
-      [this, &client](const Answer& answer) {
-        // The key may or may not exist, and so may the lease: start again.
-        if (!answer.ok) return later(client, milliseconds(200), &LeaseWorkload::grant);
-        client.has_lease = true;
-        next(client);
-      });
+  send(client, encode(put), [this, &client](const Answer& answer) {
+    // The key may or may not exist, and so may the lease: start again.
+    if (!answer.ok()) return later(client, milliseconds(200), &LeaseWorkload::grant);
+    client.has_lease = true;
+    next(client);
+  });
 }
 
 void LeaseWorkload::next(Client& client) {
@@ -111,49 +93,69 @@ void LeaseWorkload::next(Client& client) {
   later(client, env::Duration(wait), renews ? &LeaseWorkload::keep_alive : &LeaseWorkload::look);
 }
 
+// Records the renewals of the library's LeaseKeeper, and ends it after the last one.
+class LeaseWorkload::Renewals final : public client::LeaseKeeper::Listener {
+ public:
+  Renewals(LeaseWorkload& all, Client& client) : all_(all), client_(client), asked_(all.scheduler_.now()) {}
+
+  void on_renewed(const pb::LeaseKeepAliveResponse& response) override {
+    const env::Instant now = all_.scheduler_.now();
+    ++all_.counts_.kept_alive;
+    client_.lease.renewals.push_back({asked_, now, response.ttl()});
+    asked_ = now;
+    if (--client_.renewals_left <= 0 || all_.stopped_) on_end(absl::OkStatus());
+  }
+  void on_end(const absl::Status&) override {
+    if (std::exchange(ended_, true)) return;
+    client_.library->library().executor().post([&all = all_, &client = client_] {
+      client.keeper = nullptr;
+      all.look(client);
+    });
+  }
+
+ private:
+  LeaseWorkload& all_;
+  Client& client_;
+  env::Instant asked_;  // the next renewal isn't requested before
+  bool ended_ = false;
+};
+
+void LeaseWorkload::start_keeper(Client& client) {
+  client.library->library().executor().post([this, &client] {
+    client.keeper = std::make_unique<client::LeaseKeeper>(client.library->library(), knobs_.timeout_max);
+    client.keeper->add(client.lease.id, std::make_shared<Renewals>(*this, client));
+  });
+}
+
 void LeaseWorkload::keep_alive(Client& client) {
+  if (client.library != nullptr && random_.chance(1, 3)) return start_keeper(client);
   --client.renewals_left;
   const env::Instant asked = scheduler_.now();
-  send(
-      client,
-      [id = client.lease.id](server::Member& member, const consensus::CallContext& context, Answered answered) {
-        member.leases().renew(context, LeaseId(id),
-                              [answered = std::move(answered)](absl::StatusOr<int64_t> ttl) mutable {
-                                answered({.ok = ttl.ok(),
-                                          .not_found = is(ttl.status(), EtcdError::lease_not_found),
-                                          .number = ttl.value_or(0)});
-                              });
-      },
-      [this, &client, asked](const Answer& answer) {
-        // An isolated leader may say this wrongly, as in etcd. The linearizable read in look() decides.
-        if (answer.not_found) return look(client);
-        if (answer.ok) {
-          ++counts_.kept_alive;
-          client.lease.renewals.push_back({asked, scheduler_.now(), answer.number});
-        }
-        next(client);
-      });
+  pb::LeaseKeepAliveRequest request;
+  request.set_id(client.lease.id);
+  send(client, {kKeepAlivePath, client::Retry::always, client::serialize_small(request)},
+       [this, &client, asked](const Answer& answer) {
+         if (!answer.ok()) return next(client);
+         const int64_t ttl = decode<pb::LeaseKeepAliveResponse>(*answer).ttl();
+         if (ttl == 0) {
+           // An isolated leader may say this wrongly, as in etcd. A linearizable read through any member decides.
+           client.machine = random_.below(machines_.size());
+           return look(client);
+         }
+         ++counts_.kept_alive;
+         client.lease.renewals.push_back({asked, scheduler_.now(), ttl});
+         next(client);
+       });
 }
 
 void LeaseWorkload::look(Client& client) {
-  send(
-      client,
-      [key = std::make_shared<std::string>(client.key)](  // shared with the answer: a view points into it
-          server::Member& member, const consensus::CallContext& context, Answered answered) {
-        api::RangeView range;
-        range.key = *key;
-        range.count_only = true;
-        member.v3().range(context, range, {},
-                          [key, answered = std::move(answered)](absl::StatusOr<std::string> bytes) mutable {
-                            pb::RangeResponse response;
-                            if (!bytes.ok() || !response.ParseFromString(*bytes)) return answered({});
-                            answered({.ok = true, .number = response.count()});
-                          });
-      },
-      [this, &client](const Answer& answer) {
-        if (answer.ok && answer.number == 0) return lease_is_gone(client);
-        next(client);
-      });
+  pb::RangeRequest range;
+  range.set_key(client.key);
+  range.set_count_only(true);
+  send(client, encode(range), [this, &client](const Answer& answer) {
+    if (answer.ok() && decode<pb::RangeResponse>(*answer).count() == 0) return lease_is_gone(client);
+    next(client);
+  });
 }
 
 void LeaseWorkload::lease_is_gone(Client& client) {
@@ -165,27 +167,29 @@ void LeaseWorkload::lease_is_gone(Client& client) {
   later(client, milliseconds(100), &LeaseWorkload::grant);
 }
 
-void LeaseWorkload::send(Client& client, Request request, Answered done) {
+void LeaseWorkload::send(Client& client, EncodedRequest request, Responded done) {
   CHECK(!client.busy);
   client.busy = true;
   ++counts_.operations;
   if (random_.chance(1, 3)) client.machine = random_.below(machines_.size());
   auto call = std::make_shared<Call>(Call{client.id, ++client.call, std::move(done)});
   const env::Duration patience(random_.between(knobs_.timeout_min.count(), knobs_.timeout_max.count()));
-  scheduler_.after(patience, [this, call] { finish(*call, {}); });
+  if (client.library != nullptr)
+    return client.library->call(std::move(request), {.timeout = patience},
+                                [this, call](const Answer& answer) { finish(*call, answer); });
+  scheduler_.after(patience, [this, call] { finish(*call, error(EtcdError::deadline_exceeded)); });
   if (strikes(knobs_.lost_request_ppm)) return;
   scheduler_.after(travel(),
                    [this, &machine = *machines_[client.machine], call, request = std::move(request)]() mutable {
                      if (!machine.serving()) return;
                      machine.rpc().post([this, &machine, call, request = std::move(request)]() mutable {
-                       consensus::CallContext context;
-                       context.reply_on = &machine.rpc();
-                       request(machine.member(), context, [this, &machine, call](const Answer& answer) {
-                         if (strikes(knobs_.lost_answer_ppm)) return;
-                         scheduler_.at(machine.process()->effect_time(), [this, call, answer] {
-                           scheduler_.after(travel(), [this, call, answer] { finish(*call, answer); });
-                         });
-                       });
+                       serve_call(machine, machine.root_context(), request.path, std::move(request.message),
+                                  [this, &machine, call](const Answer& answer) {
+                                    if (strikes(knobs_.lost_answer_ppm)) return;
+                                    scheduler_.at(machine.process()->effect_time(), [this, call, answer] {
+                                      scheduler_.after(travel(), [this, call, answer] { finish(*call, answer); });
+                                    });
+                                  });
                      });
                    });
 }
@@ -194,7 +198,7 @@ void LeaseWorkload::finish(Call& call, const Answer& answer) {
   Client& client = clients_[static_cast<size_t>(call.client)];
   if (client.call != call.number || !client.busy) return;  // too late
   client.busy = false;
-  if (answer.ok) {
+  if (answer.ok()) {
     ++counts_.acknowledged;
   } else {
     client.machine = random_.below(machines_.size());
@@ -228,6 +232,7 @@ class LeaseSimulation final : public ClusterRun {
 
 Knobs lease_knobs(Random& random, const SimOptions& options) {
   Knobs knobs = draw_knobs(random, options.members, options.chaos);
+  knobs.clients.library = !options.direct;
   knobs.clock_faults = false;
   knobs.config.fast_lease_keep_alive = random.chance(3, 4);
   return knobs;

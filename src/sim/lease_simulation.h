@@ -10,9 +10,10 @@
 
 #include "base/random.h"
 #include "base/task.h"
-#include "consensus/request_path.h"
+#include "client/lease_keeper.h"
 #include "sim/checkers.h"
 #include "sim/knobs.h"
+#include "sim/library_client.h"
 #include "sim/machine.h"
 #include "sim/simulation.h"
 
@@ -48,20 +49,16 @@ class LeaseWorkload {
     bool has_lease = false;
     uint64_t call = 0;  // number of the current or last request
     bool busy = false;
+    std::unique_ptr<LibraryClient> library;       // null: calls the members directly
+    std::unique_ptr<client::LeaseKeeper> keeper;  // while the library renews the lease
   };
-  // Result of a request. If neither flag is set, the request failed and may have taken effect.
-  struct Answer {
-    bool ok = false;
-    bool not_found = false;
-    int64_t number = 0;
-  };
-  using Answered = UniqueFunction<void(const Answer&)>;
-  // Runs on the member's RPC executor and calls Answered there, at most once.
-  using Request = UniqueFunction<void(server::Member&, const consensus::CallContext&, Answered)>;
+  class Renewals;
+  // After an error, the request may have taken effect.
+  using Answer = absl::StatusOr<std::string>;
   struct Call {
     int client;
     uint64_t number;
-    Answered done;
+    Responded done;
   };
 
   void later(Client& client, env::Duration wait, void (LeaseWorkload::*step)(Client&));
@@ -69,9 +66,10 @@ class LeaseWorkload {
   void hang_key(Client& client);
   void next(Client& client);
   void keep_alive(Client& client);
+  void start_keeper(Client& client);
   void look(Client& client);
   void lease_is_gone(Client& client);
-  void send(Client& client, Request request, Answered done);
+  void send(Client& client, EncodedRequest request, Responded done);
   void finish(Call& call, const Answer& answer);
   env::Duration travel() { return env::Duration(random_.between(20'000, 1'000'000)); }
   bool strikes(uint32_t ppm) { return ppm != 0 && random_.below(1'000'000) < ppm; }

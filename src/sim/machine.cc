@@ -256,8 +256,13 @@ void Machine::inspect(const SimExecutor& executor) {
     if (status.ok()) status = world_.cluster_invariants.check(raft);
     if (status.ok()) status = world_.configurations.check(raft);
     if (!status.ok()) world_.violation(fmt::format("raft of {}: {}", name(), message(status)));
+    if (world_.stepped) world_.stepped(raft);
   }
   if (&executor == apply_) world_.applied(*this);
+}
+
+api::CallContext Machine::root_context() {
+  return {.reply_on = rpc_, .caller = *member_->authenticator().identify({.token = {}, .common_name = auth::kRoot})};
 }
 
 void Machine::stop() {

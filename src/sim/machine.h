@@ -80,6 +80,8 @@ class Machine {
     // Called when a process has ended while its machine still has power, so that dials are refused. Runs outside of its
     // tasks.
     std::function<void(Machine&)> refuses;
+    // Called after each task that has changed the state of raft. May be empty.
+    std::function<void(const raft::Raft&)> stepped = {};
   };
   // What a crash loses. power: some unsynced data. process: nothing that was written. cache: all unsynced data, and
   // data whose sync returned OK but was lost (DiskFaults::lost_sync_ppm).
@@ -123,6 +125,8 @@ class Machine {
   SimProcess* process() { return process_.get(); }
   server::Member& member() { return *member_; }
   env::Executor& rpc() { return *rpc_; }
+  // Context of a call on rpc() by a client with root's certificate.
+  api::CallContext root_context();
   env::Executor& background() { return *background_; }
   std::string snap_dir() const { return config_.snap_dir(); }
   SimClock& clock() { return clock_; }

@@ -149,7 +149,7 @@ void RemoteCalls::promote(const Request& request, MemberId id, const std::string
       request,
       [id, token](Machine& to, Done<Members> answer) {
         to.member().cluster_services().membership.promote(
-            {.reply_on = &to.rpc()}, id, token, [answer = std::move(answer)](absl::StatusOr<Members> members) mutable {
+            to.root_context(), id, token, [answer = std::move(answer)](absl::StatusOr<Members> members) mutable {
               const absl::Status status = members.status();
               if (status.ok() || is(status, EtcdError::member_not_found) || is(status, EtcdError::member_not_learner) ||
                   is(status, EtcdError::learner_not_ready))

@@ -11,6 +11,7 @@
 #include "sim/checkers.h"
 #include "sim/cluster_run.h"
 #include "sim/linearizability.h"
+#include "sim/rights.h"
 #include "sim/watch_clients.h"
 #include "sim/workload.h"
 
@@ -41,6 +42,7 @@ class Simulation final : public ClusterRun {
   void converge() override;
   void judge() override;
   void on_task(Machine& machine) override;
+  void on_step(const raft::Raft& raft) override;
   void report_clients(SimReport& report) override;
 
   bool agree() const;
@@ -64,6 +66,8 @@ class Simulation final : public ClusterRun {
   // Changes by revision, from the first member that applied them.
   ChangesByRevision changes_;
   int64_t last_change_ = 1;
+  RightsChecker rights_;
+  std::unique_ptr<RightsChanger> changer_;  // null without auth
   std::unique_ptr<Workload> workload_;
   std::unique_ptr<WatchClients> watchers_;
   size_t probed_ = 0;
@@ -71,25 +75,32 @@ class Simulation final : public ClusterRun {
 };
 
 Knobs knobs_of(Random& random, const SimOptions& options) {
-  return draw_knobs(random, options.members, options.chaos);
+  Knobs knobs = draw_knobs(random, options.members, options.chaos);
+  knobs.clients.library = !options.direct;
+  if (options.auth) draw_tokens(random, knobs.config);
+  return knobs;
 }
 
 Simulation::Simulation(const SimOptions& options) : ClusterRun(options, knobs_of) {
   progress_.resize(machines_.size());
-  workload_ = std::make_unique<Workload>(scheduler_, machines_, knobs_.clients);
+  workload_ = std::make_unique<Workload>(scheduler_, machines_, knobs_.clients, options.auth ? &rights_ : nullptr);
+  if (options.auth) changer_ = std::make_unique<RightsChanger>(scheduler_, machines_, knobs_.clients, rights_);
   // A separate seed, so that they don't change the other random numbers.
-  watchers_ = std::make_unique<WatchClients>(scheduler_, machines_, kWatchClients, options.seed ^ 0x77617463);
+  watchers_ = std::make_unique<WatchClients>(scheduler_, machines_, knobs_.clients, options.auth ? "root" : "",
+                                             kWatchClients, options.seed ^ 0x77617463);
   add_nemesis();
 }
 
 void Simulation::start_clients() {
   workload_->start();
   watchers_->start();
+  if (options_.auth) changer_->start();
 }
 
 void Simulation::stop_clients() {
   workload_->stop();
   watchers_->settle();
+  if (options_.auth) changer_->stop();
 }
 
 void Simulation::require(const Verdict& verdict, std::string_view what) {
@@ -126,6 +137,14 @@ void Simulation::on_task(Machine& machine) {
   if (revision.value > last_change_) learn_changes(*store);
   scheduler_.note(applied.value << 20 ^ static_cast<uint64_t>(revision.value));
   require(digests_.add_applied(machine.id(), applied, revision.value), "state");
+  if (options_.auth) rights_.on_applied(applied, revision.value);
+}
+
+void Simulation::on_step(const raft::Raft& raft) {
+  if (!options_.auth || raft.log().committed() <= rights_.committed()) return;
+  const auto entries = raft.log().slice(rights_.committed() + 1, raft.log().committed() + 1, raft::kNoLimit);
+  if (!entries.ok()) return violate("rights: entries were compacted before anybody had committed them");
+  for (const raft::Entry& entry : *entries) rights_.on_committed(entry);
 }
 
 void Simulation::learn_changes(mvcc::Store& store) {
@@ -201,7 +220,7 @@ void Simulation::converge() {
   env::Instant agreed{0};
   while (!scheduler_.stopped() && scheduler_.now() < deadline()) {
     scheduler_.run_until(scheduler_.now() + milliseconds(100));
-    if (!administrator_->settled()) continue;
+    if (!administrator_->settled() || (options_.auth && !changer_->idle())) continue;
     if (members != part_of_cluster()) {
       members = part_of_cluster();
       probed_ = 0;
@@ -249,6 +268,7 @@ void Simulation::judge() {
     // No clock ran at more than twice the true rate.
     for (const LeaseRecord& lease : workload_->leases()) require(check_lease(lease, {1'000'000, {}}), "leases");
   }
+  if (options_.auth) require(rights_.check(changes_), "rights");
   require(watchers_->check(), "watch");
   require(check_linearizable(workload_->history(), {}, changes_), "linearizability");
   for (auto& machine : machines_) require(check_queues(machine->name(), machine->deepest_queue()), "queues");
@@ -258,6 +278,8 @@ void Simulation::report_clients(SimReport& report) {
   report.operations = workload_->counts().operations;
   report.acknowledged = workload_->counts().acknowledged;
   report.unknown = workload_->counts().unknown;
+  report.rights_changes = rights_.changes();
+  report.denied = rights_.denied();
   if (report.violation.empty()) return;
   for (const HistoryEntry& entry : workload_->history()) log_.info("history", {{"operation", describe(entry)}});
 }
@@ -267,10 +289,14 @@ void Simulation::report_clients(SimReport& report) {
 SimReport simulate(const SimOptions& options) { return Simulation(options).run(); }
 
 std::string describe(const SimReport& r) {
-  return fmt::format("seed {} members {} virtual {:.1f} s events {} operations {} acknowledged {} unknown {} faults {} snapshots {}/{} members +{}/-{} digest {:016x}{}",
-                     r.seed, r.members, static_cast<double>(r.virtual_time.count()) / 1e9, r.events, r.operations,
-                     r.acknowledged, r.unknown, r.faults, r.snapshots_sent,
-                     r.snapshots_installed, r.joined, r.left, r.digest, r.undecided ? " UNDECIDED" : "");
+  const std::string rights =
+      r.rights_changes == 0 ? "" : fmt::format(" rights {} denied {}", r.rights_changes, r.denied);
+  return fmt::format(
+      "seed {} members {} virtual {:.1f} s events {} operations {} acknowledged {} unknown {} faults {} snapshots "
+      "{}/{} members +{}/-{}{} digest {:016x}{}",
+      r.seed, r.members, static_cast<double>(r.virtual_time.count()) / 1e9, r.events, r.operations, r.acknowledged,
+      r.unknown, r.faults, r.snapshots_sent, r.snapshots_installed, r.joined, r.left, rights, r.digest,
+      r.undecided ? " UNDECIDED" : "");
 }
 
 }  // namespace holdfast::sim

@@ -16,6 +16,8 @@ struct SimOptions {
   env::Duration chaos{0};     // length of the phase with faults; 0: from the seed
   env::Duration until{INT64_MAX};  // virtual time at which the run ends, in any phase; then nothing is checked
   bool trace = false;         // logs all events to stderr
+  bool direct = false;        // clients call the members directly, without the client library
+  bool auth = false;          // clients log in, and their rights change; not with `direct`
 };
 
 struct SimReport {
@@ -31,6 +33,8 @@ struct SimReport {
   uint64_t snapshots_installed = 0;
   uint64_t joined = 0;  // members that joined, and members that were removed and wiped
   uint64_t left = 0;
+  uint64_t rights_changes = 0;
+  uint64_t denied = 0;  // operations without permission
   uint64_t digest = 0;
   bool undecided = false;  // a checker gave up its search
   std::string violation;   // empty: none

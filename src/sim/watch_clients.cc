@@ -4,10 +4,11 @@
 #include <utility>
 
 #include "base/errors.h"
-#include "base/wire.h"
+#include "client/watcher.h"
 #include "fmt/format.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
+#include "sim/library_client.h"
 
 namespace holdfast::sim {
 
@@ -20,96 +21,30 @@ const std::string kNoEnd("\0", 1);
 
 }  // namespace
 
-class WatchClients::Client : public mvcc::WatchSink {
+// Records the responses for one range.
+class WatchClients::Client {
  public:
   Client(WatchClients& all, uint64_t seed) : all_(all), random_(seed) {
     record_.start_revision = next_ = 1;
     draw_range();
   }
+  virtual ~Client() = default;
 
-  void step() {
-    if (hub_ != nullptr && (machine_->starts() != start_ || !machine_->serving())) drop();
-    if (hub_ == nullptr) {
-      connect();
-    } else if (!all_.settled_ && random_.chance(1, 30)) {
-      leave();
-    } else {
-      on_machine([this] {
-        if (all_.settled_ || random_.chance(2, 3)) waiting_ = 0;
-        hub_->on_drained(*stream_);
-        if (random_.chance(1, 3)) hub_->request_progress(*stream_);
-      });
-    }
-    arm();
-  }
   void arm() {
     all_.scheduler_.after(env::Duration(random_.between(1, kStepMax.count())), [this] { step(); });
   }
-
-  void send(std::string head, SharedBytes tail) override {
-    etcdserverpb::WatchResponse r;
-    if (!r.ParseFromString(head + std::string(tail.view()))) return;
-    // The member must not start an event response if the outbox is full. Answers to requests may still be sent.
-    if (!r.events().empty() && waiting_ >= mvcc::kWatchOutboxBytesMax) all_.overfull_ = true;
-    waiting_ += weight_;
-    take(r);
-  }
-  size_t waiting_bytes() const override { return waiting_; }
 
   int64_t next() const { return next_; }
   const WatchRecord& record() const { return record_; }
   const std::vector<WatchRecord>& earlier() const { return earlier_; }
 
- private:
+ protected:
+  virtual void step() = 0;
   void draw_range() {
     record_.key = fmt::format("k{}", random_.below(5));
     const std::string ends[] = {"", kNoEnd, record_.key + "\xff"};
     record_.end = ends[random_.below(3)];
   }
-  // Runs `act` on the member's RPC executor, or never if the connection ends first.
-  void on_machine(std::function<void()> act) {
-    machine_->rpc().post([this, act = std::move(act), connection = connections_] {
-      if (connection == connections_ && hub_ != nullptr) act();
-    });
-  }
-  void connect() {
-    Machine& machine = *all_.machines_[random_.below(all_.machines_.size())];
-    if (!machine.serving()) return;
-    machine_ = &machine;
-    start_ = machine.starts();
-    ++connections_;
-    waiting_ = 0;
-    const size_t weights[] = {0, mvcc::kWatchOutboxBytesMax / 4, mvcc::kWatchOutboxBytesMax};
-    weight_ = weights[random_.below(3)];
-    mvcc::WatchHub::Options options;
-    options.append_header = [](std::string& out, Revision revision) {
-      std::string header;
-      wire::Writer(header).put_int64(3, revision.value);
-      wire::Writer(out).put_bytes(1, header);
-    };
-    options.fragment_bytes_max = 2 << 20;
-    // Shared with its tasks and timers, which hold weak pointers.
-    hub_ = std::make_shared<mvcc::WatchHub>(machine.member().watch_feed(), machine.rpc(), all_.watch_metrics_,
-                                            std::move(options));
-    on_machine([this] {
-      stream_ = hub_->open(*this, {});
-      hub_->create(*stream_, {.key = record_.key, .end = record_.end, .start = Revision(next_), .progress_notify = true});
-    });
-  }
-  // Closes the watch normally.
-  void leave() {
-    on_machine([this] {
-      hub_->close(stream_);
-      drop();
-    });
-  }
-  // Forgets the connection to a process that has ended. Must not use any of its objects.
-  void drop() {
-    ++connections_;
-    hub_ = nullptr;
-    stream_ = nullptr;
-  }
-
   void take(const etcdserverpb::WatchResponse& r) {
     if (r.created()) return;
     WatchRecord::Response response;
@@ -120,9 +55,6 @@ class WatchClients::Client : public mvcc::WatchSink {
       record_.responses.clear();
       // Continues after the compacted revision, as a reflector does after a new list.
       record_.start_revision = next_ = std::max(next_, r.compact_revision());
-      machine_->rpc().post([this, connection = connections_] {
-        if (connection == connections_ && hub_ != nullptr) leave();
-      });
       return;
     }
     for (const auto& event : r.events()) {
@@ -144,6 +76,76 @@ class WatchClients::Client : public mvcc::WatchSink {
   WatchRecord record_;
   std::vector<WatchRecord> earlier_;  // watches that were cancelled by compactions
   int64_t next_ = 1;                  // the revision it resumes from
+};
+
+class WatchClients::DirectWatch final : public Client, public mvcc::WatchSink {
+ public:
+  using Client::Client;
+
+  void step() override {
+    if (hub_ != nullptr && (machine_->starts() != start_ || !machine_->serving())) drop();
+    if (hub_ == nullptr) {
+      connect();
+    } else if (!all_.settled_ && random_.chance(1, 30)) {
+      leave();
+    } else {
+      on_machine([this] {
+        if (all_.settled_ || random_.chance(2, 3)) waiting_ = 0;
+        hub_->on_drained(*stream_);
+        if (random_.chance(1, 3)) hub_->request_progress(*stream_);
+      });
+    }
+    arm();
+  }
+
+  void send(std::string head, SharedBytes tail) override {
+    etcdserverpb::WatchResponse r;
+    if (!r.ParseFromString(head + std::string(tail.view()))) return;
+    // The member must not start an event response if the outbox is full. Answers to requests may still be sent.
+    if (!r.events().empty() && waiting_ >= mvcc::kWatchOutboxBytesMax)
+      all_.verdict_ = Verdict::violation("events were sent to a client that takes none");
+    waiting_ += weight_;
+    take(r);
+    if (r.canceled() && !r.created()) on_machine([this] { leave(); });
+  }
+  size_t waiting_bytes() const override { return waiting_; }
+
+ private:
+  // Runs `act` on the member's RPC executor, or never if the connection ends first.
+  void on_machine(std::function<void()> act) {
+    machine_->rpc().post([this, act = std::move(act), connection = connections_] {
+      if (connection == connections_ && hub_ != nullptr) act();
+    });
+  }
+  void connect() {
+    Machine& machine = *all_.machines_[random_.below(all_.machines_.size())];
+    if (!machine.serving()) return;
+    machine_ = &machine;
+    start_ = machine.starts();
+    ++connections_;
+    waiting_ = 0;
+    const size_t weights[] = {0, mvcc::kWatchOutboxBytesMax / 4, mvcc::kWatchOutboxBytesMax};
+    weight_ = weights[random_.below(3)];
+    hub_ = make_watch_hub(machine, all_.watch_metrics_);
+    on_machine([this] {
+      stream_ = hub_->open(*this, {});
+      hub_->create(*stream_, {.key = record_.key, .end = record_.end, .start = Revision(next_), .progress_notify = true});
+    });
+  }
+  // Closes the watch normally.
+  void leave() {
+    on_machine([this] {
+      hub_->close(stream_);
+      drop();
+    });
+  }
+  // Forgets the connection to a process that has ended. Must not use any of its objects.
+  void drop() {
+    ++connections_;
+    hub_ = nullptr;
+    stream_ = nullptr;
+  }
+
   Machine* machine_ = nullptr;
   uint64_t start_ = 0;        // the machine's start count
   uint64_t connections_ = 0;  // distinguishes this connection's tasks from those of earlier ones
@@ -153,10 +155,60 @@ class WatchClients::Client : public mvcc::WatchSink {
   size_t weight_ = 0;
 };
 
-WatchClients::WatchClients(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, int clients,
-                           uint64_t seed)
+// Leaves it to the library to find members and to resume. Only a compaction or a refused token may end the watch.
+class WatchClients::LibraryWatch final : public Client {
+ public:
+  LibraryWatch(WatchClients& all, uint64_t seed, const ClientKnobs& knobs, const std::string& user)
+      : Client(all, seed), client_(all.scheduler_, all.machines_, knobs, seed, user), watcher_(client_.library(), {}) {}
+  ~LibraryWatch() override { watcher_.remove(number_); }
+
+ private:
+  struct Listener final : client::Watcher::Listener {
+    explicit Listener(LibraryWatch& watch) : watch(watch) {}
+    void on_response(etcdserverpb::WatchResponse response) override { watch.take(response); }
+    void on_end(const absl::Status& status) override { watch.on_end(status); }
+    LibraryWatch& watch;
+  };
+
+  void step() override {
+    client_.library().executor().post([this] {
+      if (number_ == 0) return add();
+      if (!all_.settled_ && random_.chance(1, 20)) return watcher_.pause(number_);
+      watcher_.resume(number_);
+      if (random_.chance(1, 3)) watcher_.request_progress();
+    });
+    arm();
+  }
+  void add() {
+    etcdserverpb::WatchCreateRequest request;
+    request.set_key(record_.key);
+    request.set_range_end(record_.end);
+    request.set_start_revision(next_);
+    number_ = watcher_.add(std::move(request), std::make_shared<Listener>(*this));
+  }
+  void on_end(const absl::Status& status) {
+    number_ = 0;
+    // The library gives up if members refuse several new tokens in a row.
+    for (const EtcdError expected :
+         {EtcdError::compacted, EtcdError::invalid_auth_token, EtcdError::auth_old_revision, EtcdError::user_empty})
+      if (is(status, expected)) return;
+    all_.verdict_ = Verdict::violation("the library ended a watch: " + status.ToString());
+  }
+
+  LibraryClient client_;
+  client::Watcher watcher_;
+  uint64_t number_ = 0;  // 0: no watch
+};
+
+WatchClients::WatchClients(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines,
+                           const ClientKnobs& knobs, const std::string& user, int clients, uint64_t seed)
     : scheduler_(scheduler), machines_(machines), random_(seed) {
-  for (int i = 0; i < clients; ++i) clients_.push_back(std::make_unique<Client>(*this, random_.next()));
+  for (int i = 0; i < clients; ++i) {
+    if (knobs.library)
+      clients_.push_back(std::make_unique<LibraryWatch>(*this, random_.next(), knobs, user));
+    else
+      clients_.push_back(std::make_unique<DirectWatch>(*this, random_.next()));
+  }
 }
 
 WatchClients::~WatchClients() = default;
@@ -186,7 +238,7 @@ bool WatchClients::complete() const {
 }
 
 Verdict WatchClients::check() const {
-  if (overfull_) return Verdict::violation("events were sent to a client that takes none");
+  if (verdict_.violated()) return verdict_;
   if (has_gap_) return {};
   for (const auto& client : clients_) {
     for (const WatchRecord& record : client->earlier())

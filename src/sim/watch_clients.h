@@ -1,6 +1,6 @@
-// Simulated watch clients. Each watches one range through one member at a time, reads fast or slowly, and sometimes
-// moves to another member and resumes there, as etcd's clients do. check() compares the received events with the
-// changes that members applied.
+// WatchClients watch one range each, and check() compares the received events with the changes that members applied.
+// They use the client library's Watcher, or else a member's watch hub directly. Direct clients read fast or slowly, and
+// sometimes move to another member and resume there.
 #pragma once
 
 #include <memory>
@@ -11,13 +11,16 @@
 #include "env/metrics.h"
 #include "mvcc/watch_hub.h"
 #include "sim/checkers.h"
+#include "sim/knobs.h"
 #include "sim/machine.h"
 
 namespace holdfast::sim {
 
 class WatchClients {
  public:
-  WatchClients(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, int clients, uint64_t seed);
+  // Clients of the library log in as `user`, if that isn't empty.
+  WatchClients(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
+               const std::string& user, int clients, uint64_t seed);
   ~WatchClients();
 
   void start();
@@ -37,6 +40,8 @@ class WatchClients {
 
  private:
   class Client;
+  class DirectWatch;
+  class LibraryWatch;
 
   SimScheduler& scheduler_;
   std::vector<std::unique_ptr<Machine>>& machines_;
@@ -48,7 +53,7 @@ class WatchClients {
   int64_t known_ = 1;  // highest revision in truth_
   bool has_gap_ = false;
   bool settled_ = false;
-  bool overfull_ = false;  // a client got events although its outbox was full
+  Verdict verdict_;  // a violation that a client has noticed
   uint64_t events_ = 0;
 };
 

@@ -18,9 +18,9 @@ constexpr env::Duration kHastyThinkMax = std::chrono::milliseconds(200);
 constexpr env::Duration kHastyTimeoutMax = std::chrono::milliseconds(500);
 }  // namespace
 
-Workload::Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines,
-                   const ClientKnobs& knobs)
-    : scheduler_(scheduler), machines_(machines), knobs_(knobs), random_(scheduler.random().fork()) {
+Workload::Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
+                   RightsChecker* rights)
+    : scheduler_(scheduler), machines_(machines), knobs_(knobs), rights_(rights), random_(scheduler.random().fork()) {
   const auto add = [this](size_t machine, Habits habits) {
     clients_.push_back({.id = static_cast<int>(clients_.size()), .machine = machine, .habits = habits});
   };
@@ -29,6 +29,11 @@ Workload::Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>
   // A member that unknowingly lags behind is detected only by a read through it at that time.
   if (knobs_.monitors)
     for (size_t i = 0; i < machines_.size(); ++i) add(i, {.loyal = true, .reader = true, .hasty = true});
+  for (Client& client : clients_) {
+    if (rights_ != nullptr) client.user = kUsers[static_cast<size_t>(client.id) % kUsers.size()];
+    if (knobs_.library)
+      client.library = std::make_unique<LibraryClient>(scheduler_, machines_, knobs_, random_.next(), client.user);
+  }
   // One more client, only for probe().
   add(0, {});
 }
@@ -114,9 +119,11 @@ void Workload::send(Client& client, size_t machine, Request request, UniqueFunct
   };
   auto call = std::make_shared<Call>(Call{client.id, ++client.call, 0, std::move(request), std::move(learning)});
   const bool kv = call->request.kind == Kind::kv;
-  if (kv) call->entry = recorder_.invoke(client.id, machines_[machine]->id(), call->request.op);
+  const bool balanced = client.library != nullptr && !client.habits.loyal;
+  if (kv) call->entry = recorder_.invoke(client.id, balanced ? MemberId() : machines_[machine]->id(), call->request.op);
   const env::Duration most = client.habits.hasty ? std::min(knobs_.timeout_max, kHastyTimeoutMax) : knobs_.timeout_max;
   const env::Duration patience(random_.between(knobs_.timeout_min.count(), most.count()));
+  if (client.library != nullptr) return call_library(client, machine, patience, std::move(call));
   scheduler_.after(patience, [this, call, kv] {
     const KvOp& op = call->request.op;
     const bool may_have_happened = !kv || op.writes() || op.kind == KvKind::compact;
@@ -126,28 +133,54 @@ void Workload::send(Client& client, size_t machine, Request request, UniqueFunct
   scheduler_.after(travel(), [this, machine, call] { arrive(machine, call); });
 }
 
+void Workload::call_library(Client& client, size_t machine, env::Duration patience, std::shared_ptr<Call> call) {
+  const Index began = rights_ != nullptr ? rights_->applied() : Index();
+  client.library->call(encode_request(call->request),
+                       {.timeout = patience, .endpoint = client.habits.loyal ? machines_[machine]->name() : ""},
+                       [this, &client, call, began](const absl::StatusOr<std::string>& response) {
+                         const Request& request = call->request;
+                         KvAnswer answer = decode_answer(request, response);
+                         if (rights_ != nullptr && request.kind == Kind::kv)
+                           rights_->on_answer(client.user, request.op, began, answer);
+                         finish(*call, std::move(answer));
+                       });
+}
+
+EncodedRequest Workload::encode_request(const Request& request) const {
+  const int64_t lease = request.lease == 0 ? 0 : leases_.at(request.lease).record.id;
+  if (request.kind == Kind::kv) return request_of(request.op, lease);
+  if (request.kind == Kind::revoke) {
+    etcdserverpb::LeaseRevokeRequest revoke;
+    revoke.set_id(lease);
+    return encode(revoke);
+  }
+  etcdserverpb::LeaseGrantRequest grant;
+  // The library repeats grants. With a fixed ID, a delayed attempt could bring back a lease that has ended.
+  if (!knobs_.library) grant.set_id(lease);
+  grant.set_ttl(request.ttl_seconds);
+  return encode(grant);
+}
+
+KvAnswer Workload::decode_answer(const Request& request, const absl::StatusOr<std::string>& response) {
+  if (request.kind == Kind::kv) return answer_of(request.op, response);
+  if (!response.ok()) return {.outcome = Outcome::unknown, .status = response.status()};
+  if (request.kind == Kind::revoke) return {.outcome = Outcome::ok};
+  const auto granted = decode<etcdserverpb::LeaseGrantResponse>(*response);
+  return {.outcome = Outcome::ok, .ttl_seconds = granted.ttl(), .lease_id = granted.id()};
+}
+
 void Workload::arrive(size_t at, std::shared_ptr<Call> call) {
   Machine& machine = *machines_[at];
   if (!machine.serving()) return answer(call, {Outcome::refused, {}, {}, 0});
   machine.rpc().post([this, &machine, call = std::move(call)] {
-    consensus::CallContext context;
-    context.reply_on = &machine.rpc();
-    auto answered = [this, &machine, call](KvAnswer result) {
+    auto answered = [this, &machine, call](const absl::StatusOr<std::string>& response) {
       if (strikes(knobs_.lost_answer_ppm)) return;
-      scheduler_.at(machine.process()->effect_time(), [this, call, result = std::move(result)]() mutable {
-        answer(call, std::move(result));
-      });
+      scheduler_.at(
+          machine.process()->effect_time(),
+          [this, call, result = decode_answer(call->request, response)]() mutable { answer(call, std::move(result)); });
     };
-    server::V3Server& server = machine.member().v3();
-    const Request& request = call->request;
-    switch (request.kind) {
-      case Kind::kv:
-        return perform(server, context, request.op, request.lease, std::move(answered));
-      case Kind::grant:
-        return grant_lease(server, context, request.lease, request.ttl_seconds, std::move(answered));
-      case Kind::revoke:
-        return revoke_lease(server, context, request.lease, std::move(answered));
-    }
+    EncodedRequest request = encode_request(call->request);
+    serve_call(machine, machine.root_context(), request.path, std::move(request.message), std::move(answered));
   });
 }
 
@@ -293,6 +326,7 @@ void Workload::learn_lease(const Request& request, env::Instant asked, bool had_
   if (request.kind == Kind::revoke) return;
   if (answer.outcome != Outcome::ok) return;
   if (request.kind == Kind::grant) {
+    lease.record.id = answer.lease_id;
     lease.record.renewals.push_back({asked, now, answer.ttl_seconds});
   } else if (request.op.kind == KvKind::put) {
     lease.has_key = true;

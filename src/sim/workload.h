@@ -14,6 +14,7 @@
 #include "sim/knobs.h"
 #include "sim/kv_client.h"
 #include "sim/machine.h"
+#include "sim/rights.h"
 
 namespace holdfast::sim {
 
@@ -24,7 +25,9 @@ class Workload {
     uint64_t acknowledged = 0;
     uint64_t unknown = 0;
   };
-  Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs);
+  // With `rights`, the clients log in as different users and report their answers to it. That needs knobs.library.
+  Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
+           RightsChecker* rights = nullptr);
 
   void start();
   // Starts no new operations. Those in progress end or time out.
@@ -53,12 +56,14 @@ class Workload {
     bool busy = false;
     bool asking = false;  // waits before its next operation
     Habits habits;
+    std::string user;
+    std::unique_ptr<LibraryClient> library;  // null: calls the members directly, as root
   };
   enum class Kind : uint8_t { kv, grant, revoke };
   struct Request {
     Kind kind = Kind::kv;
     KvOp op;
-    int64_t lease = 0;
+    int64_t lease = 0;  // key in leases_
     int64_t ttl_seconds = 0;
   };
   // A request in progress. Shared by its response, which may come too late, and its timeout.
@@ -76,6 +81,9 @@ class Workload {
   void ask(Client& client);
   // Sends a request and calls `done` once, with an unknown outcome if no answer arrives in time.
   void send(Client& client, size_t machine, Request request, UniqueFunction<void(const KvAnswer&)> done);
+  void call_library(Client& client, size_t machine, env::Duration patience, std::shared_ptr<Call> call);
+  EncodedRequest encode_request(const Request& request) const;
+  static KvAnswer decode_answer(const Request& request, const absl::StatusOr<std::string>& response);
   void arrive(size_t machine, std::shared_ptr<Call> call);
   void answer(const std::shared_ptr<Call>& call, KvAnswer answer);
   void finish(Call& call, KvAnswer answer);
@@ -107,6 +115,7 @@ class Workload {
   SimScheduler& scheduler_;
   std::vector<std::unique_ptr<Machine>>& machines_;
   const ClientKnobs knobs_;
+  RightsChecker* const rights_;  // null: auth is off
   Random random_;
   HistoryRecorder recorder_;
   Counts counts_;
