@@ -33,11 +33,12 @@ def text(data):
     return base64.b64encode(data).decode()
 
 
-def ask(server, path, body, timeout=10):
+def ask(server, path, body, timeout=10, token=None):
     """Calls the JSON gateway and returns the response."""
     connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=timeout)
     try:
-        connection.request("POST", path, json.dumps(body), {"content-type": "application/json"})
+        connection.request("POST", path, json.dumps(body),
+                           {"content-type": "application/json", **({"authorization": token} if token else {})})
         answer = connection.getresponse()
         read = answer.read()
         if answer.status != 200:
@@ -89,13 +90,16 @@ class PeakMemory:
 class ClusterMeasurements:
     """Mixin of Bench."""
 
+    def cluster(self, label, count=MEMBERS):
+        return self.cluster_of([label] * count)
+
     @contextlib.contextmanager
-    def cluster(self, label, count=MEMBERS, environment=None):
-        servers = [self.new_server(label, f"m{n}") for n in range(1, count + 1)]
+    def cluster_of(self, labels, flags=(), environment=()):
+        servers = [self.new_server(label, f"m{n}") for n, label in enumerate(labels, 1)]
         together = ",".join(f"{s.name}={s.peer_url}" for s in servers)
         try:
             for server in servers:
-                server.initial_cluster, server.environment = together, environment or {}
+                server.initial_cluster, server.flags, server.environment = together, list(flags), dict(environment)
                 server.launch()
             for server in servers:
                 server.wait_healthy()

@@ -9,7 +9,9 @@ if(TARGET holdfast-bench AND TARGET holdfast)
   # Every measurement once, briefly: that the tool works, not how fast anything is.
   add_test(NAME bench_smoke COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tools/bench --smoke
            --bin $<TARGET_FILE_DIR:holdfast>)
-  set_tests_properties(bench_smoke PROPERTIES LABELS system TIMEOUT 600)
+  add_test(NAME bench_auth_smoke COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tools/bench --smoke --only auth
+           --etcd none --bin $<TARGET_FILE_DIR:holdfast>)
+  set_tests_properties(bench_smoke bench_auth_smoke PROPERTIES LABELS system TIMEOUT 600)
   add_test(NAME big_database COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tools/big --gigabytes=1 --seconds=0.5
            --bin $<TARGET_FILE_DIR:holdfast>)
   # Alone, because it keeps the disk busy.
