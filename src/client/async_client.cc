@@ -383,6 +383,9 @@ void AsyncClient::on_login(absl::Status status, const std::string& token) {
   if (status.ok()) {
     token_ = token;
     has_token_ = true;
+    // That member accepts its own token. Two endpoints in turn would give all logins to one and all calls to the other,
+    // which may be a learner, or have a clock by which the tokens have expired.
+    balancer_->repeat_endpoint();
   }
   for (const auto& call : std::vector(calls_)) call->on_login(status);
 }

@@ -29,6 +29,8 @@ class Balancer {
   using Ready = UniqueFunction<void(Channel&)>;
   uint64_t wait(Ready ready);
   void forget(uint64_t ticket) { waiting_.erase(ticket); }
+  // Gives the next call the same endpoint as the last one, if that is still connected.
+  void repeat_endpoint() { next_ = (next_ == 0 ? endpoints_.size() : next_) - 1; }
 
   // INVALID_ARGUMENT if an endpoint can't be used.
   const absl::Status& status() const { return status_; }

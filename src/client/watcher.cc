@@ -26,7 +26,7 @@ bool is_break(const absl::Status& status) {
     case absl::StatusCode::kUnavailable:
       return true;
     default:
-      return false;
+      return message(status) == "raft proposal dropped";  // the login, during a change of leader
   }
 }
 
@@ -161,7 +161,7 @@ void Watcher::on_message(std::string_view bytes) {
     return on_stream_end(absl::InternalError("the response can't be parsed"));
   }
   if (response.created()) return on_created(std::move(response));
-  breaks_ = 0;
+  breaks_ = logins_ = 0;
   if (response.watch_id() == -1) return on_progress(response);
   // A watch that was removed or paused may still have responses on their way.
   const auto found = by_server_id_.find(response.watch_id());
@@ -173,8 +173,7 @@ void Watcher::on_created(pb::WatchResponse response) {
   const auto found = watches_.find(number);
   if (response.canceled()) {
     const absl::Status status = cancel_status(response);
-    if (breaks_ < kMostLogins && client_.renew_token(status, client_.token())) {
-      ++breaks_;
+    if (renew_token(status)) {
       to_create_.push_front(number);
       return restart_stream();
     }
@@ -185,7 +184,7 @@ void Watcher::on_created(pb::WatchResponse response) {
     }
     return create_next();
   }
-  breaks_ = 0;
+  breaks_ = logins_ = 0;
   if (found == watches_.end() || found->second.paused) {
     send_cancel(response.watch_id());
     return create_next();
@@ -237,11 +236,21 @@ void Watcher::on_progress(const pb::WatchResponse& response) {
   for (const auto& listener : listeners) listener->on_response(response);
 }
 
+// Returns true if a new token may repair this error, and hasn't failed too often.
+bool Watcher::renew_token(const absl::Status& status) {
+  if (!client_.renew_token(status, client_.token())) return false;
+  if (++logins_ <= kMostLogins) return true;
+  logins_ = 0;  // for the next watch
+  return false;
+}
+
 void Watcher::on_stream_end(const absl::Status& status) {
   stream_.reset();
-  const bool renewed = breaks_ < kMostLogins && client_.renew_token(status, client_.token());
+  const bool renewed = renew_token(status);
+  const bool avoidable =
+      is(status, EtcdError::not_supported_for_learner) && options_.endpoint.empty() && client_.endpoints().size() > 1;
   const bool leaderless = options_.require_leader && is(status, EtcdError::no_leader);
-  if ((!is_break(status) && !renewed) || leaderless) return end_all(status);
+  if ((!is_break(status) && !renewed && !avoidable) || leaderless) return end_all(status);
   if (creating_ != 0) to_create_.push_front(std::exchange(creating_, 0));
   restart_stream();
 }

@@ -65,6 +65,7 @@ class Watcher {
   void on_created(pb::WatchResponse response);
   void on_response(uint64_t number, pb::WatchResponse response);
   void on_progress(const pb::WatchResponse& response);
+  bool renew_token(const absl::Status& status);
   void on_stream_end(const absl::Status& status);
   void restart_stream();
   void end(uint64_t number, const absl::Status& status);
@@ -79,6 +80,7 @@ class Watcher {
   uint64_t creating_ = 0;         // the watch whose `created` response is awaited; 0: none
   std::shared_ptr<Call> stream_;  // shared with the client
   int breaks_ = 0;                // since the last response
+  int logins_ = 0;                // after refused tokens, since the last response
   env::TimerId timer_ = 0;        // of the next attempt
 };
 
