@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "auth/etcd_order.h"
 #include "base/errors.h"
 #include "base/wire.h"
 
@@ -97,6 +98,18 @@ std::optional<Role> parse_role(std::string_view record) {
   return role;
 }
 
+namespace {
+
+// Returns the first eight bytes as a number. A lower number means a lower key.
+uint64_t head_of(std::string_view key) {
+  char padded[8] = {};
+  if (key.size() >= sizeof padded) return wire::read_be64(key.data());
+  key.copy(padded, sizeof padded);
+  return wire::read_be64(padded);
+}
+
+}  // namespace
+
 KeyRanges::KeyRanges(std::vector<KeyRange> ranges) {
   std::erase_if(ranges, [](const KeyRange& range) {
     return range.begin.empty() || (!range.end.empty() && range.end <= range.begin);
@@ -111,12 +124,17 @@ KeyRanges::KeyRanges(std::vector<KeyRange> ranges) {
     if (!end.empty() && (range.end.empty() || end < range.end)) end = range.end;
   }
   ranges_.shrink_to_fit();
+  heads_.reserve(ranges_.size());
+  for (const KeyRange& range : ranges_) heads_.push_back(head_of(range.begin));
 }
 
 const KeyRange* KeyRanges::find(std::string_view key) const {
   if (key.empty()) return nullptr;
-  auto after = std::upper_bound(ranges_.begin(), ranges_.end(), key,
-                                [](std::string_view k, const KeyRange& range) { return k < range.begin; });
+  const uint64_t head = head_of(key);
+  const auto higher = std::upper_bound(heads_.begin(), heads_.end(), head);
+  auto after = ranges_.begin() + (higher - heads_.begin());
+  if (higher != heads_.begin() && *std::prev(higher) == head)
+    after = std::partition_point(ranges_.begin(), after, [key](const KeyRange& range) { return range.begin <= key; });
   if (after == ranges_.begin()) return nullptr;
   const KeyRange& range = *std::prev(after);
   return range.end.empty() || key < range.end ? &range : nullptr;
@@ -144,11 +162,11 @@ KeyRange range_of(const Permission& permission) {
   return {permission.key, permission.range_end};
 }
 
-KeyRanges ranges_of(const Role& role, int32_t type) {
+std::vector<KeyRange> ranges_of(const Role& role, int32_t type) {
   std::vector<KeyRange> ranges;
   for (const Permission& permission : role.permissions)
     if (permission.type == type || permission.type == kReadWrite) ranges.push_back(range_of(permission));
-  return KeyRanges(std::move(ranges));
+  return ranges;
 }
 
 }  // namespace
@@ -159,6 +177,8 @@ RoleRights::RoleRights(Role role)
 UserRights::UserRights(User user, std::vector<std::shared_ptr<const RoleRights>> roles)
     : user_(std::move(user)), roles_(std::move(roles)), has_root_role_(has_role(kRoot)) {}
 
+UserRights::~UserRights() = default;
+
 bool UserRights::has_role(std::string_view role) const {
   return std::binary_search(user_.roles.begin(), user_.roles.end(), role);
 }
@@ -167,6 +187,24 @@ const KeyRanges& UserRights::ranges(Access access) const {
   if (roles_.size() == 1) return roles_.front()->ranges(access);
   std::call_once(merged_, [this] { merge(); });
   return access == Access::read ? readable_ : writable_;
+}
+
+bool UserRights::permits(Access access, std::string_view key, std::string_view end) const {
+  if (end.empty()) return ranges(access).contains(key);
+  if (!ranges(access).contains(key, end)) return false;
+  return key < end || end == std::string_view("\0", 1) || tree(access).finds(key, end);
+}
+
+const IntervalTree& UserRights::tree(Access access) const {
+  std::call_once(trees_built_, [this] {
+    for (const int32_t type : {kRead, kWrite}) {
+      std::vector<KeyRange> all;
+      for (const auto& role : roles_)
+        for (const KeyRange& range : ranges_of(role->role(), type)) all.push_back(range);
+      trees_.emplace_back(all);
+    }
+  });
+  return trees_[access == Access::read ? 0 : 1];
 }
 
 void UserRights::merge() const {
@@ -224,9 +262,7 @@ absl::Status State::may(Access access, const Caller& caller, std::string_view ke
   const auto& user = users.find(caller.username);
   if (user == nullptr) return error(EtcdError::permission_denied);
   if (user->has_root_role()) return absl::OkStatus();
-  const KeyRanges& ranges = user->ranges(access);
-  const bool permitted = end.empty() ? ranges.contains(key) : ranges.contains(key, end);
-  return permitted ? absl::OkStatus() : error(EtcdError::permission_denied);
+  return user->permits(access, key, end) ? absl::OkStatus() : error(EtcdError::permission_denied);
 }
 
 absl::Status Store::require_user(const Caller& caller) const {
@@ -416,14 +452,13 @@ absl::StatusOr<RecordChanges> Store::grant_permission(std::string_view name, con
   const auto& found = state_.roles.find(name);
   if (found == nullptr) return error(EtcdError::role_not_found);
   Role role = found->role();
-  const auto by_key = [](const Permission& a, const Permission& b) { return a.key < b.key; };
-  const auto [first, last] = std::equal_range(role.permissions.begin(), role.permissions.end(), *permission, by_key);
+  const auto first = std::ranges::lower_bound(role.permissions, permission->key, {}, &Permission::key);
   // Like etcd, compares only the first permission of the same key. The role may thus get a range twice, which matters
   // when the type is changed.
-  if (first != last && first->range_end == permission->range_end)
+  if (first != role.permissions.end() && first->key == permission->key && first->range_end == permission->range_end)
     first->type = permission->type;
   else
-    role.permissions.insert(last, *permission);
+    insert_like_go(role.permissions, *permission);
   RecordChanges changes;
   set_role(std::move(role), changes);
   return commit(std::move(changes));

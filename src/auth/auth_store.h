@@ -95,50 +95,53 @@ class SharedMap {
   // Returns null if the map doesn't contain the name.
   const Value& find(std::string_view name) const {
     static const Value kNone;
-    const auto& part = parts_[part_of(name)];
+    const size_t hash = hash_of(name);
+    const auto& part = parts_[hash % kParts];
     if (part == nullptr) return kNone;
-    const auto place = place_of(*part, name);
-    return place != part->end() && (*place)->name() == name ? *place : kNone;
+    for (auto place = place_of(*part, hash); place != part->end() && place->hash == hash; ++place)
+      if (place->value->name() == name) return place->value;
+    return kNone;
   }
 
   // Adds the value, or replaces the one of the same name.
   void set(Value value) {
-    auto& part = parts_[part_of(value->name())];
-    auto copy = part == nullptr ? std::make_shared<Part>() : std::make_shared<Part>(*part);
-    const auto place = place_of(*copy, value->name());
-    if (place != copy->end() && (*place)->name() == value->name())
-      *place = std::move(value);
-    else
-      copy->insert(place, std::move(value));
-    part = std::move(copy);
+    const size_t hash = hash_of(value->name());
+    Part part = part_without(hash, value->name());
+    part.insert(place_of(part, hash), {hash, std::move(value)});
+    parts_[hash % kParts] = std::make_shared<const Part>(std::move(part));
   }
 
   void erase(std::string_view name) {
-    auto& part = parts_[part_of(name)];
-    if (part == nullptr) return;
-    auto copy = std::make_shared<Part>(*part);
-    std::erase_if(*copy, [&](const Value& value) { return value->name() == name; });
-    part = std::move(copy);
+    const size_t hash = hash_of(name);
+    parts_[hash % kParts] = std::make_shared<const Part>(part_without(hash, name));
   }
 
   // Returns all values, sorted by name.
   std::vector<Value> sorted() const {
     std::vector<Value> values;
     for (const auto& part : parts_)
-      if (part != nullptr) values.insert(values.end(), part->begin(), part->end());
+      if (part != nullptr)
+        for (const Entry& entry : *part) values.push_back(entry.value);
     std::sort(values.begin(), values.end(), [](const Value& a, const Value& b) { return a->name() < b->name(); });
     return values;
   }
 
  private:
-  using Part = std::vector<Value>;  // sorted by name
+  struct Entry {
+    size_t hash;
+    Value value;
+  };
+  using Part = std::vector<Entry>;  // sorted by hash
 
   static constexpr size_t kParts = 256;
-  static size_t part_of(std::string_view name) { return absl::Hash<std::string_view>()(name) % kParts; }
-  template <class P>
-  static auto place_of(P& part, std::string_view name) {
-    return std::lower_bound(part.begin(), part.end(), name,
-                            [](const Value& value, std::string_view n) { return value->name() < n; });
+  static size_t hash_of(std::string_view name) { return absl::Hash<absl::string_view>()({name.data(), name.size()}); }
+  static auto place_of(const Part& part, size_t hash) {
+    return std::partition_point(part.begin(), part.end(), [hash](const Entry& entry) { return entry.hash < hash; });
+  }
+  Part part_without(size_t hash, std::string_view name) const {
+    Part part = parts_[hash % kParts] == nullptr ? Part() : *parts_[hash % kParts];
+    std::erase_if(part, [&](const Entry& entry) { return entry.hash == hash && entry.value->name() == name; });
+    return part;
   }
 
   std::array<std::shared_ptr<const Part>, kParts> parts_;
@@ -162,7 +165,7 @@ class KeyRanges {
 
   bool contains(std::string_view key) const;
   // Returns true if all keys of [key, end) are in the set. `end` is as in a request: "\0" means no end. If `end` is at or
-  // below `key`, only `key` is checked, as in etcd.
+  // below `key`, only `key` is checked.
   bool contains(std::string_view key, std::string_view end) const;
 
   const std::vector<KeyRange>& ranges() const { return ranges_; }
@@ -172,6 +175,7 @@ class KeyRanges {
   const KeyRange* find(std::string_view key) const;
 
   std::vector<KeyRange> ranges_;
+  std::vector<uint64_t> heads_;  // the first eight bytes of each range's begin, which decide most comparisons
 };
 
 inline constexpr std::string_view kRoot = "root";  // the name of the user and of the role
@@ -196,10 +200,13 @@ class RoleRights {
   KeyRanges writable_;
 };
 
+class IntervalTree;
+
 class UserRights {
  public:
   // `roles` are those of the user's roles that exist. They are shared with the map of roles and other users.
   UserRights(User user, std::vector<std::shared_ptr<const RoleRights>> roles);
+  ~UserRights();
   UserRights(const UserRights&) = delete;
   UserRights& operator=(const UserRights&) = delete;
 
@@ -210,9 +217,12 @@ class UserRights {
   // The union of the roles' ranges. It is computed at the first call, because most changes concern users who send no
   // request before the next one.
   const KeyRanges& ranges(Access access) const;
+  // Returns true if the roles permit a request for this range.
+  bool permits(Access access, std::string_view key, std::string_view end) const;
 
  private:
   void merge() const;
+  const IntervalTree& tree(Access access) const;
 
   const User user_;
   const std::vector<std::shared_ptr<const RoleRights>> roles_;
@@ -220,6 +230,8 @@ class UserRights {
   mutable std::once_flag merged_;
   mutable KeyRanges readable_;  // point into roles_
   mutable KeyRanges writable_;
+  mutable std::once_flag trees_built_;
+  mutable std::vector<IntervalTree> trees_;  // by Access; only after a request whose range ends at or below its key
 };
 
 // All users and roles at one auth revision. Immutable once it is published.

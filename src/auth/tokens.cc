@@ -94,21 +94,26 @@ uint64_t SimpleTokens::entry_of(std::string_view token) const {
 }
 
 std::optional<Caller> SimpleTokens::identify(std::string_view token, uint64_t revision) {
+  if (token.size() < kPrefixLetters) return std::nullopt;
+  std::lock_guard lock(mutex_);
+  const uint32_t time = now();
+  Recent& recent = recent_[static_cast<size_t>((token[0] & 31) << 5 | (token[1] & 31))];
+  if (recent.second == time && recent.text == token) return Caller{users_[recent.user].name, revision};
   const auto parsed = parse(token);
   if (!parsed) return std::nullopt;
-  std::lock_guard lock(mutex_);
   const auto has_prefix = [&](Tokens::iterator token) {
     return token != tokens_.end() && token->second.prefix == parsed->prefix;
   };
   auto found = tokens_.find(parsed->number);
   if (!has_prefix(found)) found = tokens_.find(parsed->number - 1);  // a token of etcd 3.4
   if (!has_prefix(found)) return std::nullopt;
-  const uint32_t time = now();
   if (!is_valid(found->second, time)) {
     erase(found);
     return std::nullopt;
   }
-  found->second.last_used = time;
+  found->second.last_used = recent.second = time;
+  recent.text = token;
+  recent.user = found->second.user;
   return Caller{users_[found->second.user].name, revision};
 }
 
@@ -118,6 +123,7 @@ void SimpleTokens::remove_user(const std::string& user) {
   if (found == user_indices_.end()) return;
   User& removed = users_[found->second];
   removed.name.clear();  // identify() and remove_expired() erase the tokens
+  forget_recent();
   size_ -= removed.tokens;
   user_indices_.erase(found);
   report_size();
@@ -126,6 +132,7 @@ void SimpleTokens::remove_user(const std::string& user) {
 void SimpleTokens::clear() {
   std::lock_guard lock(mutex_);
   tokens_.clear();
+  forget_recent();
   users_.clear();
   free_users_.clear();
   user_indices_.clear();
@@ -264,6 +271,10 @@ void SimpleTokens::visit(size_t count) {
     token = is_valid(token->second, time) ? std::next(token) : erase(token);
   }
   if (token == tokens_.end()) visited_ = 0;
+}
+
+void SimpleTokens::forget_recent() {
+  for (Recent& recent : recent_) recent.text.clear();
 }
 
 void SimpleTokens::report_size() { count_metric_.set(static_cast<double>(size_)); }

@@ -123,6 +123,12 @@ class SimpleTokens final : public TokenProvider {
     Prefix prefix;
     uint64_t number;
   };
+  // A token that was valid in this second, and whose TTL was restarted then.
+  struct Recent {
+    std::string text;
+    uint32_t second = 0;
+    uint32_t user = 0;
+  };
   using Tokens = absl::btree_map<uint64_t, Token>;
 
   static std::optional<Prefix> pack(std::string_view prefix);
@@ -135,6 +141,7 @@ class SimpleTokens final : public TokenProvider {
   bool is_valid(const Token& token, uint32_t now) const;
   Tokens::iterator erase(Tokens::iterator token);
   void visit(size_t count);
+  void forget_recent();
   void report_size();
 
   const env::Clock& clock_;
@@ -146,6 +153,7 @@ class SimpleTokens final : public TokenProvider {
   mutable std::mutex mutex_;
   // All guarded by mutex_.
   Tokens tokens_;
+  std::vector<Recent> recent_{1024};  // by the first two letters; saves most searches in tokens_
   uint64_t visited_ = 0;  // remove_expired() continues after this number
   size_t size_ = 0;
   std::vector<User> users_;

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "auth/auth_store.h"
+#include "auth/etcd_order.h"
 #include "base/errors.h"
 #include "base/random.h"
 #include "gtest/gtest.h"
@@ -52,7 +53,7 @@ class Reference {
 };
 
 std::string random_key(Random& random) {
-  std::string key;
+  std::string key(random.chance(1, 3) ? 7 : 0, 'b');  // some keys differ only after eight bytes
   for (uint64_t i = 0, length = 1 + random.below(3); i < length; ++i)
     key.push_back(random.chance(1, 6) ? '\0' : static_cast<char>('a' + random.below(3)));
   return key;
@@ -156,7 +157,7 @@ void run(uint64_t seed) {
         if (same_key != permissions.end() && same_key->range_end == end)
           same_key->type = permission.type;
         else
-          permissions.push_back(permission);
+          insert_like_go(permissions, permission);  // test/e2e/auth_test.py compares this order with etcd's
         break;
       }
       case 10: {

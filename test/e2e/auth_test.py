@@ -20,17 +20,6 @@ def password(user):
     return f"secret of {user}"
 
 
-def without_empty_ranges(message):
-    """Removes range ends below their key. etcd's decision for such ranges depends on the shape of its interval tree."""
-    fields = message.DESCRIPTOR.fields_by_name
-    if "range_end" in fields and message.range_end != OPEN_END and message.range_end <= message.key:
-        message.range_end = b""
-    for field, value in message.ListFields():
-        if field.message_type is not None:
-            for part in value if field.label == field.LABEL_REPEATED else [value]:
-                without_empty_ranges(part)
-
-
 class Changes:
     """Random changes of a few users and roles."""
 
@@ -135,7 +124,6 @@ class AuthBesideEtcd(unittest.TestCase):
             if step % 40 == 0:
                 self.compare_everything(changes.random.choice(USERS))
             method, request = requests.next()
-            without_empty_ranges(request)
             answer = self.both(method, request, changes.random.choice(USERS))
             refused += "PERMISSION_DENIED" in answer
             permitted += "StatusCode" not in answer
@@ -145,6 +133,39 @@ class AuthBesideEtcd(unittest.TestCase):
         self.compare_everything()
         hashes = [client.HashKV() for client in self.clients]
         self.assertEqual(*[(h.hash, h.compact_revision, h.hash_revision) for h in hashes])
+
+    def grant(self, role, kind, key, end):
+        self.both("RoleGrantPermission", rpc.pb.AuthRoleGrantPermissionRequest(
+            name=role, perm={"permType": kind, "key": key, "range_end": end}), "root")
+
+    # AUT-15
+    def test_order_of_permissions_with_equal_keys(self):
+        draw = random.Random(15).randrange
+        for keys in (2, 3, 5, 9, 30):
+            role = f"r{keys}"
+            self.both("RoleAdd", rpc.pb.AuthRoleAddRequest(name=role))
+            for _ in range(70):
+                self.grant(role, draw(3), b"k%02d" % draw(keys), b"l%d" % draw(10))
+                self.both("RoleGet", rpc.pb.AuthRoleGetRequest(role=role))
+
+    # AUT-17
+    def test_ranges_that_end_below_their_key(self):
+        pb, draw = rpc.pb, random.Random(17).randrange
+        self.both("UserAdd", pb.AuthUserAddRequest(name="ann", password=password("ann")))
+        for role in ROLES[1:]:
+            self.both("RoleAdd", pb.AuthRoleAddRequest(name=role))
+            self.both("UserGrantRole", pb.AuthUserGrantRoleRequest(user="ann", role=role))
+        self.enable()
+        self.log_in("ann")
+        self.grant("r2", 2, b"00", OPEN_END)  # she may use all keys, but etcd denies some of these ranges
+        denied = []
+        for _ in range(50):
+            key = draw(40)
+            self.grant(ROLES[1 + draw(3)], draw(3), b"%02d" % key, b"%02d" % (key + 1 + draw(5)) if draw(3) else b"")
+            for method, request in [("Range", pb.RangeRequest)] * 8 + [("DeleteRange", pb.DeleteRangeRequest)] * 2:
+                end, key = sorted(b"%02d" % draw(45) for _ in range(2))
+                denied.append("PERMISSION_DENIED" in self.both(method, request(key=key, range_end=end), "ann"))
+        self.assertGreater(min(denied.count(True), denied.count(False)), 50)
 
     # GHSA-rfx7-8w68-q57q, GHSA-q8m4-xhhv-38mg, GHSA-xg4h-6gfc-h4m8, CVE-2026-44283.
     def test_calls_that_lacked_a_check(self):
@@ -185,6 +206,14 @@ class AuthBesideEtcd(unittest.TestCase):
                 self.same_verdict(f"watch {key} {end} of {user}", user, lambda client, metadata, watch=watch: client.first(
                     "/etcdserverpb.Watch/Watch", watch, pb.WatchResponse, metadata).cancel_reason)
         for user in (None, "ann"):
+            for key in (b"a1", b"x"):
+                self.same_verdict(f"range stream {key} of {user}", user, lambda client, metadata, key=key: client.first(
+                    "/etcdserverpb.KV/RangeStream", pb.RangeRequest(key=key), pb.RangeStreamResponse, metadata))
+            # Their requests have the name in field 1, like that of Range.
+            for path in ("/v3lockpb.Lock/Lock", "/v3lockpb.Lock/Unlock", "/v3electionpb.Election/Campaign",
+                         "/v3electionpb.Election/Leader"):
+                self.same_verdict(f"{path} of {user}", user, lambda client, metadata, path=path: client.first(
+                    path, pb.RangeRequest(key=b"x"), pb.AuthStatusRequest, metadata))
             self.same_verdict(f"snapshot of {user}", user, lambda client, metadata: client.first(
                 "/etcdserverpb.Maintenance/Snapshot", pb.SnapshotRequest(), pb.SnapshotResponse, metadata) and "")
             for lease in (7, 8):

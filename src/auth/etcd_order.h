@@ -1,0 +1,46 @@
+// These algorithms reproduce two decisions of etcd that depend on the order in its data structures. All members of a
+// mixed cluster must decide alike, or their data diverge (docs/decisions/0063).
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <string_view>
+#include <vector>
+
+#include "auth/auth_store.h"
+
+namespace holdfast::auth {
+
+// Adds a permission to a list that is sorted by key. Permissions with equal keys get the order that Go's sort.Sort
+// (since Go 1.19) gives them after an append. It decides which of them a later grant replaces (AUT-15).
+void insert_like_go(std::vector<Permission>& permissions, Permission added);
+
+// IntervalTree decides requests whose range ends at or below its key (AUT-17). It is a red-black tree as in Cormen et
+// al., "Introduction to Algorithms", so it has the shape of etcd's. Immutable; any thread.
+class IntervalTree {
+ public:
+  // Inserts the ranges in this order. They point into strings that the caller keeps alive.
+  explicit IntervalTree(const std::vector<KeyRange>& ranges);
+
+  // Searches for a range that contains `key`, but not below a node whose range lies between `end` and `key`.
+  bool finds(std::string_view key, std::string_view end) const { return finds(root_, key, end); }
+
+ private:
+  using Link = uint32_t;  // index in nodes_; 0: no node
+  struct Node {
+    KeyRange range;
+    std::string_view highest_end;  // in the subtree
+    std::array<Link, 2> child{};
+    bool red = false;
+  };
+
+  void insert(Link& top, Link added);
+  void lift(Link& top, int side);
+  std::string_view set_highest_end(Link top);
+  bool finds(Link top, std::string_view key, std::string_view end) const;
+
+  std::vector<Node> nodes_;
+  Link root_ = 0;
+};
+
+}  // namespace holdfast::auth
