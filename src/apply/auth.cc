@@ -69,7 +69,8 @@ void finish(State& state, const absl::StatusOr<auth::RecordChanges>& changes, st
   result.revision = state.store->current_revision();
   if (!changes.ok() || changes->empty()) return;
   state.write(*changes);
-  state.environment.log.write(LogLevel::info, done, fields, __FILE__, __LINE__);
+  if (state.environment.log.enabled(LogLevel::info))
+    state.environment.log.write(LogLevel::info, done, fields, __FILE__, __LINE__);
 }
 
 }  // namespace

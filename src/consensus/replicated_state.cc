@@ -5,6 +5,7 @@
 
 #include "auth/tokens.h"
 #include "base/errors.h"
+#include "base/wire.h"
 
 namespace holdfast::consensus {
 
@@ -24,6 +25,13 @@ apply::StateMachine::Options machine_options(const startup::MemberConfig& config
   options.lease_checkpoint_persist = config.lease_checkpoint_persist;
   options.store = {config.compaction_batch_limit, config.compaction_sleep_interval};
   return options;
+}
+
+// The file of saved tokens begins with the auth revision.
+std::string head_of_tokens(const auth::Store& users) {
+  std::string head;
+  wire::append_be64(head, users.revision());
+  return head;
 }
 
 absl::StatusOr<std::unique_ptr<auth::TokenProvider>> make_tokens(const startup::MemberConfig& config,
@@ -50,7 +58,7 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
   auto provider = make_tokens(dependencies_.config, world);
   if (!provider.ok()) return provider.status();
   tokens = *std::move(provider);
-  load_tokens();
+  const std::string saved_tokens = take_saved_tokens();
   backend = make_backend(std::move(engine));
   if (absl::Status s = StorageVersion::check(*backend); !s.ok()) return s;
   auto opened = apply::StateMachine::open(
@@ -60,6 +68,9 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
        *tokens});
   if (!opened.ok()) return opened.status();
   machine = *std::move(opened);
+  // At another auth revision, passwords may have changed: by a snapshot, or before a power cut brought the file back.
+  if (const std::string head = head_of_tokens(auth); saved_tokens.starts_with(head))
+    tokens->restore(std::string_view(saved_tokens).substr(head.size()));
   show(backend);
   storage_version_ =
       std::make_unique<StorageVersion>(*machine, shared_.view, world.log, [this] { version_lowered_(); });
@@ -79,7 +90,7 @@ void ReplicatedState::save_tokens() const {
   absl::Status status = files.remove_all(path);
   if (status.ok()) {
     auto file = files.open(path, env::OpenMode::create);
-    status = file.ok() ? (*file)->write_at(0, tokens_now) : file.status();
+    status = file.ok() ? (*file)->write_at(0, head_of_tokens(auth) + tokens_now) : file.status();
   }
   if (!status.ok())
     dependencies_.world.log.warn("users must log in again: their tokens could not be saved",
@@ -87,12 +98,13 @@ void ReplicatedState::save_tokens() const {
 }
 
 // The file is deleted, because it is valid only for the start after the one stop that wrote it.
-void ReplicatedState::load_tokens() {
+std::string ReplicatedState::take_saved_tokens() {
   constexpr uint64_t kBytesMax = 1 << 30;
   env::FileSystem& files = dependencies_.world.files;
   const std::string path = dependencies_.config.tokens_path();
-  if (const auto saved = env::read_file(files, path, kBytesMax); saved.ok()) tokens->restore(*saved);
+  auto saved = env::read_file(files, path, kBytesMax);
   files.remove_all(path).IgnoreError();
+  return std::move(saved).value_or("");
 }
 
 void ReplicatedState::show(std::shared_ptr<backend::Backend> now) {

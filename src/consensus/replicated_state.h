@@ -139,7 +139,7 @@ class ReplicatedState {
   absl::Status open(std::unique_ptr<backend::Engine> engine);
   // Store and load the tokens of users, so that clients needn't log in again after a restart (docs/decisions/0032).
   void save_tokens() const;
-  void load_tokens();
+  std::string take_saved_tokens();
   // Creates a backend for `engine` with this member's settings, shared with its readers.
   std::shared_ptr<backend::Backend> make_backend(std::unique_ptr<backend::Engine> engine) const;
   // Makes `now` the current backend, shared with MemberInfo and MemberOperations.
