@@ -78,7 +78,9 @@ void AuditLog::call_handled(const net::Call& call, const net::CallSummary& summa
   const net::MethodInfo& method = call.method();
   const bool change = is_change(method);
   const bool login = is_login(method);
-  const bool refused = summary.code == absl::StatusCode::kPermissionDenied ||
+  // "user name is empty" has this code.
+  const bool anonymous = summary.code == absl::StatusCode::kInvalidArgument && user_of_(call) == "";
+  const bool refused = anonymous || summary.code == absl::StatusCode::kPermissionDenied ||
                        summary.code == absl::StatusCode::kUnauthenticated ||
                        (login && summary.code != absl::StatusCode::kOk);
   if (!change && !refused) return;
@@ -91,7 +93,7 @@ void AuditLog::call_handled(const net::Call& call, const net::CallSummary& summa
       users_.erase(found);
     }
   } else if (!login) {
-    user = user_of_(call);
+    user = user_of_(call).value_or("");
   }
   std::string request;
   if ((change || login) && method.kind == net::MethodKind::unary) {
@@ -101,11 +103,16 @@ void AuditLog::call_handled(const net::Call& call, const net::CallSummary& summa
     if (alarm != nullptr && alarm->action() == etcdserverpb::AlarmRequest::GET && !refused) return;
     if (message != nullptr) append_json(request, *message, Html::plain);
   }
+  record(call, user, summary.code, request);
+}
+
+void AuditLog::record(const net::Call& call, const std::string& user, absl::StatusCode code,
+                      const std::string& request) {
   std::string line = fmt::format("{{\"ts\":\"{}\",\"user\":", utc_text(call.executor().clock().unix_nanoseconds()));
   holdfast::append_json_string(line, user);
   line += ",\"remote\":";
   holdfast::append_json_string(line, call.peer().address);
-  line += fmt::format(",\"method\":\"{}\",\"code\":\"{}\"", method.path, absl::StatusCodeToString(summary.code));
+  line += fmt::format(",\"method\":\"{}\",\"code\":\"{}\"", call.method().path, absl::StatusCodeToString(code));
   if (!request.empty()) line += ",\"request\":" + request;
   append(line + "}\n");
 }

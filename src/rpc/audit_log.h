@@ -3,13 +3,14 @@
 //   {"ts":"2026-01-02T15:04:05.000000Z","user":"root","remote":"10.0.0.1:40312","method":"/etcdserverpb.Auth/UserAdd",
 //    "code":"OK","request":{"name":"ann"}}
 // `request` is left out for refused calls that change no settings. Passwords and tokens are never written. Requests of
-// the JSON gateway are gRPC calls, too. Watchers are refused inside their stream, which isn't logged here.
+// the JSON gateway are gRPC calls, too. Each refused watcher has a line, although its stream continues.
 //
 // Thread-safe. Lines are written on an executor. If it falls behind by 4 MiB, lines are dropped and counted.
 #pragma once
 
 #include <functional>
 #include <mutex>
+#include <optional>
 #include <string>
 
 #include "absl/container/flat_hash_map.h"
@@ -31,9 +32,12 @@ class AuditLog final : public net::GrpcObserver {
   static bool is_change(const net::MethodInfo& method);
   // Must be called when such a call is accepted: afterwards, the call may have made its own token invalid.
   void accepted(const net::Call& call, const std::string& user);
+  // Logs a request that was refused inside a stream.
+  void refused(const net::Call& call, absl::StatusCode code) { record(call, user_of_(call).value_or(""), code, ""); }
 
-  // Must be called once, before the first call. `user_of` returns the user of a refused call.
-  using UserOf = std::function<std::string(const net::Call&)>;
+  // Must be called once, before the first call. `user_of` returns the user of a refused call: empty if it has
+  // none, and nothing while auth is off.
+  using UserOf = std::function<std::optional<std::string>(const net::Call&)>;
   void begin(net::GrpcObserver& next, UserOf user_of) {
     next_ = &next;
     user_of_ = std::move(user_of);
@@ -46,6 +50,7 @@ class AuditLog final : public net::GrpcObserver {
   void call_handled(const net::Call& call, const net::CallSummary& summary) override;
 
  private:
+  void record(const net::Call& call, const std::string& user, absl::StatusCode code, const std::string& request);
   void append(std::string line);
   void flush();
 

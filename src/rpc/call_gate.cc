@@ -133,8 +133,50 @@ std::optional<env::Duration> CallGate::token_delay(const net::Call& call) const 
   const env::Duration age = call.executor().now() - call.started_at();
   if (authenticator_ == nullptr || age > kAgeMax) return std::nullopt;
   const auto token = token_of(call);
-  if (!token || !authenticator_->is_early(*token)) return std::nullopt;
-  return std::max(kFirst, age / 2);  // about 20 attempts
+  if (token && authenticator_->is_early(*token)) return std::max(kFirst, age / 2);  // about 20 attempts
+  // The login may have been applied just now.
+  return context(call).ok() ? std::optional(env::Duration::zero()) : std::nullopt;
+}
+
+// Keeps a stream paused while its token may become valid, and then passes everything on to the method's own session.
+class CallGate::WaitingSession final : public net::StreamSession {
+ public:
+  WaitingSession(const CallGate& gate, const net::StreamHandler& open, net::StreamCallRef call, env::Duration delay)
+      : gate_(gate), open_(open), call_(std::move(call)) {
+    call_->pause();
+    open_after(delay);
+  }
+
+  void on_message(std::string_view message) override { session_->on_message(message); }
+  void on_half_close() override { session_->on_half_close(); }
+  void on_drained() override { session_->on_drained(); }
+  void on_cancel(const absl::Status& reason) override {
+    if (session_ != nullptr) session_->on_cancel(reason);
+  }
+
+ private:
+  void open_after(env::Duration delay) {
+    call_->executor().post_after(delay, [this, call = call_] {
+      if (call->done()) return;  // this session may have been destroyed
+      if (!gate_.context(*call).ok())
+        if (const auto more = gate_.token_delay(*call)) return open_after(*more);
+      call->resume();  // in a later task
+      session_ = open_(call);
+    });
+  }
+
+  const CallGate& gate_;
+  const net::StreamHandler& open_;
+  const net::StreamCallRef call_;
+  std::unique_ptr<net::StreamSession> session_;
+};
+
+net::StreamHandler CallGate::after_login(net::StreamHandler open) const {
+  return [this, open = std::move(open)](net::StreamCallRef call) -> std::unique_ptr<net::StreamSession> {
+    const auto delay = context(*call).ok() ? std::nullopt : token_delay(*call);
+    if (!delay) return open(std::move(call));
+    return std::make_unique<WaitingSession>(*this, open, std::move(call), *delay);
+  };
 }
 
 void CallGate::refuse_or_retry(const net::GrpcServer& server, const Replies& replies, net::UnaryCallRef call,

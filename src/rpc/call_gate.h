@@ -86,17 +86,21 @@ class CallGate {
   // The same for a method that needs no user.
   api::CallContext anonymous_context(const net::Call& call) const;
 
-  // The caller's token may be so new that this member hasn't applied the login yet. Then this returns how long to wait
-  // before context() is called again. Nothing: the token is invalid, or the call is more than five seconds old.
-  std::optional<env::Duration> token_delay(const net::Call& call) const;
   // Answers a call that has no context. If its token may become valid soon, runs the method again a little later.
   void refuse_or_retry(const net::GrpcServer& server, const Replies& replies, net::UnaryCallRef call,
                        const absl::Status& status) const;
+
+  // Wraps the handler of a stream, so that it runs only when this member has applied the login of the caller's token.
+  net::StreamHandler after_login(net::StreamHandler open) const;
 
   // True if the client requires that the cluster has a leader (GEN-09).
   static bool requires_leader(const net::Call& call);
 
  private:
+  class WaitingSession;
+  // Call it after context() has failed. The token may be so new that this member hasn't applied the login yet. Then
+  // this returns how long to wait. Nothing: the token is invalid, or the call is more than five seconds old.
+  std::optional<env::Duration> token_delay(const net::Call& call) const;
   absl::Status admit(const net::Call& call, OnLearner on_learner, ClientVersions& versions);
 
   const consensus::MemberInfo& member_;

@@ -17,7 +17,10 @@ GrpcServices::GrpcServices(Parts parts, Options options)
     return context.ok() ? context->caller.username : std::string();
   };
   if (options.traffic != nullptr) metrics_.count_traffic(*options.traffic, user_of);
-  if (options.audit != nullptr) options.audit->begin(metrics_, user_of);
+  if (options.audit == nullptr) return;
+  options.audit->begin(metrics_, [user_of, users = parts.authenticator](const net::Call& call) {
+    return users != nullptr && users->enabled() ? std::optional(user_of(call)) : std::nullopt;
+  });
 }
 
 void GrpcServices::register_all(net::GrpcServer& server) {

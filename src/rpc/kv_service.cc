@@ -125,10 +125,9 @@ void put(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call) 
 void register_kv(net::GrpcServer& server, const Rpc& rpc) {
   server.register_unary("/etcdserverpb.KV/Range", [&](net::UnaryCallRef call) { range(server, rpc, std::move(call)); });
   server.register_unary("/etcdserverpb.KV/Put", [&](net::UnaryCallRef call) { put(server, rpc, std::move(call)); });
-  server.register_stream("/etcdserverpb.KV/RangeStream", net::MethodKind::server_stream,
-                         [&rpc](net::StreamCallRef call) -> std::unique_ptr<net::StreamSession> {
-                           return open_range_stream(rpc, std::move(call));
-                         });
+  server.register_stream(
+      "/etcdserverpb.KV/RangeStream", net::MethodKind::server_stream,
+      rpc.gate.after_login([&rpc](net::StreamCallRef call) { return open_range_stream(rpc, std::move(call)); }));
   register_unary<pb::DeleteRangeRequest>(server, rpc, "/etcdserverpb.KV/DeleteRange", OnLearner::refused,
                                          [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
                                            const std::string_view bytes = call->request();

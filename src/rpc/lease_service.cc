@@ -106,10 +106,9 @@ void register_lease(net::GrpcServer& server, const Rpc& rpc) {
                                            rpc.services.lease.revoke(context, *request, bytes,
                                                                      rpc.replies.of_bytes(std::move(call)));
                                          });
-  server.register_stream("/etcdserverpb.Lease/LeaseKeepAlive", net::MethodKind::bidi_stream,
-                         [&rpc](net::StreamCallRef call) -> std::unique_ptr<net::StreamSession> {
-                           return open_lease_keep_alive(rpc, std::move(call));
-                         });
+  server.register_stream(
+      "/etcdserverpb.Lease/LeaseKeepAlive", net::MethodKind::bidi_stream,
+      rpc.gate.after_login([&rpc](net::StreamCallRef call) { return open_lease_keep_alive(rpc, std::move(call)); }));
   register_unary<pb::LeaseTimeToLiveRequest>(
       server, rpc, "/etcdserverpb.Lease/LeaseTimeToLive", OnLearner::refused,
       [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {

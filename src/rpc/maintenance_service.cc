@@ -203,8 +203,9 @@ void register_maintenance(net::GrpcServer& server, const Rpc& rpc) {
                                       rpc.services.maintenance.hash_kv(context, client, Revision(request->revision()),
                                                                        rpc.replies.of_bytes(std::move(call)));
                                     });
-  server.register_stream("/etcdserverpb.Maintenance/Snapshot", net::MethodKind::server_stream,
-                         [&rpc](net::StreamCallRef call) { return open_snapshot(rpc, std::move(call)); });
+  server.register_stream(
+      "/etcdserverpb.Maintenance/Snapshot", net::MethodKind::server_stream,
+      rpc.gate.after_login([&rpc](net::StreamCallRef call) { return open_snapshot(rpc, std::move(call)); }));
   register_unary<pb::DefragmentRequest>(server, rpc, "/etcdserverpb.Maintenance/Defragment", OnLearner::refused,
                                         [&rpc](net::UnaryCallRef call, auto, const api::CallContext& context) {
                                           defragment(rpc, std::move(call), context);

@@ -39,19 +39,22 @@ void WatchRequests::on_drained() {
   if (stream_ != nullptr) parts_.hub->on_drained(*stream_);
 }
 
-void WatchRequests::handle(const pb::WatchRequest& request) {
-  if (stream_ == nullptr) return;
+absl::Status WatchRequests::handle(const pb::WatchRequest& request) {
+  if (stream_ == nullptr) return absl::OkStatus();
   switch (request.request_union_case()) {
     case pb::WatchRequest::kCreateRequest:
       return create(request.create_request());
     case pb::WatchRequest::kCancelRequest:
-      return parts_.hub->cancel(*stream_, request.cancel_request().watch_id());
+      parts_.hub->cancel(*stream_, request.cancel_request().watch_id());
+      break;
     case pb::WatchRequest::kProgressRequest:
-      return parts_.hub->request_progress(*stream_);
+      parts_.hub->request_progress(*stream_);
+      break;
     case pb::WatchRequest::REQUEST_UNION_NOT_SET:
       // A newer client may send an unknown request. Its watchers continue.
       parts_.log.info("invalid watch request type <nil> received in gRPC stream");
   }
+  return absl::OkStatus();
 }
 
 absl::Status WatchRequests::check_permission(std::string_view key, std::string_view end) const {
@@ -60,14 +63,18 @@ absl::Status WatchRequests::check_permission(std::string_view key, std::string_v
   return parts_.permissions.may_watch(*who, key, end);
 }
 
-void WatchRequests::create(const pb::WatchCreateRequest& request) {
+absl::Status WatchRequests::create(const pb::WatchCreateRequest& request) {
   const std::string_view key = request.key().empty() ? kSmallestKey : std::string_view(request.key());
-  if (request.start_revision() < 0) return parts_.hub->refuse(*stream_, text(EtcdError::compacted));
+  if (request.start_revision() < 0) {
+    parts_.hub->refuse(*stream_, text(EtcdError::compacted));
+    return absl::OkStatus();
+  }
   if (const absl::Status status = check_permission(key, request.range_end()); !status.ok()) {
     if (permission_failure(status) == permission_failure(error(EtcdError::permission_denied)) &&
         !is(status, EtcdError::permission_denied))
       parts_.log.error("unexpected error code", {{"error", message(status)}});
-    return parts_.hub->refuse(*stream_, permission_failure(status));
+    parts_.hub->refuse(*stream_, permission_failure(status));
+    return status;
   }
   mvcc::WatchOptions watch;
   watch.key = key;
@@ -82,6 +89,7 @@ void WatchRequests::create(const pb::WatchCreateRequest& request) {
     watch.no_delete |= filter == pb::WatchCreateRequest::NODELETE;
   }
   parts_.hub->create(*stream_, watch);
+  return absl::OkStatus();
 }
 
 namespace {
@@ -109,22 +117,8 @@ class WatchSession : public net::StreamSession, public mvcc::WatchSink {
       return call_->finish(malformed);
     }
     rpc_.metrics.count_message(*call_, RequestKind::other, request.create_request().key(), message.size());
-    handle(request);
-  }
-  void handle(const etcdserverpb::WatchRequest& request) {
-    if (request.has_create_request() && !rpc_.gate.context(*call_).ok()) {
-      if (const auto delay = rpc_.gate.token_delay(*call_)) {
-        // The session may end before the task runs; the call doesn't.
-        call_->pause();
-        call_->executor().post_after(*delay, [this, call = call_, request] {
-          if (call->done()) return;
-          call->resume();
-          handle(request);
-        });
-        return;
-      }
-    }
-    requests_->handle(request);
+    const absl::Status permission = requests_->handle(request);
+    if (!permission.ok() && rpc_.audit != nullptr) rpc_.audit->refused(*call_, permission.code());
     if (!paused_ && call_->outbox_bytes() > kWaitingBytesMax) {
       paused_ = true;
       call_->pause();
@@ -182,8 +176,9 @@ WatchService::WatchService(const Rpc& rpc, std::shared_ptr<mvcc::WatchFeed> feed
 WatchService::~WatchService() = default;
 
 void WatchService::register_on(net::GrpcServer& server) {
-  server.register_stream("/etcdserverpb.Watch/Watch", net::MethodKind::bidi_stream,
-                         [this](net::StreamCallRef call) { return open_stream(std::move(call)); });
+  server.register_stream(
+      "/etcdserverpb.Watch/Watch", net::MethodKind::bidi_stream,
+      rpc_.gate.after_login([this](net::StreamCallRef call) { return open_stream(std::move(call)); }));
 }
 
 std::unique_ptr<net::StreamSession> WatchService::open_stream(net::StreamCallRef call) {

@@ -41,14 +41,15 @@ class WatchRequests {
   WatchRequests(const WatchRequests&) = delete;
   WatchRequests& operator=(const WatchRequests&) = delete;
 
-  void handle(const etcdserverpb::WatchRequest& request);
+  // Answers a request. Returns an error if it has refused a watcher because of the caller's token or rights.
+  absl::Status handle(const etcdserverpb::WatchRequest& request);
   // Must be called when the sink has room again.
   void on_drained();
   // Removes all watchers. Nothing is sent afterwards.
   void close();
 
  private:
-  void create(const etcdserverpb::WatchCreateRequest& request);
+  absl::Status create(const etcdserverpb::WatchCreateRequest& request);
   absl::Status check_permission(std::string_view key, std::string_view end) const;
 
   const Parts parts_;

@@ -2,13 +2,17 @@
 certificates. Also the audit log, and that no log contains a password or token. AUT-06 AUT-07 AUT-09 GEN-11 GEN-16 GW-09
 GW-11 TLS-14 TRP-29 TRP-31"""
 import base64
+import concurrent.futures
 import json
+import pathlib
 import subprocess
+import time
 import unittest
 import urllib.error
 import urllib.request
 
 import harness
+import rpc
 from authority import Authority
 from cluster_harness import Cluster, harness_wait
 
@@ -22,7 +26,7 @@ def post(url, path, fields, token=None):
     request = urllib.request.Request(url + path, json.dumps(fields).encode(), {"Authorization": token} if token else {})
     try:
         with urllib.request.urlopen(request, timeout=20) as answer:
-            return json.load(answer)
+            return json.loads(answer.readline())  # of a stream, the first one
     except urllib.error.HTTPError as error:
         return error.code, json.load(error)["message"]
 
@@ -46,14 +50,62 @@ class Tokens(unittest.TestCase):
             server.etcdctl(*command)
         return server
 
-    def test_a_token_is_valid_on_all_members(self):
-        cluster = Cluster(harness.ETCD_37 or harness.HOLDFAST, harness.HOLDFAST, harness.HOLDFAST,
-                          flags=["--bcrypt-cost=4"])
+    def start_cluster(self, first):
+        cluster = Cluster(first, harness.HOLDFAST, harness.HOLDFAST, flags=["--bcrypt-cost=4"])
         self.addCleanup(cluster.close)
         cluster.start()
         for command in USERS:
             cluster.members[0].etcdctl(*command)
         harness_wait(lambda: all(post(m.url, "/v3/auth/status", {}).get("enabled") for m in cluster.members), 20, str)
+        return cluster
+
+    @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
+    def test_streams_wait_for_the_login_of_their_token(self):
+        pb, cluster = rpc.pb, self.start_cluster(harness.HOLDFAST)
+        root = log_in(cluster.members[0].url, "root")
+
+        def follows(member):
+            status = post(member.url, "/v3/maintenance/status", {}, root)
+            return status.get("leader") != status["header"]["member_id"]
+
+        leader, _, late = sorted(cluster.members, key=follows)
+        client = rpc.Client(late.url[7:])
+        self.addCleanup(client.close)
+        client.AuthStatus()  # connects
+        streams = [("KV/RangeStream", pb.RangeRequest(key=b"a", serializable=True), pb.RangeStreamResponse),
+                   ("Lease/LeaseKeepAlive", pb.LeaseKeepAliveRequest(ID=1), pb.LeaseKeepAliveResponse),
+                   ("Maintenance/Snapshot", pb.SnapshotRequest(), pb.SnapshotResponse),
+                   ("Watch/Watch", pb.WatchRequest(create_request={"key": b"a"}), pb.WatchResponse)]
+        with concurrent.futures.ThreadPoolExecutor(len(streams)) as pool:
+            late.pause()
+            try:
+                token = [("token", log_in(leader.url, "root"))]
+                calls = [pool.submit(client.first, "/etcdserverpb." + path, *rest, token) for path, *rest in streams]
+                time.sleep(0.2)  # so that the calls usually reach the member before it has applied the login
+            finally:
+                late.resume()
+            responses = [call.result() for call in calls]
+        self.assertEqual(responses[-1].cancel_reason, "")
+
+    # AUT-12. A power cut can undo the deletion of the file.
+    def test_saved_tokens_do_not_outlive_a_password(self):
+        server = self.start(harness.HOLDFAST)
+        server.etcdctl = lambda *command, **more: subprocess.CompletedProcess(command, 0)  # start() has no password
+        token, file = log_in(server.url), pathlib.Path(server.folder, "data/member/tokens")
+        server.process.terminate()
+        server.process.wait(20)
+        saved = file.read_bytes()
+        server.start()
+        self.assertIs(reads(server.url, token), True)
+        post(server.url, "/v3/auth/user/changepw", {"name": "ann", "password": "new"}, log_in(server.url, "root"))
+        server.process.terminate()
+        server.process.wait(20)
+        file.write_bytes(saved)
+        server.start()
+        self.assertEqual(reads(server.url, token), (401, "etcdserver: invalid auth token"))
+
+    def test_a_token_is_valid_on_all_members(self):
+        cluster = self.start_cluster(harness.ETCD_37 or harness.HOLDFAST)
         for _ in range(3):
             for first in cluster.members:
                 token = log_in(first.url)
@@ -135,6 +187,8 @@ class Tokens(unittest.TestCase):
             server.etcdctl(*command)
         token = log_in(server.url)
         self.assertEqual(reads(server.url, token, b"b"), (403, "etcdserver: permission denied"))
+        self.assertEqual(reads(server.url, None), (400, "etcdserver: user name is empty"))
+        self.assertTrue(post(server.url, "/v3/watch", {"create_request": {"key": "Yg=="}}, token)["result"]["canceled"])
         wrong = post(server.url, "/v3/auth/authenticate", {"name": "ann", "password": "wrong-secret"})
         self.assertEqual(wrong, (400, "etcdserver: authentication failed, invalid user ID or password"))
         server.etcdctl("--user", "root:root-secret", "user", "delete", "root", check=False)
@@ -153,6 +207,7 @@ class Tokens(unittest.TestCase):
                 for line in lines]
         for expected in (("", "UserAdd", "OK", "ann"), ("", "AuthEnable", "OK", None),
                          ("ann", "Range", "PERMISSION_DENIED", None), ("", "Authenticate", "INVALID_ARGUMENT", "ann"),
+                         ("ann", "Watch", "PERMISSION_DENIED", None), ("", "Range", "INVALID_ARGUMENT", None),
                          ("root", "UserDelete", "INVALID_ARGUMENT", "root"), ("root", "Alarm", "OK", None)):
             self.assertIn(expected, seen)
         self.assertTrue(all(line["ts"] and line["remote"].startswith("127.0.0.1:") for line in lines))

@@ -136,7 +136,7 @@ TEST_F(WatchTest, PermissionFailureIsWrapped) {
   absl::StatusOr<auth::Caller> who = auth::Caller();
   WatchRequests requests({access, hub, w.log, [&] { return who; }}, sink, {});
   const auto reason = [&] {
-    requests.handle(create("a"));
+    EXPECT_FALSE(requests.handle(create("a")).ok());
     EXPECT_EQ(sink.last.watch_id(), -1);
     EXPECT_TRUE(sink.last.created() && sink.last.canceled());
     return sink.last.cancel_reason();
