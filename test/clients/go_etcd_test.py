@@ -28,11 +28,13 @@ class GoClient(unittest.TestCase):
             self.skipTest("Go's modules can't be had: " + fetched.stderr[-500:])
         server = harness.Server(harness.HOLDFAST).start()
         self.addCleanup(server.close)
-        with_users = harness.Server(harness.HOLDFAST, "--bcrypt-cost=4").start().enable_auth()
+        with_users = harness.Server(harness.HOLDFAST).with_tokens("simple").start().enable_auth()
         self.addCleanup(with_users.close)
+        with_jwt = harness.Server(harness.HOLDFAST).with_tokens("jwt").start().enable_auth()
+        self.addCleanup(with_jwt.close)
         # The client and what it needs are compiled first, once a machine.
         ran = go("test", "-count=1", "-timeout=100s", "./...", seconds=600, HOLDFAST_ENDPOINT=server.url,
-                 HOLDFAST_ENDPOINT_WITH_USERS=with_users.url)
+                 HOLDFAST_ENDPOINT_WITH_USERS=with_users.url, HOLDFAST_ENDPOINT_WITH_JWT=with_jwt.url)
         self.assertEqual(ran.returncode, 0, ran.stdout[-5000:] + ran.stderr[-2000:])
 
 

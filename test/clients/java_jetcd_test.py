@@ -53,6 +53,20 @@ class JavaJetcd(unittest.TestCase):
         ran = subprocess.run(self.java(server, "calls"), capture_output=True, text=True, timeout=120)
         self.assertEqual(ran.stdout, "done\n", ran.stderr)
 
+    # AUT-05 GEN-11
+    def test_user_with_password(self):
+        self.check_user("simple")
+
+    # AUT-07
+    def test_user_with_json_web_token(self):
+        self.check_user("jwt")
+
+    def check_user(self, tokens):
+        server = harness.Server(harness.HOLDFAST).with_tokens(tokens).start().enable_auth()
+        self.addCleanup(server.close)
+        ran = subprocess.run(self.java(server, "users"), capture_output=True, text=True, timeout=120)
+        self.assertEqual(ran.stdout, "done\n", ran.stderr)
+
     def test_watch_over_a_restart(self):
         server = harness.Server(harness.HOLDFAST).start()
         self.addCleanup(server.close)

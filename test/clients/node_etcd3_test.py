@@ -39,9 +39,16 @@ class NodeEtcd3(unittest.TestCase):
 
     # AUT-05 GEN-11
     def test_user_with_password(self):
+        self.check_user("simple")
+
+    # AUT-07
+    def test_user_with_json_web_token(self):
+        self.check_user("jwt")
+
+    def check_user(self, tokens):
         if not fetch():
             self.skipTest(f"{PACKAGE} can't be fetched from npm's registry")
-        server = harness.Server(harness.HOLDFAST, "--bcrypt-cost=4").start().enable_auth()
+        server = harness.Server(harness.HOLDFAST).with_tokens(tokens).start().enable_auth()
         self.addCleanup(server.close)
         script = """const { Etcd3 } = require(process.argv[1] + '/node_modules/etcd3');
             const client = new Etcd3({ hosts: process.argv[2], auth: { username: 'root', password: 'pw' } });

@@ -156,10 +156,17 @@ class PythonEtcd3(unittest.TestCase):
 class Password(unittest.TestCase):
     # This client sends a token over TLS alone. AUT-05 GEN-11
     def test_user_with_password(self):
+        self.check_user("simple")
+
+    # AUT-07
+    def test_user_with_json_web_token(self):
+        self.check_user("jwt")
+
+    def check_user(self, tokens):
         ca = Authority()
         self.addCleanup(ca.folder.cleanup)
         certificate, key = ca.issue("server")
-        server = harness.Server(harness.HOLDFAST, "--bcrypt-cost=4", "--cert-file", certificate, "--key-file", key)
+        server = harness.Server(harness.HOLDFAST, "--cert-file", certificate, "--key-file", key).with_tokens(tokens)
         self.addCleanup(server.close)
         server.url = server.url.replace("http://", "https://")
         etcdctl = server.etcdctl

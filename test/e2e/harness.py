@@ -93,6 +93,15 @@ class Server:
             raise AssertionError(f"etcdctl {arguments}: {result.stderr}\n{self.log()[-3000:]}")
         return result
 
+    def with_tokens(self, kind):
+        """Chooses "simple" tokens or "jwt", and fast password checks. Call it before start()."""
+        self.flags.append("--bcrypt-cost=4")
+        if kind == "jwt":
+            with open(os.path.join(self.folder, "jwt.key"), "w") as key:
+                key.write("the key of this test")
+            self.flags.append(f"--auth-token=jwt,sign-method=HS256,priv-key={key.name}")
+        return self
+
     def enable_auth(self):
         """Creates the user root with the password "pw", and switches authentication on."""
         for command in (["user", "add", "root:pw"], ["user", "grant-role", "root", "root"], ["auth", "enable"]):

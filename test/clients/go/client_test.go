@@ -404,9 +404,14 @@ func TestMaintenance(t *testing.T) {
 }
 
 // A client with a password gets a new token by itself when the old one becomes invalid. CLI-06 AUT-02 AUT-05
-func TestPassword(t *testing.T) {
+func TestPassword(t *testing.T) { checkUser(t, os.Getenv("HOLDFAST_ENDPOINT_WITH_USERS")) }
+
+// AUT-07
+func TestJSONWebToken(t *testing.T) { checkUser(t, os.Getenv("HOLDFAST_ENDPOINT_WITH_JWT")) }
+
+func checkUser(t *testing.T, endpoint string) {
 	config := clientv3.Config{
-		Endpoints: []string{os.Getenv("HOLDFAST_ENDPOINT_WITH_USERS")}, DialTimeout: 20 * time.Second, Username: "root", Password: "pw"}
+		Endpoints: []string{endpoint}, DialTimeout: 20 * time.Second, Username: "root", Password: "pw"}
 	c, err := clientv3.New(config)
 	check(t, err)
 	defer c.Close()

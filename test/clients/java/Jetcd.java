@@ -1,13 +1,16 @@
-// What users of jetcd call. Arguments: the address, and what of it: "calls", or "restart" for a watcher that lives while
-// the server dies, which says what it sees and ends with its standard input. Fails if an answer is wrong.
+// What users of jetcd call. Arguments: the address, and what of it: "calls", "users" for a server with auth, or "restart"
+// for a watcher that lives while the server dies, which says what it sees and ends with its standard input.
+// Fails if an answer is wrong.
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.etcd.jetcd.Auth;
 import io.etcd.jetcd.ByteSequence;
 import io.etcd.jetcd.Client;
 import io.etcd.jetcd.Election;
 import io.etcd.jetcd.KV;
 import io.etcd.jetcd.Lease;
 import io.etcd.jetcd.Watch;
+import io.etcd.jetcd.auth.Permission;
 import io.etcd.jetcd.election.CampaignResponse;
 import io.etcd.jetcd.election.LeaderKey;
 import io.etcd.jetcd.election.LeaderResponse;
@@ -244,6 +247,30 @@ public final class Jetcd {
     System.out.println("done");
   }
 
+  private static Client logIn(String address, String user, String password) {
+    return Client.builder().endpoints(address).user(bytes(user)).password(bytes(password)).build();
+  }
+
+  private static void users(String address) throws Exception {
+    try (Client root = logIn(address, "root", "pw"); Client ann = logIn(address, "ann", "secret");
+         Client stranger = logIn(address, "ann", "wrong")) {
+      watch(root, root.getKVClient());
+      Auth auth = root.getAuthClient();
+      of(auth.userAdd(bytes("ann"), bytes("secret")));
+      of(auth.roleAdd(bytes("r")));
+      of(auth.roleGrantPermission(bytes("r"), bytes("a"), bytes("b"), Permission.Type.READWRITE));
+      of(auth.userGrantRole(bytes("ann"), bytes("r")));
+      KV kv = ann.getKVClient();
+      of(kv.put(bytes("a"), bytes("1")));
+      same(true, failure(kv.put(bytes("b"), bytes("1"))).contains("etcdserver: permission denied"));
+      // This makes her token invalid, so that jetcd logs in again.
+      of(auth.userChangePassword(bytes("ann"), bytes("secret")));
+      same(List.of("a=1"), pairs(of(kv.get(bytes("a")))));
+      failure(stranger.getKVClient().get(bytes("a")));
+    }
+    System.out.println("done");
+  }
+
   private static void restart(String address) throws Exception {
     try (Client client = Client.builder().endpoints(address).retryDelay(100).build()) {
       List<String> seen = new ArrayList<>();
@@ -265,6 +292,8 @@ public final class Jetcd {
   public static void main(String[] arguments) throws Exception {
     if (arguments[1].equals("restart")) {
       restart(arguments[0]);
+    } else if (arguments[1].equals("users")) {
+      users(arguments[0]);
     } else {
       calls(arguments[0]);
     }
