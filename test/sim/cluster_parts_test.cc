@@ -5,10 +5,13 @@
 #include "apply/alarm_store.h"
 #include "backend/engine.h"
 #include "base/errors.h"
+#include "google/protobuf/text_format.h"
 #include "membership/cluster.h"
+#include "raft_internal.pb.h"
 #include "sim/administrator.h"
 #include "sim/nemesis.h"
 #include "sim/peer_traffic.h"
+#include "sim/rights.h"
 #include "sim/workload.h"
 #include "sim_cluster.h"
 
@@ -19,6 +22,66 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 // --- clients ---
+
+// Ann may use the keys from k0 to k2 while the store has revision 2, and none at revision 4.
+class RightsCheckerTest : public testing::Test {
+ protected:
+  RightsCheckerTest() {
+    for (const char* change :
+         {"auth_user_add { name: 'root' }", "auth_user_grant_role { user: 'root' role: 'root' }",
+          "auth_user_add { name: 'ann' }", "auth_role_add { name: 'r' }",
+          "auth_user_grant_role { user: 'ann' role: 'r' }",
+          "auth_role_grant_permission { name: 'r' perm { permType: READWRITE key: 'k0' range_end: 'k2' } }",
+          "auth_enable {}"})
+      commit("root", 0, change, 1);
+    commit("ann", 7, "put { key: 'k1' value: 'allowed' }", 2);
+    commit("ann", 6, "put { key: 'k1' value: 'old revision' }", 2);
+    commit("root", 7, "auth_user_revoke_role { name: 'ann' role: 'r' }", 2);
+    commit("ann", 8, "put { key: 'k1' value: 'revoked' }", 3);
+  }
+  void commit(const char* user, uint64_t auth_revision, const char* text, int64_t revision) {
+    etcdserverpb::InternalRaftRequest request;
+    ASSERT_TRUE(google::protobuf::TextFormat::ParseFromString(text, &request));
+    request.mutable_header()->set_username(user);
+    request.mutable_header()->set_auth_revision(auth_revision);
+    checker.on_committed(
+        {.index = checker.committed() + 1, .data = SharedBytes::concat("", client::serialize_small(request), "")});
+    checker.on_applied(checker.committed(), revision);
+  }
+  bool accepts_read(const char* end, Index began, int64_t revision) {
+    checker.on_answer("ann", {.key = "k1", .end = end}, began,
+                      {.outcome = Outcome::ok, .result = {.revision = revision}});
+    return checker.check({}).holds();
+  }
+  bool accepts_value(const char* value) {
+    return checker.check({{2, {WatchEvent{.key = "k1", .value = value}}}}).holds();
+  }
+
+  RightsChecker checker;
+};
+
+TEST_F(RightsCheckerTest, FindsAReadBeyondThePermission) {
+  EXPECT_TRUE(accepts_read("k2", Index(0), 2));
+  EXPECT_FALSE(accepts_read("k3", Index(0), 2));
+}
+
+TEST_F(RightsCheckerTest, FindsAReadOfALaterRevision) { EXPECT_FALSE(accepts_read("k2", Index(0), 4)); }
+
+TEST_F(RightsCheckerTest, FindsAReadAfterTheRevocation) { EXPECT_FALSE(accepts_read("k2", Index(10), 2)); }
+
+TEST_F(RightsCheckerTest, FindsAWrongDenial) {
+  const KvAnswer denied{.outcome = Outcome::refused, .status = error(EtcdError::permission_denied)};
+  checker.on_answer("ann", {.key = "k1"}, Index(8), denied);
+  EXPECT_TRUE(checker.check({}).holds());
+  checker.on_answer("root", {.key = "k1"}, Index(8), denied);
+  EXPECT_TRUE(checker.check({}).violated());
+}
+
+TEST_F(RightsCheckerTest, FindsValuesThatWereStoredWithoutPermission) {
+  EXPECT_TRUE(accepts_value("allowed"));
+  EXPECT_FALSE(accepts_value("old revision"));
+  EXPECT_FALSE(accepts_value("revoked"));
+}
 
 TEST(Workload, ProbesSayWhetherAMachineServes) {
   SimCluster cluster(quiet_knobs(3, 3));

@@ -45,6 +45,14 @@ class HoldfastSim(unittest.TestCase):
         self.assertEqual(result.returncode, 0, result.stdout)
         self.assertEqual(result.stdout, run("--leases", "--seeds=1..12").stdout)
 
+    # AUT-17 AUT-18 CLI-06
+    def test_rights_change_under_load(self):
+        result = run("--auth", "--seeds=1..8")
+        self.assertEqual((result.returncode, result.stderr), (0, ""), result.stdout)
+        self.assertEqual(result.stdout, run("--auth", "--seeds=1..8").stdout)
+        for counter in ("rights", "denied", "acknowledged"):
+            self.assertGreater(sum(map(int, re.findall(rf" {counter} (\d+)", result.stdout))), 30, counter)
+
     def test_until(self):
         match = LINE.match(run("--seed=7", "--until=10.5").stdout.strip())
         self.assertEqual(float(match[3]), 10.5)
@@ -52,7 +60,7 @@ class HoldfastSim(unittest.TestCase):
     def test_bad_flags(self):
         for flags in [[], ["--seed=x"], ["--seeds=5..1"], ["--seed=1", "--members=8"], ["--seed=1", "--hours=0"],
                       ["--seed=1", "--what"], ["--seed=1", "--jobs=0"], ["--seed=1", "--hours=inf"],
-                      ["--seed=1", "--until=nan"], ["--seed=1", "--check-history=x"]]:
+                      ["--seed=1", "--until=nan"], ["--seed=1", "--auth", "--direct"], ["--seed=1", "--check-history=x"]]:
             result = run(*flags)
             self.assertEqual(result.returncode, 2, flags)
             self.assertIn("usage", result.stderr)
