@@ -254,6 +254,7 @@ public final class Jetcd {
   private static void users(String address) throws Exception {
     try (Client root = logIn(address, "root", "pw"); Client ann = logIn(address, "ann", "secret");
          Client stranger = logIn(address, "ann", "wrong")) {
+      kv(root.getKVClient());
       watch(root, root.getKVClient());
       Auth auth = root.getAuthClient();
       of(auth.userAdd(bytes("ann"), bytes("secret")));
