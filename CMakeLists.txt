@@ -29,7 +29,7 @@ if(HOLDFAST_BUILD_TESTS)
   endif()
 endif()
 
-# The dependency order of the house: a library may use only what stands before it.
+# Dependency order: a library may depend only on those listed before it.
 set(HOLDFAST_LIBRARIES base env json raft lease auth membership wal backend mvcc api apply client startup recovery
                        consensus server net os client_grpc rpc tracing proxy peer config cli sim)
 
@@ -56,7 +56,7 @@ foreach(app_dir IN LISTS app_dirs)
   cmake_path(GET app_dir PARENT_PATH app_dir)
   add_subdirectory(${app_dir})
 endforeach()
-# Tests that belong to no library of the order: the tools, whole processes.
+# Tests that don't belong to a library: tool tests and end-to-end tests.
 foreach(folder tools holdfastctl bench e2e clients packages)
   if(HOLDFAST_BUILD_TESTS AND EXISTS ${CMAKE_SOURCE_DIR}/test/${folder}/CMakeLists.txt
      AND (NOT HOLDFAST_ONLY OR folder IN_LIST HOLDFAST_ONLY))

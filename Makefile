@@ -1,9 +1,9 @@
-# The short names of what is done often. Each target is one script or one CMake preset: see HACKING.md.
-# JOBS bounds compilers and tests that run at the same time.
+# Shortcuts for common tasks. Each target is one script or one CMake preset: see HACKING.md.
+# JOBS limits the number of parallel compiler and test processes.
 JOBS ?= $(shell nproc)
 export JOBS
 
-# The architecture that `make package` and `make image` build for, by Debian's name: this machine's, or arm64 from another one.
+# Debian architecture for `make package` and `make image`: the host's, or arm64 to cross-compile.
 ARCH ?= $(machine)
 machine = $(shell dpkg --print-architecture)
 cross = $(filter-out $(machine),$(ARCH))

@@ -1,7 +1,7 @@
 # The macros every folder uses; see HACKING.md.
 
-# A header that changes while a file that includes it is being compiled must not poison the cache: no sloppiness about
-# times of files.
+# A header that changes during compilation must not poison the cache, so ccache's sloppiness options must not cover
+# file timestamps.
 find_program(CCACHE ccache)
 if(CCACHE)
   set(launcher ${CMAKE_COMMAND} -E env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1
@@ -46,7 +46,7 @@ endif()
 # Several source files are compiled as one, since most of a compiler's time goes into headers that they share.
 set(CMAKE_UNITY_BUILD ON CACHE BOOL "Compile several source files as one (docs/decisions/0030)")
 set(CMAKE_UNITY_BUILD_BATCH_SIZE 16)
-# NDEBUG stays off everywhere: CHECK is ours, and assert() in libraries is worth its price.
+# NDEBUG stays off everywhere: our code uses CHECK, and assert() in libraries is worth the overhead.
 set(CMAKE_CXX_FLAGS_RELEASE "")
 set(CMAKE_CXX_FLAGS_DEBUG "")
 
@@ -54,7 +54,7 @@ set(CMAKE_CXX_FLAGS_DEBUG "")
 # PACKAGES are CMake targets or plain library names handed to the linker.
 function(holdfast_library name)
   cmake_parse_arguments(ARG "" "" "SOURCES;DEPENDS;PACKAGES" ${ARGN})
-  # The position in HOLDFAST_LIBRARIES is the order: reject an arrow that points up.
+  # Reject dependencies on libraries that come later in HOLDFAST_LIBRARIES.
   list(FIND HOLDFAST_LIBRARIES ${name} own)
   foreach(dep IN LISTS ARG_DEPENDS)
     list(FIND HOLDFAST_LIBRARIES ${dep} other)
@@ -74,7 +74,7 @@ function(holdfast_library name)
   endforeach()
   target_link_libraries(holdfast_${name} PUBLIC ${ARG_PACKAGES})
   if(HOLDFAST_BUILD_TESTS AND NOT HOLDFAST_FUZZ)
-    # Proves that everything the library needs is in what it declares.
+    # Checks that the library declares all its dependencies.
     file(WRITE ${CMAKE_BINARY_DIR}/link_test.cc.in "int main() { return 0; }\n")
     configure_file(${CMAKE_BINARY_DIR}/link_test.cc.in ${CMAKE_BINARY_DIR}/link_test.cc COPYONLY)
     add_executable(${name}_link_test ${CMAKE_BINARY_DIR}/link_test.cc)
@@ -122,7 +122,7 @@ function(holdfast_test name)
 endfunction()
 
 # holdfast_fuzz(name SOURCES ... DEPENDS lib...): a libFuzzer binary with -DHOLDFAST_FUZZ=ON; otherwise a unit test that
-# runs the corpus and what a fixed seed makes of it.
+# runs the corpus and mutations of it from a fixed seed.
 function(holdfast_fuzz name)
   if(NOT HOLDFAST_FUZZ AND NOT HOLDFAST_BUILD_TESTS)
     return()

@@ -1,4 +1,4 @@
-# holdfast_bench: the load and its figures, without main(), so that tests can use them.
+# holdfast_bench: the load generator and its statistics, without main(), so that tests can use them.
 if(NOT TARGET holdfast_net OR NOT TARGET holdfast_os OR NOT TARGET holdfast_proto)
   message(STATUS "app holdfast-bench left out: net, os or proto is missing")
   return()

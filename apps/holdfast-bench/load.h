@@ -1,4 +1,5 @@
-// Sends requests to a server and measures rate, latency and errors.
+// Sends requests to a server and measures rate, latency and errors. Requests generates the requests, and Latencies
+// records their latencies in a histogram.
 #pragma once
 
 #include <atomic>

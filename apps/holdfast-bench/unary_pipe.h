@@ -2,6 +2,8 @@
 // thousand instructions per call, because load and server often share a machine. It writes and reads the frames itself
 // and compresses the header fields once for all calls. A call succeeds if a message and "grpc-status: 0" arrive. Any
 // frame that a gRPC server has no reason to send is an error.
+//
+// UnaryPipeProtocol implements the protocol without I/O, and UnaryPipe runs it on a connection.
 #pragma once
 
 #include <nghttp2/nghttp2.h>

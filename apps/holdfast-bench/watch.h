@@ -1,4 +1,5 @@
-// Implements Operation::watch: opens watchers, puts their keys and counts the events that arrive.
+// Implements Operation::watch: opens watchers, puts their keys and counts the events that arrive. EventCheck verifies
+// that each watcher gets every event once and in order.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Converts the user's configuration into the options of the server's parts.
+// Converts the user's configuration into the options of the server's parts. Also finds the members of a new cluster
+// through DNS or the discovery service, whose client DiscoveryMeeting owns.
 #pragma once
 
 #include <functional>

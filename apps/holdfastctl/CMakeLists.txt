@@ -7,7 +7,7 @@ holdfast_app(holdfastctl
              DEPENDS client_grpc client_recipes cli config json membership net os proto)
 target_include_directories(holdfastctl PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(holdfastctl PRIVATE OpenSSL::Crypto OpenSSL::SSL)
-# Each shared library costs time at the start.
+# Each shared library adds startup time.
 target_link_options(holdfastctl PRIVATE -Wl,--as-needed)
 set_target_properties(holdfastctl PROPERTIES RULE_LAUNCH_LINK ${CMAKE_SOURCE_DIR}/cmake/link-static)
 set_source_files_properties(utility_commands.cc PROPERTIES COMPILE_DEFINITIONS HOLDFAST_VERSION="${PROJECT_VERSION}")

@@ -1,4 +1,5 @@
-// What commands need besides the cluster: other programs, signals, and the terminal.
+// Process and terminal helpers for commands. run_program() runs a child process, Interruption lets a command finish its
+// work after SIGINT or SIGTERM, and Progress shows a progress line on the terminal.
 #pragma once
 
 #include <atomic>

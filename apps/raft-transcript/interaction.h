@@ -1,6 +1,8 @@
 // In-memory cluster of raft nodes that a transcript controls step by step. Messages, Readys and storage work stay
 // queued until a directive processes them. The election timeout is 3 ticks, the heartbeat 1. The state machine's
 // snapshot is the concatenation of all proposals.
+//
+// Interaction runs the cluster, and Output collects what a directive prints, including raft's log lines.
 #pragma once
 
 #include <deque>

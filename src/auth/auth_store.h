@@ -2,6 +2,9 @@
 // state machine without threads or I/O: the caller stores the records that each change returns.
 //
 // The apply owner alone changes it. All functions of Permissions, and state(), may be called on any thread.
+//
+// RoleRights and UserRights hold the keys that a role or user may read and write, as sorted ranges (KeyRanges).
+// SharedMap is a copy-on-write map from names to immutable values.
 #pragma once
 
 #include <algorithm>

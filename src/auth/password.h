@@ -3,6 +3,8 @@
 //
 // At the default cost, bcrypt takes about 50 ms of CPU time. The functions do the work at once. The class Passwords does
 // it on worker threads, and remembers successful checks.
+//
+// LoginDelays slows down clients whose logins fail repeatedly.
 #pragma once
 
 #include <array>

@@ -1,5 +1,5 @@
-// The state that a Backend's owner, its committer and its readers share: the commit queue, the batches in memory and
-// the reader slots. Private to backend/.
+// BackendCore holds the state that a Backend's owner, its committer and its readers share: the commit queue, the
+// batches in memory and the reader slots. A Batch holds writes that are committed together. Private to backend/.
 #pragma once
 
 #include <array>

@@ -1,4 +1,6 @@
-// The buckets of the backend with their keys, and the interface of the storage engines that hold them.
+// Engine is the interface of a storage engine: ordered buckets, one writer with atomic and durable transactions, and
+// readers with snapshots. This file also defines the backend's buckets, the keys of the `meta` bucket, and the encoding
+// of revisions as keys (RevisionKey, RevisionKeyBytes).
 #pragma once
 
 #include <array>

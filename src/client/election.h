@@ -1,4 +1,5 @@
-// Elects a leader among processes, with the keys that etcd's clients use (CNC-04).
+// Elects a leader among processes, with the keys that etcd's clients use (CNC-04). Candidates use Election;
+// LeaderObserver reports the current leader and later changes.
 //
 //   Election election(session, "scheduler");
 //   if (election.campaign("host-1").ok()) ...       // leads until resign(), or until the session is lost

@@ -2,7 +2,7 @@ holdfast_library(client_grpc
   SOURCES connect.cc local_transport.cc network_transport.cc
   DEPENDS base env client net os proto)
 
-# What other programs build with: one archive with everything that isn't in a package of the system, the headers, and
+# The client SDK: one archive with all code that system packages don't provide, the headers, and
 # files for pkg-config and CMake. Installed as the component "client".
 set(objects)
 foreach(library base env json client client_recipes client_grpc net os proto)

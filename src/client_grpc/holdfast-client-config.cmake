@@ -1,4 +1,4 @@
-# find_package(holdfast-client) defines the target holdfast::client, with what pkg-config knows.
+# find_package(holdfast-client) defines the target holdfast::client, using the flags from pkg-config.
 find_package(PkgConfig REQUIRED)
 list(PREPEND CMAKE_PREFIX_PATH ${CMAKE_CURRENT_LIST_DIR}/../../../..)
 pkg_check_modules(HOLDFAST_CLIENT REQUIRED IMPORTED_TARGET holdfast-client)

@@ -1,5 +1,7 @@
 // Runs the consensus path, which turns proposals into applied log entries. Creates, starts and stops its parts: the
 // raft owner, the log writer, the apply owner, and the helpers for linearizable reads, snapshots and proposal timeouts.
+//
+// ElectionAfterLeaderExit starts an election early when the leader's process has exited.
 #pragma once
 
 #include <memory>

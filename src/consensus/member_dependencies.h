@@ -1,5 +1,6 @@
 // MemberDependencies and MemberShared hold what every component of a member needs: configuration, environment and
-// executors, and the state that the components share. Member creates both before the components.
+// executors, and the state that the components share. Member creates both before the components. RaftLog forwards
+// raft's log messages to the member's logger.
 #pragma once
 
 #include "base/log.h"

@@ -4,6 +4,9 @@
 //
 // Threads: the raft owner and the log writer call send(), any executor of the member calls send_snapshot(), and the
 // apply owner calls the rest. Member::start() also adds the members that are known at that time. No call blocks.
+//
+// PeerListener is the interface through which the transport delivers incoming messages. SnapshotBody streams the bytes
+// of an outgoing snapshot.
 #pragma once
 
 #include <cstddef>

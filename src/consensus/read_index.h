@@ -6,6 +6,8 @@
 // every 500 ms and when the leader has committed the first entry of its term. An answer to any id of the round is
 // valid. When a round is confirmed, its readers are answered as soon as its index is applied; the next round doesn't
 // wait for that.
+//
+// AppliedWaits queues callers until this member has applied every entry that was committed when they began to wait.
 #pragma once
 
 #include <deque>

@@ -1,5 +1,9 @@
 // ReplicatedState owns the state to which the log is applied: the backend, the state machine, and the watch feed with
 // the changes. All methods must be called on the apply executor.
+//
+// StateObservers forwards the state machine's notifications to several observers. Two are defined here: StorageVersion
+// keeps the backend's schema version equal to the cluster version, and WatchPublisher adds applied transactions to the
+// watch feed.
 #pragma once
 
 #include <functional>

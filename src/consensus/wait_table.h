@@ -1,5 +1,6 @@
-// WaitTable keeps the callers of pending proposals until their result arrives. Beside it: the ids and the metrics of
-// requests, and the batches in which answers are posted.
+// WaitTable keeps the callbacks of pending proposals by request id, until their result arrives. RequestIdGenerator
+// creates the ids, RequestMetrics counts and times the proposals, and Deliveries batches the answers into one task per
+// executor.
 #pragma once
 
 #include <atomic>

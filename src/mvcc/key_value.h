@@ -1,4 +1,5 @@
-// Key-value pairs in their stored form, and the hash over these records.
+// KeyValue and KeyValueView are key-value pairs; encode() and decode() convert them to and from stored records.
+// RevisionHash computes the hash of these records, which members compare to detect differences between their stores.
 #pragma once
 
 #include <cstdint>

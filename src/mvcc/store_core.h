@@ -1,4 +1,5 @@
-// The state that the store's transactions, its compactor and its background tasks share. Private to mvcc/.
+// StoreCore holds the state that the store's transactions, its compactor and its background tasks share. ReaderGate
+// tracks active readers, so that a compaction can wait for those that started before it. Private to mvcc/.
 #pragma once
 
 #include <array>

@@ -1,4 +1,6 @@
 // Encodes watch events and the responses that carry them, once for all watchers that receive the same events.
+// WatchEvents is a batch of encoded events, WatchEventsPool recycles the batches, and WatchResponses builds the
+// responses.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// Reuses call objects: their strings and vectors have grown to the usual sizes after a few requests, so a unary call
-// needs no allocation of its own.
+// CallPool reuses call objects: their strings and vectors have grown to the usual sizes after a few requests, so a
+// unary call needs no allocation of its own. BlockCache reuses the small memory blocks that nghttp2 allocates.
 #pragma once
 
 #include <nghttp2/nghttp2.h>

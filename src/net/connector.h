@@ -1,4 +1,5 @@
-// Opens a TCP or unix socket connection, with or without TLS, for the clients in this library.
+// Opens a TCP or unix socket connection, with or without TLS, for the clients in this library. ClientLink holds a
+// client's single connection, and reconnects on request.
 #pragma once
 
 #include <cstdint>

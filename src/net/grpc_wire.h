@@ -1,5 +1,5 @@
 // Encodes and parses the header values and message frames of gRPC over HTTP/2 (grpc/doc/PROTOCOL-HTTP2.md). No I/O.
-// Deviations follow grpc-go.
+// Deviations follow grpc-go. MessageReader splits a byte stream into messages and decompresses them.
 #pragma once
 
 #include <cstddef>

@@ -1,5 +1,6 @@
 // Defines the server's interface for HTTP requests that aren't gRPC: HTTP/1.1, and HTTP/2 where the listener allows it.
-// Each listener has one HttpHandler, which does its own routing.
+// Each listener has one HttpHandler, which does its own routing. An HttpExchange is one request and its response, an
+// HttpBodySink receives a request body in pieces, and an HttpStream links an exchange to its connection.
 #pragma once
 
 #include <atomic>

@@ -4,6 +4,8 @@
 // In each turn, the loop waits for events, handles them, runs the posted tasks, and then writes the output of each
 // connection once. A hundred answers posted by one apply batch therefore cost one wake-up, and one send() for each
 // connection.
+//
+// SocketPoller uses epoll to tell a thread which of its sockets are ready. IoPool owns a fixed number of I/O threads.
 #pragma once
 
 #include <atomic>

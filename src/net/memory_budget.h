@@ -1,5 +1,6 @@
 // Limits the memory that connections make the process hold: input that isn't processed yet, and output that the peer
-// hasn't read. Each connection has a limit, and all connections together have one.
+// hasn't read. Each connection has a limit, and all connections together have one. MemoryShare accounts for one
+// connection, and MemoryBudget for the total.
 #pragma once
 
 #include <atomic>

@@ -1,5 +1,6 @@
 // TcpProxy accepts TCP connections and forwards each one to an endpoint, byte for byte (etcd server/proxy/tcpproxy;
-// PRX-02). It doesn't look into the bytes, so TLS works between the client and the endpoint.
+// PRX-02). It doesn't look into the bytes, so TLS works between the client and the endpoint. EndpointBalancer chooses
+// the endpoint by priority and weight.
 #pragma once
 
 #include <chrono>

@@ -1,4 +1,6 @@
-// Encrypts and decrypts a connection's bytes with OpenSSL. It does no I/O: a Connection passes it the socket's bytes.
+// TlsFilter encrypts and decrypts a connection's bytes with OpenSSL. It does no I/O: a Connection passes it the
+// socket's bytes. TlsContext holds the certificates and verification rules that the connections of a listener or client
+// share.
 #pragma once
 
 #include <functional>

@@ -1,11 +1,13 @@
 // Writes log lines in the format of etcd's zap logger, which log tools parse (TLS-12):
-//   {"level":"info","ts":"2026-01-02T15:04:05.000000Z","caller":"server/raft_owner.cc:97","msg":"...","field":1}
+//   {"level":"info","ts":"2026-01-02T15:04:05.000000Z","caller":"consensus/raft_owner.cc:97","msg":"...","field":1}
 // or, as console text, the same parts separated by tabs.
 //
 // The calling thread formats the line and appends it to a buffer. The logger's own thread writes the buffer to the
 // outputs, so a slow output never blocks the raft or apply thread. When the buffer is full, lines are dropped; the
 // logger counts them and logs the count once there is room. Lines of level panic and fatal are flushed before write()
 // returns, which takes at most kFlushTimeout.
+//
+// A LogOutput writes the lines to stderr, stdout or a file, which may be rotated.
 #pragma once
 
 #include <array>

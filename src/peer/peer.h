@@ -1,5 +1,8 @@
 // Exchanges raft messages and snapshots with one other member. An outgoing message takes a stream if the peer has
 // opened one, otherwise a post (RAFT-14, RAFT-15; etcd rafthttp/peer.go).
+//
+// Pipeline sends the posts, one HTTP request per message. Remote takes the place of Peer for a member that isn't in the
+// local member list yet, and uses posts only.
 #pragma once
 
 #include <array>

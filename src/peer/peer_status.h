@@ -1,5 +1,6 @@
-// What this member knows about its connection to a peer: the metrics of the traffic, whether the connection is alive, and
-// the results of probes.
+// Monitors the connection to a peer. PeerStatus records whether it is alive, and since when. Prober periodically
+// measures the peer's health, round-trip time and clock drift. The *Series structs hold the metrics of messages and
+// snapshots.
 #pragma once
 
 #include <atomic>

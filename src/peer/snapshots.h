@@ -1,4 +1,5 @@
-// Sends snapshots to other members and receives theirs. consensus/snapshot.h lists all steps.
+// SnapshotUpload sends snapshots to a peer, and receive_snapshot() writes an incoming one to disk; consensus/snapshot.h
+// lists all steps. BufferedBytes buffers a request body within a memory limit that requests on the peer port share.
 #pragma once
 
 #include <cstddef>

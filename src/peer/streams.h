@@ -1,5 +1,6 @@
-// The streams of raft messages between two members (etcd rafthttp/stream.go). Each member reads from the streams that
-// it has opened, and writes to those that the other one has opened.
+// The streams of raft messages between two members (etcd rafthttp/stream.go). StreamReader reads from a stream that
+// this member has opened, and StreamWriter writes to one that the peer has opened. Inbox passes the received messages
+// to raft in batches, and pauses reading while raft has too many unprocessed ones.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
 // Computes what a majority of voters agrees on, and both majorities in joint consensus (Raft thesis 4.3): election
-// results and commit indices.
+// results and commit indices. MemberSet is a sorted set of member ids.
 #pragma once
 
 #include <cstdint>

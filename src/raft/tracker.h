@@ -1,5 +1,5 @@
-// What a node knows about the members of its cluster: the active configuration, the votes of the current election, and,
-// on the leader, how far each follower's log has got (etcd raft/tracker).
+// ProgressTracker holds a node's active configuration, the votes of the current election and, on the leader, the
+// replication Progress of each follower (etcd raft/tracker). Inflights limits the unacknowledged appends to a follower.
 #pragma once
 
 #include <cstddef>

@@ -1,5 +1,6 @@
 // Runs the gateway's requests as local gRPC calls: unary calls, streams and websockets. Each call keeps its objects
-// alive until it is over.
+// alive until it is over. GatewayStream reads a stream's requests, GatewayOut writes its responses, and OpenStreams
+// tracks the streams that are open.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,6 @@
 // Counts gRPC calls, messages and bytes: grpc_server_* and etcd_network_client_grpc_* (MET-34, MET-14). prepare()
-// creates all series, so a call only needs an index to find them.
+// creates all series, so a call only needs an index to find them. StreamFailures counts and logs streams that failed
+// while receiving.
 #pragma once
 
 #include <array>

@@ -1,5 +1,6 @@
 // Serves the health checks /health, /livez and /readyz (HTTP-04..06, MET-13; etcd api/etcdhttp/health.go). A request
-// runs its checks one after the other, in etcd's order.
+// runs its checks one after the other, in etcd's order. StartupProbes answers /livez and /readyz while the member is
+// still starting.
 #pragma once
 
 #include <atomic>

@@ -1,4 +1,5 @@
-// Serves etcdserverpb.Watch, with one watch hub for each I/O thread.
+// WatchService serves etcdserverpb.Watch, with one watch hub for each I/O thread. WatchRequests validates the requests
+// of one stream, checks their permissions and passes them to the hub.
 #pragma once
 
 #include <functional>

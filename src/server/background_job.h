@@ -1,5 +1,7 @@
 // Interface of the jobs that a member runs in the background, such as compacting, publishing its name and purging old
 // files. To add such a job, implement this interface and add the job in MemberJobs; Member itself needs no new field.
+//
+// AfterReplayJob is the base class of jobs that wait until the member has replayed its committed log entries.
 #pragma once
 
 #include <string_view>

@@ -1,4 +1,5 @@
-// Limits for what clients can make a member hold or do: ClientLimits for open objects, SharedRuns for long operations.
+// ClientLimits limits how many resources, such as open snapshots, clients may hold: per connection, per host and in
+// total. SharedRuns runs long operations, such as HashKV, one at a time, and lets identical calls share a run.
 #pragma once
 
 #include <algorithm>

@@ -1,6 +1,8 @@
 // Transfers leadership to another member, on request or when this member stops (etcd server.go MoveLeader,
 // TryTransferLeadershipOnShutdown; MNT-09, OPS-11). Raft doesn't report the end of a transfer, so the current leader is
 // checked once per heartbeat interval. Has no state, so several threads may call at once.
+//
+// StallMonitor is a background job that transfers leadership if this member leads but has stopped applying entries.
 #pragma once
 
 #include <functional>

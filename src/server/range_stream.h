@@ -1,4 +1,5 @@
-// RangeStream returns a large range in chunks.
+// RangeStream returns a large range in chunks, all read at the same revision. append_pairs() encodes the pairs of a
+// RangeResponse directly from the store's records.
 #pragma once
 
 #include <cstdint>

@@ -2,6 +2,9 @@
 // an enabled downgrade (etcd es/version/monitor.go; VER-01, VER-08, TRP-51). Only the leader does this, every four
 // seconds and when it has applied the first entry of its term. If a member doesn't answer, the version stays as it is.
 // A cluster that has no version yet then gets 3.0.0.
+//
+// ClusterAttributes proposes changes of the cluster version and of members' names and client URLs, in the encoding (v2
+// or v3) that the oldest member can read.
 #pragma once
 
 #include <functional>

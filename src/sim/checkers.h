@@ -1,5 +1,7 @@
-// The history of client operations, and the small checkers of a simulation. Each returns a Verdict. The large one is in
-// linearizability.h.
+// HistoryRecorder records the client operations of a simulation. StateDigests checks that members have equal state at
+// the same revision or applied index. The check_*() functions verify that acknowledged writes survive, task queues stay
+// bounded, leases expire on time, and watches meet etcd's guarantees. Each checker returns a Verdict. The
+// linearizability checker is in linearizability.h.
 #pragma once
 
 #include <cstddef>

@@ -1,6 +1,7 @@
 // Runs one simulation of clients with leases. It works like simulate(), but checks that no lease expires early despite
 // faults and changes of leader (LEA-08, LEA-13, TRP-25, TRP-27), and that all leases end after healing. Clocks have no
-// faults, because a TTL depends on them.
+// faults, because a TTL depends on them. LeaseWorkload simulates the clients, which grant leases, renew them and wait
+// for them to expire.
 #pragma once
 
 #include <cstdint>

@@ -7,6 +7,8 @@
 // may join again with a new id.
 //
 // Call all methods from scheduler events, never from a task of the process.
+//
+// SimMetrics keeps the machine's gauges for the checkers to read.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,5 @@
-// Simulates the traffic between machines that isn't raft messages: snapshots, calls between members, and refused
-// connections.
+// Simulates the traffic between machines other than raft messages. RemoteCalls carries the HTTP calls between members,
+// and SnapshotStream transfers a snapshot in pieces. Connections to a process that has ended are refused.
 #pragma once
 
 #include <cstdint>
@@ -60,7 +60,7 @@ class RemoteCalls final : public startup::RemoteCluster, public server::LeaderLe
 
 // Sends a snapshot from one machine to another over the simulated network. The sender's background executor reads the
 // body piece by piece; the receiver writes the pieces to its disk and passes the complete file to its member, as
-// peer/snapshots and peer/snapshots do. Only one piece is in flight at a time.
+// peer/snapshots do. Only one piece is in flight at a time.
 //
 // The sender's member gets exactly one result, unless its process ends first. If the receiver's answer is lost, the
 // result is a failure, even if the receiver has installed the snapshot.

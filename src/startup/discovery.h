@@ -1,5 +1,6 @@
 // Finds the members of a new cluster without --initial-cluster: from DNS SRV records, or through the discovery service
-// of another cluster.
+// of another cluster. V3Discovery implements the discovery protocol, and DiscoveryStore is its interface to that
+// cluster.
 #pragma once
 
 #include <string>

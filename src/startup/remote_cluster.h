@@ -1,4 +1,5 @@
-// Sends requests to other members: to one URL, or to several members in parallel.
+// RemoteCluster is the interface for sending a request other than a raft message to another member's peer port.
+// MemberSurvey sends one request to several members in parallel, and VersionSurvey asks them for their versions.
 #pragma once
 
 #include <functional>

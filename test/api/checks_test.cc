@@ -102,7 +102,7 @@ TEST(Checks, TxnOperations) {
 }
 
 // TXN-03, TXN-04, ERR-06, TRP-11
-TEST(Checks, TxnWritesThatMeet) {
+TEST(Checks, TxnWithOverlappingWrites) {
   const auto put = [](const std::string& key) { return "success { request_put { key: '" + key + "' } } "; };
   const auto del = [](const std::string& key, const std::string& end = "") {
     return "success { request_delete_range { key: '" + key + "' range_end: '" + end + "' } } ";

@@ -42,7 +42,7 @@ TEST(GoProtobuf, RefusesWhatGoRefuses) {
   EXPECT_EQ(fault("\x7c"), WireFault::malformed);  // an end without beginning
 }
 
-TEST(GoProtobuf, LooksIntoMessagesAndStringsAndPackedNumbers) {
+TEST(GoProtobuf, ValidatesNestedMessagesStringsAndPackedFields) {
   const auto* txn = pb::TxnRequest::descriptor();
   EXPECT_EQ(fault("\x12\x04\x12\x02\x18\x01", txn), WireFault::none);
   EXPECT_EQ(fault("\x12\x05\x12\x03\x18\xff\xff", txn), WireFault::malformed);  // in a put of an operation
@@ -67,7 +67,7 @@ TEST(GoProtobuf, NestingIsBounded) {
 }
 
 // In a group that we don't know, a tag in ten bytes: C++'s parser refuses it, an etcd leader has taken it.
-TEST(GoProtobuf, AnEntryThatOnlyGoReadsIsRead) {
+TEST(GoProtobuf, ParsesEntryThatOnlyGoProtobufAccepts) {
   pb::InternalRaftRequest request;
   request.mutable_header()->set_id(7);
   request.mutable_delete_range()->set_key("k");

@@ -48,7 +48,7 @@ TEST_F(Alarms, RaisedListedAndCleared) {
 }
 
 // MNT-03
-TEST_F(Alarms, NoSpaceRefusesWhatGrows) {
+TEST_F(Alarms, NoSpaceRejectsWritesThatAddData) {
   say(kPut);
   alarm("ACTIVATE", "memberID: 9 alarm: NOSPACE", "alarms { memberID: 9 alarm: NOSPACE }");
   expect(kPut, kNoSpace);
@@ -68,7 +68,7 @@ TEST_F(Alarms, NoSpaceRefusesWhatGrows) {
 }
 
 // MNT-03, KV-16, ERR-54, PUT-13
-TEST_F(Alarms, CorruptRefusesAllThatTouchesData) {
+TEST_F(Alarms, CorruptRejectsAllDataAccess) {
   say("lease_grant { ID: 7 TTL: 60 }");
   alarm("ACTIVATE", "memberID: 9 alarm: NOSPACE", "alarms { memberID: 9 alarm: NOSPACE }");
   alarm("ACTIVATE", "memberID: 9 alarm: CORRUPT", "alarms { memberID: 9 alarm: CORRUPT }");
@@ -100,7 +100,7 @@ class QuotaOf : public ApplyTest {
 };
 
 // PUT-13, PUT-14, TRP-02
-TEST_F(QuotaOf, TheWriteThatExceedsItIsDoneAndRefused) {
+TEST_F(QuotaOf, WriteOverQuotaIsAppliedButReturnsAnError) {
   fill();
   const int64_t before = revision();
   expect("put { key: 'big' value: '" + std::string(5000, 'v') + "' }", kNoSpace);

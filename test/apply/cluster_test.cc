@@ -116,7 +116,7 @@ TEST_F(Clusters, AttributesOfMembers) {
 }
 
 // MEM-10: a member's attributes and the cluster's version, as etcd up to 3.5 writes them into the log.
-TEST_F(Clusters, V2RequestsCountOnce) {
+TEST_F(Clusters, V2RequestsAreAppliedOnce) {
   Lines lines(LogLevel::info);
   logger = &lines;
   close();
@@ -196,7 +196,7 @@ TEST_F(Clusters, ConfChanges) {
 }
 
 // MEM-07: raft has what the backend has; the transport is told all the same.
-TEST_F(Clusters, ConfChangesAppliedBeforeAreNotToldToRaft) {
+TEST_F(Clusters, ReplayedConfChangesAreNotPassedToRaft) {
   const raft::ConfChange first = add(0x11, "http://a");
   change(first);
   commit();

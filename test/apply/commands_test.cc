@@ -22,7 +22,7 @@ TEST_F(Commands, PutRaisesRevisionAndVersion) {
 }
 
 // KV-22
-TEST_F(Commands, PutReturnsWhatWasThere) {
+TEST_F(Commands, PutReturnsPreviousValue) {
   expect("put { key: 'a' value: '1' prev_kv: true }", "header { revision: 2 }");
   expect("put { key: 'a' value: '2' prev_kv: true }",
          "header { revision: 3 } prev_kv { key: \"a\" create_revision: 2 mod_revision: 2 version: 1 value: \"1\" }");
@@ -51,7 +51,7 @@ TEST_F(Commands, PutNeedsItsLease) {
 }
 
 // KV-02, KV-26
-TEST_F(Commands, DeleteRangeTakesKeysInOneRevision) {
+TEST_F(Commands, DeleteRangeDeletesKeysInOneRevision) {
   for (const char* key : {"a", "b", "c", "d"})
     say(std::string("put { key: '") + key + "' value: '1' }");
   expect("delete_range { key: 'x' }", "header { revision: 5 }");
@@ -129,7 +129,7 @@ TEST_F(Commands, CompactionAndOldRevisions) {
 }
 
 // KV-27
-TEST_F(Commands, CompactionAtZeroWhenThereWasNone) {
+TEST_F(Commands, FirstCompactionAtRevisionZero) {
   expect("compaction { revision: 0 }", "header { revision: 1 }");
   expect("compaction { revision: 0 }", "etcdserver: mvcc: required revision has been compacted");
 }
@@ -155,7 +155,7 @@ TEST_F(Commands, PhysicalCompactionHasABarrier) {
 }
 
 // PUT-17
-TEST_F(Commands, NobodyWaitsForARead) {
+TEST_F(Commands, NoResponseIsBuiltWithoutAWaiter) {
   EXPECT_EQ(say("range { key: 'a' }", false), "none");
   EXPECT_EQ(say("put { key: 'a' value: '1' }", false), "none");
   EXPECT_EQ(get("a"), "1");
@@ -165,7 +165,7 @@ TEST_F(Commands, NobodyWaitsForARead) {
 }
 
 // PUT-05
-TEST_F(Commands, IdInFieldOneGoesBeforeTheHeaders) {
+TEST_F(Commands, IdInFieldOneOverridesHeaderId) {
   api::ParsedRequest request;
   etcdserverpb::InternalRaftRequest message = parse("put { key: 'k' value: 'v' }");
   message.set_id(5);

@@ -54,7 +54,7 @@ TEST_F(Leases, RevokeDeletesKeysInOrderInOneRevision) {
 }
 
 // KV-21
-TEST_F(Leases, AKeyHangsOnItsLastLease) {
+TEST_F(Leases, KeyIsAttachedToItsLatestLease) {
   say("lease_grant { ID: 5 TTL: 60 }");
   say("lease_grant { ID: 6 TTL: 60 }");
   say("put { key: 'a' lease: 5 }");
@@ -68,7 +68,7 @@ TEST_F(Leases, AKeyHangsOnItsLastLease) {
 }
 
 // LEA-15, LEA-16, BKT-16
-TEST_F(Leases, ARestartBringsBackLeasesAndTheirKeys) {
+TEST_F(Leases, RestartRestoresLeasesAndTheirKeys) {
   options.lease_checkpoint_persist = true;
   close();
   open();
@@ -92,7 +92,7 @@ TEST_F(Leases, ARestartBringsBackLeasesAndTheirKeys) {
   EXPECT_EQ(status->remaining_ttl, 40);
 }
 
-TEST_F(Leases, ADamagedRecordIsNotOpened) {
+TEST_F(Leases, OpenFailsOnDamagedRecord) {
   say("lease_grant { ID: 5 TTL: 60 }");
   backend->put(backend::Bucket::lease, lease::record_key(LeaseId(5)), "\xff");
   commit();

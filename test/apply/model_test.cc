@@ -46,7 +46,7 @@ class Model : public testing::TestWithParam<uint64_t>, protected ApplyWorld {
 };
 
 // KV-20, KV-26, TXN-09, TXN-11, MNT-07
-TEST_P(Model, AnswersAreTheOracles) {
+TEST_P(Model, ResponsesMatchTheOracle) {
   for (int i = 0; i < 1500 && !HasFailure(); ++i) {
     step();
     if (i % 50 == 0) pass(std::chrono::milliseconds(requests_.random().between(0, 200)));

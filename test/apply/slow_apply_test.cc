@@ -47,7 +47,7 @@ TEST_F(SlowApply, IsLoggedWithoutTheValue) {
             "  expected-duration \"50.000ms\"\n  prefix \"\"\n");
 }
 
-TEST_F(SlowApply, FailuresAreLoggedButForWhatIsCompacted) {
+TEST_F(SlowApply, LogsFailuresExceptCompactedErrors) {
   say("compaction { revision: 1 }");
   say("compaction { revision: 1 }");
   EXPECT_EQ(lines.lines, "");

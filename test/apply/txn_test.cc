@@ -74,7 +74,7 @@ TEST_F(Txns, Compares) {
   EXPECT_EQ(revision(), 4);
 }
 
-TEST_F(Txns, ComparesWithNumbersUnknownToUs) {
+TEST_F(Txns, ComparesWithUnknownEnumValues) {
   etcdserverpb::InternalRaftRequest request = parse(
       "txn { compare { key: 'a' target: VERSION version: 77 } success { request_range { key: 'a' } } }");
   auto& compare = *request.mutable_txn()->mutable_compare(0);
@@ -86,7 +86,7 @@ TEST_F(Txns, ComparesWithNumbersUnknownToUs) {
 }
 
 // TXN-11, TXN-12, TRP-13
-TEST_F(Txns, OperationsSeeWhatWasDoneBefore) {
+TEST_F(Txns, OperationsSeeEarlierWrites) {
   expect(
       "txn { success { request_range { key: 'c' } } success { request_put { key: 'c' value: '1' } } "
       "success { request_range { key: 'c' } } success { request_delete_range { key: 'c' prev_kv: true } } "
@@ -115,7 +115,7 @@ TEST_F(Txns, ATxnThatChangesNothingRaisesNoRevision) {
 }
 
 // TXN-09, TRP-08: the inner compare sees the state before the outer put; TRP-13: no revision in the nested header.
-TEST_F(Txns, NestedPathsAreFixedBefore) {
+TEST_F(Txns, NestedBranchesAreChosenBeforeExecution) {
   const std::string nested =
       "success { request_txn { compare { key: 'n' target: VERSION version: 0 } "
       "success { request_put { key: 'in' value: 'absent' } } failure { request_put { key: 'in' value: 'there' } } "
@@ -169,7 +169,7 @@ TEST_F(Txns, NegativeRevisionsBeforeTheFirstCompaction) {
 }
 
 // TXN-04, TRP-11: etcd's check lets this pass, and the key whose value is to be kept is gone by then.
-TEST_F(Txns, PutKeepsNothingOfAKeyDeletedBefore) {
+TEST_F(Txns, PutAfterDeleteKeepsNeitherValueNorLease) {
   expect("txn { success { request_delete_range { key: 'a' range_end: '\\000' } } "
          "success { request_put { key: 'b' ignore_value: true ignore_lease: true } } }",
          "header { revision: 5 } succeeded: true "
@@ -180,7 +180,7 @@ TEST_F(Txns, PutKeepsNothingOfAKeyDeletedBefore) {
 }
 
 // TXN-13, TRP-10
-TEST_F(Txns, ReadOnlyOnes) {
+TEST_F(Txns, ReadOnlyTransactions) {
   using Txn = etcdserverpb::TxnRequest;
   const auto txn = [](const std::string& text) { return Txn(parse("txn { " + text + " }").txn()); };
   struct {
@@ -208,7 +208,7 @@ TEST_F(Txns, ReadOnlyOnes) {
 }
 
 // TXN-17, VD-25
-TEST_F(Txns, WhereNobodyWaitsTheSameIsWritten) {
+TEST_F(Txns, WritesTheSameDataWithoutAWaiter) {
   ApplyWorld other;
   other.open();
   for (const raft::Entry& entry : log) other.hand_in(entry, false);
@@ -277,7 +277,7 @@ TEST_F(Txns, SortedRangesWithALimit) {
 }
 
 // TXN-15: once something is written there is no way back, so that members who can't go on must not go their own ways.
-TEST_F(Txns, AnErrorBehindTheFirstWriteEndsTheProcess) {
+TEST_F(Txns, ErrorAfterTheFirstWriteIsFatal) {
   commit();
   auto& records = image->state->buckets[static_cast<size_t>(backend::Bucket::key)];
   ASSERT_EQ(records.erase(std::string(backend::RevisionKeyBytes({{2, 0}, false}).view())), 1u);

@@ -133,7 +133,7 @@ TEST_F(JsonWebTokensTest, VerifiesWhatItSigned) {
 }
 
 // The classic attack: a server that verifies with an RSA public key takes that public key as the secret of HS256.
-TEST_F(JsonWebTokensTest, APublicKeyIsNoSecret) {
+TEST_F(JsonWebTokensTest, RejectsTokenSignedWithPublicKeyAsHmacSecret) {
   const KeyPair keys = make_keys("RS256");
   const auto forged = make("HS256", "", keys.public_key)->complete("", {"root", 1});
   ASSERT_TRUE(forged.ok());

@@ -55,7 +55,7 @@ TEST_F(LoginDelaysTest, RememberALimitedNumberOfAddresses) {
   EXPECT_EQ(delayed, 2);
 }
 
-TEST(NetworkOf, DropsWhatAClientCanChange) {
+TEST(NetworkOf, DropsPortAndIpv6InterfaceId) {
   EXPECT_EQ(network_of("10.0.0.1:40312"), "10.0.0.1");
   EXPECT_EQ(network_of("[2001:db8:1:2:3:4:5:6]:40312"), "2001:db8:1:2");
   EXPECT_EQ(network_of("[2001:db8:1:2:7::6]:1"), "2001:db8:1:2");

@@ -33,7 +33,7 @@ TEST(Password, AcceptsTheHashesOfGo) {
   }
 }
 
-TEST(Password, HashesAreCheckedAgain) {
+TEST(Password, HashesAreSaltedAndVerifiable) {
   SeededSecrets random;
   const auto hash = hash_password("secret", 4, random);
   ASSERT_TRUE(hash.ok());
@@ -106,7 +106,7 @@ TEST_F(PasswordsTest, ARepeatedLoginNeedsNoWorker) {
   EXPECT_FALSE(check("ann", hash, "wrong")) << "the right password doesn't open the door for another one";
 }
 
-TEST_F(PasswordsTest, AChangedPasswordCountsAtOnce) {
+TEST_F(PasswordsTest, PasswordChangeTakesEffectImmediately) {
   const std::string before = hash_of("before"), after = hash_of("after");
   EXPECT_TRUE(check("ann", before, "before"));
   EXPECT_FALSE(check("ann", after, "before"));

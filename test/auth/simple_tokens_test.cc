@@ -27,7 +27,7 @@ struct SimpleTokensTest : testing::Test {
   }
 };
 
-TEST_F(SimpleTokensTest, HaveTheFormOfEtcd) {  // AUT-06
+TEST_F(SimpleTokensTest, MatchEtcdFormat) {  // AUT-06
   EXPECT_THAT(tokens.new_prefix(), MatchesRegex("[a-zA-Z]{16}"));
   EXPECT_EQ(tokens.assign("ann", "abcdefghijklmnoZ", 12), "abcdefghijklmnoZ.11");
   EXPECT_EQ(user_of("abcdefghijklmnoZ.11"), "ann");

@@ -98,7 +98,7 @@ TEST_F(StoreTest, RecordsEqualEtcds) {  // AUT-13, AUT-15
   EXPECT_EQ(changes->at(0).value, "\x0a\x01"s + "b\x12\x08\x08\x02\x12\x01k\x1a\x01l"s);
 }
 
-TEST_F(StoreTest, DeletingARoleTakesItFromItsUsers) {  // AUT-14
+TEST_F(StoreTest, DeletingARoleRevokesItFromUsers) {  // AUT-14
   enable();
   add("u", {{kRead, "a", ""}});
   EXPECT_TRUE(may_range("u", "a", ""));

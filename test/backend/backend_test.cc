@@ -179,7 +179,7 @@ TEST_P(BackendTest, CrashLosesWhatWasNotCommitted) {
   EXPECT_EQ(read(Bucket::lease, "l"), "x");
 }
 
-TEST_P(BackendTest, CongestionHoldsBatchesTogether) {
+TEST_P(BackendTest, CongestionDefersSealingBatches) {
   open({.batch_limit = 1});
   for (int64_t i = 0; i < 10; ++i) {
     append(2 + i, "v");
@@ -260,7 +260,7 @@ TEST_P(BackendTest, SideBatchIsATransactionOfItsOwn) {
   EXPECT_EQ(backend->pending_operations(), 1u);
 }
 
-TEST_P(BackendTest, HashCoversAllButWhatMayDiffer) {  // MNT-06
+TEST_P(BackendTest, HashExcludesMemberSpecificKeys) {  // MNT-06
   open();
   append(2, "v");
   backend->put(Bucket::cluster, "clusterVersion", "3.7.0");
@@ -278,7 +278,7 @@ TEST_P(BackendTest, HashCoversAllButWhatMayDiffer) {  // MNT-06
   EXPECT_NE(backend->hash(), before);
 }
 
-TEST_P(BackendTest, CommittedViewStaysAsItWas) {
+TEST_P(BackendTest, CommittedViewIsImmutable) {
   open();
   append(2, "a");
   backend->force_commit({});

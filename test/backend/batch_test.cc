@@ -25,7 +25,7 @@ TEST(Batch, FindsRecordsAcrossSegments) {
   }
 }
 
-TEST(Batch, ValuesKeepTheirPlace) {
+TEST(Batch, ValueAddressesAreStable) {
   Batch batch;
   std::vector<std::pair<const char*, std::string>> written;
   for (int i = 0; i < 300; ++i) {
@@ -37,7 +37,7 @@ TEST(Batch, ValuesKeepTheirPlace) {
     EXPECT_EQ(std::string_view(place, value.size()), value);
 }
 
-TEST(Batch, LastChangeOfAKeyCounts) {
+TEST(Batch, LastChangeOfAKeyWins) {
   Batch batch;
   batch.put(Bucket::meta, "a", "1");
   batch.put(Bucket::meta, "a", "2");
@@ -54,7 +54,7 @@ TEST(Batch, LastChangeOfAKeyCounts) {
 }
 
 // TRP-55
-TEST(RevisionKey, BytesAreEtcds) {
+TEST(RevisionKey, EncodingMatchesEtcd) {
   EXPECT_EQ(RevisionKeyBytes(RevisionPair{0x0102, 3}).view(),
             std::string_view("\0\0\0\0\0\0\1\2_\0\0\0\0\0\0\0\3", 17));
   EXPECT_EQ(RevisionKeyBytes(RevisionKey{{1, 0}, true}).view(),

@@ -40,7 +40,7 @@ TEST(Bbolt, ReadsBackWhatWasWritten) {
   EXPECT_EQ(*back, small());
 }
 
-TEST(Bbolt, IsTheSameInPiecesOfAnySize) {
+TEST(Bbolt, OutputIsIndependentOfChunkSize) {
   const std::string whole = write_bbolt(small());
   for (const size_t chunk : {1, 7, 4096, 1 << 20}) EXPECT_EQ(write_bbolt(small(), chunk), whole);
 }
@@ -125,7 +125,7 @@ TEST(Bbolt, InlineBuckets) {
   EXPECT_EQ(*back, (Contents{{{"auth", "key"}, "value"}}));
 }
 
-TEST(Bbolt, TheNewerMetaPageCounts) {
+TEST(Bbolt, UsesTheNewerMetaPage) {
   std::string bytes = write_bbolt(small());
   bytes[20] ^= 1;  // meta 0: version
   auto back = read_bbolt(bytes);
@@ -136,13 +136,13 @@ TEST(Bbolt, TheNewerMetaPageCounts) {
             "bbolt file x.db: page 0 at offset 0: unknown version of the format");
 }
 
-TEST(Bbolt, RefusesWhatIsNone) {
+TEST(Bbolt, RejectsNonBboltFiles) {
   EXPECT_EQ(message(read_bbolt("").status()),
             "bbolt file x.db: page 0 at offset 0: no bbolt file (wrong magic number)");
   EXPECT_FALSE(read_bbolt(std::string(100'000, 'x')).ok());
 }
 
-TEST(Bbolt, RefusesWhatIsCutOff) {
+TEST(Bbolt, RejectsTruncatedFiles) {
   const std::string bytes = write_bbolt(small());
   for (size_t left = 0; left < bytes.size(); left += 511) {
     const auto back = read_bbolt(std::string_view(bytes).substr(0, left));
@@ -150,7 +150,7 @@ TEST(Bbolt, RefusesWhatIsCutOff) {
   }
 }
 
-TEST(Bbolt, RefusesBucketsOfOthers) {
+TEST(Bbolt, RejectsUnknownBuckets) {
   std::string bytes = write_bbolt(small());
   bytes.replace(bytes.rfind("meta"), 4, "text");
   EXPECT_EQ(message(read_bbolt(bytes).status()), "bbolt file x.db: bucket \"text\" is none of etcd's");
@@ -176,7 +176,7 @@ TEST(Bbolt, AnyDamagedByte) {
   EXPECT_GT(refused, 300u);
 }
 
-TEST(Bbolt, LoopsEnd) {
+TEST(Bbolt, TerminatesOnPageCycles) {
   Contents contents;
   for (int i = 0; i < 1000; ++i) contents[{"key", revision(i)}] = std::string(60, 'v');
   std::string bytes = write_bbolt(contents);

@@ -92,7 +92,7 @@ TEST_F(LmdbEngineTest, EmptyFileIsANewStore) {
   EXPECT_EQ(count(**opened), 0);
 }
 
-TEST_F(LmdbEngineTest, CutOffFileIsRefusedAndKept) {
+TEST_F(LmdbEngineTest, TruncatedFileIsRejectedAndKept) {
   {
     auto engine = open();
     ASSERT_TRUE(engine.ok());
@@ -114,7 +114,7 @@ TEST_F(LmdbEngineTest, CutOffFileIsRefusedAndKept) {
 }
 
 // Pages that LMDB counted but never wrote are no damage.
-TEST_F(LmdbEngineTest, FileShorterThanCountedIsFine) {
+TEST_F(LmdbEngineTest, AcceptsFileShorterThanItsPageCount) {
   for (int round = 0; round < 30; ++round) {
     auto engine = open();
     ASSERT_TRUE(engine.ok()) << round << " " << engine.status();

@@ -46,7 +46,7 @@ class Succession : public testing::TestWithParam<Kind> {
   std::shared_ptr<MemoryImage> image = std::make_shared<MemoryImage>();
 };
 
-TEST_P(Succession, ReadersOfBothGoOn) {
+TEST_P(Succession, ReadersOfBothEnginesStayValid) {
   auto old = open();
   put(*old, "old");
   auto old_reader = old->make_reader();
@@ -75,7 +75,7 @@ TEST_P(Succession, ReadersOfBothGoOn) {
   EXPECT_EQ(get(*open()), "next, later");
 }
 
-TEST_P(Succession, WithoutTakingPlaceNothingHappened) {
+TEST_P(Succession, UninstalledSuccessorHasNoEffect) {
   {
     auto old = open();
     put(*old, "old");
@@ -108,7 +108,7 @@ TEST_P(Succession, OneAfterTheOther) {
   EXPECT_EQ(get(*open()), "3");
 }
 
-TEST_P(Succession, NobodyElseMayOpenTheFile) {
+TEST_P(Succession, FileStaysLocked) {
   if (GetParam() == Kind::memory) GTEST_SKIP();
   auto old = open();
   auto next = old->make_successor();

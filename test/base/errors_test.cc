@@ -124,7 +124,7 @@ TEST(Errors, CodesAndTexts) {
 }
 
 // ERR-71: Go's client has no error of its own for these, so that a user sees code and text as they were sent.
-TEST(Errors, ThatGoClientsShowRaw) {
+TEST(Errors, ErrorsThatGoClientsDoNotTranslate) {
   const auto shown = [](EtcdError e) { return std::pair(error(e).code(), std::string(message(error(e)))); };
   EXPECT_EQ(shown(EtcdError::permission_not_given), std::pair(Code::kInvalidArgument, std::string("etcdserver: permission not given")));
   EXPECT_EQ(shown(EtcdError::invalid_client_api_version),
@@ -137,7 +137,7 @@ TEST(Errors, ThatGoClientsShowRaw) {
   EXPECT_EQ(shown(EtcdError::deadline_exceeded), std::pair(Code::kDeadlineExceeded, std::string("context deadline exceeded")));
 }
 
-TEST(Errors, AreKnownAgainAndToldApart) {
+TEST(Errors, AreRecognizedAndDistinguished) {
   std::set<std::string_view> texts;
   for (const Row& row : kRows) {
     EXPECT_TRUE(texts.insert(row.text).second) << row.text;
@@ -147,7 +147,7 @@ TEST(Errors, AreKnownAgainAndToldApart) {
   EXPECT_FALSE(is(make_status(Code::kUnknown, text(EtcdError::empty_key)), EtcdError::empty_key));
 }
 
-TEST(Errors, TheTableIsWhole) {
+TEST(Errors, TableIsComplete) {
   size_t errors = 0;
 #define HOLDFAST_COUNT(name, code, text) ++errors;
   HOLDFAST_ERRORS(HOLDFAST_COUNT)

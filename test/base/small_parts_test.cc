@@ -28,7 +28,7 @@ TEST(Crc32c, KnownValues) {
   }
 }
 
-TEST(Crc32c, SameWithAndWithoutInstructions) {
+TEST(Crc32c, HardwareAndSoftwareAgree) {
   Random random(1);
   std::string bytes;
   for (int i = 0; i < 300; ++i) {
@@ -98,7 +98,7 @@ TEST(LogFields, AreJson) {
   EXPECT_EQ(hex_id(0), "0");
 }
 
-TEST(Utf8, EveryCharacterAndNothingElse) {
+TEST(Utf8, AcceptsOnlyValidCodePoints) {
   for (uint32_t c = 0; c <= 0x10ffff; ++c) {
     std::string text;
     append_utf8(text, c);

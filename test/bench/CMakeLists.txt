@@ -6,7 +6,7 @@ find_package(Python3 REQUIRED COMPONENTS Interpreter)
 add_test(NAME bench_tool_test COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/bench_tool_test.py)
 set_tests_properties(bench_tool_test PROPERTIES LABELS house TIMEOUT 60)
 if(TARGET holdfast-bench AND TARGET holdfast)
-  # Every measurement once, briefly: that the tool works, not how fast anything is.
+  # Smoke test: runs each measurement once, briefly, without checking performance.
   add_test(NAME bench_smoke COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tools/bench --smoke
            --bin $<TARGET_FILE_DIR:holdfast>)
   add_test(NAME bench_auth_smoke COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tools/bench --smoke --only auth
@@ -14,6 +14,6 @@ if(TARGET holdfast-bench AND TARGET holdfast)
   set_tests_properties(bench_smoke bench_auth_smoke PROPERTIES LABELS system TIMEOUT 600)
   add_test(NAME big_database COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tools/big --gigabytes=1 --seconds=0.5
            --bin $<TARGET_FILE_DIR:holdfast>)
-  # Alone, because it keeps the disk busy.
+  # Runs serially, because it keeps the disk busy.
   set_tests_properties(big_database PROPERTIES LABELS system TIMEOUT 900 RUN_SERIAL ON SKIP_RETURN_CODE 77)
 endif()

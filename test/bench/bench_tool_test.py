@@ -72,7 +72,7 @@ class Table(unittest.TestCase):
                     b.add(measurement, figure, server, value)
             return {row[0]: row[1:] for row in b.rows()}
 
-    def test_what_a_watcher_costs(self):
+    def test_cost_per_watcher(self):
         rows = self.rows({("watch-put", "synced", "holdfast"): [10.9], ("watch-put", "more synced", "holdfast"): [0.4, 0.09, 0],
                           ("watch-put", "stuck", "holdfast"): [10.3], ("watch-put", "more stuck", "holdfast"): [0.03],
                           ("watch-put", "synced", "etcd"): [60.0], ("watch-put", "more synced", "etcd"): [0.2]})

@@ -22,7 +22,7 @@ std::string response(int64_t watch, std::initializer_list<Told> events) {
   return response.SerializeAsString();
 }
 
-TEST(EventCheck, WatchersAreCountedEachForItself) {
+TEST(EventCheck, WatchersAreCountedSeparately) {
   EventCheck check;
   EXPECT_FALSE(check.note(response(0, {{5, 3}, {7, 4}})));  // from anywhere on
   EXPECT_FALSE(check.note(response(1, {{5, 3}})));
@@ -34,7 +34,7 @@ TEST(EventCheck, WatchersAreCountedEachForItself) {
   EXPECT_EQ(check.ended(), 1u);
 }
 
-TEST(EventCheck, MissingDoubledAndMisplacedEventsAreFound) {
+TEST(EventCheck, DetectsMissingDuplicateAndMisorderedEvents) {
   EventCheck missing, doubled, misplaced;
   EXPECT_TRUE(missing.note(response(0, {{5, 3}, {7, 5}})));
   EXPECT_TRUE(doubled.note(response(0, {{5, 3}, {5, 3}})));

@@ -8,7 +8,7 @@
 namespace holdfast::bench {
 namespace {
 
-TEST(Latencies, NothingIsZero) {
+TEST(Latencies, EmptyHistogramReturnsZero) {
   Latencies latencies;
   EXPECT_EQ(latencies.count(), 0u);
   EXPECT_EQ(latencies.quantile(0.5), env::Duration(0));
@@ -43,7 +43,7 @@ TEST(Latencies, QuantilesAreWithinTwoPercent) {
   EXPECT_EQ(latencies.max().count(), all.back());
 }
 
-TEST(Latencies, AddingOthersIsAddingTheirValues) {
+TEST(Latencies, MergingEqualsAddingEachValue) {
   Latencies one, two, both;
   for (int i = 1; i <= 1000; ++i) {
     (i % 3 == 0 ? one : two).add(env::Duration(i * 1000));

@@ -36,7 +36,7 @@ TEST(Options, Everything) {
   EXPECT_EQ(o.format, ReportFormat::json);
 }
 
-TEST(Options, EndsSometime) {
+TEST(Options, DurationHasADefaultUnlessRequestsAreLimited) {
   EXPECT_EQ(parse({"put"})->options.duration, env::Duration(std::chrono::seconds(5)));
   EXPECT_FALSE(parse({"put", "--requests=5"})->options.duration);
 }
@@ -77,7 +77,7 @@ TEST(Requests, KeysHaveTheirLengthAndDiffer) {
   EXPECT_EQ(requests.key(options.key_space - 1), "bench/9999999999");
 }
 
-TEST(Requests, SequentialGoesRound) {
+TEST(Requests, SequentialKeysWrapAround) {
   Options options;
   options.order = KeyOrder::sequential;
   options.key_space = 3;

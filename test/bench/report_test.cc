@@ -30,7 +30,7 @@ TEST(Report, Text) {
             "3 x UNAVAILABLE: \"gone\"\n");
 }
 
-TEST(Outcome, KeepsAFewErrorsOfMany) {
+TEST(Outcome, LimitsStoredErrors) {
   Outcome sum;
   for (int i = 0; i < 50; ++i) {
     Outcome one;

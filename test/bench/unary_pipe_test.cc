@@ -77,7 +77,7 @@ TEST(UnaryPipe, AnErrorOfTheServerIsAFailure) {
             "a call failed with status 12: unknown method None for service test.Echo");
 }
 
-TEST(UnaryPipe, NobodyThereIsAFailure) {
+TEST(UnaryPipe, UnreachableServerIsAFailure) {
   auto server = std::make_unique<net::EchoServer>();
   const uint16_t port = server->listener->port();
   server.reset();

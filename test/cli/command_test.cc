@@ -75,7 +75,7 @@ TEST_F(CommandTest, RunsWithFlagsInAnyPlace) {  // CTL-03
   EXPECT_EQ(endpoint_, "lease");
 }
 
-TEST_F(CommandTest, MayBeShortenedWhileItIsClear) {  // CTL-03
+TEST_F(CommandTest, AcceptsUnambiguousPrefixes) {  // CTL-03
   EXPECT_EQ(run({"g", "k"}).code, 0);
   EXPECT_THAT(seen_, ElementsAre("k"));
   EXPECT_EQ(run({"le", "g", "60"}).code, 0);
@@ -83,7 +83,7 @@ TEST_F(CommandTest, MayBeShortenedWhileItIsClear) {  // CTL-03
   EXPECT_EQ(run({"l"}).code, 1);  // lease or lock
 }
 
-TEST_F(CommandTest, NamesATypo) {
+TEST_F(CommandTest, ReportsATypo) {
   const Result command = run({"gte", "k"});
   EXPECT_EQ(command.code, 1);
   EXPECT_EQ(command.err,

@@ -60,7 +60,7 @@ TEST_F(Calls, HaveVersionAndMetadata) {
 }
 
 // CLI-04
-TEST_F(Calls, ReadsAreRepeatedElsewhere) {
+TEST_F(Calls, ReadsAreRetriedOnAnotherEndpoint) {
   connect({"a", "b"});
   const auto read = call(pb::RangeRequest());
   // The client connects to "b" when it needs a second connection.
@@ -76,7 +76,7 @@ TEST_F(Calls, ReadsAreRepeatedElsewhere) {
 }
 
 // CLI-04: the server may have executed it.
-TEST_F(Calls, WritesAreNotRepeated) {
+TEST_F(Calls, WritesAreNotRetried) {
   connect({"a", "b"});
   const auto write = call(pb::PutRequest());
   server("a").stop();
@@ -87,7 +87,7 @@ TEST_F(Calls, WritesAreNotRepeated) {
 }
 
 // CLI-04
-TEST_F(Calls, UnsentWritesAreRepeated) {
+TEST_F(Calls, UnsentWritesAreRetried) {
   connect({"a"});
   const auto write = call(pb::PutRequest());
   server("a").last().end(make_status(absl::StatusCode::kUnavailable, "refused"), CallEvents::Sent::no);
@@ -317,7 +317,7 @@ TEST_F(Calls, EndWithTheClient) {
   EXPECT_EQ((*write)->status().code(), absl::StatusCode::kCancelled);
 }
 
-TEST_F(Calls, GoOnAfterTheEndpointsChange) {
+TEST_F(Calls, ContinueAfterTheEndpointsChange) {
   connect({"a"});
   const auto write = call(pb::PutRequest());
   client->set_endpoints({"b"});

@@ -85,7 +85,7 @@ TEST_F(Watches, ShareAStreamAndAreCreatedOneAtATime) {
 }
 
 // CLI-14
-TEST_F(Watches, GoOnAfterTheirLastEvent) {
+TEST_F(Watches, ResumeAfterTheirLastEvent) {
   watch("x");
   watch("quiet");
   watch("history", 3);
@@ -106,7 +106,7 @@ TEST_F(Watches, GoOnAfterTheirLastEvent) {
 }
 
 // A notification says that nothing happened up to its revision, which may be compacted by the time of a break.
-TEST_F(Watches, GoOnAfterTheLastNotification) {
+TEST_F(Watches, ResumeAfterTheLastNotification) {
   watch("x");
   answer(created(0, 5));
   EXPECT_TRUE(request(0).create_request().progress_notify());
@@ -162,7 +162,7 @@ TEST_F(Watches, EndWhenTheServerRefusesThem) {
 }
 
 // CLI-15
-TEST_F(Watches, EndAfterErrorsThatStay) {
+TEST_F(Watches, EndOnPermanentErrors) {
   watch("x");
   stream().end(make_status(absl::StatusCode::kUnimplemented, "unknown service"));
   transport.pass(seconds(1));

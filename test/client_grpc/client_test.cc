@@ -305,7 +305,7 @@ TEST_P(WithServer, HealthChecksAvoidAServerThatHangs) {
   }
 }
 
-TEST(Client, SaysWhyNobodyAnswers) {
+TEST(Client, ReportsConnectionErrors) {
   ServerProcess server("unused");
   Client client({.endpoints = {server.endpoint()}});
   const absl::Status status = client.get("k", {.timeout = std::chrono::milliseconds(100)}).status();

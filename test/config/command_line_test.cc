@@ -79,7 +79,7 @@ TEST(CommandLine, GoSyntax) {
   EXPECT_EQ(run({"--name=a", "--name=b"}).config.name, "b");
 }
 
-TEST(CommandLine, FlagErrorsLeaveWithTwo) {
+TEST(CommandLine, FlagErrorsExitWithStatusTwo) {
   const std::vector<std::pair<std::vector<std::string>, std::string>> cases = {
       {{"--nope"}, "flag provided but not defined: -nope"},
       {{"--experimental-pre-vote"}, "flag provided but not defined: -experimental-pre-vote"},  // RM-01
@@ -213,7 +213,7 @@ TEST(CommandLine, Environment) {
 }
 
 // FLG-08
-TEST(CommandLine, UnsupportedArchitecturesAreAskedForByName) {
+TEST(CommandLine, UnsupportedArchitecturesRequireOptIn) {
   const auto on = [](const char* arch, Environment environment) {
     Surroundings surroundings;
     surroundings.environment = std::move(environment);
@@ -241,7 +241,7 @@ TEST(CommandLine, UnsupportedArchitecturesAreAskedForByName) {
 }
 
 // FLG-03, TRP-61
-TEST(CommandLine, ConfigFileTakesOver) {
+TEST(CommandLine, ConfigFileOverridesFlags) {
   const Outcome outcome = run({"--name=flag", "--config-file=/conf"}, {{"ETCD_NAME", "env"}},
                               "name: file\nelection-timeout: 2000\n");
   ASSERT_EQ(outcome.next, Outcome::Next::run);
@@ -264,7 +264,7 @@ TEST(CommandLine, ListenWithoutAdvertise) {
 }
 
 // FLG-07
-TEST(CommandLine, NameAloneNamesTheCluster) {
+TEST(CommandLine, InitialClusterIsDerivedFromName) {
   const Outcome outcome = run({"--name=m1", "--initial-advertise-peer-urls=http://h:2,http://h:1"});
   EXPECT_EQ(outcome.config.initial_cluster, "m1=http://h:1,m1=http://h:2");
   EXPECT_EQ(outcome.config.data_dir, "m1.etcd");
@@ -300,7 +300,7 @@ TEST(CommandLine, FlagsWithoutEffectAreAccepted) {
   EXPECT_EQ(run({"--feature-gates=TxnModeWriteWithSharedBuffer=false"}).next, Outcome::Next::run);
 }
 
-TEST(CommandLine, EveryFlagTakesItsOwnDefault) {
+TEST(CommandLine, EveryFlagAcceptsItsDefault) {
   for (const Flag& flag : flag_table()) {
     if (flag.name == "config-file") continue;
     const Outcome outcome =

@@ -86,7 +86,7 @@ feature-gates: LeaseCheckpoint=true
   EXPECT_EQ(config.explicitly_set.count("peer-auto-tls"), 1u);
 }
 
-TEST(ConfigFile, FlagNamesThatAreNoFileKeys) {
+TEST(ConfigFile, FlagNamesThatAreNotFileKeys) {
   const Config config = read("cert-file: /x\nsocket-reuse-port: true\nclient-crl-file: /y\n");
   EXPECT_EQ(config.client_tls.cert_file, "");
   EXPECT_FALSE(config.socket_reuse_port);

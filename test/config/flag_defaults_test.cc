@@ -125,7 +125,7 @@ constexpr Row kRows[] = {
     {"unsafe-no-fsync", "false"},  // F-103
 };
 
-TEST(FlagDefaults, AreThoseOfEtcd) {
+TEST(FlagDefaults, MatchEtcd) {
   const Config defaults = default_config();
   for (const Row& row : kRows) {
     const Flag* flag = find_flag(row.name);

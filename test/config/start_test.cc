@@ -9,7 +9,7 @@ namespace holdfast::config {
 namespace {
 
 // FG-07: loopback and "any" don't count, nor do names.
-TEST(LocalAddress, FirstThatOthersCanReach) {
+TEST(LocalAddress, PicksFirstRoutableAddress) {
   NullLogger log;
   const auto found = [&](std::string_view urls, std::string_view gates = "SetMemberLocalAddr=true") {
     Config config = default_config();
@@ -33,7 +33,7 @@ std::string value_of(const std::vector<LogField>& fields, std::string_view name)
   return "no such field";
 }
 
-TEST(SettingsReport, NamesAndFormsAreEtcds) {
+TEST(SettingsReport, NamesAndFormatsMatchEtcd) {
   Config config = default_config();
   config.snapshot_catchup_entries = 1000;
   config.heartbeat_interval_ms = 100;

@@ -59,7 +59,7 @@ TEST_F(AppliedWaitsTest, NothingToWaitFor) {
 }
 
 // FWD-02
-TEST_F(AppliedWaitsTest, ASecondIsTheBound) {
+TEST_F(AppliedWaitsTest, TimesOutAfterOneSecond) {
   raft_state.set_committed(Index(5));
   wait();
   run();

@@ -148,7 +148,7 @@ TEST_F(RaftOwnerTest, CompactsInStepsAndKeepsCatchUpEntries) {
 }
 
 // RAFT-18
-TEST_F(RaftOwnerTest, KeepsAllWhileASnapshotIsOnItsWay) {
+TEST_F(RaftOwnerTest, KeepsEntriesWhileASnapshotIsInFlight) {
   owner_->hold_compaction(true);
   apply_up_to(250);
   EXPECT_EQ(storage_.first_index(), kFounded + 1);
@@ -196,7 +196,7 @@ TEST_F(RaftOwnerTest, ConfChangesWaitForTheLastOneToBeApplied) {
   EXPECT_EQ(changes_in_log(), 4) << "nobody waits for the last one";
 }
 
-TEST_F(RaftOwnerTest, IsNotLedByItself) {
+TEST_F(RaftOwnerTest, IgnoresHeartbeatFromItself) {
   raft::Message message;
   message.type = raft::MessageType::heartbeat;
   message.from = message.to = MemberId(1);

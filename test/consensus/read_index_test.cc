@@ -39,7 +39,7 @@ class ReadIndexTest : public testing::Test {
 };
 
 // RD-01
-TEST_F(ReadIndexTest, WaitingReadersShareARoundAndLaterOnesTheNext) {
+TEST_F(ReadIndexTest, WaitingReadersShareARoundAndLateReadersUseTheNext) {
   raft_state_.set_applied(Index(10));
   int first = 0, second = 0;
   read(&first);
@@ -80,7 +80,7 @@ TEST_F(ReadIndexTest, WaitsUntilTheIndexIsApplied) {
 }
 
 // RD-02, RD-03
-TEST_F(ReadIndexTest, RetriesUnderANewIdAndTakesAnswersToAnyOfTheRound) {
+TEST_F(ReadIndexTest, RetriesWithNewIdAndAcceptsAnyIdOfTheRound) {
   int answered = 0;
   read(&answered);
   executor_.run();
@@ -114,7 +114,7 @@ TEST_F(ReadIndexTest, LeaderChangeFailsTheRound) {
   EXPECT_TRUE(is(last_, EtcdError::leader_changed));
 }
 
-TEST_F(ReadIndexTest, FirstCommitInTermAsksAgainAtOnce) {
+TEST_F(ReadIndexTest, FirstCommitInTermRetriesImmediately) {
   int answered = 0;
   read(&answered);
   executor_.run();
@@ -137,7 +137,7 @@ TEST_F(ReadIndexTest, GivesUpAfterTheRequestTimeout) {
 }
 
 // Readers of a round are answered each on its own executor, in the order in which they came.
-TEST_F(ReadIndexTest, AnswersWhereItWasAsked) {
+TEST_F(ReadIndexTest, RepliesOnTheCallersExecutor) {
   ManualExecutor other{clock_};
   std::string order;
   const auto ask = [&](env::Executor& executor, char name) {
@@ -156,7 +156,7 @@ TEST_F(ReadIndexTest, AnswersWhereItWasAsked) {
   EXPECT_EQ(order, "abxy");
 }
 
-TEST_F(ReadIndexTest, CloseAnswersEverybody) {
+TEST_F(ReadIndexTest, CloseFailsAllReaders) {
   int a = 0, b = 0, c = 0;
   read(&a);
   executor_.run();

@@ -29,12 +29,12 @@ class ReceivedDatabase : public ::testing::Test {
 };
 
 // SNP-03: raft hears of the snapshot afterwards, and the log must not name one that a power cut takes away.
-TEST_F(ReceivedDatabase, KeepsItsNameOverAPowerCut) {
+TEST_F(ReceivedDatabase, RenameSurvivesPowerLoss) {
   ASSERT_TRUE(receive().ok());
   EXPECT_EQ(files_after_power_cut(), placed);
 }
 
-TEST_F(ReceivedDatabase, KeepsItsNameIfAnEarlierAttemptGaveIt) {
+TEST_F(ReceivedDatabase, RenameByEarlierAttemptIsMadeDurable) {
   disk.set_hook([](const sim::DiskOperation& operation) {
     return operation.action == sim::DiskAction::sync_directory ? absl::UnavailableError("") : absl::OkStatus();
   });

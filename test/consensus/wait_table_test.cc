@@ -41,7 +41,7 @@ TEST_F(WaitTableTest, AnswersOnceOnTheWaitersExecutor) {
   EXPECT_FALSE(table_.contains(7));
 }
 
-TEST_F(WaitTableTest, ManyAreAnsweredWithOneTaskAnExecutor) {
+TEST_F(WaitTableTest, BatchesRepliesIntoOneTaskPerExecutor) {
   absl::Status a, b, c;
   ManualExecutor other(clock_);
   table_.add(1, waiter(seconds(7), &a));
@@ -70,7 +70,7 @@ TEST_F(WaitTableTest, ManyAreAnsweredWithOneTaskAnExecutor) {
   EXPECT_EQ(answers_, 3);
 }
 
-TEST_F(WaitTableTest, TakesOnlyWhatIsDueInWhateverOrderItCame) {
+TEST_F(WaitTableTest, TakesOnlyExpiredWaitersRegardlessOfOrder) {
   absl::Status a, b, c;
   table_.add(1, waiter(seconds(7), &a));
   table_.add(2, waiter(seconds(1), &b));  // a shorter deadline behind a longer one
@@ -87,7 +87,7 @@ TEST_F(WaitTableTest, TakesOnlyWhatIsDueInWhateverOrderItCame) {
   EXPECT_TRUE(is(b, EtcdError::timeout));
 }
 
-TEST_F(WaitTableTest, WhatWasAnsweredIsNotDue) {
+TEST_F(WaitTableTest, AnsweredWaitersDoNotExpire) {
   absl::Status a;
   table_.add(1, waiter(seconds(1), &a));
   table_.trigger(1, std::make_unique<apply::Result>());
@@ -96,7 +96,7 @@ TEST_F(WaitTableTest, WhatWasAnsweredIsNotDue) {
 }
 
 // PUT-11
-TEST_F(WaitTableTest, CloseAnswersAllAndThoseWhoComeLater) {
+TEST_F(WaitTableTest, CloseFailsCurrentAndFutureWaiters) {
   absl::Status a, b;
   table_.add(1, waiter(seconds(7), &a));
   table_.close(error(EtcdError::stopped));

@@ -1,8 +1,8 @@
-find_program(SYSTEM_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH)  # which sees Debian's packages
+find_program(SYSTEM_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH)  # can import Debian's packages
 if(NOT SYSTEM_PYTHON)
   find_program(SYSTEM_PYTHON python3 REQUIRED)
 endif()
-# One test a file NAME_test.py.
+# One test per NAME_test.py file.
 set(e2e_tests
     addresses
     auth
@@ -68,5 +68,5 @@ if(TARGET holdfast)
   add_test(NAME e2e_hostile_clients COMMAND ${SYSTEM_PYTHON} ${CMAKE_SOURCE_DIR}/test/hostile/hostile_clients_test.py -v)
   set_tests_properties(e2e_hostile_clients PROPERTIES LABELS system TIMEOUT 480
                        ENVIRONMENT "HOLDFAST_BIN=$<TARGET_FILE:holdfast>")
-  set_tests_properties(e2e_kubernetes PROPERTIES TIMEOUT 720)  # compiles Kubernetes' API types, once a machine
+  set_tests_properties(e2e_kubernetes PROPERTIES TIMEOUT 720)  # compiles Kubernetes' API types, once per machine
 endif()

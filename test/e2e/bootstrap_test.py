@@ -119,7 +119,7 @@ class Refusals(unittest.TestCase):
         self.assertIn(f"member {lost_id(cluster, lost)} has already been bootstrapped", lost.start_in_vain())
 
     # MEM-11
-    def test_who_does_not_fit_the_cluster_it_wants_to_join(self):
+    def test_joining_with_mismatched_configuration_fails(self):
         cluster = self.start(1)
         fresh = Member(cluster, "fresh", harness.HOLDFAST)
         cluster.members.append(fresh)
@@ -155,7 +155,7 @@ class Refusals(unittest.TestCase):
         self.assertNotEqual(stranger.etcdctl("get", "k", check=False, timeout="1s").returncode, 0)
 
     # MEM-15 TRP-43
-    def test_a_removed_member_that_comes_back_is_sent_away(self):
+    def test_a_removed_member_cannot_rejoin(self):
         cluster = self.start(3)
         gone = cluster.followers()[0]
         others = [m for m in cluster.members if m is not gone]
@@ -174,7 +174,7 @@ class Refusals(unittest.TestCase):
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
 class Readiness(unittest.TestCase):
     # OPS-18 OPS-19 TRP-65: systemd is notified only after the member's own attributes were committed.
-    def test_is_told_when_there_is_a_quorum(self):
+    def test_systemd_is_notified_once_there_is_a_quorum(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3)
         self.addCleanup(cluster.close)
         first, second, _ = cluster.members

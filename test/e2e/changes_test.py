@@ -115,7 +115,7 @@ class Changes(unittest.TestCase):
         self.clients_use(self.cluster.members)
         self.load.finish(self, self.cluster)
 
-    def test_a_full_disk_ends_its_member_and_no_other(self):
+    def test_a_full_disk_stops_only_its_member(self):
         full = self.cluster.members[1]
         os.mkdir(full.data_dir, 0o700)
         if network.sh(f"mount -t tmpfs -o size=400m none {full.data_dir}", check=False).returncode != 0:

@@ -73,7 +73,7 @@ class ThreeMembers(unittest.TestCase):
             self.assertEqual(member.log().count(words), 1, member.log())
 
     # OPS-17
-    def test_a_member_that_stops_in_order_comes_back(self):
+    def test_a_member_rejoins_after_graceful_shutdown(self):
         follower = self.cluster.followers()[0]
         follower.stop()
         self.cluster.leader([m for m in self.cluster.members if m is not follower]).put("k", "v")
@@ -130,7 +130,7 @@ class PeerPort(unittest.TestCase):
         self.assertEqual(self.ask("GET", "/nothing")[0].status, 404)
 
     # RAFT-04
-    def test_strangers_are_refused(self):
+    def test_unknown_peers_are_rejected(self):
         for changes, text in (({"X-Etcd-Cluster-ID": "1"}, "cluster ID mismatch\n"),
                               ({"X_Server_Version": "2.3.0"}, "incompatible version\n"),
                               ({"X_Min_Cluster_Version": "3.8.0"}, "incompatible version\n")):
@@ -138,7 +138,7 @@ class PeerPort(unittest.TestCase):
             self.assertEqual((answer.status, body), (412, text))
 
     # RAFT-07
-    def test_streams_that_are_not_opened(self):
+    def test_rejected_stream_requests(self):
         for path, to, status, text in (("/raft/stream/message/zz", "1", 404, "invalid from\n"),
                                        ("/raft/stream/other/1", "1", 404, "invalid path\n"),
                                        ("/raft/stream/message/1234", "1", 404, "error sender not found\n")):
@@ -150,7 +150,7 @@ class PeerPort(unittest.TestCase):
         self.assertEqual((answer.status, body), (412, "to field mismatch\n"))
 
     # RAFT-16, RAFT-17, RAFT-21
-    def test_posts_that_make_no_sense(self):
+    def test_malformed_posts(self):
         answer, body = self.ask("POST", "/raft", self.introduction(), b"\xff\xff")
         self.assertEqual((answer.status, body), (400, "error unmarshalling raft message\n"))
         # MsgHeartbeat to member 7.

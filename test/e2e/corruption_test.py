@@ -52,7 +52,7 @@ class Corruption(unittest.TestCase):
         victim.start().wait_ready()
         self.wait_for_alarm(leader, victim_id)
 
-    def test_a_sound_member_passes_and_compactions_are_compared(self):
+    def test_a_healthy_member_passes_and_compactions_are_compared(self):
         _, leader, victim = self.start("--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",
                                        "--compact-hash-check-time=1s")
         victim_id = victim.id()

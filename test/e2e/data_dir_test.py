@@ -279,7 +279,7 @@ class Flags(unittest.TestCase):
             server.start()
 
     # OPS-15
-    def test_most_files_in_use(self):
+    def test_warns_when_file_descriptors_run_low(self):
         inherited = [os.open("/dev/null", os.O_RDONLY) for _ in range(240)]
         self.addCleanup(lambda: [os.close(f) for f in inherited])
         server = harness.Server(harness.HOLDFAST)
@@ -289,7 +289,7 @@ class Flags(unittest.TestCase):
         harness_wait(lambda: "80% of file descriptors are used" in server.log(), 20, server.log)
 
     # OPS-16
-    def test_quota_is_told(self):
+    def test_quota_is_logged(self):
         for quota, text in ((0, '"msg":"enabled backend quota with default value","quota-name":"v3-applier",'
                                 '"quota-size-bytes":2147483648,"quota-size":"2.1 GB"'),
                             (-1, '"msg":"disabled backend quota"'),

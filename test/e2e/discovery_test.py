@@ -67,7 +67,7 @@ class Discovery(unittest.TestCase):
         self.assertEqual(ours.get("k"), "v")
         self.assertEqual(ours.hash_kv(), theirs.hash_kv())
 
-    def test_what_is_missing_is_named(self):
+    def test_reports_configuration_errors(self):
         _, cluster = self.meet(harness.HOLDFAST, 0)
         self.assertIn("failed to join discovery cluster (discovery: size key is bad)",
                       cluster.members[0].start_in_vain())

@@ -237,7 +237,7 @@ class Hostile(unittest.TestCase):
         return None
 
     # TLS-10, F-025
-    def test_a_port_is_shared_if_both_want_it(self):
+    def test_port_sharing_requires_both_sides_to_enable_it(self):
         for flags in ((), ("--socket-reuse-port",)):
             server = harness.Server(harness.HOLDFAST, *flags)
             self.addCleanup(server.close)

@@ -64,7 +64,7 @@ class BesideEtcd(unittest.TestCase):
         hashes = [s.json("endpoint", "hashkv")[0]["HashKV"]["hash"] for s in (self.ours, self.theirs)]
         self.assertEqual(hashes[0], hashes[1])
 
-    def test_errors_read_alike(self):
+    def test_error_messages_match_etcd(self):
         for arguments in (["get", "k", "--rev=99"], ["compaction", "99"], ["put", "k", "v", "--lease=1234"],
                           ["put", "", "v"], ["put", "none", "--ignore-value"]):
             answers = [s.etcdctl(*arguments, check=False) for s in (self.ours, self.theirs)]

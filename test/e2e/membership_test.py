@@ -173,7 +173,7 @@ class Membership(unittest.TestCase):
         self.assertIn("unhealthy cluster", refused.stderr)
 
     # MNT-09 OPS-11
-    def test_leadership_moves_when_asked_and_at_the_end(self):
+    def test_leadership_moves_on_request_and_at_shutdown(self):
         cluster = self.start(3)
         leader, (first, second) = cluster.leader(), cluster.followers()
         endpoints = ",".join(m.url for m in cluster.members)
@@ -188,7 +188,7 @@ class Membership(unittest.TestCase):
         self.assertEqual(cluster.leader([leader, second]).status()["raftTerm"], term + 1)
 
     # MEM-14
-    def test_one_of_three_goes_on_alone(self):
+    def test_force_new_cluster_from_one_of_three_members(self):
         cluster = self.start(3)
         survivor = cluster.members[2]
         # A commit index is certain to be in the survivor's log only once the next entry was written (TRP-53).

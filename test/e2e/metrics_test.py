@@ -203,7 +203,7 @@ class Metrics(unittest.TestCase):
     def grown(self, series, **labels):
         return self.last.value(series, **labels) - self.first.value(series, **labels)
 
-    def test_they_count(self):
+    def test_metrics_reflect_requests(self):
         def grpc(method, code="OK", service="etcdserverpb.KV"):
             return self.grown("grpc_server_handled_total", grpc_type="unary", grpc_service=service, grpc_method=method,
                               grpc_code=code)

@@ -67,7 +67,7 @@ class Mixed:
                      lambda: str([m.version_json() for m in self.cluster.members]))
         self.assertEqual(len({m.json("member", "list")["header"]["cluster_id"] for m in self.cluster.members}), 1)
 
-    def test_among_more_of_them(self):
+    def test_with_a_majority_of_etcd_members(self):
         ours, *theirs = self.start(harness.HOLDFAST, self.etcd, self.etcd)
         # Our member catches up with the writes that it missed from an etcd leader.
         ours.kill()
@@ -90,7 +90,7 @@ class Mixed:
     # Unusual encodings in a client's request to our member become entries on etcd's members, which would exit if they
     # couldn't unmarshal them.
     @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
-    def test_odd_requests_end_nobody(self):
+    def test_unusual_requests_crash_no_member(self):
         theirs, *ours = self.start(self.etcd, harness.HOLDFAST, harness.HOLDFAST)
         self.make_lead(ours)
         key = b"\x0a\x01k"

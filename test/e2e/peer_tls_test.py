@@ -52,7 +52,7 @@ class PeerTls(unittest.TestCase):
         self.assertEqual(leader.get("k"), "after")
 
     # TLS-02 TLS-03 TLS-04 TLS-05 VD-06 (lists of names)
-    def test_who_is_let_in(self):
+    def test_peer_certificate_checks(self):
         authority = self.authority
         authority.issue("member")
         authority.issue("revoked")
@@ -113,7 +113,7 @@ class PeerTls(unittest.TestCase):
             harness_wait(lambda: member.has_said(f"x509: certificate is valid for 127.0.0.1, not {here}"), 20, member.log)
 
     # TLS-06
-    def test_certificates_of_their_own(self):
+    def test_peer_auto_tls(self):
         cluster = self.start(*[harness.HOLDFAST] * 3, flags=["--peer-auto-tls"])
         cluster.members[0].put("k", "v")
         self.assertEqual([m.get("k") for m in cluster.members], ["v"] * 3)

@@ -99,7 +99,7 @@ class Taken(unittest.TestCase):
         self.hold([("fatal", "discovery failed", self.error(url))], url, self.peer)
 
     # If one port is in use, the other is released, and the next start is still a first start.
-    def test_and_then_free(self):
+    def test_starts_once_the_port_is_free(self):
         server = harness.Server(harness.HOLDFAST)
         self.addCleanup(server.close)
         with socket.socket() as other:

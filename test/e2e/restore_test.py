@@ -90,13 +90,13 @@ class Restore(unittest.TestCase):
         cluster.assert_equal_hashes(self)
 
     # UTL-04 UTL-05
-    def test_three_members_of_one_snapshot_of_etcd(self):
+    def test_three_members_from_an_etcd_snapshot(self):
         if not ETCD:
             self.skipTest(harness.NO_ETCD.format("3.7"))
         path, facts = self.snapshot(ETCD)
         self.check_cluster(self.restored_cluster(path, UTL), facts)
 
-    def test_three_members_of_one_of_ours(self):
+    def test_three_members_from_a_holdfast_snapshot(self):
         path, facts = self.snapshot(harness.HOLDFAST)
         cluster = self.restored_cluster(path, UTL)
         self.check_cluster(cluster, facts)
@@ -113,7 +113,7 @@ class Restore(unittest.TestCase):
 
     # UTL-05: creates the same ids and log as etcdutl, so members restored by both tools form one cluster.
     @unittest.skipUnless(ETCD and ETCDUTL, harness.NO_ETCD.format("3.7"))
-    def test_one_cluster_of_both_tools(self):
+    def test_members_restored_by_either_tool_form_one_cluster(self):
         path, facts = self.snapshot(ETCD)
         cluster = self.restored_cluster(path, UTL)
         theirs = cluster.members[0]
@@ -247,12 +247,12 @@ class Restore(unittest.TestCase):
         self.assertEqual(run(UTL, "check", server.folder).returncode, 1)
 
     # UTL-09
-    def test_says_its_version(self):
+    def test_prints_its_version(self):
         lines = run(UTL, "version").stdout.splitlines()
         self.assertRegex(lines[0], r"^holdfastutl version: \d+\.\d+\.\d+$")
         self.assertEqual(lines[1], "API version: 3.7")
 
-    def test_what_is_refused(self):
+    def test_rejects_invalid_input(self):
         path, _ = self.snapshot(harness.HOLDFAST)
         folder = os.path.dirname(path)
         target = os.path.join(folder, "new")

@@ -16,7 +16,7 @@ SURVIVED = ("USR1", "USR2", "ALRM", "PIPE", "XCPU", "XFSZ", "VTALRM", "PROF", "I
 
 
 class Signals(unittest.TestCase):
-    def test_only_those_that_end_etcd_end_a_member(self):
+    def test_exits_on_the_same_signals_as_etcd(self):
         server = harness.Server(harness.HOLDFAST).start()
         self.addCleanup(server.close)
         for number in [*(getattr(signal, "SIG" + name) for name in SURVIVED), 34, 35, 40, 64]:

@@ -233,7 +233,7 @@ class GivenBack(unittest.TestCase):
 # A cluster of holdfast has version 3.7, which older members reject.
 @unittest.skipUnless(os.path.exists(UTL) and harness.ETCD_37, "holdfastutl or etcd 3.7 is missing")
 class AndBack(unittest.TestCase):
-    def test_etcd_goes_on_with_ours(self):
+    def test_etcd_runs_on_holdfast_data(self):
         server = Server(HOLDFAST)
         self.addCleanup(server.close)
         server.start()
@@ -268,7 +268,7 @@ class AndBack(unittest.TestCase):
 
 @unittest.skipUnless(harness.version_of(ETCD) and harness.have("etcdctl"), "etcd or etcdctl is missing")
 class Snapshots(unittest.TestCase):
-    def test_etcd_restores_ours(self):
+    def test_etcd_restores_a_holdfast_snapshot(self):
         server = Server(HOLDFAST)
         self.addCleanup(server.close)
         server.start()
@@ -310,7 +310,7 @@ class Snapshots(unittest.TestCase):
         self.assertEqual(etcd.json("member", "list")["members"], members)
 
     # TRP-46
-    def test_what_was_restored_and_never_ran(self):
+    def test_restored_directory_that_was_never_started(self):
         """Restores three members with that etcd's tool and starts each of them first as holdfast."""
         server = Server(ETCD)
         self.addCleanup(server.close)

@@ -36,7 +36,7 @@ class TcpGatewayTest(unittest.TestCase):
         for i in range(3):
             harness_wait(lambda: put(f"after {i}"), 10, lambda: "no put succeeds")
 
-    def test_refuses_what_cannot_work(self):
+    def test_rejects_invalid_configuration(self):
         self.assertIn("should not resolve to the gateway listen addr",
                       self.fail_to_start("--listen-addr=127.0.0.1:2379", "--endpoints=localhost:2379"))
         self.assertIn("error parsing endpoint", self.fail_to_start("--endpoints=nothing"))

@@ -132,7 +132,7 @@ class Tls(unittest.TestCase):
         self.assertTrue(self.works(server, self.as_client("other")))
 
     # VD-23, HTTP-02: if gRPC and HTTP have separate ports, the revocation list applies to both.
-    def test_revoked_client_on_ports_of_their_own(self):
+    def test_revoked_client_on_separate_ports(self):
         self.ca.revoke("other")
         (http_port,) = harness.free_ports(1)
         server = self.start(*self.pair, "--trusted-ca-file", self.ca.certificate, "--client-crl-file",

@@ -35,7 +35,7 @@ class Scale(BenchCase):
         self.assertEqual(self.metric("etcd_debugging_mvcc_pending_events_total"), 0)
 
     # Stops a client with a hundred watches while its keys are put continuously.
-    def test_a_client_that_stands_still_under_load(self):
+    def test_a_stalled_client_under_load(self):
         keys, value_bytes = 10, 2000
         flags = (f"--key-space={keys}", f"--value-size={value_bytes}")
         watch = subprocess.Popen(self.command("watch", "--listen", "--watchers=100", "--connections=1", "--streams=2",

@@ -133,7 +133,7 @@ class OneServer(unittest.TestCase):
         return count
 
     # WAT-18 TRP-21
-    def test_client_that_stands_still_misses_nothing(self):
+    def test_stalled_client_misses_nothing(self):
         stuck, quick = self.watch("k", "--prefix"), self.watch("k", "--prefix")
         until_watching(self.server, 2)
         stuck.process.send_signal(signal.SIGSTOP)

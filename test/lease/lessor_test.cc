@@ -49,14 +49,14 @@ TEST(Lessor, Grants) {  // LEA-01, LEA-02
   EXPECT_EQ(lessor.size(), 4u);
 }
 
-TEST(Lessor, ATooLargeTtlIsRefusedBeforeTheIdIsLookedAt) {
+TEST(Lessor, TtlLimitIsCheckedBeforeTheId) {
   Lessor lessor({});
   ASSERT_TRUE(lessor.grant(LeaseId(1), 10, kStart).ok());
   EXPECT_TRUE(is(lessor.grant(LeaseId(1), kTtlMax + 1, kStart).status(),
                  EtcdError::lease_ttl_too_large));
 }
 
-TEST(Lessor, KeysHangOnOneLease) {  // LEA-04, KV-21
+TEST(Lessor, KeysAreAttachedToOneLease) {  // LEA-04, KV-21
   Lessor lessor({});
   ASSERT_TRUE(lessor.grant(LeaseId(1), 10, kStart).ok());
   ASSERT_TRUE(lessor.grant(LeaseId(2), 10, kStart).ok());
@@ -77,7 +77,7 @@ TEST(Lessor, KeysHangOnOneLease) {  // LEA-04, KV-21
   EXPECT_TRUE(lessor.is_consistent());
 }
 
-TEST(Lessor, OnlyThePrimaryCountsTime) {  // LEA-11, LEA-13
+TEST(Lessor, LeasesExpireOnlyOnThePrimary) {  // LEA-11, LEA-13
   Lessor lessor({});
   ASSERT_TRUE(lessor.grant(LeaseId(1), 10, kStart).ok());
   EXPECT_EQ(lessor.status(LeaseId(1), kStart)->remaining, env::Duration::max());
@@ -96,7 +96,7 @@ TEST(Lessor, OnlyThePrimaryCountsTime) {  // LEA-11, LEA-13
   EXPECT_TRUE(lessor.is_consistent());
 }
 
-TEST(Lessor, RenewsAndRefusesWhatHasExpired) {  // LEA-05, LEA-06, LEA-08, TRP-27
+TEST(Lessor, RenewsOnlyUnexpiredLeases) {  // LEA-05, LEA-06, LEA-08, TRP-27
   Lessor lessor({});
   lessor.promote(seconds(0), kStart);
   ASSERT_TRUE(lessor.grant(LeaseId(1), 10, kStart).ok());
@@ -120,7 +120,7 @@ TEST(Lessor, ARenewalMayBringTheExpiryForward) {
   EXPECT_EQ(values(lessor.expired(kStart + seconds(10), 100)), (std::vector<int64_t>{1}));
 }
 
-TEST(Lessor, GivesOutWhatExpiredAgainLater) {  // LEA-14
+TEST(Lessor, ReturnsExpiredLeasesAgainLater) {  // LEA-14
   Lessor lessor({.expired_retry_interval = seconds(7)});
   lessor.promote(seconds(0), kStart);
   ASSERT_TRUE(lessor.grant(LeaseId(1), 5, kStart).ok());
@@ -132,7 +132,7 @@ TEST(Lessor, GivesOutWhatExpiredAgainLater) {  // LEA-14
   EXPECT_EQ(lessor.expired(then + seconds(7), 9).size(), 2u);
 }
 
-TEST(Lessor, GivesOutHalfOfTheRateAtOnce) {  // LEA-14: 500 of 1000 per pass
+TEST(Lessor, LimitsExpiredBatchToHalfTheRevokeRate) {  // LEA-14: 500 of 1000 per pass
   Lessor lessor({});
   lessor.promote(seconds(0), kStart);
   for (int64_t id = 1; id <= 1200; ++id) ASSERT_TRUE(lessor.grant(LeaseId(id), 5, kStart).ok());

@@ -135,7 +135,7 @@ void run(uint64_t seed) {
   }
 }
 
-TEST(LessorModel, DoesWhatASlowOneDoes) {
+TEST(LessorModel, MatchesReferenceModel) {
   for (uint64_t seed = 1; seed <= 30; ++seed) {
     run(seed);
     if (HasFatalFailure()) return;

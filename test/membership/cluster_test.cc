@@ -83,7 +83,7 @@ TEST(Validate, TheLastVoterStays) {
   EXPECT_TRUE(cluster.validate(change(ConfChangeType::remove_node, 3), 1).ok());
 }
 
-TEST(Validate, ProvisionalMembersAreNotInTheWay) {  // RAL-15
+TEST(Validate, ProvisionalMembersCauseNoConflicts) {  // RAL-15
   Cluster cluster = Cluster::provisional(ClusterId(9), {member(1, "a"), member(2, "b")});
   EXPECT_EQ(cluster.members().size(), 2u);
   EXPECT_FALSE(cluster.is_established());

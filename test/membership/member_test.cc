@@ -6,7 +6,7 @@
 namespace holdfast::membership {
 namespace {
 
-TEST(MemberJson, IsGos) {  // MEM-04, MEM-09, TRP-42
+TEST(MemberJson, MatchesGo) {  // MEM-04, MEM-09, TRP-42
   EXPECT_EQ(to_json(Member{.id = MemberId(UINT64_MAX),
                            .peer_urls = {"http://10.0.0.1:2380", "http://a:1"},
                            .is_learner = true,
@@ -57,7 +57,7 @@ TEST(MemberJson, DeepNestingIsRefused) {
   EXPECT_FALSE(parse_member("{\"x\":" + std::string(100'000, '[')).has_value());
 }
 
-TEST(MemberJson, ComesBackAsItWas) {
+TEST(MemberJson, RoundTrip) {
   const Member member{.id = MemberId(0x8e9e05c52164694d),
                       .peer_urls = {"http://127.0.0.1:2380"},
                       .is_learner = true,
@@ -66,7 +66,7 @@ TEST(MemberJson, ComesBackAsItWas) {
   EXPECT_EQ(parse_member(to_json(member)), member);
 }
 
-TEST(OtherJson, IsGos) {  // VER-07, BKT-10
+TEST(OtherJson, MatchesGo) {  // VER-07, BKT-10
   EXPECT_EQ(to_json(DowngradeInfo{true, "3.6.0"}), R"({"target-version":"3.6.0","enabled":true})");
   EXPECT_EQ(to_json(DowngradeInfo{}), R"({"target-version":"","enabled":false})");
   EXPECT_EQ(parse_downgrade(to_json(DowngradeInfo{true, "3.6.0"})), (DowngradeInfo{true, "3.6.0"}));

@@ -82,7 +82,7 @@ TEST(V2RequestTest, IsReadBareAndWrapped) {
   EXPECT_EQ(request->path, "/x");
 }
 
-TEST(V2RequestTest, OtherPayloadsAreNone) {
+TEST(V2RequestTest, RejectsOtherPayloads) {
   std::string put;
   wire::Writer writer(put);
   writer.put_bytes(4, "a put");
@@ -114,7 +114,7 @@ TEST(V2PathTest, NamesOneMembersAttributes) {
   EXPECT_FALSE(parse_v2_attributes_path("/1/members/1f/attributes"));
 }
 
-TEST(MembersJsonTest, IsTheListOfThePeerPort) {  // PEERH-02
+TEST(MembersJsonTest, MatchesPeerEndpointFormat) {  // PEERH-02
   const std::vector<Member> members = {{.id = MemberId(1), .peer_urls = {"http://a"}, .name = "n"},
                                        {.id = MemberId(2), .peer_urls = {"http://b"}, .is_learner = true}};
   const std::string json = to_json(members);
@@ -127,7 +127,7 @@ TEST(MembersJsonTest, IsTheListOfThePeerPort) {  // PEERH-02
   EXPECT_FALSE(parse_members("[1]"));
 }
 
-TEST(AttributesJsonTest, GoesBothWays) {
+TEST(AttributesJsonTest, RoundTrip) {
   const Attributes attributes{"n\"", {"http://c", "http://d"}};
   EXPECT_EQ(to_json(attributes), "{\"name\":\"n\\\"\",\"clientURLs\":[\"http://c\",\"http://d\"]}");
   EXPECT_EQ(parse_attributes(to_json(attributes)), attributes);

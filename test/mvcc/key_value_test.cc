@@ -18,7 +18,7 @@ KeyValueView pair(std::string_view key, std::string_view value, int64_t created,
 
 // BKT-17, TRP-57: fields in the order of their numbers, zero ones left out, negative numbers in ten
 // bytes.
-TEST(KeyValueCodec, BytesAreGos) {
+TEST(KeyValueCodec, EncodingMatchesGo) {
   EXPECT_EQ(encode(pair("foo", "bar", 2, 300, 1, 0)),
             std::string_view("\x0a\x03"
                              "foo\x10\x02\x18\xac\x02\x20\x01\x2a\x03"
@@ -30,7 +30,7 @@ TEST(KeyValueCodec, BytesAreGos) {
             std::string_view("\x30\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"));
 }
 
-TEST(KeyValueCodec, WhatIsWrittenIsRead) {
+TEST(KeyValueCodec, RoundTrip) {
   Random random(1);
   for (int i = 0; i < 2000; ++i) {
     const std::string key(random.below(200), static_cast<char>(random.next()));

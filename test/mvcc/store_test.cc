@@ -142,7 +142,7 @@ TEST_F(StoreTest, CompactErrors) {  // KV-27
   EXPECT_TRUE(is(compact(1), EtcdError::compacted));
 }
 
-TEST_F(StoreTest, BarrierWaitsForTheCompactionBefore) {  // KV-29, TRP-23
+TEST_F(StoreTest, BarrierWaitsForThePreviousCompaction) {  // KV-29, TRP-23
   for (int i = 0; i < 5000; ++i) put("a", "v");
   std::string order;
   EXPECT_TRUE(store->compact(Revision(5001), [&] { order += "first "; }).ok());
@@ -216,7 +216,7 @@ TEST_F(StoreTest, CompactionGoesInSteps) {  // KV-28
   EXPECT_EQ(image->commits, commits + 1 + 11);  // the wish, ten steps, the end
 }
 
-TEST_F(StoreTest, InterruptedCompactionGoesOn) {  // BKT-11, TRP-56
+TEST_F(StoreTest, InterruptedCompactionResumes) {  // BKT-11, TRP-56
   options.compaction_batch_limit = 100;
   close();
   open();
@@ -289,7 +289,7 @@ TEST_F(StoreTest, DeletePutDeleteOfOneKeyInOneTxn) {
   EXPECT_EQ(text("k", "", {.revision = Revision(2)}), "k=1(2,2,1) #1@3");
 }
 
-TEST_F(StoreTest, ChangesTellAWatcherEverything) {
+TEST_F(StoreTest, ChangesContainAllWatchEventFields) {
   put("a", "1", 5);
   WriteTxn txn = store->write();
   txn.put("a", "2", LeaseId(6));
@@ -403,7 +403,7 @@ TEST_F(StoreTest, HashKv) {  // MNT-07, BKT-13
   EXPECT_TRUE(is(store->hash_kv(Revision(2)).status(), EtcdError::compacted));
 }
 
-TEST_F(StoreTest, CompactionHashesAreTheHashesBefore) {  // MNT-07; etcd's TestCompactionHash
+TEST_F(StoreTest, CompactionHashEqualsHashBeforeCompaction) {  // MNT-07; etcd's TestCompactionHash
   auto pick = [](int64_t i) -> std::string {
     if (i % 142 == 30) return "zenek";
     if (i % 71 == 30) return "xavery";
@@ -456,7 +456,7 @@ TEST_F(StoreTest, AnEmptyRecordOnlyRaisesTheRevision) {  // UTL-06
   EXPECT_EQ(text(std::string(1, '\0'), std::string(1, '\0')), "a=1(2,2,1) b=2(1001,1001,1) #2@1001");
 }
 
-TEST_F(StoreTest, StoreGoesAwayInTheMiddleOfACompaction) {
+TEST_F(StoreTest, StoreIsDestroyedDuringCompaction) {
   options.compaction_batch_limit = 10;
   close();
   open();
@@ -471,7 +471,7 @@ TEST_F(StoreTest, StoreGoesAwayInTheMiddleOfACompaction) {
   EXPECT_GT(records(), 500u);
 }
 
-TEST(StoreOnLmdb, ComesBack) {
+TEST(StoreOnLmdb, SurvivesReopening) {
   StoreWorld world;
   backend::TemporaryFolder folder;
   os::PosixFileSystem files;

@@ -35,7 +35,7 @@ int64_t sum_of(ReadTxn& txn, Revision at, int64_t& accounts) {
   return summary.ok() ? sum : -1;
 }
 
-TEST(StoreThreads, EverySnapshotIsWhole) {
+TEST(StoreThreads, EverySnapshotIsConsistent) {
   backend::TemporaryFolder folder;
   os::PosixFileSystem files;
   os::SystemClock clock;

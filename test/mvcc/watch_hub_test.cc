@@ -12,7 +12,7 @@ struct WatchHubTest : testing::Test, WatchWorld {
 };
 
 // WAT-01 WAT-02 WAT-07 WAT-10 WAT-14
-TEST_F(WatchHubTest, TellsWhatHappensFromNowOn) {
+TEST_F(WatchHubTest, DeliversNewEvents) {
   put("a", "before");
   settle();
   WatchClient client(*this);
@@ -46,7 +46,7 @@ TEST_F(WatchHubTest, SampleIsNotMisledByAPattern) {
 }
 
 // WAT-09, TRP-18
-TEST_F(WatchHubTest, RevisionsStayWhole) {
+TEST_F(WatchHubTest, RevisionsAreNotSplit) {
   WatchClient client(*this);
   client.watch({}, "a", "z");
   client.watch({.no_put = true}, "a", "z");
@@ -67,7 +67,7 @@ TEST_F(WatchHubTest, RevisionsStayWhole) {
 }
 
 // WAT-10: at most 1000, and the header says the revision of the last one.
-TEST_F(WatchHubTest, RevisionsThatWaitTogetherAreToldTogether) {
+TEST_F(WatchHubTest, PendingRevisionsAreBatched) {
   WatchClient client(*this);
   client.watch({}, "a");
   client.watch({}, "a", "z");
@@ -153,7 +153,7 @@ TEST_F(WatchHubTest, CompactedStart) {
 }
 
 // WAT-18 TRP-21
-TEST_F(WatchHubTest, SlowStreamMissesNothingAndHoldsUpNobody) {
+TEST_F(WatchHubTest, SlowStreamLosesNoEventsAndDoesNotBlockOthers) {
   WatchClient slow(*this, kWatchOutboxBytesMax / 3), quick(*this);
   slow.watch({}, "a", "z");
   slow.watch({}, "a");
@@ -293,7 +293,7 @@ TEST_F(WatchHubTest, FeedThatOverflowsIsReadFromTheStore) {
 }
 
 // What readers still hold is not written over, what they let go of is empty again, and large ones are not kept.
-TEST(WatchEventsPool, BatchesComeBack) {
+TEST(WatchEventsPool, ReusesReleasedBatches) {
   const auto pool = std::make_shared<WatchEventsPool>();
   const auto fill = [](WatchEvents& events, const std::string& key) {
     Change change;

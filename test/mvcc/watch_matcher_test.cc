@@ -45,7 +45,7 @@ std::string random_key(Random& random) {
   return key;
 }
 
-TEST(WatchMatcher, LikeAListOfRanges) {
+TEST(WatchMatcher, MatchesLinearSearch) {
   for (uint64_t seed = 0; seed < 30; ++seed) {
     Random random(seed);
     WatchMatcher matcher;

@@ -120,7 +120,7 @@ class Model {
   size_t events_ = 0, compacted_ = 0;
 };
 
-TEST(WatchModel, NothingIsMissedNothingComesTwice) {
+TEST(WatchModel, DeliversEveryEventExactlyOnce) {
   size_t events = 0, compacted = 0;
   for (uint64_t seed = 0; seed < 60 && !testing::Test::HasFailure(); ++seed) {
     SCOPED_TRACE(seed);

@@ -39,7 +39,7 @@ void run_on(env::Executor& executor, Task task) {
   done.get_future().wait();
 }
 
-TEST(WatchThreads, NothingIsLostBetweenThem) {
+TEST(WatchThreads, NoEventsAreLostBetweenThreads) {
   StoreWorld world;
   world.open();
   auto feed = std::make_shared<WatchFeed>(std::shared_ptr<Store>(world.store.get(), [](Store*) {}), world.metrics);

@@ -118,7 +118,7 @@ TEST_F(AbuseTest, RapidReset) {
 }
 
 // CVE-2025-8671: frames that make the server do the resetting.
-TEST_F(AbuseTest, MadeToReset) {
+TEST_F(AbuseTest, ProvokedServerResets) {
   RawSocket raw(server.listener->port());
   raw.send(hello());
   bool closed = false;

@@ -38,7 +38,7 @@ TEST(GrpcOutbox, CutsMessagesIntoFramesOfAnySize) {
   }
 }
 
-TEST(GrpcOutbox, GoesOnAfterManyMessages) {
+TEST(GrpcOutbox, WorksAfterManyMessages) {
   GrpcOutbox outbox;
   std::string out, expected;
   for (int i = 0; i < 5000; ++i) {

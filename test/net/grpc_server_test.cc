@@ -55,7 +55,7 @@ TEST_F(GrpcServerTest, ErrorsTravelInTrailers) {
   EXPECT_EQ(observer.handled[0].second, StatusCode::kFailedPrecondition);
 }
 
-TEST_F(GrpcServerTest, UnknownMethodsInGrpcGosWords) {
+TEST_F(GrpcServerTest, UnknownMethodErrorsMatchGrpcGo) {
   expect_error(client.unary("/test.Nope/X", ""), StatusCode::kUnimplemented, "unknown service test.Nope");
   expect_error(client.unary("/test.Echo/X", ""), StatusCode::kUnimplemented,
                "unknown method X for service test.Echo");
@@ -187,7 +187,7 @@ TEST_F(GrpcServerTest, ServerStreamTakesExactlyOneMessage) {
                "cardinality violation: received multiple request messages for non-client-streaming RPC");
 }
 
-TEST_F(GrpcServerTest, RequestsThatAreNotCalls) {
+TEST_F(GrpcServerTest, NonGrpcRequests) {
   auto answer_to = [&](std::string_view block, std::string_view data, std::string_view wanted) {
     RawSocket raw(server.listener->port());
     raw.send(std::string(kPrefaceText) + h2_settings() + h2_frame(1, data.data() ? 4 : 5, 1, block) +
@@ -275,7 +275,7 @@ TEST(GrpcServerStop, GracefulLetsCallsFinish) {
   EXPECT_EQ(server.listener->stats().connections_open, 0u);
 }
 
-TEST(GrpcServerStop, PatienceEnds) {
+TEST(GrpcServerStop, GracePeriodExpires) {
   EchoServer server(2);
   BlockingGrpc client(server.listener->port());
   std::promise<absl::Status> hanging;
@@ -290,7 +290,7 @@ TEST(GrpcServerStop, PatienceEnds) {
   EXPECT_EQ(server.cancelled, 1);
 }
 
-TEST(GrpcServerStart, SaysWhyItCannot) {
+TEST(GrpcServerStart, ReportsListenErrors) {
   EchoServer server(1);
   EchoServer second(1, {.port = server.listener->port()});
   EXPECT_EQ(second.started.code(), StatusCode::kUnavailable);
@@ -299,7 +299,7 @@ TEST(GrpcServerStart, SaysWhyItCannot) {
   EXPECT_EQ(message(bad.started), "not an IP address: nowhere");
 }
 
-TEST(GrpcClientErrors, NobodyListens) {
+TEST(GrpcClientErrors, ConnectionRefused) {
   uint16_t port;
   {
     EchoServer server(1);

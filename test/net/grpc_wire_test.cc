@@ -28,7 +28,7 @@ TEST(GrpcTimeout, ReadsEveryUnit) {
   EXPECT_EQ(parse_grpc_timeout("99999999H")->count(), INT64_MAX);
 }
 
-TEST(GrpcTimeout, RefusesWithGrpcGosWords) {
+TEST(GrpcTimeout, ErrorsMatchGrpcGo) {
   auto text = [](std::string_view input) {
     return std::string(message(parse_grpc_timeout(input).status()));
   };
@@ -56,7 +56,7 @@ TEST(GrpcMessage, PercentEncoding) {
   EXPECT_EQ(percent_decode("% %4 %zz %"), "% %4 %zz %");
 }
 
-TEST(GrpcContentType, WhatGrpcGoTakes) {
+TEST(GrpcContentType, AcceptsSameTypesAsGrpcGo) {
   EXPECT_TRUE(is_grpc_content_type("application/grpc"));
   EXPECT_TRUE(is_grpc_content_type("application/grpc+proto"));
   EXPECT_TRUE(is_grpc_content_type("application/grpc;charset=utf-8"));
@@ -65,7 +65,7 @@ TEST(GrpcContentType, WhatGrpcGoTakes) {
   EXPECT_FALSE(is_grpc_content_type(""));
 }
 
-TEST(Base64, BothWays) {
+TEST(Base64, RoundTrip) {
   for (std::string bytes : {std::string(), std::string("\0", 1), std::string("ab"), std::string("\xff\xfe\xfd\xfc")}) {
     EXPECT_EQ(decode_base64(encode_base64(bytes)), bytes);
   }
@@ -75,7 +75,7 @@ TEST(Base64, BothWays) {
   EXPECT_EQ(decode_base64("Y*=="), std::nullopt);
 }
 
-TEST(MessageReader, CutsAnywhere) {
+TEST(MessageReader, AcceptsInputSplitAtAnyByte) {
   std::string stream = frame("hello") + frame("") + frame(std::string(70000, 'x')) + frame("end");
   for (size_t step : {1ul, 2ul, 5ul, 7ul, 4096ul, stream.size()}) {
     MessageReader reader;
@@ -95,7 +95,7 @@ TEST(MessageReader, CutsAnywhere) {
   }
 }
 
-TEST(MessageReader, TakesTheBufferOver) {
+TEST(MessageReader, TakesOwnershipOfTheBuffer) {
   MessageReader reader;
   reader.reset(1000, "");
   std::string bytes = frame("first") + frame("second");

@@ -113,7 +113,7 @@ struct Writer {
   }
 };
 
-TEST_F(HttpClientTest, UploadArrivesWholeAndIsNeverHeldWhole) {
+TEST_F(HttpClientTest, UploadIsStreamedWithoutFullBuffering) {
   std::promise<HttpResponse> answer;
   std::shared_ptr<Writer> writer;  // shared by the two hooks
   run([&] {
@@ -131,7 +131,7 @@ TEST_F(HttpClientTest, UploadArrivesWholeAndIsNeverHeldWhole) {
   EXPECT_LT(writer->held_max, 1u << 20);
 }
 
-TEST_F(HttpClientTest, AnswerBeforeTheUploadsEndIsTheAnswer) {
+TEST_F(HttpClientTest, AcceptsResponseBeforeUploadEnds) {
   std::promise<HttpResponse> answer;
   run([&] {
     client_->upload({.method = "POST", .target = "/refuse"}, {.on_open = [&] { client_->write("begin"); }},
@@ -189,7 +189,7 @@ TEST_F(HttpClientTest, PausedAnswerWaitsAtTheServer) {
   EXPECT_EQ(bytes, 64u << 20);
 }
 
-TEST_F(HttpClientTest, IdleConnectionIsClosedAndTheNextRequestDoesNotNotice) {
+TEST_F(HttpClientTest, ReconnectsAfterIdleConnectionIsClosed) {
   for (int i = 0; i < 3; ++i) {
     std::promise<HttpResponse> answer;
     run([&] {
@@ -207,7 +207,7 @@ TEST_F(HttpClientTest, IdleConnectionIsClosedAndTheNextRequestDoesNotNotice) {
   EXPECT_GE(listener_->stats().connections_accepted, 3u);
 }
 
-TEST_F(HttpClientTest, NameThatIsNobodysIsAnError) {
+TEST_F(HttpClientTest, UnresolvableNameIsAnError) {
   std::promise<absl::Status> answer;
   std::unique_ptr<HttpClient> client;
   run([&] {

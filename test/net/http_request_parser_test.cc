@@ -70,7 +70,7 @@ TEST(HttpRequestParser, UnknownTransferEncodingsAreRefused) {
   EXPECT_EQ(parse(post("Transfer-Encoding:\r\n chunked\r\n", "0\r\n\r\n")), "POST / host=h keep ; ");
 }
 
-TEST(HttpRequestParser, LengthsThatCanBeReadInTwoWays) {
+TEST(HttpRequestParser, AmbiguousLengths) {
   for (std::string_view length :
        {"", "+3", "-3", "3 3", "0x3", "3,3", "9223372036854775808", "99999999999999999999999"})
     EXPECT_EQ(parse(post(fmt::format("Content-Length: {}\r\n", length), kInner)), "!400 Bad Request") << length;

@@ -81,7 +81,7 @@ TEST_F(HttpTest, PipelinedByHand) {
   EXPECT_TRUE(got.ends_with("\r\n\r\npiece 0\npiece 1\npiece 2\n")) << got;
 }
 
-TEST_F(HttpTest, ContinueIsSaidBeforeALargeBody) {
+TEST_F(HttpTest, Sends100ContinueBeforeALargeBody) {
   RawSocket raw(server.listener->port());
   raw.send("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n");
   EXPECT_NE(raw.read_until("100 Continue\r\n\r\n").find("100 Continue"), std::string::npos);

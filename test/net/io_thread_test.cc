@@ -25,7 +25,7 @@ struct Pool {
   }
 };
 
-TEST(IoThread, RunsTasksInOrderAndHere) {
+TEST(IoThread, RunsTasksInOrderOnItsThread) {
   Pool p;
   std::vector<int> order;
   for (int i = 0; i < 1000; ++i) p.io().post([&order, i] { order.push_back(i); });
@@ -57,7 +57,7 @@ TEST(IoThread, TimersFireInOrderOfTime) {
   EXPECT_EQ(order, (std::vector<int>{1, 2, 3, 4, 5}));
 }
 
-TEST(IoThread, ATimerCancelledHereNeverRuns) {
+TEST(IoThread, TimerCancelledOnItsThreadNeverRuns) {
   Pool p;
   bool ran = false;
   std::promise<void> done;
@@ -73,7 +73,7 @@ TEST(IoThread, ATimerCancelledHereNeverRuns) {
 }
 
 // The contract of env::Executor: an id made on another thread can be cancelled on the executor for certain.
-TEST(IoThread, ATimerMadeElsewhereIsCancelledHere) {
+TEST(IoThread, CancelsTimerCreatedOnAnotherThread) {
   Pool p;
   std::atomic<int> ran{0};
   for (int i = 0; i < 200; ++i) {
@@ -108,7 +108,7 @@ TEST(IoThread, ManyPostersLoseNothing) {
   EXPECT_EQ(count, 20000);
 }
 
-TEST(IoThread, TasksAfterTheEndAreDestroyedUnrun) {
+TEST(IoThread, TasksPostedAfterStopAreDiscarded) {
   auto token = std::make_shared<int>(0);
   bool ran = false;
   Pool p;

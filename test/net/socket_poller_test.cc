@@ -55,7 +55,7 @@ bool sleeps(const SocketPoller& poller) {
   return ::poll(&descriptor, 1, 0) == 0;
 }
 
-TEST(SocketPoller, TellsChangesOnce) {
+TEST(SocketPoller, ReportsChangesOnce) {
   SocketPoller poller;
   Watched socket(poller);
   poller.poll();  // that it can be written to
@@ -78,7 +78,7 @@ TEST(SocketPoller, TellsChangesOnce) {
   EXPECT_EQ(socket.receive(100), "hellomore");
 }
 
-TEST(SocketPoller, WhoHasNotReadAllComesAgain) {
+TEST(SocketPoller, PartlyReadSocketIsReportedAgain) {
   SocketPoller poller;
   Watched socket(poller);
   socket.send("hello");
@@ -93,7 +93,7 @@ TEST(SocketPoller, WhoHasNotReadAllComesAgain) {
   EXPECT_FALSE(poller.has_work());
 }
 
-TEST(SocketPoller, RoomToWriteIsTold) {
+TEST(SocketPoller, ReportsWritability) {
   SocketPoller poller;
   Watched socket(poller);
   poller.poll();
@@ -115,7 +115,7 @@ TEST(SocketPoller, RoomToWriteIsTold) {
 }
 
 // The end may come with the last bytes, and then nothing more is told: whoever reads must know that it is there.
-TEST(SocketPoller, EndComesWithTheLastBytes) {
+TEST(SocketPoller, ReportsEofWithTheLastBytes) {
   SocketPoller poller;
   Watched socket(poller);
   poller.poll();
@@ -128,7 +128,7 @@ TEST(SocketPoller, EndComesWithTheLastBytes) {
   EXPECT_TRUE(socket.told[0].ended);
 }
 
-TEST(SocketPoller, WhoLeavesIsToldNothing) {
+TEST(SocketPoller, RemovedSocketGetsNoEvents) {
   SocketPoller poller;
   Watched first(poller), second(poller);
   poller.poll();

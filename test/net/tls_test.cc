@@ -173,7 +173,7 @@ TEST_F(Tls, FilesAreParsedOncePerChange) {
 }
 
 // TLS-03, TLS-04: who is refused hears why, in Go's words, and the server says whom it refused.
-TEST_F(Tls, RefusalsAreTold) {
+TEST_F(Tls, RejectionsAreReported) {
   Lines log;
   SystemClock clock;
   IoPool pool(clock, 2, "refusing");

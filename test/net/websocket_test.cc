@@ -52,7 +52,7 @@ std::vector<std::string> read_all(std::string_view bytes, size_t step, size_t li
   return out;
 }
 
-TEST(WebSocket, MessagesComeWholeHoweverTheyWereCut) {
+TEST(WebSocket, ReassemblesMessagesSplitAnywhere) {
   const std::string big(70'000, 'x'), medium(300, 'y');
   const std::string bytes = client_frame(0x81, "one") + client_frame(0x01, "t") + client_frame(0x89, "ping") +
                             client_frame(0x00, "w") + client_frame(0x80, "o") + client_frame(0x82, big) +

@@ -158,7 +158,7 @@ TEST_F(ZapLoggerTest, StuckOutputDropsInsteadOfBlocking) {
   EXPECT_EQ(count(text, "after"), 1u);
 }
 
-TEST_F(ZapLoggerTest, LastWordsAreWrittenAtOnce) {
+TEST_F(ZapLoggerTest, FatalMessagesAreWrittenImmediately) {
   auto log = logger();
   log->fatal("fsync failed");
   EXPECT_EQ(count(lines_.get(), "fsync failed"), 1u);
@@ -227,7 +227,7 @@ TEST_F(LogFileTest, Rotation) {
   EXPECT_EQ(info.st_mode & 0777, 0600u);
 }
 
-TEST_F(LogFileTest, OldBackupsGoAndNewOnesAreCompressed) {
+TEST_F(LogFileTest, DeletesOldBackupsAndCompressesNewOnes) {
   std::ofstream(path("m-2025-12-30T00-00-00.000.log")) << "old";
   std::ofstream(path("m-2025-12-31T00-00-00.000.log.gz")) << "old";
   std::ofstream(path("m-2026-01-01T00-00-00.000.log")) << "new";

@@ -11,5 +11,5 @@ add_test(NAME package_lifecycle
 set_tests_properties(package_build PROPERTIES FIXTURES_SETUP packages)
 set_tests_properties(package_check package_lifecycle PROPERTIES FIXTURES_REQUIRED packages)
 set_tests_properties(package_build package_check package_lifecycle PROPERTIES LABELS system TIMEOUT 900)
-# What tools/clean-root ends with where it can't make a root.
+# The exit status of tools/clean-root if it can't create a root file system.
 set_tests_properties(package_lifecycle PROPERTIES SKIP_RETURN_CODE 77)

@@ -40,7 +40,7 @@ std::string hex(std::string_view bytes) {
 }
 
 // RAFT-09, RAFT-12: what etcd 3.7 writes for a link heartbeat on the message stream.
-TEST(MessageStream, LinkHeartbeatIsItsTypeAlone) {
+TEST(MessageStream, LinkHeartbeatEncodesOnlyItsType) {
   std::string out;
   append_message_frame(link_heartbeat(), out);
   EXPECT_EQ(hex(out), "0000000000000002" "0808");
@@ -57,7 +57,7 @@ TEST(MessageStream, LinkHeartbeatIsItsTypeAlone) {
   EXPECT_TRUE(is_link_heartbeat(messages[0]));
 }
 
-TEST(MessageStream, MessagesComeBackWhateverThePieces) {
+TEST(MessageStream, MessagesRoundTripWithAnyChunkSize) {
   std::vector<Message> sent = {app(3, 2, 7, {entry(3, 8, "a"), entry(3, 9, std::string(70'000, 'x'))}, 6), link_heartbeat()};
   Message vote;
   vote.type = MessageType::pre_vote;
@@ -77,7 +77,7 @@ TEST(MessageStream, MessagesComeBackWhateverThePieces) {
   }
 }
 
-TEST(MessageStream, LongFrameIsRefusedBeforeItIsHeld) {
+TEST(MessageStream, OversizedFrameIsRejectedBeforeBuffering) {
   MessageDecoder decoder;
   std::vector<Message> messages;
   const absl::Status status = decoder.feed(std::string("\0\0\0\0\x20\0\0\x01", 8), messages);
@@ -140,7 +140,7 @@ TEST(MsgAppStream, DecoderFollowsTheEncoder) {
   }
 }
 
-TEST(MsgAppStream, NonsenseIsAnError) {
+TEST(MsgAppStream, MalformedInputIsAnError) {
   std::vector<Message> messages;
   EXPECT_EQ(message(MsgAppDecoder(MemberId(1), MemberId(2)).feed("\x07", messages)),
             "failed to parse type 7 in msgappv2 stream");

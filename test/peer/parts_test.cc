@@ -37,7 +37,7 @@ TEST(Address, OfUrls) {
 }
 
 // RAFT-13
-TEST(UrlPicker, GoesOnToTheNextAfterAFailure) {
+TEST(UrlPicker, PicksNextUrlAfterAFailure) {
   UrlPicker picker({"http://a:1", "http://b:2"});
   const Address a = *picker.pick();
   picker.unreachable(a);
@@ -60,7 +60,7 @@ net::HttpRequest request(const net::HttpFields& fields) {
 const Identity kSelf{MemberId(0xabc), ClusterId(0x1f), {"http://h:1", "http://i:2"}};
 
 // RAFT-02, RAFT-03
-TEST(Headers, IntroduceTheMember) {
+TEST(Headers, IdentifyTheMember) {
   const net::HttpRequest r = request(introduction(kSelf));
   EXPECT_EQ(r.field("x-server-from"), "abc");
   EXPECT_EQ(r.field("X-Server-Version"), "3.7.4");
@@ -74,7 +74,7 @@ TEST(Headers, IntroduceTheMember) {
 }
 
 // RAFT-04
-TEST(Headers, SayWhoIsRefused) {
+TEST(Headers, RejectIncompatiblePeers) {
   NullLogger log;
   const auto with = [](std::string version, std::string min, std::string cluster) {
     return request({{"X-Server-Version", std::move(version)}, {"X-Min-Cluster-Version", std::move(min)},

@@ -47,7 +47,7 @@ struct PromoteTest : ::testing::Test, PeerPort {
 };
 
 // PEERH-03, FWD-01
-TEST_F(PromoteTest, TheLeadersListComesBack) {
+TEST_F(PromoteTest, ReturnsTheLeadersMemberList) {
   cluster.raft.matches[MemberId(0xfff)] = Index(100);
   const auto members = promote(0xfff);
   ASSERT_TRUE(members.ok()) << members.status();
@@ -56,7 +56,7 @@ TEST_F(PromoteTest, TheLeadersListComesBack) {
 }
 
 // PEERH-03
-TEST_F(PromoteTest, RefusalsComeBackAsWhatTheyAre) {
+TEST_F(PromoteTest, PreservesTheLeadersErrors) {
   cluster.raft.matches[MemberId(0xfff)] = Index(1);
   EXPECT_TRUE(is(promote(0xfff).status(), EtcdError::learner_not_ready));
   EXPECT_TRUE(is(promote(0x99).status(), EtcdError::member_not_found));
@@ -75,7 +75,7 @@ TEST_F(PromoteTest, TheClientIsIdentifiedByItsToken) {
 }
 
 // PEERH-03
-TEST_F(PromoteTest, WhatIsNoPromotion) {
+TEST_F(PromoteTest, RejectsWrongMethodOrMemberId) {
   const net::HttpResponse get = ask("GET", "/members/promote/1");
   EXPECT_EQ(get.status, 405);
   EXPECT_EQ(get.field("Allow"), "POST");

@@ -94,7 +94,7 @@ TEST_F(RemoteCallsTest, VersionsAndDowngrades) {
 }
 
 // PEERH-03, RAFT-29
-TEST_F(RemoteCallsTest, WhatBecameOfAPromotion) {
+TEST_F(RemoteCallsTest, PromotionResults) {
   auto& answer = server.answers["/members/promote/7"];
   answer.body = "[]\n";
   EXPECT_EQ(promotion(), "promoted");
@@ -110,7 +110,7 @@ TEST_F(RemoteCallsTest, WhatBecameOfAPromotion) {
   EXPECT_EQ(promotion(), "member promote: unknown error(boom)");
 }
 
-TEST_F(RemoteCallsTest, NobodyThere) {
+TEST_F(RemoteCallsTest, UnreachablePeer) {
   listener.reset();
   const auto answer = wait<bool>([&](auto done) {
     remote.is_downgrading(request("http://127.0.0.1:1"), std::move(done));

@@ -335,7 +335,7 @@ TEST(Transport, PostsReachAMemberThatDoesNotKnowUs) {
   EXPECT_TRUE(a.host.wait([](const Notes& n) { return n.messages_.size() == 1; }));
 }
 
-TEST(Transport, PeerThatIsNotThereIsReported) {
+TEST(Transport, UnreachablePeerIsReported) {
   Node a(1), b(2);
   a.add(b);  // b's port is bound, but nobody listens behind it
   b.listener->stop_now([] {});
@@ -380,7 +380,7 @@ class SameAnswer final : public net::HttpHandler {
 };
 
 // RAFT-07, RAFT-16. Taking another refusal for a removal ends the member for good.
-TEST(Transport, OnlyTheOwnClusterSaysThatThisMemberWasRemoved) {
+TEST(Transport, IgnoresRemovalNoticeFromAnotherCluster) {
   SameAnswer stranger;
   Node a(1);
   a.transport->add(MemberId(2), {stranger.url()});
@@ -399,7 +399,7 @@ TEST(Transport, OnlyTheOwnClusterSaysThatThisMemberWasRemoved) {
 }
 
 // RAFT-24
-TEST(Transport, PeerThatMovedIsReachedWhereItIs) {
+TEST(Transport, ReachesPeerAtItsNewAddress) {
   Node a(1), b(2);
   b.serve();
   a.transport->add(b.id, {"http://127.0.0.1:1"});
@@ -432,7 +432,7 @@ TEST(Transport, RemovedPeerGetsNothing) {
 }
 
 // Whoever posts: all messages that are under way share one bound, and a post that ends gives back what it held.
-TEST(Transport, PostsAreBoundedTogether) {
+TEST(Transport, PostsShareOneLimit) {
   Node a(1), b(2);
   b.serve();
   const auto post = [&](const std::string& path, const std::string& cluster, const std::string& body) {
@@ -461,7 +461,7 @@ TEST(Transport, PostsAreBoundedTogether) {
 }
 
 // RAFT-07, TRP-43
-TEST(Transport, RemovedMemberIsTold) {
+TEST(Transport, RemovedMemberIsNotified) {
   Node a(1), b(2);
   b.serve();
   b.host.remove(a.id);
@@ -508,7 +508,7 @@ TEST(Transport, SnapshotArrivesWhole) {
   EXPECT_EQ(a.host.reports_.front(), raft::SnapshotStatus::finished);
 }
 
-TEST(Transport, SnapshotCutShortIsNoSnapshot) {
+TEST(Transport, TruncatedSnapshotIsRejected) {
   Node a(1), b(2);
   b.serve();
   a.add(b);
@@ -552,7 +552,7 @@ class Glutton {
 };
 
 // RAFT-15
-TEST(Transport, PeerThatTakesNothingIsBoundedAndHoldsUpNobody) {
+TEST(Transport, StalledPeerHasBoundedQueueAndDoesNotBlockOthers) {
   Node a(1, std::chrono::seconds(2)), b(2);
   a.serve();
   b.serve();

@@ -139,7 +139,7 @@ TEST(Codec, PackedIdsAndUnknownFieldsAreUnderstood) {
   EXPECT_EQ(static_cast<int>(decode_message(unhex("0863"))->type), 99);
 }
 
-TEST(Codec, SizesAreThoseOfTheBytes) {
+TEST(Codec, ComputedSizesMatchTheEncoding) {
   Random random(8);
   for (int i = 0; i < 2000; ++i) {
     const Entry entry{.term = Term(random.next() >> random.below(64)),
@@ -189,7 +189,7 @@ Message random_message(Random& random, int depth) {
   return m;
 }
 
-TEST(Codec, MessagesSurviveTheWire) {
+TEST(Codec, MessagesRoundTrip) {
   Random random(9);
   for (int i = 0; i < 2000; ++i) {
     const Message m = random_message(random, 0);
@@ -201,7 +201,7 @@ TEST(Codec, MessagesSurviveTheWire) {
   }
 }
 
-TEST(Codec, MutilatedMessagesAreRefusedOrUnderstoodButNeverHarmful) {
+TEST(Codec, HandlesCorruptMessagesSafely) {
   Random random(10);
   for (int i = 0; i < 20'000; ++i) {
     std::string bytes = encoded(random_message(random, 0));
@@ -218,7 +218,7 @@ TEST(Codec, MutilatedMessagesAreRefusedOrUnderstoodButNeverHarmful) {
   }
 }
 
-TEST(Codec, RefusesWhatItCannotMean) {
+TEST(Codec, RejectsInvalidEncodings) {
   EXPECT_FALSE(decode_entry(unhex("0809")).ok());        // entry type 9
   EXPECT_FALSE(decode_conf_change(unhex("1009")).ok());  // conf change type 9
   EXPECT_FALSE(decode_message(unhex("3a05")).ok());      // ends before its entry

@@ -80,7 +80,7 @@ TEST(ConfChange, JointConsensusIsUsedWhereItMustBe) {
   EXPECT_EQ(joint_entry(change), JointEntry::leave_automatically);
 }
 
-TEST(ConfChange, ATextSaysAChange) {
+TEST(ConfChange, ParsesChangesFromText) {
   const auto changes = conf_changes_from_string(" v1 l2 r3 u18446744073709551615 ");
   ASSERT_TRUE(changes.ok());
   EXPECT_EQ(conf_changes_to_string(*changes), "v1 l2 r3 u18446744073709551615");

@@ -9,7 +9,7 @@ namespace {
 
 // --- Elections
 
-TEST(Election, TheFirstToAskGetsAMajority) {
+TEST(Election, FirstCandidateWins) {
   Cluster cluster(3);
   cluster.elect(1);
   for (size_t id : {1, 2, 3}) {
@@ -70,7 +70,7 @@ TEST(Election, AFollowerCampaignsAfterItsTimeout) {
   EXPECT_EQ(cluster[1].state(), StateType::leader);
 }
 
-TEST(Election, OneVoteATerm) {
+TEST(Election, OneVotePerTerm) {
   Cluster cluster(3);
   const auto ask = [&cluster](uint64_t candidate) {
     Message m = message(MessageType::vote, candidate, 1, Term(5));
@@ -114,7 +114,7 @@ TEST(Election, UncommittedEntriesOfOldLeadersAreReplaced) {
   for (size_t id : {1, 2, 3}) EXPECT_EQ(cluster.at(id).applied, Strings{"kept"});
 }
 
-TEST(Election, EqualsWhoMeetFallBackForTheNextRound) {
+TEST(Election, LosingCandidateBecomesAFollower) {
   Cluster cluster(3);
   cluster.cut(1, 3);
   (void)cluster[1].campaign();
@@ -170,7 +170,7 @@ TEST(Election, NoCampaignWithConfChangesCommittedButNotApplied) {
 
 // --- Pre-vote (RAL-05) and check-quorum (RAL-04, RAL-06)
 
-TEST(PreVote, WhoWasAwayDoesNotDisturb) {
+TEST(PreVote, RejoiningMemberDoesNotDisruptTheLeader) {
   Cluster cluster(3, 0, pre_vote());
   cluster.elect(1);
   cluster.isolate(3);
@@ -235,7 +235,7 @@ TEST(CheckQuorum, ALeaderWithoutFollowersStepsDown) {
   EXPECT_TRUE(cluster.at(1).logger.has("stepped down to follower since quorum is not active"));
 }
 
-TEST(CheckQuorum, NoVoteWhileTheLeaderIsHeard) {
+TEST(CheckQuorum, NoVoteWhileTheLeaderIsActive) {
   Cluster cluster(3, 0, check_quorum());
   cluster.elect(1);
   (void)cluster[3].campaign();
@@ -282,7 +282,7 @@ TEST(ForgetLeader, AFollowerMayVoteAtOnce) {
 
 // --- Terms
 
-TEST(Terms, AHigherOneMakesAFollowerOfAnybody) {
+TEST(Terms, HigherTermMakesAnyNodeAFollower) {
   for (const size_t campaigns : {0, 1, 2}) {
     Cluster cluster(3);
     if (campaigns == 1) (void)cluster[1].campaign();
@@ -298,7 +298,7 @@ TEST(Terms, AHigherOneMakesAFollowerOfAnybody) {
   }
 }
 
-TEST(Terms, ALowerOneIsIgnored) {
+TEST(Terms, LowerTermIsIgnored) {
   Cluster cluster(3);
   cluster.elect(1);
   Message m = message(MessageType::app, 3, 1, Term(1));
@@ -308,7 +308,7 @@ TEST(Terms, ALowerOneIsIgnored) {
   EXPECT_FALSE(cluster[1].has_ready());
 }
 
-TEST(Terms, AnAcknowledgementOfAnEarlierLeadershipDoesNotCount) {
+TEST(Terms, IgnoresAcknowledgementFromEarlierTerm) {
   Cluster cluster(3);
   cluster.elect(1);
   (void)cluster[1].propose(SharedBytes("x"));

@@ -71,7 +71,7 @@ std::string after(const Made& before, const Made& now) {
 
 using testing::HasSubstr;
 
-TEST(Invariants, SeeWhatMustNotChange) {
+TEST(Invariants, DetectForbiddenChanges) {
   const Made before(1, 5, 2, 3, {1, 2, 3}, "x", 3);
   EXPECT_EQ(after(before, before), "");
   EXPECT_EQ(after(before, Made(1, 6, 3, 4, {1, 2, 3}, "x", 4)), "");
@@ -84,7 +84,7 @@ TEST(Invariants, SeeWhatMustNotChange) {
               HasSubstr("committed entry 3 changed from term 2 to 1"));
 }
 
-TEST(Invariants, SeeTwoLeadersAndLostEntriesOfALeader) {
+TEST(Invariants, DetectTwoLeadersAndLostLeaderEntries) {
   Made one(1, 5, 0, 1, {});
   one.follow(2, 6);
   Made other(1, 5, 0, 1, {});
@@ -98,7 +98,7 @@ TEST(Invariants, SeeTwoLeadersAndLostEntriesOfALeader) {
   EXPECT_THAT(after(leader, shorter), HasSubstr("a leader dropped or replaced its entry 5"));
 }
 
-TEST(Invariants, SeeStatesThatCannotBe) {
+TEST(Invariants, DetectImpossibleStates) {
   // The last entry is of a term that the member has not reached.
   EXPECT_THAT(message(Invariants().check(Made(1, 2, 0, 1, {3}).raft())),
               HasSubstr("future term 3"));
@@ -163,7 +163,7 @@ TEST(ClusterInvariants, LogMatching) {
 
 ConfChange adds(uint64_t id) { return {.type = ConfChangeType::add_node, .node_id = MemberId(id)}; }
 
-TEST(ConfigurationHistory, EveryMemberHasTheSameAfterTheSameEntry) {
+TEST(ConfigurationHistory, MembersAgreeAtTheSameIndex) {
   ConfigurationHistory history(Index(3));
   Made a(1, 1, 0, 1, {}), b(2, 1, 0, 1, {}), c(3, 1, 0, 1, {});
   for (Made* m : {&a, &b}) {
@@ -175,7 +175,7 @@ TEST(ConfigurationHistory, EveryMemberHasTheSameAfterTheSameEntry) {
   EXPECT_THAT(message(history.check(c.raft())), HasSubstr("after entry 5, others have"));
 }
 
-TEST(ConfigurationHistory, FoundersLearnOfEachOtherInTheirOwnWays) {
+TEST(ConfigurationHistory, ConfigurationsMayDifferDuringBootstrap) {
   ConfigurationHistory history(Index(9));
   Made a(1, 1, 0, 1, {}), b(2, 1, 0, 1, {});
   a.node->apply_conf_change(adds(4), Index(5));

@@ -30,7 +30,7 @@ struct Taken {
   bool unchanged() const { return std::equal(view.begin(), view.end(), copy.begin(), copy.end()); }
 };
 
-TEST(MemoryStorage, HoldsWhatAVectorWouldHold) {
+TEST(MemoryStorage, MatchesVectorModel) {
   Random random(4);
   for (int round = 0; round < 20; ++round) {
     MemoryStorage storage;
@@ -89,7 +89,7 @@ TEST(MemoryStorage, HoldsWhatAVectorWouldHold) {
   }
 }
 
-TEST(MemoryStorage, NamesWhatItDoesNotHave) {
+TEST(MemoryStorage, ReturnsErrorsForMissingEntries) {
   MemoryStorage storage;
   EXPECT_EQ(storage.first_index(), Index(1));
   EXPECT_EQ(storage.last_index(), Index(0));
@@ -124,7 +124,7 @@ TEST(MemoryStorage, SnapshotsOnlyMoveForward) {
   EXPECT_EQ(*storage.term(Index(9)), Term(4));
 }
 
-TEST(Unstable, HoldsWhatAVectorWouldHold) {
+TEST(Unstable, MatchesVectorModel) {
   RecordingLogger logger;
   Random random(5);
   for (int round = 0; round < 50; ++round) {
@@ -201,7 +201,7 @@ struct Whole {
   Log log;
 };
 
-TEST(Log, AppendsOnlyBehindAMatch) {
+TEST(Log, AppendsOnlyAfterAMatchingEntry) {
   struct Case {
     EntryId previous;
     Entries entries;
@@ -257,7 +257,7 @@ TEST(Log, GuessesWhereLogsAgree) {
   EXPECT_EQ(whole.log.find_conflict_by_term(Index(9), Term(1)), (EntryId{Term(0), Index(9)}));
 }
 
-TEST(Log, OnlyOwnTermsAreCommittedByCounting) {  // RAL-11
+TEST(Log, CommitsOnlyCurrentTermEntriesByQuorum) {  // RAL-11
   Whole whole;
   whole.log.append(run(1, {1, 2, 2}));
   EXPECT_FALSE(whole.log.maybe_commit({Term(2), Index(1)}));
@@ -275,7 +275,7 @@ TEST(Log, MoreUpToDateMeansLaterTermThenLongerLog) {
   EXPECT_FALSE(whole.log.up_to_date({Term(3), Index(2)}));
 }
 
-TEST(Log, SlicesAreTheSameWhereverTheEntriesAre) {
+TEST(Log, SlicesSpanStableAndUnstableEntries) {
   Random random(6);
   std::vector<Entry> model;
   for (uint64_t i = 1; i <= 40; ++i)
@@ -302,7 +302,7 @@ TEST(Log, SlicesAreTheSameWhereverTheEntriesAre) {
   }
 }
 
-TEST(Log, HandsOutCommittedEntriesWithinTheLimit) {
+TEST(Log, ReturnsCommittedEntriesWithinTheLimit) {
   Whole whole(2 * encoded_size(entry(1, 1)));
   whole.log.append(run(1, {1, 1, 1, 1, 1}));
   whole.log.commit_to(Index(5));

@@ -43,7 +43,7 @@ TEST(Membership, OneChangeAtATime) {  // RAL-13
   EXPECT_TRUE(cluster.at(1).logger.has("possible unapplied conf change at index 3 (applied to 2)"));
 }
 
-TEST(Membership, ANewLeaderWaitsForWhatMayBeInItsLog) {
+TEST(Membership, NewLeaderWaitsForPossiblyPendingChanges) {
   Cluster cluster(3);
   cluster.elect(1);
   cluster.ignore(MessageType::app_resp);
@@ -130,7 +130,7 @@ TEST(Membership, AJointConfigurationNeedsBothMajorities) {
   EXPECT_EQ(describe(cluster.raft(1).tracker().config), "voters=(1 4 5)");
 }
 
-TEST(Membership, AJointConfigurationIsLeftByItself) {
+TEST(Membership, LeavesJointConfigurationAutomatically) {
   Cluster cluster(3);
   cluster.elect(1);
   const ConfChangeV2 demote{.changes = {{ConfChangeType::add_learner_node, MemberId(2)},
@@ -141,7 +141,7 @@ TEST(Membership, AJointConfigurationIsLeftByItself) {
   EXPECT_EQ(describe(cluster.raft(3).tracker().config), "voters=(1) learners=(2 3)");
 }
 
-TEST(Membership, ANewMemberDoesNotCostTheLeadership) {
+TEST(Membership, AddingAMemberDoesNotDeposeTheLeader) {
   Cluster cluster(1, 0, check_quorum());
   cluster.elect(1);
   cluster.tick(1, 9);
@@ -183,7 +183,7 @@ TEST(Transfer, WaitsUntilTheTargetHasCaughtUp) {
   EXPECT_EQ(cluster.at(3).applied, Strings{"a"});
 }
 
-TEST(Transfer, IsGivenUpAfterAnElectionTimeout) {
+TEST(Transfer, AbortsAfterAnElectionTimeout) {
   Cluster cluster(3);
   cluster.elect(1);
   cluster.isolate(3);

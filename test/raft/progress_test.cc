@@ -46,7 +46,7 @@ TEST(Inflights, BehaveAsAQueue) {
   }
 }
 
-TEST(InflightsDeathTest, AFullWindowTakesNothing) {
+TEST(InflightsDeathTest, AddingToAFullWindowIsFatal) {
   Inflights inflights(1, 0);
   inflights.add(Index(1), 1);
   EXPECT_DEATH(inflights.add(Index(2), 1), "Full");
@@ -62,7 +62,7 @@ Progress fresh(uint64_t match, uint64_t next, ProgressState state) {
   return progress;
 }
 
-TEST(Progress, ProbingStartsBehindWhatIsKnown) {
+TEST(Progress, ProbingStartsAfterTheKnownIndex) {
   Progress progress = fresh(1, 5, ProgressState::replicate);
   progress.sent_commit = Index(4);
   progress.become_probe();

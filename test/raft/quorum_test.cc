@@ -30,7 +30,7 @@ Index committed_naively(const MajorityConfig& config, const Acks& acks) {
   }
 }
 
-TEST(Quorum, CommittedIndexIsWhatMoreThanHalfHave) {
+TEST(Quorum, CommittedIndexIsReplicatedOnAMajority) {
   Random random(1);
   for (int round = 0; round < 20'000; ++round) {
     const MajorityConfig a = random_config(random);
@@ -95,7 +95,7 @@ TEST(Quorum, VoteIsDecidedWhenTheMissingVotesCannotChangeIt) {
   }
 }
 
-TEST(Quorum, SetsAreOrderedAndWithoutRepetition) {
+TEST(Quorum, SetsAreSortedAndUnique) {
   MemberSet set({MemberId(3), MemberId(1), MemberId(3), MemberId(10)});
   EXPECT_EQ(describe(set), "(1 3 a)");
   set.insert(MemberId(2));

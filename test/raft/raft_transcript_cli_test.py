@@ -65,7 +65,7 @@ class RaftTranscript(unittest.TestCase):
                       result.stdout)
         self.assertNotIn(good, result.stdout)
 
-    def test_files_that_make_no_sense(self):
+    def test_malformed_files(self):
         for name, (text, why) in BROKEN.items():
             path = self.write(name, text)
             for flags in [], ["--check"]:

@@ -424,7 +424,7 @@ class RandomCluster {
   bool failed_ = false;
 };
 
-TEST(RandomCluster, KeepsItsPromisesUnderTrouble) {
+TEST(RandomCluster, InvariantsHoldUnderFaults) {
   uint64_t committed = 0;
   int elections = 0;
   for (uint64_t seed = 1; seed <= 60; ++seed) {

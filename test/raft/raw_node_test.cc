@@ -85,7 +85,7 @@ TEST(RawNode, AQuietNodeHasNoReady) {
   EXPECT_EQ(describe(s.node->ready()), "<empty Ready>");
 }
 
-TEST(RawNode, SyncsWhatMustNotBeForgotten) {  // RAL-16
+TEST(RawNode, RequiresSyncForPersistentState) {  // RAL-16
   EXPECT_FALSE(must_sync({Term(1), MemberId(1), Index(1)}, {Term(1), MemberId(1), Index(1)}, 0));
   EXPECT_TRUE(must_sync({Term(2), MemberId(1), Index(1)}, {Term(1), MemberId(1), Index(1)}, 0));
   EXPECT_TRUE(must_sync({Term(1), MemberId(2), Index(1)}, {Term(1), MemberId(1), Index(1)}, 0));
@@ -151,7 +151,7 @@ TEST(RawNodeDeathTest, AStateThatContradictsTheLogEndsTheProcess) {
   EXPECT_DEATH(RawNode node(s.config), "state.commit 5 is out of range \\[0, 0\\]");
 }
 
-TEST(RawNode, SaysHowItIs) {
+TEST(RawNode, ReportsStatus) {
   Cluster cluster(2);
   cluster.elect(1);
   cluster.put(1, "a");
@@ -189,7 +189,7 @@ TEST(AsyncStorage, VotesWaitForTheDisk) {
   EXPECT_EQ(append->responses[0].type, MessageType::vote_resp);
 }
 
-TEST(AsyncStorage, ALeadersAppendsTravelWhileItsDiskWorks) {  // PUT-22
+TEST(AsyncStorage, LeaderSendsAppendsWhileWritingToDisk) {  // PUT-22
   Single s(async());
   s.start_with_voters({MemberId(1), MemberId(2)});
   (void)s.node->campaign();
@@ -286,7 +286,7 @@ TEST(AsyncStorage, AResponseOfAnEarlierTermLeavesEntriesUnstable) {
   EXPECT_EQ((*s.storage.entries(Index(2), Index(3), kNoLimit))[0].data, SharedBytes("new"));
 }
 
-TEST(AsyncStorage, ChangesThatASnapshotContainsAreNotMadeAgain) {
+TEST(AsyncStorage, ChangesInASnapshotAreNotReapplied) {
   Single s(async());
   s.start_with_voters({MemberId(1), MemberId(2)});
   Snapshot snapshot;
@@ -307,7 +307,7 @@ TEST(AsyncStorage, ChangesThatASnapshotContainsAreNotMadeAgain) {
             (std::vector<MemberId>{MemberId(1), MemberId(2)}));
 }
 
-TEST(Config, SaysWhatIsWrong) {
+TEST(Config, ReportsValidationErrors) {
   const auto text = [](const Cluster::Tune& tune) {
     Single s(tune);
     return std::string(s.config.validate().message());

@@ -118,7 +118,7 @@ TEST(Reads, StrangeContextsFromMembersDoNoHarm) {
 
 // --- Who may say what
 
-TEST(Step, LocalMessagesAndStrangersAreRefused) {
+TEST(Step, RejectsLocalMessagesAndUnknownSenders) {
   Cluster cluster(3);
   cluster.elect(1);
   for (int type = 0; type < kMessageTypes; ++type) {
@@ -132,7 +132,7 @@ TEST(Step, LocalMessagesAndStrangersAreRefused) {
   EXPECT_EQ(text(StepResult::proposal_dropped), "raft proposal dropped");
 }
 
-TEST(Step, TypesOfTheFutureAreIgnored) {
+TEST(Step, UnknownMessageTypesAreIgnored) {
   Cluster cluster(3);
   cluster.elect(1);
   EXPECT_EQ(cluster[1].step(message(static_cast<MessageType>(77), 2, 1, cluster[1].term())),

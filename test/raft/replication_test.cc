@@ -58,7 +58,7 @@ TEST(Replication, CommittedMeansOnAMajority) {
   EXPECT_EQ(cluster.at(4).applied, Strings{"a"});
 }
 
-TEST(Replication, EntriesOfEarlierTermsAreCommittedWithTheFirstOfTheOwn) {  // RAL-11, Raft figure 8
+TEST(Replication, OldEntriesCommitWithFirstEntryOfCurrentTerm) {  // RAL-11, Raft figure 8
   Cluster cluster(5);
   cluster.elect(1);
   for (size_t id : {3, 4, 5}) cluster.cut(1, id);
@@ -73,7 +73,7 @@ TEST(Replication, EntriesOfEarlierTermsAreCommittedWithTheFirstOfTheOwn) {  // R
   for (size_t id : {1, 2, 3, 4, 5}) EXPECT_EQ(cluster.at(id).applied, Strings{"a"});
 }
 
-TEST(Replication, AFollowerBehindIsCaughtUpInLimitedMessages) {  // RAL-12
+TEST(Replication, LaggingFollowerCatchesUpWithSizeLimitedMessages) {  // RAL-12
   Cluster cluster(3, 0, [](Config& config) {
     config.max_size_per_message = 64;
     config.max_inflight_messages = 4;
@@ -141,7 +141,7 @@ TEST(Replication, AppendsOutOfOrderDoNotHarm) {
   for (size_t id : {1, 2, 3}) EXPECT_EQ(cluster.at(id).applied, (Strings{"0", "1", "2", "3", "4"}));
 }
 
-TEST(Replication, AnAppendThatDoesNotFitTogetherIsIgnored) {
+TEST(Replication, InconsistentAppendIsIgnored) {
   Cluster cluster(3);
   Message m = message(MessageType::app, 2, 1, Term(2));
   m.index = Index(1);
@@ -170,7 +170,7 @@ TEST(Replication, UncommittedPayloadIsBounded) {
   EXPECT_EQ(cluster.at(2).applied.size(), 3u);
 }
 
-TEST(Replication, HeartbeatsTellNoMoreThanWhatMatches) {  // RAL-08
+TEST(Replication, HeartbeatCommitIsCappedAtMatchIndex) {  // RAL-08
   Cluster cluster(3);
   cluster.elect(1);
   cluster.ignore(MessageType::app);
@@ -244,7 +244,7 @@ void lose_log_of_3(Cluster& cluster) {
   cluster.heal();
 }
 
-TEST(Snapshots, WhoIsTooFarBehindGetsOne) {
+TEST(Snapshots, AreSentToFollowersTooFarBehind) {
   Cluster cluster(3);
   lose_log_of_3(cluster);
   cluster.tick_all(2);
@@ -253,7 +253,7 @@ TEST(Snapshots, WhoIsTooFarBehindGetsOne) {
   EXPECT_EQ(cluster.at(3).storage.first_index(), Index(8));
 }
 
-TEST(Snapshots, NothingElseIsSentUntilItArrivedOrFailed) {
+TEST(Snapshots, PauseReplicationWhileInFlight) {
   Cluster cluster(3);
   lose_log_of_3(cluster);
   cluster.ignore(MessageType::snap);
@@ -274,7 +274,7 @@ TEST(Snapshots, NothingElseIsSentUntilItArrivedOrFailed) {
   EXPECT_EQ(cluster.at(3).applied, (Strings{"snapshot", "after", "more"}));
 }
 
-TEST(Snapshots, AReportOfSuccessResumesBehindIt) {
+TEST(Snapshots, ReplicationResumesAfterReportedSuccess) {
   Cluster cluster(3);
   lose_log_of_3(cluster);
   cluster.ignore(MessageType::snap);
@@ -286,7 +286,7 @@ TEST(Snapshots, AReportOfSuccessResumesBehindIt) {
   EXPECT_TRUE(progress.paused());
 }
 
-TEST(Snapshots, OldOnesAndThoseOfOthersAreIgnored) {
+TEST(Snapshots, AreIgnoredIfStaleOrForOtherMembers) {
   Cluster cluster(3);
   cluster.elect(1);
   Snapshot old;
@@ -303,7 +303,7 @@ TEST(Snapshots, OldOnesAndThoseOfOthersAreIgnored) {
   EXPECT_EQ(cluster.raft(2).log().last_index(), Index(2));
 }
 
-TEST(Snapshots, OneThatIsInTheLogOnlyCommits) {
+TEST(Snapshots, OnlyAdvanceCommitIfAlreadyInTheLog) {
   Cluster cluster(3);
   cluster.elect(1);
   cluster.cut(1, 3);

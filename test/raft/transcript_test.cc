@@ -54,7 +54,7 @@ void check(const fs::path& path) {
   EXPECT_TRUE(result->text == file);
 }
 
-TEST(Transcripts, OfEtcdComeOutByteForByte) {
+TEST(Transcripts, EtcdTranscriptsMatchExactly) {
   const fs::path folder = etcd_transcripts();
   const std::vector<fs::path> files = files_below(folder);
   if (files.empty())
@@ -63,7 +63,7 @@ TEST(Transcripts, OfEtcdComeOutByteForByte) {
   for (const fs::path& file : files) check(file);
 }
 
-TEST(Transcripts, OfOurOwnComeOutByteForByte) {
+TEST(Transcripts, HoldfastTranscriptsMatchExactly) {
   const std::vector<fs::path> files = files_below("test/raft/transcripts");
   ASSERT_FALSE(files.empty());
   for (const fs::path& file : files) check(file);

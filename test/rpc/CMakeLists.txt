@@ -4,7 +4,7 @@ holdfast_test(rpc_http_test SOURCES http_test.cc DEPENDS rpc os backend membersh
 
 pkg_check_modules(GRPCPP IMPORTED_TARGET grpc++)
 if(GRPCPP_FOUND)
-  # Not a unit test: grpc++ is no library for sanitizers.
+  # Not a unit test: grpc++ doesn't work under sanitizers.
   holdfast_test(rpc_grpc_test SOURCES grpc_test.cc DEPENDS rpc os backend membership
                 PACKAGES PkgConfig::GRPCPP crypto LABELS system)
   holdfast_test(rpc_watch_test SOURCES watch_test.cc DEPENDS rpc os backend membership

@@ -144,7 +144,7 @@ TEST_F(GatewayTest, ErrorsHaveStatusAndBody) {
   EXPECT_EQ(answer.body, R"({"code":3,"message":"invalid grpc-timeout: soon"})");
 }
 
-TEST_F(GatewayTest, AMessageAboveTheLimitIsRefusedAsGrpcRefusesIt) {
+TEST_F(GatewayTest, OversizedMessageGetsTheGrpcError) {
   const HttpAnswer answer =
       post("/v3/kv/put", R"({"key":"YQ==","value":")" + std::string(2'800'000, 'A') + "\"}");
   EXPECT_EQ(answer.status, 429);
@@ -199,7 +199,7 @@ TEST_F(GatewayTest, StreamsEndWithAnErrorWhenTheMemberStops) {
   EXPECT_THAT(socket->read_to_end(), HasSubstr(error));
 }
 
-TEST_F(GatewayTest, AStreamsErrorIsALine) {
+TEST_F(GatewayTest, StreamErrorIsSentAsALine) {
   w.member.learner = true;
   const HttpAnswer answer = post("/v3/lease/keepalive", "{}");
   EXPECT_EQ(answer.status, 400);
@@ -207,7 +207,7 @@ TEST_F(GatewayTest, AStreamsErrorIsALine) {
             "{\"error\":{\"code\":9,\"message\":\"etcdserver: rpc not supported for learner\"}}\n");
 }
 
-TEST_F(GatewayTest, ALeavingClientCancelsItsCall) {
+TEST_F(GatewayTest, DisconnectCancelsTheCall) {
   grant(7, 10);
   {
     RawClient client(listener->port());
@@ -221,7 +221,7 @@ TEST_F(GatewayTest, ALeavingClientCancelsItsCall) {
   while (w.metrics.value(cancelled) != 1) sched_yield();
 }
 
-TEST_F(GatewayTest, AnObserverThatDoesNotReadKeepsLittleInMemory) {
+TEST_F(GatewayTest, StalledObserverUsesBoundedMemory) {
   const std::string proclamation = fmt::format(R"({{"key":"ZS8x","value":"{}"}})", std::string(40'000, 'A'));  // e/1
   ASSERT_EQ(post("/v3/kv/put", proclamation).status, 200);
   RawClient observer(listener->port());
@@ -274,7 +274,7 @@ TEST_F(GuardedGatewayTest, TheHostIsCheckedForStreamsToo) {  // HTTP-11
   EXPECT_EQ(post("/v3/lease/keepalive", "{}", "Host: etcd.example\r\n").status, 200);
 }
 
-TEST(GatewayMetadata, WhatReachesTheMethod) {
+TEST(GatewayMetadata, ForwardedHeaders) {
   net::HttpRequest request;
   request.fields = {{"Host", "h:1"}, {"Authorization", "tok"}, {"Grpc-Metadata-hasLeader", "true"},
                     {"Grpc-Metadata-X-Bin", "AAE="}, {"Accept", "*/*"}, {"X-Forwarded-For", "1.2.3.4"},

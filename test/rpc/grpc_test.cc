@@ -75,7 +75,7 @@ TEST_F(GrpcTest, PutAndRange) {
   EXPECT_EQ(removed.header().revision(), 4);
 }
 
-TEST_F(GrpcTest, ErrorsLetterByLetter) {
+TEST_F(GrpcTest, ExactErrorMessages) {
   pb::PutResponse put;
   ::grpc::Status status = rpc.call(kPut, put_of("", "1"), &put);
   EXPECT_EQ(status.error_code(), ::grpc::INVALID_ARGUMENT);  // ERR-01
@@ -191,7 +191,7 @@ TEST_F(GrpcTest, SortedRange) {  // KV-10, KV-12
   EXPECT_EQ(response.header().raft_term(), 7u);
 }
 
-TEST_F(GrpcTest, LearnerServesLittle) {  // GEN-08, TRP-35
+TEST_F(GrpcTest, LearnerRejectsMostMethods) {  // GEN-08, TRP-35
   rpc.w.member.learner = true;
   pb::RangeRequest range;
   range.set_key("a");
@@ -254,7 +254,7 @@ TEST_F(GrpcTest, RequireLeader) {  // GEN-09
   EXPECT_EQ(stream->Finish().error_message(), "etcdserver: no leader");
 }
 
-TEST(LeaderMonitorTest, StreamsEndWhenTheLeaderStaysAway) {  // GEN-09
+TEST(LeaderMonitorTest, StreamsEndAfterProlongedLeaderLoss) {  // GEN-09
   GrpcWorld rpc({.grpc = {.election_timeout = std::chrono::milliseconds(5)}});
   ::grpc::ClientContext with, without;
   with.AddMetadata("hasleader", "true");
@@ -301,7 +301,7 @@ TEST(ClientVersionsTest, SeriesAreBounded) {
       1000 - (kClientVersionsMax - 1) + 1);
 }
 
-TEST(ClientVersionsTest, Utf8AsGoSeesIt) {
+TEST(ClientVersionsTest, Utf8ValidationMatchesGo) {
   EXPECT_TRUE(is_valid_utf8("3.7 ü € 😀"));
   EXPECT_FALSE(is_valid_utf8("\xff"));
   EXPECT_FALSE(is_valid_utf8("\xc0\x80"));          // overlong

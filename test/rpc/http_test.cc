@@ -160,7 +160,7 @@ TEST_F(HttpTest, UnknownPath) {  // HTTP-13
 }
 
 // What Go's mux does before anything is looked up.
-TEST_F(HttpTest, UncleanPathsAreSentOn) {
+TEST_F(HttpTest, UncleanPathsAreRedirected) {
   for (const auto& [path, location] : std::vector<std::pair<std::string, std::string>>{
            {"//v3/kv/range", "/v3/kv/range"},
            {"/v3/./kv//range/", "/v3/kv/range/"},

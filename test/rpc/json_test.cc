@@ -42,7 +42,7 @@ std::vector<std::string> scan(std::string_view text, size_t step) {
   return out;
 }
 
-TEST(JsonScanner, CutsValuesAndSaysWhatIsWrongAsGoDoes) {
+TEST(JsonScanner, SplitsValuesAndReportsErrorsLikeGo) {
   const struct {
     const char* text;
     std::vector<std::string> values;
@@ -146,7 +146,7 @@ TEST(JsonMapping, Numbers) {
   EXPECT_EQ(watch.create_request().watch_id(), -1);
 }
 
-TEST(JsonMapping, ErrorsAreProtojsons) {
+TEST(JsonMapping, ErrorsMatchProtojson) {
   EXPECT_EQ(error_of<pb::PutRequest>("[]"), "proto: syntax error (line 1:1): unexpected token [");
   EXPECT_EQ(error_of<pb::PutRequest>("\"x\""), "proto: syntax error (line 1:1): unexpected token \"x\"");
   EXPECT_EQ(error_of<pb::PutRequest>("{\n \"key\": 1}"),
@@ -166,7 +166,7 @@ TEST(JsonMapping, ErrorsAreProtojsons) {
             "proto: (line 1:9): invalid UTF-8 in string \"\xff\"");
 }
 
-TEST(JsonMapping, NullIsAbsentAndUnknownEnumNamesArePassedOver) {
+TEST(JsonMapping, IgnoresNullsAndUnknownEnumNames) {
   pb::RangeRequest range;
   EXPECT_EQ(read(R"({"key":null,"sort_order":"SIDEWAYS","limit":null})", range), "");
   EXPECT_EQ(write(range), "{}");
@@ -228,7 +228,7 @@ void visit(const google::protobuf::Descriptor* type, std::set<std::string>& seen
 }
 
 // What the mapping leaves out, no route needs.
-TEST(JsonMapping, EveryRouteHasTypesThatItKnows) {
+TEST(JsonMapping, EveryRouteHasKnownTypes) {
   const net::GrpcServer grpc({});
   server::RecordingLogger log;
   const Gateway gateway(grpc, log, {});

@@ -88,7 +88,7 @@ TEST_F(AuthenticatorTest, FailedLoginsAreCounted) {
   EXPECT_EQ(w.metrics.value("holdfast_auth_failed_logins_total{}"), 3);
 }
 
-TEST_F(AuthenticatorTest, FailedLoginsSlowDownTheirAddressAlone) {
+TEST_F(AuthenticatorTest, FailedLoginsDelayOnlyTheirAddress) {
   enable();
   EXPECT_TRUE(log_in("ann", "ann-pw").ok());
   for (int i = 0; i < 3; ++i) EXPECT_FALSE(log_in("root", "wrong").ok());

@@ -63,7 +63,7 @@ using Mode = startup::AutoCompaction::Mode;
 using Revisions = std::vector<int64_t>;
 
 // OPS-12
-TEST_F(AutoCompactorTest, KeepsAPeriod) {
+TEST_F(AutoCompactorTest, RetainsTheConfiguredPeriod) {
   start({Mode::periodic, minutes(30), 0});
   pass(minutes(29));
   EXPECT_EQ(compactions.revisions, Revisions{});
@@ -74,7 +74,7 @@ TEST_F(AutoCompactorTest, KeepsAPeriod) {
 }
 
 // OPS-12: once an hour, of what is older than the whole period.
-TEST_F(AutoCompactorTest, ALongPeriodIsLookedAtEachHour) {
+TEST_F(AutoCompactorTest, LongPeriodIsCheckedHourly) {
   start({Mode::periodic, hours(3), 0});
   pass(hours(3) - minutes(1));
   EXPECT_EQ(compactions.revisions, Revisions{});
@@ -99,7 +99,7 @@ TEST_F(AutoCompactorTest, AFailureIsTriedAgainAtTheNextStep) {
 }
 
 // OPS-12, TRP-69
-TEST_F(AutoCompactorTest, OthersPause) {
+TEST_F(AutoCompactorTest, PausesOnFollowers) {
   leads = false;
   start({Mode::periodic, minutes(10), 0});
   pass(minutes(60));
@@ -110,7 +110,7 @@ TEST_F(AutoCompactorTest, OthersPause) {
 }
 
 // OPS-12
-TEST_F(AutoCompactorTest, NothingNewIsNotCompacted) {
+TEST_F(AutoCompactorTest, SkipsCompactionWithoutNewRevisions) {
   start({Mode::periodic, minutes(10), 0});
   for (int i = 0; i < 60; ++i) {
     clock.advance(minutes(1));
@@ -120,7 +120,7 @@ TEST_F(AutoCompactorTest, NothingNewIsNotCompacted) {
 }
 
 // OPS-13
-TEST_F(AutoCompactorTest, KeepsSoManyRevisions) {
+TEST_F(AutoCompactorTest, RetainsTheConfiguredNumberOfRevisions) {
   start({Mode::revision, {}, 8});
   pass(minutes(5));
   EXPECT_EQ(compactions.revisions, Revisions{}) << "there are not so many";

@@ -30,7 +30,7 @@ TEST(MembersThatDiffer, AreComparedOnlyAfterTheSameCompaction) {
 }
 
 // OPS-14
-TEST(MembersOffTheLog, AreAheadOrDifferOrTheLeaderItself) {
+TEST(MembersOffTheLog, IncludeMembersThatAreAheadOrDiverged) {
   const HashResult before = hash(7, 3, 10), after = hash(11, 4, 12);
   const auto off = [&](MemberId id, const HashResult& other) {
     return members_off_the_log(MemberId(1), before, after, {{id, other}});
@@ -94,7 +94,7 @@ struct MonitorWorld {
 constexpr auto kInterval = std::chrono::seconds(10);
 
 // OPS-14
-TEST(CorruptionMonitorTest, AMemberWithOtherDataDoesNotStart) {
+TEST(CorruptionMonitorTest, DivergedMemberDoesNotStart) {
   MonitorWorld w({.initial = true});
   const auto check = [&] {
     absl::Status result = absl::UnknownError("not told");

@@ -53,7 +53,7 @@ struct DowngradesTest : ::testing::Test {
 };
 
 // MNT-10
-TEST_F(DowngradesTest, OneMinorVersionDownAndNoOther) {
+TEST_F(DowngradesTest, AllowsOnlyThePreviousMinorVersion) {
   EXPECT_EQ(validate("3.6"), "3.7");
   EXPECT_EQ(validate("3.6.0"), "3.7");
   for (const char* target : {"3.5.0", "3.7.0", "3.8.0", "2.9.0"})
@@ -72,7 +72,7 @@ TEST_F(DowngradesTest, EnablingIsProposed) {
   EXPECT_EQ(validate("3.6"), holdfast::text(EtcdError::downgrade_in_process));
 }
 
-TEST_F(DowngradesTest, NothingWithoutAVersionOrARead) {
+TEST_F(DowngradesTest, FailsWithoutClusterVersionOrLinearizableRead) {
   w.reader.set(error(EtcdError::no_leader));
   EXPECT_EQ(validate("3.6"), holdfast::text(EtcdError::no_leader));
   w.member.cluster_now = std::make_shared<membership::Cluster>();

@@ -66,7 +66,7 @@ TEST_F(LeaderTransferTest, GivesUpAtTheDeadline) {
 }
 
 // RAL-10: raft says nothing, so it is looked for.
-TEST_F(LeaderTransferTest, SeesWhenItIsDone) {
+TEST_F(LeaderTransferTest, DetectsCompletion) {
   cluster.raft.transfers_succeed = false;
   move(kTwo);
   w.world.pass(milliseconds(250));
@@ -77,7 +77,7 @@ TEST_F(LeaderTransferTest, SeesWhenItIsDone) {
 }
 
 // OPS-11
-TEST_F(LeaderTransferTest, HandsOverToWhomIsConnectedLongest) {
+TEST_F(LeaderTransferTest, TransfersToLongestConnectedVoter) {
   cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}, {kLearner, env::Instant{1}}};
   hand_over();
   w.world.run_ready();
@@ -102,7 +102,7 @@ TEST_F(LeaderTransferTest, NothingToHandOver) {
 }
 
 // OPS-11: the whole cluster is being stopped.
-TEST_F(LeaderTransferTest, HandsOverToNobodyWhoIsGone) {
+TEST_F(LeaderTransferTest, DoesNotTransferToDisconnectedMembers) {
   cluster.raft.transfers_succeed = false;
   cluster.peers.active[kTwo] = env::Instant{1};
   hand_over();

@@ -74,7 +74,7 @@ TEST_F(LeaseRequestsTest, TheLeaderRenewsAtOnce) {
 }
 
 // FG-08: a lease that isn't there may be on its way; the answer waits for what is committed.
-TEST_F(LeaseRequestsTest, ALeaseThatIsNotThereIsWaitedFor) {
+TEST_F(LeaseRequestsTest, WaitsForApplyIfLeaseIsMissing) {
   l.raft_state.set_committed(Index(5));
   EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
   const auto pending = renew(7);
@@ -87,7 +87,7 @@ TEST_F(LeaseRequestsTest, ALeaseThatIsNotThereIsWaitedFor) {
   EXPECT_EQ(pending->answer->value(), 10);
 }
 
-TEST_F(LeaseRequestsTest, WaitingForTheAppliedIndexEnds) {
+TEST_F(LeaseRequestsTest, WaitForAppliedIndexTimesOut) {
   l.raft_state.set_committed(Index(5));
   const auto renewal = renew(7);
   const auto lookup = look_up(7);
@@ -139,7 +139,7 @@ TEST_F(LeaseRequestsTest, AnExpiredLeaseWaitsForItsRevocation) {
 }
 
 // A leader whose ticks are late asks the others whether it still is one.
-TEST_F(LeaseRequestsTest, ALeaderThatWasStoppedMakesSure) {
+TEST_F(LeaseRequestsTest, PausedLeaderConfirmsLeadership) {
   grant(7, 10);
   w.world.pass(milliseconds(301));  // no tick
   EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
@@ -152,7 +152,7 @@ TEST_F(LeaseRequestsTest, ALeaderThatWasStoppedMakesSure) {
   EXPECT_TRUE(failed(renew(7), EtcdError::not_primary_lessor));
 }
 
-TEST_F(LeaseRequestsTest, OthersAskTheLeader) {
+TEST_F(LeaseRequestsTest, FollowersForwardToTheLeader) {
   l.follow(MemberId(0xfff));
   w.member.leader_id = 0xfff;
   l.leader.ttls = {absl::StatusOr<int64_t>(error(EtcdError::timeout)), 30};
@@ -172,7 +172,7 @@ TEST_F(LeaseRequestsTest, OthersAskTheLeader) {
   EXPECT_TRUE(failed(renew(7), EtcdError::lease_not_found));
 }
 
-TEST_F(LeaseRequestsTest, AskingTheLeaderEndsWithTheRequestTimeout) {
+TEST_F(LeaseRequestsTest, ForwardingStopsAtTheRequestTimeout) {
   l.follow(MemberId(0xfff));
   w.member.leader_id = 0xfff;
   const auto renewal = renew(7);
@@ -185,7 +185,7 @@ TEST_F(LeaseRequestsTest, AskingTheLeaderEndsWithTheRequestTimeout) {
   EXPECT_TRUE(is(lookup->answer->status(), EtcdError::timeout));
 }
 
-TEST_F(LeaseRequestsTest, WithoutALeaderAnElectionIsWaitedFor) {
+TEST_F(LeaseRequestsTest, WaitsForElectionWithoutALeader) {
   l.follow(MemberId(0));
   w.member.leader_id = 0;
   const auto first = renew(7);
@@ -201,7 +201,7 @@ TEST_F(LeaseRequestsTest, WithoutALeaderAnElectionIsWaitedFor) {
   EXPECT_TRUE(failed(second, EtcdError::no_leader));
 }
 
-TEST_F(LeaseRequestsTest, AMemberThatIsElectedMeanwhileAnswersItself) {
+TEST_F(LeaseRequestsTest, MemberElectedWhileWaitingRespondsLocally) {
   grant(7, 10);
   l.follow(MemberId(0));
   w.member.leader_id = 0;
@@ -214,7 +214,7 @@ TEST_F(LeaseRequestsTest, AMemberThatIsElectedMeanwhileAnswersItself) {
 }
 
 // LEA-11: nobody may be told the time of a lessor that has none.
-TEST_F(LeaseRequestsTest, ADemotedLessorDoesNotTellTheTime) {
+TEST_F(LeaseRequestsTest, DemotedLessorDoesNotReturnTtl) {
   grant(7, 10);
   l.lessor.demote();
   EXPECT_TRUE(is(look_up(7)->answer->status(), EtcdError::leader_changed));
@@ -225,7 +225,7 @@ TEST_F(LeaseRequestsTest, ADemotedLessorDoesNotTellTheTime) {
   EXPECT_TRUE(is(for_peer, EtcdError::not_primary_lessor));
 }
 
-TEST_F(LeaseRequestsTest, APeerGetsNoForwarding) {
+TEST_F(LeaseRequestsTest, PeerRequestsAreNotForwarded) {
   grant(7, 10);
   std::vector<absl::StatusOr<int64_t>> answers;
   const auto ask = [&](int64_t id) {
@@ -271,7 +271,7 @@ TEST_F(LeaseRequestsTest, ALeaseRevokedDuringItsRenewalIsNotFound) {
   EXPECT_FALSE(l.lessor.contains(LeaseId(7)));
 }
 
-TEST_F(LeaseRequestsTest, TheListIsByExpiry) {
+TEST_F(LeaseRequestsTest, ListIsSortedByExpiry) {
   grant(1, 300);
   grant(2, 100);
   grant(3, 200);
@@ -279,7 +279,7 @@ TEST_F(LeaseRequestsTest, TheListIsByExpiry) {
 }
 
 // LEA-09, LEA-11, LEA-12.
-TEST_F(LeaseRequestsTest, KeysThatOneMayNotTouchProtectTheirLease) {
+TEST_F(LeaseRequestsTest, LeaseAccessRequiresPermissionOnItsKeys) {
   grant(1, 300);
   grant(2, 300);
   l.lessor.attach(LeaseId(2), "secret");

@@ -72,14 +72,14 @@ class LongReadsTest : public testing::Test {
   int attempts_ = 0;
 };
 
-TEST_F(LongReadsTest, ShortOnesStay) {
+TEST_F(LongReadsTest, ShortReadsStayOnTheIoThread) {
   const TestClient client{"a:1"};
   start(client, 10);
   EXPECT_THAT(answers_, ElementsAre("a:1"));
 }
 
 // The first reader thread always has time for a read of medium length.
-TEST_F(LongReadsTest, TheLongestLeaveAThreadToOthers) {
+TEST_F(LongReadsTest, LongestReadsLeaveOneThreadFree) {
   const TestClient greedy{"a:1"}, modest{"b:1"};
   for (int i = 0; i < 3; ++i) start(greedy, 10 * ReadBudget::kSecond);
   for (int i = 0; i < 10; ++i) run(first_);  // finds out how long they take
@@ -91,7 +91,7 @@ TEST_F(LongReadsTest, TheLongestLeaveAThreadToOthers) {
   EXPECT_THAT(answers_, ElementsAre("b:1", "a:1", "a:1", "a:1"));
 }
 
-TEST_F(LongReadsTest, ManyOfAConnectionDontUseTheIoThread) {
+TEST_F(LongReadsTest, ManyReadsFromOneConnectionMoveOffTheIoThread) {
   const TestClient greedy{"a:1"}, modest{"a:2"};
   for (int i = 0; i < 100; ++i) start(greedy, 2 * ReadBudget::kFirst);
   EXPECT_EQ(attempts_, 5);

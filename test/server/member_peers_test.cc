@@ -141,7 +141,7 @@ TEST_F(MemberPeers, AcknowledgesWhatIsOnTheDisk) {
 }
 
 // RAFT-27: nobody is asked for a vote in a term that a crash could take away, and that would begin a second time.
-TEST_F(MemberPeers, AsksForVotesWhenItsOwnIsOnTheDisk) {
+TEST_F(MemberPeers, RequestsVotesAfterPersistingItsOwn) {
   for (uint64_t seed = 1; seed <= 10; ++seed) {
     prepare(seed);
     Term asked;
@@ -173,7 +173,7 @@ TEST_F(MemberPeers, ALateHeartbeatIsCounted) {
 }
 
 // RAFT-28: there is nobody to be late for.
-TEST_F(MemberPeers, AloneThereIsNoHeartbeat) {
+TEST_F(MemberPeers, SingleMemberSendsNoHeartbeats) {
   world.emplace(1);
   world->boot();
   world->process->pause();
@@ -229,7 +229,7 @@ TEST_F(MemberPeers, RaftIsSetUpAsInEtcd) {
 }
 
 // RD-01: its commit index is not synced with every entry, so an only voter may know less than its clients when it leads again.
-TEST_F(MemberPeers, AnOnlyVoterTellsALearnerWhatItsClientsKnow) {
+TEST_F(MemberPeers, SoleVoterGivesLearnerAnUpToDateReadIndex) {
   prepare(1);
   world->config.initial_cluster = {{"one", {"http://one"}}};
   world->boot();

@@ -61,7 +61,7 @@ class MemberRequests : public testing::Test {
 };
 
 // PUT-24
-TEST(MemberConfigDefaults, LimitsOfRaftAreEtcds) {
+TEST(MemberConfigDefaults, RaftLimitsMatchEtcd) {
   EXPECT_EQ(startup::MemberConfig{}.raft_max_size_per_message, 1u << 20);
   EXPECT_EQ(startup::MemberConfig{}.raft_max_inflight_messages, 512);
   EXPECT_TRUE(startup::MemberConfig{}.pre_vote);
@@ -148,7 +148,7 @@ TEST_F(MemberRequests, ReadsTimeOutWithoutLeader) {
 }
 
 // PUT-11, ERR-48
-TEST_F(MemberRequests, StoppedWhileTheyWait) {
+TEST_F(MemberRequests, StopFailsPendingRequests) {
   start_alone_of_three();
   world_.run_for(seconds(1));
   const auto write = put();

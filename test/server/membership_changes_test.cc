@@ -63,7 +63,7 @@ struct MembershipChangesTest : ::testing::Test {
 };
 
 // CLU-01, MEM-04, MEM-05
-TEST_F(MembershipChangesTest, AddsUnderAnIdOfUrlsAndTime) {
+TEST_F(MembershipChangesTest, DerivesMemberIdFromUrlsAndTime) {
   ASSERT_TRUE(remove(kLearner).ok());
   ASSERT_TRUE(add({"http://learner:1"}, MembershipChanges::Role::learner).ok());
   EXPECT_EQ(changes().back().type, raft::ConfChangeType::add_learner_node);
@@ -78,7 +78,7 @@ TEST_F(MembershipChangesTest, AddsUnderAnIdOfUrlsAndTime) {
 }
 
 // CLU-05
-TEST_F(MembershipChangesTest, WhatApplyRefusesIsTheAnswer) {
+TEST_F(MembershipChangesTest, ReturnsApplyErrors) {
   add_voter(kTwo);
   EXPECT_TRUE(is(add({"http://voter2:1"}), EtcdError::peer_url_exist));
   EXPECT_TRUE(is(add({"http://new:1"}, MembershipChanges::Role::learner), EtcdError::too_many_learners));
@@ -121,7 +121,7 @@ TEST_F(MembershipChangesTest, AddingNeedsAQuorumThatIsConnected) {
 }
 
 // VD-14: with one down, as long as the new member would not be one too many.
-TEST_F(MembershipChangesTest, AddingGoesOnWithOneMemberDown) {
+TEST_F(MembershipChangesTest, AddingSucceedsWithOneMemberDown) {
   add_voter(kTwo);
   add_voter(kThree, /*connected=*/false);
   EXPECT_TRUE(is(add({"http://new:1"}), EtcdError::unhealthy)) << "two of three, and three of four are needed then";
@@ -141,7 +141,7 @@ TEST_F(MembershipChangesTest, RemovingLeavesAQuorumThatIsConnected) {
   EXPECT_EQ(listed.size(), 2u);
 }
 
-TEST_F(MembershipChangesTest, WithoutTheCheckAnythingGoes) {
+TEST_F(MembershipChangesTest, AllowsUnsafeChangesWithoutStrictCheck) {
   cluster.emplace(w, w.world.owner, w.world.clock,
                   MembershipChanges::Options{.strict_reconfig_check = false,
                                              .request_timeout = seconds(7),
@@ -182,7 +182,7 @@ TEST_F(MembershipChangesTest, AFollowerAsksTheLeaderWithTheCallersToken) {
 }
 
 // FWD-02
-TEST_F(MembershipChangesTest, AFollowerTriesUntilTheTimeIsOver) {
+TEST_F(MembershipChangesTest, FollowerRetriesUntilTheDeadline) {
   add_voter(kTwo);
   w.member.leader_id = kTwo.value;
   cluster->membership.promote(w.context(), kLearner, "", note());

@@ -335,7 +335,7 @@ Machine& fall_behind(Cluster& cluster, Machine& leader) {
 }
 
 // RAFT-18: what follows a snapshot is kept while it is on its way, but not without end.
-TEST(SnapshotCluster, WhatIsKeptForASlowSnapshotIsBounded) {
+TEST(SnapshotCluster, LogRetainedForASlowSnapshotIsBounded) {
   const auto snapshots_needed = [](uint64_t held_bytes_max) {
     Cluster cluster(4, held_bytes_max);
     Machine& leader = *cluster.leader();
@@ -353,7 +353,7 @@ TEST(SnapshotCluster, WhatIsKeptForASlowSnapshotIsBounded) {
   EXPECT_EQ(snapshots_needed(64 << 10), 2);
 }
 
-TEST(SnapshotCluster, ThePowerMayFailAnywhere) {
+TEST(SnapshotCluster, SurvivesPowerLossAtAnyPoint) {
   int cuts = 0;
   for (uint64_t nth = 1; nth < 400; nth += 1 + nth / 40) {
     Cluster cluster(100 + nth);
@@ -382,7 +382,7 @@ TEST(SnapshotCluster, ThePowerMayFailAnywhere) {
 }
 
 // The reader of a snapshot is slower than the member stops: what it holds must not keep the backend.
-TEST(SnapshotCluster, AStoppingMemberEndsWhatIsBeingSent) {
+TEST(SnapshotCluster, StopAbortsOutgoingSnapshots) {
   Cluster cluster(3);
   Machine& leader = *cluster.leader();
   fall_behind(cluster, leader);

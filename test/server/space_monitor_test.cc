@@ -86,7 +86,7 @@ TEST_F(SpaceMonitorTest, ClearsItsAlarmWhenThereIsRoomAgain) {
   EXPECT_FALSE(has_alarm());
 }
 
-TEST_F(SpaceMonitorTest, KeepsTheAlarmBesideEtcd) {
+TEST_F(SpaceMonitorTest, KeepsTheAlarmInAMixedCluster) {
   raise();
   etcd_ = true;
   start();

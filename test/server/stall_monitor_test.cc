@@ -39,7 +39,7 @@ TEST_F(StallMonitorTest, HandsOverAfterTwoElectionTimeouts) {
   EXPECT_EQ(transfers_, 1);
 }
 
-TEST_F(StallMonitorTest, ALongEntryIsNoStall) {
+TEST_F(StallMonitorTest, SlowEntryIsNotAStall) {
   cpu_time_ = [this] { return w_.world.clock.now() - env::Instant{}; };
   monitor_.start();
   w_.world.pass(seconds(10));

@@ -136,7 +136,7 @@ TEST_F(V3ServerTest, CancelledRangeStops) {  // KV-15
 }
 
 // A read of many keys goes on on a thread of its own, and holds nobody up who asks for little; a short one stays.
-TEST_F(V3ServerTest, LongReadsLeaveTheThreadThatAsked) {
+TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   for (int i = 0; i < 2 * ReadBudget::kFirst; ++i) w.put(fmt::format("k{:06}", i), "v");
   ManualExecutor readers{w.world.clock};
   w.v3.emplace(V3Server::Parts{w.proposer,
@@ -226,7 +226,7 @@ TEST_F(V3ServerTest, SlowReadIsLoggedWithoutValues) {  // RD-11
   EXPECT_EQ(w.metrics.value("etcd_server_slow_apply_total{}"), 1);
 }
 
-TEST_F(V3ServerTest, PutGoesAsTheClientsBytes) {
+TEST_F(V3ServerTest, PutProposesTheOriginalBytes) {
   pb::PutRequest request;
   request.set_key("k");
   request.set_value("v");
@@ -294,7 +294,7 @@ TEST_F(V3ServerTest, NoSpaceAlsoIfTheAlarmCannotBeRaised) {
   EXPECT_TRUE(is(put(request)->status, EtcdError::no_space));
 }
 
-TEST(V3ServerQuota, NegativeMeansNone) {
+TEST(V3ServerQuota, NegativeValueDisablesQuota) {
   V3World w({.quota_backend_bytes = -1});
   w.member.size = int64_t{100} << 30;
   const std::string bytes("\x0a\x01k", 3);
@@ -326,7 +326,7 @@ TEST_F(V3ServerTest, PhysicalCompactionWaitsAndCommits) {  // KV-29, KV-31
   EXPECT_EQ(result->as<pb::CompactionResponse>().header().revision(), 2);
 }
 
-TEST_F(V3ServerTest, CompactedIsAnsweredAfterTheBarrierToo) {  // KV-29
+TEST_F(V3ServerTest, CompactedErrorAlsoWaitsForTheBarrier) {  // KV-29
   auto barrier = std::make_shared<FakeBarrier>();
   w.proposer.next = std::make_unique<apply::Result>();
   w.proposer.next->status = error(EtcdError::compacted);

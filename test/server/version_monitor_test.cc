@@ -90,7 +90,7 @@ TEST(FactFormTest, FollowsTheOldestMember) {
 }
 
 // A cluster comes up without a member that is down; one that is only too busy to answer is waited for.
-TEST(FactFormTest, WhoIsConnectedIsWaitedFor) {
+TEST(FactFormTest, WaitsForConnectedMembers) {
   EXPECT_TRUE(ask_again(MissingVersion::member_down, kSilenceMax / 2));
   EXPECT_FALSE(ask_again(MissingVersion::member_down, kSilenceMax));
   EXPECT_TRUE(ask_again(MissingVersion::member_connected, 100 * kSilenceMax));

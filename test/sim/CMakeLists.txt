@@ -7,7 +7,7 @@ holdfast_test(sim_cluster_parts_test SOURCES cluster_parts_test.cc DEPENDS sim)
 holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery TIMEOUT 900)
 holdfast_test(sim_history_file_test SOURCES history_file_test.cc DEPENDS sim)
 
-# Fault points are compiled out of releases. Here the log has them: its objects stand before the library of the same names.
+# Fault points are compiled out of releases. This test recompiles the WAL with them, overriding the library's objects.
 file(GLOB wal_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/wal/*.cc)
 add_library(wal_with_fault_points OBJECT ${wal_sources})
 target_compile_definitions(wal_with_fault_points PRIVATE HOLDFAST_FAULT_POINTS=1)

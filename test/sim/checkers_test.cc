@@ -23,13 +23,13 @@ HistoryEntry acknowledged_put(std::string key, std::string value, int64_t revisi
   return entry;
 }
 
-TEST(AcknowledgedWrites, WhatIsThereIsThere) {
+TEST(AcknowledgedWrites, PassesIfAllWritesArePresent) {
   const History history = {acknowledged_put("a", "1", 2), acknowledged_put("a", "2", 3),
                            acknowledged_put("b", "3", 4)};
   EXPECT_TRUE(check_acknowledged(history, {{"a", "2", 2, 3, 2}, {"b", "3", 4, 4, 1}}, 4).holds());
 }
 
-TEST(AcknowledgedWrites, AnEarlierEndIsALoss) {
+TEST(AcknowledgedWrites, LowerFinalRevisionIsALoss) {
   const History history = {acknowledged_put("a", "1", 2), acknowledged_put("b", "3", 3)};
   EXPECT_TRUE(check_acknowledged(history, {{"a", "1", 2, 2, 1}}, 2).violated());
 }
@@ -53,7 +53,7 @@ TEST(AcknowledgedWrites, ADeletedKeyStaysDeleted) {
   EXPECT_TRUE(check_acknowledged(history, {{"a", "1", 2, 2, 1}}, 3).violated());
 }
 
-TEST(AcknowledgedWrites, ATransactionsChangesCount) {
+TEST(AcknowledgedWrites, ChecksWritesInTransactions) {
   HistoryEntry txn;
   txn.op.kind = KvKind::txn;
   KvOp child;
@@ -121,7 +121,7 @@ TEST(WatchChecker, AllInOrder) {
   EXPECT_TRUE(check_watch(one, kTruth).holds());
 }
 
-TEST(WatchChecker, WhatGoesWrongIsFound) {
+TEST(WatchChecker, DetectsViolations) {
   EXPECT_TRUE(check_watch(watch_all(1, {events(0, 2), events(4, 6)}, 6), kTruth).violated()) << "a gap";
   EXPECT_TRUE(check_watch(watch_all(1, {events(0, 2), events(1, 6)}, 6), kTruth).violated()) << "twice";
   EXPECT_TRUE(check_watch(watch_all(1, {events(0, 3), events(3, 6)}, 6), kTruth).violated()) << "torn";
@@ -171,7 +171,7 @@ TEST(LeaseChecker, NeverEarly) {
   EXPECT_TRUE(check_lease(lease, {}).holds());
 }
 
-TEST(LeaseChecker, AKeepAliveCountsFromItsQuestion) {
+TEST(LeaseChecker, TtlStartsWhenKeepAliveIsSent) {
   LeaseRecord lease = lease_of({{at_seconds(1), at_seconds(1), 10}, {at_seconds(8), at_seconds(9), 10}});
   lease.seen_gone = at_seconds(17);
   EXPECT_TRUE(check_lease(lease, {}).violated());
@@ -179,13 +179,13 @@ TEST(LeaseChecker, AKeepAliveCountsFromItsQuestion) {
   EXPECT_TRUE(check_lease(lease, {}).holds());
 }
 
-TEST(LeaseChecker, TheDeadDontComeBack) {
+TEST(LeaseChecker, ExpiredLeasesCannotBeRenewed) {
   LeaseRecord lease = lease_of({{at_seconds(1), at_seconds(1), 2}, {at_seconds(9), at_seconds(9), 2}});
   lease.seen_gone = at_seconds(5);
   EXPECT_TRUE(check_lease(lease, {}).violated());
 }
 
-TEST(LeaseChecker, TheyEndAtLast) {
+TEST(LeaseChecker, LeasesMustEventuallyExpire) {
   LeaseRecord lease = lease_of({{at_seconds(1), at_seconds(2), 10}});
   lease.watched_until = at_seconds(100);
   EXPECT_TRUE(check_lease(lease, {}).holds()) << "not asked for";
@@ -196,7 +196,7 @@ TEST(LeaseChecker, TheyEndAtLast) {
 
 // --- queues ---
 
-TEST(QueueBounds, OneTooManyIsFound) {
+TEST(QueueBounds, DetectsQueueOverTheLimit) {
   EXPECT_TRUE(check_queues("m0", kExecutorQueueMax).holds());
   EXPECT_TRUE(check_queues("m0", kExecutorQueueMax + 1).violated());
 }

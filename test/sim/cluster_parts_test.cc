@@ -97,7 +97,7 @@ TEST(Workload, ProbesSayWhetherAMachineServes) {
   EXPECT_TRUE(workload.idle());
 }
 
-TEST(Workload, RecordsEachOperationOnceAndComesToRest) {
+TEST(Workload, RecordsEachOperationOnceAndBecomesIdle) {
   SimCluster cluster(quiet_knobs(3, 3));
   cluster.start();
   Workload workload(cluster.scheduler, cluster.machines, cluster.knobs.clients);
@@ -165,7 +165,7 @@ TEST(Nemesis, BreaksAndHealsEverything) {
   EXPECT_GT(starts, 50u);
 }
 
-TEST(Nemesis, ExcusesOnlyWhatItBroke) {
+TEST(Nemesis, ToleratesOnlyInjectedFailures) {
   SimCluster cluster(quiet_knobs(3, 3));
   Nemesis nemesis(cluster.scheduler, cluster.network, cluster.machines, cluster.knobs, cluster.log);
   cluster.start();
@@ -193,7 +193,7 @@ env::Duration time_without_leader(bool refused, uint64_t seed) {
 }
 
 // docs/decisions/0022
-TEST(RefusedDials, ALeaderWhoseProcessHasEndedIsNotWaitedFor) {
+TEST(RefusedDials, FollowersDoNotWaitForACrashedLeader) {
   for (uint64_t seed = 1; seed <= 5; ++seed)
     EXPECT_LT(time_without_leader(true, seed) + milliseconds(300), time_without_leader(false, seed)) << "seed " << seed;
 }
@@ -205,7 +205,7 @@ Machine* dispensable(SimCluster& cluster) {
   return cluster.find([&](Machine& m) { return others_have_all_of(m, cluster.machines); });
 }
 
-TEST(LyingDisk, NobodyNeedsWhatAMajorityOfTheOthersHas) {
+TEST(LyingDisk, MemberIsDispensableIfAMajorityHasItsData) {
   SimCluster cluster(quiet_knobs(3, 3));
   cluster.start();
   Machine* const leader = cluster.leader();
@@ -224,7 +224,7 @@ TEST(LyingDisk, NobodyNeedsWhatAMajorityOfTheOthersHas) {
   cluster.end();
 }
 
-TEST(LyingDisk, WhoLostWhatItHadSyncedDoesNotGoOn) {
+TEST(LyingDisk, MemberThatLostSyncedDataStops) {
   SimCluster cluster(quiet_knobs(3, 3));
   cluster.start();
   Workload workload(cluster.scheduler, cluster.machines, cluster.knobs.clients);
@@ -242,7 +242,7 @@ TEST(LyingDisk, WhoLostWhatItHadSyncedDoesNotGoOn) {
   EXPECT_TRUE(cluster.violations.empty());
 }
 
-TEST(LyingDisk, WhatWasWrittenBackInTimeIsThere) {
+TEST(LyingDisk, DataWrittenBackInTimeSurvives) {
   SimCluster cluster(quiet_knobs(3, 3));
   cluster.start();
   Workload workload(cluster.scheduler, cluster.machines, cluster.knobs.clients);
@@ -280,13 +280,13 @@ std::unique_ptr<SimCluster> with_damaged_member(const startup::CorruptionChecks&
 }
 
 // OPS-14
-TEST(CorruptionChecks, WhoDiffersDoesNotTakePartAgain) {
+TEST(CorruptionChecks, DivergedMemberDoesNotRejoin) {
   const auto cluster = with_damaged_member({.initial = true});
   ASSERT_EQ(cluster->ended.size(), 1u);
   EXPECT_NE(cluster->ended[0].find("found data inconsistency with peers"), std::string::npos) << cluster->ended[0];
 }
 
-TEST(CorruptionChecks, WhoDiffersGetsTheAlarm) {
+TEST(CorruptionChecks, DivergedMemberGetsTheAlarm) {
   const auto cluster = with_damaged_member({.interval = seconds(2)});
   EXPECT_TRUE(cluster->ended.empty());
   for (const auto& machine : cluster->machines) {
@@ -331,7 +331,7 @@ TEST(SnapshotStream, BringsALateMemberUpToDate) {
   EXPECT_TRUE(cluster.violations.empty());
 }
 
-TEST(SnapshotStream, OneThatBreaksIsSentAgain) {
+TEST(SnapshotStream, IsResentAfterAFailure) {
   SimCluster cluster(with_snapshots());
   cluster.start();
   Workload workload(cluster.scheduler, cluster.machines, cluster.knobs.clients);
@@ -361,7 +361,7 @@ TEST(SnapshotStream, OneThatBreaksIsSentAgain) {
 
 // --- calls ---
 
-TEST(RemoteCalls, AnswerOnceWhateverHappens) {
+TEST(RemoteCalls, CompleteExactlyOnceUnderFaults) {
   SimCluster cluster(quiet_knobs(2, 2));
   cluster.start();
   RemoteCalls calls(cluster.scheduler, cluster.network, cluster[0],
@@ -392,7 +392,7 @@ TEST(RemoteCalls, AnswerOnceWhateverHappens) {
 
 // --- membership ---
 
-TEST(Administrator, MembersComeAndGoAndItComesToRest) {
+TEST(Administrator, AddsAndRemovesMembersAndBecomesIdle) {
   Knobs knobs = quiet_knobs(1, 4);
   knobs.between_changes = seconds(1);
   SimCluster cluster(knobs);
@@ -428,7 +428,7 @@ TEST(Administrator, MembersComeAndGoAndItComesToRest) {
   EXPECT_EQ(running, listed->members().size());
 }
 
-TEST(Machine, LeavesWithNothingAndComesBackAsSomebodyElse) {
+TEST(Machine, IsWipedAndRejoinsAsANewMember) {
   SimCluster cluster(quiet_knobs(1, 1));
   cluster.start();
   const MemberId before = cluster[0].id();

@@ -79,7 +79,7 @@ std::string without(std::string text, const std::string& part) {
   return text.erase(at, part.size());
 }
 
-TEST(HistoryFile, AGoodRunHolds) {
+TEST(HistoryFile, AcceptsValidHistory) {
   const auto run = parse_history(good());
   ASSERT_TRUE(run.ok());
   EXPECT_EQ(run->history.size(), 4U);
@@ -89,7 +89,7 @@ TEST(HistoryFile, AGoodRunHolds) {
   EXPECT_TRUE(verdict.holds()) << verdict.what;
 }
 
-TEST(HistoryFile, WhatMustBeFound) {
+TEST(HistoryFile, DetectsViolations) {
   EXPECT_TRUE(judge(good() + get("8 9", "a", 2)).violated()) << "an old answer";
   EXPECT_TRUE(judge(good() + put("8 9", "ok", "c", 4)).violated()) << "a lost put";
   EXPECT_TRUE(judge(good() + put("8 9", "ok", "c", 3)).violated()) << "a revision twice";
@@ -102,7 +102,7 @@ TEST(HistoryFile, WhatMustBeFound) {
   EXPECT_TRUE(judge(put("1 2", "ok", "a", 2)).violated()) << "no store";
 }
 
-TEST(HistoryFile, WhatMakesNoSense) {
+TEST(HistoryFile, RejectsMalformedInput) {
   for (const char* line : {"", "other", "operation", "operation 1 1 1 2 ok Put - - more", "operation 1 1 1 2 ok Put zz -",
                            "operation 1 1 1 2 ok Put 0 -", "operation 1 1 1 2 fine Put - -", "operation 1 1 2 1 ok Put - -",
                            "operation 1 1 1 - ok Put - -", "operation 1 1 1 2 unknown Put - -",

@@ -72,7 +72,7 @@ class HoldfastSim(unittest.TestCase):
         self.assertEqual((result.returncode, result.stderr), (0, ""))
         self.assertIn("--seeds=A..B", result.stdout)
 
-    def test_the_last_seeds_there_are(self):
+    def test_largest_seeds(self):
         result = run(f"--seeds={2**64 - 2}..{2**64 - 1}", "--until=1")
         self.assertEqual((result.returncode, len(result.stdout.splitlines())), (0, 2))
 

@@ -22,7 +22,7 @@ TEST(KvModel, RevisionsVersionsAndCreation) {
   EXPECT_EQ(model.pairs().at(0), (KvPair{"a", "3", 5, 5, 1}));
 }
 
-TEST(KvModel, RangesAndThePast) {
+TEST(KvModel, RangesAndHistoricalReads) {
   KvModel model;
   for (const char* key : {"a", "b", "c"}) model.apply(put(key, key));
   EXPECT_EQ(model.apply(get("a", "c")).count, 2);
@@ -90,7 +90,7 @@ TEST(KvModel, RollbackUndoesEverything) {
   }
 }
 
-TEST(KvModel, SerializedAndBack) {
+TEST(KvModel, SerializationRoundTrip) {
   Random random(4);
   KvModel model;
   for (int i = 0; i < 50; ++i) model.apply(random_op(random));

@@ -71,7 +71,7 @@ class Script {
   std::map<size_t, KvResult> results_;
 };
 
-TEST(Linearizability, NothingHappened) { EXPECT_TRUE(check_linearizable({}).holds()); }
+TEST(Linearizability, EmptyHistory) { EXPECT_TRUE(check_linearizable({}).holds()); }
 
 TEST(Linearizability, OneAfterTheOther) {
   Script s;
@@ -120,7 +120,7 @@ TEST(Linearizability, TheSameReadMayBeSerializable) {
   EXPECT_TRUE(s.check().holds());
 }
 
-TEST(Linearizability, ASerializableReadOfWhatNeverWasIsFound) {
+TEST(Linearizability, DetectsSerializableReadOfUnwrittenValue) {
   Script s;
   s.whole(1, put("a", "1"));
   KvResult wrong = s.model().read(get("a"), s.model().revision());
@@ -186,7 +186,7 @@ TEST(Linearizability, AnUnknownWriteHappensOnlyOnce) {
   EXPECT_TRUE(s.check().violated());
 }
 
-TEST(Linearizability, AnUnknownWriteDoesNotHappenBeforeItWasAsked) {
+TEST(Linearizability, UnknownWriteCannotPrecedeItsInvocation) {
   Script s;
   s.model().apply(put("a", "2"));  // nobody yet
   s.whole(1, get("a"));
@@ -203,7 +203,7 @@ TEST(Linearizability, ARefusedWriteNeverHappens) {
   EXPECT_TRUE(s.check().violated());
 }
 
-TEST(Linearizability, WhichOfTwoUnknownOnesIsToldByLaterReads) {
+TEST(Linearizability, LaterReadsDisambiguateUnknownWrites) {
   Script s;
   const size_t one = s.ask(1, put("a", "1"));
   const size_t two = s.ask(2, put("a", "2"));
@@ -217,7 +217,7 @@ TEST(Linearizability, WhichOfTwoUnknownOnesIsToldByLaterReads) {
 }
 
 // Two orders that lead to the same state are not the same to a read of the past.
-TEST(Linearizability, WhichCameFirstIsToldByReadsOfThePast) {
+TEST(Linearizability, HistoricalReadsDetermineWriteOrder) {
   for (const bool possible : {true, false}) {
     Script s;
     std::vector<size_t> lost;
@@ -289,7 +289,7 @@ TEST(Linearizability, CompactionsAreNotUndone) {
   EXPECT_TRUE(s.check().violated());
 }
 
-TEST(Linearizability, ACompactionThatNobodyAskedForIsFound) {
+TEST(Linearizability, DetectsUnrequestedCompaction) {
   Script s;
   s.whole(1, put("a", "1"));
   s.whole(1, put("a", "2"));
@@ -297,7 +297,7 @@ TEST(Linearizability, ACompactionThatNobodyAskedForIsFound) {
   EXPECT_TRUE(s.check().violated());
 }
 
-TEST(Linearizability, NonsenseIsRefusedAtOnce) {
+TEST(Linearizability, ImpossibleHistoryIsRejectedImmediately) {
   Script s;
   KvResult far;
   far.revision = int64_t{1} << 40;
@@ -460,7 +460,7 @@ TEST(Linearizability, AgreesWithTheGeneralSearch) {
   EXPECT_GT(violated, 100);
 }
 
-TEST(Linearizability, ASearchThatGrowsTooLargeIsGivenUp) {
+TEST(Linearizability, AbortsSearchThatGrowsTooLarge) {
   Script s;
   std::vector<size_t> lost;
   for (int n = 0; n < 24; ++n) lost.push_back(s.ask(n, put("k" + std::to_string(n), "v")));

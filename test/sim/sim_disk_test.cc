@@ -107,7 +107,7 @@ TEST(SimDisk, UnsyncedLengthIsKeptLostOrBetween) {
   EXPECT_GT(sizes.size(), 5u);
 }
 
-TEST(SimDisk, TruncationNotSyncedMayComeBack) {
+TEST(SimDisk, UnsyncedTruncationMayBeUndone) {
   bool came_back = false, stayed_cut = false;
   for (uint64_t seed = 0; seed < 100; ++seed) {
     SimDisk disk(seed);
@@ -166,7 +166,7 @@ TEST(SimDisk, RenameIsKeptOrLostAsAWhole) {
   EXPECT_GT(unchanged, 10);
 }
 
-TEST(SimDisk, DependentNameChangesNeverOutliveTheirCause) {
+TEST(SimDisk, DependentNameChangesPersistInOrder) {
   for (uint64_t seed = 0; seed < 200; ++seed) {
     SimDisk disk(seed);
     ASSERT_TRUE(disk.create_directories("/d.tmp").ok());
@@ -178,7 +178,7 @@ TEST(SimDisk, DependentNameChangesNeverOutliveTheirCause) {
   }
 }
 
-TEST(SimDisk, SyncOfADirectoryKeepsARenameInto) {
+TEST(SimDisk, SyncingTargetDirectoryPersistsARename) {
   for (uint64_t seed = 0; seed < 50; ++seed) {
     SimDisk disk(seed);
     ASSERT_TRUE(disk.create_directories("/a").ok());
@@ -208,7 +208,7 @@ TEST(SimDisk, AfterAFailedSyncTheBytesAreGoneForGood) {
   }
 }
 
-TEST(SimDisk, LostSyncAnswersOk) {
+TEST(SimDisk, LostSyncReturnsOk) {
   bool lost = false;
   for (uint64_t seed = 0; seed < 50; ++seed) {
     SimDisk disk(seed);
@@ -223,7 +223,7 @@ TEST(SimDisk, LostSyncAnswersOk) {
 }
 
 // A sync that is under way when the power fails has promised nothing yet.
-TEST(SimDisk, ASyncThatHasNotReturnedKeepsNothing) {
+TEST(SimDisk, UnfinishedSyncGuaranteesNothing) {
   for (const bool returned : {true, false}) {
     SimDisk disk(1);
     env::Instant returns{0};
@@ -236,7 +236,7 @@ TEST(SimDisk, ASyncThatHasNotReturnedKeepsNothing) {
   }
 }
 
-TEST(SimDisk, NamesAreNotSafeBeforeTheSyncOfTheirDirectoryReturns) {
+TEST(SimDisk, NamesAreNotDurableUntilDirectorySyncReturns) {
   for (const bool returned : {true, false}) {
     SimDisk disk(1);
     env::Instant returns{0};
@@ -253,7 +253,7 @@ TEST(SimDisk, NamesAreNotSafeBeforeTheSyncOfTheirDirectoryReturns) {
 }
 
 // What it made up for is still only a promise of the disk.
-TEST(SimDisk, ASyncThatHasNotReturnedTakesBackNoEarlierOne) {
+TEST(SimDisk, UnfinishedSyncDoesNotUndoEarlierSyncs) {
   for (const bool lost : {true, false}) {
     SimDisk disk(1);
     env::Instant returns{0};
@@ -271,7 +271,7 @@ TEST(SimDisk, ASyncThatHasNotReturnedTakesBackNoEarlierOne) {
 }
 
 // A task does one thing after the other: what it did last shows that what it did before was done.
-TEST(SimDisk, ASyncHasReturnedWhenSomethingElseBegins) {
+TEST(SimDisk, SyncCompletesWhenTheNextOperationBegins) {
   SimDisk disk(1);
   disk.set_return_time([] { return env::Instant{100}; });
   auto file = durable_file(disk, "old!");
@@ -323,7 +323,7 @@ TEST(SimDisk, ErrorsAndCapacity) {
   EXPECT_EQ(disk.used_bytes(), 10u);
 }
 
-TEST(SimDisk, LocksEndWithTheFileTheProcessAndTheCrash) {
+TEST(SimDisk, LocksAreReleasedOnCloseExitAndCrash) {
   SimDisk disk(1);
   auto first = *disk.open("/f", OpenMode::create);
   ASSERT_TRUE(first->try_lock().ok());

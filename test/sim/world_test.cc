@@ -48,7 +48,7 @@ TEST(SimScheduler, TiesAreDrawnFromTheSeed) {
   EXPECT_TRUE(differs);
 }
 
-TEST(SimScheduler, NearAndFarCancelledOrNot) {
+TEST(SimScheduler, NearAndDistantEventsWithCancellation) {
   SimScheduler scheduler(1);
   Random random(1);
   struct Event {
@@ -201,7 +201,7 @@ TEST(SimNetwork, DeliversInOrder) {
 }
 
 // A task is ahead of the world: what it would have sent after its process ended, it has not sent.
-TEST(SimNetwork, NothingLeavesAProcessThatHasEnded) {
+TEST(SimNetwork, TerminatedProcessSendsNothing) {
   Net net;
   for (uint64_t after : {4, 5, 6})
     net.network.send(Address{1}, message(1, 2, after), net.scheduler.now() + milliseconds(after));

@@ -82,7 +82,7 @@ struct ClusterFinderTest : ::testing::Test {
 };
 
 // MEM-01, MEM-02
-TEST_F(ClusterFinderTest, FoundsWhenNobodyIsThere) {
+TEST_F(ClusterFinderTest, BootstrapsWhenNoPeerIsReachable) {
   find();
   ASSERT_EQ(outcome(), "founded");
   EXPECT_EQ((*origin)->members, founders());
@@ -93,7 +93,7 @@ TEST_F(ClusterFinderTest, FoundsWhenNobodyIsThere) {
 }
 
 // MEM-12
-TEST_F(ClusterFinderTest, WhoHasServedBeforeDoesNotFoundAgain) {
+TEST_F(ClusterFinderTest, MemberDoesNotBootstrapTwice) {
   std::vector<Member> members = founders();
   remote.memberships.emplace("http://10.0.0.4:2380", RemoteCluster::Membership{ClusterId(1), members});
   find();
@@ -127,7 +127,7 @@ TEST_F(ClusterFinderTest, FlagsMustAgree) {
 }
 
 // MEM-12: names and addresses are the same if they resolve to the same.
-TEST_F(ClusterFinderTest, NamesAreWaitedFor) {
+TEST_F(ClusterFinderTest, WaitsForNamesToResolve) {
   config.advertise_peer_urls = {"http://one.example:2380"};
   find();
   EXPECT_EQ(outcome(), "waits");
@@ -143,7 +143,7 @@ TEST_F(ClusterFinderTest, NamesAreWaitedFor) {
 }
 
 // OPS-02
-TEST_F(ClusterFinderTest, FoundsWithWhomDiscoveryFinds) {
+TEST_F(ClusterFinderTest, BootstrapsWithDiscoveredMembers) {
   FakeDiscovery meeting;
   discovery = &meeting;
   config.initial_cluster = {{"one", {"http://10.0.0.1:2380"}}};
@@ -168,7 +168,7 @@ TEST_F(ClusterFinderTest, FoundsWithWhomDiscoveryFinds) {
 }
 
 // MEM-11, OPS-06
-TEST_F(ClusterFinderTest, JoinsUnderTheIdsOfTheCluster) {
+TEST_F(ClusterFinderTest, JoinsWithIdsFromTheCluster) {
   const RemoteCluster::Membership& cluster = run_cluster();
   find();
   ASSERT_EQ(outcome(), "joined");
@@ -196,7 +196,7 @@ TEST_F(ClusterFinderTest, MatchesByResolvedUrls) {
 }
 
 // MEM-11
-TEST_F(ClusterFinderTest, DoesNotJoinWhatItDoesNotFit) {
+TEST_F(ClusterFinderTest, DoesNotJoinAMismatchedCluster) {
   RemoteCluster::Membership& cluster = run_cluster();
   const auto whole = cluster;
   cluster.members.pop_back();
@@ -228,7 +228,7 @@ TEST_F(ClusterFinderTest, DoesNotJoinWhatItDoesNotFit) {
 }
 
 // VER-09
-TEST_F(ClusterFinderTest, VersionsMustFit) {
+TEST_F(ClusterFinderTest, VersionsMustBeCompatible) {
   run_cluster();
   auto& versions = *remote.versions.at("http://10.0.0.2:2380");
   struct Case {

@@ -35,7 +35,7 @@ TEST_F(DnsClusterTest, LocalhostIsAName) {
 }
 
 // OPS-04
-TEST_F(DnsClusterTest, BothServicesCountAndTheSuffixIsAppended) {
+TEST_F(DnsClusterTest, UsesBothServicesAndAppendsTheSuffix) {
   names.records["_etcd-server-ssl-west._tcp.example"] = {{"one.example.", 2380}};
   names.records["_etcd-server-west._tcp.example"] = {{"two.example.", 2380}};
   EXPECT_EQ(find("west", {"https://one.example:2380"}), "me=https://one.example:2380,0=http://two.example:2380");
@@ -46,7 +46,7 @@ TEST_F(DnsClusterTest, BothServicesCountAndTheSuffixIsAppended) {
 }
 
 // OPS-04
-TEST_F(DnsClusterTest, TheSchemeMustBeTheServices) {
+TEST_F(DnsClusterTest, SchemeMustMatchTheService) {
   names.records["_etcd-server._tcp.example"] = {{"one.example.", 2380}};
   EXPECT_NE(find("", {"https://10.0.0.1:2380"})
                 .find("error querying DNS SRV records for _etcd-server bootstrap at http://one.example:2380 from DNS for "
@@ -54,7 +54,7 @@ TEST_F(DnsClusterTest, TheSchemeMustBeTheServices) {
             std::string::npos);
 }
 
-TEST_F(DnsClusterTest, WhoIsNotThereCannotFound) {
+TEST_F(DnsClusterTest, UnlistedMemberCannotBootstrap) {
   names.records["_etcd-server._tcp.example"] = {{"two.example.", 2380}, {"gone.example.", 2380}};
   EXPECT_EQ(find(), "error: cannot find local etcd member \"me\" in SRV records");
   names.records["_etcd-server._tcp.example"] = {{"gone.example.", 2380}};

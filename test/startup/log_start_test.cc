@@ -69,7 +69,7 @@ struct LogStartTest : ::testing::Test {
 };
 
 // MEM-01, RAL-15
-TEST_F(LogStartTest, FoundersAreThoseOfTheFlags) {
+TEST_F(LogStartTest, InitialMembersComeFromFlags) {
   ASSERT_EQ(log.founders.size(), 3u);
   EXPECT_TRUE(std::is_sorted(voters.voters.begin(), voters.voters.end()));
   EXPECT_EQ(log.member, membership::member_id({"http://one:1"}, "etcd-cluster"));
@@ -79,7 +79,7 @@ TEST_F(LogStartTest, FoundersAreThoseOfTheFlags) {
 }
 
 // A snapshot of our own that was under way when a later one came is noted behind it.
-TEST_F(LogStartTest, BeginsAtTheNewestSnapshotWhereverItIsNoted) {
+TEST_F(LogStartTest, StartsAtTheNewestRecordedSnapshot) {
   write(4);
   const auto note = [this](uint64_t index) {
     ASSERT_TRUE(log.wal->save_snapshot({Index(index), Term(3), voters}).ok());
@@ -96,7 +96,7 @@ TEST_F(LogStartTest, BeginsAtTheNewestSnapshotWhereverItIsNoted) {
 }
 
 // MEM-13: what the flags say later doesn't count.
-TEST_F(LogStartTest, ALogKnowsWhoseItIs) {
+TEST_F(LogStartTest, IdsInTheLogOverrideFlags) {
   const MemberId member = log.member;
   const ClusterId cluster = log.cluster;
   write(4);
@@ -112,7 +112,7 @@ TEST_F(LogStartTest, ALogKnowsWhoseItIs) {
 }
 
 // A write of entries and the state behind them was cut after the entries.
-TEST_F(LogStartTest, TheTermOfTheLastEntryHasBegun) {
+TEST_F(LogStartTest, TermIsRaisedToMatchTheLastEntry) {
   write(3);
   raft::Entry newer = entry(6);
   newer.term = Term(4);
@@ -128,7 +128,7 @@ TEST_F(LogStartTest, TheTermOfTheLastEntryHasBegun) {
 }
 
 // MEM-14
-TEST_F(LogStartTest, ForcedToGoOnAlone) {
+TEST_F(LogStartTest, ForceNewCluster) {
   write(3);
   force(voters, 3);
   const auto changes = forced(3);  // the two that were not committed are gone
@@ -146,7 +146,7 @@ TEST_F(LogStartTest, ForcedToGoOnAlone) {
 }
 
 // TRP-59: the backend may know of more than the log noted as committed.
-TEST_F(LogStartTest, WhatIsAppliedIsCommitted) {
+TEST_F(LogStartTest, AppliedEntriesAreTreatedAsCommitted) {
   write(3);
   force(voters, 5);
   EXPECT_EQ(forced(5).size(), 2u);
@@ -154,7 +154,7 @@ TEST_F(LogStartTest, WhatIsAppliedIsCommitted) {
 }
 
 // MEM-14: raft must have a voter at all times.
-TEST_F(LogStartTest, WhoIsNoMemberIsAddedFirst) {
+TEST_F(LogStartTest, ForceNewClusterAddsSelfIfMissing) {
   write(5);
   force(raft::ConfState{.voters = others}, 5);
   const auto changes = forced(5);
@@ -167,7 +167,7 @@ TEST_F(LogStartTest, WhoIsNoMemberIsAddedFirst) {
 }
 
 // MEM-14: members that entries of this log bring are sent away too.
-TEST_F(LogStartTest, MembersOfTheLogCount) {
+TEST_F(LogStartTest, ForceNewClusterRemovesMembersAddedInTheLog) {
   std::vector<raft::Entry> entries = {entry(1), entry(2)};
   entries[0].type = raft::EntryType::conf_change;
   entries[0].data = SharedBytes(raft::encoded(raft::ConfChange{.node_id = MemberId(0x99)}));
@@ -211,7 +211,7 @@ TEST_F(LogStartTest, ALogThatEndsBeforeTheBackendIsRefused) {
 }
 
 // MEM-14: what was lost may have been a change of membership.
-TEST_F(LogStartTest, ForcedOnlyWithTheWholeLog) {
+TEST_F(LogStartTest, ForceNewClusterRequiresTheWholeLog) {
   write(3);
   EXPECT_EQ(message(force_new_cluster(log, logger, voters, Index(6))),
             "adjusted commit index 6 exceeds the last WAL entry index 5");

@@ -128,7 +128,7 @@ TEST_F(V3DiscoveryTest, LateComersAreRefused) {
 }
 
 // OPS-02: two register at the same time for one place.
-TEST_F(V3DiscoveryTest, TheSecondOfTwoAtOnceIsRefused) {
+TEST_F(V3DiscoveryTest, RejectsSecondOfTwoConcurrentRegistrations) {
   set_size("1");
   store.before_put = [this] { store.write("/_etcd/registry/token/members/b", "two=http://two:2380"); };
   join(0xa, "one=http://one:2380");
@@ -136,7 +136,7 @@ TEST_F(V3DiscoveryTest, TheSecondOfTwoAtOnceIsRefused) {
 }
 
 // OPS-02
-TEST_F(V3DiscoveryTest, TheSizeMustBeThere) {
+TEST_F(V3DiscoveryTest, RequiresClusterSize) {
   join(1, "one=http://one:2380");
   EXPECT_EQ(answer(), "discovery: size key not found");
   for (const char* bad : {"", "0", "-1", "three", "3 ", "99999999999999999999"}) {
@@ -157,7 +157,7 @@ TEST_F(V3DiscoveryTest, UrlsOfOthersAreChecked) {
 }
 
 // OPS-03
-TEST_F(V3DiscoveryTest, TriesAgainAfterDoublingPauses) {
+TEST_F(V3DiscoveryTest, RetriesWithExponentialBackoff) {
   set_size("1");
   store.failures = 10;
   join(1, "one=http://one:2380");
@@ -172,7 +172,7 @@ TEST_F(V3DiscoveryTest, TriesAgainAfterDoublingPauses) {
   EXPECT_EQ(answer(), "one=http://one:2380");
 }
 
-TEST_F(V3DiscoveryTest, AWatchThatEndsBeginsAnew) {
+TEST_F(V3DiscoveryTest, RestartsAfterTheWatchEnds) {
   set_size("2");
   join(1, "one=http://one:2380");
   EXPECT_EQ(answer(), "waits");
@@ -183,7 +183,7 @@ TEST_F(V3DiscoveryTest, AWatchThatEndsBeginsAnew) {
   EXPECT_EQ(answer(), "one=http://one:2380,two=http://two:2380");
 }
 
-TEST_F(V3DiscoveryTest, WhoMayNotLogInIsTold) {
+TEST_F(V3DiscoveryTest, ReportsLoginFailure) {
   store.opened = error(EtcdError::auth_failed);
   join(1, "one=http://one:2380");
   EXPECT_EQ(answer(), text(EtcdError::auth_failed));

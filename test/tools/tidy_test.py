@@ -45,7 +45,7 @@ class Tidy(unittest.TestCase):
         for rule, line in cases.items():
             self.assertEqual(self.rules("src/raft/x.cc", line), [rule], line)
 
-    def test_the_same_where_it_is_right(self):
+    def test_banned_constructs_in_allowed_places(self):
         for path, line in (
                 ("src/os/x.cc", "auto t = std::chrono::steady_clock::now();"),
                 ("src/os/x.cc", "std::thread worker_;"),
@@ -64,14 +64,14 @@ class Tidy(unittest.TestCase):
                 ("test/raft/x.cc", "std::thread worker;")):
             self.assertEqual(self.rules(path, line), [], line)
 
-    def test_arrows(self):
+    def test_dependency_order(self):
         self.assertEqual(self.rules("src/raft/x.cc", '#include "wal/wal.h"'), ["arrow"])
         self.assertEqual(self.rules("src/wal/x.cc", '#include "raft/raftpb.h"'), [])
         self.assertEqual(self.rules("src/sim/x.cc", '#include "os/system.h"'), [])
         self.assertEqual(self.rules("src/server/x.cc", '#include "os/system.h"'), ["arrow"])
         self.assertEqual(self.rules("src/rpc/x.cc", '#include "net/http.h"'), [])
 
-    def test_places(self):
+    def test_directory_layout(self):
         self.assertEqual(self.rules("src/raft/deep/x.cc", ""), ["nesting"])
         self.assertEqual(self.rules("src/helper/x.cc", ""), ["order"])
 
@@ -146,7 +146,7 @@ class Tidy(unittest.TestCase):
             found = [(n, message) for n, rule, message in tidy.breaches(root, tidy.FLAG_TABLE, table) if rule == "flag"]
             self.assertEqual(found, [(2, "no code reads the value of --locks")])
 
-    def test_exceptions_still_have_a_cause(self):
+    def test_exceptions_are_still_needed(self):
         for path, rule, _ in tidy.EXCEPTIONS:
             found = {r for _, r, _ in tidy.check_cpp(path, (ROOT / path).read_text())}
             self.assertIn(rule, found, path)

@@ -30,7 +30,7 @@ TEST(Frame, CountsPaddingInItsTopByte) {  // TRP-52
   }
 }
 
-TEST(Frame, EveryFlippedBitThatBreaksTheRuleIsSeen) {
+TEST(Frame, DetectsBitFlipsThatInvalidateTheFrame) {
   for (uint64_t n : {14u, 16u, 100u}) {
     const uint64_t field = encode_frame(n);
     for (int bit : {0, 1, 2, 56, 57, 58, 59, 60, 61, 62, 63})
@@ -104,13 +104,13 @@ TEST(Metadata, RoundTrip) {
 }
 
 // WAL-08, TRP-47
-TEST(State, IsWrittenWithItsZeros) {
+TEST(State, EncodesZeroFields) {
   EXPECT_EQ(encode(state(2, 0, 5)), bytes({0x08, 2, 0x10, 0, 0x18, 5}));
   EXPECT_EQ(*decode_state(encode(state(7, 8, 9))), state(7, 8, 9));
   EXPECT_EQ(*decode_state(encode(raft::HardState{})), raft::HardState{});
 }
 
-TEST(State, AnEntryOrASnapshotIsNoState) {
+TEST(State, RejectsEntriesAndSnapshots) {
   EXPECT_FALSE(decode_state(raft::encoded(entry(5, 2, "data"))).ok());
   EXPECT_FALSE(decode_state(raft::encoded(raft::Entry{.term = Term(2), .index = Index(5)})).ok());
   EXPECT_FALSE(decode_state(encode(snapshot(5, 2))).ok());
@@ -119,7 +119,7 @@ TEST(State, AnEntryOrASnapshotIsNoState) {
   EXPECT_FALSE(decode_state(bytes({0x08, 0, 0x10, 2, 0x18, 5})).ok());
 }
 
-TEST(EntryRecord, RejectsWhatIsNone) {
+TEST(EntryRecord, RejectsInvalidEntries) {
   EXPECT_FALSE(decode_entry(encode(state(7, 1, 9))).ok()) << "unknown type 7";
   EXPECT_FALSE(decode_entry(encode(state(1, 1, 9))).ok()) << "conf change without content";
   EXPECT_FALSE(decode_entry("").ok());

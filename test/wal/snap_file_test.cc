@@ -97,7 +97,7 @@ TEST_F(SnapshotterTest, NewestFileByItsName) {
   EXPECT_EQ(newest_snapshot_file(disk_, kDir), Index(0x2a));
 }
 
-TEST(SnapshotFile, EveryFlippedBitAndEveryCutIsFound) {
+TEST(SnapshotFile, DetectsEveryBitFlipAndTruncation) {
   const raft::Snapshot original = snap(77, 3, "some data that is longer");
   const std::string file = encode_snapshot_file(original);
   EXPECT_EQ(*decode_snapshot_file(file), original);

@@ -162,7 +162,7 @@ class Model {
   std::optional<SnapshotRecord> pending_snapshot_;
 };
 
-TEST(WalCrash, AcknowledgedSavesSurviveAndNothingIsHalfThere) {
+TEST(WalCrash, AcknowledgedSavesSurviveWithoutPartialRecords) {
   for (uint64_t seed = 1; seed <= 300; ++seed) {
     SCOPED_TRACE(::testing::Message() << "seed " << seed);
     Model(seed).run();
@@ -171,7 +171,7 @@ TEST(WalCrash, AcknowledgedSavesSurviveAndNothingIsHalfThere) {
 }
 
 // A sync that lies: after a crash the log may be shorter, but what it serves is true, or it refuses.
-TEST(WalCrash, LostSyncsAreAShorterLogOrRefused) {
+TEST(WalCrash, LostSyncsShortenTheLogOrFailTheOpen) {
   int shorter = 0;
   for (uint64_t seed = 1; seed <= 400; ++seed) {
     sim::SimDisk disk(seed);

@@ -72,7 +72,7 @@ TEST_F(WalDamageTest, EveryFlippedBitIsFound) {
 }
 
 // Behind the end nothing is acknowledged: a flip there may be refused or wiped away, but never costs an entry.
-TEST_F(WalDamageTest, FlippedBitBehindTheEndCostsNothing) {
+TEST_F(WalDamageTest, BitFlipAfterTheEndIsHarmless) {
   const std::string path = std::string(kDir) + "/" + tail_;
   for (uint64_t offset = tail_end_; offset < std::min<uint64_t>(tail_end_ + 700, 4096); ++offset) {
     for (int bit = 0; bit < 8; ++bit) {
@@ -141,7 +141,7 @@ TEST_F(WalDamageTest, EveryLostSector) {  // TRP-52
 
 // What is left of a log whose older segments were purged: one segment, and the snapshot it goes on from noted at its
 // front. Damage there may look like a torn write; as nothing is left in front of it, it is damage, and is named.
-TEST_F(WalDamageTest, DamageAtTheFrontOfACutLogIsNamed) {
+TEST_F(WalDamageTest, ReportsDamageAtTheStartOfACutLog) {
   constexpr char kCut[] = "/cut";
   auto wal = *Wal::create(test_.world, options_, kCut, "somedata");
   const raft::Entry big = entry(1, 1, std::string(5000, 'v'));

@@ -164,7 +164,7 @@ TEST_F(EtcdLogTest, EqualByteForByte) {
 }
 
 // WAL-13: either server keeps the other out.
-TEST_F(EtcdLogTest, RunningEtcdKeepsUsOut) {
+TEST_F(EtcdLogTest, CannotOpenLogLockedByEtcd) {
   start_etcd();
   const auto opened = Wal::open(test_.world, {}, wal_dir(), {});
   EXPECT_TRUE(absl::IsUnavailable(opened.status())) << opened.status();

@@ -80,7 +80,7 @@ TEST_F(WalTest, ConflictingMetadata) {
 }
 
 // A failed write or sync ends the log for good.
-TEST_F(WalTest, FailurePoisons) {
+TEST_F(WalTest, LogIsUnusableAfterAFailure) {
   for (auto [ppm_write, ppm_sync] : {std::pair{1'000'000u, 0u}, std::pair{0u, 1'000'000u}}) {
     auto copy = disk_.clone(1);
     TestWorld test(*copy);
@@ -152,7 +152,7 @@ TEST_F(WalTest, ZerosStopAtTheEndOfTheSegment) {
   EXPECT_EQ(file(wal->tail_name()).size(), 4'096u);
 }
 
-TEST_F(WalTest, NoRoomForZerosIsNoError) {
+TEST_F(WalTest, FullDiskDuringZeroFillIsNotAnError) {
   options_ = {.segment_bytes = 64'000, .zero_ahead_bytes = 4'096};
   auto wal = create();
   disk_.set_hook([](const sim::DiskOperation& op) {
@@ -187,7 +187,7 @@ TEST_F(WalTest, UnreadableDirectory) {
   EXPECT_TRUE(absl::IsPermissionDenied(open().status()));
 }
 
-TEST_F(WalTest, ReadErrorIsNotTakenForDamage) {
+TEST_F(WalTest, ReadErrorIsNotTreatedAsCorruption) {
   create();
   disk_.set_faults({.read_error_ppm = 1'000'000});
   const auto opened = Wal::open_repairing(test_.world, options_, kDir, {});

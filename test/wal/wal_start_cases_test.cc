@@ -58,7 +58,7 @@ TEST_F(WalStartTest, ReadsTheLogOnce) {
 }
 
 // Not committed when the power failed, so it didn't count; the log that was written instead went beyond it.
-TEST_F(WalStartTest, SnapshotThatCountsLongAfterItWasNoted) {
+TEST_F(WalStartTest, SnapshotCommittedLongAfterItWasRecorded) {
   {
     auto wal = small_log();
     note(*wal, 40, 2);
@@ -78,7 +78,7 @@ TEST_F(WalStartTest, SnapshotThatCountsLongAfterItWasNoted) {
 }
 
 // Received, forgotten in a power cut, and received again after the log had gone another way.
-TEST_F(WalStartTest, SnapshotNotedTwiceReplacesWhatDoesNotLeadUpToIt) {
+TEST_F(WalStartTest, SnapshotRecordedTwiceReplacesConflictingEntries) {
   auto wal = small_log();
   note(*wal, 8, 3);
   put(*wal, 3, {entry(4, 2, "x"), entry(5, 2, "x"), entry(6, 2, "x"), entry(7, 2, "x"), entry(8, 2, "x"), entry(9, 2, "x")});
@@ -96,7 +96,7 @@ TEST_F(WalStartTest, SnapshotNotedTwiceReplacesWhatDoesNotLeadUpToIt) {
 }
 
 // WAL-09
-TEST_F(WalStartTest, GapBehindTheSnapshotIsRefused) {
+TEST_F(WalStartTest, GapAfterTheSnapshotIsRejected) {
   auto wal = small_log();
   note(*wal, 2, 1);
   put(*wal, 3, {entry(9, 2, "far")});
@@ -124,7 +124,7 @@ TEST_F(WalStartTest, TwoTermsOfOneSnapshotAreRefused) {
   EXPECT_EQ(fault_of(start().status()), Fault::snapshot_mismatch);
 }
 
-TEST_F(WalStartTest, NoSnapshotAndNotFromTheBeginningIsRefused) {
+TEST_F(WalStartTest, RejectsMissingLogStartWithoutASnapshot) {
   auto wal = create();
   save(*wal, 1, 30, 1, 500);
   wal.reset();

@@ -67,7 +67,7 @@ std::map<std::string, std::string> files_of(sim::SimDisk& disk) {
 }
 
 // WAL-09, WAL-10, WAL-14
-TEST(WalStart, OneReadingTellsWhatTwoTell) {
+TEST(WalStart, SinglePassMatchesTwoPasses) {
   int at_snapshots = 0;
   int torn = 0;
   int counted_late = 0;
@@ -116,7 +116,7 @@ TEST(WalStart, OneReadingTellsWhatTwoTell) {
 }
 
 // Every refusal is the one that two readings give, with file and place, and leaves the log as it was.
-TEST(WalStart, DamageIsSeenAsInTwoReadings) {
+TEST(WalStart, SinglePassDetectsSameDamageAsTwoPasses) {
   int refused = 0;
   for (const uint64_t seed : {3, 4, 5}) {
     WrittenLog log(seed);

@@ -47,7 +47,7 @@ TEST_F(WalTest, CreatedLogSurvivesACrashCompletely) {
   }
 }
 
-TEST_F(WalTest, SavedEntriesAndStateComeBack) {
+TEST_F(WalTest, SavedEntriesAndStateAreRecovered) {
   auto wal = create();
   const std::vector<raft::Entry> entries = {entry(1, 1, "a"), entry(2, 1, ""),
                                             {Term(2), Index(3), raft::EntryType::normal, false, {}},
@@ -239,7 +239,7 @@ TEST_F(WalTest, OpensFromASnapshot) {
 
 // A leader replaced the end of the log, and a snapshot was taken of what it sent: of what stood there before, nothing may
 // come back behind the snapshot. (etcd's ReadAll lets it.)
-TEST_F(WalTest, EntriesReplacedInFrontOfTheSnapshotStayReplaced) {
+TEST_F(WalTest, EntriesReplacedBeforeTheSnapshotStayReplaced) {
   auto wal = create();
   save(*wal, 1, 9, 1);
   save(*wal, 7, 8, 3);
@@ -308,7 +308,7 @@ TEST_F(WalTest, ValidSnapshotsAreThoseThatAreCommitted) {
 }
 
 // A power cut brought the segment before back, not the one between: what was purged and is no longer read does no harm.
-TEST_F(WalTest, ValidSnapshotsBehindAGapOfPurgedSegments) {
+TEST_F(WalTest, ValidSnapshotsAfterAGapOfPurgedSegments) {
   auto wal = create();
   save(*wal, 1, 3, 1, 5000);  // one segment each: first indexes 0, 2, 3, 4
   ASSERT_TRUE(wal->save_snapshot(snapshot(3, 1)).ok());
