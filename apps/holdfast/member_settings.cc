@@ -11,6 +11,8 @@
 #include "membership/initial_cluster.h"
 #include "peer/stream_codec.h"
 #include "startup/discovery.h"
+#include "api/quota.h"
+#include "membership/version.h"
 
 namespace holdfast::app {
 
@@ -234,6 +236,35 @@ DiscoveryMeeting::DiscoveryMeeting(const config::Discovery& discovery, const env
       client_(io_.at(0), client_options(discovery)),
       discovery_(client_, log, discovery.token, discovery.endpoints) {
   io_.start();
+}
+
+void export_constant_metrics(const config::Config& config, MemberId id, env::Metrics& metrics) {
+  const auto one = [&](const char* name, const char* help, env::Labels labels) {
+    metrics.gauge(name, help, std::move(labels)).set(1);
+  };
+  one("etcd_server_version", "Which version is running. 1 for 'server_version' label.",
+      {{"server_version", std::string(membership::kEtcdVersion)}});
+  one("etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label.",
+      {{"server_id", hex_id(id.value)}});
+  // Metrics that always stay 0, as in etcd: those of the former v2 store (MET-32), and of the gRPC proxy, which etcd's
+  // binary contains (MET-36).
+  metrics.counter("etcd_debugging_store_expires_total", "Total number of expired keys.");
+  metrics.counter("etcd_debugging_store_watch_requests_total",
+                    "Total number of incoming watch requests (new or reestablished).");
+  metrics.gauge("etcd_debugging_store_watchers", "Count of currently active watchers.");
+  metrics.gauge("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits");
+  metrics.gauge("etcd_grpc_proxy_cache_keys_total", "Total number of keys/ranges cached");
+  metrics.gauge("etcd_grpc_proxy_cache_misses_total", "Total number of cache misses");
+  metrics.counter("etcd_grpc_proxy_events_coalescing_total", "Total number of events coalescing");
+  metrics.gauge("etcd_grpc_proxy_watchers_coalescing_total", "Total number of current watchers coalescing");
+  const int64_t quota = api::Quota(config.quota_backend_bytes).limit_bytes();
+  metrics.gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
+      .set(static_cast<double>(quota));
+  for (const config::FeatureGates::Shown& feature : config.feature_gates.shown())
+    metrics
+        .gauge("etcd_server_feature_enabled", "Whether or not a feature is enabled.",
+               {{"name", std::string(feature.name)}, {"stage", std::string(config::to_string(feature.stage))}})
+        .set(feature.enabled ? 1 : 0);
 }
 
 }  // namespace holdfast::app

@@ -18,6 +18,7 @@
 #include "rpc/discovery_client.h"
 #include "startup/discovery.h"
 #include "startup/member_config.h"
+#include "env/metrics.h"
 
 namespace holdfast::app {
 
@@ -59,5 +60,8 @@ class DiscoveryMeeting {
   rpc::DiscoveryClient client_;
   startup::V3Discovery discovery_;
 };
+
+// Sets the metrics that never change: version, member id, quota and feature gates.
+void export_constant_metrics(const config::Config& config, MemberId id, env::Metrics& metrics);
 
 }  // namespace holdfast::app

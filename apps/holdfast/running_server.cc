@@ -212,7 +212,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   if (absl::Status s = open_member(); !s.ok()) return s;
   if (absl::Status s = open_metrics_ports(); !s.ok()) return s;
   open_services();
-  export_facts();
+  export_constant_metrics(config_, wiring_->member->info().member_id(), wiring_->metrics);
   if (absl::Status s = check_for_corruption(); !s.ok()) return s;
   if (absl::Status s = wiring_->peers->serve(*wiring_->member); !s.ok()) return s;
   wiring_->probes.set_step("applying the log and waiting for a leader");
@@ -543,36 +543,6 @@ void RunningServer::on_ready() {
   }
   log_.info("ready to serve client requests");
   os::notify_systemd("READY=1");
-}
-
-void RunningServer::export_facts() {
-  Wiring& w = *wiring_;
-  const auto one = [&](const char* name, const char* help, env::Labels labels) {
-    w.metrics.gauge(name, help, std::move(labels)).set(1);
-  };
-  one("etcd_server_version", "Which version is running. 1 for 'server_version' label.",
-      {{"server_version", std::string(membership::kEtcdVersion)}});
-  one("etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label.",
-      {{"server_id", hex_id(w.member->info().member_id().value)}});
-  // Metrics that always stay 0, as in etcd: those of the former v2 store (MET-32), and of the gRPC proxy, which etcd's
-  // binary contains (MET-36).
-  w.metrics.counter("etcd_debugging_store_expires_total", "Total number of expired keys.");
-  w.metrics.counter("etcd_debugging_store_watch_requests_total",
-                    "Total number of incoming watch requests (new or reestablished).");
-  w.metrics.gauge("etcd_debugging_store_watchers", "Count of currently active watchers.");
-  w.metrics.gauge("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits");
-  w.metrics.gauge("etcd_grpc_proxy_cache_keys_total", "Total number of keys/ranges cached");
-  w.metrics.gauge("etcd_grpc_proxy_cache_misses_total", "Total number of cache misses");
-  w.metrics.counter("etcd_grpc_proxy_events_coalescing_total", "Total number of events coalescing");
-  w.metrics.gauge("etcd_grpc_proxy_watchers_coalescing_total", "Total number of current watchers coalescing");
-  const int64_t quota = api::Quota(config_.quota_backend_bytes).limit_bytes();
-  w.metrics.gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
-      .set(static_cast<double>(quota));
-  for (const config::FeatureGates::Shown& feature : config_.feature_gates.shown())
-    w.metrics
-        .gauge("etcd_server_feature_enabled", "Whether or not a feature is enabled.",
-               {{"name", std::string(feature.name)}, {"stage", std::string(config::to_string(feature.stage))}})
-        .set(feature.enabled ? 1 : 0);
 }
 
 // The order is important: first the ports, so that no new work arrives, then the member, then all threads. The objects

@@ -55,7 +55,6 @@ class RunningServer {
   enum class MetricsPort : uint8_t { client, separate };
   std::string metrics_page(MetricsPort port);
   void on_ready();
-  void export_facts();
 
   const config::Config& config_;
   const env::Clock& clock_;
