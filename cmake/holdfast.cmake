@@ -16,12 +16,15 @@ find_package(absl REQUIRED)
 find_package(fmt REQUIRED)
 find_package(PkgConfig REQUIRED)
 
+set(optimization "$<IF:$<BOOL:$<TARGET_PROPERTY:HOLDFAST_IS_TEST>>,-Og,-O2>")
 add_library(holdfast_flags INTERFACE)
 target_compile_options(holdfast_flags INTERFACE -Wall -Wextra -Wno-unused-parameter
                                                 -Wno-missing-field-initializers -Werror=return-type
                                                 -fno-omit-frame-pointer
                                                 "$<$<CONFIG:Debug>:-O0;-g1>"
-                                                "$<$<CONFIG:Release>:-O2;-g1>")
+                                                "$<$<CONFIG:Release>:${optimization};-g1>")
+# False warnings of g++ 12: for "text" + std::string, and for source files that a unity build includes.
+target_compile_options(holdfast_flags INTERFACE "$<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-restrict;-Wno-subobject-linkage>")
 if(HOLDFAST_SANITIZE STREQUAL "address")
   add_compile_options(-fsanitize=address,undefined -fno-sanitize-recover=undefined)
   add_link_options(-fsanitize=address,undefined)
@@ -102,6 +105,8 @@ function(holdfast_test name)
   endif()
   cmake_parse_arguments(ARG "" "TIMEOUT" "SOURCES;DEPENDS;PACKAGES;LABELS" ${ARGN})
   add_executable(${name} ${ARG_SOURCES})
+  # Optimizing the tests themselves takes much longer than it saves.
+  set_property(TARGET ${name} PROPERTY HOLDFAST_IS_TEST ON)
   target_link_libraries(${name} PRIVATE holdfast_flags GTest::gmock GTest::gtest GTest::gtest_main)
   foreach(dep IN LISTS ARG_DEPENDS)
     target_link_libraries(${name} PRIVATE holdfast_${dep})
