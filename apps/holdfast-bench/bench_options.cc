@@ -52,7 +52,7 @@ absl::StatusOr<env::Duration> duration(std::string_view text) {
 }
 
 // Parses host:port, with or without http:// or https://.
-absl::Status endpoint(std::string_view text, Options& options) {
+absl::Status endpoint(std::string_view text, BenchOptions& options) {
   if (text.starts_with("https://")) {
     text.remove_prefix(8);
     if (!options.tls) options.tls.emplace();
@@ -76,12 +76,12 @@ struct Flag {
   Kind kind;
   std::string_view form;  // placeholder for the value in the usage text
   std::string_view help;
-  std::function<absl::Status(std::string_view, Options&)> take;
+  std::function<absl::Status(std::string_view, BenchOptions&)> take;
 };
 
 template <class T>
-auto store_number(T Options::*field, uint64_t low, uint64_t high) {
-  return [=](std::string_view text, Options& options) -> absl::Status {
+auto store_number(T BenchOptions::*field, uint64_t low, uint64_t high) {
+  return [=](std::string_view text, BenchOptions& options) -> absl::Status {
     auto value = number(text, low, high);
     if (value.ok()) options.*field = static_cast<T>(*value);
     return value.status();
@@ -89,16 +89,16 @@ auto store_number(T Options::*field, uint64_t low, uint64_t high) {
 }
 
 template <class T>
-auto store_duration(T Options::*field) {
-  return [=](std::string_view text, Options& options) -> absl::Status {
+auto store_duration(T BenchOptions::*field) {
+  return [=](std::string_view text, BenchOptions& options) -> absl::Status {
     auto value = duration(text);
     if (value.ok()) options.*field = *value;
     return value.status();
   };
 }
 
-auto store_tls(std::string TlsFiles::*field) {
-  return [=](std::string_view text, Options& options) -> absl::Status {
+auto store_tls(std::string BenchTls::*field) {
+  return [=](std::string_view text, BenchOptions& options) -> absl::Status {
     if (!options.tls) options.tls.emplace();
     (*options.tls).*field = std::string(text);
     return absl::OkStatus();
@@ -109,86 +109,86 @@ const std::vector<Flag>& flags() {
   using Kind = Flag::Kind;
   static const std::vector<Flag> table = {
       {"endpoint", Kind::value, "ADDRESS:PORT", "where the server listens (127.0.0.1:2379)", endpoint},
-      {"connections", Kind::value, "N", "connections (10)", store_number(&Options::connections, 1, kConnectionsMax)},
+      {"connections", Kind::value, "N", "connections (10)", store_number(&BenchOptions::connections, 1, kConnectionsMax)},
       {"streams", Kind::value, "N", "calls under way on each connection (50)",
-       store_number(&Options::streams, 1, kStreamsMax)},
-      {"threads", Kind::value, "N", "threads of this program (1)", store_number(&Options::threads, 1, kThreadsMax)},
-      {"requests", Kind::value, "N", "end after so many calls", store_number(&Options::requests, 1, UINT64_MAX)},
+       store_number(&BenchOptions::streams, 1, kStreamsMax)},
+      {"threads", Kind::value, "N", "threads of this program (1)", store_number(&BenchOptions::threads, 1, kThreadsMax)},
+      {"requests", Kind::value, "N", "end after so many calls", store_number(&BenchOptions::requests, 1, UINT64_MAX)},
       {"duration", Kind::value, "TIME", "end after this time (5s if neither is given)",
-       store_duration(&Options::duration)},
+       store_duration(&BenchOptions::duration)},
       {"rate", Kind::value, "N", "calls a second; latency then counts from when a call was due",
-       store_number(&Options::rate, 1, 100'000'000)},
+       store_number(&BenchOptions::rate, 1, 100'000'000)},
       {"warm-up", Kind::value, "TIME", "do not count the calls of the first TIME (0s)",
-       store_duration(&Options::warm_up)},
+       store_duration(&BenchOptions::warm_up)},
       {"timeout", Kind::value, "TIME", "a call without an answer fails after it (10s)",
-       store_duration(&Options::timeout)},
+       store_duration(&BenchOptions::timeout)},
       {"watchers", Kind::value, "N", "watch: how many, over all streams (1000)",
-       store_number(&Options::watchers, 0, kWatchersMax)},
+       store_number(&BenchOptions::watchers, 0, kWatchersMax)},
       {"hold", Kind::value, "TIME", "watch: keep the watchers for this time, without puts",
-       [](std::string_view text, Options& o) {
+       [](std::string_view text, BenchOptions& o) {
          auto value = duration(text);
          if (value.ok()) o.hold = *value;
          return value.status();
        }},
       {"listen", Kind::toggle, "", "watch: no puts either; end when every watched key is deleted",
-       [](std::string_view, Options& o) {
+       [](std::string_view, BenchOptions& o) {
          o.listen = o.check = true;
          return absl::OkStatus();
        }},
       {"check", Kind::toggle, "", "watch: fail if a watcher isn't told everything once and in order",
-       [](std::string_view, Options& o) {
+       [](std::string_view, BenchOptions& o) {
          o.check = true;
          return absl::OkStatus();
        }},
       {"attach", Kind::toggle, "", "put: key N belongs to lease N + 1, as lease-grant --sequential made them",
-       [](std::string_view, Options& o) {
+       [](std::string_view, BenchOptions& o) {
          o.attach = true;
          return absl::OkStatus();
        }},
       {"key-space", Kind::value, "N", "how many different keys (10000)",
-       store_number(&Options::key_space, 1, kKeySpaceMax)},
+       store_number(&BenchOptions::key_space, 1, kKeySpaceMax)},
       {"key-size", Kind::value, "BYTES", "length of a key (32)",
-       store_number(&Options::key_bytes, kKeyBytesMin, kKeyBytesMax)},
+       store_number(&BenchOptions::key_bytes, kKeyBytesMin, kKeyBytesMax)},
       {"value-size", Kind::value, "BYTES", "length of a value (128)",
-       store_number(&Options::value_bytes, 0, kValueBytesMax)},
+       store_number(&BenchOptions::value_bytes, 0, kValueBytesMax)},
       {"value-size-max", Kind::value, "BYTES", "random lengths, from --value-size up to this",
-       store_number(&Options::value_bytes_max, 0, kValueBytesMax)},
+       store_number(&BenchOptions::value_bytes_max, 0, kValueBytesMax)},
       {"ttl", Kind::value, "SECONDS", "lease-grant: how long the leases live (3600)",
-       store_number(&Options::ttl_seconds, 1, 9'000'000'000)},
+       store_number(&BenchOptions::ttl_seconds, 1, 9'000'000'000)},
       {"sequential", Kind::toggle, "",
        "keys one after the other instead of at random;\n                                    lease-grant: ids from 1 "
        "instead of the server's choice",
-       [](std::string_view, Options& o) {
+       [](std::string_view, BenchOptions& o) {
          o.order = KeyOrder::sequential;
          return absl::OkStatus();
        }},
-      {"seed", Kind::value, "N", "of the random keys (1)", store_number(&Options::seed, 0, UINT64_MAX)},
+      {"seed", Kind::value, "N", "of the random keys (1)", store_number(&BenchOptions::seed, 0, UINT64_MAX)},
       {"serializable", Kind::toggle, "", "range: what this member has, without asking the others",
-       [](std::string_view, Options& o) {
+       [](std::string_view, BenchOptions& o) {
          o.consistency = Consistency::serializable;
          return absl::OkStatus();
        }},
-      {"cacert", Kind::value, "FILE", "TLS: trust servers with certificates of this CA", store_tls(&TlsFiles::ca)},
-      {"cert", Kind::value, "FILE", "TLS: this client's certificate", store_tls(&TlsFiles::certificate)},
-      {"key", Kind::value, "FILE", "TLS: this client's key", store_tls(&TlsFiles::key)},
+      {"cacert", Kind::value, "FILE", "TLS: trust servers with certificates of this CA", store_tls(&BenchTls::ca)},
+      {"cert", Kind::value, "FILE", "TLS: this client's certificate", store_tls(&BenchTls::certificate)},
+      {"key", Kind::value, "FILE", "TLS: this client's key", store_tls(&BenchTls::key)},
       {"insecure-skip-tls-verify", Kind::toggle, "", "TLS: trust any server",
-       [](std::string_view, Options& o) {
+       [](std::string_view, BenchOptions& o) {
          if (!o.tls) o.tls.emplace();
          o.tls->skip_verification = true;
          return absl::OkStatus();
        }},
       {"folder", Kind::value, "PATH", "sync: where the file is written (.)",
-       [](std::string_view text, Options& o) {
+       [](std::string_view text, BenchOptions& o) {
          o.folder = std::string(text);
          return absl::OkStatus();
        }},
       {"svg", Kind::value, "FILE", "plot the latency over time",
-       [](std::string_view text, Options& o) {
+       [](std::string_view text, BenchOptions& o) {
          o.svg_file = std::string(text);
          return absl::OkStatus();
        }},
       {"json", Kind::toggle, "", "print one JSON object",
-       [](std::string_view, Options& o) {
+       [](std::string_view, BenchOptions& o) {
          o.format = ReportFormat::json;
          return absl::OkStatus();
        }},

@@ -30,16 +30,16 @@ enum class KeyOrder : uint8_t { random, sequential };
 enum class Consistency : uint8_t { linearizable, serializable };
 enum class ReportFormat : uint8_t { text, json };
 
-struct TlsFiles {
+struct BenchTls {
   std::string ca, certificate, key;
   bool skip_verification = false;
 };
 
-struct Options {
+struct BenchOptions {
   Operation operation = Operation::put;
   std::string address = "127.0.0.1";
   uint16_t port = 2379;
-  std::optional<TlsFiles> tls;
+  std::optional<BenchTls> tls;
   uint32_t connections = 10;
   uint32_t streams = 50;  // concurrent calls per connection
   uint32_t threads = 1;
@@ -72,7 +72,7 @@ struct Options {
 };
 
 struct CommandLine {
-  Options options;
+  BenchOptions options;
   bool help = false;
 };
 

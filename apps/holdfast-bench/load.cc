@@ -62,7 +62,7 @@ std::string_view method_of(Operation operation) {
   return "";
 }
 
-Requests::Requests(const Options& options, uint64_t seed)
+Requests::Requests(const BenchOptions& options, uint64_t seed)
     : options_(options),
       value_(value_of(std::max(options.value_bytes, options.value_bytes_max), seed)),
       random_(seed) {}
@@ -139,7 +139,7 @@ constexpr uint64_t kHopelessFailures = 100;
 
 // Shared by the threads of a load.
 struct LoadState {
-  const Options& options;
+  const BenchOptions& options;
   const env::Clock& clock;
   const std::atomic<bool>& interrupted;
   env::Instant began, counted_from, until;
@@ -168,8 +168,8 @@ std::string text_of(const absl::Status& status) {
   return fmt::format("{}: {}", absl::StatusCodeToString(status.code()), message(status));
 }
 
-void count_error(Outcome& outcome, const std::string& text, uint64_t times) {
-  if (outcome.errors.contains(text) || outcome.errors.size() < Outcome::kErrorsKept) outcome.errors[text] += times;
+void count_error(LoadResult& outcome, const std::string& text, uint64_t times) {
+  if (outcome.errors.contains(text) || outcome.errors.size() < LoadResult::kErrorsKept) outcome.errors[text] += times;
 }
 
 // The share of the benchmark that runs on one thread. All its methods run there.
@@ -177,13 +177,13 @@ class Worker {
  public:
   Worker(LoadState& shared, net::IoThread& thread, uint64_t seed)
       : shared_(shared), thread_(thread), requests_(shared.options, seed) {
-    const Options& options = shared.options;
+    const BenchOptions& options = shared.options;
     path_ = std::string(method_of(options.operation));
     call_options_.timeout = options.timeout;
     client_options_.address = options.address;
     client_options_.port = options.port;
     if (options.tls) {
-      const TlsFiles& files = *options.tls;
+      const BenchTls& files = *options.tls;
       client_options_.tls =
           net::TlsClientOptions{.trusted_ca_file = files.ca,
                                 .certificate_file = files.certificate,
@@ -208,7 +208,7 @@ class Worker {
     clients_.clear();
     callers_.clear();
   }
-  const Outcome& outcome() const { return outcome_; }
+  const LoadResult& outcome() const { return outcome_; }
   env::Instant last_answer() const { return last_answer_; }
 
  private:
@@ -219,7 +219,7 @@ class Worker {
     static void open(Worker& worker, net::GrpcClient& client) {
       auto stream = std::make_unique<Stream>(worker);
       Stream& opened = *stream;
-      net::CallOptions options = worker.call_options_;
+      net::GrpcCallOptions options = worker.call_options_;
       options.timeout.reset();
       opened.call_ = client.start(worker.path_, options, std::move(stream));
       opened.next();
@@ -285,7 +285,7 @@ class Worker {
   };
 
   Caller& add_caller(net::GrpcClient& client) {
-    const Options& options = shared_.options;
+    const BenchOptions& options = shared_.options;
     Caller& caller = callers_.emplace_back(Caller{client});
     if (options.operation != Operation::kubernetes) return caller;
     const uint64_t objects = std::max<uint64_t>(options.key_space / options.connections / options.streams, 1);
@@ -346,26 +346,26 @@ class Worker {
   net::IoThread& thread_;
   Requests requests_;
   std::string path_;
-  net::CallOptions call_options_;
+  net::GrpcCallOptions call_options_;
   net::GrpcClientOptions client_options_;
   std::vector<std::unique_ptr<net::GrpcClient>> clients_;
   std::deque<Caller> callers_;
   size_t open_ = 0;
   bool answered_ = false;
   Task done_;
-  Outcome outcome_;
+  LoadResult outcome_;
   env::Instant last_answer_;
 };
 
 }  // namespace
 
-void Outcome::add_to_timeline(size_t position, const Interval& more) {
+void LoadResult::add_to_timeline(size_t position, const Interval& more) {
   if (position >= timeline.size()) timeline.resize(position + 1);
   Interval& interval = timeline[position];
   interval = {interval.calls + more.calls, interval.sum + more.sum, std::max(interval.max, more.max)};
 }
 
-void Outcome::add(const Outcome& other) {
+void LoadResult::add(const LoadResult& other) {
   calls += other.calls;
   failures += other.failures;
   latencies.add(other.latencies);
@@ -373,7 +373,7 @@ void Outcome::add(const Outcome& other) {
   for (const auto& [text, times] : other.errors) count_error(*this, text, times);
 }
 
-Outcome run_load(const Options& options, const env::Clock& clock, const std::atomic<bool>& interrupted) {
+LoadResult run_load(const BenchOptions& options, const env::Clock& clock, const std::atomic<bool>& interrupted) {
   net::IoPool pool(clock, options.threads, "bench");
   pool.start();
   LoadState shared{options, clock, interrupted, clock.now(), {}, {}};
@@ -400,7 +400,7 @@ Outcome run_load(const Options& options, const env::Clock& clock, const std::ato
   }
   pool.stop();
 
-  Outcome outcome;
+  LoadResult outcome;
   env::Instant last = shared.counted_from;
   for (const auto& worker : workers) {
     outcome.add(worker->outcome());
@@ -417,12 +417,12 @@ constexpr uint64_t kFileBytes = 64 * 1024 * 1024;
 
 }  // namespace
 
-absl::StatusOr<Outcome> run_syncs(const Options& options, env::FileSystem& files, const env::Clock& clock) {
+absl::StatusOr<LoadResult> run_syncs(const BenchOptions& options, env::FileSystem& files, const env::Clock& clock) {
   const std::string path = fmt::format("{}/holdfast-bench-{}.sync", options.folder, clock.unix_nanoseconds());
   auto opened = files.open(path, env::OpenMode::create);
   if (!opened.ok()) return opened.status();
   env::File& file = **opened;
-  Outcome outcome;
+  LoadResult outcome;
   const auto run = [&]() -> absl::Status {
     if (absl::Status s = file.preallocate(kFileBytes); !s.ok()) return s;
     if (absl::Status s = file.sync(); !s.ok()) return s;

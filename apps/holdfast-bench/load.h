@@ -51,7 +51,7 @@ std::string_view method_of(Operation operation);
 // Generates the requests of a benchmark. Pure. Use one object per thread.
 class Requests {
  public:
-  Requests(const Options& options, uint64_t seed);
+  Requests(const BenchOptions& options, uint64_t seed);
 
   // Returns the serialized request number `n`.
   std::string make(uint64_t n);
@@ -60,7 +60,7 @@ class Requests {
   std::string_view value();
 
  private:
-  const Options options_;
+  const BenchOptions options_;
   const std::string value_;
   Random random_;
 };
@@ -72,8 +72,8 @@ struct Interval {
   env::Duration sum{0}, max{0};
 };
 
-struct Outcome {
-  uint64_t calls = 0;     // successful calls, without the warm-up (Options::warm_up)
+struct LoadResult {
+  uint64_t calls = 0;     // successful calls, without the warm-up (BenchOptions::warm_up)
   uint64_t failures = 0;  // failed calls, including the warm-up
   env::Duration took{0};  // measured time, in which `calls` succeeded
   Latencies latencies;
@@ -81,7 +81,7 @@ struct Outcome {
   std::map<std::string, uint64_t> errors;  // number of errors by text; at most kErrorsKept different texts
   static constexpr size_t kErrorsKept = 10;
 
-  void add(const Outcome& other);
+  void add(const LoadResult& other);
   void add_to_timeline(size_t position, const Interval& more);
   double rate() const {
     return took.count() == 0 ? 0 : static_cast<double>(calls) * 1e9 / static_cast<double>(took.count());
@@ -90,17 +90,17 @@ struct Outcome {
 
 // Runs the benchmark and blocks until it ends. Not for Operation::sync and Operation::watch. Ends early if only
 // failures come back, or when `interrupted` is set.
-Outcome run_load(const Options& options, const env::Clock& clock, const std::atomic<bool>& interrupted);
+LoadResult run_load(const BenchOptions& options, const env::Clock& clock, const std::atomic<bool>& interrupted);
 
 // Measures the disk's part of a log write: write and fdatasync into a preallocated file, one at a time. Writes
 // options.value_bytes at a time into a new file in options.folder, and removes it at the end.
-absl::StatusOr<Outcome> run_syncs(const Options& options, env::FileSystem& files, const env::Clock& clock);
+absl::StatusOr<LoadResult> run_syncs(const BenchOptions& options, env::FileSystem& files, const env::Clock& clock);
 
 // Formats the result of a benchmark as text or JSON. Pure.
-std::string to_text(const Options& options, const Outcome& outcome);
+std::string to_text(const BenchOptions& options, const LoadResult& outcome);
 // Returns one line with a JSON object. Latencies are in microseconds, `seconds` is in seconds.
-std::string to_json(const Options& options, const Outcome& outcome);
+std::string to_json(const BenchOptions& options, const LoadResult& outcome);
 // Returns a plot of the mean and the longest latency of each interval, on a logarithmic scale.
-std::string to_svg(const Options& options, const Outcome& outcome);
+std::string to_svg(const BenchOptions& options, const LoadResult& outcome);
 
 }  // namespace holdfast::bench

@@ -13,7 +13,7 @@
 namespace holdfast::bench {
 namespace {
 
-absl::StatusOr<Outcome> run(const Options& options) {
+absl::StatusOr<LoadResult> run(const BenchOptions& options) {
   os::SystemClock clock;
   os::PosixFileSystem files;
   if (options.operation == Operation::sync) return run_syncs(options, files, clock);
@@ -41,8 +41,8 @@ int main(int argc, char** argv) {
     fmt::print("{}", bench::usage());
     return 0;
   }
-  const bench::Options& options = line->options;
-  const absl::StatusOr<bench::Outcome> outcome = bench::run(options);
+  const bench::BenchOptions& options = line->options;
+  const absl::StatusOr<bench::LoadResult> outcome = bench::run(options);
   if (!outcome.ok()) {
     fmt::print(stderr, "holdfast-bench: {}\n", message(outcome.status()));
     return 1;

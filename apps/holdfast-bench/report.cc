@@ -63,7 +63,7 @@ double microseconds(env::Duration d) { return static_cast<double>(d.count()) / 1
 
 }  // namespace
 
-std::string to_text(const Options& options, const Outcome& outcome) {
+std::string to_text(const BenchOptions& options, const LoadResult& outcome) {
   std::string text = fmt::format("{}: {} in {:.3f} s, {:.0f} a second, {} failed\n", name_of(options.operation),
                                  outcome.calls, env::in_seconds(outcome.took), outcome.rate(), outcome.failures);
   text += fmt::format("latency in us: mean {:.1f}", microseconds(outcome.latencies.mean()));
@@ -74,7 +74,7 @@ std::string to_text(const Options& options, const Outcome& outcome) {
   return text;
 }
 
-std::string to_json(const Options& options, const Outcome& outcome) {
+std::string to_json(const BenchOptions& options, const LoadResult& outcome) {
   std::string json =
       fmt::format(R"({{"operation":"{}","connections":{},"streams":{},"keySpace":{},"keyBytes":{},"valueBytes":{},)"
                   R"("calls":{},"failures":{},"seconds":{:.6f},"rate":{:.1f},"latency":{{"mean":{:.1f})",
@@ -94,7 +94,7 @@ std::string to_json(const Options& options, const Outcome& outcome) {
   return json + "}}\n";
 }
 
-std::string to_svg(const Options& options, const Outcome& outcome) {
+std::string to_svg(const BenchOptions& options, const LoadResult& outcome) {
   constexpr double kLeft = 70, kWidth = 800, kBottom = 340, kDecade = 50;  // pixels
   constexpr env::Duration kLowest = std::chrono::microseconds(10), kHighest = std::chrono::seconds(10);
   constexpr size_t kTimeLabels = 8;

@@ -90,11 +90,11 @@ constexpr size_t kPutConnections = 4;
 
 // Shared by all threads.
 struct WatchLoad {
-  const Options& options;
+  const BenchOptions& options;
   const env::Clock& clock;
   std::atomic<uint64_t> created{0};
   std::atomic<uint64_t> events{0};
-  std::atomic<uint64_t> ended{0};  // watchers whose key was deleted; only counted with Options::check
+  std::atomic<uint64_t> ended{0};  // watchers whose key was deleted; only counted with BenchOptions::check
   std::atomic<uint64_t> failures{0};
   std::promise<void> all_created;
   std::promise<void> over;
@@ -110,7 +110,7 @@ struct WatchLoad {
   }
 };
 
-net::GrpcClientOptions client_options(const Options& options) {
+net::GrpcClientOptions client_options(const BenchOptions& options) {
   net::GrpcClientOptions client;
   client.address = options.address;
   client.port = options.port;
@@ -160,7 +160,7 @@ class Watchers {
 
   // Starts the watchers number first, first + step, ...
   void start(uint32_t connections, uint64_t first, uint64_t step) {
-    const Options& options = shared_.options;
+    const BenchOptions& options = shared_.options;
     for (uint32_t c = 0; c < connections; ++c) {
       clients_.push_back(std::make_unique<net::GrpcClient>(thread_, client_options(options)));
       for (uint32_t s = 0; s < options.streams; ++s) open_stream(*clients_.back());
@@ -201,7 +201,7 @@ class Watchers {
 class Puts : public UnaryPipeEvents {
  public:
   Puts(WatchLoad& shared, net::IoThread& thread) : shared_(shared), thread_(thread) {
-    Options options = shared.options;
+    BenchOptions options = shared.options;
     options.operation = Operation::put;
     options.order = KeyOrder::sequential;
     requests_ = std::make_unique<Requests>(options, options.seed);
@@ -209,7 +209,7 @@ class Puts : public UnaryPipeEvents {
 
   void start(env::Instant until) {
     until_ = until;
-    const Options& o = shared_.options;
+    const BenchOptions& o = shared_.options;
     for (size_t i = 0; i < kPutConnections; ++i)
       pipes_.push_back(std::make_unique<UnaryPipe>(
           thread_, net::ConnectTarget{.address = o.address, .port = o.port, .timeout = o.timeout},
@@ -224,16 +224,16 @@ class Puts : public UnaryPipeEvents {
   }
   void on_failure(std::string_view why) override { shared_.fail(why); }
   uint64_t expected() const { return expected_; }
-  const Outcome& outcome() const { return outcome_; }
+  const LoadResult& outcome() const { return outcome_; }
 
  private:
   uint64_t watchers_of(uint64_t put) const {
-    const Options& o = shared_.options;
+    const BenchOptions& o = shared_.options;
     const uint64_t key = put % o.key_space;
     return o.watchers / o.key_space + (key < o.watchers % o.key_space);
   }
   bool wanted() const {
-    const Options& o = shared_.options;
+    const BenchOptions& o = shared_.options;
     return o.requests ? begun_ < *o.requests : shared_.clock.now() < until_;
   }
   // Sends puts while few enough events are pending. Polls, because other threads count the events.
@@ -264,7 +264,7 @@ class Puts : public UnaryPipeEvents {
   env::Instant until_;
   uint64_t begun_ = 0, under_way_ = 0, expected_ = 0;
   bool looking_ = false;
-  Outcome outcome_;
+  LoadResult outcome_;
 };
 
 void run_on(net::IoThread& thread, Task task) {
@@ -278,7 +278,7 @@ void run_on(net::IoThread& thread, Task task) {
 
 // Checks that every watcher of a key received one event per put. EventCheck has already checked their order.
 void check_counts(WatchLoad& shared, const std::vector<std::unique_ptr<Watchers>>& watchers, uint64_t expected) {
-  const Options& options = shared.options;
+  const BenchOptions& options = shared.options;
   EventCheck::Spread all;
   for (const auto& some : watchers) all.add(some->spread());
   if (shared.events != expected)
@@ -292,7 +292,7 @@ void check_counts(WatchLoad& shared, const std::vector<std::unique_ptr<Watchers>
 
 }  // namespace
 
-Outcome run_watch(const Options& options, const env::Clock& clock) {
+LoadResult run_watch(const BenchOptions& options, const env::Clock& clock) {
   net::IoPool pool(clock, options.threads, "bench");
   pool.start();
   WatchLoad shared{options, clock};
@@ -326,7 +326,7 @@ Outcome run_watch(const Options& options, const env::Clock& clock) {
   for (uint32_t i = 0; i < options.threads; ++i) run_on(pool.at(i), [&, i] { watchers[i]->drop(); });
   pool.stop();
 
-  Outcome outcome;
+  LoadResult outcome;
   outcome.add(puts.outcome());
   outcome.calls = shared.events;
   outcome.failures = shared.failures;

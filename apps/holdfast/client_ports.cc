@@ -34,17 +34,17 @@ absl::StatusOr<std::string> openssl_cipher_list(const std::vector<std::string>& 
   return list;
 }
 
-absl::StatusOr<net::TlsOptions> tls_settings(const config::Config& config, const config::TlsFiles& files) {
-  net::TlsOptions tls;
+absl::StatusOr<net::TlsServerOptions> tls_settings(const config::ServerConfig& config, const config::TlsFiles& files) {
+  net::TlsServerOptions tls;
   tls.certificate_file = files.cert_file;
   tls.key_file = files.key_file;
   tls.trusted_ca_file = files.trusted_ca_file;
   if (files.client_cert_auth || !files.trusted_ca_file.empty())  // TLS-03
-    tls.client_certificate = net::TlsOptions::ClientCertificate::required;
+    tls.client_certificate = net::TlsServerOptions::ClientCertificate::required;
   tls.revocation_file = files.crl_file;
   tls.allowed_common_names = files.allowed_cns;
   tls.allowed_hostnames = files.allowed_hostnames;
-  using Version = net::TlsOptions::Version;
+  using Version = net::TlsServerOptions::Version;
   tls.min_version = config.tls_min_version == "TLS1.3" ? Version::tls13 : Version::tls12;
   tls.max_version = config.tls_max_version == "TLS1.2" ? Version::tls12 : Version::tls13;
   auto ciphers = openssl_cipher_list(config.cipher_suites);
@@ -95,7 +95,7 @@ namespace {
 // TLS-09.
 std::string address_of(const config::Url& url) { return url.is_unix() ? url.socket_path() : url.host; }
 
-absl::Status add_url(const config::Config& config, const config::TlsFiles& tls, const config::Url& url, Port& port) {
+absl::Status add_url(const config::ServerConfig& config, const config::TlsFiles& tls, const config::Url& url, Port& port) {
   port.secure = port.secure || url.is_tls();
   port.insecure = port.insecure || !url.is_tls();
   if (url.is_tls()) {
@@ -135,7 +135,7 @@ Port* find(std::vector<Port>& ports, const config::Url& url) {
   return it == ports.end() ? nullptr : &*it;
 }
 
-absl::Status add(const config::Config& config, const config::TlsFiles& tls, const config::Url& url,
+absl::Status add(const config::ServerConfig& config, const config::TlsFiles& tls, const config::Url& url,
                  std::vector<Port>& ports) {
   Port* port = find(ports, url);
   if (port == nullptr) {
@@ -155,7 +155,7 @@ absl::Status remove_socket_file(env::FileSystem& files, const net::ListenerOptio
   return status.code() == absl::StatusCode::kNotFound ? absl::OkStatus() : status;
 }
 
-absl::StatusOr<Port> port_of(const config::Config& config, const config::Url& url) {
+absl::StatusOr<Port> port_of(const config::ServerConfig& config, const config::Url& url) {
   Port port;
   port.address = address_of(url);
   if (url.is_unix()) {
@@ -172,7 +172,7 @@ absl::StatusOr<Port> port_of(const config::Config& config, const config::Url& ur
   return port;
 }
 
-absl::StatusOr<std::vector<Port>> client_ports(const config::Config& config, const config::TlsFiles& tls, Logger& log) {
+absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& config, const config::TlsFiles& tls, Logger& log) {
   for (const auto* urls : {&config.listen_client_urls, &config.listen_client_http_urls})
     for (const config::Url& url : *urls)
       if (absl::Status s = check_certificates(tls, url, log); !s.ok()) return s;
@@ -197,7 +197,7 @@ absl::StatusOr<std::vector<Port>> client_ports(const config::Config& config, con
   return ports;
 }
 
-absl::StatusOr<std::vector<Port>> metrics_ports(const config::Config& config, const config::TlsFiles& tls) {
+absl::StatusOr<std::vector<Port>> metrics_ports(const config::ServerConfig& config, const config::TlsFiles& tls) {
   std::vector<Port> ports;
   for (const config::Url& url : config.listen_metrics_urls) {
     if (url.is_tls() && tls.empty())

@@ -24,7 +24,7 @@ namespace holdfast::app {
 absl::StatusOr<std::string> openssl_cipher_list(const std::vector<std::string>& suites);
 
 // Returns the server options for a port with the certificates `files`.
-absl::StatusOr<net::TlsOptions> tls_settings(const config::Config& config, const config::TlsFiles& files);
+absl::StatusOr<net::TlsServerOptions> tls_settings(const config::ServerConfig& config, const config::TlsFiles& files);
 
 // Returns the certificate files to use. With --auto-tls or --peer-auto-tls and no given certificate, these are cert.pem
 // and key.pem in `directory`, which are created unless both exist. Otherwise returns the given ones.
@@ -47,13 +47,13 @@ struct Port {
 absl::Status remove_socket_file(env::FileSystem& files, const net::ListenerOptions& options);
 
 // Returns the port of a listen URL, without TLS. Returns InvalidArgument if the port number is invalid.
-absl::StatusOr<Port> port_of(const config::Config& config, const config::Url& url);
+absl::StatusOr<Port> port_of(const config::ServerConfig& config, const config::Url& url);
 
 // Returns the ports for --listen-client-urls and --listen-client-http-urls. `tls` is config.client_tls, or the
 // certificates that --auto-tls created. URLs with the same address share a port, which then accepts both TLS and plain
 // text. Logs a warning if a plain URL ignores the given certificates.
-absl::StatusOr<std::vector<Port>> client_ports(const config::Config& config, const config::TlsFiles& tls, Logger& log);
+absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& config, const config::TlsFiles& tls, Logger& log);
 // Returns the ports for --listen-metrics-urls.
-absl::StatusOr<std::vector<Port>> metrics_ports(const config::Config& config, const config::TlsFiles& tls);
+absl::StatusOr<std::vector<Port>> metrics_ports(const config::ServerConfig& config, const config::TlsFiles& tls);
 
 }  // namespace holdfast::app

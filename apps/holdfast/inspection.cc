@@ -30,20 +30,20 @@ constexpr env::Duration kMeasurementTime = std::chrono::milliseconds(500);
 // A measurement is reused for so long, so that calls can't keep the disk busy.
 constexpr env::Duration kMeasurementAgeMax = std::chrono::seconds(3);
 
-bool holds_secret(const config::Flag& flag, const std::string& value) {
+bool holds_secret(const config::ServerFlag& flag, const std::string& value) {
   return !value.empty() && value != flag.default_text && std::ranges::count(kSecretFlags, flag.name) > 0;
 }
 
-std::string settings_without_secrets(const config::Config& config) {
+std::string settings_without_secrets(const config::ServerConfig& config) {
   std::string text;
-  for (const config::Flag& flag : config::flag_table()) {
+  for (const config::ServerFlag& flag : config::flag_table()) {
     const std::string value = config::value_text(flag, config);
     text += fmt::format("--{}={}\n", flag.name, holds_secret(flag, value) ? "(secret)" : value);
   }
   return text;
 }
 
-std::string log_without_secrets(const std::string& log, const config::Config& config) {
+std::string log_without_secrets(const std::string& log, const config::ServerConfig& config) {
   std::vector<std::string> words(std::begin(kSecretWords), std::end(kSecretWords));
   if (!config.discovery.token.empty()) words.push_back(ascii_lower(config.discovery.token));  // is part of keys
   std::string text;

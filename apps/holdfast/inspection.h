@@ -25,7 +25,7 @@ absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files,
 
 class Inspection {
  public:
-  Inspection(const config::Config& config, std::string wal_directory, os::ZapLogger& log, env::FileSystem& files,
+  Inspection(const config::ServerConfig& config, std::string wal_directory, os::ZapLogger& log, env::FileSystem& files,
              const env::Clock& clock)
       : config_(config), wal_directory_(std::move(wal_directory)), log_(log), files_(files), clock_(clock) {}
 
@@ -35,7 +35,7 @@ class Inspection {
  private:
   void add_certificates(holdfastpb::InspectResponse& response) const;
 
-  const config::Config& config_;
+  const config::ServerConfig& config_;
   const std::string wal_directory_;
   os::ZapLogger& log_;
   env::FileSystem& files_;

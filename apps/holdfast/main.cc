@@ -37,7 +37,7 @@ std::vector<std::pair<std::string, std::string>> environment() {
   return variables;
 }
 
-os::LogDestinations log_destinations(const config::Config& config) {
+os::LogDestinations log_destinations(const config::ServerConfig& config) {
   const config::LogRotation& r = config.resolved.log_rotation;
   return {config.log_outputs,
           config.enable_log_rotation,
@@ -61,7 +61,7 @@ void raise_descriptor_limit() {
   }
 }
 
-os::ZapLoggerOptions log_options(const config::Config& config) {
+os::ZapLoggerOptions log_options(const config::ServerConfig& config) {
   return {.level = config.resolved.log_level,
           .encoding = config.resolved.log_format == config::LogFormat::json
                           ? os::LogEncoding::json
@@ -91,7 +91,7 @@ int leave(const config::Outcome& outcome) {
 
 // Returns the error text of a failed start. It names the owner if the data directory belongs to another user, as after
 // a restore as root.
-std::string start_error(const absl::Status& status, const config::Config& config) {
+std::string start_error(const absl::Status& status, const config::ServerConfig& config) {
   std::string text(message(status));
   if (!absl::IsPermissionDenied(status)) return text;
   for (const std::string& directory : {config.data_dir, config.wal_dir}) {

@@ -39,7 +39,7 @@ startup::AutoCompaction auto_compaction(const config::Resolved& resolved) {
 
 }  // namespace
 
-absl::StatusOr<startup::MemberConfig> member_settings(const config::Config& config) {
+absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig& config) {
   startup::MemberConfig member;
   member.name = config.name;
   member.data_dir = config.data_dir;
@@ -95,7 +95,7 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::Config& conf
   return member;
 }
 
-absl::Status read_auth_settings(const config::Config& config, env::FileSystem& files, Logger& log,
+absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSystem& files, Logger& log,
                                 startup::MemberConfig& member) {
   member.bcrypt_cost = static_cast<int>(std::min<uint64_t>(config.bcrypt_cost, INT_MAX));
   member.auth_token_ttl = std::chrono::seconds(std::min<uint64_t>(config.auth_token_ttl_seconds, UINT32_MAX));
@@ -127,7 +127,7 @@ absl::Status read_auth_settings(const config::Config& config, env::FileSystem& f
   return absl::OkStatus();
 }
 
-net::GrpcOptions grpc_settings(const config::Config& config) {
+net::GrpcOptions grpc_settings(const config::ServerConfig& config) {
   net::GrpcOptions options;
   options.max_receive_message_bytes = config.max_request_bytes + kGrpcOverheadBytes;
   options.max_concurrent_streams = config.max_concurrent_streams;
@@ -139,11 +139,11 @@ net::GrpcOptions grpc_settings(const config::Config& config) {
   return options;
 }
 
-size_t json_bytes_max(const config::Config& config) {
+size_t json_bytes_max(const config::ServerConfig& config) {
   return (config.max_request_bytes + kGrpcOverheadBytes) / 3 * 4 + kGrpcOverheadBytes;
 }
 
-absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Config& config, const config::Url& url,
+absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::ServerConfig& config, const config::Url& url,
                                                             const config::TlsFiles& files) {
   auto port = port_of(config, url);
   if (!port.ok()) return port.status();
@@ -153,7 +153,7 @@ absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Config
     if (!tls.ok()) return tls.status();
     // TLS-05. A client of a unix socket has no address to check.
     if (!files.skip_client_san_verification && !url.is_unix())
-      tls->client_address = net::TlsOptions::ClientAddress::named;
+      tls->client_address = net::TlsServerOptions::ClientAddress::named;
     options.tls = *std::move(tls);
     options.refusal_message = "rejected connection on peer endpoint";
   }
@@ -166,7 +166,7 @@ absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Config
   return options;
 }
 
-peer::TransportSettings transport_settings(const config::Config& config, const startup::MemberConfig& member,
+peer::TransportSettings transport_settings(const config::ServerConfig& config, const startup::MemberConfig& member,
                                            const config::TlsFiles& files, const PeerDialling& dialling, Logger& log) {
   peer::TransportSettings settings;
   settings.dial_timeout = std::chrono::seconds(1) + member.election_timeout();
@@ -193,7 +193,7 @@ absl::Status failed(std::string_view why) {
   return make_status(absl::StatusCode::kFailedPrecondition, fmt::format("error setting up initial cluster: {}", why));
 }
 
-rpc::DiscoveryClientOptions client_options(const config::Discovery& discovery) {
+rpc::DiscoveryClientOptions client_options(const config::DiscoveryConfig& discovery) {
   client::Options connection;
   connection.endpoints = discovery.endpoints;
   connection.dial_timeout = discovery.dial_timeout;
@@ -217,7 +217,7 @@ rpc::DiscoveryClientOptions client_options(const config::Discovery& discovery) {
 
 }  // namespace
 
-absl::Status find_initial_cluster_by_dns(const config::Config& config, env::NameResolver& names, Logger& log,
+absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env::NameResolver& names, Logger& log,
                                          startup::MemberConfig& settings, std::string& peer_tls_name) {
   auto text = startup::initial_cluster_from_dns(names, log, config.discovery.srv_domain, config.discovery.srv_name,
                                                 config.name, settings.advertise_peer_urls);
@@ -231,14 +231,14 @@ absl::Status find_initial_cluster_by_dns(const config::Config& config, env::Name
   return absl::OkStatus();
 }
 
-DiscoveryMeeting::DiscoveryMeeting(const config::Discovery& discovery, const env::Clock& clock, Logger& log)
+DiscoveryMeeting::DiscoveryMeeting(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log)
     : io_(clock, 1, "discovery"),
       client_(io_.at(0), client_options(discovery)),
       discovery_(client_, log, discovery.token, discovery.endpoints) {
   io_.start();
 }
 
-void export_constant_metrics(const config::Config& config, MemberId id, env::Metrics& metrics) {
+void export_constant_metrics(const config::ServerConfig& config, MemberId id, env::Metrics& metrics) {
   const auto one = [&](const char* name, const char* help, env::Labels labels) {
     metrics.gauge(name, help, std::move(labels)).set(1);
   };

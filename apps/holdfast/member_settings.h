@@ -22,23 +22,23 @@
 
 namespace holdfast::app {
 
-absl::StatusOr<startup::MemberConfig> member_settings(const config::Config& config);
+absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig& config);
 // Sets what --auth-token, --auth-token-ttl and --bcrypt-cost say. Reads the files with the keys of JSON web tokens.
-absl::Status read_auth_settings(const config::Config& config, env::FileSystem& files, Logger& log,
+absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSystem& files, Logger& log,
                                 startup::MemberConfig& member);
-net::GrpcOptions grpc_settings(const config::Config& config);
+net::GrpcOptions grpc_settings(const config::ServerConfig& config);
 // How this member connects to its peers.
 struct PeerDialling {
   std::string tls_name;       // name that their certificates must contain; empty: each peer's own host name
   std::string local_address;  // source address, see config::find_local_address(); empty: the system's choice
 };
 // Options of the transport to the peers. Received snapshots are stored in the member's snapshot directory.
-peer::TransportSettings transport_settings(const config::Config& config, const startup::MemberConfig& member,
+peer::TransportSettings transport_settings(const config::ServerConfig& config, const startup::MemberConfig& member,
                                            const config::TlsFiles& tls, const PeerDialling& dialling, Logger& log);
-absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Config& config, const config::Url& url,
+absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::ServerConfig& config, const config::Url& url,
                                                             const config::TlsFiles& tls);
 // Largest request body of the JSON gateway in bytes. Base64 makes a message a third longer.
-size_t json_bytes_max(const config::Config& config);
+size_t json_bytes_max(const config::ServerConfig& config);
 
 // Finds the members of a new cluster if --initial-cluster isn't given: from DNS SRV records (--discovery-srv), or
 // through the discovery service of another cluster (--discovery-endpoints). See OPS-01..04; etcd embed/config.go
@@ -46,13 +46,13 @@ size_t json_bytes_max(const config::Config& config);
 
 // Sets settings.initial_cluster from DNS. Sets `peer_tls_name` if the peers' certificates must contain the domain
 // instead of each peer's host name. Blocks during the DNS queries.
-absl::Status find_initial_cluster_by_dns(const config::Config& config, env::NameResolver& names, Logger& log,
+absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env::NameResolver& names, Logger& log,
                                          startup::MemberConfig& settings, std::string& peer_tls_name);
 
 // Client of the discovery service, with its own thread for the connection.
 class DiscoveryMeeting {
  public:
-  DiscoveryMeeting(const config::Discovery& discovery, const env::Clock& clock, Logger& log);
+  DiscoveryMeeting(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log);
   startup::Discovery& discovery() { return discovery_; }
 
  private:
@@ -62,6 +62,6 @@ class DiscoveryMeeting {
 };
 
 // Sets the metrics that never change: version, member id, quota and feature gates.
-void export_constant_metrics(const config::Config& config, MemberId id, env::Metrics& metrics);
+void export_constant_metrics(const config::ServerConfig& config, MemberId id, env::Metrics& metrics);
 
 }  // namespace holdfast::app

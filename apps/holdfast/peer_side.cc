@@ -8,7 +8,7 @@
 
 namespace holdfast::app {
 
-PeerSide::PeerSide(const config::Config& config, const startup::MemberConfig& member, config::TlsFiles tls,
+PeerSide::PeerSide(const config::ServerConfig& config, const startup::MemberConfig& member, config::TlsFiles tls,
                    const PeerDialling& dialling, const World& world)
     : config_(config),
       member_config_(member),

@@ -31,7 +31,7 @@ class PeerSide {
     net::MemoryBudget& memory;  // of the peer ports
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.
-  PeerSide(const config::Config& config, const startup::MemberConfig& member, config::TlsFiles tls,
+  PeerSide(const config::ServerConfig& config, const startup::MemberConfig& member, config::TlsFiles tls,
            const PeerDialling& dialling, const World& world);
 
   // Binds the ports and starts the thread. Call it before the member is opened.
@@ -47,7 +47,7 @@ class PeerSide {
   void stop();
 
  private:
-  const config::Config& config_;
+  const config::ServerConfig& config_;
   const startup::MemberConfig& member_config_;
   const config::TlsFiles tls_;
   const World world_;
@@ -55,7 +55,7 @@ class PeerSide {
   os::ThreadExecutor transfers_;    // reads and writes snapshots, which may take minutes
   const peer::TransportSettings settings_;
   peer::RemoteCalls remote_;
-  peer::Transport transport_;
+  peer::RaftTransport transport_;
   peer::PeerEndpoints endpoints_;
   peer::LeaseForwarder lease_forwarder_;
   std::vector<net::ListenerOptions> ports_;

@@ -31,7 +31,7 @@ namespace {
 
 struct ProxySettings {
   proxy::GrpcProxy::Options proxy{.advertised_url = "127.0.0.1:23790"};
-  config::Config server = config::default_config();  // for the flags that a member has, too
+  config::ServerConfig server = config::default_config();  // for the flags that a member has, too
   SrvDiscovery discovery;
   client::TlsOptions cluster_tls;
   std::string listen_address = "127.0.0.1:23790";
@@ -165,7 +165,7 @@ void resolve_listen_address(std::string& host) {
 
 // Returns the port for clients, and then that for metrics.
 std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, Logger& log) {
-  config::Config config = s.server;
+  config::ServerConfig config = s.server;
   require_ok(config::split_host_port(s.listen_address).status());
   const bool secure = config.client_tls.auto_tls || !config.client_tls.empty();
   config.listen_client_urls = {{secure ? "https" : "http", s.listen_address}};

@@ -76,7 +76,7 @@ class Latch {
 
 // Sends spans to the collector, on a thread of its own.
 struct SpanOutput {
-  SpanOutput(const config::Config& config, const env::Clock& clock, env::Metrics& metrics, Logger& log)
+  SpanOutput(const config::ServerConfig& config, const env::Clock& clock, env::Metrics& metrics, Logger& log)
       : thread(clock, 1, "tracing"),
         transport(thread.at(0), {}),
         exporter(transport, metrics, log,
@@ -172,7 +172,7 @@ struct RunningServer::Wiring {
   bool stopping = false;  // guarded by `serving`
 };
 
-RunningServer::RunningServer(const config::Config& config, const env::Clock& clock, os::ZapLogger& log,
+RunningServer::RunningServer(const config::ServerConfig& config, const env::Clock& clock, os::ZapLogger& log,
                              os::ProcessExit& process, Task request_stop)
     : config_(config),
       clock_(clock),

@@ -23,7 +23,7 @@ class RunningServer {
  public:
   // `request_stop` is called once, on any thread, when the member was removed from its cluster. The caller should then
   // call stop().
-  RunningServer(const config::Config& config, const env::Clock& clock, os::ZapLogger& log, os::ProcessExit& process,
+  RunningServer(const config::ServerConfig& config, const env::Clock& clock, os::ZapLogger& log, os::ProcessExit& process,
                 Task request_stop);
   ~RunningServer();
 
@@ -56,7 +56,7 @@ class RunningServer {
   std::string metrics_page(MetricsPort port);
   void on_ready();
 
-  const config::Config& config_;
+  const config::ServerConfig& config_;
   const env::Clock& clock_;
   os::ZapLogger& log_;
   os::ProcessExit& process_;

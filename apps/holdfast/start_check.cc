@@ -89,7 +89,7 @@ absl::Status check_writable(const std::string& path) {
 
 class StartCheck {
  public:
-  StartCheck(const config::Config& config, CheckReport& report) : config_(config), report_(report) { io_.start(); }
+  StartCheck(const config::ServerConfig& config, CheckReport& report) : config_(config), report_(report) { io_.start(); }
 
   // Returns what a start would do, as the end of a sentence.
   std::string run() {
@@ -295,7 +295,7 @@ class StartCheck {
     return fmt::format("create a new cluster of {} members, and serve when {} of them run", members, members / 2 + 1);
   }
 
-  const config::Config& config_;
+  const config::ServerConfig& config_;
   CheckReport& report_;
   const config::TlsFiles client_tls_ = planned_files(config_.client_tls), peer_tls_ = planned_files(config_.peer_tls);
   startup::MemberConfig settings_;

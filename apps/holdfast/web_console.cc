@@ -39,7 +39,7 @@ const char* content_type(std::string_view name) {
 
 }  // namespace
 
-WebConsole::WebConsole(const config::Config& config, const net::ListenerOptions& listener, net::HttpHandler& next)
+WebConsole::WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener, net::HttpHandler& next)
     : config_(config), on_loopback_(listener.unix_path.empty() && is_loopback_name(listener.address)), next_(next) {}
 
 bool WebConsole::is_enabled_for(const net::HttpRequest& request) const {

@@ -15,7 +15,7 @@ namespace holdfast::app {
 class WebConsole : public net::HttpHandler {
  public:
   // `config` and `next` must outlive this object.
-  WebConsole(const config::Config& config, const net::ListenerOptions& listener, net::HttpHandler& next);
+  WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener, net::HttpHandler& next);
 
   void handle(net::HttpExchangeRef exchange) override;
   std::unique_ptr<net::HttpBodySink> receive(const net::HttpExchangeRef& exchange) override {
@@ -25,7 +25,7 @@ class WebConsole : public net::HttpHandler {
  private:
   bool is_enabled_for(const net::HttpRequest& request) const;
 
-  const config::Config& config_;
+  const config::ServerConfig& config_;
   const bool on_loopback_;
   net::HttpHandler& next_;
 };

@@ -19,7 +19,7 @@ void refuse_unless(bool condition, const char* error) {
 }
 
 // Enables authentication. The user root must exist; its role is created if necessary.
-void enable(Session& session, const cli::Arguments& arguments) {
+void enable(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.empty(), "auth enable command does not accept any arguments");
   client::Client& client = session.client();
   absl::Status enabled = client.call(pb::AuthEnableRequest(), session.short_call()).status();
@@ -38,13 +38,13 @@ void enable(Session& session, const cli::Arguments& arguments) {
   write("Authentication Enabled\n");
 }
 
-void disable(Session& session, const cli::Arguments& arguments) {
+void disable(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.empty(), "auth disable command does not accept any arguments");
   session.call(pb::AuthDisableRequest());
   write("Authentication Disabled\n");
 }
 
-void show_status(Session& session, const cli::Arguments& arguments) {
+void show_status(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.empty(), "auth status command does not accept any arguments");
   session.show(pb::AuthStatusRequest(), [](const pb::AuthStatusResponse& status) {
     return fmt::format("Authentication Status: {}\nAuthRevision: {}\n", status.enabled(), status.authrevision());
@@ -74,7 +74,7 @@ std::string new_password(const UserOptions& options, const std::string& user) {
   return password;
 }
 
-void add_user(Session& session, const UserOptions& options, const cli::Arguments& arguments) {
+void add_user(CommandContext& session, const UserOptions& options, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() == 1, "user add command requires user name as its argument");
   pb::AuthUserAddRequest request;
   request.set_name(arguments[0]);
@@ -95,7 +95,7 @@ void add_user(Session& session, const UserOptions& options, const cli::Arguments
                [&](const pb::AuthUserAddResponse&) { return fmt::format("User {} created\n", request.name()); });
 }
 
-void change_password(Session& session, const UserOptions& options, const cli::Arguments& arguments) {
+void change_password(CommandContext& session, const UserOptions& options, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() == 1, "user passwd command requires user name as its argument");
   pb::AuthUserChangePasswordRequest request;
   request.set_name(arguments[0]);
@@ -103,7 +103,7 @@ void change_password(Session& session, const UserOptions& options, const cli::Ar
   session.show(request, [](const pb::AuthUserChangePasswordResponse&) { return std::string("Password updated\n"); });
 }
 
-void delete_user(Session& session, const cli::Arguments& arguments) {
+void delete_user(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() == 1, "user delete command requires user name as its argument");
   pb::AuthUserDeleteRequest request;
   request.set_name(arguments[0]);
@@ -134,13 +134,13 @@ std::string role_text(const std::string& name, const pb::AuthRoleGetResponse& ro
   return fmt::format("Role {}\n{}{}", name, read, written);
 }
 
-void show_role(Session& session, const std::string& name) {
+void show_role(CommandContext& session, const std::string& name) {
   pb::AuthRoleGetRequest request;
   request.set_role(name);
   session.show(request, [&](const pb::AuthRoleGetResponse& role) { return role_text(name, role); });
 }
 
-void show_user(Session& session, const UserOptions& options, const cli::Arguments& arguments) {
+void show_user(CommandContext& session, const UserOptions& options, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() == 1, "user get command requires user name as its argument");
   pb::AuthUserGetRequest request;
   request.set_name(arguments[0]);
@@ -166,12 +166,12 @@ std::string lines(const Names& names) {
   return text;
 }
 
-void show_users(Session& session, const cli::Arguments& arguments) {
+void show_users(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.empty(), "user list command requires no arguments");
   session.show(pb::AuthUserListRequest(), [](const pb::AuthUserListResponse& all) { return lines(all.users()); });
 }
 
-void grant_role(Session& session, const cli::Arguments& arguments) {
+void grant_role(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() == 2, "user grant command requires user name and role name as its argument");
   pb::AuthUserGrantRoleRequest request;
   request.set_user(arguments[0]);
@@ -181,7 +181,7 @@ void grant_role(Session& session, const cli::Arguments& arguments) {
   });
 }
 
-void revoke_role(Session& session, const cli::Arguments& arguments) {
+void revoke_role(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() == 2, "user revoke-role requires user name and role name as its argument");
   pb::AuthUserRevokeRoleRequest request;
   request.set_name(arguments[0]);
@@ -191,14 +191,14 @@ void revoke_role(Session& session, const cli::Arguments& arguments) {
   });
 }
 
-void add_role(Session& session, const cli::Arguments& arguments) {
+void add_role(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() == 1, "role add command requires role name as its argument");
   pb::AuthRoleAddRequest request;
   request.set_name(arguments[0]);
   session.show(request, [&](const pb::AuthRoleAddResponse&) { return fmt::format("Role {} created\n", arguments[0]); });
 }
 
-void delete_role(Session& session, const cli::Arguments& arguments) {
+void delete_role(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() == 1, "role delete command requires role name as its argument");
   pb::AuthRoleDeleteRequest request;
   request.set_role(arguments[0]);
@@ -206,13 +206,13 @@ void delete_role(Session& session, const cli::Arguments& arguments) {
                [&](const pb::AuthRoleDeleteResponse&) { return fmt::format("Role {} deleted\n", arguments[0]); });
 }
 
-void show_roles(Session& session, const cli::Arguments& arguments) {
+void show_roles(CommandContext& session, const cli::Arguments& arguments) {
   refuse_unless(arguments.empty(), "role list command requires no arguments");
   session.show(pb::AuthRoleListRequest(), [](const pb::AuthRoleListResponse& all) { return lines(all.roles()); });
 }
 
 // Returns the range of a permission. Unlike in requests for keys, an empty key stands for "\0".
-KeyRange permission_range(const cli::Arguments& arguments, const RangeOptions& options) {
+KeyArguments permission_range(const cli::Arguments& arguments, const RangeFlags& options) {
   refuse_unless(!options.prefix || !options.from_key, "--from-key and --prefix flags are mutually exclusive");
   if (arguments.size() > 1 && !arguments[0].empty()) {
     refuse_unless(!options.prefix, "unexpected endkey argument with --prefix flag");
@@ -230,13 +230,13 @@ authpb::Permission::Type permission_type(const std::string& name) {
   return type;
 }
 
-void grant_permission(Session& session, const RangeOptions& options, const cli::Arguments& arguments) {
+void grant_permission(CommandContext& session, const RangeFlags& options, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() >= 3,
                 "role grant command requires role name, permission type, and key [endkey] as its argument");
   pb::AuthRoleGrantPermissionRequest request;
   request.set_name(arguments[0]);
   request.mutable_perm()->set_permtype(permission_type(arguments[1]));
-  const KeyRange range = permission_range({arguments.begin() + 2, arguments.end()}, options);
+  const KeyArguments range = permission_range({arguments.begin() + 2, arguments.end()}, options);
   request.mutable_perm()->set_key(range.key);
   request.mutable_perm()->set_range_end(range.end);
   session.show(request, [&](const pb::AuthRoleGrantPermissionResponse&) {
@@ -244,12 +244,12 @@ void grant_permission(Session& session, const RangeOptions& options, const cli::
   });
 }
 
-void revoke_permission(Session& session, const RangeOptions& options, const cli::Arguments& arguments) {
+void revoke_permission(CommandContext& session, const RangeFlags& options, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() >= 2,
                 "role revoke-permission command requires role name and key [endkey] as its argument");
   pb::AuthRoleRevokePermissionRequest request;
   request.set_role(arguments[0]);
-  const KeyRange range = permission_range({arguments.begin() + 1, arguments.end()}, options);
+  const KeyArguments range = permission_range({arguments.begin() + 1, arguments.end()}, options);
   request.set_key(range.key);
   request.set_range_end(range.end);
   session.show(request, [&](const pb::AuthRoleRevokePermissionResponse&) {
@@ -261,14 +261,14 @@ void revoke_permission(Session& session, const RangeOptions& options, const cli:
 }
 
 // Completes a user, and then a role if `then_role`.
-auto complete_user(Session& session, bool then_role) {
+auto complete_user(CommandContext& session, bool then_role) {
   return [&session, then_role](const cli::Arguments& before, const std::string&) -> std::vector<std::string> {
     if (before.empty()) return list_users(session);
     return then_role && before.size() == 1 ? list_roles(session) : std::vector<std::string>();
   };
 }
 
-auto complete_role(Session& session) {
+auto complete_role(CommandContext& session) {
   return [&session](const cli::Arguments& before, const std::string&) {
     return before.empty() ? list_roles(session) : std::vector<std::string>();
   };
@@ -276,7 +276,7 @@ auto complete_role(Session& session) {
 
 }  // namespace
 
-cli::Command auth_command(Session& session) {
+cli::Command auth_command(CommandContext& session) {
   cli::Command command;
   command.usage = "auth <enable or disable>";
   command.summary = "Enable or disable authentication";
@@ -295,7 +295,7 @@ cli::Command auth_command(Session& session) {
   return command;
 }
 
-cli::Command user_command(Session& session) {
+cli::Command user_command(CommandContext& session) {
   const auto options = std::make_shared<UserOptions>();  // shared by the flags and the functions
   const cli::Flag interactive("interactive", &options->interactive,
                               "ask for the password on the terminal; if false, read it from standard input");
@@ -339,8 +339,8 @@ cli::Command user_command(Session& session) {
   return command;
 }
 
-cli::Command role_command(Session& session) {
-  const auto options = std::make_shared<RangeOptions>();  // shared by the flags and the functions
+cli::Command role_command(CommandContext& session) {
+  const auto options = std::make_shared<RangeFlags>();  // shared by the flags and the functions
   const std::vector<cli::Flag> range = {
       {"prefix", &options->prefix, "the permission is for all keys that begin with the key"},
       {"from-key", &options->from_key, "the permission is for the key and all keys after it"}};

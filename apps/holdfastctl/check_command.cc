@@ -103,7 +103,7 @@ struct Puts {
   std::function<bool(int64_t n)> next;
 };
 
-Statistics put_all(Session& session, const Puts& puts) {
+Statistics put_all(CommandContext& session, const Puts& puts) {
   client::Client& client = session.client();
   const std::string value(puts.value_bytes, '\0');
   std::atomic<int64_t> taken{0};
@@ -128,8 +128,8 @@ Statistics put_all(Session& session, const Puts& puts) {
   return all;
 }
 
-void require_no_keys(Session& session, const std::string& prefix) {
-  const KeyRange range = key_range({prefix}, {.prefix = true});
+void require_no_keys(CommandContext& session, const std::string& prefix) {
+  const KeyArguments range = key_range({prefix}, {.prefix = true});
   pb::RangeRequest request;
   request.set_key(range.key);
   request.set_range_end(range.end);
@@ -142,8 +142,8 @@ void require_no_keys(Session& session, const std::string& prefix) {
 }
 
 // Deletes the keys of the check, and compacts and defragments if the user wants that.
-void clean_up(Session& session, const CheckOptions& options) {
-  const KeyRange range = key_range({options.prefix}, {.prefix = true});
+void clean_up(CommandContext& session, const CheckOptions& options) {
+  const KeyArguments range = key_range({options.prefix}, {.prefix = true});
   client::Client& client = session.client();
   pb::DeleteRangeRequest erase;
   erase.set_key(range.key);
@@ -177,9 +177,9 @@ bool report_errors(const Statistics& statistics) {
   return false;
 }
 
-Statistics put_all_at_rate(Session& session, const std::string& prefix, const PerfLoad& load,
+Statistics put_all_at_rate(CommandContext& session, const std::string& prefix, const PerfLoad& load,
                            const Interruption& interruption) {
-  Progress progress;
+  ProgressLine progress;
   std::mutex mutex;  // of `progress`
   const Clock::time_point began = Clock::now();
   const auto next = [&](int64_t n) {
@@ -194,7 +194,7 @@ Statistics put_all_at_rate(Session& session, const std::string& prefix, const Pe
                  {.prefix = prefix, .key_bytes = 256, .value_bytes = 1024, .clients = load.clients, .next = next});
 }
 
-void check_performance(Session& session, const CheckOptions& options) {
+void check_performance(CommandContext& session, const CheckOptions& options) {
   const PerfLoad load = find_load<PerfLoad>(options.load, {{{150, 50}, {1000, 200}, {8000, 500}, {15000, 1000}}});
   const Interruption interruption([] {});
   require_no_keys(session, options.prefix);
@@ -222,7 +222,7 @@ void check_performance(Session& session, const CheckOptions& options) {
   if (!passed) throw cli::Exit{cli::kExitError, "", ""};
 }
 
-double memory_of(Session& session, std::string_view when) {
+double memory_of(CommandContext& session, std::string_view when) {
   const auto bytes = server_memory_bytes(session.options().endpoints.at(0), session.client_options());
   if (bytes.ok()) return *bytes;
   write(fmt::format("fetch error: {}\nFAIL: Could not read process_resident_memory_bytes {} the put operations.\n",
@@ -230,7 +230,7 @@ double memory_of(Session& session, std::string_view when) {
   throw cli::Exit{cli::kExitError, "", ""};
 }
 
-void check_data_scale(Session& session, const CheckOptions& options) {
+void check_data_scale(CommandContext& session, const CheckOptions& options) {
   const DataLoad load =
       find_load<DataLoad>(options.load, {{{10'000, 50}, {100'000, 200}, {1'000'000, 500}, {3'000'000, 1000}}});
   const Interruption interruption([] {});
@@ -242,7 +242,7 @@ void check_data_scale(Session& session, const CheckOptions& options) {
                   load.puts, load.clients));
   Statistics statistics;
   {
-    Progress progress;
+    ProgressLine progress;
     std::mutex mutex;
     statistics = put_all(session, {.prefix = options.prefix,
                                    .key_bytes = 512,
@@ -273,7 +273,7 @@ std::vector<cli::Flag> check_flags(CheckOptions& o) {
 
 }  // namespace
 
-cli::Command check_command(Session& session) {
+cli::Command check_command(CommandContext& session) {
   // The flags and the functions share the options.
   const auto performance = std::make_shared<CheckOptions>(), scale = std::make_shared<CheckOptions>();
   performance->prefix = "/etcdctl-check-perf/";

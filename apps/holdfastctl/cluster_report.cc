@@ -107,7 +107,7 @@ void read_pages(const client::Options& options, env::Duration timeout, MemberRep
 }
 
 // Asks for what only members of Holdfast tell.
-absl::Status inspect_member(Session& session, MemberReport& report) {
+absl::Status inspect_member(CommandContext& session, MemberReport& report) {
   const client::CallOptions call{.timeout = session.options().command_timeout, .endpoint = report.endpoint};
   holdfastpb::InspectRequest clock_only;
   clock_only.set_clock_only(true);
@@ -126,7 +126,7 @@ absl::Status inspect_member(Session& session, MemberReport& report) {
   return absl::OkStatus();
 }
 
-void examine(Session& session, const client::Options& options, MemberReport& report) {
+void examine(CommandContext& session, const client::Options& options, MemberReport& report) {
   if (report.member.clienturls().empty()) {
     report.error = absl::UnavailableError("it was never started");
     return;
@@ -147,7 +147,7 @@ void examine(Session& session, const client::Options& options, MemberReport& rep
 
 // Hashes are comparable at a revision that all members have. The lowest one may be compacted soon, so a failure isn't
 // an error.
-void compare_data(Session& session, std::vector<MemberReport>& members) {
+void compare_data(CommandContext& session, std::vector<MemberReport>& members) {
   pb::HashKVRequest request;
   for (const MemberReport& member : members) {
     const int64_t revision = member.status.header().revision();
@@ -178,7 +178,7 @@ std::map<std::string, double> parse_metrics(std::string_view page) {
   return metrics;
 }
 
-ClusterReport collect_report(Session& session) {
+ClusterReport collect_report(CommandContext& session) {
   ClusterReport report;
   const auto members = session.client().call(pb::MemberListRequest(), session.short_call());
   const client::Options options = session.client_options();

@@ -47,7 +47,7 @@ struct ClusterReport {
 };
 
 // Asks all members at the same time. Takes at most a few times --command-timeout.
-ClusterReport collect_report(Session& session);
+ClusterReport collect_report(CommandContext& session);
 
 // Parses the text format of Prometheus. Leaves out lines that it doesn't understand.
 std::map<std::string, double> parse_metrics(std::string_view page);

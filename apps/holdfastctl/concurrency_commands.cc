@@ -21,7 +21,7 @@ class InterruptibleSession {
   // because another program runs and gets the signal as well.
   enum class Stage : uint8_t { waiting, holding, running_program };
 
-  InterruptibleSession(Session& session, int64_t ttl) : session_(session) {
+  InterruptibleSession(CommandContext& session, int64_t ttl) : session_(session) {
     auto opened = client::Session::open(session.client(), {.ttl_seconds = ttl}, session.short_call());
     if (!opened.ok()) session.fail(opened.status());
     lease_ = opened->lease();
@@ -49,25 +49,25 @@ class InterruptibleSession {
     std::_Exit(stage == Stage::waiting ? cli::kExitError : cli::kExitSuccess);
   }
 
-  Session& session_;
+  CommandContext& session_;
   std::atomic<Stage> stage_{Stage::waiting};
   std::atomic<int64_t> lease_{0};
   Interruption interruption_{[this] { interrupt(); }};
   std::optional<client::Session> opened_;
 };
 
-void print_pairs(Session& session, const pb::RangeResponse& response) {
+void print_pairs(CommandContext& session, const pb::RangeResponse& response) {
   session.print(response, [&] { return simple_text(response, session.options().hex); });
 }
 
 // Returns the key that the session has put.
-pb::RangeResponse own_key(Session& session, const std::string& key) {
+pb::RangeResponse own_key(CommandContext& session, const std::string& key) {
   pb::RangeResponse own = session.value(session.client().get(key, session.short_call()));
   if (own.kvs().empty()) throw cli::Exit{cli::kExitError, "lock lost on init", ""};
   return own;
 }
 
-void lock(Session& session, int64_t ttl, const cli::Arguments& arguments) {
+void lock(CommandContext& session, int64_t ttl, const cli::Arguments& arguments) {
   if (arguments.empty()) refuse_arguments("lock takes a lock name argument and an optional command to execute");
   require_format<pb::RangeResponse>(session.format());
   InterruptibleSession held(session, ttl);
@@ -88,7 +88,7 @@ void lock(Session& session, int64_t ttl, const cli::Arguments& arguments) {
   throw cli::Exit{cli::kExitError, "session expired", ""};
 }
 
-void campaign(Session& session, const std::string& name, const std::string& proposal) {
+void campaign(CommandContext& session, const std::string& name, const std::string& proposal) {
   require_format<pb::RangeResponse>(session.format());
   InterruptibleSession held(session, client::SessionOptions().ttl_seconds);
   client::Election election(*held, name);
@@ -99,7 +99,7 @@ void campaign(Session& session, const std::string& name, const std::string& prop
   throw cli::Exit{cli::kExitError, "elect: session expired", ""};
 }
 
-void observe(Session& session, const std::string& name) {
+void observe(CommandContext& session, const std::string& name) {
   require_format<pb::RangeResponse>(session.format());
   const Interruption interruption([] { std::_Exit(cli::kExitSuccess); });
   client::LeaderObserver observer(session.client(), name);
@@ -108,7 +108,7 @@ void observe(Session& session, const std::string& name) {
 
 }  // namespace
 
-cli::Command lock_command(Session& session) {
+cli::Command lock_command(CommandContext& session) {
   const auto ttl = std::make_shared<int64_t>(10);  // shared by the flag and the function
   cli::Command command;
   command.usage = "lock <lockname> [exec-command arg1 arg2 ...]";
@@ -123,7 +123,7 @@ program gets the variables ETCD_LOCK_KEY and ETCD_LOCK_REV:
   return command;
 }
 
-cli::Command elect_command(Session& session) {
+cli::Command elect_command(CommandContext& session) {
   const auto listen = std::make_shared<bool>(false);  // shared by the flag and the function
   cli::Command command;
   command.usage = "elect <election-name> [proposal]";

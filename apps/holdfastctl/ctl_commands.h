@@ -13,42 +13,42 @@ inline constexpr const char* kConcurrencyGroup = "Concurrency commands";
 inline constexpr const char* kAuthGroup = "Authentication commands";
 inline constexpr const char* kUtilityGroup = "Utility commands";
 
-cli::Command get_command(Session& session);
-cli::Command put_command(Session& session);
-cli::Command delete_command(Session& session);
-cli::Command txn_command(Session& session);
-cli::Command compaction_command(Session& session);
-cli::Command watch_command(Session& session);
-cli::Command lease_command(Session& session);
+cli::Command get_command(CommandContext& session);
+cli::Command put_command(CommandContext& session);
+cli::Command delete_command(CommandContext& session);
+cli::Command txn_command(CommandContext& session);
+cli::Command compaction_command(CommandContext& session);
+cli::Command watch_command(CommandContext& session);
+cli::Command lease_command(CommandContext& session);
 
-cli::Command endpoint_command(Session& session);
-cli::Command member_command(Session& session);
-cli::Command alarm_command(Session& session);
-cli::Command defrag_command(Session& session);
-cli::Command move_leader_command(Session& session);
-cli::Command snapshot_command(Session& session);
-cli::Command downgrade_command(Session& session);
-cli::Command doctor_command(Session& session);
-cli::Command top_command(Session& session);
+cli::Command endpoint_command(CommandContext& session);
+cli::Command member_command(CommandContext& session);
+cli::Command alarm_command(CommandContext& session);
+cli::Command defrag_command(CommandContext& session);
+cli::Command move_leader_command(CommandContext& session);
+cli::Command snapshot_command(CommandContext& session);
+cli::Command downgrade_command(CommandContext& session);
+cli::Command doctor_command(CommandContext& session);
+cli::Command top_command(CommandContext& session);
 
-cli::Command lock_command(Session& session);
-cli::Command elect_command(Session& session);
+cli::Command lock_command(CommandContext& session);
+cli::Command elect_command(CommandContext& session);
 
-cli::Command auth_command(Session& session);
-cli::Command user_command(Session& session);
-cli::Command role_command(Session& session);
+cli::Command auth_command(CommandContext& session);
+cli::Command user_command(CommandContext& session);
+cli::Command role_command(CommandContext& session);
 
-cli::Command check_command(Session& session);
-cli::Command make_mirror_command(Session& session);
-cli::Command version_command(Session& session);
-cli::Command options_command(Session& session);
+cli::Command check_command(CommandContext& session);
+cli::Command make_mirror_command(CommandContext& session);
+cli::Command version_command(CommandContext& session);
+cli::Command options_command(CommandContext& session);
 
 // Lists what exists in the cluster, for the completion in a shell. Returns nothing if no member answers soon.
-std::vector<std::string> list_keys(Session& session, const std::string& prefix);
-std::vector<std::string> list_members(Session& session);  // IDs
-std::vector<std::string> list_leases(Session& session);   // IDs
-std::vector<std::string> list_users(Session& session);
-std::vector<std::string> list_roles(Session& session);
+std::vector<std::string> list_keys(CommandContext& session, const std::string& prefix);
+std::vector<std::string> list_members(CommandContext& session);  // IDs
+std::vector<std::string> list_leases(CommandContext& session);   // IDs
+std::vector<std::string> list_users(CommandContext& session);
+std::vector<std::string> list_roles(CommandContext& session);
 
 // Ends the program with exit code 128 and the error.
 [[noreturn]] void refuse_arguments(std::string error, std::string advice = "");

@@ -123,7 +123,7 @@ void write_bundle(const std::string& path, const ClusterReport& report, const st
     throw cli::Exit{cli::kExitError, fmt::format("can't write {}", path), ""};
 }
 
-void examine_cluster(Session& session, const std::string& bundle, uint64_t flood_rate) {
+void examine_cluster(CommandContext& session, const std::string& bundle, uint64_t flood_rate) {
   const Format format = session.format();
   if (format != Format::simple && format != Format::json) refuse_format(format);
   const ClusterReport report = collect_report(session);
@@ -135,7 +135,7 @@ void examine_cluster(Session& session, const std::string& bundle, uint64_t flood
 
 }  // namespace
 
-cli::Command doctor_command(Session& session) {
+cli::Command doctor_command(CommandContext& session) {
   const auto bundle = std::make_shared<std::string>();
   const auto flood_rate = std::make_shared<uint64_t>(kDefaultFloodRate);
   return {

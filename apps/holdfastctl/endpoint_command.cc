@@ -28,7 +28,7 @@ struct Answers {
   std::vector<std::string> json;
 };
 
-void print(Session& session, const Answers& answers) {
+void print(CommandContext& session, const Answers& answers) {
   switch (session.format()) {
     case Format::simple:
       return write(cli::comma_separated(answers.rows));
@@ -43,7 +43,7 @@ void print(Session& session, const Answers& answers) {
   }
 }
 
-void require_known_format(Session& session) {
+void require_known_format(CommandContext& session) {
   if (session.format() == Format::protobuf) refuse_format(Format::protobuf);
 }
 
@@ -83,7 +83,7 @@ Health check_health(client::Client& client, const std::string& endpoint, env::Du
   return health;
 }
 
-std::vector<Health> check_all(Session& session, const std::vector<std::string>& endpoints) {
+std::vector<Health> check_all(CommandContext& session, const std::vector<std::string>& endpoints) {
   client::Client& client = session.client();
   const env::Duration timeout = session.options().command_timeout;
   std::vector<Health> results(endpoints.size());
@@ -94,7 +94,7 @@ std::vector<Health> check_all(Session& session, const std::vector<std::string>& 
   return results;
 }
 
-void health(Session& session, bool cluster) {
+void health(CommandContext& session, bool cluster) {
   require_known_format(session);
   const std::vector<Health> results = check_all(session, session.endpoints(cluster));
   Answers answers{{"endpoint", "health", "took", "error"}, {}, "", {}};
@@ -119,7 +119,7 @@ void health(Session& session, bool cluster) {
 
 // Asks each endpoint in turn. Prints the errors, and returns the last one.
 template <class Request>
-absl::Status ask_each(Session& session, const std::vector<std::string>& endpoints, const Request& request,
+absl::Status ask_each(CommandContext& session, const std::vector<std::string>& endpoints, const Request& request,
                       std::string_view what,
                       const std::function<void(const std::string&, const client::ResponseTo<Request>&)>& add) {
   absl::Status failure;
@@ -173,7 +173,7 @@ std::string status_fields(const std::string& endpoint, const pb::StatusResponse&
                      go_quote(status.downgradeinfo().targetversion()), status.downgradeinfo().enabled());
 }
 
-void status(Session& session, bool cluster) {
+void status(CommandContext& session, bool cluster) {
   require_known_format(session);
   Answers answers{{"endpoint", "ID", "version", "storage version", "db size", "in use", "percentage not in use",
                    "quota", "is leader", "is learner", "raft term", "raft index", "raft applied index", "errors",
@@ -193,7 +193,7 @@ void status(Session& session, bool cluster) {
   if (!failure.ok()) throw cli::Exit{cli::kExitError, "", ""};
 }
 
-void hash(Session& session, bool cluster, int64_t revision) {
+void hash(CommandContext& session, bool cluster, int64_t revision) {
   require_known_format(session);
   Answers answers{{"endpoint", "hash", "hash_revision"}, {}, "", {}};
   pb::HashKVRequest request;
@@ -214,7 +214,7 @@ void hash(Session& session, bool cluster, int64_t revision) {
 
 }  // namespace
 
-cli::Command endpoint_command(Session& session) {
+cli::Command endpoint_command(CommandContext& session) {
   struct Options {
     bool cluster = false;
     int64_t revision = 0;

@@ -12,7 +12,7 @@ namespace holdfast::ctl {
 
 namespace {
 
-pb::RangeResponse get_in_parts(Session& session, const pb::RangeRequest& request) {
+pb::RangeResponse get_in_parts(CommandContext& session, const pb::RangeRequest& request) {
   auto stream = session.client().range_stream(request, session.short_call());
   pb::RangeResponse all;
   pb::RangeStreamResponse part;
@@ -21,7 +21,7 @@ pb::RangeResponse get_in_parts(Session& session, const pb::RangeRequest& request
   return all;
 }
 
-void get(Session& session, const GetOptions& options, const cli::Arguments& arguments) {
+void get(CommandContext& session, const GetOptions& options, const cli::Arguments& arguments) {
   const pb::RangeRequest request = get_request(options, arguments);
   if (options.count_only && session.format() != Format::fields)
     refuse_arguments("--count-only is only for `--write-out=fields`");
@@ -37,7 +37,7 @@ void get(Session& session, const GetOptions& options, const cli::Arguments& argu
 
 // The flags of a command and the function that runs it share the command's options.
 
-cli::Command get_command(Session& session) {
+cli::Command get_command(CommandContext& session) {
   const auto options = std::make_shared<GetOptions>();
   cli::Command command;
   command.usage = "get [options] <key> [range_end]";
@@ -50,7 +50,7 @@ cli::Command get_command(Session& session) {
   return command;
 }
 
-cli::Command put_command(Session& session) {
+cli::Command put_command(CommandContext& session) {
   const auto options = std::make_shared<PutOptions>();
   cli::Command command;
   command.usage = "put [options] <key> <value> (<value> can also be given from stdin)";
@@ -72,7 +72,7 @@ A value that begins with '-' would be taken for a flag. Put '--' before it:
   return command;
 }
 
-cli::Command delete_command(Session& session) {
+cli::Command delete_command(CommandContext& session) {
   const auto options = std::make_shared<DeleteOptions>();
   cli::Command command;
   command.usage = "del [options] <key> [range_end]";
@@ -89,7 +89,7 @@ cli::Command delete_command(Session& session) {
   return command;
 }
 
-cli::Command compaction_command(Session& session) {
+cli::Command compaction_command(CommandContext& session) {
   const auto physical = std::make_shared<bool>(false);
   cli::Command command;
   command.usage = "compaction [options] <revision>";
@@ -136,7 +136,7 @@ pb::TxnRequest read_txn(bool interactive) {
 
 }  // namespace
 
-cli::Command txn_command(Session& session) {
+cli::Command txn_command(CommandContext& session) {
   const auto interactive = std::make_shared<bool>(false);  // shared by the flag and the function
   cli::Command command;
   command.usage = "txn [options]";

@@ -16,7 +16,7 @@
 
 namespace holdfast::ctl {
 
-KeyRange key_range(const cli::Arguments& arguments, const RangeOptions& options) {
+KeyArguments key_range(const cli::Arguments& arguments, const RangeFlags& options) {
   if (options.prefix && options.from_key)
     throw cli::Exit{cli::kExitBadArguments, "`--prefix` and `--from-key` cannot be set at the same time, choose one",
                     ""};
@@ -115,7 +115,7 @@ pb::RangeRequest get_request(const GetOptions& options, const cli::Arguments& ar
     refuse(cli::kExitBadArguments, "get command needs one argument as key and an optional argument as range_end");
   if (options.keys_only && options.count_only)
     refuse(cli::kExitBadArguments, "`--keys-only` and `--count-only` cannot be set at the same time, choose one");
-  const KeyRange range = key_range(arguments, options.range);
+  const KeyArguments range = key_range(arguments, options.range);
   pb::RangeRequest request;
   request.set_serializable(is_serializable(options.consistency));
   request.set_key(range.key);
@@ -173,7 +173,7 @@ std::vector<cli::Flag> delete_flags(DeleteOptions& o) {
 pb::DeleteRangeRequest delete_request(const DeleteOptions& options, const cli::Arguments& arguments) {
   if (arguments.empty() || arguments.size() > 2)
     refuse(cli::kExitBadArguments, "del command needs one argument as key and an optional argument as range_end");
-  const KeyRange range = key_range(arguments, options.range);
+  const KeyArguments range = key_range(arguments, options.range);
   if (arguments.size() == 2 && !options.range_confirmed) {
     fmt::print(stderr,
                "Warning: Keys between {} and {} will be deleted. Please interrupt the command within next 2 seconds to "

@@ -15,21 +15,21 @@ namespace holdfast::ctl {
 namespace pb = etcdserverpb;
 
 // The flags --prefix and --from-key, and the range of keys that they and the arguments KEY [END] describe.
-struct RangeOptions {
+struct RangeFlags {
   bool prefix = false;
   bool from_key = false;
 };
 
-struct KeyRange {
+struct KeyArguments {
   std::string key;
   std::string end;  // empty: the key alone; "\0": all keys from `key` on
 };
 
 // `arguments` must not be empty. Ends the program if the flags exclude each other or the second argument.
-KeyRange key_range(const cli::Arguments& arguments, const RangeOptions& options);
+KeyArguments key_range(const cli::Arguments& arguments, const RangeFlags& options);
 
 struct GetOptions {
-  RangeOptions range;
+  RangeFlags range;
   std::string consistency = "l";
   std::string order, sort_by;
   int64_t limit = 0, revision = 0;
@@ -49,7 +49,7 @@ enum class Input : uint8_t { none, standard_input };
 pb::PutRequest put_request(const PutOptions& options, const cli::Arguments& arguments, Input input);
 
 struct DeleteOptions {
-  RangeOptions range;
+  RangeFlags range;
   bool previous = false;
   bool range_confirmed = false;
 };

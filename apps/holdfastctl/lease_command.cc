@@ -15,7 +15,7 @@ int64_t only_lease(const cli::Arguments& arguments, std::string_view usage) {
   return parse_lease(arguments[0]);
 }
 
-void grant(Session& session, const cli::Arguments& arguments) {
+void grant(CommandContext& session, const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("lease grant command needs TTL argument");
   const auto seconds = cli::parse_int(arguments[0], 10);
   if (!seconds.ok())
@@ -30,7 +30,7 @@ void grant(Session& session, const cli::Arguments& arguments) {
                 [&] { return fmt::format("lease {} granted with TTL({}s)\n", lease_id(granted.id()), granted.ttl()); });
 }
 
-void revoke(Session& session, const cli::Arguments& arguments) {
+void revoke(CommandContext& session, const cli::Arguments& arguments) {
   pb::LeaseRevokeRequest request;
   request.set_id(only_lease(arguments, "lease revoke command needs 1 argument"));
   require_format<pb::LeaseRevokeResponse>(session.format());
@@ -52,7 +52,7 @@ std::string time_to_live_text(const pb::LeaseTimeToLiveResponse& lease, bool key
   return text + "\n";
 }
 
-void time_to_live(Session& session, const cli::Arguments& arguments, bool keys) {
+void time_to_live(CommandContext& session, const cli::Arguments& arguments, bool keys) {
   pb::LeaseTimeToLiveRequest request;
   request.set_id(only_lease(arguments, "lease timetolive command needs lease ID as argument"));
   request.set_keys(keys);
@@ -61,7 +61,7 @@ void time_to_live(Session& session, const cli::Arguments& arguments, bool keys) 
   session.print(lease, [&] { return time_to_live_text(lease, keys); });
 }
 
-void print_leases(Session& session, const cli::Arguments&) {
+void print_leases(CommandContext& session, const cli::Arguments&) {
   require_format<pb::LeaseLeasesResponse>(session.format());
   const auto leases =
       session.value(session.client().call(pb::LeaseLeasesRequest(), session.short_call()), cli::kExitBadConnection);
@@ -72,7 +72,7 @@ void print_leases(Session& session, const cli::Arguments&) {
   });
 }
 
-void keep_alive(Session& session, const cli::Arguments& arguments, bool once) {
+void keep_alive(CommandContext& session, const cli::Arguments& arguments, bool once) {
   const int64_t id = only_lease(arguments, "lease keep-alive command needs lease ID as argument");
   require_format<pb::LeaseKeepAliveResponse>(session.format());
   const auto print = [&](const pb::LeaseKeepAliveResponse& renewed) {
@@ -92,7 +92,7 @@ void keep_alive(Session& session, const cli::Arguments& arguments, bool once) {
 
 }  // namespace
 
-cli::Command lease_command(Session& session) {
+cli::Command lease_command(CommandContext& session) {
   const auto keys = std::make_shared<bool>(false),
              once = std::make_shared<bool>(false);  // shared by flags and functions
   const auto complete = [&session](const cli::Arguments&, const std::string&) { return list_leases(session); };

@@ -7,7 +7,7 @@
 int main(int argc, char** argv) {
   using namespace holdfast;
   const std::string path = argv[0];
-  ctl::Session session(path.substr(path.rfind('/') + 1));
+  ctl::CommandContext session(path.substr(path.rfind('/') + 1));
   cli::Program program;
   program.groups = {ctl::kKeyValueGroup, ctl::kClusterGroup, ctl::kConcurrencyGroup, ctl::kAuthGroup,
                     ctl::kUtilityGroup};

@@ -21,13 +21,13 @@ std::string alarms_text(const pb::AlarmResponse& response) {
   return text;
 }
 
-void list_alarms(Session& session, const cli::Arguments& arguments) {
+void list_alarms(CommandContext& session, const cli::Arguments& arguments) {
   if (!arguments.empty()) refuse_arguments("alarm list command accepts no arguments");
   session.show(pb::AlarmRequest(), alarms_text);
 }
 
 // Disarms each alarm that is active, and shows them.
-void disarm(Session& session, const cli::Arguments& arguments) {
+void disarm(CommandContext& session, const cli::Arguments& arguments) {
   if (!arguments.empty()) refuse_arguments("alarm disarm command accepts no arguments");
   require_format<pb::AlarmResponse>(session.format());
   const pb::AlarmResponse active = session.call(pb::AlarmRequest());
@@ -42,7 +42,7 @@ void disarm(Session& session, const cli::Arguments& arguments) {
   session.print(all, [&] { return alarms_text(all); });
 }
 
-void defragment(Session& session, bool cluster) {
+void defragment(CommandContext& session, bool cluster) {
   const std::vector<std::string> endpoints = session.endpoints(cluster);
   session.client();
   int failures = 0;
@@ -50,7 +50,7 @@ void defragment(Session& session, bool cluster) {
     const auto began = std::chrono::steady_clock::now();
     absl::Status done;
     {
-      Progress progress;
+      ProgressLine progress;
       progress.show(fmt::format("Defragmenting {} ({} of {})", endpoints[i], i + 1, endpoints.size()));
       done =
           session.client()
@@ -72,7 +72,7 @@ void defragment(Session& session, bool cluster) {
   if (failures > 0) throw cli::Exit{cli::kExitError, "", ""};
 }
 
-void move_leader(Session& session, const cli::Arguments& arguments) {
+void move_leader(CommandContext& session, const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("move-leader command needs 1 argument");
   const auto target = cli::parse_uint(arguments[0], 16);
   if (!target.ok()) refuse_arguments(std::string(message(target.status())), "The command `member list` shows the IDs.");
@@ -93,7 +93,7 @@ void move_leader(Session& session, const cli::Arguments& arguments) {
                    "Give the endpoints of all members with --endpoints.");
 }
 
-void downgrade(Session& session, pb::DowngradeRequest::DowngradeAction action, const std::string& version,
+void downgrade(CommandContext& session, pb::DowngradeRequest::DowngradeAction action, const std::string& version,
                std::string_view name) {
   pb::DowngradeRequest request;
   request.set_action(action);
@@ -112,7 +112,7 @@ std::string target_version(const cli::Arguments& arguments) {
 
 }  // namespace
 
-cli::Command alarm_command(Session& session) {
+cli::Command alarm_command(CommandContext& session) {
   cli::Command command;
   command.usage = "alarm <subcommand>";
   command.summary = "List and disarm alarms";
@@ -128,7 +128,7 @@ cli::Command alarm_command(Session& session) {
   return command;
 }
 
-cli::Command defrag_command(Session& session) {
+cli::Command defrag_command(CommandContext& session) {
   const auto cluster = std::make_shared<bool>(false);  // shared by the flag and the function
   cli::Command command;
   command.usage = "defrag";
@@ -141,7 +141,7 @@ cli::Command defrag_command(Session& session) {
   return command;
 }
 
-cli::Command move_leader_command(Session& session) {
+cli::Command move_leader_command(CommandContext& session) {
   cli::Command command;
   command.usage = "move-leader <transferee-member-id>";
   command.summary = "Make another member the leader";
@@ -151,7 +151,7 @@ cli::Command move_leader_command(Session& session) {
   return command;
 }
 
-cli::Command downgrade_command(Session& session) {
+cli::Command downgrade_command(CommandContext& session) {
   cli::Command command;
   command.usage = "downgrade <TARGET_VERSION>";
   command.summary = "Prepare the cluster for an older minor version of etcd";
@@ -253,7 +253,7 @@ class PartFile {
   uint64_t size_ = 0;
 };
 
-void save(Session& session, const cli::Arguments& arguments) {
+void save(CommandContext& session, const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("snapshot save expects one argument <filename>");
   const std::vector<std::string>& endpoints = session.options().endpoints;
   if (endpoints.size() != 1)
@@ -270,7 +270,7 @@ void save(Session& session, const cli::Arguments& arguments) {
   pb::SnapshotResponse piece;
   std::string version;
   {
-    Progress progress;
+    ProgressLine progress;
     while (stream.next(piece)) {
       if (!piece.version().empty()) version = piece.version();
       part.write(piece.blob());
@@ -289,7 +289,7 @@ void save(Session& session, const cli::Arguments& arguments) {
 
 }  // namespace
 
-cli::Command snapshot_command(Session& session) {
+cli::Command snapshot_command(CommandContext& session) {
   cli::Command command;
   command.usage = "snapshot <subcommand>";
   command.summary = "Save the database of a member to a file";

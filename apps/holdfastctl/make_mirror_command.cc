@@ -30,7 +30,7 @@ struct MirrorOptions {
   std::string user, password;
 };
 
-client::Options destination_options(Session& session, const MirrorOptions& options, const std::string& endpoint) {
+client::Options destination_options(CommandContext& session, const MirrorOptions& options, const std::string& endpoint) {
   client::Options to = session.client_options();
   to.endpoints = {endpoint};
   to.tls.reset();
@@ -77,7 +77,7 @@ class Report {
 // Writes changes to the destination, several in one transaction.
 class Destination {
  public:
-  Destination(Session& session, const MirrorOptions& options, const std::string& endpoint)
+  Destination(CommandContext& session, const MirrorOptions& options, const std::string& endpoint)
       : session_(session), options_(options), client_(destination_options(session, options, endpoint)) {
     if (!client_.status().ok()) session.fail(client_.status(), cli::kExitBadArguments);
   }
@@ -112,16 +112,16 @@ class Destination {
     return prefix + key.substr(options_.prefix.size());
   }
 
-  Session& session_;
+  CommandContext& session_;
   const MirrorOptions& options_;
   client::Client client_;
   pb::TxnRequest txn_;
   size_t bytes_ = 0;
-  Progress progress_;
+  ProgressLine progress_;
   Report report_;
 };
 
-void copy_all(Session& session, client::Mirror& mirror, Destination& to) {
+void copy_all(CommandContext& session, client::Mirror& mirror, Destination& to) {
   while (true) {
     const pb::RangeResponse page = session.value(mirror.next_page(session.short_call()));
     if (page.kvs().empty()) break;
@@ -131,7 +131,7 @@ void copy_all(Session& session, client::Mirror& mirror, Destination& to) {
 }
 
 // Copies the changes until the watch ends.
-void follow(Session& session, client::Mirror& mirror, Destination& to) {
+void follow(CommandContext& session, client::Mirror& mirror, Destination& to) {
   auto stream = mirror.changes();
   pb::WatchResponse response;
   int64_t revision = 0;
@@ -150,7 +150,7 @@ void follow(Session& session, client::Mirror& mirror, Destination& to) {
   session.fail(stream.status());
 }
 
-void make_mirror(Session& session, const MirrorOptions& options, const cli::Arguments& arguments) {
+void make_mirror(CommandContext& session, const MirrorOptions& options, const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("make-mirror takes one destination argument");
   if (options.no_destination_prefix && !options.destination_prefix.empty())
     refuse_arguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
@@ -165,7 +165,7 @@ void make_mirror(Session& session, const MirrorOptions& options, const cli::Argu
 
 }  // namespace
 
-cli::Command make_mirror_command(Session& session) {
+cli::Command make_mirror_command(CommandContext& session) {
   const auto options = std::make_shared<MirrorOptions>();  // shared by the flags and the function
   MirrorOptions& o = *options;
   cli::Command command;

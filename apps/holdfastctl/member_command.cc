@@ -55,7 +55,7 @@ std::string variables_for(const Response& response, uint64_t id, const std::stri
       go_quote(name), go_quote(absl::StrJoin(cluster, ",")), go_quote(peer_urls));
 }
 
-void add(Session& session, const MemberOptions& options, const cli::Arguments& arguments) {
+void add(CommandContext& session, const MemberOptions& options, const cli::Arguments& arguments) {
   if (arguments.empty()) refuse_arguments("member name not provided");
   if (arguments.size() > 1) {
     std::string error = "too many arguments";
@@ -74,7 +74,7 @@ void add(Session& session, const MemberOptions& options, const cli::Arguments& a
   });
 }
 
-void update(Session& session, const MemberOptions& options, const cli::Arguments& arguments) {
+void update(CommandContext& session, const MemberOptions& options, const cli::Arguments& arguments) {
   pb::MemberUpdateRequest request;
   request.set_id(only_member(arguments));
   set_peer_urls(request, options.peer_urls);
@@ -83,7 +83,7 @@ void update(Session& session, const MemberOptions& options, const cli::Arguments
   });
 }
 
-void remove(Session& session, const cli::Arguments& arguments) {
+void remove(CommandContext& session, const cli::Arguments& arguments) {
   pb::MemberRemoveRequest request;
   request.set_id(only_member(arguments));
   session.show(request, [&](const pb::MemberRemoveResponse& response) {
@@ -91,7 +91,7 @@ void remove(Session& session, const cli::Arguments& arguments) {
   });
 }
 
-void promote(Session& session, const cli::Arguments& arguments) {
+void promote(CommandContext& session, const cli::Arguments& arguments) {
   pb::MemberPromoteRequest request;
   request.set_id(only_member(arguments));
   session.show(request, [&](const pb::MemberPromoteResponse& response) {
@@ -115,10 +115,10 @@ bool is_temporary(const absl::Status& status) {
 }
 
 // Waits until the learner has received the data, and lets it vote.
-void promote_when_ready(Session& session, const pb::Member& learner, const std::string& name) {
+void promote_when_ready(CommandContext& session, const pb::Member& learner, const std::string& name) {
   pb::MemberPromoteRequest request;
   request.set_id(learner.id());
-  Progress progress;
+  ProgressLine progress;
   for (;;) {
     const absl::Status status = session.client().call(request, session.short_call()).status();
     // An attempt that timed out may have succeeded.
@@ -131,18 +131,18 @@ void promote_when_ready(Session& session, const pb::Member& learner, const std::
 }
 
 // A call to a member that is down takes the whole timeout, so a long --command-timeout doesn't apply.
-client::CallOptions call_to_old_member(Session& session, const std::string& url) {
+client::CallOptions call_to_old_member(CommandContext& session, const std::string& url) {
   return {.timeout = std::min<env::Duration>(session.options().command_timeout, std::chrono::seconds(5)),
           .endpoint = url};
 }
 
-bool answers(Session& session, const pb::Member& member) {
+bool answers(CommandContext& session, const pb::Member& member) {
   return std::any_of(member.clienturls().begin(), member.clienturls().end(), [&](const std::string& url) {
     return session.client().call(pb::StatusRequest(), call_to_old_member(session, url)).ok();
   });
 }
 
-void remove_old(Session& session, uint64_t id, const pb::ResponseHeader& header) {
+void remove_old(CommandContext& session, uint64_t id, const pb::ResponseHeader& header) {
   pb::MemberRemoveRequest request;
   request.set_id(id);
   for (int attempt = 1;; ++attempt) {
@@ -155,7 +155,7 @@ void remove_old(Session& session, uint64_t id, const pb::ResponseHeader& header)
 
 // If the old member leads, makes it hand over, so that its removal doesn't stop writes for an election. Other members
 // reject the request.
-void hand_over_leadership(Session& session, const pb::Member& old, uint64_t successor) {
+void hand_over_leadership(CommandContext& session, const pb::Member& old, uint64_t successor) {
   if (old.clienturls().empty()) return;
   pb::MoveLeaderRequest request;
   request.set_targetid(successor);
@@ -164,9 +164,9 @@ void hand_over_leadership(Session& session, const pb::Member& old, uint64_t succ
 
 // Adds the new member. The cluster accepts none while a member is down or has just started, so this is tried again, and
 // `make_room` is called before each new attempt.
-pb::MemberAddResponse add_learner(Session& session, const pb::MemberAddRequest& request,
+pb::MemberAddResponse add_learner(CommandContext& session, const pb::MemberAddRequest& request,
                                   const std::function<void()>& make_room) {
-  Progress progress;
+  ProgressLine progress;
   for (int attempt = 1;; ++attempt) {
     auto added = session.client().call(request, session.short_call());
     if (added.ok()) return *std::move(added);
@@ -178,7 +178,7 @@ pb::MemberAddResponse add_learner(Session& session, const pb::MemberAddRequest& 
 }
 
 // Each step first looks at what is already done, so the command can be interrupted and repeated.
-void replace(Session& session, const MemberOptions& options, const cli::Arguments& arguments) {
+void replace(CommandContext& session, const MemberOptions& options, const cli::Arguments& arguments) {
   if (arguments.size() != 2)
     refuse_arguments("the ID of the old member and the name of the new one are needed",
                      "The command `member list` shows the IDs.");
@@ -236,7 +236,7 @@ void replace(Session& session, const MemberOptions& options, const cli::Argument
   remove_old(session, old_id, members.header());
 }
 
-void print_members(Session& session, const MemberOptions& options) {
+void print_members(CommandContext& session, const MemberOptions& options) {
   pb::MemberListRequest request;
   request.set_linearizable(!is_serializable(options.consistency));
   const pb::MemberListResponse response = session.call(request);
@@ -252,7 +252,7 @@ void print_members(Session& session, const MemberOptions& options) {
 
 }  // namespace
 
-cli::Command member_command(Session& session) {
+cli::Command member_command(CommandContext& session) {
   const auto options = std::make_shared<MemberOptions>();  // shared by the flags and the functions
   const auto complete = [&session](const cli::Arguments&, const std::string&) { return list_members(session); };
   const cli::Flag peer_urls("peer-urls", &options->peer_urls,

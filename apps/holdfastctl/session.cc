@@ -126,7 +126,7 @@ class HiddenInput {
 
 }  // namespace
 
-std::vector<cli::Flag> Session::global_flags() {
+std::vector<cli::Flag> CommandContext::global_flags() {
   GlobalOptions& o = options_;
   std::vector<cli::Flag> flags = {
       {"endpoints", &o.endpoints, "client addresses of the members, with commas between them"},
@@ -158,7 +158,7 @@ std::vector<cli::Flag> Session::global_flags() {
   return flags;
 }
 
-void Session::read_environment() {
+void CommandContext::read_environment() {
   environment_read_ = true;
   for (cli::Flag* flag : flags_) {
     const std::string variable = variable_of(*flag);
@@ -187,17 +187,17 @@ void Session::read_environment() {
   for (std::string& endpoint : options_.endpoints) absl::StripAsciiWhitespace(&endpoint);
 }
 
-const GlobalOptions& Session::options() {
+const GlobalOptions& CommandContext::options() {
   if (!environment_read_) read_environment();
   return options_;
 }
 
-bool Session::is_set(std::string_view flag) {
+bool CommandContext::is_set(std::string_view flag) {
   options();
   return cli::find_flag(flags_, flag)->changed;
 }
 
-void Session::login(client::Options& to) {
+void CommandContext::login(client::Options& to) {
   if (!options_.token.empty()) {
     to.token = options_.token;
     return;
@@ -213,7 +213,7 @@ void Session::login(client::Options& to) {
   to.password = options_.password;
 }
 
-client::Options Session::client_options() {
+client::Options CommandContext::client_options() {
   const GlobalOptions& o = options();
   client::Options to;
   to.endpoints = o.endpoints;
@@ -233,7 +233,7 @@ client::Options Session::client_options() {
   return to;
 }
 
-client::Client& Session::client() {
+client::Client& CommandContext::client() {
   if (!client_) {
     format();  // a wrong one must be found before anything is sent
     client::Options settings = client_options();
@@ -244,7 +244,7 @@ client::Client& Session::client() {
   return *client_;
 }
 
-std::vector<std::string> Session::endpoints(bool whole_cluster) {
+std::vector<std::string> CommandContext::endpoints(bool whole_cluster) {
   if (!whole_cluster) return options().endpoints;
   const auto members = value(client().call(pb::MemberListRequest(), short_call()), cli::kExitError,
                              "failed to fetch endpoints from etcd cluster member list: {}");
@@ -254,9 +254,9 @@ std::vector<std::string> Session::endpoints(bool whole_cluster) {
   return all;
 }
 
-Format Session::format() { return parse_format(options().format); }
+Format CommandContext::format() { return parse_format(options().format); }
 
-void Session::fail(const absl::Status& status, int exit_code, std::string_view form) {
+void CommandContext::fail(const absl::Status& status, int exit_code, std::string_view form) {
   // etcdctl logs in when it connects.
   if (is(status, EtcdError::auth_failed)) exit_code = cli::kExitBadConnection;
   throw cli::Exit{exit_code, fmt::format(fmt::runtime(form), error_text(status)),

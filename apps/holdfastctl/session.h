@@ -42,10 +42,10 @@ struct GlobalOptions {
 // Writes to standard output at once. Ends the process if that fails. Thread-safe.
 void write(std::string_view text);
 
-class Session {
+class CommandContext {
  public:
-  explicit Session(std::string program) : program_(std::move(program)) {}
-  Session(const Session&) = delete;
+  explicit CommandContext(std::string program) : program_(std::move(program)) {}
+  CommandContext(const CommandContext&) = delete;
 
   // Name of the program, for messages that mention a command.
   const std::string& program() const { return program_; }

@@ -112,13 +112,13 @@ constexpr std::string_view kClearLine = "\r\x1b[K";
 constexpr auto kInterval = std::chrono::milliseconds(200);
 }  // namespace
 
-Progress::Progress() : on_terminal_(isatty(STDERR_FILENO) == 1) {}
+ProgressLine::ProgressLine() : on_terminal_(isatty(STDERR_FILENO) == 1) {}
 
-Progress::~Progress() {
+ProgressLine::~ProgressLine() {
   if (visible_) fmt::print(stderr, "{}", kClearLine);
 }
 
-void Progress::show(std::string_view text) {
+void ProgressLine::show(std::string_view text) {
   if (!on_terminal_) return;
   const auto now = std::chrono::steady_clock::now();
   if (now < next_) return;

@@ -1,5 +1,5 @@
 // Process and terminal helpers for commands. run_program() runs a child process, Interruption lets a command finish its
-// work after SIGINT or SIGTERM, and Progress shows a progress line on the terminal.
+// work after SIGINT or SIGTERM, and ProgressLine shows a progress line on the terminal.
 #pragma once
 
 #include <atomic>
@@ -42,11 +42,11 @@ class Interruption {
 };
 
 // Shows the progress of long work in one line on standard error, if that is a terminal. Not thread-safe.
-class Progress {
+class ProgressLine {
  public:
-  Progress();
-  ~Progress();  // removes the line
-  Progress(const Progress&) = delete;
+  ProgressLine();
+  ~ProgressLine();  // removes the line
+  ProgressLine(const ProgressLine&) = delete;
 
   // Replaces the line, but at most five times a second, so that it costs little.
   void show(std::string_view text);

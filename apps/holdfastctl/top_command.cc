@@ -89,7 +89,7 @@ struct TopFrame {
   TopTable prefixes{TopIn::prefixes}, clients{TopIn::clients};
 };
 
-TopFrame ask_for_frame(Session& session, const std::vector<std::string>& endpoints) {
+TopFrame ask_for_frame(CommandContext& session, const std::vector<std::string>& endpoints) {
   std::vector<std::future<absl::StatusOr<holdfastpb::TopResponse>>> answers;
   for (const std::string& endpoint : endpoints) {
     const client::CallOptions options{.timeout = session.options().command_timeout, .endpoint = endpoint};
@@ -192,7 +192,7 @@ std::vector<std::string> top_column_names() {
   return names;
 }
 
-void show_top(Session& session, const TopOptions& options) {
+void show_top(CommandContext& session, const TopOptions& options) {
   const Format format = session.format();
   if (format != Format::simple && format != Format::json) refuse_format(format);
   const auto order = static_cast<size_t>(std::ranges::find(kTopColumns, options.sort, &TopColumn::name) - kTopColumns);
@@ -226,7 +226,7 @@ void show_top(Session& session, const TopOptions& options) {
 
 }  // namespace
 
-cli::Command top_command(Session& session) {
+cli::Command top_command(CommandContext& session) {
   const auto options = std::make_shared<TopOptions>();
   cli::Flag sort("sort", &options->sort, fmt::format("`COLUMN` to sort by: {}", fmt::join(top_column_names(), ", ")));
   sort.choices = top_column_names();

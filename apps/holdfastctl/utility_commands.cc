@@ -14,14 +14,14 @@ constexpr int64_t kKeysMax = 500;
 
 // Returns an empty answer if the call fails.
 template <class Request>
-client::ResponseTo<Request> ask(Session& session, const Request& request) {
+client::ResponseTo<Request> ask(CommandContext& session, const Request& request) {
   return session.client().call(request, {.timeout = kTimeout}).value_or(client::ResponseTo<Request>());
 }
 
 }  // namespace
 
-std::vector<std::string> list_keys(Session& session, const std::string& prefix) {
-  const KeyRange range = key_range({prefix}, {.prefix = true});
+std::vector<std::string> list_keys(CommandContext& session, const std::string& prefix) {
+  const KeyArguments range = key_range({prefix}, {.prefix = true});
   pb::RangeRequest request;
   request.set_key(range.key);
   request.set_range_end(range.end);
@@ -33,7 +33,7 @@ std::vector<std::string> list_keys(Session& session, const std::string& prefix) 
   return keys;
 }
 
-std::vector<std::string> list_members(Session& session) {
+std::vector<std::string> list_members(CommandContext& session) {
   std::vector<std::string> ids;
   const auto response = ask(session, pb::MemberListRequest());
   for (const pb::Member& member : response.members())
@@ -41,7 +41,7 @@ std::vector<std::string> list_members(Session& session) {
   return ids;
 }
 
-std::vector<std::string> list_leases(Session& session) {
+std::vector<std::string> list_leases(CommandContext& session) {
   std::vector<std::string> ids;
   const auto response = ask(session, pb::LeaseLeasesRequest());
   for (const pb::LeaseStatus& lease : response.leases())
@@ -49,12 +49,12 @@ std::vector<std::string> list_leases(Session& session) {
   return ids;
 }
 
-std::vector<std::string> list_users(Session& session) {
+std::vector<std::string> list_users(CommandContext& session) {
   const auto response = ask(session, pb::AuthUserListRequest());
   return {response.users().begin(), response.users().end()};
 }
 
-std::vector<std::string> list_roles(Session& session) {
+std::vector<std::string> list_roles(CommandContext& session) {
   const auto response = ask(session, pb::AuthRoleListRequest());
   return {response.roles().begin(), response.roles().end()};
 }
@@ -63,7 +63,7 @@ void refuse_arguments(std::string error, std::string advice) {
   throw cli::Exit{cli::kExitBadArguments, std::move(error), std::move(advice)};
 }
 
-cli::Command version_command(Session& session) {
+cli::Command version_command(CommandContext& session) {
   cli::Command command;
   command.usage = "version";
   command.summary = "Show the versions of the program and of the API";
@@ -77,7 +77,7 @@ cli::Command version_command(Session& session) {
   return command;
 }
 
-cli::Command options_command(Session& session) {
+cli::Command options_command(CommandContext& session) {
   cli::Command command;
   command.usage = "options";
   command.summary = "Show the flags that all commands have";

@@ -63,9 +63,9 @@ Target parse_target(const cli::Arguments& arguments) {
   return target;
 }
 
-WatchStream start(Session& session, const WatchOptions& options, const cli::Arguments& keys) {
+WatchStream start(CommandContext& session, const WatchOptions& options, const cli::Arguments& keys) {
   if (keys.size() > 1 && options.prefix) refuse_arguments("`range_end` and `--prefix` are mutually exclusive");
-  const KeyRange range = key_range(keys, {.prefix = options.prefix});
+  const KeyArguments range = key_range(keys, {.prefix = options.prefix});
   pb::WatchCreateRequest request;
   request.set_key(range.key);
   request.set_range_end(range.end);
@@ -98,7 +98,7 @@ std::string reason_of_end(const pb::WatchResponse& response) {
 }
 
 // Prints the events until the watch ends, and then the reason.
-void print_events(Session& session, WatchStream& stream, const std::vector<std::string>& program) {
+void print_events(CommandContext& session, WatchStream& stream, const std::vector<std::string>& program) {
   pb::WatchResponse response;
   bool canceled = false;
   while (stream.next(response)) {
@@ -121,7 +121,7 @@ void print_events(Session& session, WatchStream& stream, const std::vector<std::
 // The watches that `watch -i` has started. Each one has a thread.
 class Watches {
  public:
-  explicit Watches(Session& session) : session_(session) {}
+  explicit Watches(CommandContext& session) : session_(session) {}
   ~Watches() {
     for (Running& running : running_) running.stream.cancel();
     for (Running& running : running_) running.thread.join();
@@ -136,11 +136,11 @@ class Watches {
     WatchStream stream;
     std::thread thread;
   };
-  Session& session_;
+  CommandContext& session_;
   std::list<Running> running_;
 };
 
-void interact(Session& session) {
+void interact(CommandContext& session) {
   require_format<pb::WatchResponse>(session.format());
   session.client();
   Watches watches(session);
@@ -171,7 +171,7 @@ void interact(Session& session) {
 
 }  // namespace
 
-cli::Command watch_command(Session& session) {
+cli::Command watch_command(CommandContext& session) {
   const auto options = std::make_shared<WatchOptions>();  // shared by the flags and the function
   cli::Command command;
   command.usage = "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]";

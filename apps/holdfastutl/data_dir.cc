@@ -141,7 +141,7 @@ absl::StatusOr<LockedDatabase> lock_database(Console& console, const DataDir& di
   return database;
 }
 
-absl::StatusOr<membership::Cluster> read_members(backend::Engine::Reader& state, ClusterId id) {
+absl::StatusOr<membership::RaftCluster> read_members(backend::Engine::Reader& state, ClusterId id) {
   membership::StoredRecords records;
   state.scan(Bucket::members, {}, {}, [&](std::string_view key, std::string_view value) {
     records.members.emplace_back(key, value);
@@ -154,7 +154,7 @@ absl::StatusOr<membership::Cluster> read_members(backend::Engine::Reader& state,
   std::string_view version;
   if (state.get(Bucket::cluster, membership::kClusterVersionKey, version))
     records.cluster_version = std::string(version);
-  return membership::Cluster::from_records(id, records);
+  return membership::RaftCluster::from_records(id, records);
 }
 
 // Writes a snapshot at the current index. Older versions of etcd then don't read earlier log entries, whose types they

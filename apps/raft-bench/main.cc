@@ -16,7 +16,7 @@ constexpr size_t kPayloadBytes = 128;
 // Number of applied entries that members keep for slow followers, as in etcd.
 constexpr uint64_t kCatchUpEntries = 5000;
 
-class SilentLogger : public Logger {
+class SilentLogger : public TextLogger {
  public:
   bool enabled(LogLevel) const override { return false; }
   void write(LogLevel, std::string_view) override {}

@@ -19,7 +19,7 @@
 namespace holdfast::transcript {
 
 // Collects a directive's output, including raft's log lines.
-class Output : public raft::Logger {
+class Output : public raft::TextLogger {
  public:
   static constexpr int kNone = 5;  // no output at all
 

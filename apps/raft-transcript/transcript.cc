@@ -102,10 +102,10 @@ std::string ended(std::string output) {
 
 }  // namespace
 
-absl::StatusOr<Result> run(std::string_view file) {
+absl::StatusOr<TranscriptResult> run(std::string_view file) {
   absl::StatusOr<std::vector<Section>> sections = parse(file);
   if (!sections.ok()) return sections.status();
-  Result result;
+  TranscriptResult result;
   const std::unique_ptr<Kind> kind = make_kind(*sections);
   for (const Section& section : *sections) {
     result.text += section.text;

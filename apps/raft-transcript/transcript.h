@@ -28,12 +28,12 @@ std::unique_ptr<Kind> make_interaction();
 std::unique_ptr<Kind> make_confchange();
 std::unique_ptr<Kind> make_quorum();
 
-struct Result {
+struct TranscriptResult {
   std::string text;        // the file with the actual output
   std::string difference;  // diff to the expected output; empty if there is none
 };
 
-absl::StatusOr<Result> run(std::string_view file);
+absl::StatusOr<TranscriptResult> run(std::string_view file);
 
 // Returns the differences as "-" and "+" lines with a little context.
 std::string line_diff(std::string_view expected, std::string_view actual);

@@ -1,4 +1,4 @@
-// Defines what each request has besides its message: its CallContext, the Client that waits for the answer, and the
+// Defines what each request has besides its message: its CallContext, the Requester that waits for the answer, and the
 // callback Done.
 #pragma once
 
@@ -60,7 +60,7 @@ struct Cancelled {
 
 // The client behind a call, for work that takes long: its address, and whether it still waits for the answer. It needs
 // no allocation, so short requests can pass it, too. May be used on any thread until the call is answered.
-struct Client {
+struct Requester {
   struct Methods {
     bool (*gone)(const void* call);                 // the call was cancelled, or its deadline has passed
     std::string_view (*address)(const void* call);  // "10.0.0.1:40312"; the same for all calls of a connection

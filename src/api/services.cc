@@ -21,17 +21,17 @@ AnswerDone joining_pieces(Done done) {
   };
 }
 
-void Kv::range_in_pieces(const CallContext& context, const RangeView& request, Client client, AnswerDone&& done) {
+void Kv::range_in_pieces(const CallContext& context, const RangeView& request, Requester client, AnswerDone&& done) {
   range(context, request, client, without_pieces(std::move(done)));
 }
 
 void Kv::delete_range_in_pieces(const CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                                std::string_view bytes, Client client, AnswerDone&& done) {
+                                std::string_view bytes, Requester client, AnswerDone&& done) {
   delete_range(context, request, bytes, client, without_pieces(std::move(done)));
 }
 
 void Kv::txn_in_pieces(const CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
-                       std::string_view bytes, Client client, AnswerDone&& done) {
+                       std::string_view bytes, Requester client, AnswerDone&& done) {
   txn(context, std::move(request), bytes, client, without_pieces(std::move(done)));
 }
 

@@ -2,7 +2,7 @@
 // (server/member_api.h), and rpc/ offers them over gRPC and JSON. A proxy or a client can implement them, too.
 //
 // Methods must be called on context.reply_on. `done` runs there exactly once, perhaps inside the call. `bytes` is the
-// serialized request, and must live until the method returns. A view's bytes, and what a Client refers to, must live
+// serialized request, and must live until the method returns. A view's bytes, and what a Requester refers to, must live
 // until `done` has run. Errors are those of base/errors.h, or CANCELLED or DEADLINE_EXCEEDED with gRPC's text if the
 // client gave up (GEN-12).
 //
@@ -56,24 +56,24 @@ class ResponseStream {
 class Kv {
  public:
   virtual ~Kv() = default;
-  virtual void range(const CallContext& context, const RangeView& request, Client client, Done done) = 0;
+  virtual void range(const CallContext& context, const RangeView& request, Requester client, Done done) = 0;
   using StreamOpened = UniqueFunction<void(absl::StatusOr<std::unique_ptr<ResponseStream>>)>;
-  virtual void range_stream(const CallContext& context, const RangeView& request, Client client,
+  virtual void range_stream(const CallContext& context, const RangeView& request, Requester client,
                             StreamOpened opened) = 0;
   virtual void put(const CallContext& context, const PutView& request, Done done) = 0;
   virtual void delete_range(const CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                            std::string_view bytes, Client client, Done done) = 0;
+                            std::string_view bytes, Requester client, Done done) = 0;
   virtual void txn(const CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
-                   std::string_view bytes, Client client, Done done) = 0;
+                   std::string_view bytes, Requester client, Done done) = 0;
   virtual void compact(const CallContext& context, const etcdserverpb::CompactionRequest& request,
                        std::string_view bytes, Done done) = 0;
 
   // For callers that can send large responses in pieces. By default, they call the methods above.
-  virtual void range_in_pieces(const CallContext& context, const RangeView& request, Client client, AnswerDone&& done);
+  virtual void range_in_pieces(const CallContext& context, const RangeView& request, Requester client, AnswerDone&& done);
   virtual void delete_range_in_pieces(const CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                                      std::string_view bytes, Client client, AnswerDone&& done);
+                                      std::string_view bytes, Requester client, AnswerDone&& done);
   virtual void txn_in_pieces(const CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
-                             std::string_view bytes, Client client, AnswerDone&& done);
+                             std::string_view bytes, Requester client, AnswerDone&& done);
 };
 
 class Lease {
@@ -132,11 +132,11 @@ class Maintenance {
   virtual void alarm(const CallContext& context, const etcdserverpb::AlarmRequest& request, std::string_view bytes,
                      Done done) = 0;
   virtual void status(const CallContext& context, Done done) = 0;
-  virtual void hash(const CallContext& context, Client client, Done done) = 0;
-  virtual void hash_kv(const CallContext& context, Client client, Revision revision, Done done) = 0;
-  virtual void defragment(const CallContext& context, Client client, Done done) = 0;
+  virtual void hash(const CallContext& context, Requester client, Done done) = 0;
+  virtual void hash_kv(const CallContext& context, Requester client, Revision revision, Done done) = 0;
+  virtual void defragment(const CallContext& context, Requester client, Done done) = 0;
   using SnapshotOpened = UniqueFunction<void(absl::StatusOr<std::unique_ptr<DatabaseSnapshot>>)>;
-  virtual void snapshot(const CallContext& context, Client client, SnapshotOpened opened) = 0;
+  virtual void snapshot(const CallContext& context, Requester client, SnapshotOpened opened) = 0;
   virtual void move_leader(const CallContext& context, MemberId to, Done done) = 0;
   virtual void downgrade(const CallContext& context, const etcdserverpb::DowngradeRequest& request, Done done) = 0;
 };

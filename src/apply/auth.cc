@@ -1,4 +1,4 @@
-// Applies the commands of the Auth service (AUT-01..19; etcd apply/auth.go and apply/backend.go). auth::Store executes
+// Applies the commands of the Auth service (AUT-01..19; etcd apply/auth.go and apply/backend.go). auth::AuthStore executes
 // them; this file checks who may send them, stores the changed records and creates the responses.
 #include <algorithm>
 #include <optional>
@@ -57,7 +57,7 @@ void fill(authpb::Permission& out, const auth::Permission& permission) {
 }
 
 // Returns true if the caller is an admin (AUT-19). Otherwise, puts the error into `result`.
-bool may_administrate(const State& state, const Call& call, Result& result) {
+bool may_administrate(const State& state, const Invocation& call, Result& result) {
   result.status = state.environment.auth.require_admin(call.request.caller());
   return result.status.ok();
 }
@@ -75,18 +75,18 @@ void finish(State& state, const absl::StatusOr<auth::RecordChanges>& changes, st
 
 }  // namespace
 
-void apply_auth_enable(State& state, const Call& call, Result& result) {
+void apply_auth_enable(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   finish(state, state.environment.auth.enable(), "enabled authentication", {}, result);
 }
 
-void apply_auth_disable(State& state, const Call& call, Result& result) {
+void apply_auth_disable(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   finish(state, state.environment.auth.disable(), "disabled authentication", {}, result);
   state.environment.tokens.clear();
 }
 
-void apply_auth_status(State& state, const Call&, Result& result) {
+void apply_auth_status(State& state, const Invocation&, Result& result) {
   const auto stored = state.environment.auth.state();
   result.revision = state.store->current_revision();
   auto& response = result.as<pb::AuthStatusResponse>();
@@ -95,7 +95,7 @@ void apply_auth_status(State& state, const Call&, Result& result) {
 }
 
 // Gives the user a token (AUT-05). The member that got the client's call has checked the password.
-void apply_authenticate(State& state, const Call& call, Result& result) {
+void apply_authenticate(State& state, const Invocation& call, Result& result) {
   const pb::InternalAuthenticateRequest& request = call.request.message().authenticate();
   const auto stored = state.environment.auth.state();
   const auto& user = stored->users.find(request.name());
@@ -111,7 +111,7 @@ void apply_authenticate(State& state, const Call& call, Result& result) {
 
 // --- users ---
 
-void apply_user_add(State& state, const Call& call, Result& result) {
+void apply_user_add(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   const pb::AuthUserAddRequest& add = call.request.message().auth_user_add();
   const bool no_password = add.options().no_password();
@@ -120,14 +120,14 @@ void apply_user_add(State& state, const Call& call, Result& result) {
          {{"user-name", add.name()}}, result);
 }
 
-void apply_user_delete(State& state, const Call& call, Result& result) {
+void apply_user_delete(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   const std::string& name = call.request.message().auth_user_delete().name();
   finish(state, state.environment.auth.delete_user(name), "deleted a user", {{"user-name", name}}, result);
   if (result.status.ok()) state.environment.tokens.remove_user(name);
 }
 
-void apply_user_change_password(State& state, const Call& call, Result& result) {
+void apply_user_change_password(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   const pb::AuthUserChangePasswordRequest& change = call.request.message().auth_user_change_password();
   finish(state, state.environment.auth.change_password(change.name(), password_hash(change, call.request.id())),
@@ -135,14 +135,14 @@ void apply_user_change_password(State& state, const Call& call, Result& result) 
   if (result.status.ok()) state.environment.tokens.remove_user(change.name());
 }
 
-void apply_user_grant_role(State& state, const Call& call, Result& result) {
+void apply_user_grant_role(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   const pb::AuthUserGrantRoleRequest& grant = call.request.message().auth_user_grant_role();
   finish(state, state.environment.auth.grant_role(grant.user(), grant.role()), "granted a role to a user",
          {{"user-name", grant.user()}, {"added-role-name", grant.role()}}, result);
 }
 
-void apply_user_revoke_role(State& state, const Call& call, Result& result) {
+void apply_user_revoke_role(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   const pb::AuthUserRevokeRoleRequest& revoke = call.request.message().auth_user_revoke_role();
   finish(state, state.environment.auth.revoke_role(revoke.name(), revoke.role()), "revoked a role from a user",
@@ -150,7 +150,7 @@ void apply_user_revoke_role(State& state, const Call& call, Result& result) {
 }
 
 // AUT-16: users may read their own roles.
-void apply_user_get(State& state, const Call& call, Result& result) {
+void apply_user_get(State& state, const Invocation& call, Result& result) {
   const std::string& name = call.request.message().auth_user_get().name();
   if (!may_administrate(state, call, result) && name != call.request.caller().username) return;
   const auto stored = state.environment.auth.state();
@@ -161,7 +161,7 @@ void apply_user_get(State& state, const Call& call, Result& result) {
   for (const std::string& role : user->user().roles) result.as<pb::AuthUserGetResponse>().add_roles(role);
 }
 
-void apply_user_list(State& state, const Call& call, Result& result) {
+void apply_user_list(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result) || !call.has_waiter) return;
   result.revision = state.store->current_revision();
   const auto stored = state.environment.auth.state();
@@ -170,19 +170,19 @@ void apply_user_list(State& state, const Call& call, Result& result) {
 
 // --- roles ---
 
-void apply_role_add(State& state, const Call& call, Result& result) {
+void apply_role_add(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   const std::string& name = call.request.message().auth_role_add().name();
   finish(state, state.environment.auth.add_role(name), "created a role", {{"role-name", name}}, result);
 }
 
-void apply_role_delete(State& state, const Call& call, Result& result) {
+void apply_role_delete(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   const std::string& name = call.request.message().auth_role_delete().role();
   finish(state, state.environment.auth.delete_role(name), "deleted a role", {{"role-name", name}}, result);
 }
 
-void apply_role_grant_permission(State& state, const Call& call, Result& result) {
+void apply_role_grant_permission(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   const pb::AuthRoleGrantPermissionRequest& grant = call.request.message().auth_role_grant_permission();
   const auth::Permission permission{grant.perm().permtype(), grant.perm().key(), grant.perm().range_end()};
@@ -191,7 +191,7 @@ void apply_role_grant_permission(State& state, const Call& call, Result& result)
          {{"user-name", grant.name()}, {"key", permission.key}, {"range-end", permission.range_end}}, result);
 }
 
-void apply_role_revoke_permission(State& state, const Call& call, Result& result) {
+void apply_role_revoke_permission(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result)) return;
   const pb::AuthRoleRevokePermissionRequest& revoke = call.request.message().auth_role_revoke_permission();
   finish(state, state.environment.auth.revoke_permission(revoke.role(), revoke.key(), revoke.range_end()),
@@ -200,7 +200,7 @@ void apply_role_revoke_permission(State& state, const Call& call, Result& result
 }
 
 // AUT-16: users may read their own roles.
-void apply_role_get(State& state, const Call& call, Result& result) {
+void apply_role_get(State& state, const Invocation& call, Result& result) {
   const std::string& name = call.request.message().auth_role_get().role();
   const auto stored = state.environment.auth.state();
   const auto& caller = stored->users.find(call.request.caller().username);
@@ -214,7 +214,7 @@ void apply_role_get(State& state, const Call& call, Result& result) {
   for (const auth::Permission& permission : role->role().permissions) fill(*response.add_perm(), permission);
 }
 
-void apply_role_list(State& state, const Call& call, Result& result) {
+void apply_role_list(State& state, const Invocation& call, Result& result) {
   if (!may_administrate(state, call, result) || !call.has_waiter) return;
   result.revision = state.store->current_revision();
   const auto stored = state.environment.auth.state();

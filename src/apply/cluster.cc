@@ -12,7 +12,7 @@ namespace holdfast::apply {
 
 using membership::RecordChanges;
 
-void apply_cluster_version(State& state, const Call& call, Result&) {
+void apply_cluster_version(State& state, const Invocation& call, Result&) {
   const auto version = membership::parse_version(call.request.message().cluster_version_set().ver());
   CHECK(version, "parse() skips invalid versions");
   if (absl::Status status = membership::check_not_older(state.options.server_version, *version); !status.ok())
@@ -39,7 +39,7 @@ void apply_cluster_version(State& state, const Call& call, Result&) {
   }
 }
 
-void apply_member_attributes(State& state, const Call& call, Result&) {
+void apply_member_attributes(State& state, const Invocation& call, Result&) {
   const auto& command = call.request.message().cluster_member_attr_set();
   const auto& urls = command.member_attributes().client_urls();
   const MemberId id(command.member_id());
@@ -59,7 +59,7 @@ void apply_member_attributes(State& state, const Call& call, Result&) {
       {{"cluster-id", state.cluster.id()}, {"local-member-id", state.options.self}, {"updated-peer-id", id}});
 }
 
-void apply_downgrade(State& state, const Call& call, Result&) {
+void apply_downgrade(State& state, const Invocation& call, Result&) {
   const auto& command = call.request.message().downgrade_info_set();
   membership::DowngradeInfo info;
   if (command.enabled()) info = {.enabled = true, .target_version = command.ver()};
@@ -69,9 +69,9 @@ void apply_downgrade(State& state, const Call& call, Result&) {
   state.publish_cluster();
 }
 
-void apply_downgrade_version_test(State&, const Call&, Result&) {}  // VER-10
+void apply_downgrade_version_test(State&, const Invocation&, Result&) {}  // VER-10
 
-void skip_v2_request(State& state, const Call& call, Result&) {
+void skip_v2_request(State& state, const Invocation& call, Result&) {
   const membership::V2Request& request = *call.request.v2_request();
   const std::string text =
       fmt::format("RequestV2{{ID:{} Method:\"{}\" Path:\"{}\"}}", request.id, request.method, request.path);
@@ -86,7 +86,7 @@ namespace {
 void apply_added(State& state, const raft::ConfChange& change, bool should_apply, ConfChangeOutcome& outcome) {
   const auto context = membership::parse_conf_change_context(change.context.view());
   if (!context || context->member.id != change.node_id) return;  // validate() rejected it when the entry was new
-  const membership::Member& member = context->member;
+  const membership::MemberRecord& member = context->member;
   outcome.effect = context->is_promote ? ConfChangeOutcome::Effect::promoted
                                        : ConfChangeOutcome::Effect::added;
   outcome.peer_urls = member.peer_urls;

@@ -64,7 +64,7 @@ const Handler& handler_of(Command command) {
 
 namespace pb = etcdserverpb;
 
-void apply_alarm(State& state, const Call& call, Result& result) {
+void apply_alarm(State& state, const Invocation& call, Result& result) {
   const pb::AlarmRequest& command = call.request.message().alarm();
   const Alarm alarm{MemberId(command.memberid()), static_cast<AlarmType>(command.alarm())};
   auto response = std::make_unique<pb::AlarmResponse>();
@@ -108,7 +108,7 @@ std::unique_ptr<Response> answer(bool has_waiter, const mvcc::Store& store) {
 
 }  // namespace
 
-void apply_lease_grant(State& state, const Call& call, Result& result) {
+void apply_lease_grant(State& state, const Invocation& call, Result& result) {
   const pb::LeaseGrantRequest& grant = call.request.message().lease_grant();
   const bool has_room = state.quota.has_room(state.backend->size(), api::kLeaseCostBytes);
   auto record = state.leases.grant(LeaseId(grant.id()), grant.ttl(), state.environment.owner.now());
@@ -124,7 +124,7 @@ void apply_lease_grant(State& state, const Call& call, Result& result) {
   result.response = std::move(response);
 }
 
-void apply_lease_revoke(State& state, const Call& call, Result& result) {
+void apply_lease_revoke(State& state, const Invocation& call, Result& result) {
   const LeaseId id(call.request.message().lease_revoke().id());
   const auto keys_of = [&state](LeaseId id) { return state.leases.keys_of(id); };
   result.status = api::check_lease_keys(state.environment.auth, keys_of, call.request.caller(), id);
@@ -144,7 +144,7 @@ void apply_lease_revoke(State& state, const Call& call, Result& result) {
   result.response = answer<pb::LeaseRevokeResponse>(call.has_waiter, *state.store);
 }
 
-void apply_lease_checkpoint(State& state, const Call& call, Result& result) {
+void apply_lease_checkpoint(State& state, const Invocation& call, Result& result) {
   const bool persist = state.options.lease_checkpoint_persist ||
                        (state.cluster.version() && *state.cluster.version() >= membership::Version{3, 6, 0, {}});
   for (const pb::LeaseCheckpoint& checkpoint : call.request.message().lease_checkpoint().checkpoints()) {
@@ -214,7 +214,7 @@ class BarrierOpener {
 
 }  // namespace
 
-void apply_compaction(State& state, const Call& call, Result& result) {
+void apply_compaction(State& state, const Invocation& call, Result& result) {
   const pb::CompactionRequest& compaction = call.request.message().compaction();
   std::shared_ptr<Barrier> barrier;
   Task physically_done;

@@ -9,7 +9,7 @@
 
 namespace holdfast::apply {
 
-struct Call {
+struct Invocation {
   const api::ParsedRequest& request;
   bool has_waiter = false;   // a client of this member waits for the result
   bool should_apply = true;  // false: the entry isn't new, and the backend contains its changes
@@ -18,7 +18,7 @@ struct Call {
 struct Handler {
   api::Command command;
   // Applies the command. Puts an error or the response into `result`; the response is needed only if there is a waiter.
-  void (*apply)(State& state, const Call& call, Result& result);
+  void (*apply)(State& state, const Invocation& call, Result& result);
   bool only_answers = false;        // changes nothing, so it is skipped if there is no waiter (PUT-17)
   bool repeats = false;             // also called for entries that aren't new, to change the state in memory (PUT-16)
   bool refused_if_corrupt = false;  // by the alarm CORRUPT (MNT-03)
@@ -27,40 +27,40 @@ struct Handler {
 const Handler& handler_of(api::Command command);
 
 // kv_commands.cc
-void apply_range(State& state, const Call& call, Result& result);
-void apply_put(State& state, const Call& call, Result& result);
-void apply_delete_range(State& state, const Call& call, Result& result);
-void apply_txn(State& state, const Call& call, Result& result);
+void apply_range(State& state, const Invocation& call, Result& result);
+void apply_put(State& state, const Invocation& call, Result& result);
+void apply_delete_range(State& state, const Invocation& call, Result& result);
+void apply_txn(State& state, const Invocation& call, Result& result);
 // commands.cc
-void apply_compaction(State& state, const Call& call, Result& result);
-void apply_lease_grant(State& state, const Call& call, Result& result);
-void apply_lease_revoke(State& state, const Call& call, Result& result);
-void apply_lease_checkpoint(State& state, const Call& call, Result& result);
-void apply_alarm(State& state, const Call& call, Result& result);
+void apply_compaction(State& state, const Invocation& call, Result& result);
+void apply_lease_grant(State& state, const Invocation& call, Result& result);
+void apply_lease_revoke(State& state, const Invocation& call, Result& result);
+void apply_lease_checkpoint(State& state, const Invocation& call, Result& result);
+void apply_alarm(State& state, const Invocation& call, Result& result);
 // auth.cc
-void apply_auth_enable(State& state, const Call& call, Result& result);
-void apply_auth_disable(State& state, const Call& call, Result& result);
-void apply_auth_status(State& state, const Call& call, Result& result);
-void apply_authenticate(State& state, const Call& call, Result& result);
-void apply_user_add(State& state, const Call& call, Result& result);
-void apply_user_delete(State& state, const Call& call, Result& result);
-void apply_user_change_password(State& state, const Call& call, Result& result);
-void apply_user_grant_role(State& state, const Call& call, Result& result);
-void apply_user_revoke_role(State& state, const Call& call, Result& result);
-void apply_user_get(State& state, const Call& call, Result& result);
-void apply_user_list(State& state, const Call& call, Result& result);
-void apply_role_add(State& state, const Call& call, Result& result);
-void apply_role_delete(State& state, const Call& call, Result& result);
-void apply_role_grant_permission(State& state, const Call& call, Result& result);
-void apply_role_revoke_permission(State& state, const Call& call, Result& result);
-void apply_role_get(State& state, const Call& call, Result& result);
-void apply_role_list(State& state, const Call& call, Result& result);
+void apply_auth_enable(State& state, const Invocation& call, Result& result);
+void apply_auth_disable(State& state, const Invocation& call, Result& result);
+void apply_auth_status(State& state, const Invocation& call, Result& result);
+void apply_authenticate(State& state, const Invocation& call, Result& result);
+void apply_user_add(State& state, const Invocation& call, Result& result);
+void apply_user_delete(State& state, const Invocation& call, Result& result);
+void apply_user_change_password(State& state, const Invocation& call, Result& result);
+void apply_user_grant_role(State& state, const Invocation& call, Result& result);
+void apply_user_revoke_role(State& state, const Invocation& call, Result& result);
+void apply_user_get(State& state, const Invocation& call, Result& result);
+void apply_user_list(State& state, const Invocation& call, Result& result);
+void apply_role_add(State& state, const Invocation& call, Result& result);
+void apply_role_delete(State& state, const Invocation& call, Result& result);
+void apply_role_grant_permission(State& state, const Invocation& call, Result& result);
+void apply_role_revoke_permission(State& state, const Invocation& call, Result& result);
+void apply_role_get(State& state, const Invocation& call, Result& result);
+void apply_role_list(State& state, const Invocation& call, Result& result);
 // cluster.cc
-void apply_cluster_version(State& state, const Call& call, Result& result);
-void apply_member_attributes(State& state, const Call& call, Result& result);
-void apply_downgrade(State& state, const Call& call, Result& result);
-void apply_downgrade_version_test(State& state, const Call& call, Result& result);
-void skip_v2_request(State& state, const Call& call, Result& result);
+void apply_cluster_version(State& state, const Invocation& call, Result& result);
+void apply_member_attributes(State& state, const Invocation& call, Result& result);
+void apply_downgrade(State& state, const Invocation& call, Result& result);
+void apply_downgrade_version_test(State& state, const Invocation& call, Result& result);
+void skip_v2_request(State& state, const Invocation& call, Result& result);
 
 // The result of a conf change.
 struct ConfChangeOutcome {

@@ -2,7 +2,7 @@
 
 namespace holdfast::apply {
 
-GuardedLessor::GuardedLessor(lease::Options options, env::Metrics& metrics)
+GuardedLessor::GuardedLessor(lease::LessorOptions options, env::Metrics& metrics)
     : granted_(metrics.counter("etcd_debugging_lease_granted_total",
                                "The total number of granted leases.")),
       revoked_(metrics.counter("etcd_debugging_lease_revoked_total",

@@ -18,7 +18,7 @@ namespace holdfast::apply {
 
 class GuardedLessor : public mvcc::LeaseAttacher {
  public:
-  GuardedLessor(lease::Options options, env::Metrics& metrics);
+  GuardedLessor(lease::LessorOptions options, env::Metrics& metrics);
 
   // Calls `use(lessor)` with the lock held; keep it short. Any thread. But only the apply owner may call the functions
   // that change leases or keys (the first group in lease::Lessor).

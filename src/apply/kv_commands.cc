@@ -12,7 +12,7 @@ namespace holdfast::apply {
 
 namespace pb = etcdserverpb;
 
-void apply_range(State& state, const Call& call, Result& result) {
+void apply_range(State& state, const Invocation& call, Result& result) {
   const pb::RangeRequest& range = call.request.message().range();
   result.status = state.environment.auth.may_range(call.request.caller(), range.key(), range.range_end());
   if (!result.status.ok()) return;
@@ -25,7 +25,7 @@ void apply_range(State& state, const Call& call, Result& result) {
   if (result.status.ok()) result.response = std::move(response);
 }
 
-void apply_put(State& state, const Call& call, Result& result) {
+void apply_put(State& state, const Invocation& call, Result& result) {
   const api::PutView& put = call.request.put();
   const auto keys_of = [&state](LeaseId id) { return state.leases.keys_of(id); };
   result.status = api::check_put(state.environment.auth, keys_of, call.request.caller(), put);
@@ -43,7 +43,7 @@ void apply_put(State& state, const Call& call, Result& result) {
   result.response = std::move(response);
 }
 
-void apply_delete_range(State& state, const Call& call, Result& result) {
+void apply_delete_range(State& state, const Invocation& call, Result& result) {
   const pb::DeleteRangeRequest& range = call.request.message().delete_range();
   result.status = api::check_delete(state.environment.auth, call.request.caller(), range);
   if (!result.status.ok()) return;
@@ -56,7 +56,7 @@ void apply_delete_range(State& state, const Call& call, Result& result) {
   result.response = std::move(response);
 }
 
-void apply_txn(State& state, const Call& call, Result& result) {
+void apply_txn(State& state, const Invocation& call, Result& result) {
   const pb::TxnRequest& txn = call.request.message().txn();
   const int64_t cost = api::cost(txn);
   if (cost > 0 && state.alarms.has_nospace()) {

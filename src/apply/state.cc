@@ -39,12 +39,12 @@ void ApplyMetrics::observe_range(bool success, env::Duration took) {
       .observe(env::in_seconds(took));
 }
 
-void ApplyMetrics::show(const auth::Store& auth) {
+void ApplyMetrics::show(const auth::AuthStore& auth) {
   metrics.gauge("etcd_debugging_auth_revision", "Revision of the users and roles.")
       .set(static_cast<double>(auth.revision()));
 }
 
-void ApplyMetrics::show(const membership::Cluster& cluster, MemberId self) {
+void ApplyMetrics::show(const membership::RaftCluster& cluster, MemberId self) {
   const std::string version = cluster.version() ? cluster.version()->major_minor() : "";
   const auto version_gauge = [&](const std::string& which) -> env::Gauge& {
     return metrics.gauge("etcd_cluster_version",
@@ -66,7 +66,7 @@ void ApplyMetrics::show(const membership::Cluster& cluster, MemberId self) {
   };
   for (const auto& [id, member] : cluster.members()) show_peer(id, 1);
   for (MemberId id : cluster.removed()) show_peer(id, 0);
-  const membership::Member* me = cluster.find(self);
+  const membership::MemberRecord* me = cluster.find(self);
   metrics.gauge("etcd_server_is_learner", "Whether or not this member is a learner. 1 if is, 0 otherwise.")
       .set(me != nullptr && me->is_learner ? 1 : 0);
 }
@@ -111,7 +111,7 @@ void write_records(backend::Backend& backend, const RecordChanges& records) {
 
 }  // namespace
 
-State::State(membership::Cluster members, const Options& options, const Environment& environment)
+State::State(membership::RaftCluster members, const Options& options, const Environment& environment)
     : options(options),
       environment(environment),
       quota(options.quota_backend_bytes),
@@ -122,13 +122,13 @@ State::State(membership::Cluster members, const Options& options, const Environm
 
 State::~State() = default;
 
-std::shared_ptr<const membership::Cluster> State::published_cluster() const {
+std::shared_ptr<const membership::RaftCluster> State::published_cluster() const {
   std::lock_guard lock(published_mutex_);
   return published_;
 }
 
 void State::publish_cluster() {
-  auto copy = std::make_shared<const membership::Cluster>(cluster);
+  auto copy = std::make_shared<const membership::RaftCluster>(cluster);
   metrics->show(*copy, options.self);
   {
     std::lock_guard lock(published_mutex_);

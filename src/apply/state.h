@@ -38,8 +38,8 @@ struct ApplyMetrics {
   // etcd_server_apply_duration_seconds{version="v3",op,success}
   void observe_apply(api::Command kind, bool success, env::Duration took);
   void observe_range(bool success, env::Duration took);
-  void show(const membership::Cluster& cluster, MemberId self);
-  void show(const auth::Store& auth);
+  void show(const membership::RaftCluster& cluster, MemberId self);
+  void show(const auth::AuthStore& auth);
 
   env::Metrics& metrics;
   env::Counter& slow;
@@ -64,7 +64,7 @@ class StateObserver {
   // install() replaced the store. The new store is shared with its readers.
   virtual void on_store_installed(const std::shared_ptr<mvcc::Store>& store) {}
   virtual void on_lease_revoked(LeaseId id) {}  // LEA-08
-  virtual void on_cluster_changed(const std::shared_ptr<const membership::Cluster>& cluster) {}
+  virtual void on_cluster_changed(const std::shared_ptr<const membership::RaftCluster>& cluster) {}
   // The cluster's version was lowered. The observer should take a snapshot, so that the older version doesn't have to
   // read newer entries (VER-08).
   virtual void on_cluster_version_lowered() {}
@@ -77,7 +77,7 @@ struct State {
     int64_t quota_backend_bytes = 0;  // --quota-backend-bytes
     env::Duration warning_apply_duration = std::chrono::milliseconds(100);
     int max_learners = 1;
-    lease::Options lease;
+    lease::LessorOptions lease;
     bool lease_checkpoint_persist = false;  // feature gate LeaseCheckpointPersist; always on from cluster version 3.6
     mvcc::StoreOptions store;
   };
@@ -87,11 +87,11 @@ struct State {
     env::Process& process;
     env::Metrics& metrics;
     Logger& log;
-    auth::Store& auth;  // changed by this state machine alone
+    auth::AuthStore& auth;  // changed by this state machine alone
     auth::TokenProvider& tokens;
   };
 
-  State(membership::Cluster members, const Options& options, const Environment& environment);
+  State(membership::RaftCluster members, const Options& options, const Environment& environment);
   ~State();
   State(const State&) = delete;
   State& operator=(const State&) = delete;
@@ -103,7 +103,7 @@ struct State {
   void write(const auth::RecordChanges& records);
   // Publishes a copy of `cluster`. Must be called after each change.
   void publish_cluster();
-  std::shared_ptr<const membership::Cluster> published_cluster() const;  // any thread
+  std::shared_ptr<const membership::RaftCluster> published_cluster() const;  // any thread
 
   const Options options;
   const Environment environment;
@@ -115,14 +115,14 @@ struct State {
   GuardedLessor leases;                // thread-safe as its header says
   std::shared_ptr<mvcc::Store> store;  // shared with readers on other threads
   AlarmStore alarms;                   // thread-safe as its header says
-  membership::Cluster cluster;
+  membership::RaftCluster cluster;
   bool conf_state_changed = false;       // since the last commit
   auth::RecordChanges new_auth_records;  // of a new database; stored with the first commit
   backend::ConsistentIndex consistent;   // of the current entry, or of the last one applied
 
  private:
   mutable std::mutex published_mutex_;                    // guards published_
-  std::shared_ptr<const membership::Cluster> published_;  // shared with readers
+  std::shared_ptr<const membership::RaftCluster> published_;  // shared with readers
 };
 
 }  // namespace holdfast::apply

@@ -33,7 +33,7 @@ std::shared_ptr<mvcc::Store> share(std::unique_ptr<mvcc::Store> store, backend::
 
 }  // namespace
 
-StateMachine::StateMachine(membership::Cluster members, const Options& options, const Environment& environment)
+StateMachine::StateMachine(membership::RaftCluster members, const Options& options, const Environment& environment)
     : state_(std::move(members), options, environment) {}
 
 StateMachine::~StateMachine() {
@@ -41,7 +41,7 @@ StateMachine::~StateMachine() {
 }
 
 absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::open(backend::Backend& backend,
-                                                                 membership::Cluster members,
+                                                                 membership::RaftCluster members,
                                                                  const Options& options,
                                                                  const Environment& environment) {
   auto machine = std::unique_ptr<StateMachine>(
@@ -112,7 +112,7 @@ absl::Status StateMachine::load_members(backend::ReadView& view) {
   records.cluster_version = view.get(Bucket::cluster, membership::kClusterVersionKey);
   records.downgrade = view.get(Bucket::cluster, membership::kDowngradeKey);
   if (!records.members.empty() || !records.members_removed.empty()) {
-    auto cluster = membership::Cluster::from_records(state_.cluster.id(), records);
+    auto cluster = membership::RaftCluster::from_records(state_.cluster.id(), records);
     if (!cluster.ok()) return cluster.status();
     state_.cluster = *std::move(cluster);
   }
@@ -121,7 +121,7 @@ absl::Status StateMachine::load_members(backend::ReadView& view) {
 }
 
 absl::Status StateMachine::load_auth(backend::Backend& backend) {
-  auth::StoredRecords records;
+  auth::AuthRecords records;
   {
     backend::ReadView view = backend.view();
     records.enabled = view.get(Bucket::auth, auth::kEnabledKey);

@@ -36,7 +36,7 @@ class StateMachine {
   // The backend must outlive the state machine and every store() taken from it; a backend from Backend::make_shared()
   // is kept alive by them. Sets the backend's commit hook.
   static absl::StatusOr<std::unique_ptr<StateMachine>> open(backend::Backend& backend,
-                                                            membership::Cluster members,
+                                                            membership::RaftCluster members,
                                                             const Options& options,
                                                             const Environment& environment);
   ~StateMachine();
@@ -91,10 +91,10 @@ class StateMachine {
   const AlarmStore& alarms() const { return state_.alarms; }  // thread-safe as its header says
   const api::Quota& quota() const { return state_.quota; }    // any thread
   // An immutable copy, which is replaced after each change. Any thread.
-  std::shared_ptr<const membership::Cluster> cluster() const { return state_.published_cluster(); }
+  std::shared_ptr<const membership::RaftCluster> cluster() const { return state_.published_cluster(); }
 
  private:
-  StateMachine(membership::Cluster members, const Options& options, const Environment& environment);
+  StateMachine(membership::RaftCluster members, const Options& options, const Environment& environment);
   absl::Status load(backend::Backend& backend);
   absl::Status load_leases(backend::ReadView& view);
   absl::Status load_members(backend::ReadView& view);

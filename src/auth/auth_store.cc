@@ -225,11 +225,11 @@ bool is_valid_range(std::string_view key, std::string_view range_end) {
   return !key.empty() && (range_end.empty() || key < range_end || range_end == std::string_view("\0", 1));
 }
 
-RecordChange enabled_record(bool enabled) {
+AuthRecordChange enabled_record(bool enabled) {
   return {RecordBucket::auth, std::string(kEnabledKey), std::string(1, enabled ? '\1' : '\0')};
 }
 
-RecordChange revision_record(uint64_t revision) {
+AuthRecordChange revision_record(uint64_t revision) {
   std::string value;
   wire::append_be64(value, revision);
   return {RecordBucket::auth, std::string(kRevisionKey), std::move(value)};
@@ -243,11 +243,11 @@ absl::Status damaged(std::string_view what) {
 
 // --- checks ---
 
-absl::Status State::require_user(const Caller& caller) const {
+absl::Status AuthState::require_user(const Caller& caller) const {
   return !enabled || caller.revision != 0 ? absl::OkStatus() : error(EtcdError::user_empty);
 }
 
-absl::Status State::require_admin(const Caller& caller) const {
+absl::Status AuthState::require_admin(const Caller& caller) const {
   if (!enabled) return absl::OkStatus();
   if (caller.username.empty()) return error(EtcdError::user_empty);
   const auto& user = users.find(caller.username);
@@ -255,7 +255,7 @@ absl::Status State::require_admin(const Caller& caller) const {
   return user->has_root_role() ? absl::OkStatus() : error(EtcdError::permission_denied);
 }
 
-absl::Status State::may(Access access, const Caller& caller, std::string_view key, std::string_view end) const {
+absl::Status AuthState::may(Access access, const Caller& caller, std::string_view key, std::string_view end) const {
   if (!enabled) return absl::OkStatus();
   if (caller.revision == 0) return error(EtcdError::user_empty);
   if (caller.revision < revision) return error(EtcdError::auth_old_revision);
@@ -265,55 +265,55 @@ absl::Status State::may(Access access, const Caller& caller, std::string_view ke
   return user->permits(access, key, end) ? absl::OkStatus() : error(EtcdError::permission_denied);
 }
 
-absl::Status Store::require_user(const Caller& caller) const {
+absl::Status AuthStore::require_user(const Caller& caller) const {
   return enabled() ? state()->require_user(caller) : absl::OkStatus();
 }
 
-absl::Status Store::require_admin(const Caller& caller) const {
+absl::Status AuthStore::require_admin(const Caller& caller) const {
   return enabled() ? state()->require_admin(caller) : absl::OkStatus();
 }
 
-absl::Status Store::may_range(const Caller& caller, std::string_view key, std::string_view end) const {
+absl::Status AuthStore::may_range(const Caller& caller, std::string_view key, std::string_view end) const {
   return enabled() ? state()->may(Access::read, caller, key, end) : absl::OkStatus();
 }
 
-absl::Status Store::may_put(const Caller& caller, std::string_view key) const {
+absl::Status AuthStore::may_put(const Caller& caller, std::string_view key) const {
   return enabled() ? state()->may(Access::write, caller, key, {}) : absl::OkStatus();
 }
 
-absl::Status Store::may_delete(const Caller& caller, std::string_view key, std::string_view end) const {
+absl::Status AuthStore::may_delete(const Caller& caller, std::string_view key, std::string_view end) const {
   return enabled() ? state()->may(Access::write, caller, key, end) : absl::OkStatus();
 }
 
 // --- changes ---
 
-Store::Store() { publish(); }
+AuthStore::AuthStore() { publish(); }
 
-void Store::publish() {
-  published_.store(std::make_shared<const State>(state_));
+void AuthStore::publish() {
+  published_.store(std::make_shared<const AuthState>(state_));
   revision_.store(state_.revision);
   enabled_.store(state_.enabled);
 }
 
-RecordChanges Store::commit(RecordChanges changes) {
+RecordChanges AuthStore::commit(RecordChanges changes) {
   changes.push_back(revision_record(++state_.revision));
   publish();
   return changes;
 }
 
-std::shared_ptr<const UserRights> Store::rights_of(User user) const {
+std::shared_ptr<const UserRights> AuthStore::rights_of(User user) const {
   std::vector<std::shared_ptr<const RoleRights>> roles;
   for (const std::string& name : user.roles)
     if (const auto& role = state_.roles.find(name); role != nullptr) roles.push_back(role);
   return std::make_shared<const UserRights>(std::move(user), std::move(roles));
 }
 
-void Store::set_user(User user, RecordChanges& changes) {
+void AuthStore::set_user(User user, RecordChanges& changes) {
   changes.push_back({RecordBucket::users, user.name, encode(user)});
   state_.users.set(rights_of(std::move(user)));
 }
 
-void Store::set_role(Role role, RecordChanges& changes) {
+void AuthStore::set_role(Role role, RecordChanges& changes) {
   changes.push_back({RecordBucket::roles, role.name, encode(role)});
   const std::string name = role.name;
   state_.roles.set(std::make_shared<const RoleRights>(std::move(role)));
@@ -321,7 +321,7 @@ void Store::set_role(Role role, RecordChanges& changes) {
     for (const std::string& user : holders->second) state_.users.set(rights_of(state_.users.find(user)->user()));
 }
 
-absl::StatusOr<RecordChanges> Store::load(const StoredRecords& records) {
+absl::StatusOr<RecordChanges> AuthStore::load(const AuthRecords& records) {
   state_ = {};
   holders_.clear();
   if (records.revision) {
@@ -345,7 +345,7 @@ absl::StatusOr<RecordChanges> Store::load(const StoredRecords& records) {
   return RecordChanges();
 }
 
-absl::StatusOr<RecordChanges> Store::enable() {
+absl::StatusOr<RecordChanges> AuthStore::enable() {
   if (state_.enabled) return RecordChanges();
   const auto& root = state_.users.find(kRoot);
   if (root == nullptr) return error(EtcdError::root_user_not_exist);
@@ -355,13 +355,13 @@ absl::StatusOr<RecordChanges> Store::enable() {
   return RecordChanges{enabled_record(true)};
 }
 
-RecordChanges Store::disable() {
+RecordChanges AuthStore::disable() {
   if (!state_.enabled) return {};
   state_.enabled = false;
   return commit({enabled_record(false)});
 }
 
-absl::StatusOr<RecordChanges> Store::add_user(std::string_view name, std::optional<std::string> password_hash,
+absl::StatusOr<RecordChanges> AuthStore::add_user(std::string_view name, std::optional<std::string> password_hash,
                                               bool no_password) {
   if (name.empty()) return error(EtcdError::user_empty);
   if (state_.users.find(name) != nullptr) return error(EtcdError::user_already_exist);
@@ -376,7 +376,7 @@ absl::StatusOr<RecordChanges> Store::add_user(std::string_view name, std::option
   return commit(std::move(changes));
 }
 
-absl::StatusOr<RecordChanges> Store::change_password(std::string_view name, std::optional<std::string> password_hash) {
+absl::StatusOr<RecordChanges> AuthStore::change_password(std::string_view name, std::optional<std::string> password_hash) {
   const auto& found = state_.users.find(name);
   if (found == nullptr) return error(EtcdError::user_not_found);
   User user = found->user();
@@ -387,7 +387,7 @@ absl::StatusOr<RecordChanges> Store::change_password(std::string_view name, std:
   return commit(std::move(changes));
 }
 
-absl::StatusOr<RecordChanges> Store::delete_user(std::string_view name) {
+absl::StatusOr<RecordChanges> AuthStore::delete_user(std::string_view name) {
   if (state_.enabled && name == kRoot) return error(EtcdError::invalid_auth_mgmt);
   const auto user = state_.users.find(name);
   if (user == nullptr) return error(EtcdError::user_not_found);
@@ -396,7 +396,7 @@ absl::StatusOr<RecordChanges> Store::delete_user(std::string_view name) {
   return commit({{RecordBucket::users, std::string(name), std::nullopt}});
 }
 
-absl::StatusOr<RecordChanges> Store::grant_role(std::string_view name, std::string_view role) {
+absl::StatusOr<RecordChanges> AuthStore::grant_role(std::string_view name, std::string_view role) {
   const auto& found = state_.users.find(name);
   if (found == nullptr) return error(EtcdError::user_not_found);
   if (role != kRoot && state_.roles.find(role) == nullptr) return error(EtcdError::role_not_found);
@@ -410,7 +410,7 @@ absl::StatusOr<RecordChanges> Store::grant_role(std::string_view name, std::stri
   return commit(std::move(changes));
 }
 
-absl::StatusOr<RecordChanges> Store::revoke_role(std::string_view name, std::string_view role) {
+absl::StatusOr<RecordChanges> AuthStore::revoke_role(std::string_view name, std::string_view role) {
   if (state_.enabled && name == kRoot && role == kRoot) return error(EtcdError::invalid_auth_mgmt);
   const auto& found = state_.users.find(name);
   if (found == nullptr) return error(EtcdError::user_not_found);
@@ -422,7 +422,7 @@ absl::StatusOr<RecordChanges> Store::revoke_role(std::string_view name, std::str
   return commit(std::move(changes));
 }
 
-absl::StatusOr<RecordChanges> Store::add_role(std::string_view name) {
+absl::StatusOr<RecordChanges> AuthStore::add_role(std::string_view name) {
   if (name.empty()) return error(EtcdError::role_empty);
   if (state_.roles.find(name) != nullptr) return error(EtcdError::role_already_exist);
   RecordChanges changes;
@@ -430,7 +430,7 @@ absl::StatusOr<RecordChanges> Store::add_role(std::string_view name) {
   return commit(std::move(changes));
 }
 
-absl::StatusOr<RecordChanges> Store::delete_role(std::string_view name) {
+absl::StatusOr<RecordChanges> AuthStore::delete_role(std::string_view name) {
   if (state_.enabled && name == kRoot) return error(EtcdError::invalid_auth_mgmt);
   if (state_.roles.find(name) == nullptr) return error(EtcdError::role_not_found);
   RecordChanges changes = {{RecordBucket::roles, std::string(name), std::nullopt}};
@@ -446,7 +446,7 @@ absl::StatusOr<RecordChanges> Store::delete_role(std::string_view name) {
   return commit(std::move(changes));
 }
 
-absl::StatusOr<RecordChanges> Store::grant_permission(std::string_view name, const Permission* permission) {
+absl::StatusOr<RecordChanges> AuthStore::grant_permission(std::string_view name, const Permission* permission) {
   if (permission == nullptr) return error(EtcdError::permission_not_given);
   if (!is_valid_range(permission->key, permission->range_end)) return error(EtcdError::invalid_auth_mgmt);
   const auto& found = state_.roles.find(name);
@@ -464,7 +464,7 @@ absl::StatusOr<RecordChanges> Store::grant_permission(std::string_view name, con
   return commit(std::move(changes));
 }
 
-absl::StatusOr<RecordChanges> Store::revoke_permission(std::string_view name, std::string_view key,
+absl::StatusOr<RecordChanges> AuthStore::revoke_permission(std::string_view name, std::string_view key,
                                                        std::string_view range_end) {
   const auto& found = state_.roles.find(name);
   if (found == nullptr) return error(EtcdError::role_not_found);

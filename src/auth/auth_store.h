@@ -72,16 +72,16 @@ enum class RecordBucket : uint8_t { auth, users, roles };
 inline constexpr std::string_view kEnabledKey = "authEnabled";
 inline constexpr std::string_view kRevisionKey = "authRevision";
 
-struct RecordChange {
+struct AuthRecordChange {
   RecordBucket bucket = RecordBucket::auth;
   std::string key;
   std::optional<std::string> value;  // no value: erase the record
-  bool operator==(const RecordChange&) const = default;
+  bool operator==(const AuthRecordChange&) const = default;
 };
-using RecordChanges = std::vector<RecordChange>;
+using RecordChanges = std::vector<AuthRecordChange>;
 
 // The records of the three buckets, as read from the backend.
-struct StoredRecords {
+struct AuthRecords {
   std::optional<std::string> enabled;
   std::optional<std::string> revision;
   std::vector<std::string> users;
@@ -238,7 +238,7 @@ class UserRights {
 };
 
 // All users and roles at one auth revision. Immutable once it is published.
-struct State {
+struct AuthState {
   bool enabled = false;
   uint64_t revision = 0;
   SharedMap<UserRights> users;
@@ -250,15 +250,15 @@ struct State {
   absl::Status may(Access access, const Caller& caller, std::string_view key, std::string_view end) const;
 };
 
-class Store : public Permissions {
+class AuthStore : public Permissions {
  public:
-  Store();
+  AuthStore();
 
   // --- changes: apply owner only ---
 
   // Replaces everything by the stored records. Returns the record to write if there was no auth revision yet (AUT-04),
   // or DataLoss if a record is damaged.
-  absl::StatusOr<RecordChanges> load(const StoredRecords& records);
+  absl::StatusOr<RecordChanges> load(const AuthRecords& records);
 
   // Each function returns the records to store, or etcd's error. Without records, nothing changed.
   absl::StatusOr<RecordChanges> enable();  // AUT-01
@@ -281,7 +281,7 @@ class Store : public Permissions {
 
   // --- any thread ---
 
-  std::shared_ptr<const State> state() const { return published_.load(); }
+  std::shared_ptr<const AuthState> state() const { return published_.load(); }
   bool enabled() const { return enabled_.load(); }
   // Returns the caller for proposals of the server itself, such as the revocation of an expired lease.
   Caller root() const { return enabled() ? Caller{std::string(kRoot), revision()} : Caller(); }
@@ -301,11 +301,11 @@ class Store : public Permissions {
   // Raises the auth revision and publishes the new state.
   RecordChanges commit(RecordChanges changes);
 
-  State state_;
+  AuthState state_;
   // The users who have a role, by the role's name.
   absl::flat_hash_map<std::string, absl::btree_set<std::string>> holders_;
 
-  std::atomic<std::shared_ptr<const State>> published_;
+  std::atomic<std::shared_ptr<const AuthState>> published_;
   // Copies of the published state's fields. While auth is off, a check reads only `enabled_`.
   std::atomic<bool> enabled_ = false;
   std::atomic<uint64_t> revision_ = 0;

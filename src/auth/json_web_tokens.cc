@@ -78,8 +78,8 @@ std::optional<std::string> decode_base64url(std::string_view text) {
 }
 
 bool parse_header(std::string_view json, std::string& algorithm) {
-  json::Reader reader(json);
-  return reader.object([&](std::string_view name, json::Reader& value) {
+  json::JsonReader reader(json);
+  return reader.object([&](std::string_view name, json::JsonReader& value) {
     if (name == "crit") return false;  // extensions that we must understand (RFC 7515, 4.1.11)
     return name == "alg" ? value.string(algorithm) : value.skip();
   }) && reader.at_end() &&
@@ -87,9 +87,9 @@ bool parse_header(std::string_view json, std::string& algorithm) {
 }
 
 bool parse_claims(std::string_view json, JwtClaims& claims) {
-  json::Reader reader(json);
+  json::JsonReader reader(json);
   double revision = -1;
-  return reader.object([&](std::string_view name, json::Reader& value) {
+  return reader.object([&](std::string_view name, json::JsonReader& value) {
     if (name == "username") return value.string(claims.username);
     if (name == "revision") return value.real(revision);
     if (name == "exp") return value.real(claims.expires);

@@ -39,7 +39,7 @@ bool only_reads(const AsyncClient::Request& request) {
 }  // namespace
 
 // A call with all its attempts. It is the transport's listener for each of them.
-class AsyncClient::RepeatedCall final : public Call,
+class AsyncClient::RepeatedCall final : public TransportCall,
                                         public CallEvents,
                                         public std::enable_shared_from_this<RepeatedCall> {
  public:
@@ -223,7 +223,7 @@ class AsyncClient::RepeatedCall final : public Call,
   const int64_t newest_revision_;       // when the call began
   std::shared_ptr<Balancer> balancer_;  // shared with the client
   std::shared_ptr<CallEvents> events_;  // shared with the caller
-  std::shared_ptr<Call> call_;          // the current attempt; shared with the transport
+  std::shared_ptr<TransportCall> call_;          // the current attempt; shared with the transport
   std::vector<std::string> unwritten_;
   std::string token_;
   env::Instant deadline_{};
@@ -311,7 +311,7 @@ void AsyncClient::sync_later() {
   });
 }
 
-std::shared_ptr<Call> AsyncClient::start(Request request, const CallOptions& options,
+std::shared_ptr<TransportCall> AsyncClient::start(Request request, const CallOptions& options,
                                          std::shared_ptr<CallEvents> events) {
   absl::Status refused;
   if (request.message.size() > options_.max_request_bytes)
@@ -340,7 +340,7 @@ class UnaryEvents final : public CallEvents {
 
 }  // namespace
 
-std::shared_ptr<Call> AsyncClient::unary(Request request, const CallOptions& options, Done done) {
+std::shared_ptr<TransportCall> AsyncClient::unary(Request request, const CallOptions& options, Done done) {
   return start(std::move(request), options, std::make_shared<UnaryEvents>(std::move(done)));
 }
 

@@ -44,11 +44,11 @@ class AsyncClient {
     Body body = Body::complete;
   };
   // Starts a call. `events` runs in later tasks. It is shared with the call until that has ended.
-  std::shared_ptr<Call> start(Request request, const CallOptions& options, std::shared_ptr<CallEvents> events);
+  std::shared_ptr<TransportCall> start(Request request, const CallOptions& options, std::shared_ptr<CallEvents> events);
 
   // Makes a unary call. `done` gets the response's bytes, or "" with an error.
   using Done = UniqueFunction<void(const absl::Status&, std::string_view)>;
-  std::shared_ptr<Call> unary(Request request, const CallOptions& options, Done done);
+  std::shared_ptr<TransportCall> unary(Request request, const CallOptions& options, Done done);
 
   // Makes a typed unary call.
   template <class Message>

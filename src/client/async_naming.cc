@@ -9,7 +9,7 @@
 namespace holdfast::client {
 
 absl::StatusOr<std::string> encode_endpoint(const ServiceEndpoint& endpoint) {
-  if (json::Reader metadata(endpoint.metadata); !metadata.skip() || !metadata.at_end())
+  if (json::JsonReader metadata(endpoint.metadata); !metadata.skip() || !metadata.at_end())
     return invalid_argument("endpoints: the metadata aren't JSON");
   std::string value = R"({"Op":0,"Addr":)";
   json::append_string(value, endpoint.address);
@@ -18,8 +18,8 @@ absl::StatusOr<std::string> encode_endpoint(const ServiceEndpoint& endpoint) {
 
 std::optional<ServiceEndpoint> decode_endpoint(std::string_view value) {
   ServiceEndpoint endpoint;
-  json::Reader reader(value);
-  const bool parsed = reader.object([&](std::string_view name, json::Reader& member) {
+  json::JsonReader reader(value);
+  const bool parsed = reader.object([&](std::string_view name, json::JsonReader& member) {
     if (json::same_name(name, "Addr")) return member.string(endpoint.address);
     return json::same_name(name, "Metadata") ? member.raw(endpoint.metadata) : member.skip();
   });

@@ -45,7 +45,7 @@ class Balancer {
     int failures = 0;         // since the last success
     env::Instant retry_at{};  // no attempt before
     bool healthy = true;
-    std::shared_ptr<Call> health_check;  // not answered yet; shared with the channel
+    std::shared_ptr<TransportCall> health_check;  // not answered yet; shared with the channel
   };
   class HealthEvents;
 

@@ -59,7 +59,7 @@ class LeaseKeeper {
   std::map<int64_t, Lease> leases_;
   std::map<uint64_t, int64_t> lease_of_;  // by the listener's number
   uint64_t last_number_ = 0;
-  std::shared_ptr<Call> stream_;  // shared with the client
+  std::shared_ptr<TransportCall> stream_;  // shared with the client
   env::TimerId timer_ = 0;
 };
 

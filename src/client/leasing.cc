@@ -42,7 +42,7 @@ pb::RequestOp operation_of(const AsyncClient::Request& request) {
 }  // namespace
 
 // A call that takes several steps. It is in operations_ until it ends.
-class Leasing::Operation : public Call {
+class Leasing::Operation : public TransportCall {
  public:
   Operation(Leasing& leasing, const CallOptions& options, AsyncClient::Done done)
       : number(++leasing.last_operation_),
@@ -285,7 +285,7 @@ std::shared_ptr<Kind> Leasing::begin(const CallOptions& options, AsyncClient::Do
   return operation;
 }
 
-std::shared_ptr<Call> Leasing::unary(AsyncClient::Request request, const CallOptions& options, AsyncClient::Done done) {
+std::shared_ptr<TransportCall> Leasing::unary(AsyncClient::Request request, const CallOptions& options, AsyncClient::Done done) {
   pb::RequestOp operation = operation_of(request);
   if (is_cacheable(operation.request_range()) && options.endpoint.empty() && session_.alive()) {
     const auto read = begin<Read>(options, std::move(done));

@@ -33,9 +33,9 @@ class CallEvents {
 };
 
 // A call in progress. After its end, the methods do nothing.
-class Call {
+class TransportCall {
  public:
-  virtual ~Call() = default;
+  virtual ~TransportCall() = default;
   virtual void write(std::string message) = 0;
   virtual void half_close() = 0;
   // Ends the call without further events.
@@ -54,7 +54,7 @@ class Channel {
   virtual void connect(UniqueFunction<void(const absl::Status&)> done) = 0;
   virtual bool connected() const = 0;
   // Must be called while connected(). The events come in later tasks, and are shared with the caller until the call ends.
-  virtual std::shared_ptr<Call> start(CallHead head, std::shared_ptr<CallEvents> events) = 0;
+  virtual std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) = 0;
 };
 
 class Transport {

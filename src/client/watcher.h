@@ -78,7 +78,7 @@ class Watcher {
   absl::flat_hash_map<int64_t, uint64_t> by_server_id_;
   std::deque<uint64_t> to_create_;
   uint64_t creating_ = 0;         // the watch whose `created` response is awaited; 0: none
-  std::shared_ptr<Call> stream_;  // shared with the client
+  std::shared_ptr<TransportCall> stream_;  // shared with the client
   int breaks_ = 0;                // since the last response
   int logins_ = 0;                // after refused tokens, since the last response
   env::TimerId timer_ = 0;        // of the next attempt

@@ -9,9 +9,9 @@ namespace holdfast::client {
 namespace {
 
 // Passes the events of net's call to the client's. It is in its channel's list until it ends.
-class InProcessCall final : public Call, private net::LocalClient {
+class InProcessCall final : public TransportCall, private net::LocalClient {
  public:
-  using List = std::list<std::shared_ptr<Call>>;
+  using List = std::list<std::shared_ptr<TransportCall>>;
 
   InProcessCall(const net::GrpcServer& server, net::IoThread& thread, net::LocalCall::Request request,
                 std::shared_ptr<CallEvents> events, List& list, List::iterator position)
@@ -74,7 +74,7 @@ class LocalTransport::LocalChannel final : public Channel {
 
   void connect(UniqueFunction<void(const absl::Status&)> done) override { done(absl::OkStatus()); }
   bool connected() const override { return true; }
-  std::shared_ptr<Call> start(CallHead head, std::shared_ptr<CallEvents> events) override {
+  std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) override {
     net::LocalCall::Request request{.path = head.path, .metadata = transport_.credentials_, .peer = transport_.peer_};
     for (const auto& [name, value] : head.metadata) request.metadata.add(name, value);
     if (head.timeout) request.deadline = transport_.thread_.now() + *head.timeout;
@@ -86,7 +86,7 @@ class LocalTransport::LocalChannel final : public Channel {
 
  private:
   const LocalTransport& transport_;
-  std::list<std::shared_ptr<Call>> calls_;  // open ones; shared with their callers
+  std::list<std::shared_ptr<TransportCall>> calls_;  // open ones; shared with their callers
 };
 
 LocalTransport::LocalTransport(const net::GrpcServer& server, net::IoThread& thread)

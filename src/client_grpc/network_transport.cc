@@ -33,12 +33,12 @@ net::TlsClientOptions tls_options(const TlsOptions& options) {
 }
 
 // Passes the events of net's call to the client's.
-class NetworkCall final : public Call {
+class NetworkCall final : public TransportCall {
  public:
-  static std::shared_ptr<Call> start(net::GrpcClient& client, CallHead head, std::shared_ptr<CallEvents> events) {
+  static std::shared_ptr<TransportCall> start(net::GrpcClient& client, CallHead head, std::shared_ptr<CallEvents> events) {
     const auto call = std::make_shared<NetworkCall>();
     call->events_ = std::move(events);
-    const net::CallOptions options{.timeout = head.timeout, .metadata = std::move(head.metadata)};
+    const net::GrpcCallOptions options{.timeout = head.timeout, .metadata = std::move(head.metadata)};
     call->call_ = client.start(head.path, options, std::make_unique<Listener>(call));
     return call;
   }
@@ -77,7 +77,7 @@ class NetworkChannel final : public Channel {
   NetworkChannel(net::IoThread& thread, net::GrpcClientOptions options) : client_(thread, std::move(options)) {}
   void connect(UniqueFunction<void(const absl::Status&)> done) override { client_.connect(std::move(done)); }
   bool connected() const override { return client_.connected(); }
-  std::shared_ptr<Call> start(CallHead head, std::shared_ptr<CallEvents> events) override {
+  std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) override {
     return NetworkCall::start(client_, std::move(head), std::move(events));
   }
 

@@ -46,7 +46,7 @@ struct Parsed {
 // Parses "-name", "--name", "-name=value" and "-name value", as Go's flag package does.
 class FlagScanner {
  public:
-  FlagScanner(const Arguments& arguments, Config& config) : arguments_(arguments), config_(config) {}
+  FlagScanner(const Arguments& arguments, ServerConfig& config) : arguments_(arguments), config_(config) {}
 
   std::variant<Parsed, FlagError> run() {
     while (next_ < arguments_.size()) {
@@ -77,7 +77,7 @@ class FlagScanner {
     }
     if (is_ignored(name)) return std::nullopt;
     if (name == "version") return take_version(std::move(value));
-    const Flag* flag = find_flag(name);
+    const ServerFlag* flag = find_flag(name);
     if (flag == nullptr) {
       if (name != "help" && name != "h")
         return FlagError{fmt::format("flag provided but not defined: -{}{}", name, removed_flag_hints())};
@@ -112,7 +112,7 @@ class FlagScanner {
     return std::nullopt;
   }
 
-  std::optional<FlagError> take_value(const Flag& flag, std::optional<std::string> value) {
+  std::optional<FlagError> take_value(const ServerFlag& flag, std::optional<std::string> value) {
     if (!value && is_bool(flag)) value = "true";
     if (!value && next_ < arguments_.size()) value = arguments_[next_++];
     if (!value) return FlagError{fmt::format("flag needs an argument: -{}", flag.name)};
@@ -126,7 +126,7 @@ class FlagScanner {
   }
 
   const Arguments& arguments_;
-  Config& config_;
+  ServerConfig& config_;
   Parsed parsed_;
   size_t next_ = 0;
 };
@@ -149,10 +149,10 @@ std::string environment_value(const Surroundings& surroundings, std::string_view
 
 // Applies the ETCD_* variables (FLG-02). Returns an error if a flag and its variable are both given, even with the same
 // value.
-absl::Status apply_environment(const Surroundings& surroundings, Config& config,
+absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& config,
                                std::vector<Notice>& notices) {
-  std::map<std::string, const Flag*> by_variable;
-  for (const Flag& flag : flag_table()) by_variable[environment_name(flag.name)] = &flag;
+  std::map<std::string, const ServerFlag*> by_variable;
+  for (const ServerFlag& flag : flag_table()) by_variable[environment_name(flag.name)] = &flag;
   std::set<std::string> ignored;
   for (std::string_view name : ignored_flags()) ignored.insert(environment_name(name));
 
@@ -181,7 +181,7 @@ absl::Status apply_environment(const Surroundings& surroundings, Config& config,
       continue;
     }
     if (known == by_variable.end()) continue;
-    const Flag& flag = *known->second;
+    const ServerFlag& flag = *known->second;
     if (auto status = set_from_text(flag, value, config); !status.ok()) {
       failure = absl::InvalidArgumentError(fmt::format("invalid value {} for {}: {}",
                                                        go_quote(value), variable,
@@ -228,19 +228,19 @@ void raise_raft_timeout(env::Duration& timeout, std::string_view name,
 }
 
 // Adjusts settings that depend on each other (etcd main/config.go configFromCmdLine).
-void settle_command_line(Config& config, std::vector<Notice>& notices) {
+void settle_command_line(ServerConfig& config, std::vector<Notice>& notices) {
   raise_raft_timeout(config.raft_read_timeout, "raft-read-timeout", notices);
   raise_raft_timeout(config.raft_write_timeout, "raft-write-timeout", notices);
   const auto given = [&](const char* name) { return config.explicitly_set.count(name) > 0; };
   if (given("listen-client-urls") && !given("advertise-client-urls"))
     config.advertise_client_urls.clear();
-  const Discovery& discovery = config.discovery;
+  const DiscoveryConfig& discovery = config.discovery;
   const bool discovers = !discovery.srv_domain.empty() || !discovery.srv_name.empty() ||
                          !discovery.endpoints.empty();
   if (discovers && !given("initial-cluster")) config.initial_cluster.clear();
 }
 
-absl::Status read_file_settings(Surroundings& surroundings, const std::string& path, Config& config,
+absl::Status read_file_settings(Surroundings& surroundings, const std::string& path, ServerConfig& config,
                                 std::vector<Notice>& notices) {
   const auto text = surroundings.read_file(path);
   if (!text.ok()) return text.status();
@@ -252,7 +252,7 @@ absl::Status read_file_settings(Surroundings& surroundings, const std::string& p
   return apply_config_file(*text, config, notices);
 }
 
-void note_deprecated_flags(const Config& config, std::vector<Notice>& notices) {
+void note_deprecated_flags(const ServerConfig& config, std::vector<Notice>& notices) {
   if (config.explicitly_set.count("max-snapshots") > 0)
     notices.push_back({LogLevel::warn,
                        "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
@@ -264,7 +264,7 @@ void note_deprecated_flags(const Config& config, std::vector<Notice>& notices) {
                        {}});
 }
 
-void enforce_fixed_values(Config& config) {
+void enforce_fixed_values(ServerConfig& config) {
   config.v2_deprecation = find_flag("v2-deprecation")->default_text;
   if (config.warning_unary_request_duration.count() == 0)
     config.warning_unary_request_duration = std::chrono::milliseconds(300);
@@ -276,7 +276,7 @@ bool is_single_default(const std::vector<Url>& urls, std::string_view flag_name)
 
 // FLG-07: sets defaults that depend on other settings. A member that listens on all addresses advertises the host's
 // address instead of localhost. If only the name is given, the initial cluster consists of this member.
-void settle_defaults(Config& config, const Surroundings& surroundings,
+void settle_defaults(ServerConfig& config, const Surroundings& surroundings,
                      std::vector<Notice>& notices) {
   const bool has_host = surroundings.default_host.ok();
   bool host_used = false;
@@ -316,7 +316,7 @@ void settle_defaults(Config& config, const Surroundings& surroundings,
 
 // Does everything after the flags were parsed. Errors are logged as etcd's "failed to verify flags".
 absl::Status complete(Surroundings& surroundings, Outcome& outcome) {
-  Config& config = outcome.config;
+  ServerConfig& config = outcome.config;
   if (config.config_file.empty())
     config.config_file = environment_value(surroundings, "ETCD_CONFIG_FILE");
   const bool from_file = !config.config_file.empty();

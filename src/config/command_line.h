@@ -42,7 +42,7 @@ struct Outcome {
   std::vector<Notice> notices;  // in order; must be logged in both cases
   // Complete and valid if next is run. Otherwise it may be incomplete; its log settings can be used if
   // log_settings_valid.
-  Config config;
+  ServerConfig config;
   bool log_settings_valid = false;
 };
 

@@ -33,7 +33,7 @@ std::optional<Address> parse(const std::string& name) {
 
 }  // namespace
 
-std::string find_local_address(const Config& config, Logger& log) {
+std::string find_local_address(const ServerConfig& config, Logger& log) {
   if (!config.feature_gates.enabled(Feature::set_member_local_addr)) return {};
   const std::vector<std::string> urls = url_texts(config.initial_advertise_peer_urls);
   log.info("searching for a suitable member local address in AdvertisePeerURLs", {{"advertise-peer-urls", urls}});

@@ -40,7 +40,7 @@ struct TlsFiles {
   bool empty() const { return cert_file.empty() && key_file.empty(); }
 };
 
-struct Discovery {
+struct DiscoveryConfig {
   std::vector<std::string> endpoints;  // sorted
   std::string token;
   env::Duration dial_timeout{};
@@ -67,7 +67,7 @@ struct LogRotation {
   bool compress = false;
 };
 
-// Values that validate() parses from the text fields of Config.
+// Values that validate() parses from the text fields of ServerConfig.
 struct Resolved {
   ClusterState cluster_state = ClusterState::fresh;
   CompactionMode compaction_mode = CompactionMode::periodic;
@@ -79,7 +79,7 @@ struct Resolved {
   MetricsDetail metrics = MetricsDetail::basic;
 };
 
-struct Config {
+struct ServerConfig {
   // Member
   std::string name;
   std::string data_dir;
@@ -119,7 +119,7 @@ struct Config {
   std::string initial_cluster;  // "name=url,name=url,..."
   std::string initial_cluster_state;
   std::string initial_cluster_token;
-  Discovery discovery;
+  DiscoveryConfig discovery;
   bool strict_reconfig_check = false;
   bool pre_vote = false;
   int64_t max_learners = 0;
@@ -186,6 +186,6 @@ struct Config {
 // server/embed/config.go InferLocalAddr). Returns the first IP address in --initial-advertise-peer-urls that is neither
 // a loopback address nor unspecified (0.0.0.0, ::), and logs the result. Returns an empty string if there is none or
 // the gate is off: then the system chooses.
-std::string find_local_address(const Config& config, Logger& log);
+std::string find_local_address(const ServerConfig& config, Logger& log);
 
 }  // namespace holdfast::config

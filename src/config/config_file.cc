@@ -61,8 +61,8 @@ absl::Status set_integer(Int& to, const YAML::Node& node, std::string_view key,
   return absl::OkStatus();
 }
 
-absl::Status set_texts(std::vector<std::string>& to, const YAML::Node& node, const Flag& flag,
-                       Config& config) {
+absl::Status set_texts(std::vector<std::string>& to, const YAML::Node& node, const ServerFlag& flag,
+                       ServerConfig& config) {
   if (node.IsScalar())  // host-whitelist is a single string in etcd's files; the other lists may be, too
     return set_from_text(flag, node.Scalar(), config);
   if (!node.IsSequence()) return type_error(node, flag.name, "[]string");
@@ -76,7 +76,7 @@ absl::Status set_texts(std::vector<std::string>& to, const YAML::Node& node, con
 }
 
 // Sets a value that the file contains in the same text form as the command line.
-absl::Status set_as_text(const YAML::Node& node, const Flag& flag, Config& config) {
+absl::Status set_as_text(const YAML::Node& node, const ServerFlag& flag, ServerConfig& config) {
   if (!node.IsScalar()) return type_error(node, flag.name, "string");
   if (node.Scalar().empty()) return absl::OkStatus();
   if (auto status = set_from_text(flag, node.Scalar(), config); !status.ok())
@@ -85,26 +85,26 @@ absl::Status set_as_text(const YAML::Node& node, const Flag& flag, Config& confi
   return absl::OkStatus();
 }
 
-absl::Status set_from_node(const Flag& flag, const YAML::Node& node, Config& config) {
+absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, ServerConfig& config) {
   if (node.IsNull()) return absl::OkStatus();
   return std::visit(
       Overloaded{
-          [&](bool& (*get)(Config&)) {
+          [&](bool& (*get)(ServerConfig&)) {
             const auto value = yaml_bool(node);
             if (!value) return type_error(node, flag.name, "bool");
             get(config) = *value;
             return absl::OkStatus();
           },
-          [&](uint32_t& (*get)(Config&)) {
+          [&](uint32_t& (*get)(ServerConfig&)) {
             return set_integer(get(config), node, flag.name, "uint32");
           },
-          [&](uint64_t& (*get)(Config&)) {
+          [&](uint64_t& (*get)(ServerConfig&)) {
             return set_integer(get(config), node, flag.name, "uint");
           },
-          [&](int64_t& (*get)(Config&)) {
+          [&](int64_t& (*get)(ServerConfig&)) {
             return set_integer(get(config), node, flag.name, "int64");
           },
-          [&](env::Duration& (*get)(Config&)) {
+          [&](env::Duration& (*get)(ServerConfig&)) {
             int64_t nanoseconds = 0;
             auto status = set_integer(nanoseconds, node, flag.name, "time.Duration");
             if (!status.ok()) return status;
@@ -114,7 +114,7 @@ absl::Status set_from_node(const Flag& flag, const YAML::Node& node, Config& con
             get(config) = env::Duration(nanoseconds);
             return absl::OkStatus();
           },
-          [&](std::string& (*get)(Config&)) {
+          [&](std::string& (*get)(ServerConfig&)) {
             if (!node.IsScalar()) return type_error(node, flag.name, "string");
             get(config) = node.Scalar();
             return absl::OkStatus();
@@ -128,7 +128,7 @@ absl::Status set_from_node(const Flag& flag, const YAML::Node& node, Config& con
           [&](const OrderedTexts& field) {
             return set_texts(field.get(config), node, flag, config);
           },
-          [&](FeatureGates& (*get)(Config&)) {
+          [&](FeatureGates& (*get)(ServerConfig&)) {
             if (!node.IsScalar()) return type_error(node, flag.name, "string");
             return get(config).set(node.Scalar());
           },
@@ -147,14 +147,14 @@ void warn_of_removed_key(const std::string& key, const YAML::Node& value, std::v
 
 // Applies the keys of a map whose path in the file is `prefix`. Maps that no flag uses aren't entered, so the table limits
 // the depth.
-absl::Status apply_map(const YAML::Node& map, const std::string& prefix, Config& config, std::vector<Notice>& notices) {
+absl::Status apply_map(const YAML::Node& map, const std::string& prefix, ServerConfig& config, std::vector<Notice>& notices) {
   for (const auto& entry : map) {
     if (!entry.first.IsScalar()) continue;
     const std::string path = prefix + ascii_lower(entry.first.Scalar());
     const std::string section = path + "/";
     bool is_section = false;
-    const Flag* found = nullptr;
-    for (const Flag& flag : flag_table()) {
+    const ServerFlag* found = nullptr;
+    for (const ServerFlag& flag : flag_table()) {
       const std::string_view key = file_key(flag);
       if (key == path) found = &flag;
       is_section = is_section || key.substr(0, section.size()) == section;
@@ -174,7 +174,7 @@ absl::Status apply_map(const YAML::Node& map, const std::string& prefix, Config&
 }
 
 // Adjusts settings that depend on each other (etcd embed/config.go configFromFile).
-void settle(Config& config) {
+void settle(ServerConfig& config) {
   const bool found_otherwise =
       !config.discovery.srv_domain.empty() || !config.discovery.endpoints.empty();
   if (found_otherwise && config.initial_cluster == find_flag("initial-cluster")->default_text)
@@ -184,7 +184,7 @@ void settle(Config& config) {
 
 }  // namespace
 
-absl::Status apply_config_file(std::string_view text, Config& config, std::vector<Notice>& notices) {
+absl::Status apply_config_file(std::string_view text, ServerConfig& config, std::vector<Notice>& notices) {
   try {
     const YAML::Node root = YAML::Load(std::string(text));
     if (root.IsNull()) return absl::OkStatus();

@@ -15,7 +15,7 @@ namespace holdfast::config {
 // Applies the settings in `text` to `config`, which must contain the defaults. Returns InvalidArgument with the key if a value
 // has the wrong type. Adds a warning to `notices` for each key that etcd 3.7 no longer has. Doesn't check whether settings
 // fit together.
-absl::Status apply_config_file(std::string_view text, Config& config, std::vector<Notice>& notices);
+absl::Status apply_config_file(std::string_view text, ServerConfig& config, std::vector<Notice>& notices);
 
 // One flat JSON object of log rotation settings (--log-rotation-config-json), with etcd's error texts.
 absl::StatusOr<LogRotation> parse_log_rotation(std::string_view json);

@@ -9,9 +9,9 @@
 namespace holdfast::config {
 namespace {
 
-// Accessor for a field of a nested struct: at<&Config::client_tls, &TlsFiles::cert_file>.
+// Accessor for a field of a nested struct: at<&ServerConfig::client_tls, &TlsFiles::cert_file>.
 template <auto... kPath>
-constexpr auto at = +[](Config& config) -> auto& { return (config.*....*kPath); };
+constexpr auto at = +[](ServerConfig& config) -> auto& { return (config.*....*kPath); };
 
 constexpr Support built = Support::built;
 constexpr Support no_effect = Support::no_effect;
@@ -25,12 +25,12 @@ constexpr Group tracing = Group::tracing;
 constexpr Group features = Group::features;
 constexpr Group unsafe = Group::unsafe;
 
-using C = Config;
-using D = Discovery;
+using C = ServerConfig;
+using D = DiscoveryConfig;
 using T = TlsFiles;
 
 // Columns: name, field, default, unit, support, group, key in the configuration file, help.
-const Flag kFlags[] = {
+const ServerFlag kFlags[] = {
     // Member
     {"name", at<&C::name>, "default", "", built, member, "", "Name of this member, shown in logs and member lists."},
     {"data-dir", at<&C::data_dir>, "", "", built, member, "",
@@ -339,10 +339,10 @@ constexpr RemovedFlag kRemoved[] = {
 
 }  // namespace
 
-std::span<const Flag> flag_table() { return kFlags; }
+std::span<const ServerFlag> flag_table() { return kFlags; }
 std::span<const std::string_view> ignored_flags() { return kIgnored; }
 std::span<const RemovedFlag> removed_flags() { return kRemoved; }
-std::string_view file_key(const Flag& flag) { return flag.file_key.empty() ? flag.name : flag.file_key; }
+std::string_view file_key(const ServerFlag& flag) { return flag.file_key.empty() ? flag.name : flag.file_key; }
 
 const RemovedFlag* find_removed_flag(std::string_view name) {
   const auto* found = std::find_if(std::begin(kRemoved), std::end(kRemoved),

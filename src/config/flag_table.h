@@ -22,28 +22,28 @@ std::string_view heading(Group group);
 
 // Lists that etcd de-duplicates and sorts, and lists that it keeps as given.
 struct SortedTexts {
-  std::vector<std::string>& (*get)(Config&);
+  std::vector<std::string>& (*get)(ServerConfig&);
 };
 struct OrderedTexts {
-  std::vector<std::string>& (*get)(Config&);
+  std::vector<std::string>& (*get)(ServerConfig&);
 };
 // A list of origins, or "*".
 struct Origins {
-  std::vector<std::string>& (*get)(Config&);
+  std::vector<std::string>& (*get)(ServerConfig&);
 };
 // One of a few words, checked by the parser.
 struct Choice {
-  std::string& (*get)(Config&);
+  std::string& (*get)(ServerConfig&);
   std::string_view words;  // separated by '|'; the first is the default
   bool several = false;    // accepts several words, separated by commas
 };
 
-using Field = std::variant<bool& (*)(Config&), uint32_t& (*)(Config&), uint64_t& (*)(Config&),
-                           int64_t& (*)(Config&), std::string& (*)(Config&),
-                           env::Duration& (*)(Config&), std::vector<Url>& (*)(Config&),
-                           FeatureGates& (*)(Config&), SortedTexts, OrderedTexts, Origins, Choice>;
+using Field = std::variant<bool& (*)(ServerConfig&), uint32_t& (*)(ServerConfig&), uint64_t& (*)(ServerConfig&),
+                           int64_t& (*)(ServerConfig&), std::string& (*)(ServerConfig&),
+                           env::Duration& (*)(ServerConfig&), std::vector<Url>& (*)(ServerConfig&),
+                           FeatureGates& (*)(ServerConfig&), SortedTexts, OrderedTexts, Origins, Choice>;
 
-struct Flag {
+struct ServerFlag {
   std::string_view name;
   Field field;
   std::string_view default_text;
@@ -55,10 +55,10 @@ struct Flag {
   std::string_view help;
 };
 
-std::span<const Flag> flag_table();
-const Flag* find_flag(std::string_view name);
+std::span<const ServerFlag> flag_table();
+const ServerFlag* find_flag(std::string_view name);
 // Key in the configuration file, "-" for none.
-std::string_view file_key(const Flag& flag);
+std::string_view file_key(const ServerFlag& flag);
 // Old flags that etcd accepts and ignores (FLG-10).
 std::span<const std::string_view> ignored_flags();
 
@@ -78,14 +78,14 @@ enum class Source : uint8_t { command_line, environment, file };
 // ETCD_LOG_LEVEL=debug" in the environment.
 std::string replacement_hint(const RemovedFlag& flag, Source source, std::string_view given);
 
-Config default_config();
+ServerConfig default_config();
 
 // Sets the field from a flag's or an environment variable's text. The error is Go's, without name and value:
 // "parse error", "value out of range", "invalid value", or etcd's own.
-absl::Status set_from_text(const Flag& flag, std::string_view text, Config& config);
+absl::Status set_from_text(const ServerFlag& flag, std::string_view text, ServerConfig& config);
 // Returns the value in the format of etcd's flag package.
-std::string value_text(const Flag& flag, const Config& config);
-bool is_bool(const Flag& flag);
+std::string value_text(const ServerFlag& flag, const ServerConfig& config);
+bool is_bool(const ServerFlag& flag);
 
 // Returns "ETCD_" and the name in upper case, with '_' for '-' (FLG-02).
 std::string environment_name(std::string_view flag_name);

@@ -224,7 +224,7 @@ absl::Status set_origins(std::vector<std::string>& to, std::string_view text) {
   return absl::OkStatus();
 }
 
-absl::Status set_choice(const Choice& choice, std::string_view text, Config& config) {
+absl::Status set_choice(const Choice& choice, std::string_view text, ServerConfig& config) {
   const auto words = split(choice.words, '|');
   const auto is_word = [&words](std::string_view word) {
     return std::find(words.begin(), words.end(), word) != words.end();
@@ -241,25 +241,25 @@ absl::Status set_choice(const Choice& choice, std::string_view text, Config& con
 
 }  // namespace
 
-const Flag* find_flag(std::string_view name) {
+const ServerFlag* find_flag(std::string_view name) {
   // The table is small and searched only at the start of the process.
-  for (const Flag& flag : flag_table())
+  for (const ServerFlag& flag : flag_table())
     if (flag.name == name) return &flag;
   return nullptr;
 }
 
-absl::Status set_from_text(const Flag& flag, std::string_view text, Config& config) {
-  return std::visit(Overloaded{[&](bool& (*get)(Config&)) { return assign(get(config), parse_go_bool(text)); },
-                               [&](uint32_t& (*get)(Config&)) { return set_uint32(get(config), text); },
-                               [&](uint64_t& (*get)(Config&)) { return assign(get(config), parse_go_uint(text, 64)); },
-                               [&](int64_t& (*get)(Config&)) { return assign(get(config), parse_go_int(text)); },
-                               [&](std::string& (*get)(Config&)) {
+absl::Status set_from_text(const ServerFlag& flag, std::string_view text, ServerConfig& config) {
+  return std::visit(Overloaded{[&](bool& (*get)(ServerConfig&)) { return assign(get(config), parse_go_bool(text)); },
+                               [&](uint32_t& (*get)(ServerConfig&)) { return set_uint32(get(config), text); },
+                               [&](uint64_t& (*get)(ServerConfig&)) { return assign(get(config), parse_go_uint(text, 64)); },
+                               [&](int64_t& (*get)(ServerConfig&)) { return assign(get(config), parse_go_int(text)); },
+                               [&](std::string& (*get)(ServerConfig&)) {
                                  get(config) = text;
                                  return absl::OkStatus();
                                },
-                               [&](env::Duration& (*get)(Config&)) { return set_duration(get(config), text); },
-                               [&](std::vector<Url>& (*get)(Config&)) { return set_urls(get(config), text); },
-                               [&](FeatureGates& (*get)(Config&)) { return get(config).set(text); },
+                               [&](env::Duration& (*get)(ServerConfig&)) { return set_duration(get(config), text); },
+                               [&](std::vector<Url>& (*get)(ServerConfig&)) { return set_urls(get(config), text); },
+                               [&](FeatureGates& (*get)(ServerConfig&)) { return get(config).set(text); },
                                [&](const SortedTexts& field) {
                                  auto& texts = field.get(config) = split(text, ',');
                                  sort_and_deduplicate(texts);
@@ -274,13 +274,13 @@ absl::Status set_from_text(const Flag& flag, std::string_view text, Config& conf
                     flag.field);
 }
 
-std::string value_text(const Flag& flag, const Config& config) {
-  Config& c = const_cast<Config&>(config);  // the accessors need a non-const Config; nothing is written
+std::string value_text(const ServerFlag& flag, const ServerConfig& config) {
+  ServerConfig& c = const_cast<ServerConfig&>(config);  // the accessors need a non-const ServerConfig; nothing is written
   return std::visit(
-      Overloaded{[&](env::Duration& (*get)(Config&)) { return go_duration(get(c)); },
-                 [&](std::string& (*get)(Config&)) { return get(c); },
-                 [&](std::vector<Url>& (*get)(Config&)) { return join_urls(get(c)); },
-                 [&](FeatureGates& (*get)(Config&)) { return get(c).text(); },
+      Overloaded{[&](env::Duration& (*get)(ServerConfig&)) { return go_duration(get(c)); },
+                 [&](std::string& (*get)(ServerConfig&)) { return get(c); },
+                 [&](std::vector<Url>& (*get)(ServerConfig&)) { return join_urls(get(c)); },
+                 [&](FeatureGates& (*get)(ServerConfig&)) { return get(c).text(); },
                  [&](const SortedTexts& field) { return fmt::format("{}", fmt::join(field.get(c), ",")); },
                  [&](const OrderedTexts& field) { return fmt::format("{}", fmt::join(field.get(c), ",")); },
                  [&](const Origins& field) { return fmt::format("{}", fmt::join(field.get(c), ",")); },
@@ -289,11 +289,11 @@ std::string value_text(const Flag& flag, const Config& config) {
       flag.field);
 }
 
-bool is_bool(const Flag& flag) { return std::holds_alternative<bool& (*)(Config&)>(flag.field); }
+bool is_bool(const ServerFlag& flag) { return std::holds_alternative<bool& (*)(ServerConfig&)>(flag.field); }
 
-Config default_config() {
-  Config config;
-  for (const Flag& flag : flag_table()) {
+ServerConfig default_config() {
+  ServerConfig config;
+  for (const ServerFlag& flag : flag_table()) {
     const bool is_list =
         std::holds_alternative<SortedTexts>(flag.field) || std::holds_alternative<OrderedTexts>(flag.field);
     if (is_list && flag.default_text.empty()) continue;  // an empty text would give a list with one empty element

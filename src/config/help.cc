@@ -12,7 +12,7 @@ constexpr Group kGroups[] = {Group::member,  Group::clustering, Group::security,
                              Group::auth,    Group::profiling,  Group::logging,
                              Group::tracing, Group::features,   Group::unsafe};
 
-std::string_view type_name(const Flag& flag) {
+std::string_view type_name(const ServerFlag& flag) {
   constexpr std::string_view kNames[] = {"bool",     "number", "number",        "number",
                                          "text",     "duration", "URLs",        "gates",
                                          "list",     "list",   "origins",       "word"};
@@ -20,7 +20,7 @@ std::string_view type_name(const Flag& flag) {
   return kNames[flag.field.index()];
 }
 
-std::string shown_default(const Flag& flag) {
+std::string shown_default(const ServerFlag& flag) {
   return flag.name == "data-dir" ? "${name}.etcd" : std::string(flag.default_text);
 }
 
@@ -33,7 +33,7 @@ std::string_view support_text(Support support) {
   return "";
 }
 
-std::string flag_lines(const Flag& flag) {
+std::string flag_lines(const ServerFlag& flag) {
   std::string text = fmt::format("  --{} '{}'\n    {}", flag.name, shown_default(flag), flag.help);
   if (!flag.unit.empty()) text += fmt::format(" [{}]", flag.unit);
   text += "\n";
@@ -76,7 +76,7 @@ std::string flags_text() {
   std::string text;
   for (const Group group : kGroups) {
     text += fmt::format("\n{}:\n", heading(group));
-    for (const Flag& flag : flag_table())
+    for (const ServerFlag& flag : flag_table())
       if (flag.group == group) text += flag_lines(flag);
   }
   return text;
@@ -100,7 +100,7 @@ This page is generated from `flag_table.cc`. After a change there, run `config_h
     text +=
         fmt::format("\n## {}\n\n| flag | type | default | unit | supported | meaning |\n|---|---|---|---|---|---|\n",
                     heading(group));
-    for (const Flag& flag : flag_table())
+    for (const ServerFlag& flag : flag_table())
       if (flag.group == group)
         text += fmt::format("| `--{}` | {} | {} | {} | {} | {} |\n", flag.name, type_name(flag),
                             shown_default(flag).empty() ? "" : fmt::format("`{}`", shown_default(flag)), flag.unit,

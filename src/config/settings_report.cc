@@ -50,9 +50,9 @@ env::Duration compaction_retention(const Resolved& resolved) {
 
 }  // namespace
 
-std::vector<LogField> settings_report(const Config& c, const StartFacts& facts) {
+std::vector<LogField> settings_report(const ServerConfig& c, const StartFacts& facts) {
   const std::string retention = go_duration(compaction_retention(c.resolved));
-  const Discovery& discovery = c.discovery;
+  const DiscoveryConfig& discovery = c.discovery;
   return {
       {"etcd-version", kEtcdVersion},
       {"holdfast-version", kHoldfastVersion},

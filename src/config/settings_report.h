@@ -38,6 +38,6 @@ struct StartFacts {
 
 // Returns the fields of "starting an etcd server". They contain Holdfast's version and the compiler instead of Go's
 // version.
-std::vector<LogField> settings_report(const Config& config, const StartFacts& facts);
+std::vector<LogField> settings_report(const ServerConfig& config, const StartFacts& facts);
 
 }  // namespace holdfast::config

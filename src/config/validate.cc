@@ -81,7 +81,7 @@ absl::StatusOr<LogLevel> parse_log_level(std::string_view text) {
   return refuse(fmt::format("unrecognized level: {}", go_quote(text)));
 }
 
-absl::Status validate_rotation(Config& config) {
+absl::Status validate_rotation(ServerConfig& config) {
   const auto& outputs = config.log_outputs;
   const auto files = std::count_if(outputs.begin(), outputs.end(),
                                    [](const std::string& output) { return !is_standard_stream(output); });
@@ -115,7 +115,7 @@ absl::Status check_advertised_urls(const std::vector<Url>& urls) {
   return absl::OkStatus();
 }
 
-absl::Status check_urls(const Config& config, Notices& notices) {
+absl::Status check_urls(const ServerConfig& config, Notices& notices) {
   for (const auto* urls : {&config.listen_peer_urls, &config.listen_client_urls, &config.listen_client_http_urls,
                            &config.listen_metrics_urls})
     if (auto status = check_listen_urls(*urls); !status.ok()) return status;
@@ -137,8 +137,8 @@ absl::Status check_urls(const Config& config, Notices& notices) {
 
 bool is_blank(const std::string& text) { return text.find_first_not_of(" \t\r\n") == std::string::npos; }
 
-absl::Status check_bootstrap(Config& config) {
-  const Discovery& discovery = config.discovery;
+absl::Status check_bootstrap(ServerConfig& config) {
+  const DiscoveryConfig& discovery = config.discovery;
   if (discovery.fallback == "proxy")
     return refuse("v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"");
   if (config.initial_cluster_state != "new" && config.initial_cluster_state != "existing")
@@ -157,7 +157,7 @@ absl::Status check_bootstrap(Config& config) {
   return absl::OkStatus();
 }
 
-absl::Status check_timing(const Config& config) {
+absl::Status check_timing(const ServerConfig& config) {
   const uint64_t heartbeat = config.heartbeat_interval_ms;
   const uint64_t election = config.election_timeout_ms;
   if (heartbeat == 0) return refuse("--heartbeat-interval must be >0 (set to 0ms)");
@@ -173,7 +173,7 @@ absl::Status check_timing(const Config& config) {
 
 // A plain number is in hours or revisions, depending on the mode. Anything else is a duration (etcd embed/etcd.go
 // parseCompactionRetention). In revision mode, a duration's nanoseconds are the number of revisions, as in etcd.
-absl::Status check_compaction(Config& config) {
+absl::Status check_compaction(ServerConfig& config) {
   const std::string& mode = config.auto_compaction_mode;
   if (mode.empty()) return refuse("undefined auto-compaction-mode");
   if (mode != "periodic" && mode != "revision")
@@ -206,7 +206,7 @@ absl::Status check_compaction(Config& config) {
   return absl::OkStatus();
 }
 
-absl::Status check_features(const Config& config, Notices& notices) {
+absl::Status check_features(const ServerConfig& config, Notices& notices) {
   if (config.enable_distributed_tracing) {
     const int64_t rate = config.distributed_tracing_sampling_rate;
     constexpr std::string_view kText = "distributed tracing configurition is not valid: ({})";
@@ -238,7 +238,7 @@ absl::StatusOr<int> tls_version(const std::string& text) {
   return refuse(fmt::format("unexpected TLS version {} (must be one of: TLS1.2, TLS1.3)", go_quote(text)));
 }
 
-void warn_of_unwise_values(const Config& config, Notices& notices) {
+void warn_of_unwise_values(const ServerConfig& config, Notices& notices) {
   if (config.name == "default")
     notices.push_back({LogLevel::warn,
                        "it isn't recommended to use default name, please set a value for --name. "
@@ -254,7 +254,7 @@ void warn_of_unwise_values(const Config& config, Notices& notices) {
 
 }  // namespace
 
-absl::Status validate_logging(Config& config) {
+absl::Status validate_logging(ServerConfig& config) {
   if (config.logger == "capnslog") return refuse("--logger=capnslog is removed in v3.5");
   if (config.logger != "zap") return refuse(fmt::format("unknown logger option {}", go_quote(config.logger)));
   auto& outputs = config.log_outputs;
@@ -277,7 +277,7 @@ absl::Status validate_logging(Config& config) {
   return absl::OkStatus();
 }
 
-absl::Status validate_tls(const Config& config) {
+absl::Status validate_tls(const ServerConfig& config) {
   const auto lowest = tls_version(config.tls_min_version);
   if (!lowest.ok()) return lowest.status();
   const auto highest = tls_version(config.tls_max_version);
@@ -292,7 +292,7 @@ absl::Status validate_tls(const Config& config) {
   return absl::OkStatus();
 }
 
-absl::Status validate(Config& config, Notices& notices) {
+absl::Status validate(ServerConfig& config, Notices& notices) {
   if (auto status = check_urls(config, notices); !status.ok()) return status;
   if (auto status = check_bootstrap(config); !status.ok()) return status;
   if (auto status = check_timing(config); !status.ok()) return status;

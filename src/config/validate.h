@@ -18,10 +18,10 @@ namespace holdfast::config {
 std::optional<std::string_view> openssl_cipher(std::string_view go_name);
 
 // Validates the log settings and fills the log part of config.resolved.
-absl::Status validate_logging(Config& config);
+absl::Status validate_logging(ServerConfig& config);
 // Validates all other settings and fills the rest of config.resolved. Appends warnings to `notices`.
-absl::Status validate(Config& config, std::vector<Notice>& notices);
+absl::Status validate(ServerConfig& config, std::vector<Notice>& notices);
 // Validates only the TLS versions and cipher suites.
-absl::Status validate_tls(const Config& config);
+absl::Status validate_tls(const ServerConfig& config);
 
 }  // namespace holdfast::config

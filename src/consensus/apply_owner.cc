@@ -62,7 +62,7 @@ void ApplyOwner::run() {
     orders_.pop_front();
     if (const auto* snapshot = std::get_if<raft::SnapshotMetadata>(&order)) return begin_install(*snapshot);
     auto& entries = std::get<raft::Message>(order);
-    carry_out(entries);
+    execute(entries);
     finish(std::move(entries));
   }
 }
@@ -88,7 +88,7 @@ void ApplyOwner::finish_install(const raft::SnapshotMetadata& snapshot) {
   run();
 }
 
-void ApplyOwner::carry_out(raft::Message& order) {
+void ApplyOwner::execute(raft::Message& order) {
   const raft::Entry* expected = order.entries.begin();  // the first entry not passed to expect() yet
   for (const raft::Entry& entry : order.entries) {
     if (&entry == expected) {

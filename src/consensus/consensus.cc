@@ -19,7 +19,7 @@ void ElectionAfterLeaderExit::on_gone(MemberId id) {
 
 namespace {
 
-raft::Config raft_config(const startup::MemberConfig& config, const startup::Log& log, uint64_t seed) {
+raft::Config raft_config(const startup::MemberConfig& config, const startup::StoredLog& log, uint64_t seed) {
   raft::Config raft;
   raft.id = log.member;
   raft.election_tick = config.election_ticks;

@@ -18,7 +18,7 @@
 namespace holdfast::consensus {
 
 // RaftLog writes raft's log messages to the member's log.
-class RaftLog : public raft::Logger {
+class RaftLog : public raft::TextLogger {
  public:
   explicit RaftLog(holdfast::Logger& log) : log_(log) {}
 
@@ -53,7 +53,7 @@ struct MemberDependencies {
   const startup::Environment world;
   const Executors executors;
   Peers& peers;
-  startup::Log log;
+  startup::StoredLog log;
 };
 
 // State that the components share. Each field is thread-safe as its own header describes.

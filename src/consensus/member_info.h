@@ -19,7 +19,7 @@ namespace holdfast::apply {
 struct Alarm;  // apply/alarm_store.h
 }
 namespace holdfast::membership {
-class Cluster;  // membership/cluster.h
+class RaftCluster;  // membership/cluster.h
 }
 namespace holdfast::mvcc {
 class Store;
@@ -56,7 +56,7 @@ class MemberInfo {
   // Sorted by type, then by member, as Maintenance.Alarm returns them.
   virtual std::vector<apply::Alarm> alarms() const = 0;
   // Members, versions and downgrade state: an immutable copy, never null.
-  virtual std::shared_ptr<const membership::Cluster> cluster() const = 0;
+  virtual std::shared_ptr<const membership::RaftCluster> cluster() const = 0;
   virtual int64_t db_size_in_use() const = 0;       // bytes
   virtual bool disk_full() const = 0;               // see backend::Backend
   virtual bool waits_for_space() const = 0;         // see backend::Backend

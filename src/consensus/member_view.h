@@ -40,7 +40,7 @@ class MemberView : public MemberInfo {
   int64_t db_size() const override { return backend()->size(); }
   int64_t quota_size() const override { return backend()->quota_size(); }
   std::vector<apply::Alarm> alarms() const override { return machine_->alarms().list(); }
-  std::shared_ptr<const membership::Cluster> cluster() const override { return machine_->cluster(); }
+  std::shared_ptr<const membership::RaftCluster> cluster() const override { return machine_->cluster(); }
   int64_t db_size_in_use() const override { return backend()->size_in_use(); }
   bool disk_full() const override { return backend()->disk_full(); }
   bool waits_for_space() const override { return backend()->waits_for_space(); }

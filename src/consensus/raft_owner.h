@@ -30,7 +30,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   struct Parts {
     env::Executor& executor;
     raft::MemoryStorage& storage;
-    raft::Logger& raft_log;
+    raft::TextLogger& raft_log;
     Logger& log;
     env::Metrics& metrics;
     PublishedRaftState& raft_state;
@@ -48,7 +48,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void add_listener(LeadershipListener& listener) { listeners_.push_back(&listener); }
 
   // Writes the first members of a new cluster to the log (RAL-15). Call it before start().
-  absl::Status bootstrap(const std::vector<raft::Peer>& peers) { return node_.bootstrap(peers); }
+  absl::Status bootstrap(const std::vector<raft::Founder>& peers) { return node_.bootstrap(peers); }
   // The methods below may be called before start(), but take effect only after it. Call them on the raft executor,
   // except for post_*(), begin_transfer() and ask_match(), which are thread-safe.
   void start();

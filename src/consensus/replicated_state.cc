@@ -28,7 +28,7 @@ apply::StateMachine::Options machine_options(const startup::MemberConfig& config
 }
 
 // The file of saved tokens begins with the auth revision.
-std::string head_of_tokens(const auth::Store& users) {
+std::string head_of_tokens(const auth::AuthStore& users) {
   std::string head;
   wire::append_be64(head, users.revision());
   return head;
@@ -62,7 +62,7 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
   backend = make_backend(std::move(engine));
   if (absl::Status s = StorageVersion::check(*backend); !s.ok()) return s;
   auto opened = apply::StateMachine::open(
-      *backend, membership::Cluster::provisional(dependencies_.log.cluster, dependencies_.log.known_members),
+      *backend, membership::RaftCluster::provisional(dependencies_.log.cluster, dependencies_.log.known_members),
       machine_options(dependencies_.config, dependencies_.log.member),
       {dependencies_.executors.apply, dependencies_.executors.background, world.process, world.metrics, world.log, auth,
        *tokens});

@@ -48,7 +48,7 @@ class StateObservers : public apply::StateObserver {
     for (auto* observer : observers_) observer->on_lease_revoked(id);
   }
   // The copy is shared with its readers.
-  void on_cluster_changed(const std::shared_ptr<const membership::Cluster>& cluster) override {
+  void on_cluster_changed(const std::shared_ptr<const membership::RaftCluster>& cluster) override {
     for (auto* observer : observers_) observer->on_cluster_changed(cluster);
   }
   void on_cluster_version_lowered() override {
@@ -80,7 +80,7 @@ class StorageVersion : public apply::StateObserver {
   }
 
   void on_cluster_version_lowered() override { on_lowered_(); }
-  void on_cluster_changed(const std::shared_ptr<const membership::Cluster>& cluster) override {
+  void on_cluster_changed(const std::shared_ptr<const membership::RaftCluster>& cluster) override {
     const std::string current = stored_version();
     view_.show_storage_version(current);
     if (!cluster->version()) return;
@@ -151,7 +151,7 @@ class ReplicatedState {
   // Sets the function to call when the cluster version goes down. Call it before entries are applied.
   void on_cluster_version_lowered(std::function<void()> told) { version_lowered_ = std::move(told); }
 
-  auth::Store auth;
+  auth::AuthStore auth;
   std::unique_ptr<auth::TokenProvider> tokens;
   std::shared_ptr<backend::Backend> backend;  // shared with the view
   std::unique_ptr<apply::StateMachine> machine;

@@ -289,7 +289,7 @@ void SnapshotSender::send(raft::Message message) {
   ++under_way_[to];
   if (++held_ == 1) parts_.raft.executor().post([raft = &parts_.raft] { raft->hold_compaction(true); });
 
-  const std::shared_ptr<const membership::Cluster> cluster = parts_.machine.cluster();
+  const std::shared_ptr<const membership::RaftCluster> cluster = parts_.machine.cluster();
   auto snapshot = std::make_shared<raft::Snapshot>();
   snapshot->data = SharedBytes(membership::to_v2_store_json(*cluster));
   snapshot->metadata = {cluster->conf_state(), parts_.machine.consistent_index(), parts_.machine.consistent_term()};
@@ -319,12 +319,12 @@ void SnapshotSender::on_report(MemberId to, raft::SnapshotStatus status) {
   const auto found = under_way_.find(to);
   if (stopped_ || found == under_way_.end()) return;
   if (--found->second == 0) under_way_.erase(found);
-  if (status == raft::SnapshotStatus::failed) return let_go();
+  if (status == raft::SnapshotStatus::failed) return release();
   recheck_later(to, kLooksMax);
 }
 
 void SnapshotSender::recheck_later(MemberId to, int looks_left) {
-  if (looks_left == 0) return let_go();
+  if (looks_left == 0) return release();
   // The timer's id is known only after its task was created.
   auto id = std::make_shared<env::TimerId>();  // shared with the timer's task
   *id = parts_.apply.post_after(kLookInterval, [this, id, to, looks_left] {
@@ -332,14 +332,14 @@ void SnapshotSender::recheck_later(MemberId to, int looks_left) {
     parts_.raft.ask_match(to, parts_.apply, [this, to, looks_left](absl::StatusOr<RaftControl::Match> match) {
       if (stopped_) return;
       // The follower needs only entries that are kept anyway, or there is no follower any more.
-      if (!match.ok() || match->leader <= match->member + parts_.catchup_entries.value / 2) return let_go();
+      if (!match.ok() || match->leader <= match->member + parts_.catchup_entries.value / 2) return release();
       recheck_later(to, looks_left - 1);
     });
   });
   timers_.insert(*id);
 }
 
-void SnapshotSender::let_go() {
+void SnapshotSender::release() {
   if (--held_ == 0) parts_.raft.executor().post([raft = &parts_.raft] { raft->hold_compaction(false); });
 }
 

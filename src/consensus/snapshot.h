@@ -9,7 +9,7 @@
 //             2. SnapshotSender adds the member list and opens the current backend as a bbolt file.
 //             3. Peers::send_snapshot() posts the message and the file to the follower (peer/raft_transport.h).
 //   follower  4. The peer port writes the file to disk while it arrives, with SnapshotDownload (peer/raft_endpoints.h).
-//             5. Member::receive_snapshot() checks the file, gives it its final name and passes the message to raft.
+//             5. MemberRecord::receive_snapshot() checks the file, gives it its final name and passes the message to raft.
 //             6. Raft replaces its log. LogWriter makes the snapshot's record durable and passes the snapshot to
 //                ApplyOwner.
 //             7. SnapshotInstaller converts the file to a new backend and switches the state machine to it.
@@ -48,7 +48,7 @@ namespace holdfast::backend {
 class Backend;  // backend/backend.h
 }
 namespace holdfast::membership {
-class Cluster;  // membership/cluster.h
+class RaftCluster;  // membership/cluster.h
 }
 
 namespace holdfast::consensus {
@@ -165,7 +165,7 @@ class SnapshotSaver : public ApplyListener {
   Index last_;  // of the last snapshot on the disk
   // The members in the form that etcd before 3.7 reads (WAL-15, RAFT-19), cached with the cluster that it was made
   // from.
-  std::shared_ptr<const membership::Cluster> cluster_;  // shared with its readers
+  std::shared_ptr<const membership::RaftCluster> cluster_;  // shared with its readers
   SharedBytes v2_store_;
   bool busy_ = false;
   bool forced_ = false;
@@ -202,7 +202,7 @@ class SnapshotSender : public SnapshotSink {
   void fail(MemberId to);
   void on_report(MemberId to, raft::SnapshotStatus status);
   void recheck_later(MemberId to, int looks_left);
-  void let_go();
+  void release();
 
   Parts parts_;
   bool stopped_ = false;

@@ -37,31 +37,31 @@ bool same_name(std::string_view a, std::string_view b) {
 
 // --- reading ---
 
-void Reader::skip_space() {
+void JsonReader::skip_space() {
   const size_t at = rest_.find_first_not_of(" \t\r\n");
   rest_.remove_prefix(at == std::string_view::npos ? rest_.size() : at);
 }
 
-bool Reader::take(char c) {
+bool JsonReader::take(char c) {
   skip_space();
   if (!ok_ || rest_.empty() || rest_.front() != c) return false;
   rest_.remove_prefix(1);
   return true;
 }
 
-bool Reader::take_word(std::string_view word) {
+bool JsonReader::take_word(std::string_view word) {
   skip_space();
   if (!ok_ || !rest_.starts_with(word)) return false;
   rest_.remove_prefix(word.size());
   return true;
 }
 
-bool Reader::at_end() {
+bool JsonReader::at_end() {
   skip_space();
   return ok_ && rest_.empty();
 }
 
-bool Reader::object(absl::FunctionRef<bool(std::string_view, Reader&)> member) {
+bool JsonReader::object(absl::FunctionRef<bool(std::string_view, JsonReader&)> member) {
   if (take_null()) return true;
   if (!take('{') || ++depth_ > kDepthMax) return fail();
   if (!take('}')) {
@@ -77,7 +77,7 @@ bool Reader::object(absl::FunctionRef<bool(std::string_view, Reader&)> member) {
   return ok_;
 }
 
-bool Reader::list(absl::FunctionRef<bool()> element) {
+bool JsonReader::list(absl::FunctionRef<bool()> element) {
   if (!take('[') || ++depth_ > kDepthMax) return fail();
   if (!take(']')) {
     do {
@@ -89,18 +89,18 @@ bool Reader::list(absl::FunctionRef<bool()> element) {
   return ok_;
 }
 
-bool Reader::array(absl::FunctionRef<bool(Reader&)> element) {
+bool JsonReader::array(absl::FunctionRef<bool(JsonReader&)> element) {
   if (take_null()) return true;
   return list([&] { return element(*this); });
 }
 
-bool Reader::strings(std::vector<std::string>& to) {
+bool JsonReader::strings(std::vector<std::string>& to) {
   to.clear();
   if (take_null()) return true;
   return list([&] { return string(to.emplace_back()); });
 }
 
-bool Reader::string(std::string& to) {
+bool JsonReader::string(std::string& to) {
   if (take_null()) return true;
   std::string text;
   skip_space();
@@ -109,7 +109,7 @@ bool Reader::string(std::string& to) {
   return true;
 }
 
-bool Reader::boolean(bool& to) {
+bool JsonReader::boolean(bool& to) {
   if (take_null()) return true;
   if (take_word("true")) {
     to = true;
@@ -121,7 +121,7 @@ bool Reader::boolean(bool& to) {
 }
 
 template <class Number>
-bool Reader::parse_number(Number& to) {
+bool JsonReader::parse_number(Number& to) {
   if (take_null()) return true;
   const std::string_view before = rest_;
   if (!skip_number()) return fail();
@@ -133,12 +133,12 @@ bool Reader::parse_number(Number& to) {
   return true;
 }
 
-bool Reader::number(int64_t& to) { return parse_number(to); }
-bool Reader::unsigned_number(uint64_t& to) { return parse_number(to); }
-bool Reader::real(double& to) { return parse_number(to); }
+bool JsonReader::number(int64_t& to) { return parse_number(to); }
+bool JsonReader::unsigned_number(uint64_t& to) { return parse_number(to); }
+bool JsonReader::real(double& to) { return parse_number(to); }
 
 // -? (0 | [1-9][0-9]*) (. [0-9]+)? ([eE] [+-]? [0-9]+)?
-bool Reader::skip_number() {
+bool JsonReader::skip_number() {
   const auto digits = [&] {
     size_t count = 0;
     while (count < rest_.size() && absl::ascii_isdigit(rest_[count])) ++count;
@@ -160,12 +160,12 @@ bool Reader::skip_number() {
   return ok_;
 }
 
-bool Reader::skip() {
+bool JsonReader::skip() {
   skip_space();
   if (!ok_ || rest_.empty()) return fail();
   switch (rest_.front()) {
     case '{':
-      return object([](std::string_view, Reader& value) { return value.skip(); });
+      return object([](std::string_view, JsonReader& value) { return value.skip(); });
     case '[':
       return list([this] { return skip(); });
     case '"': {
@@ -183,7 +183,7 @@ bool Reader::skip() {
   }
 }
 
-bool Reader::raw(std::string& to) {
+bool JsonReader::raw(std::string& to) {
   skip_space();
   const std::string_view before = rest_;
   if (!skip()) return false;
@@ -191,7 +191,7 @@ bool Reader::raw(std::string& to) {
   return true;
 }
 
-bool Reader::quoted(std::string& to) {
+bool JsonReader::quoted(std::string& to) {
   if (!ok_ || rest_.empty() || rest_.front() != '"') return false;
   rest_.remove_prefix(1);
   while (!rest_.empty()) {
@@ -213,7 +213,7 @@ bool Reader::quoted(std::string& to) {
   return false;
 }
 
-bool Reader::hex4(uint32_t& to) {
+bool JsonReader::hex4(uint32_t& to) {
   if (rest_.size() < 4) return false;
   to = 0;
   for (int i = 0; i < 4; ++i) {
@@ -232,7 +232,7 @@ bool Reader::hex4(uint32_t& to) {
 }
 
 // Reads the part of an escape sequence after the backslash.
-bool Reader::escape(std::string& to) {
+bool JsonReader::escape(std::string& to) {
   if (rest_.empty()) return false;
   const char c = rest_.front();
   rest_.remove_prefix(1);

@@ -18,14 +18,14 @@ void append_strings(std::string& out, const std::vector<std::string>& texts);
 
 // Parses JSON from the front of its input, one value per call. A method returns false if the input is malformed or has
 // another type, and from then on all methods return false. A JSON null leaves the result unchanged, but empties a list.
-class Reader {
+class JsonReader {
  public:
-  explicit Reader(std::string_view input) : rest_(input) {}
+  explicit JsonReader(std::string_view input) : rest_(input) {}
 
   // Calls `member` with the decoded name of each member. `member` must read the value.
-  bool object(absl::FunctionRef<bool(std::string_view name, Reader&)> member);
+  bool object(absl::FunctionRef<bool(std::string_view name, JsonReader&)> member);
   // Calls `element` for each element, which it must read. A null counts as an empty list.
-  bool array(absl::FunctionRef<bool(Reader&)> element);
+  bool array(absl::FunctionRef<bool(JsonReader&)> element);
   bool strings(std::vector<std::string>& to);
   bool string(std::string& to);
   // Read an integer. Return false if it has a fraction or an exponent, or doesn't fit.

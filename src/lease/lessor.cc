@@ -105,7 +105,7 @@ size_t Lessor::ItemHash::operator()(const Item* item) const { return (*this)(ite
 size_t Lessor::ItemHash::operator()(std::string_view key) const { return absl::Hash<std::string_view>()(key); }
 bool Lessor::ItemEqual::operator()(const Item* a, std::string_view b) const { return a->key() == b; }
 
-Lessor::Lessor(Options options) : options_(options) {}
+Lessor::Lessor(LessorOptions options) : options_(options) {}
 
 Lessor::~Lessor() { clear(); }
 

@@ -46,7 +46,7 @@ std::optional<LeaseRecord> parse_record(std::string_view value);
 // TTLs are in seconds.
 inline constexpr int64_t kTtlMax = 9'000'000'000;  // LEA-02
 
-struct Options {
+struct LessorOptions {
   // Minimum TTL: shorter ones are raised to it (LEA-02). The server sets it to ceil(1.5 * election timeout).
   int64_t ttl_min = 2;
   // Maximum number of leases to revoke in a second. A promotion spreads the expiries, so that the leases don't all
@@ -76,7 +76,7 @@ struct LeaseStatus {
 
 class Lessor {
  public:
-  explicit Lessor(Options options);
+  explicit Lessor(LessorOptions options);
   ~Lessor();
   Lessor(const Lessor&) = delete;
   Lessor& operator=(const Lessor&) = delete;
@@ -193,7 +193,7 @@ class Lessor {
     static void moved(Lease* lease, size_t position);
   };
 
-  const Options options_;
+  const LessorOptions options_;
   bool primary_ = false;
   absl::flat_hash_map<int64_t, std::unique_ptr<Lease>> leases_;
   absl::flat_hash_set<Item*, ItemHash, ItemEqual> items_;

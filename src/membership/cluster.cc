@@ -24,7 +24,7 @@ uint64_t first_eight_bytes_of_sha1(std::string_view input) {
 }
 
 // Returns the member's JSON without the closing brace.
-std::string json_fields(const Member& member) {
+std::string json_fields(const MemberRecord& member) {
   std::string out = "{\"id\":" + std::to_string(member.id.value) + ",\"peerURLs\":";
   if (member.peer_urls.empty())
     out += "null";
@@ -42,7 +42,7 @@ std::string json_fields(const Member& member) {
   return out;
 }
 
-bool read_field(std::string_view name, json::Reader& value, Member& member) {
+bool read_field(std::string_view name, json::JsonReader& value, MemberRecord& member) {
   if (json::same_name(name, "id")) return value.unsigned_number(member.id.value);
   if (json::same_name(name, "peerURLs")) return value.strings(member.peer_urls);
   if (json::same_name(name, "isLearner")) return value.boolean(member.is_learner);
@@ -53,12 +53,12 @@ bool read_field(std::string_view name, json::Reader& value, Member& member) {
 
 }  // namespace
 
-std::string to_json(const Member& member) { return json_fields(member) + '}'; }
+std::string to_json(const MemberRecord& member) { return json_fields(member) + '}'; }
 
-std::string to_json(const std::vector<Member>& members) {
+std::string to_json(const std::vector<MemberRecord>& members) {
   if (members.empty()) return "null\n";
   std::string out = "[";
-  for (const Member& member : members) {
+  for (const MemberRecord& member : members) {
     if (out.size() > 1) out += ',';
     out += to_json(member);
   }
@@ -82,21 +82,21 @@ std::string to_json(const ConfChangeContext& context) {
   return json_fields(context.member) + (context.is_promote ? ",\"isPromote\":true}" : ",\"isPromote\":false}");
 }
 
-std::optional<Member> parse_member(std::string_view text) {
-  Member member;
-  json::Reader reader(text);
-  if (!reader.object([&](std::string_view name, json::Reader& value) { return read_field(name, value, member); }) ||
+std::optional<MemberRecord> parse_member(std::string_view text) {
+  MemberRecord member;
+  json::JsonReader reader(text);
+  if (!reader.object([&](std::string_view name, json::JsonReader& value) { return read_field(name, value, member); }) ||
       !reader.at_end())
     return std::nullopt;
   return member;
 }
 
-std::optional<std::vector<Member>> parse_members(std::string_view text) {
-  std::vector<Member> members;
-  json::Reader reader(text);
-  const auto one = [&](json::Reader& value) {
-    Member member;
-    if (!value.object([&](std::string_view name, json::Reader& field) { return read_field(name, field, member); }))
+std::optional<std::vector<MemberRecord>> parse_members(std::string_view text) {
+  std::vector<MemberRecord> members;
+  json::JsonReader reader(text);
+  const auto one = [&](json::JsonReader& value) {
+    MemberRecord member;
+    if (!value.object([&](std::string_view name, json::JsonReader& field) { return read_field(name, field, member); }))
       return false;
     members.push_back(std::move(member));
     return true;
@@ -107,8 +107,8 @@ std::optional<std::vector<Member>> parse_members(std::string_view text) {
 
 std::optional<Attributes> parse_attributes(std::string_view text) {
   Attributes attributes;
-  json::Reader reader(text);
-  if (!reader.object([&](std::string_view name, json::Reader& value) {
+  json::JsonReader reader(text);
+  if (!reader.object([&](std::string_view name, json::JsonReader& value) {
         if (json::same_name(name, "name")) return value.string(attributes.name);
         if (json::same_name(name, "clientURLs")) return value.strings(attributes.client_urls);
         return value.skip();
@@ -120,8 +120,8 @@ std::optional<Attributes> parse_attributes(std::string_view text) {
 
 std::optional<ConfChangeContext> parse_conf_change_context(std::string_view text) {
   ConfChangeContext context;
-  json::Reader reader(text);
-  if (!reader.object([&](std::string_view name, json::Reader& value) {
+  json::JsonReader reader(text);
+  if (!reader.object([&](std::string_view name, json::JsonReader& value) {
         if (json::same_name(name, "isPromote")) return value.boolean(context.is_promote);
         return read_field(name, value, context.member);
       }) ||
@@ -165,18 +165,18 @@ std::optional<MemberId> parse_member_key(std::string_view key) {
   return MemberId(id);
 }
 
-Cluster Cluster::provisional(ClusterId id, const std::vector<Member>& members) {
-  Cluster cluster;
+RaftCluster RaftCluster::provisional(ClusterId id, const std::vector<MemberRecord>& members) {
+  RaftCluster cluster;
   cluster.id_ = id;
-  for (const Member& member : members) {
+  for (const MemberRecord& member : members) {
     cluster.members_[member.id] = member;
     cluster.provisional_.insert(member.id);
   }
   return cluster;
 }
 
-absl::StatusOr<Cluster> Cluster::from_records(ClusterId id, const StoredRecords& records) {
-  Cluster cluster;
+absl::StatusOr<RaftCluster> RaftCluster::from_records(ClusterId id, const StoredRecords& records) {
+  RaftCluster cluster;
   cluster.id_ = id;
   for (const auto& [key, value] : records.members) {
     const auto member_id = parse_member_key(key);
@@ -203,28 +203,28 @@ absl::StatusOr<Cluster> Cluster::from_records(ClusterId id, const StoredRecords&
   return cluster;
 }
 
-const Member* Cluster::find(MemberId id) const {
+const MemberRecord* RaftCluster::find(MemberId id) const {
   auto it = members_.find(id);
   return it == members_.end() ? nullptr : &it->second;
 }
 
-bool Cluster::is_established() const { return members_.size() > provisional_.size() || !removed_.empty(); }
+bool RaftCluster::is_established() const { return members_.size() > provisional_.size() || !removed_.empty(); }
 
-std::vector<MemberId> Cluster::voters() const {
+std::vector<MemberId> RaftCluster::voters() const {
   std::vector<MemberId> ids;
   for (const auto& [id, member] : members_)
     if (!member.is_learner) ids.push_back(id);
   return ids;
 }
 
-std::vector<MemberId> Cluster::learners() const {
+std::vector<MemberId> RaftCluster::learners() const {
   std::vector<MemberId> ids;
   for (const auto& [id, member] : members_)
     if (member.is_learner) ids.push_back(id);
   return ids;
 }
 
-raft::ConfState Cluster::conf_state() const {
+raft::ConfState RaftCluster::conf_state() const {
   raft::ConfState state;
   for (const auto& [id, member] : members_) {
     if (provisional_.contains(id)) continue;
@@ -235,7 +235,7 @@ raft::ConfState Cluster::conf_state() const {
 
 // --- before proposing ---
 
-bool Cluster::is_ready_to_add_voter() const {
+bool RaftCluster::is_ready_to_add_voter() const {
   int members = 1;
   int started = 0;
   for (const auto& [id, member] : members_) {
@@ -248,7 +248,7 @@ bool Cluster::is_ready_to_add_voter() const {
   return is_quorum(started, members);
 }
 
-bool Cluster::is_ready_to_remove_voter(MemberId removed) const {
+bool RaftCluster::is_ready_to_remove_voter(MemberId removed) const {
   int members = 0;
   int started = 0;
   for (const auto& [id, member] : members_) {
@@ -259,7 +259,7 @@ bool Cluster::is_ready_to_remove_voter(MemberId removed) const {
   return is_quorum(started, members);
 }
 
-bool Cluster::is_ready_to_promote() const {
+bool RaftCluster::is_ready_to_promote() const {
   int members = 1;  // with the learner, which counts as started
   int started = 1;
   for (const auto& [id, member] : members_) {
@@ -272,7 +272,7 @@ bool Cluster::is_ready_to_promote() const {
 
 // --- at apply ---
 
-absl::Status Cluster::validate(const raft::ConfChange& change, int max_learners) const {
+absl::Status RaftCluster::validate(const raft::ConfChange& change, int max_learners) const {
   using raft::ConfChangeType;
   const MemberId id = change.node_id;
   const auto is_known = [&](MemberId member) { return members_.contains(member) && !provisional_.contains(member); };
@@ -331,12 +331,12 @@ absl::Status Cluster::validate(const raft::ConfChange& change, int max_learners)
   return make_status(absl::StatusCode::kInvalidArgument, "membership: unknown conf change");
 }
 
-void Cluster::store(const Member& member, RecordChanges& records) {
+void RaftCluster::store(const MemberRecord& member, RecordChanges& records) {
   provisional_.erase(member.id);
   records.push_back({RecordBucket::members, member_key(member.id), to_json(member)});
 }
 
-void Cluster::apply(const raft::ConfChange& change, RecordChanges& records) {
+void RaftCluster::apply(const raft::ConfChange& change, RecordChanges& records) {
   if (change.type == raft::ConfChangeType::remove_node) return remove(change.node_id, records);
   const auto context = parse_conf_change_context(change.context.view());
   if (!context) return;
@@ -348,12 +348,12 @@ void Cluster::apply(const raft::ConfChange& change, RecordChanges& records) {
     add(context->member, records);
 }
 
-void Cluster::add(const Member& member, RecordChanges& records) {
+void RaftCluster::add(const MemberRecord& member, RecordChanges& records) {
   members_[member.id] = member;
   store(member, records);
 }
 
-void Cluster::remove(MemberId id, RecordChanges& records) {
+void RaftCluster::remove(MemberId id, RecordChanges& records) {
   members_.erase(id);
   provisional_.erase(id);
   removed_.insert(id);
@@ -361,7 +361,7 @@ void Cluster::remove(MemberId id, RecordChanges& records) {
   records.push_back({RecordBucket::members_removed, member_key(id), "removed"});
 }
 
-bool Cluster::promote(MemberId id, RecordChanges& records) {
+bool RaftCluster::promote(MemberId id, RecordChanges& records) {
   auto it = members_.find(id);
   if (it == members_.end()) return false;
   it->second.is_learner = false;
@@ -369,7 +369,7 @@ bool Cluster::promote(MemberId id, RecordChanges& records) {
   return true;
 }
 
-bool Cluster::update_peer_urls(MemberId id, const std::vector<std::string>& urls, RecordChanges& records) {
+bool RaftCluster::update_peer_urls(MemberId id, const std::vector<std::string>& urls, RecordChanges& records) {
   auto it = members_.find(id);
   if (it == members_.end()) return false;
   it->second.peer_urls = urls;
@@ -377,7 +377,7 @@ bool Cluster::update_peer_urls(MemberId id, const std::vector<std::string>& urls
   return true;
 }
 
-bool Cluster::update_attributes(MemberId id, std::string name, std::vector<std::string> client_urls,
+bool RaftCluster::update_attributes(MemberId id, std::string name, std::vector<std::string> client_urls,
                                 RecordChanges& records) {
   auto it = members_.find(id);
   if (it == members_.end()) return false;
@@ -387,12 +387,12 @@ bool Cluster::update_attributes(MemberId id, std::string name, std::vector<std::
   return true;
 }
 
-void Cluster::set_version(const Version& version, RecordChanges& records) {
+void RaftCluster::set_version(const Version& version, RecordChanges& records) {
   version_ = version;
   records.push_back({RecordBucket::cluster, std::string(kClusterVersionKey), version.to_string()});
 }
 
-void Cluster::set_downgrade(DowngradeInfo info, RecordChanges& records) {
+void RaftCluster::set_downgrade(DowngradeInfo info, RecordChanges& records) {
   downgrade_ = std::move(info);
   records.push_back({RecordBucket::cluster, std::string(kDowngradeKey), to_json(downgrade_)});
 }
@@ -422,8 +422,8 @@ std::string to_json(const DowngradeInfo& info) {
 
 std::optional<DowngradeInfo> parse_downgrade(std::string_view text) {
   DowngradeInfo info;
-  json::Reader reader(text);
-  if (!reader.object([&](std::string_view name, json::Reader& value) {
+  json::JsonReader reader(text);
+  if (!reader.object([&](std::string_view name, json::JsonReader& value) {
         if (json::same_name(name, "target-version")) return value.string(info.target_version);
         if (json::same_name(name, "enabled")) return value.boolean(info.enabled);
         return value.skip();

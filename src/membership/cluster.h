@@ -24,7 +24,7 @@ namespace holdfast::membership {
 
 // A member of the cluster, with Go's JSON encoding of it (etcd membership.Member; MEM-04, MEM-09, TRP-42). The JSON is
 // used in the members bucket, in the contexts of conf changes, and in HTTP responses between peers.
-struct Member {
+struct MemberRecord {
   MemberId id;
   std::vector<std::string> peer_urls;
   bool is_learner = false;
@@ -32,15 +32,15 @@ struct Member {
   std::vector<std::string> client_urls;
 
   bool is_started() const { return !name.empty(); }  // MEM-08
-  bool operator==(const Member&) const = default;
+  bool operator==(const MemberRecord&) const = default;
 };
 
 // Format: {"id":1,"peerURLs":[..],"isLearner":true,"name":"..","clientURLs":[..]}. False and empty fields are left out,
 // except id and peerURLs, which is null if empty.
-std::string to_json(const Member& member);
+std::string to_json(const MemberRecord& member);
 
 // The list as the peer port's /members returns it: "null" if empty, followed by a newline as in Go (PEERH-02).
-std::string to_json(const std::vector<Member>& members);
+std::string to_json(const std::vector<MemberRecord>& members);
 
 // The attributes that a member publishes about itself (etcd membership.Attributes). Format:
 // {"name":"..","clientURLs":[..]}. Empty fields are left out.
@@ -55,7 +55,7 @@ std::optional<Attributes> parse_attributes(std::string_view json);
 // The context of a conf change that adds or promotes a member (etcd ConfigChangeContext): the member's JSON, optionally
 // with isPromote.
 struct ConfChangeContext {
-  Member member;
+  MemberRecord member;
   bool is_promote = false;
   bool operator==(const ConfChangeContext&) const = default;
 };
@@ -64,8 +64,8 @@ std::string to_json(const ConfChangeContext& context);
 
 // These parse like Go's encoding/json: names in any case, unknown names are skipped, and null leaves a field unchanged.
 // They return nothing if the text is malformed or has wrong types. Nesting is limited.
-std::optional<Member> parse_member(std::string_view json);
-std::optional<std::vector<Member>> parse_members(std::string_view json);
+std::optional<MemberRecord> parse_member(std::string_view json);
+std::optional<std::vector<MemberRecord>> parse_members(std::string_view json);
 std::optional<ConfChangeContext> parse_conf_change_context(std::string_view json);
 
 // Computes a member's id (MEM-01): SHA-1 over the sorted URLs and the cluster's token. For a member that is added to a
@@ -104,18 +104,18 @@ struct StoredRecords {
 inline constexpr std::string_view kClusterVersionKey = "clusterVersion";
 inline constexpr std::string_view kDowngradeKey = "downgrade";
 
-class Cluster {
+class RaftCluster {
  public:
-  Cluster() = default;
+  RaftCluster() = default;
   // Creates a cluster whose members are known from flags or from other members, but not yet from the log. They are
   // listed like others, but don't conflict with the conf changes that add them.
-  static Cluster provisional(ClusterId id, const std::vector<Member>& members);
+  static RaftCluster provisional(ClusterId id, const std::vector<MemberRecord>& members);
   // Creates the cluster from stored records. Returns DataLoss if one is damaged.
-  static absl::StatusOr<Cluster> from_records(ClusterId id, const StoredRecords& records);
+  static absl::StatusOr<RaftCluster> from_records(ClusterId id, const StoredRecords& records);
 
   ClusterId id() const { return id_; }
-  const std::map<MemberId, Member>& members() const { return members_; }
-  const Member* find(MemberId id) const;
+  const std::map<MemberId, MemberRecord>& members() const { return members_; }
+  const MemberRecord* find(MemberId id) const;
   bool is_removed(MemberId id) const { return removed_.contains(id); }
   const std::set<MemberId>& removed() const { return removed_; }
   // Returns true if at least one member came from the log or the backend, or if a member was removed.
@@ -145,7 +145,7 @@ class Cluster {
   // Applies a conf change, which must have passed validate().
   void apply(const raft::ConfChange& change, RecordChanges& records);
 
-  void add(const Member& member, RecordChanges& records);
+  void add(const MemberRecord& member, RecordChanges& records);
   void remove(MemberId id, RecordChanges& records);
   // These three return false and change nothing if there is no such member.
   bool promote(MemberId id, RecordChanges& records);
@@ -155,13 +155,13 @@ class Cluster {
   void set_version(const Version& version, RecordChanges& records);
   void set_downgrade(DowngradeInfo info, RecordChanges& records);
 
-  bool operator==(const Cluster&) const = default;
+  bool operator==(const RaftCluster&) const = default;
 
  private:
-  void store(const Member& member, RecordChanges& records);
+  void store(const MemberRecord& member, RecordChanges& records);
 
   ClusterId id_;
-  std::map<MemberId, Member> members_;
+  std::map<MemberId, MemberRecord> members_;
   std::set<MemberId> provisional_;
   std::set<MemberId> removed_;
   std::optional<Version> version_;

@@ -104,28 +104,28 @@ std::string to_string(const InitialCluster& cluster) {
   return fmt::format("{}", fmt::join(pairs, ","));
 }
 
-absl::StatusOr<std::vector<Member>> founding_members(const InitialCluster& cluster,
+absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster& cluster,
                                                      std::string_view token) {
-  std::map<MemberId, Member> by_id;
+  std::map<MemberId, MemberRecord> by_id;
   for (const auto& [name, urls] : cluster) {
-    Member member{.id = member_id(urls, token), .peer_urls = urls, .name = name};
+    MemberRecord member{.id = member_id(urls, token), .peer_urls = urls, .name = name};
     if (!member.id) return invalid("cannot use 0 as member id");
     if (auto it = by_id.find(member.id); it != by_id.end())
       return invalid(fmt::format("member exists with identical ID {} ({} and {})",
                                  hex_id(member.id.value), it->second.name, name));
     by_id[member.id] = std::move(member);
   }
-  std::vector<Member> members;
+  std::vector<MemberRecord> members;
   for (auto& [id, member] : by_id) members.push_back(std::move(member));
   return members;
 }
 
-std::vector<raft::Peer> bootstrap_peers(const std::vector<Member>& members) {
-  std::vector<raft::Peer> peers;
-  for (const Member& member : members)
+std::vector<raft::Founder> bootstrap_peers(const std::vector<MemberRecord>& members) {
+  std::vector<raft::Founder> peers;
+  for (const MemberRecord& member : members)
     peers.push_back({member.id, SharedBytes(to_json(member))});
   std::sort(peers.begin(), peers.end(),
-            [](const raft::Peer& a, const raft::Peer& b) { return a.id < b.id; });
+            [](const raft::Founder& a, const raft::Founder& b) { return a.id < b.id; });
   return peers;
 }
 

@@ -26,11 +26,11 @@ std::string to_string(const InitialCluster& cluster);
 absl::StatusOr<std::vector<std::string>> parse_urls(const std::vector<std::string>& urls);
 
 // Returns the members ordered by id. As in etcd, two members with the same id and an id of 0 are errors.
-absl::StatusOr<std::vector<Member>> founding_members(const InitialCluster& cluster,
+absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster& cluster,
                                                      std::string_view token);
 
 // Returns the peers that each initial member passes to raft::RawNode::bootstrap(): ordered by id, with the member's
 // JSON (RAL-15).
-std::vector<raft::Peer> bootstrap_peers(const std::vector<Member>& members);
+std::vector<raft::Founder> bootstrap_peers(const std::vector<MemberRecord>& members);
 
 }  // namespace holdfast::membership

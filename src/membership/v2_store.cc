@@ -96,7 +96,7 @@ class Tree {
   uint64_t index_ = 0;
 };
 
-std::string raft_attributes(const Member& member) {
+std::string raft_attributes(const MemberRecord& member) {
   std::string out = "{\"peerURLs\":";
   if (member.peer_urls.empty())
     out += "null";
@@ -128,11 +128,11 @@ bool read_request(std::string_view bytes, V2Request& request) {
 
 namespace {
 
-using Visit = absl::FunctionRef<bool(std::string_view name, json::Reader&)>;
+using Visit = absl::FunctionRef<bool(std::string_view name, json::JsonReader&)>;
 
 // Reads a node of the dump, a directory or a value. `child` is called for each child and must read it.
-bool read_node(json::Reader& reader, Visit child) {
-  return reader.object([&](std::string_view name, json::Reader& r) {
+bool read_node(json::JsonReader& reader, Visit child) {
+  return reader.object([&](std::string_view name, json::JsonReader& r) {
     return name == "Children" ? r.object(child) : r.skip();
   });
 }
@@ -141,17 +141,17 @@ bool read_node(json::Reader& reader, Visit child) {
 
 bool holds_v2_user_data(std::string_view json) {
   bool found = false;
-  const auto user_data = [&](std::string_view, json::Reader& r) {
+  const auto user_data = [&](std::string_view, json::JsonReader& r) {
     found = true;
     return r.skip();
   };
-  const auto under_authentication = [&](std::string_view, json::Reader& r) {
+  const auto under_authentication = [&](std::string_view, json::JsonReader& r) {
     return read_node(r, user_data);
   };
-  json::Reader reader(json);
-  (void)reader.object([&](std::string_view top, json::Reader& r) {
+  json::JsonReader reader(json);
+  (void)reader.object([&](std::string_view top, json::JsonReader& r) {
     if (top != "Root") return r.skip();
-    return read_node(r, [&](std::string_view name, json::Reader& node) {
+    return read_node(r, [&](std::string_view name, json::JsonReader& node) {
       if (name == "0") return node.skip();
       if (name == "2") return read_node(node, under_authentication);
       return read_node(node, user_data);
@@ -162,16 +162,16 @@ bool holds_v2_user_data(std::string_view json) {
 
 namespace {
 
-bool read_value(json::Reader& reader, std::string& value) {
-  return reader.object([&](std::string_view name, json::Reader& r) {
+bool read_value(json::JsonReader& reader, std::string& value) {
+  return reader.object([&](std::string_view name, json::JsonReader& r) {
     return name == "Value" ? r.string(value) : r.skip();
   });
 }
 
 // Reads a member's directory, which contains two values: raftAttributes and attributes.
-bool read_v2_member(json::Reader& reader, Member& member) {
+bool read_v2_member(json::JsonReader& reader, MemberRecord& member) {
   std::string where, who;
-  const bool whole = read_node(reader, [&](std::string_view name, json::Reader& r) {
+  const bool whole = read_node(reader, [&](std::string_view name, json::JsonReader& r) {
     if (name == "raftAttributes") return read_value(r, where);
     return name == kAttributes ? read_value(r, who) : r.skip();
   });
@@ -189,41 +189,41 @@ bool read_v2_member(json::Reader& reader, Member& member) {
 
 }  // namespace
 
-std::optional<Cluster> from_v2_store_json(std::string_view json, ClusterId id) {
+std::optional<RaftCluster> from_v2_store_json(std::string_view json, ClusterId id) {
   StoredRecords records;
-  const auto read_members = [&](std::string_view key, json::Reader& r) {
-    Member member;
+  const auto read_members = [&](std::string_view key, json::JsonReader& r) {
+    MemberRecord member;
     const auto member_id = parse_member_key(key);
     if (!member_id || !read_v2_member(r, member)) return false;
     member.id = *member_id;
     records.members.emplace_back(key, to_json(member));
     return true;
   };
-  const auto read_removed = [&](std::string_view key, json::Reader& r) {
+  const auto read_removed = [&](std::string_view key, json::JsonReader& r) {
     records.members_removed.emplace_back(key);
     return r.skip();
   };
-  const auto read_facts = [&](std::string_view name, json::Reader& r) {
+  const auto read_facts = [&](std::string_view name, json::JsonReader& r) {
     if (name == "members") return read_node(r, read_members);
     if (name == "removed_members") return read_node(r, read_removed);
     if (name != "version") return r.skip();
     records.cluster_version.emplace();
     return read_value(r, *records.cluster_version);
   };
-  json::Reader reader(json);
-  const bool whole = reader.object([&](std::string_view top, json::Reader& r) {
+  json::JsonReader reader(json);
+  const bool whole = reader.object([&](std::string_view top, json::JsonReader& r) {
     if (top != "Root") return r.skip();
-    return read_node(r, [&](std::string_view name, json::Reader& node) {
+    return read_node(r, [&](std::string_view name, json::JsonReader& node) {
       return name == "0" ? read_node(node, read_facts) : node.skip();
     });
   });
   if (!whole) return std::nullopt;
-  auto cluster = Cluster::from_records(id, records);
+  auto cluster = RaftCluster::from_records(id, records);
   if (!cluster.ok()) return std::nullopt;
   return *std::move(cluster);
 }
 
-std::string to_v2_store_json(const Cluster& cluster) {
+std::string to_v2_store_json(const RaftCluster& cluster) {
   Tree tree;
   tree.make_directory("/0");
   tree.make_directory("/1");

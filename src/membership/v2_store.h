@@ -13,10 +13,10 @@
 namespace holdfast::membership {
 
 // Returns the data of a raft snapshot: the JSON of a v2 store with only the membership and the cluster's version.
-std::string to_v2_store_json(const Cluster& cluster);
+std::string to_v2_store_json(const RaftCluster& cluster);
 
 // Reads the membership from such JSON, written by Holdfast or etcd. Returns nothing if it is malformed.
-std::optional<Cluster> from_v2_store_json(std::string_view json, ClusterId id);
+std::optional<RaftCluster> from_v2_store_json(std::string_view json, ClusterId id);
 
 // Returns true if the JSON contains anything besides the membership, the cluster's version and the empty directories of
 // v2 authentication (etcd IsMetaStoreOnly). Malformed parts are ignored.

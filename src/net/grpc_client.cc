@@ -268,7 +268,7 @@ GrpcClient::GrpcClient(IoThread& thread, GrpcClientOptions options)
 
 GrpcClient::~GrpcClient() { shut_on_its_thread(core_); }
 
-std::shared_ptr<ClientCall> GrpcClient::start(std::string_view path, const CallOptions& options,
+std::shared_ptr<ClientCall> GrpcClient::start(std::string_view path, const GrpcCallOptions& options,
                                               std::unique_ptr<ClientCallEvents> events) {
   auto stream = std::make_shared<Stream>(*core_, path, options, std::move(events));
   core_->add(stream);
@@ -276,7 +276,7 @@ std::shared_ptr<ClientCall> GrpcClient::start(std::string_view path, const CallO
 }
 
 std::shared_ptr<ClientCall> GrpcClient::unary(std::string_view path, std::string request,
-                                              const CallOptions& options, UnaryDone done) {
+                                              const GrpcCallOptions& options, UnaryDone done) {
   struct Single final : ClientCallEvents {
     explicit Single(UnaryDone d) : done(std::move(d)) {}
     void on_message(std::string_view message) override { answer = message; }

@@ -38,7 +38,7 @@ struct GrpcClientOptions {
   size_t outbox_low_water_bytes = 64 * 1024;
 };
 
-struct CallOptions {
+struct GrpcCallOptions {
   std::optional<env::Duration> timeout;  // sent as grpc-timeout, and enforced by the client too
   std::vector<std::pair<std::string, std::string>> metadata;  // keys in lower case; "-bin" values raw
 };
@@ -82,13 +82,13 @@ class GrpcClient {
   // Starts a call and connects if there is no connection; the call waits for the connection. A lost connection fails
   // the open calls with UNAVAILABLE, and the next call connects again. `path` is "/package.Service/Method". The client
   // shares the call with the caller, who may drop the pointer at any time.
-  std::shared_ptr<ClientCall> start(std::string_view path, const CallOptions& options,
+  std::shared_ptr<ClientCall> start(std::string_view path, const GrpcCallOptions& options,
                                     std::unique_ptr<ClientCallEvents> events);
 
   // Makes a unary call. `done` gets OK and the answer, or the error and "".
   using UnaryDone = UniqueFunction<void(const absl::Status&, std::string_view)>;
   std::shared_ptr<ClientCall> unary(std::string_view path, std::string request,
-                                    const CallOptions& options, UnaryDone done);
+                                    const GrpcCallOptions& options, UnaryDone done);
 
   // Connects without a call, or waits for the attempt that is under way. `done` runs in a later task, unless the client
   // is destroyed before. OK means that the server has sent its HTTP/2 settings, so it isn't just a listening socket of a

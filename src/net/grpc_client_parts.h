@@ -28,7 +28,7 @@ inline constexpr size_t kMaxHeaderListBytes = 64 * 1024;
 
 class GrpcClient::Stream final : public ClientCall, public std::enable_shared_from_this<Stream> {
  public:
-  Stream(Core& core, std::string_view path, const CallOptions& options,
+  Stream(Core& core, std::string_view path, const GrpcCallOptions& options,
          std::unique_ptr<ClientCallEvents> events)
       : core_(&core), path_(path), options_(options), events_(std::move(events)) {}
 
@@ -65,7 +65,7 @@ class GrpcClient::Stream final : public ClientCall, public std::enable_shared_fr
 
   Core* core_;  // null once finished
   std::string path_;
-  CallOptions options_;
+  GrpcCallOptions options_;
   std::unique_ptr<ClientCallEvents> events_;
   Session* session_ = nullptr;
   env::TimerId timer_ = 0;

@@ -22,7 +22,7 @@ namespace holdfast::net {
 
 // TLS settings of a listener, with ALPN "h2" and "http/1.1". For each handshake, certificate, key and CAs are reloaded if
 // their files changed, and the revocation list is read, so they can be replaced while the server runs (TLS-01, TLS-02).
-struct TlsOptions {
+struct TlsServerOptions {
   std::string certificate_file;  // PEM, chain allowed
   std::string key_file;          // PEM
   std::string trusted_ca_file;   // PEM; for client certificates; empty: the system's
@@ -50,7 +50,7 @@ struct ListenerOptions {
   // Path of a unix socket, instead of address and port. The path must not exist. The caller must remove the file
   // afterwards.
   std::string unix_path;
-  std::optional<TlsOptions> tls;
+  std::optional<TlsServerOptions> tls;
   // With TLS: whether plain-text clients are served on the same port (HTTP-01). The first byte distinguishes them.
   enum class PlainText : uint8_t { refused, served };
   PlainText plain_text_beside_tls = PlainText::refused;

@@ -27,8 +27,8 @@ int select_protocol(SSL*, const unsigned char** out, unsigned char* out_size, co
   return SSL_TLSEXT_ERR_OK;
 }
 
-int version_number(TlsOptions::Version version) {
-  return version == TlsOptions::Version::tls13 ? TLS1_3_VERSION : TLS1_2_VERSION;
+int version_number(TlsServerOptions::Version version) {
+  return version == TlsServerOptions::Version::tls13 ? TLS1_3_VERSION : TLS1_2_VERSION;
 }
 
 using CertificateHandle = std::unique_ptr<X509, decltype(&X509_free)>;
@@ -101,7 +101,7 @@ TlsFileCache::Made make_context(const SSL_METHOD* method, absl::FunctionRef<absl
 
 }  // namespace
 
-absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsOptions& options, Logger& log) {
+absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServerOptions& options, Logger& log) {
   ERR_clear_error();
   SSL_CTX* context = new_context(TLS_server_method());
   std::shared_ptr<TlsContext> result(new TlsContext(context, false));
@@ -118,7 +118,7 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsOpti
   SSL_CTX_set_cert_cb(context, &TlsContext::use_files, result.get());
   if (!options.cipher_list.empty() && SSL_CTX_set_cipher_list(context, options.cipher_list.c_str()) != 1)
     return unusable("cannot use ciphers", options.cipher_list);
-  using Client = TlsOptions::ClientCertificate;
+  using Client = TlsServerOptions::ClientCertificate;
   if (options.client_certificate != Client::ignored) {
     int mode = SSL_VERIFY_PEER;
     if (options.client_certificate == Client::required) mode |= SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
@@ -349,7 +349,7 @@ void TlsFilter::close() {
 }
 
 std::optional<CertificateNames> TlsFilter::names_to_check(const std::string& address) const {
-  if (context_->client_ || context_->server_.client_address == TlsOptions::ClientAddress::any) return std::nullopt;
+  if (context_->client_ || context_->server_.client_address == TlsServerOptions::ClientAddress::any) return std::nullopt;
   const CertificateHandle certificate(SSL_get1_peer_certificate(ssl_), X509_free);
   if (certificate == nullptr) return std::nullopt;
   AlternativeNames all = alternative_names(certificate.get());

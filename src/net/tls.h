@@ -37,7 +37,7 @@ struct TlsClientOptions {
 class TlsContext {
  public:
   // Both return INVALID_ARGUMENT with the name of the file that can't be used. `log` must outlive the context.
-  static absl::StatusOr<std::shared_ptr<TlsContext>> for_server(const TlsOptions& options, Logger& log);
+  static absl::StatusOr<std::shared_ptr<TlsContext>> for_server(const TlsServerOptions& options, Logger& log);
   static absl::StatusOr<std::shared_ptr<TlsContext>> for_client(const TlsClientOptions& options);
   ~TlsContext();
 
@@ -57,7 +57,7 @@ class TlsContext {
 
   SSL_CTX* context_;
   bool client_;
-  TlsOptions server_;                    // servers only
+  TlsServerOptions server_;                    // servers only
   std::unique_ptr<TlsFileCache> files_;  // servers only
   std::string server_name_;
   bool check_name_ = false;

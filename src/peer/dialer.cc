@@ -8,7 +8,7 @@ namespace holdfast::peer {
 namespace {
 
 // For TLS, `name` is the name of the socket file, or of the host that the file is named after.
-std::optional<Address> socket_address(Address address, std::string_view path) {
+std::optional<DialAddress> socket_address(DialAddress address, std::string_view path) {
   if (path.empty()) return std::nullopt;
   address.unix_path = path;
   const std::string_view file = path.substr(path.rfind('/') + 1);
@@ -19,8 +19,8 @@ std::optional<Address> socket_address(Address address, std::string_view path) {
 
 }  // namespace
 
-std::optional<Address> parse_address(std::string_view url) {
-  Address address;
+std::optional<DialAddress> parse_address(std::string_view url) {
+  DialAddress address;
   address.url = url;
   if (url.starts_with("http://")) {
     url.remove_prefix(7);
@@ -55,17 +55,17 @@ void UrlPicker::update(const std::vector<std::string>& urls) {
     if (auto address = parse_address(url)) addresses_.push_back(*std::move(address));
 }
 
-std::optional<Address> UrlPicker::pick() const {
+std::optional<DialAddress> UrlPicker::pick() const {
   if (addresses_.empty()) return std::nullopt;
   return addresses_[picked_];
 }
 
-void UrlPicker::unreachable(const Address& address) {
+void UrlPicker::unreachable(const DialAddress& address) {
   if (!addresses_.empty() && addresses_[picked_] == address) picked_ = (picked_ + 1) % addresses_.size();
 }
 
 std::unique_ptr<net::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
-                                             const Address& address, size_t answer_bytes_max) {
+                                             const DialAddress& address, size_t answer_bytes_max) {
   net::HttpClientOptions options;
   options.address = address.name;
   options.port = address.port;

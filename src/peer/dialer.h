@@ -14,7 +14,7 @@
 namespace holdfast::peer {
 
 // Parses peer URLs and picks the URL to dial for each member (RAFT-13; etcd rafthttp/urlpick.go).
-struct Address {
+struct DialAddress {
   std::string url;   // as given
   std::string host;  // with the port, for the Host field: "10.0.0.1:2380"
   std::string name;  // without port and brackets
@@ -22,12 +22,12 @@ struct Address {
   std::string unix_path;  // path of a unix socket, instead of name and port
   bool tls = false;
 
-  bool operator==(const Address&) const = default;
+  bool operator==(const DialAddress&) const = default;
 };
 
 // Parses "http://host:port" or "https://host:port", as membership validates them. For unix:// and unixs://, host, port
 // and path together are the path of the socket file (TLS-09). Returns nothing if the URL can't be dialled.
-std::optional<Address> parse_address(std::string_view url);
+std::optional<DialAddress> parse_address(std::string_view url);
 
 // Picks the URL to dial. pick() returns the same URL until unreachable() reports it; then the next one is used. Not
 // thread-safe.
@@ -36,11 +36,11 @@ class UrlPicker {
   explicit UrlPicker(const std::vector<std::string>& urls) { update(urls); }
   void update(const std::vector<std::string>& urls);
   // Returns nothing if the member has no URL that can be dialled.
-  std::optional<Address> pick() const;
-  void unreachable(const Address& address);
+  std::optional<DialAddress> pick() const;
+  void unreachable(const DialAddress& address);
 
  private:
-  std::vector<Address> addresses_;
+  std::vector<DialAddress> addresses_;
   size_t picked_ = 0;
 };
 
@@ -51,7 +51,7 @@ inline constexpr size_t kAnswerBytesMax = 64 * 1024;
 
 // Returns a client with one connection, which the first request opens.
 std::unique_ptr<net::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
-                                             const Address& address, size_t answer_bytes_max = kAnswerBytesMax);
+                                             const DialAddress& address, size_t answer_bytes_max = kAnswerBytesMax);
 
 // Destroys `client` in a task on `thread`, so it is safe to call this from one of the client's callbacks. Callbacks may
 // still run until then: they must check whether their owner has given up the client.

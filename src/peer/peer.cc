@@ -18,7 +18,7 @@ constexpr std::string_view kSource = "pipeline";
 struct Pipeline::Lane {
   Pipeline* pipeline;  // null once the pipeline is destroyed
   std::unique_ptr<net::HttpClient> client;
-  Address address;
+  DialAddress address;
   bool busy = false;
   size_t bytes = 0;
   bool is_snapshot = false;

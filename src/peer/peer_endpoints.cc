@@ -46,8 +46,8 @@ std::string hash_answer_json(const mvcc::HashResult& hash) {
 
 std::optional<Revision> parse_hash_request(std::string_view json) {
   Revision revision;
-  json::Reader reader(json);
-  const bool ok = reader.object([&](std::string_view name, json::Reader& value) {
+  json::JsonReader reader(json);
+  const bool ok = reader.object([&](std::string_view name, json::JsonReader& value) {
     return json::same_name(name, "revision") ? value.number(revision.value) : value.skip();
   });
   return ok && reader.at_end() ? std::optional(revision) : std::nullopt;
@@ -56,11 +56,11 @@ std::optional<Revision> parse_hash_request(std::string_view json) {
 std::optional<mvcc::HashResult> parse_hash_answer(std::string_view json) {
   mvcc::HashResult hash;
   uint64_t crc = 0;
-  json::Reader reader(json);
-  const auto header = [&](std::string_view name, json::Reader& value) {
+  json::JsonReader reader(json);
+  const auto header = [&](std::string_view name, json::JsonReader& value) {
     return json::same_name(name, "revision") ? value.number(hash.current_revision.value) : value.skip();
   };
-  const bool ok = reader.object([&](std::string_view name, json::Reader& value) {
+  const bool ok = reader.object([&](std::string_view name, json::JsonReader& value) {
     if (json::same_name(name, "header")) return value.object(header);
     if (json::same_name(name, "hash")) return value.unsigned_number(crc);
     if (json::same_name(name, "compact_revision")) return value.number(hash.compact_revision.value);
@@ -80,7 +80,7 @@ constexpr std::string_view kJson = "application/json";
 constexpr env::Duration kDowngradeAnswerMax = std::chrono::milliseconds(500);
 }  // namespace
 
-PeerEndpoints::PeerEndpoints(Transport& transport, Logger& log, size_t posted_bytes_max)
+PeerEndpoints::PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max)
     : transport_(transport), log_(log), raft_(transport, posted_bytes_max) {
   const auto raft = [this](net::HttpExchangeRef exchange) { raft_.handle(std::move(exchange)); };
   add("/raft", raft);
@@ -119,7 +119,7 @@ std::unique_ptr<net::HttpBodySink> PeerEndpoints::receive(const net::HttpExchang
 
 void PeerEndpoints::serve_members(const net::HttpExchangeRef& exchange) {
   if (!net::HttpReply(exchange, {}).require_method("GET")) return;
-  std::vector<membership::Member> members;
+  std::vector<membership::MemberRecord> members;
   const auto cluster = parts_->member.cluster();
   for (const auto& [id, member] : cluster->members()) members.push_back(member);
   // The same order as etcd's MembersByPeerURLs.
@@ -127,7 +127,7 @@ void PeerEndpoints::serve_members(const net::HttpExchangeRef& exchange) {
     return !a.peer_urls.empty() && !b.peer_urls.empty() && a.peer_urls.front() < b.peer_urls.front();
   });
   std::string body = "[";
-  for (const membership::Member& member : members) {
+  for (const membership::MemberRecord& member : members) {
     if (body.size() > 1) body += ',';
     body += membership::to_json(member);
   }

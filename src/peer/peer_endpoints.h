@@ -38,14 +38,14 @@ std::optional<mvcc::HashResult> parse_hash_answer(std::string_view json);
 class PeerEndpoints final : public net::HttpHandler {
  public:
   using Handler = std::function<void(net::HttpExchangeRef)>;
-  PeerEndpoints(Transport& transport, Logger& log, size_t posted_bytes_max = kMessageBytesMax);
+  PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max = kMessageBytesMax);
 
   struct Parts {
     const consensus::MemberInfo& member;
     consensus::MemberOperations& operations;
     consensus::LinearizableReader& reader;
   };
-  // Sets the member that answers. Must be called before the port is served, and after Transport::start().
+  // Sets the member that answers. Must be called before the port is served, and after RaftTransport::start().
   void use(const Parts& parts);
   // Adds a handler for `path`, and for all paths below it if it ends with '/'. Must be called before the port is
   // served.
@@ -61,7 +61,7 @@ class PeerEndpoints final : public net::HttpHandler {
   void serve_downgrade_enabled(net::HttpExchangeRef exchange);
   void serve_hash_kv(net::HttpExchangeRef exchange);
 
-  Transport& transport_;
+  RaftTransport& transport_;
   Logger& log_;
   RaftEndpoints raft_;
   std::map<std::string, Handler, std::less<>> handlers_;

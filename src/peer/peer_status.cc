@@ -205,7 +205,7 @@ void Prober::probe() {
   });
 }
 
-void Prober::on_answer(const Address& address, env::Instant asked, const absl::Status& status,
+void Prober::on_answer(const DialAddress& address, env::Instant asked, const absl::Status& status,
                        const net::HttpResponse& response) {
   std::optional<int64_t> their_time;
   if (!status.ok()) {

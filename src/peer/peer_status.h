@@ -62,7 +62,7 @@ struct SnapshotFileSeries {
   env::Histogram& sync_seconds;
 };
 
-// For senders that aren't peers: `from` is their address, or the label from Transport::series_name().
+// For senders that aren't peers: `from` is their address, or the label from RaftTransport::series_name().
 env::Counter& received_failures(env::Metrics& metrics, const std::string& from);
 env::Counter& received_bytes(env::Metrics& metrics, const std::string& from);
 
@@ -108,7 +108,7 @@ class Prober {
   struct Probe;  // shared with the pending answer's callback
 
   void probe();
-  void on_answer(const Address& address, env::Instant asked, const absl::Status& status,
+  void on_answer(const DialAddress& address, env::Instant asked, const absl::Status& status,
                  const net::HttpResponse& response);
   void report();
 
@@ -118,7 +118,7 @@ class Prober {
   PeerSeries& series_;
   const std::string name_;
   std::shared_ptr<Probe> probe_;
-  std::optional<Address> client_address_;
+  std::optional<DialAddress> client_address_;
   bool healthy_ = false;
   std::string error_;
   env::Duration round_trip_{};  // smoothed as in TCP

@@ -20,7 +20,7 @@ class RaftEndpoints final : public net::HttpHandler {
   // `posted_bytes_max` limits the bytes of all messages that are being received by post, including those that precede
   // snapshots. A peer sends at most four posts at a time, of about 1 MiB each, so the default (one message of maximum
   // size) is enough.
-  explicit RaftEndpoints(Transport& transport, size_t posted_bytes_max = kMessageBytesMax)
+  explicit RaftEndpoints(RaftTransport& transport, size_t posted_bytes_max = kMessageBytesMax)
       : transport_(transport), posted_{posted_bytes_max} {}
 
   void handle(net::HttpExchangeRef exchange) override;
@@ -34,7 +34,7 @@ class RaftEndpoints final : public net::HttpHandler {
   void serve_stream(net::HttpExchangeRef exchange, std::string_view path);
   void serve_probing(net::HttpExchange& exchange);
 
-  Transport& transport_;
+  RaftTransport& transport_;
   BufferedBytesLimit posted_;
 };
 

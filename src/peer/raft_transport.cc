@@ -13,26 +13,26 @@ namespace {
 constexpr size_t kRemotesMax = 64;
 }  // namespace
 
-struct Transport::Standing {
+struct RaftTransport::Standing {
   Standing(const TransportWorld& world, MemberId id)
       : series(world.metrics, world.self.member, id), status(world.thread.clock(), world.log, series, id) {}
   PeerSeries series;
   PeerStatus status;
 };
 
-Transport::Transport(Parts parts, TransportSettings settings) : parts_(parts), settings_(std::move(settings)) {
+RaftTransport::RaftTransport(Parts parts, TransportSettings settings) : parts_(parts), settings_(std::move(settings)) {
   SnapshotFileSeries series(parts_.metrics);  // registered before the first snapshot (TRP-64)
 }
 
-Transport::~Transport() = default;
+RaftTransport::~RaftTransport() = default;
 
-void Transport::start(Identity self, consensus::PeerListener& member) {
+void RaftTransport::start(Identity self, consensus::PeerListener& member) {
   self_ = std::move(self);
   world_ = std::make_unique<TransportWorld>(TransportWorld{parts_.thread, parts_.background, parts_.files,
                                                            parts_.metrics, parts_.log, settings_, self_, member});
 }
 
-void Transport::stop(Task stopped) {
+void RaftTransport::stop(Task stopped) {
   parts_.thread.post([this, stopped = std::move(stopped)]() mutable {
     stopped_ = true;
     peers_.clear();
@@ -41,11 +41,11 @@ void Transport::stop(Task stopped) {
   });
 }
 
-void Transport::send(std::vector<raft::Message> messages) {
+void RaftTransport::send(std::vector<raft::Message> messages) {
   parts_.thread.post([this, messages = std::move(messages)]() mutable { send_now(std::move(messages)); });
 }
 
-void Transport::send_now(std::vector<raft::Message> messages) {
+void RaftTransport::send_now(std::vector<raft::Message> messages) {
   for (raft::Message& message : messages) {
     const MemberId to = message.to;
     if (Peer* peer = find(to)) {
@@ -62,7 +62,7 @@ void Transport::send_now(std::vector<raft::Message> messages) {
   touched_.clear();
 }
 
-void Transport::send_snapshot(consensus::OutgoingSnapshot snapshot) {
+void RaftTransport::send_snapshot(consensus::OutgoingSnapshot snapshot) {
   parts_.thread.post([this, snapshot = std::move(snapshot)]() mutable {
     const MemberId to = snapshot.message.to;
     if (Peer* peer = find(to)) {
@@ -74,16 +74,16 @@ void Transport::send_snapshot(consensus::OutgoingSnapshot snapshot) {
   });
 }
 
-Peer* Transport::find(MemberId id) {
+Peer* RaftTransport::find(MemberId id) {
   const auto found = peers_.find(id);
   return found == peers_.end() ? nullptr : found->second.get();
 }
 
-std::string Transport::series_name(MemberId from) const {
+std::string RaftTransport::series_name(MemberId from) const {
   return peers_.contains(from) || remotes_.contains(from) ? hex_id(from.value) : "unknown";
 }
 
-void Transport::add(MemberId id, const std::vector<std::string>& urls) {
+void RaftTransport::add(MemberId id, const std::vector<std::string>& urls) {
   {
     std::lock_guard lock(mutex_);
     auto& standing = standings_[id];
@@ -92,7 +92,7 @@ void Transport::add(MemberId id, const std::vector<std::string>& urls) {
   parts_.thread.post([this, id, urls] { add_now(id, urls); });
 }
 
-void Transport::add_now(MemberId id, const std::vector<std::string>& urls) {
+void RaftTransport::add_now(MemberId id, const std::vector<std::string>& urls) {
   if (stopped_ || peers_.contains(id)) return;
   remotes_.erase(id);
   Standing* standing = nullptr;
@@ -106,11 +106,11 @@ void Transport::add_now(MemberId id, const std::vector<std::string>& urls) {
                   {{"local-member-id", self_.member}, {"remote-peer-id", id}, {"remote-peer-urls", urls}});
 }
 
-void Transport::add_remote(MemberId id, const std::vector<std::string>& urls) {
+void RaftTransport::add_remote(MemberId id, const std::vector<std::string>& urls) {
   parts_.thread.post([this, id, urls] { add_remote_now(id, urls); });
 }
 
-void Transport::add_remote_now(MemberId id, const std::vector<std::string>& urls) {
+void RaftTransport::add_remote_now(MemberId id, const std::vector<std::string>& urls) {
   if (stopped_ || peers_.contains(id) || remotes_.contains(id) || id == self_.member) return;
   if (remotes_.size() >= kRemotesMax) return;
   remotes_[id] = std::make_unique<Remote>(*world_, id, urls);
@@ -118,11 +118,11 @@ void Transport::add_remote_now(MemberId id, const std::vector<std::string>& urls
                   {{"local-member-id", self_.member}, {"remote-peer-id", id}, {"remote-peer-urls", urls}});
 }
 
-void Transport::remove(MemberId id) {
+void RaftTransport::remove(MemberId id) {
   parts_.thread.post([this, id] { remove_now(id); });
 }
 
-void Transport::remove_now(MemberId id) {
+void RaftTransport::remove_now(MemberId id) {
   if (peers_.erase(id) == 0) {
     parts_.log.warn("skipped removing already removed peer",
                     {{"local-member-id", self_.member}, {"removed-remote-peer-id", id}});
@@ -133,13 +133,13 @@ void Transport::remove_now(MemberId id) {
   parts_.log.info("removed remote peer", {{"local-member-id", self_.member}, {"removed-remote-peer-id", id}});
 }
 
-void Transport::remove_all() {
+void RaftTransport::remove_all() {
   parts_.thread.post([this] {
     while (!peers_.empty()) remove_now(peers_.begin()->first);
   });
 }
 
-void Transport::update(MemberId id, const std::vector<std::string>& urls) {
+void RaftTransport::update(MemberId id, const std::vector<std::string>& urls) {
   parts_.thread.post([this, id, urls] {
     Peer* peer = find(id);
     if (!peer) return;
@@ -150,7 +150,7 @@ void Transport::update(MemberId id, const std::vector<std::string>& urls) {
   });
 }
 
-env::Instant Transport::active_since(MemberId id) const {
+env::Instant RaftTransport::active_since(MemberId id) const {
   std::lock_guard lock(mutex_);
   const auto found = standings_.find(id);
   return found == standings_.end() ? env::Instant{} : found->second->status.active_since();

@@ -16,7 +16,7 @@
 
 namespace holdfast::peer {
 
-class Transport final : public consensus::Peers {
+class RaftTransport final : public consensus::Peers {
  public:
   struct Parts {
     net::IoThread& thread;
@@ -25,9 +25,9 @@ class Transport final : public consensus::Peers {
     env::Metrics& metrics;
     Logger& log;
   };
-  Transport(Parts parts, TransportSettings settings);
+  RaftTransport(Parts parts, TransportSettings settings);
   // Must run after the thread has ended, or after stop() has finished.
-  ~Transport() override;
+  ~RaftTransport() override;
 
   // Sets this member and its identity. Must be called before anything else, and before the peer port is served.
   void start(Identity self, consensus::PeerListener& member);

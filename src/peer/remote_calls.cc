@@ -115,7 +115,7 @@ void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision r
 }
 
 void RemoteCalls::promote(const Request& request, MemberId id, const std::string& token,
-                          Done<std::vector<membership::Member>> done) {
+                          Done<std::vector<membership::MemberRecord>> done) {
   net::HttpClientRequest http;
   http.method = "POST";
   http.target = fmt::format("/members/promote/{}", id.value);
@@ -150,8 +150,8 @@ void RemoteCalls::promote(const Request& request, MemberId id, const std::string
 
 std::optional<startup::RemoteCluster::Versions> parse_versions(std::string_view json) {
   startup::RemoteCluster::Versions versions;
-  json::Reader reader(json);
-  const bool ok = reader.object([&](std::string_view name, json::Reader& value) {
+  json::JsonReader reader(json);
+  const bool ok = reader.object([&](std::string_view name, json::JsonReader& value) {
     if (json::same_name(name, "etcdserver")) return value.string(versions.server);
     if (json::same_name(name, "etcdcluster")) return value.string(versions.cluster);
     return value.skip();

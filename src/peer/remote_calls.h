@@ -15,7 +15,7 @@ namespace holdfast::peer {
 
 class RemoteCalls final : public startup::RemoteCluster {
  public:
-  // `thread` and `settings` must outlive the object. Works as soon as the thread runs, also before Transport::start().
+  // `thread` and `settings` must outlive the object. Works as soon as the thread runs, also before RaftTransport::start().
   RemoteCalls(net::IoThread& thread, const TransportSettings& settings)
       : thread_(thread), settings_(settings) {}
 
@@ -25,7 +25,7 @@ class RemoteCalls final : public startup::RemoteCluster {
   void get_hash(const Request& request, ClusterId cluster, Revision revision,
                 Done<mvcc::HashResult> done) override;
   void promote(const Request& request, MemberId id, const std::string& token,
-               Done<std::vector<membership::Member>> done) override;
+               Done<std::vector<membership::MemberRecord>> done) override;
 
   // Sends any request to a member. Calls `answer` on `request.reply_on` with the response, whatever its status code, or
   // with UNAVAILABLE.

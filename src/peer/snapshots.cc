@@ -43,11 +43,11 @@ class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
     append_message_frame(snapshot.message, head_);
   }
 
-  void start(const Address& address);
+  void start(const DialAddress& address);
   // Stops the transfer. It doesn't call the sender any more.
   void give_up();
 
-  const Address& address() const { return address_; }
+  const DialAddress& address() const { return address_; }
   Index index() const { return index_; }
   uint64_t total_bytes() const { return head_.size() + body_bytes_; }
   env::Duration took() const { return world_.thread.now() - began_; }
@@ -63,7 +63,7 @@ class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
   const uint64_t body_bytes_;
   std::shared_ptr<consensus::SnapshotBody> body_;  // shared with the pending read
   const env::Instant began_;
-  Address address_;
+  DialAddress address_;
   std::string head_;
   std::unique_ptr<net::HttpClient> client_;
   uint64_t sent_bytes_ = 0;
@@ -72,7 +72,7 @@ class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
   env::TimerId answer_timer_ = 0;
 };
 
-void SnapshotUpload::Transfer::start(const Address& address) {
+void SnapshotUpload::Transfer::start(const DialAddress& address) {
   address_ = address;
   TransportSettings settings = world_.settings;
   settings.write_timeout = kStallMax;
@@ -225,7 +225,7 @@ absl::Status complete(consensus::SnapshotDownload& download, env::FileSystem& fi
 // State of one incoming snapshot. The sink and its posted tasks share it.
 class Reception : public std::enable_shared_from_this<Reception> {
  public:
-  Reception(const Transport& transport, BufferedBytesLimit& posted, net::HttpExchangeRef exchange)
+  Reception(const RaftTransport& transport, BufferedBytesLimit& posted, net::HttpExchangeRef exchange)
       : transport_(transport),
         world_(transport.world()),
         exchange_(std::move(exchange)),
@@ -244,7 +244,7 @@ class Reception : public std::enable_shared_from_this<Reception> {
   void saved(const absl::Status& status, uint64_t bytes);
   void fail(int status, std::string_view text);
 
-  const Transport& transport_;
+  const RaftTransport& transport_;
   const TransportWorld& world_;
   net::HttpExchangeRef exchange_;
   const env::Instant began_;
@@ -395,7 +395,7 @@ void Reception::on_abort() {
 
 }  // namespace
 
-std::unique_ptr<net::HttpBodySink> receive_snapshot(const Transport& transport, BufferedBytesLimit& posted,
+std::unique_ptr<net::HttpBodySink> receive_snapshot(const RaftTransport& transport, BufferedBytesLimit& posted,
                                                     net::HttpExchangeRef exchange) {
   return std::make_unique<Sink>(std::make_shared<Reception>(transport, posted, std::move(exchange)));
 }

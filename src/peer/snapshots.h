@@ -16,7 +16,7 @@
 
 namespace holdfast::peer {
 
-class Transport;  // peer/raft_transport.h
+class RaftTransport;  // peer/raft_transport.h
 
 // Body of the answer with status 413.
 inline constexpr std::string_view kTooMuchPosted = "request body too large";
@@ -84,7 +84,7 @@ class SnapshotUpload {
 // rafthttp/http.go snapshotHandler). The body is a raft message followed by the backend's file. Returns the sink for
 // the body of `exchange`, and answers it. The raft message counts against `posted`, the limit shared with other posts.
 // Must be called on the transport's thread.
-std::unique_ptr<net::HttpBodySink> receive_snapshot(const Transport& transport, BufferedBytesLimit& posted,
+std::unique_ptr<net::HttpBodySink> receive_snapshot(const RaftTransport& transport, BufferedBytesLimit& posted,
                                                     net::HttpExchangeRef exchange);
 
 }  // namespace holdfast::peer

@@ -219,7 +219,7 @@ void StreamWriter::beat() {
 
 struct StreamReader::Dial {
   StreamReader* reader;  // null once the reader has given up this attempt
-  Address address;
+  DialAddress address;
   std::unique_ptr<net::HttpClient> client;
 };
 

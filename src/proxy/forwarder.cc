@@ -118,7 +118,7 @@ class ForwardedStream final : public net::StreamSession {
   const Upstream& upstream_;
   const net::StreamCallRef call_;
   const google::protobuf::MessageLite* response_type_ = nullptr;
-  std::shared_ptr<client::Call> source_;  // shared with the client
+  std::shared_ptr<client::TransportCall> source_;  // shared with the client
 };
 
 std::vector<const google::protobuf::MethodDescriptor*> api_methods() {
@@ -192,7 +192,7 @@ void Forwarder::forward(const net::UnaryCallRef& call) {
 }
 
 void Forwarder::serve(const net::UnaryCallRef& call, const pb::RangeRequest& request) {
-  const Caller caller(*call);
+  const ClientIdentity caller(*call);
   // Only the cluster knows whether it has a leader.
   if (request.serializable() && !caller.require_leader)
     if (SharedBytes cached = cache_.find(caller.token, request); !cached.is_nil())
@@ -253,7 +253,7 @@ void Forwarder::send(const net::UnaryCallRef& call, std::string request,
   const client::CallOptions options = forwarding_options(*call);
   // Writes must always revoke the claims on their keys.
   const bool leased = options_.leasing != nullptr &&
-                      (path != path_of<pb::RangeRequest> || (!auth_enabled_ && Caller(*call).token.empty()));
+                      (path != path_of<pb::RangeRequest> || (!auth_enabled_ && ClientIdentity(*call).token.empty()));
   auto forwarded = leased ? options_.leasing->unary(std::move(sent), options, std::move(done))
                           : upstream_.client.unary(std::move(sent), options, std::move(done));
   call->on_cancel([forwarded = std::move(forwarded), inspect = std::move(inspect)] {

@@ -71,7 +71,7 @@ class KeepAliveProxy::Session final : public net::StreamSession {
 // The stream to the cluster. It ends with its last session.
 class KeepAliveProxy::Renewer final : public client::CallEvents, public std::enable_shared_from_this<Renewer> {
  public:
-  Renewer(KeepAliveProxy& proxy, Caller caller) : proxy_(proxy), caller_(std::move(caller)) {}
+  Renewer(KeepAliveProxy& proxy, ClientIdentity caller) : proxy_(proxy), caller_(std::move(caller)) {}
 
   void add(uint64_t number, Session& session) { sessions_.emplace(number, &session); }
 
@@ -160,8 +160,8 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
   }
 
   KeepAliveProxy& proxy_;
-  const Caller caller_;
-  std::shared_ptr<client::Call> stream_;  // shared with the client
+  const ClientIdentity caller_;
+  std::shared_ptr<client::TransportCall> stream_;  // shared with the client
   Sessions sessions_, in_round_, waiting_;
   std::deque<int64_t> unanswered_;          // in the order of sending
   std::map<int64_t, std::string> answers_;  // of this round, by lease
@@ -170,7 +170,7 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
 
 KeepAliveProxy::Session::Session(KeepAliveProxy& proxy, net::StreamCallRef call)
     : upstream_(proxy.upstream_), call_(std::move(call)), number_(++proxy.last_session_) {
-  const Caller caller(*call_);
+  const ClientIdentity caller(*call_);
   auto& renewer = proxy.renewers_[caller];
   if (!renewer) renewer = std::make_shared<Renewer>(proxy, caller);
   renewer_ = renewer.get();

@@ -22,7 +22,7 @@ class KeepAliveProxy {
   class Renewer;
 
   const Upstream& upstream_;
-  std::map<Caller, std::shared_ptr<Renewer>> renewers_;  // each is shared with its call to the cluster
+  std::map<ClientIdentity, std::shared_ptr<Renewer>> renewers_;  // each is shared with its call to the cluster
   uint64_t last_session_ = 0;
 };
 

@@ -43,17 +43,17 @@ void log_message(Logger& log, const net::Call& call, Direction direction, std::s
 
 }  // namespace
 
-Caller::Caller(const net::Call& call)
+ClientIdentity::ClientIdentity(const net::Call& call)
     : token(rpc::token_of(call).value_or("")), require_leader(rpc::CallGate::requires_leader(call)) {}
 
-client::CallOptions Caller::options() const {
+client::CallOptions ClientIdentity::options() const {
   client::CallOptions options{.require_leader = require_leader};
   if (!token.empty()) options.metadata.emplace_back("token", token);
   return options;
 }
 
 client::CallOptions forwarding_options(const net::Call& call) {
-  client::CallOptions options = Caller(call).options();
+  client::CallOptions options = ClientIdentity(call).options();
   if (call.deadline()) options.timeout = *call.deadline() - call.executor().now();
   for (const char* name : {"traceparent", "tracestate", "baggage"})
     if (const auto value = call.metadata(name)) options.metadata.emplace_back(name, *value);

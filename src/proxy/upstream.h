@@ -15,10 +15,10 @@ namespace holdfast::proxy {
 namespace pb = etcdserverpb;
 
 // What the cluster learns about a client. Only clients that are equal in this may share a stream to the cluster.
-struct Caller {
-  explicit Caller(const net::Call& call);
+struct ClientIdentity {
+  explicit ClientIdentity(const net::Call& call);
   client::CallOptions options() const;
-  auto operator<=>(const Caller&) const = default;
+  auto operator<=>(const ClientIdentity&) const = default;
 
   std::string token;
   bool require_leader;

@@ -42,7 +42,7 @@ std::string selection_of(const pb::WatchCreateRequest& request) {
 
 }  // namespace
 
-WatchGroups::Subscriber::Subscriber(const Caller& caller, const pb::WatchCreateRequest& request)
+WatchGroups::Subscriber::Subscriber(const ClientIdentity& caller, const pb::WatchCreateRequest& request)
     : caller_(caller), selection_(selection_of(request)), next_(request.start_revision()) {}
 
 // One watcher at the cluster, and its subscribers. It ends with the last of them.
@@ -57,7 +57,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
         stream_(groups.streams_.try_emplace(caller_, groups.upstream_.client, caller_.options()).first->second),
         first_(founder.next_) {}
 
-  const Caller& caller() const { return caller_; }
+  const ClientIdentity& caller() const { return caller_; }
 
   // Creates the watcher at the cluster, and replaces an earlier one.
   void start() {
@@ -191,7 +191,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
 
   WatchGroups& groups_;
   const uint64_t number_;
-  const Caller caller_;  // the founder's; the group outlives it
+  const ClientIdentity caller_;  // the founder's; the group outlives it
   const std::string selection_;
   client::Watcher& stream_;
   uint64_t watch_ = 0;
@@ -234,7 +234,7 @@ void WatchGroups::schedule() {
 void WatchGroups::run_scheduled() {
   timer_ = 0;
   // Subscribers that would send the same request with the same token share it.
-  std::map<std::tuple<Caller, std::string_view, int64_t>, std::shared_ptr<Group>> started;
+  std::map<std::tuple<ClientIdentity, std::string_view, int64_t>, std::shared_ptr<Group>> started;
   for (const auto& [number, subscriber] : std::exchange(waiting_, {})) {
     auto& group = started[{subscriber->caller_, subscriber->selection_, subscriber->next_}];
     if (!group) {
@@ -243,8 +243,8 @@ void WatchGroups::run_scheduled() {
     }
     group->join(*subscriber);
   }
-  for (const Caller& caller : std::exchange(progress_wanted_, {})) streams_.at(caller).request_progress();
-  for (const Caller& caller : std::exchange(maybe_unused_, {}))
+  for (const ClientIdentity& caller : std::exchange(progress_wanted_, {})) streams_.at(caller).request_progress();
+  for (const ClientIdentity& caller : std::exchange(maybe_unused_, {}))
     if (streams_.at(caller).empty()) streams_.erase(caller);
 }
 

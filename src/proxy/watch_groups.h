@@ -41,7 +41,7 @@ class WatchGroups {
   class Subscriber {
    public:
     // `caller` must outlive the subscriber. The keys in `request` are those of the client, without the namespace.
-    Subscriber(const Caller& caller, const pb::WatchCreateRequest& request);
+    Subscriber(const ClientIdentity& caller, const pb::WatchCreateRequest& request);
     virtual ~Subscriber() = default;
 
     // The first revision that the subscriber hasn't seen; 0 until it is known.
@@ -61,7 +61,7 @@ class WatchGroups {
 
    private:
     friend class WatchGroups;
-    const Caller& caller_;
+    const ClientIdentity& caller_;
     const std::string selection_;  // an encoded request with the fields that choose the events
     int64_t next_;
     uint64_t number_ = 0;
@@ -89,13 +89,13 @@ class WatchGroups {
   env::Gauge& merged_watchers_;
   env::Counter& merged_events_;
   uint64_t last_number_ = 0;                   // of subscribers and groups
-  std::map<Caller, client::Watcher> streams_;  // they own the groups
+  std::map<ClientIdentity, client::Watcher> streams_;  // they own the groups
   std::map<Position, Group*> joinable_;
 
   // Work for run_scheduled().
   std::map<uint64_t, Subscriber*> waiting_;  // without a group
-  std::set<Caller> progress_wanted_;
-  std::set<Caller> maybe_unused_;
+  std::set<ClientIdentity> progress_wanted_;
+  std::set<ClientIdentity> maybe_unused_;
   env::TimerId timer_ = 0;
 };
 

@@ -156,7 +156,7 @@ class WatchProxy::Session final : public net::StreamSession {
 
   WatchProxy& proxy_;
   const net::StreamCallRef call_;
-  const Caller caller_;
+  const ClientIdentity caller_;
   pb::ResponseHeader header_;  // of the latest creation; for responses that the proxy makes itself
   int64_t next_id_ = 0;
   bool creating_ = false;

@@ -86,7 +86,7 @@ class Raft {
   uint64_t uncommitted_size() const { return leader_ ? leader_->uncommitted_size : 0; }
   int election_elapsed() const { return election_elapsed_; }
   int randomized_election_timeout() const { return randomized_election_timeout_; }
-  Logger& logger() const { return logger_; }
+  TextLogger& logger() const { return logger_; }
   // A counter that grows with each call that may change the values above. If it is unchanged, so are they.
   uint64_t changes() const { return changes_; }
 
@@ -186,7 +186,7 @@ class Raft {
   // Constant after construction.
   const MemberId id_;
   const Config config_;
-  Logger& logger_;
+  TextLogger& logger_;
 
   // Persistent state, with log_.committed(): see hard_state().
   Term term_;

@@ -16,9 +16,9 @@ namespace holdfast::raft {
 enum class LogLevel { debug, info, warning, error, fatal };
 
 // Logger interface for raft. The texts are exactly etcd's, because people and tools search for them.
-class Logger {
+class TextLogger {
  public:
-  virtual ~Logger() = default;
+  virtual ~TextLogger() = default;
 
   // Called on the node's thread before a line is formatted.
   virtual bool enabled(LogLevel level) const = 0;
@@ -71,7 +71,7 @@ struct Config {
   int heartbeat_tick = 1;
 
   Storage* storage = nullptr;  // outlives the node
-  Logger* logger = nullptr;    // outlives the node
+  TextLogger* logger = nullptr;    // outlives the node
   // Seed for random election timeouts. It is mixed with `id`, so members with the same seed have different timeouts.
   uint64_t random_seed = 0;
 

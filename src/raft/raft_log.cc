@@ -134,7 +134,7 @@ void Unstable::clear() {
   front_ = 0;
 }
 
-Log::Log(Storage& storage, Logger& logger, uint64_t max_applying_size)
+Log::Log(Storage& storage, TextLogger& logger, uint64_t max_applying_size)
     : storage_(storage),
       logger_(logger),
       max_applying_size_(max_applying_size),

@@ -27,7 +27,7 @@ struct EntryId {
 // too, the next write replaces them.
 class Unstable {
  public:
-  Unstable(Index offset, Logger& logger) : logger_(logger), offset_(offset), offset_in_progress_(offset) {}
+  Unstable(Index offset, TextLogger& logger) : logger_(logger), offset_(offset), offset_in_progress_(offset) {}
 
   Index offset() const { return offset_; }
   Index offset_in_progress() const { return offset_in_progress_; }
@@ -75,7 +75,7 @@ class Unstable {
   void reserve(size_t more);
   void clear();
 
-  Logger& logger_;
+  TextLogger& logger_;
   std::shared_ptr<const Snapshot> snapshot_;
   bool snapshot_in_progress_ = false;
   // Entries before front_ are stable. They only remain until the block is replaced.
@@ -93,7 +93,7 @@ enum class AllowUnstable : bool { no, yes };
 class Log {
  public:
   // max_applying_size: maximum bytes of committed entries that were returned for applying and are not yet applied.
-  Log(Storage& storage, Logger& logger, uint64_t max_applying_size);
+  Log(Storage& storage, TextLogger& logger, uint64_t max_applying_size);
 
   // Invariant: applied <= applying <= committed <= last_index.
   Index committed() const { return committed_; }
@@ -167,7 +167,7 @@ class Log {
   Index find_conflict(const Entries& entries) const;
 
   Storage& storage_;
-  Logger& logger_;
+  TextLogger& logger_;
   const uint64_t max_applying_size_;
   Unstable unstable_;
   Index committed_;

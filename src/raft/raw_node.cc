@@ -16,7 +16,7 @@ RawNode::RawNode(const Config& config)
       previous_soft_state_(raft_.soft_state()),
       previous_hard_state_(raft_.hard_state()) {}
 
-absl::Status RawNode::bootstrap(const std::vector<Peer>& peers) {
+absl::Status RawNode::bootstrap(const std::vector<Founder>& peers) {
   if (peers.empty())
     return absl::InvalidArgumentError("must provide at least one peer to Bootstrap");
   if (raft_.log().storage().last_index() != Index(0))
@@ -25,7 +25,7 @@ absl::Status RawNode::bootstrap(const std::vector<Peer>& peers) {
   previous_hard_state_ = {};
   raft_.become_follower(Term(1), kNone);
   std::vector<Entry> entries;
-  for (const Peer& peer : peers) {
+  for (const Founder& peer : peers) {
     Entry entry = conf_change_entry(ConfChange{.node_id = peer.id, .context = peer.context});
     entry.term = Term(1);
     entry.index = Index(entries.size() + 1);

@@ -24,7 +24,7 @@
 namespace holdfast::raft {
 
 // A founding member, and the context of its conf change entry (RAL-15: the member as JSON).
-struct Peer {
+struct Founder {
   MemberId id;
   SharedBytes context;
 };
@@ -37,7 +37,7 @@ class RawNode {
   // Starts a new cluster. The first log entries are one conf change per founder, in the given order, and count as
   // committed. Every founder writes the same entries to its own log (RAL-15). Errors: no peers, or the log is not
   // empty.
-  absl::Status bootstrap(const std::vector<Peer>& peers);
+  absl::Status bootstrap(const std::vector<Founder>& peers);
 
   void tick() { raft_.tick(); }
   StepResult campaign();

@@ -14,7 +14,7 @@ using backend::Bucket;
 
 struct Founding {
   wal::Metadata self;
-  membership::Cluster cluster;
+  membership::RaftCluster cluster;
   membership::RecordChanges records;  // member records
   std::vector<raft::Entry> entries;   // one per member, all committed
   raft::SnapshotMetadata at;          // index and term of the last entry
@@ -24,16 +24,16 @@ absl::StatusOr<Founding> found(const startup::MemberConfig& config) {
   auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
   if (!members.ok()) return members.status();
   std::vector<MemberId> ids;
-  for (const membership::Member& member : *members) ids.push_back(member.id);
+  for (const membership::MemberRecord& member : *members) ids.push_back(member.id);
   Founding founding;
   founding.self.cluster_id = membership::cluster_id(ids);
-  founding.cluster = *membership::Cluster::from_records(founding.self.cluster_id, {});
-  for (const membership::Member& member : *members) {
+  founding.cluster = *membership::RaftCluster::from_records(founding.self.cluster_id, {});
+  for (const membership::MemberRecord& member : *members) {
     if (member.name == config.name) founding.self.node_id = member.id;
     founding.cluster.add(member, founding.records);
   }
   founding.at.term = Term(1);
-  for (const raft::Peer& peer : membership::bootstrap_peers(*members)) {
+  for (const raft::Founder& peer : membership::bootstrap_peers(*members)) {
     founding.at.index = Index(founding.at.index.value + 1);
     founding.entries.push_back(
         {.term = founding.at.term,

@@ -124,13 +124,13 @@ absl::StatusOr<Salvage> salvage(const wal::World& world, env::Process& process, 
       return absl::AbortedError(plan.database->paths.data_dir + " has changed since it was examined");
   }
   NullLogger quiet;  // requests that fail here also failed in the old cluster
-  auth::Store users;
+  auth::AuthStore users;
   auth::NoTokens tokens;
   TaskQueue tasks(world.clock);
   TaskQueue compactions(world.clock);  // never run: the new member resumes them
   backend::Backend backend(*std::move(engine), {}, {tasks, tasks, process, world.metrics, world.logger});
   const auto machine =
-      apply::StateMachine::open(backend, membership::Cluster::provisional(plan.best->data.identity.cluster_id, {}),
+      apply::StateMachine::open(backend, membership::RaftCluster::provisional(plan.best->data.identity.cluster_id, {}),
                                 {.quota_backend_bytes = -1, .max_learners = INT32_MAX},
                                 {tasks, compactions, process, world.metrics, quiet, users, tokens});
   if (!machine.ok()) return machine.status();

@@ -24,7 +24,7 @@ struct Salvage {
   std::vector<Change> unconfirmed;  // all changes after it; the old cluster may or may not have committed them
   Revision revision;                // the last one
   int64_t keys = 0;
-  membership::Cluster cluster;  // the old one
+  membership::RaftCluster cluster;  // the old one
   std::vector<apply::Alarm> alarms;
 };
 

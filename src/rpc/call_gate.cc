@@ -96,8 +96,8 @@ bool is_gone(const void* call) {
 
 }  // namespace
 
-api::Client client_of(const net::Call& call) {
-  static constexpr api::Client::Methods kMethods = {
+api::Requester client_of(const net::Call& call) {
+  static constexpr api::Requester::Methods kMethods = {
       .gone = is_gone,
       .address = [](const void* whom) -> std::string_view {
         return static_cast<const net::Call*>(whom)->peer().address;

@@ -65,7 +65,7 @@ enum class OnLearner : uint8_t { refused, served };
 std::optional<std::string_view> token_of(const net::Call& call);
 
 // The client behind the call, for work that takes long. The call must exist until its answer.
-api::Client client_of(const net::Call& call);
+api::Requester client_of(const net::Call& call);
 
 // Whether the common name of a verified client certificate identifies the user: --client-cert-auth (AUT-09).
 enum class CommonName : uint8_t { ignored, is_user };

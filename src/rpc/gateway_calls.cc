@@ -105,8 +105,8 @@ void fail_exchange(net::HttpExchange& exchange, net::HttpFields common, const ab
 // Converting more JSON or protobuf than this would delay the thread's other connections.
 constexpr size_t kLargeBytes = 64 * 1024;
 
-api::Client http_client_of(const net::HttpExchange& exchange) {
-  static constexpr api::Client::Methods kMethods = {
+api::Requester http_client_of(const net::HttpExchange& exchange) {
+  static constexpr api::Requester::Methods kMethods = {
       [](const void* whom) { return static_cast<const net::HttpExchange*>(whom)->cancelled(); },
       [](const void* whom) -> std::string_view { return static_cast<const net::HttpExchange*>(whom)->peer().address; }};
   return {&kMethods, &exchange};
@@ -163,7 +163,7 @@ class UnaryExchange : public net::LocalClient {
     e.self_ = std::move(self);
     e.exchange_->on_cancel([&e] {
       e.call_->cancel();
-      e.let_go();
+      e.release();
     });
   }
 
@@ -190,7 +190,7 @@ class UnaryExchange : public net::LocalClient {
   }
   void on_end(const absl::Status& status) override {
     if (!status.ok()) fail_exchange(*exchange_, common_, status);
-    let_go();
+    release();
   }
 
  private:
@@ -200,7 +200,7 @@ class UnaryExchange : public net::LocalClient {
     return fields;
   }
   // Destroyed later, because its methods are on the call stack. The answer may still be converted by then.
-  void let_go() {
+  void release() {
     net::IoThread& thread = exchange_->executor();
     exchange_->on_cancel([] {});
     thread.post([self = std::move(self_)] {});
@@ -289,7 +289,7 @@ class Stream : public GatewayStream,
     });
     out_->on_gone([this] {
       call_->cancel();
-      let_go();
+      release();
     });
   }
 
@@ -363,7 +363,7 @@ class Stream : public GatewayStream,
     input_over_ = over_ = true;
     call_->cancel();
     out_->fail(invalid(why));
-    let_go();
+    release();
   }
   void end_input() {
     input_over_ = true;
@@ -449,7 +449,7 @@ class Stream : public GatewayStream,
     } else {
       out_->end_with(status);
     }
-    let_go();
+    release();
   }
   void report_held() {
     out_->report_held(scanner_.buffered_bytes() + call_->unaccepted_bytes() + (large_ ? large_->memory_bytes() : 0));
@@ -458,7 +458,7 @@ class Stream : public GatewayStream,
   void start_answer() {
     if (!std::exchange(started_, true)) out_->start(answer_fields(*call_));
   }
-  void let_go() {
+  void release() {
     input_over_ = over_ = true;
     if (self_) streams_.remove(*this);
     if (self_) thread_->post([self = std::move(self_)] {});

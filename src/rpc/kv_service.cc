@@ -106,7 +106,7 @@ void range(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call
   if (absl::Status status = rpc.gate.admit(*call, on_learner); !status.ok()) return rpc.replies.refuse(*call, status);
   const auto context = rpc.gate.context(*call);
   if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
-  const api::Client client = client_of(*call);
+  const api::Requester client = client_of(*call);
   rpc.services.kv.range_in_pieces(*context, *request, client, rpc.replies.of_answer(std::move(call)));
 }
 
@@ -131,7 +131,7 @@ void register_kv(net::GrpcServer& server, const Rpc& rpc) {
   register_unary<pb::DeleteRangeRequest>(server, rpc, "/etcdserverpb.KV/DeleteRange", OnLearner::refused,
                                          [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
                                            const std::string_view bytes = call->request();
-                                           const api::Client client = client_of(*call);
+                                           const api::Requester client = client_of(*call);
                                            rpc.services.kv.delete_range_in_pieces(
                                                context, *request, bytes, client,
                                                rpc.replies.of_answer(std::move(call)));
@@ -139,7 +139,7 @@ void register_kv(net::GrpcServer& server, const Rpc& rpc) {
   register_unary<pb::TxnRequest>(server, rpc, "/etcdserverpb.KV/Txn", OnLearner::refused,
                                  [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
                                    const std::string_view bytes = call->request();
-                                   const api::Client client = client_of(*call);
+                                   const api::Requester client = client_of(*call);
                                    rpc.services.kv.txn_in_pieces(context, std::move(request), bytes, client,
                                                                  rpc.replies.of_answer(std::move(call)));
                                  });

@@ -169,7 +169,7 @@ namespace {
 
 void defragment(const Rpc& rpc, net::UnaryCallRef call, const api::CallContext& context) {
   if (rpc.during_defragment == HealthDuringDefragment::not_serving) rpc.health.set(GrpcHealth::Serving::no);
-  const api::Client client = client_of(*call);
+  const api::Requester client = client_of(*call);
   rpc.services.maintenance.defragment(context, client,
                                       [&rpc, call = std::move(call)](absl::StatusOr<std::string> response) {
                                         rpc.health.set(GrpcHealth::Serving::yes);
@@ -193,13 +193,13 @@ void register_maintenance(net::GrpcServer& server, const Rpc& rpc) {
                                     });
   register_unary<pb::HashRequest>(server, rpc, "/etcdserverpb.Maintenance/Hash", OnLearner::refused,
                                   [&rpc](net::UnaryCallRef call, auto, const api::CallContext& context) {
-                                    const api::Client client = client_of(*call);
+                                    const api::Requester client = client_of(*call);
                                     rpc.services.maintenance.hash(context, client,
                                                                   rpc.replies.of_bytes(std::move(call)));
                                   });
   register_unary<pb::HashKVRequest>(server, rpc, "/etcdserverpb.Maintenance/HashKV", OnLearner::refused,
                                     [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
-                                      const api::Client client = client_of(*call);
+                                      const api::Requester client = client_of(*call);
                                       rpc.services.maintenance.hash_kv(context, client, Revision(request->revision()),
                                                                        rpc.replies.of_bytes(std::move(call)));
                                     });

@@ -178,7 +178,7 @@ MonitorService::Contacts MonitorService::contacts() {
   if (age >= kContactInterval && !std::exchange(asking_, true)) {
     const consensus::MemberInfo& self = parts_.member.info();
     const auto cluster = self.cluster();
-    std::vector<membership::Member> others;
+    std::vector<membership::MemberRecord> others;
     for (const auto& [id, member] : cluster->members())
       if (id != self.member_id()) others.push_back(member);
     startup::VersionSurvey{parts_.first_thread, &parts_.remote, parts_.log, kContactTimeout, LogLevel::debug}.ask(

@@ -28,7 +28,7 @@ class Authenticator {
     consensus::Proposer& proposer;
     consensus::LinearizableReader& reader;
     const consensus::MemberInfo& member;
-    const auth::Store& users;
+    const auth::AuthStore& users;
     auth::Passwords& passwords;
     auth::TokenProvider& tokens;
     env::Executor& signer;  // creates JSON web tokens, which takes up to a millisecond

@@ -102,7 +102,7 @@ class SharedRuns {
   explicit SharedRuns(Start start) : start_(std::move(start)) {}
 
   // `done` runs on context.reply_on, never inside the call.
-  void join(int64_t key, const consensus::CallContext& context, const api::Client& client, Done done) {
+  void join(int64_t key, const consensus::CallContext& context, const api::Requester& client, Done done) {
     Caller caller{context.reply_on, client, std::move(done)};
     {
       std::lock_guard lock(mutex_);
@@ -122,7 +122,7 @@ class SharedRuns {
  private:
   struct Caller {
     env::Executor* reply_on;
-    api::Client client;
+    api::Requester client;
     Done done;
   };
   struct Run {

@@ -94,7 +94,7 @@ void CorruptionMonitor::stop() {
 
 void CorruptionMonitor::ask_others(Revision revision, WithHashes then) {
   const auto cluster = parts_.member.cluster();
-  std::vector<membership::Member> others;
+  std::vector<membership::MemberRecord> others;
   for (const auto& [id, member] : cluster->members())
     if (id != parts_.member.member_id() && !member.peer_urls.empty()) others.push_back(member);
   using Survey = startup::MemberSurvey<mvcc::HashResult>;

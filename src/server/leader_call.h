@@ -60,7 +60,7 @@ struct LeaderCall {
     };
     const env::Instant now = call.executor.now();
     const auto cluster = call.member.cluster();
-    const membership::Member* leader = cluster->find(call.member.leader());
+    const membership::MemberRecord* leader = cluster->find(call.member.leader());
     if (now >= call.deadline) return running->done(error(leader ? EtcdError::timeout : EtcdError::no_leader));
     if (!leader) return again_after(std::min(call.election_timeout, call.deadline - now));
     if (leader->peer_urls.empty()) return running->done(error(EtcdError::no_leader));

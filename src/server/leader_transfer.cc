@@ -35,7 +35,7 @@ void LeaderTransfer::move(const consensus::CallContext& context, MemberId to, Do
 
 void LeaderTransfer::begin(env::Executor& executor, env::Instant deadline, MemberId to, Patience patience, Done done) {
   const auto cluster = parts_.member.cluster();
-  const membership::Member* member = cluster->find(to);
+  const membership::MemberRecord* member = cluster->find(to);
   if (member == nullptr || member->is_learner) return done(error(EtcdError::bad_leader_transferee));
   const MemberId self = parts_.member.member_id();
   parts_.log.info("leadership transfer starting",

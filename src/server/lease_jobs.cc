@@ -62,7 +62,7 @@ constexpr size_t kExpiredPerPass = 500;
 constexpr int kRevokesUnderWay = 16;
 }  // namespace
 
-LeaseExpirer::LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::Store& auth,
+LeaseExpirer::LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::AuthStore& auth,
                            const consensus::Leadership& leadership, consensus::Proposer& proposer, Logger& log,
                            env::Metrics& metrics, env::Duration election_timeout)
     : executor_(executor),

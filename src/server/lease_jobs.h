@@ -51,7 +51,7 @@ class LeaseCheckpointer : public BackgroundJob {
 // owner's executor.
 class LeaseExpirer : public BackgroundJob, public consensus::ApplyListener, public consensus::LeadershipListener {
  public:
-  LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::Store& auth,
+  LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::AuthStore& auth,
                const consensus::Leadership& leadership, consensus::Proposer& proposer, Logger& log,
                env::Metrics& metrics, env::Duration election_timeout);
   ~LeaseExpirer() override;
@@ -70,7 +70,7 @@ class LeaseExpirer : public BackgroundJob, public consensus::ApplyListener, publ
 
   env::Executor& executor_;
   apply::GuardedLessor& leases_;
-  const auth::Store& auth_;
+  const auth::AuthStore& auth_;
   const consensus::Leadership& leadership_;
   consensus::Proposer& proposer_;
   Logger& log_;

@@ -72,7 +72,7 @@ LongReads::LongReads(const std::vector<env::Executor*>& executors) {
 
 LongReads::~LongReads() = default;
 
-bool LongReads::has_many_waiting(const api::Client& client) const {
+bool LongReads::has_many_waiting(const api::Requester& client) const {
   constexpr size_t kMany = 5;
   if (shared_->waiting.load(std::memory_order_relaxed) < kMany) return false;
   const std::string_view address = client.address();
@@ -80,7 +80,7 @@ bool LongReads::has_many_waiting(const api::Client& client) const {
   return shared_->queue(Length::medium).count(address) + shared_->queue(Length::longest).count(address) >= kMany;
 }
 
-void LongReads::post(Length length, const api::Client& client, Task task) {
+void LongReads::post(Length length, const api::Requester& client, Task task) {
   const std::string address(client.address());
   env::Executor* idle = nullptr;
   size_t index = 0;

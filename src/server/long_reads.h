@@ -122,7 +122,7 @@ class LongReads {
   // budget, again on a reader thread. `finish` always runs on the calling thread's executor,
   // `waiting->context.reply_on`. `Waiting` must have the members `CallContext context` and `Client client`.
   template <class Waiting, class Read, class Finish>
-  void carry_out(std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
+  void execute(std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
     if (!has_threads()) return finish(*waiting, read(*waiting, waiting->client.cancelled()));
     // A client may send hundreds of long reads at once. Only the first few get time on its I/O thread.
     if (has_many_waiting(waiting->client)) return carry_on(Length::medium, std::move(waiting), read, finish);
@@ -132,7 +132,7 @@ class LongReads {
     carry_on(Length::medium, std::move(waiting), read, finish);
   }
   // Runs `task` on a reader thread when it is the client's turn. Only if has_threads().
-  void post(const api::Client& client, Task task) { post(Length::medium, client, std::move(task)); }
+  void post(const api::Requester& client, Task task) { post(Length::medium, client, std::move(task)); }
   bool has_threads() const { return shared_ != nullptr; }
 
  private:
@@ -142,7 +142,7 @@ class LongReads {
 
   template <class Waiting, class Read, class Finish>
   void carry_on(Length length, std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
-    const api::Client client = waiting->client;
+    const api::Requester client = waiting->client;
     post(length, client, [this, length, read, finish, waiting = std::move(waiting)]() mutable {
       ReadBudget budget(waiting->client.cancelled(),
                         length == Length::medium ? ReadBudget::kSecond : ReadBudget::kNoLimit);
@@ -154,8 +154,8 @@ class LongReads {
       });
     });
   }
-  void post(Length length, const api::Client& client, Task task);
-  bool has_many_waiting(const api::Client& client) const;
+  void post(Length length, const api::Requester& client, Task task);
+  bool has_many_waiting(const api::Requester& client) const;
 
   std::shared_ptr<Shared> shared_;  // shared with tasks on the executors; null if there are none
 };

@@ -19,7 +19,7 @@ namespace holdfast::server {
 
 // The parts in the order of their construction. Each may use those above it.
 struct Member::Parts {
-  Parts(const startup::MemberConfig& c, const World& w, const Executors& e, Links l, startup::Log started)
+  Parts(const startup::MemberConfig& c, const World& w, const Executors& e, Links l, startup::StoredLog started)
       : links(l),
         dependencies{c, w, e, l.peers, std::move(started)},
         shared(dependencies),
@@ -66,7 +66,7 @@ void Member::start(Events events) {
   jobs->listen(std::move(events));
   const auto cluster = state.machine->cluster();
   const MemberId self = dependencies.log.member;
-  for (const membership::Member& remote : dependencies.log.remotes)
+  for (const membership::MemberRecord& remote : dependencies.log.remotes)
     if (remote.id != self) dependencies.peers.add_remote(remote.id, remote.peer_urls);
   for (const auto& [id, member] : cluster->members())
     if (id != self) dependencies.peers.add(id, member.peer_urls);

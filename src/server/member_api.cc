@@ -23,7 +23,7 @@ namespace pb = etcdserverpb;
 // Reads the chunks on a reader thread, if there is one. A chunk may be large, and the last one counts all further keys.
 class ChunkStream final : public api::ResponseStream {
  public:
-  ChunkStream(std::unique_ptr<RangeStream> chunks, LongReads* readers, env::Executor& executor, api::Client client)
+  ChunkStream(std::unique_ptr<RangeStream> chunks, LongReads* readers, env::Executor& executor, api::Requester client)
       : chunks_(std::move(chunks)), readers_(readers), executor_(executor), client_(client) {}
 
   void next(api::Done done) override {
@@ -39,7 +39,7 @@ class ChunkStream final : public api::ResponseStream {
   const std::unique_ptr<RangeStream> chunks_;
   LongReads* const readers_;  // null: the calling thread reads
   env::Executor& executor_;
-  const api::Client client_;
+  const api::Requester client_;
 };
 
 class OpenedSnapshot final : public api::DatabaseSnapshot {
@@ -117,17 +117,17 @@ consensus::ProposalDone MemberApi::answer_large(api::AnswerDone done) const {
 
 // --- Kv ---
 
-void MemberApi::range(const api::CallContext& context, const api::RangeView& request, api::Client client,
+void MemberApi::range(const api::CallContext& context, const api::RangeView& request, api::Requester client,
                       api::Done done) {
   parts_.v3.range(context, request, client, std::move(done));
 }
 
-void MemberApi::range_in_pieces(const api::CallContext& context, const api::RangeView& request, api::Client client,
+void MemberApi::range_in_pieces(const api::CallContext& context, const api::RangeView& request, api::Requester client,
                                 api::AnswerDone&& done) {
   parts_.v3.range_in_pieces(context, request, client, std::move(done));
 }
 
-void MemberApi::range_stream(const api::CallContext& context, const api::RangeView& request, api::Client client,
+void MemberApi::range_stream(const api::CallContext& context, const api::RangeView& request, api::Requester client,
                              StreamOpened opened) {
   parts_.v3.range_stream(context, request, client,
                          [readers = parts_.v3.long_reads(), &reply_on = *context.reply_on, client,
@@ -144,22 +144,22 @@ void MemberApi::put(const api::CallContext& context, const api::PutView& request
 }
 
 void MemberApi::delete_range(const api::CallContext& context, const pb::DeleteRangeRequest& request,
-                             std::string_view bytes, api::Client client, api::Done done) {
+                             std::string_view bytes, api::Requester client, api::Done done) {
   delete_range_in_pieces(context, request, bytes, client, api::joining_pieces(std::move(done)));
 }
 
 void MemberApi::delete_range_in_pieces(const api::CallContext& context, const pb::DeleteRangeRequest& request,
-                                       std::string_view bytes, api::Client client, api::AnswerDone&& done) {
+                                       std::string_view bytes, api::Requester client, api::AnswerDone&& done) {
   parts_.v3.delete_range(context, request, bytes, answer_large<pb::DeleteRangeResponse>(std::move(done)));
 }
 
 void MemberApi::txn(const api::CallContext& context, std::unique_ptr<pb::TxnRequest> request, std::string_view bytes,
-                    api::Client client, api::Done done) {
+                    api::Requester client, api::Done done) {
   txn_in_pieces(context, std::move(request), bytes, client, api::joining_pieces(std::move(done)));
 }
 
 void MemberApi::txn_in_pieces(const api::CallContext& context, std::unique_ptr<pb::TxnRequest> request,
-                              std::string_view bytes, api::Client client, api::AnswerDone&& done) {
+                              std::string_view bytes, api::Requester client, api::AnswerDone&& done) {
   parts_.v3.txn(context, std::move(request), bytes, client, answer_large<pb::TxnResponse>(std::move(done)));
 }
 
@@ -251,7 +251,7 @@ MembershipChanges::MembersDone MemberApi::answer_with_members(api::Done done) co
     if (!members.ok()) return done(members.status());
     Response response;
     fill_identity(*response.mutable_header(), member());
-    for (const membership::Member& each : *members) fill_member(*response.add_members(), each);
+    for (const membership::MemberRecord& each : *members) fill_member(*response.add_members(), each);
     done(apply::serialize(response));
   };
 }
@@ -269,7 +269,7 @@ void MemberApi::member_add(const api::CallContext& context, const pb::MemberAddR
                                   pb::MemberAddResponse response;
                                   fill_identity(*response.mutable_header(), member());
                                   fill_member(*response.mutable_member(), added->member);
-                                  for (const membership::Member& each : added->members)
+                                  for (const membership::MemberRecord& each : added->members)
                                     fill_member(*response.add_members(), each);
                                   done(apply::serialize(response));
                                 });
@@ -301,19 +301,19 @@ void MemberApi::status(const api::CallContext& context, api::Done done) {
   answer_with_message(std::move(done))(parts_.v3.status(context));
 }
 
-void MemberApi::hash(const api::CallContext& context, api::Client client, api::Done done) {
+void MemberApi::hash(const api::CallContext& context, api::Requester client, api::Done done) {
   parts_.v3.hash(context, client, answer_with_message(std::move(done)));
 }
 
-void MemberApi::hash_kv(const api::CallContext& context, api::Client client, Revision revision, api::Done done) {
+void MemberApi::hash_kv(const api::CallContext& context, api::Requester client, Revision revision, api::Done done) {
   parts_.v3.hash_kv(context, client, revision, answer_with_message(std::move(done)));
 }
 
-void MemberApi::defragment(const api::CallContext& context, api::Client client, api::Done done) {
+void MemberApi::defragment(const api::CallContext& context, api::Requester client, api::Done done) {
   parts_.v3.defragment(context, client, answer_without_fields(std::move(done)));
 }
 
-void MemberApi::snapshot(const api::CallContext& context, api::Client client, SnapshotOpened opened) {
+void MemberApi::snapshot(const api::CallContext& context, api::Requester client, SnapshotOpened opened) {
   parts_.v3.snapshot(
       context, client, [opened = std::move(opened)](absl::StatusOr<V3Server::ClientSnapshot> snapshot) mutable {
         if (!snapshot.ok()) return opened(snapshot.status());

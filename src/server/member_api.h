@@ -33,23 +33,23 @@ class MemberApi final : public api::Kv,
   api::Services services() { return {*this, *this, *this, *this, *this, *this}; }
 
   // Kv
-  void range(const api::CallContext& context, const api::RangeView& request, api::Client client,
+  void range(const api::CallContext& context, const api::RangeView& request, api::Requester client,
              api::Done done) override;
-  void range_stream(const api::CallContext& context, const api::RangeView& request, api::Client client,
+  void range_stream(const api::CallContext& context, const api::RangeView& request, api::Requester client,
                     StreamOpened opened) override;
   void put(const api::CallContext& context, const api::PutView& request, api::Done done) override;
   void delete_range(const api::CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                    std::string_view bytes, api::Client client, api::Done done) override;
+                    std::string_view bytes, api::Requester client, api::Done done) override;
   void txn(const api::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request, std::string_view bytes,
-           api::Client client, api::Done done) override;
+           api::Requester client, api::Done done) override;
   void compact(const api::CallContext& context, const etcdserverpb::CompactionRequest& request, std::string_view bytes,
                api::Done done) override;
-  void range_in_pieces(const api::CallContext& context, const api::RangeView& request, api::Client client,
+  void range_in_pieces(const api::CallContext& context, const api::RangeView& request, api::Requester client,
                        api::AnswerDone&& done) override;
   void delete_range_in_pieces(const api::CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                              std::string_view bytes, api::Client client, api::AnswerDone&& done) override;
+                              std::string_view bytes, api::Requester client, api::AnswerDone&& done) override;
   void txn_in_pieces(const api::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
-                     std::string_view bytes, api::Client client, api::AnswerDone&& done) override;
+                     std::string_view bytes, api::Requester client, api::AnswerDone&& done) override;
 
   // Lease
   void grant(const api::CallContext& context, const etcdserverpb::LeaseGrantRequest& request, std::string_view bytes,
@@ -79,10 +79,10 @@ class MemberApi final : public api::Kv,
   void alarm(const api::CallContext& context, const etcdserverpb::AlarmRequest& request, std::string_view bytes,
              api::Done done) override;
   void status(const api::CallContext& context, api::Done done) override;
-  void hash(const api::CallContext& context, api::Client client, api::Done done) override;
-  void hash_kv(const api::CallContext& context, api::Client client, Revision revision, api::Done done) override;
-  void defragment(const api::CallContext& context, api::Client client, api::Done done) override;
-  void snapshot(const api::CallContext& context, api::Client client, SnapshotOpened opened) override;
+  void hash(const api::CallContext& context, api::Requester client, api::Done done) override;
+  void hash_kv(const api::CallContext& context, api::Requester client, Revision revision, api::Done done) override;
+  void defragment(const api::CallContext& context, api::Requester client, api::Done done) override;
+  void snapshot(const api::CallContext& context, api::Requester client, SnapshotOpened opened) override;
   void move_leader(const api::CallContext& context, MemberId to, api::Done done) override;
   void downgrade(const api::CallContext& context, const etcdserverpb::DowngradeRequest& request,
                  api::Done done) override;

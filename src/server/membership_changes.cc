@@ -69,7 +69,7 @@ void MembershipChanges::configure(const consensus::CallContext& context, raft::C
 
 // --- add ---
 
-absl::Status MembershipChanges::may_add(const membership::Member& member) const {
+absl::Status MembershipChanges::may_add(const membership::MemberRecord& member) const {
   if (!options_.strict_reconfig_check) return absl::OkStatus();
   const auto cluster = parts_.member.cluster();
   const auto refuse = [&](std::string_view reason, EtcdError why) {
@@ -96,7 +96,7 @@ void MembershipChanges::add(const consensus::CallContext& context, const std::ve
   if (!urls.ok()) return done(error(EtcdError::member_bad_urls));
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
-  membership::Member member{.peer_urls = *std::move(urls), .is_learner = role == Role::learner};
+  membership::MemberRecord member{.peer_urls = *std::move(urls), .is_learner = role == Role::learner};
   member.id = membership::member_id(member.peer_urls, "", parts_.clock.unix_nanoseconds() / 1'000'000'000);
   if (absl::Status status = may_add(member); !status.ok()) return done(std::move(status));
   raft::ConfChange change;
@@ -114,7 +114,7 @@ void MembershipChanges::add(const consensus::CallContext& context, const std::ve
 absl::Status MembershipChanges::may_remove(MemberId id) const {
   if (!options_.strict_reconfig_check) return absl::OkStatus();
   const auto cluster = parts_.member.cluster();
-  const membership::Member* member = cluster->find(id);
+  const membership::MemberRecord* member = cluster->find(id);
   if (member != nullptr && member->is_learner) return absl::OkStatus();
   if (!cluster->is_ready_to_remove_voter(id)) {
     parts_.log.warn("rejecting member remove request; not enough healthy members",
@@ -167,7 +167,7 @@ void MembershipChanges::update(const consensus::CallContext& context, MemberId i
   raft::ConfChange change;
   change.type = raft::ConfChangeType::update_node;
   change.node_id = id;
-  change.context = SharedBytes(membership::to_json(membership::Member{.id = id, .peer_urls = std::move(urls)}));
+  change.context = SharedBytes(membership::to_json(membership::MemberRecord{.id = id, .peer_urls = std::move(urls)}));
   configure(context, std::move(change), std::move(done));
 }
 

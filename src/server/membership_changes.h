@@ -46,10 +46,10 @@ class MembershipChanges {
   };
   MembershipChanges(Parts parts, Options options);
 
-  using Members = std::vector<membership::Member>;
+  using Members = std::vector<membership::MemberRecord>;
   using MembersDone = UniqueFunction<void(absl::StatusOr<Members>)>;
   struct Added {
-    membership::Member member;
+    membership::MemberRecord member;
     Members members;
   };
   enum class Role : uint8_t { voter, learner };
@@ -62,7 +62,7 @@ class MembershipChanges {
   void promote(const consensus::CallContext& context, MemberId id, std::string token, MembersDone done);
 
  private:
-  absl::Status may_add(const membership::Member& member) const;
+  absl::Status may_add(const membership::MemberRecord& member) const;
   absl::Status may_remove(MemberId id) const;
   absl::Status is_ready(MemberId id, const consensus::RaftControl::Match& match) const;
   absl::Status may_promote(MemberId id) const;

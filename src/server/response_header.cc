@@ -35,7 +35,7 @@ void fill_header(etcdserverpb::ResponseHeader& header, const consensus::MemberIn
   if (header.revision() == 0) header.set_revision(member.store()->current_revision().value);
 }
 
-void fill_member(etcdserverpb::Member& to, const membership::Member& from) {
+void fill_member(etcdserverpb::Member& to, const membership::MemberRecord& from) {
   to.set_id(from.id.value);
   to.set_name(from.name);
   for (const std::string& url : from.peer_urls) to.add_peerurls(url);

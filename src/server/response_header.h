@@ -8,11 +8,11 @@
 #include "consensus/member_info.h"
 
 namespace etcdserverpb {
-class Member;
+class MemberRecord;
 class ResponseHeader;
 }  // namespace etcdserverpb
 namespace holdfast::membership {
-struct Member;
+struct MemberRecord;
 }
 
 namespace holdfast::server {
@@ -28,6 +28,6 @@ void fill_identity(etcdserverpb::ResponseHeader& header, const consensus::Member
 // Sets all fields. A revision that is already set stays; 0 is replaced with the store's current revision.
 void fill_header(etcdserverpb::ResponseHeader& header, const consensus::MemberInfo& member);
 
-void fill_member(etcdserverpb::Member& to, const membership::Member& from);
+void fill_member(etcdserverpb::Member& to, const membership::MemberRecord& from);
 
 }  // namespace holdfast::server

@@ -87,13 +87,13 @@ class V3Server {
 
   // --- KV ---
 
-  void range(const consensus::CallContext& context, const api::RangeView& request, api::Client client, RangeDone done);
+  void range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client, RangeDone done);
   // The same, but a large answer comes in pieces.
-  void range_in_pieces(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
+  void range_in_pieces(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
                        api::AnswerDone&& done);
   // Checks the request, waits for the read index if the stream is linearizable, and returns the stream to read from.
   using StreamOpened = UniqueFunction<void(absl::StatusOr<std::unique_ptr<RangeStream>>)>;
-  void range_stream(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
+  void range_stream(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
                     StreamOpened opened);
   // The response headers contain only the revision; the caller completes them with fill_header(). Large responses
   // lack pairs; see apply::serialize_answer().
@@ -101,7 +101,7 @@ class V3Server {
   void delete_range(const consensus::CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
                     std::string_view bytes, consensus::ProposalDone done);
   void txn(const consensus::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
-           std::string_view bytes, api::Client client, consensus::ProposalDone done);
+           std::string_view bytes, api::Requester client, consensus::ProposalDone done);
   // With `physical`, returns when the old revisions are deleted and the deletion is durable (KV-29).
   void compact(const consensus::CallContext& context, const etcdserverpb::CompactionRequest& request,
                std::string_view bytes, consensus::ProposalDone done);
@@ -140,17 +140,17 @@ class V3Server {
              consensus::ProposalDone done);
   absl::StatusOr<std::unique_ptr<etcdserverpb::StatusResponse>> status(const consensus::CallContext& context) const;
   // Equal calls of these four share a run, and calls whose client has gone are dropped before it begins (SharedRuns).
-  void hash(const consensus::CallContext& context, api::Client client, MessageDone<etcdserverpb::HashResponse> done);
-  void hash_kv(const consensus::CallContext& context, api::Client client, Revision revision,
+  void hash(const consensus::CallContext& context, api::Requester client, MessageDone<etcdserverpb::HashResponse> done);
+  void hash_kv(const consensus::CallContext& context, api::Requester client, Revision revision,
                MessageDone<etcdserverpb::HashKVResponse> done);
-  void defragment(const consensus::CallContext& context, api::Client client, consensus::MemberOperations::Done done);
+  void defragment(const consensus::CallContext& context, api::Requester client, consensus::MemberOperations::Done done);
   // The backend as a bbolt file, in pieces (MNT-08). While it exists, the database can't reuse the pages that it needs.
   // So there is a limit on what clients may hold; above it, snapshot() returns too_many_requests.
   struct ClientSnapshot {
     ClientLimits::Ticket ticket;
     std::unique_ptr<consensus::SnapshotPieces> pieces;
   };
-  void snapshot(const consensus::CallContext& context, api::Client client,
+  void snapshot(const consensus::CallContext& context, api::Requester client,
                 UniqueFunction<void(absl::StatusOr<ClientSnapshot>)> done);
   using Consistency = api::Consistency;
   void member_list(const consensus::CallContext& context, Consistency consistency,
@@ -166,12 +166,12 @@ class V3Server {
   struct WaitingTxn;
   enum class Authorization : uint8_t { caller, root };
 
-  void start_range(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
+  void start_range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
                    Authorization authorization, api::AnswerDone&& done);
   // Reads on the caller's executor, or on one for long reads if it takes long (LongReads). `done` always runs on the
   // caller's.
-  void carry_out(std::unique_ptr<WaitingRange> waiting);
-  void carry_out(std::unique_ptr<WaitingTxn> waiting);
+  void execute(std::unique_ptr<WaitingRange> waiting);
+  void execute(std::unique_ptr<WaitingTxn> waiting);
   absl::StatusOr<api::Answer> read_range(const consensus::CallContext& context, const api::RangeView& request,
                                          api::Cancelled cancelled, Authorization authorization) const;
   absl::StatusOr<api::Answer> encode_range(const api::RangeView& request, api::Cancelled cancelled) const;

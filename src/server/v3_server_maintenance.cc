@@ -108,7 +108,7 @@ absl::StatusOr<std::unique_ptr<pb::StatusResponse>> V3Server::status(const conse
 // The runs of hash(), defragment() and snapshot() are all equal.
 constexpr int64_t kSameRun = 0;
 
-void V3Server::hash(const consensus::CallContext& context, api::Client client, MessageDone<pb::HashResponse> done) {
+void V3Server::hash(const consensus::CallContext& context, api::Requester client, MessageDone<pb::HashResponse> done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
   hashes_.join(kSameRun, context, client,
@@ -122,7 +122,7 @@ void V3Server::hash(const consensus::CallContext& context, api::Client client, M
                });
 }
 
-void V3Server::hash_kv(const consensus::CallContext& context, api::Client client, Revision revision,
+void V3Server::hash_kv(const consensus::CallContext& context, api::Requester client, Revision revision,
                        MessageDone<pb::HashKVResponse> done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
@@ -139,7 +139,7 @@ void V3Server::hash_kv(const consensus::CallContext& context, api::Client client
                   });
 }
 
-void V3Server::defragment(const consensus::CallContext& context, api::Client client,
+void V3Server::defragment(const consensus::CallContext& context, api::Requester client,
                           consensus::MemberOperations::Done done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
@@ -157,7 +157,7 @@ void V3Server::start_defragmentation(env::Executor& reply_on, consensus::MemberO
   });
 }
 
-void V3Server::snapshot(const consensus::CallContext& context, api::Client client,
+void V3Server::snapshot(const consensus::CallContext& context, api::Requester client,
                         UniqueFunction<void(absl::StatusOr<ClientSnapshot>)> done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));

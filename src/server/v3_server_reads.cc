@@ -71,7 +71,7 @@ std::string loggable_response(apply::Result& result) {
 struct V3Server::WaitingRange {
   consensus::CallContext context;
   api::RangeView request;
-  api::Client client;
+  api::Requester client;
   Authorization authorization;
   env::Instant started;
   api::AnswerDone done;
@@ -81,17 +81,17 @@ struct V3Server::WaitingRange {
 struct V3Server::WaitingTxn {
   consensus::CallContext context;
   std::unique_ptr<pb::TxnRequest> request;
-  api::Client client;
+  api::Requester client;
   env::Instant started;
   consensus::ProposalDone done;
 };
 
-void V3Server::range(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
+void V3Server::range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
                      RangeDone done) {
   range_in_pieces(context, request, client, api::joining_pieces(std::move(done)));
 }
 
-void V3Server::range_in_pieces(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
+void V3Server::range_in_pieces(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
                                api::AnswerDone&& done) {
   if (absl::Status status = api::check_range_request(request); !status.ok()) return done(std::move(status));
   start_range(context, request, client, Authorization::caller, std::move(done));
@@ -106,7 +106,7 @@ void V3Server::health_read(const consensus::CallContext& context, Consistency co
               [done = std::move(done)](absl::StatusOr<api::Answer>&& answer) mutable { done(answer.status()); });
 }
 
-void V3Server::start_range(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
+void V3Server::start_range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
                            Authorization authorization, api::AnswerDone&& done) {
   const env::Instant started = parts_.clock.now();
   // A health check must wait for raft, because it finds out whether raft still works.
@@ -116,14 +116,14 @@ void V3Server::start_range(const consensus::CallContext& context, const api::Ran
     return finish_range(request, started, read_range(context, request, client.cancelled(), authorization), done);
   auto waiting =
       std::make_unique<WaitingRange>(WaitingRange{context, request, client, authorization, started, std::move(done)});
-  if (request.serializable || at_once) return carry_out(std::move(waiting));
+  if (request.serializable || at_once) return execute(std::move(waiting));
   parts_.reader.wait_read(context, [this, waiting = std::move(waiting)](absl::Status status) mutable {
-    if (status.ok()) return carry_out(std::move(waiting));
+    if (status.ok()) return execute(std::move(waiting));
     finish_range(waiting->request, waiting->started, std::move(status), waiting->done);
   });
 }
 
-void V3Server::carry_out(std::unique_ptr<WaitingRange> waiting) {
+void V3Server::execute(std::unique_ptr<WaitingRange> waiting) {
   const auto read = [this](WaitingRange& w, api::Cancelled cancelled) {
     return read_range(w.context, w.request, cancelled, w.authorization);
   };
@@ -132,7 +132,7 @@ void V3Server::carry_out(std::unique_ptr<WaitingRange> waiting) {
   };
   // A read of one key is never long, and it is the most frequent read.
   if (waiting->request.range_end.empty()) return finish(*waiting, read(*waiting, waiting->client.cancelled()));
-  long_reads_.carry_out(std::move(waiting), read, finish);
+  long_reads_.execute(std::move(waiting), read, finish);
 }
 
 absl::StatusOr<api::Answer> V3Server::read_range(const consensus::CallContext& context, const api::RangeView& request,
@@ -206,7 +206,7 @@ void V3Server::warn_of_slow_read(env::Duration took, std::string_view prefix,
     parts_.log.write(LogLevel::warn, "apply request took too long", fields, __FILE__, __LINE__);
 }
 
-void V3Server::range_stream(const consensus::CallContext& context, const api::RangeView& request, api::Client client,
+void V3Server::range_stream(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
                             StreamOpened opened) {
   if (absl::Status status = api::check_range_stream_request(request); !status.ok()) return opened(std::move(status));
 
@@ -235,7 +235,7 @@ void V3Server::range_stream(const consensus::CallContext& context, const api::Ra
 // --- txn ---
 
 void V3Server::txn(const consensus::CallContext& context, std::unique_ptr<pb::TxnRequest> request,
-                   std::string_view bytes, api::Client client, consensus::ProposalDone done) {
+                   std::string_view bytes, api::Requester client, consensus::ProposalDone done) {
   if (!has_room(api::cost(*request))) return refuse_for_room(context, std::move(done));
   if (absl::Status status = api::check_txn_request(*request, options_.max_txn_ops); !status.ok())
     return fail(done, std::move(status));
@@ -244,15 +244,15 @@ void V3Server::txn(const consensus::CallContext& context, std::unique_ptr<pb::Tx
   const bool serializable = apply::is_txn_serializable(*request);
   auto waiting = std::make_unique<WaitingTxn>(
       WaitingTxn{context, std::move(request), client, parts_.clock.now(), std::move(done)});
-  if (serializable || parts_.reader.can_read_now()) return carry_out(std::move(waiting));
+  if (serializable || parts_.reader.can_read_now()) return execute(std::move(waiting));
   parts_.reader.wait_read(context, [this, waiting = std::move(waiting)](absl::Status status) mutable {
-    if (status.ok()) return carry_out(std::move(waiting));
+    if (status.ok()) return execute(std::move(waiting));
     fail(waiting->done, std::move(status));  // etcd has no metric for this case
   });
 }
 
-void V3Server::carry_out(std::unique_ptr<WaitingTxn> waiting) {
-  long_reads_.carry_out(
+void V3Server::execute(std::unique_ptr<WaitingTxn> waiting) {
+  long_reads_.execute(
       std::move(waiting),
       [this](WaitingTxn& w, api::Cancelled cancelled) { return read_txn(w.context, *w.request, cancelled); },
       [this](WaitingTxn& w, auto response) { finish_txn(*w.request, w.started, std::move(response), w.done); });

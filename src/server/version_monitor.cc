@@ -74,7 +74,7 @@ absl::Status invalid_target() { return make_status(absl::StatusCode::kFailedPrec
 AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, startup::VersionSurvey survey) {
   return [&member, survey](UniqueFunction<void(startup::MemberVersions)> done) {
     const auto cluster = member.cluster();
-    std::vector<membership::Member> others;
+    std::vector<membership::MemberRecord> others;
     for (const auto& [id, other] : cluster->members())
       if (id != member.member_id()) others.push_back(other);
     const std::string version = cluster->version() ? cluster->version()->to_string() : std::string("not_decided");
@@ -96,7 +96,7 @@ std::optional<Version> lowest_version(const startup::MemberVersions& versions) {
   return lowest;
 }
 
-absl::StatusOr<std::optional<Version>> next_cluster_version(const membership::Cluster& cluster,
+absl::StatusOr<std::optional<Version>> next_cluster_version(const membership::RaftCluster& cluster,
                                                             const std::optional<Version>& lowest) {
   const std::optional<Version>& current = cluster.version();
   if (!current) return lowest ? lowest->without_patch() : kFirstVersion;

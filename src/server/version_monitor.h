@@ -102,6 +102,6 @@ std::optional<membership::Version> lowest_version(const startup::MemberVersions&
 // Returns the version that the cluster must change to; nullopt if it stays. FailedPrecondition if a downgrade's target
 // is invalid.
 absl::StatusOr<std::optional<membership::Version>> next_cluster_version(
-    const membership::Cluster& cluster, const std::optional<membership::Version>& lowest);
+    const membership::RaftCluster& cluster, const std::optional<membership::Version>& lowest);
 
 }  // namespace holdfast::server

@@ -74,7 +74,7 @@ membership::InitialCluster Administrator::initial_cluster() const {
   if (seen == nullptr) return cluster;
   for (const auto& [id, member] : seen->members())
     if (const Machine* machine = machine_at(member.peer_urls)) cluster[machine->name()] = member.peer_urls;
-  if (const membership::Member* alias = alias_in(*seen)) cluster["alias"] = alias->peer_urls;
+  if (const membership::MemberRecord* alias = alias_in(*seen)) cluster["alias"] = alias->peer_urls;
   return cluster;
 }
 
@@ -92,7 +92,7 @@ void Administrator::tick() {
   scheduler_.after(kTick, [this] { tick(); });
 }
 
-void Administrator::reconcile(const membership::Cluster& cluster) {
+void Administrator::reconcile(const membership::RaftCluster& cluster) {
   for (const auto& [id, member] : cluster.members()) {
     if (machine_of(id) != nullptr || begun_.contains(id)) continue;
     unsettled_ = scheduler_.now();
@@ -149,8 +149,8 @@ MemberId Administrator::any_of(const Map& members) {
 // Doesn't remove one of the last two voters. If it leads, and the other one doesn't learn that the removal was
 // committed, both wait for each other forever, in etcd's clusters as well (found by --seed=22743). Two removals at once
 // could have the same result.
-bool Administrator::may_remove(const membership::Cluster& cluster, MemberId id) const {
-  const membership::Member* member = cluster.find(id);
+bool Administrator::may_remove(const membership::RaftCluster& cluster, MemberId id) const {
+  const membership::MemberRecord* member = cluster.find(id);
   if (member == nullptr) return false;
   const size_t voters = cluster.voters().size();
   return member->is_learner || voters > 3 || (voters == 3 && under_way_ == 0);
@@ -163,7 +163,7 @@ void Administrator::remove(MemberId id) {
   });
 }
 
-const membership::Member* Administrator::alias_in(const membership::Cluster& cluster) const {
+const membership::MemberRecord* Administrator::alias_in(const membership::RaftCluster& cluster) const {
   if (!knobs_.address_mistakes) return nullptr;
   for (const auto& [id, member] : cluster.members())
     for (const auto& machine : machines_)
@@ -183,9 +183,9 @@ void Administrator::add_alias() {
   });
 }
 
-void Administrator::change(const membership::Cluster& cluster) {
+void Administrator::change(const membership::RaftCluster& cluster) {
   // The member added by mistake never votes, so remove it before any other change.
-  if (const membership::Member* alias = alias_in(cluster)) return remove(alias->id);
+  if (const membership::MemberRecord* alias = alias_in(cluster)) return remove(alias->id);
   if (knobs_.address_mistakes && cluster.voters().size() >= 3 && under_way_ == 0 && random_.chance(1, 3))
     return add_alias();
   const std::vector<MemberId> learners = cluster.learners();
@@ -223,7 +223,7 @@ void Administrator::change(const membership::Cluster& cluster) {
   }
 }
 
-void Administrator::add(const membership::Cluster& cluster) {
+void Administrator::add(const membership::RaftCluster& cluster) {
   std::vector<std::string> free;
   for (const auto& machine : machines_) {
     const bool listed = std::any_of(cluster.members().begin(), cluster.members().end(), [&](const auto& m) {

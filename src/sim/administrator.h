@@ -55,20 +55,20 @@ class Administrator {
   const Counts& counts() const { return counts_; }
 
  private:
-  using View = std::shared_ptr<const membership::Cluster>;  // shared with its member
+  using View = std::shared_ptr<const membership::RaftCluster>;  // shared with its member
   void tick();
   View view() const;
-  void reconcile(const membership::Cluster& cluster);
+  void reconcile(const membership::RaftCluster& cluster);
   void begin(Machine& machine, MemberId id);
   void take_out(Machine& machine);
   bool removal_is_known(MemberId id) const;
-  void change(const membership::Cluster& cluster);
-  bool may_remove(const membership::Cluster& cluster, MemberId id) const;
-  void add(const membership::Cluster& cluster);
+  void change(const membership::RaftCluster& cluster);
+  bool may_remove(const membership::RaftCluster& cluster, MemberId id) const;
+  void add(const membership::RaftCluster& cluster);
   void add_alias();
   void remove(MemberId id);
   // Returns the member that was added by mistake, or null.
-  const membership::Member* alias_in(const membership::Cluster& cluster) const;
+  const membership::MemberRecord* alias_in(const membership::RaftCluster& cluster) const;
   // Runs on the member's RPC executor and calls Answered there, at most once.
   using Answered = UniqueFunction<void(const absl::Status&)>;
   using Request = UniqueFunction<void(server::Member&, const consensus::CallContext&, Answered)>;

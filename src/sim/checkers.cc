@@ -118,13 +118,13 @@ Verdict check_queues(std::string_view member, size_t deepest) {
   return Verdict::violation(fmt::format("{}: {} tasks waited on one executor", member, deepest));
 }
 
-Verdict check_lease(const LeaseRecord& lease, const LeaseBounds& bounds) {
+Verdict check_lease(const LeaseHistory& lease, const LeaseBounds& bounds) {
   const bool gone = lease.seen_gone.nanoseconds >= 0;
   const bool revoked = lease.revoked_by_client.nanoseconds >= 0;
   env::Instant alive_until{0};
   env::Instant last_answer{0};
   int64_t last_ttl = 0;
-  for (const LeaseRecord::Renewal& r : lease.renewals) {
+  for (const LeaseHistory::Renewal& r : lease.renewals) {
     if (r.ttl_seconds <= 0) continue;
     if (gone && lease.seen_gone < r.asked)
       return Verdict::violation(fmt::format("lease {} was kept alive after it was gone", lease.id));

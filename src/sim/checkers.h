@@ -107,7 +107,7 @@ Verdict check_queues(std::string_view member, size_t deepest);
 // Checks that a lease doesn't expire early, and that it expires at all. Its keys must stay until the TTL has passed
 // since the last grant or keep-alive request was sent, whoever leads meanwhile. With a bound on lateness, they must be
 // gone some time after that.
-struct LeaseRecord {
+struct LeaseHistory {
   int64_t id = 0;
   struct Renewal {
     env::Instant asked;
@@ -129,7 +129,7 @@ struct LeaseBounds {
   env::Duration late_max{0};
 };
 
-Verdict check_lease(const LeaseRecord& lease, const LeaseBounds& bounds);
+Verdict check_lease(const LeaseHistory& lease, const LeaseBounds& bounds);
 
 // Checks the responses of one watch against the changes that really happened. They must meet etcd's guarantees:
 // ordered, unique, reliable, atomic, resumable, bookmarkable. Pure: the caller passes in the responses and the changes.

@@ -42,8 +42,8 @@ bool LeaseWorkload::idle() const {
   return std::none_of(clients_.begin(), clients_.end(), [](const Client& c) { return c.has_lease || c.busy; });
 }
 
-std::vector<LeaseRecord> LeaseWorkload::records() const {
-  std::vector<LeaseRecord> all = finished_;
+std::vector<LeaseHistory> LeaseWorkload::records() const {
+  std::vector<LeaseHistory> all = finished_;
   for (const Client& client : clients_) {
     if (!client.has_lease) continue;
     all.push_back(client.lease);
@@ -261,10 +261,10 @@ void LeaseSimulation::converge() {
 }
 
 void LeaseSimulation::judge() {
-  for (const LeaseRecord& lease : workload_->records()) {
+  for (const LeaseHistory& lease : workload_->records()) {
     const Verdict verdict = check_lease(lease, {});
     if (!verdict.violated()) continue;
-    for (const LeaseRecord::Renewal& r : lease.renewals)
+    for (const LeaseHistory::Renewal& r : lease.renewals)
       log_.info("renewal",
                 {{"asked", r.asked.nanoseconds}, {"answered", r.answered.nanoseconds}, {"ttl", r.ttl_seconds}});
     return violate(verdict.what);

@@ -37,14 +37,14 @@ class LeaseWorkload {
   void stop() { stopped_ = true; }
   bool idle() const;
 
-  std::vector<LeaseRecord> records() const;
+  std::vector<LeaseHistory> records() const;
   const Counts& counts() const { return counts_; }
 
  private:
   struct Client {
     int id = 0;
     size_t machine = 0;  // of the last request
-    LeaseRecord lease;
+    LeaseHistory lease;
     std::string key;
     int renewals_left = 0;
     bool has_lease = false;
@@ -80,7 +80,7 @@ class LeaseWorkload {
   const ClientKnobs knobs_;
   Random random_;
   std::vector<Client> clients_;
-  std::vector<LeaseRecord> finished_;
+  std::vector<LeaseHistory> finished_;
   Counts counts_;
   bool stopped_ = false;
 };

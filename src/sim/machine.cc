@@ -31,7 +31,7 @@ Addresses addresses;
 MemberId founder_id(const startup::MemberConfig& config) {
   const auto founders = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
   CHECK(founders.ok());
-  for (const membership::Member& m : *founders)
+  for (const membership::MemberRecord& m : *founders)
     if (m.name == config.name) return m.id;
   return {};
 }
@@ -162,7 +162,7 @@ void Machine::start() {
   background_ = &executor("background", all);
   rpc_ = &process_->add_executor("rpc");
   link_ = std::make_unique<Link>(*this, *process_);
-  calls_ = std::make_unique<RemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);
+  calls_ = std::make_unique<SimRemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);
   executors_ = std::make_unique<server::Member::Executors>(
       server::Member::Executors{*raft_, log, *apply_, backend, *background_, {background_}});
   apply_->post([this] { open(); });

@@ -54,7 +54,7 @@ class SimMetrics final : public env::NullMetrics {
   std::map<std::string, Value> gauges_;
 };
 
-class RemoteCalls;
+class SimRemoteCalls;
 
 // Which parts of the member share a thread (docs/decisions/0005). All variants must work.
 enum class Wiring : uint8_t { five_executors, raft_and_log_share, all_share };
@@ -185,7 +185,7 @@ class Machine {
   SimMetrics metrics_;  // outlives the process: its watchers may still decrement gauges
   std::unique_ptr<SimProcess> process_;
   std::unique_ptr<Link> link_;
-  std::unique_ptr<RemoteCalls> calls_;
+  std::unique_ptr<SimRemoteCalls> calls_;
   SimExecutor* rpc_ = nullptr;
   SimExecutor* raft_ = nullptr;
   SimExecutor* apply_ = nullptr;

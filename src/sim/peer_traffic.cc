@@ -46,7 +46,7 @@ absl::Status unavailable(std::string_view why) { return make_status(absl::Status
 }  // namespace
 
 template <class T>
-struct RemoteCalls::Call {
+struct SimRemoteCalls::Call {
   Machine& from;
   const uint64_t start;
   env::Executor& reply_on;
@@ -60,12 +60,12 @@ struct RemoteCalls::Call {
   }
 };
 
-RemoteCalls::RemoteCalls(SimScheduler& scheduler, SimNetwork& network, Machine& self,
+SimRemoteCalls::SimRemoteCalls(SimScheduler& scheduler, SimNetwork& network, Machine& self,
                          std::function<Machine*(const std::string&)> find_url)
     : scheduler_(scheduler), network_(network), self_(self), find_url_(std::move(find_url)) {}
 
 template <class T>
-void RemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) {
+void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) {
   // Shared by the response, the broken connection and the timeout.
   auto call = std::make_shared<Call<T>>(Call<T>{self_, self_.starts(), *request.reply_on, std::move(done)});
   request.reply_on->post_after(request.timeout, [call] { call->answer(unavailable("no answer in time")); });
@@ -92,7 +92,7 @@ void RemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) {
       [call] { call->answer(unavailable("connection reset")); });
 }
 
-void RemoteCalls::get_members(const Request& request, Done<Membership> done) {
+void SimRemoteCalls::get_members(const Request& request, Done<Membership> done) {
   call<Membership>(
       request,
       [](Machine& to, Done<Membership> answer) {
@@ -109,7 +109,7 @@ void RemoteCalls::get_members(const Request& request, Done<Membership> done) {
       std::move(done));
 }
 
-void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
+void SimRemoteCalls::get_versions(const Request& request, Done<Versions> done) {
   call<Versions>(
       request,
       [](Machine& to, Done<Versions> answer) {
@@ -119,7 +119,7 @@ void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
       std::move(done));
 }
 
-void RemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
+void SimRemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
   call<bool>(
       request,
       [](Machine& to, Done<bool> answer) {
@@ -132,7 +132,7 @@ void RemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
       std::move(done));
 }
 
-void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) {
+void SimRemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) {
   call<mvcc::HashResult>(
       request,
       [cluster, revision](Machine& to, Done<mvcc::HashResult> answer) {
@@ -142,9 +142,9 @@ void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision r
       std::move(done));
 }
 
-void RemoteCalls::promote(const Request& request, MemberId id, const std::string& token,
-                          Done<std::vector<membership::Member>> done) {
-  using Members = std::vector<membership::Member>;
+void SimRemoteCalls::promote(const Request& request, MemberId id, const std::string& token,
+                          Done<std::vector<membership::MemberRecord>> done) {
+  using Members = std::vector<membership::MemberRecord>;
   call<Members>(
       request,
       [id, token](Machine& to, Done<Members> answer) {
@@ -169,7 +169,7 @@ absl::Status as_peers_see(const absl::Status& status) {
 }
 }  // namespace
 
-void RemoteCalls::renew(Question question, UniqueFunction<void(absl::StatusOr<int64_t>)> done) {
+void SimRemoteCalls::renew(Question question, UniqueFunction<void(absl::StatusOr<int64_t>)> done) {
   call<int64_t>(
       {question.url, question.patience, question.reply_on},
       [id = question.id](Machine& to, Done<int64_t> answer) {
@@ -181,7 +181,7 @@ void RemoteCalls::renew(Question question, UniqueFunction<void(absl::StatusOr<in
       std::move(done));
 }
 
-void RemoteCalls::time_to_live(Question question, server::LeaseKeys keys,
+void SimRemoteCalls::time_to_live(Question question, server::LeaseKeys keys,
                                UniqueFunction<void(absl::StatusOr<server::LeaseInfo>)> done) {
   using Info = server::LeaseInfo;
   call<Info>(

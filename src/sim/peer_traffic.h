@@ -27,9 +27,9 @@ void refuse_dials(SimScheduler& scheduler, SimNetwork& network, Machine& gone,
 // Simulates the HTTP calls between members over the simulated network. Requests and responses may be delayed or lost
 // with their connection. The caller then gets an error after its timeout. Belongs to one process. Responses that arrive
 // after its end are dropped.
-class RemoteCalls final : public startup::RemoteCluster, public server::LeaderLessor {
+class SimRemoteCalls final : public startup::RemoteCluster, public server::LeaderLessor {
  public:
-  RemoteCalls(SimScheduler& scheduler, SimNetwork& network, Machine& self,
+  SimRemoteCalls(SimScheduler& scheduler, SimNetwork& network, Machine& self,
               std::function<Machine*(const std::string&)> find_url);
 
   void get_members(const Request& request, Done<Membership> done) override;
@@ -37,7 +37,7 @@ class RemoteCalls final : public startup::RemoteCluster, public server::LeaderLe
   void is_downgrading(const Request& request, Done<bool> done) override;
   void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) override;
   void promote(const Request& request, MemberId id, const std::string& token,
-               Done<std::vector<membership::Member>> done) override;
+               Done<std::vector<membership::MemberRecord>> done) override;
 
   void renew(Question question, UniqueFunction<void(absl::StatusOr<int64_t>)> done) override;
   void time_to_live(Question question, server::LeaseKeys keys,

@@ -22,7 +22,7 @@ namespace holdfast::sim {
 
 inline constexpr std::array<const char*, 3> kUsers = {"root", "ann", "bob"};
 
-// A model of the rights at one log index, which shares no code with auth::Store. The permissions of a role must have
+// A model of the rights at one log index, which shares no code with auth::AuthStore. The permissions of a role must have
 // different keys, and only the user root may have the role root.
 class Rights {
  public:

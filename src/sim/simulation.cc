@@ -266,7 +266,7 @@ void Simulation::judge() {
   }
   if (!nemesis_->clocks_jumped()) {
     // No clock ran at more than twice the true rate.
-    for (const LeaseRecord& lease : workload_->leases()) require(check_lease(lease, {1'000'000, {}}), "leases");
+    for (const LeaseHistory& lease : workload_->leases()) require(check_lease(lease, {1'000'000, {}}), "leases");
   }
   if (options_.auth) require(rights_.check(changes_), "rights");
   require(watchers_->check(), "watch");

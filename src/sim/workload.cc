@@ -310,8 +310,8 @@ KvOp Workload::draw_txn() {
   return op;
 }
 
-std::vector<LeaseRecord> Workload::leases() const {
-  std::vector<LeaseRecord> records;
+std::vector<LeaseHistory> Workload::leases() const {
+  std::vector<LeaseHistory> records;
   for (const auto& [id, lease] : leases_)
     if (!lease.record.renewals.empty()) records.push_back(lease.record);
   return records;

@@ -38,7 +38,7 @@ class Workload {
   void probe(size_t machine, UniqueFunction<void(bool)> done);
 
   // Records of all granted leases, for check_lease().
-  std::vector<LeaseRecord> leases() const;
+  std::vector<LeaseHistory> leases() const;
 
   const History& history() const { return recorder_.history(); }
   const Counts& counts() const { return counts_; }
@@ -94,7 +94,7 @@ class Workload {
   // put was acknowledged, the lease has ended. In the model, the end of a lease is a deletion of the prefix that may
   // happen at any time after the grant request.
   struct Lease {
-    LeaseRecord record;
+    LeaseHistory record;
     bool has_key = false;  // a put with this lease was acknowledged
   };
   static std::string prefix_of(int64_t lease) { return fmt::format("lease{}/", lease); }

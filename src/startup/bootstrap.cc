@@ -51,7 +51,7 @@ absl::Status sync_names(env::FileSystem& files, const MemberConfig& config) {
 
 absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& path) { return files.exists(path); }
 
-wal::Options wal_options(const MemberConfig& config) {
+wal::WalOptions wal_options(const MemberConfig& config) {
   return {.segment_bytes = config.wal_segment_bytes,
           .zero_ahead_bytes = config.wal_zero_ahead_bytes,
           .fsync = config.unsafe_no_fsync ? wal::Fsync::unsafe_no : wal::Fsync::yes};
@@ -93,12 +93,12 @@ absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config) {
     return failed_precondition(
         fmt::format("couldn't find local name \"{}\" in the initial cluster configuration", config.name));
   std::vector<MemberId> ids;
-  for (const membership::Member& m : *members) ids.push_back(m.id);
+  for (const membership::MemberRecord& m : *members) ids.push_back(m.id);
   return ClusterOrigin{.self = self->id, .cluster = membership::cluster_id(ids), .members = *std::move(members)};
 }
 
-absl::StatusOr<Log> begin_log(const wal::World& world, const MemberConfig& config, const ClusterOrigin& origin) {
-  Log log;
+absl::StatusOr<StoredLog> begin_log(const wal::World& world, const MemberConfig& config, const ClusterOrigin& origin) {
+  StoredLog log;
   log.member = origin.self;
   log.cluster = origin.cluster;
   log.known_members = origin.members;
@@ -112,14 +112,14 @@ absl::StatusOr<Log> begin_log(const wal::World& world, const MemberConfig& confi
   return log;
 }
 
-absl::StatusOr<Log> reopen_log(const wal::World& world, const MemberConfig& config) {
+absl::StatusOr<StoredLog> reopen_log(const wal::World& world, const MemberConfig& config) {
   auto opened = wal::Wal::open_newest(world, wal_options(config), config.wal_path(),
                                       wal::newest_snapshot_file(world.files, config.snap_dir()));
   if (!opened.ok()) return with_prefix("failed to open WAL", opened.status());
   auto metadata = wal::decode_metadata(opened->contents.metadata);
   if (!metadata.ok()) return with_prefix("failed to read WAL metadata", metadata.status());
 
-  Log log;
+  StoredLog log;
   log.reopened = true;
   log.member = metadata->node_id;
   log.cluster = metadata->cluster_id;
@@ -161,7 +161,7 @@ std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vect
 
 }  // namespace
 
-absl::Status force_new_cluster(Log& log, Logger& logger, const raft::ConfState& conf_state, Index consistent_index) {
+absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfState& conf_state, Index consistent_index) {
   raft::HardState& state = log.contents.hard_state;
   std::vector<raft::Entry>& entries = log.contents.entries;
   const Index commit_by_log = state.commit;
@@ -190,7 +190,7 @@ absl::Status force_new_cluster(Log& log, Logger& logger, const raft::ConfState& 
     append({.type = raft::ConfChangeType::add_node,
             .node_id = log.member,
             .context = SharedBytes(
-                membership::to_json(membership::Member{.id = log.member, .peer_urls = {"http://localhost:2380"}}))});
+                membership::to_json(membership::MemberRecord{.id = log.member, .peer_urls = {"http://localhost:2380"}}))});
   for (MemberId id : ids)
     if (id != log.member) append({.type = raft::ConfChangeType::remove_node, .node_id = id});
   if (!forced.empty()) {
@@ -206,7 +206,7 @@ absl::Status force_new_cluster(Log& log, Logger& logger, const raft::ConfState& 
   return absl::OkStatus();
 }
 
-absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Log& log,
+absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const StoredLog& log,
                                                                        const raft::ConfState& conf_state,
                                                                        Index consistent_index,
                                                                        const std::string& backend_path) {

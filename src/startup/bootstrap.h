@@ -35,31 +35,31 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, Log
 // Step 2, before the backend is read: opens the log and determines the ids of the member and the cluster. A new member
 // takes them from `origin`, an existing one from the log (MEM-13). A torn tail of the log is repaired; afterwards the
 // log is ready for appending.
-struct Log {
+struct StoredLog {
   bool reopened = false;
   MemberId member;
   ClusterId cluster;
   std::unique_ptr<wal::Wal> wal;
   raft::SnapshotMetadata snapshot;  // the snapshot that the log starts from; without its configuration
   wal::Contents contents;
-  std::vector<raft::Peer> founders;               // the members of a new cluster, else empty
-  std::vector<membership::Member> known_members;  // only for a new member: known before its log lists them
-  std::vector<membership::Member> remotes;        // only for a member that joins: see ClusterOrigin
+  std::vector<raft::Founder> founders;               // the members of a new cluster, else empty
+  std::vector<membership::MemberRecord> known_members;  // only for a new member: known before its log lists them
+  std::vector<membership::MemberRecord> remotes;        // only for a member that joins: see ClusterOrigin
 };
 // Returns the new cluster that the flags describe, without contacting other members. FailedPrecondition if the cluster
 // exists already, because its members must be contacted, or if the flags don't name this member.
 absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config);
-absl::StatusOr<Log> begin_log(const wal::World& world, const MemberConfig& config, const ClusterOrigin& origin);
-absl::StatusOr<Log> reopen_log(const wal::World& world, const MemberConfig& config);
+absl::StatusOr<StoredLog> begin_log(const wal::World& world, const MemberConfig& config, const ClusterOrigin& origin);
+absl::StatusOr<StoredLog> reopen_log(const wal::World& world, const MemberConfig& config);
 
 // For --force-new-cluster, before step 3: drops the uncommitted entries, appends entries that remove all other members,
 // and marks these as committed (MEM-14, TRP-59). `conf_state` and `consistent_index` are the backend's. DataLoss, with
 // nothing changed, if the log ends before the commit index or before `consistent_index`.
-absl::Status force_new_cluster(Log& log, Logger& logger, const raft::ConfState& conf_state, Index consistent_index);
+absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfState& conf_state, Index consistent_index);
 
 // Step 3: creates raft's storage. The configuration comes from the backend, not from the snapshot (MEM-07). DataLoss if
 // the backend is older than the snapshot (DIR-06), or has applied entries that the log doesn't contain.
-absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Log& log,
+absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const StoredLog& log,
                                                                        const raft::ConfState& conf_state,
                                                                        Index consistent_index,
                                                                        const std::string& backend_path);
@@ -68,7 +68,7 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Log
 // server/etcdserver/bootstrap.go). It creates them for a new member and reopens them for an existing one. If necessary,
 // it converts etcd's files, or finishes installing a snapshot that was received before a crash.
 struct MemberOrigins {
-  Log log;
+  StoredLog log;
   std::unique_ptr<backend::Engine> engine;
 };
 

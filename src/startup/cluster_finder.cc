@@ -119,16 +119,16 @@ absl::Status urls_equal(env::NameResolver& names, std::vector<std::string> a,
   return absl::OkStatus();
 }
 
-ClusterId id_of(const std::vector<membership::Member>& members) {
+ClusterId id_of(const std::vector<membership::MemberRecord>& members) {
   std::vector<MemberId> ids;
-  for (const membership::Member& member : members) ids.push_back(member.id);
+  for (const membership::MemberRecord& member : members) ids.push_back(member.id);
   return membership::cluster_id(std::move(ids));
 }
 
 // Formats the cluster as Go prints etcd's RaftCluster.
 std::string describe(const RemoteCluster::Membership& cluster) {
   std::map<MemberId, std::string> ordered;
-  for (const membership::Member& member : cluster.members)
+  for (const membership::MemberRecord& member : cluster.members)
     ordered[member.id] = fmt::format(
         "&{{ID:{} RaftAttributes:{{PeerURLs:[{}] IsLearner:{}}} Attributes:{{Name:{} ClientURLs:[{}]}}}}",
         hex_id(member.id.value), fmt::join(member.peer_urls, " "), member.is_learner, member.name,
@@ -167,14 +167,14 @@ void ClusterFinder::finish(absl::StatusOr<ClusterOrigin> origin) {
   std::exchange(done_, nullptr)(std::move(origin));
 }
 
-const membership::Member& ClusterFinder::self() const {
+const membership::MemberRecord& ClusterFinder::self() const {
   return *std::find_if(members_.begin(), members_.end(),
-                       [&](const membership::Member& m) { return m.name == config_.name; });
+                       [&](const membership::MemberRecord& m) { return m.name == config_.name; });
 }
 
 std::vector<std::string> ClusterFinder::urls_of_others() const {
   std::vector<std::string> urls;
-  for (const membership::Member& member : members_)
+  for (const membership::MemberRecord& member : members_)
     if (member.name != config_.name)
       urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
   std::sort(urls.begin(), urls.end());
@@ -231,7 +231,7 @@ void ClusterFinder::ask_bootstrapped() {
   ask_members(urls_of_others(), 0, kBootstrapTimeout,
               [this](absl::StatusOr<RemoteCluster::Membership> cluster) {
                 if (cluster.ok())
-                  for (const membership::Member& member : cluster->members)
+                  for (const membership::MemberRecord& member : cluster->members)
                     if (member.id == self().id && !member.client_urls.empty())
                       return finish(failed_precondition(
                           fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
@@ -295,10 +295,10 @@ void ClusterFinder::ask_membership() {
 // continues with the next member.
 void ClusterFinder::match(size_t existing, std::vector<size_t> free) {
   if (existing == existing_.members.size()) return check_compatible();
-  const membership::Member& member = existing_.members[existing];
+  const membership::MemberRecord& member = existing_.members[existing];
   absl::Status last;
   for (size_t i = 0; i < free.size(); ++i) {
-    membership::Member& candidate = members_[free[i]];
+    membership::MemberRecord& candidate = members_[free[i]];
     absl::Status equal = urls_equal(parts_.names, member.peer_urls, candidate.peer_urls);
     if (equal.ok()) {
       candidate.id = member.id;
@@ -326,9 +326,9 @@ void ClusterFinder::match(size_t existing, std::vector<size_t> free) {
 
 void ClusterFinder::check_compatible() {
   std::sort(members_.begin(), members_.end(),
-            [](const membership::Member& a, const membership::Member& b) { return a.id < b.id; });
-  std::vector<membership::Member> others;
-  for (const membership::Member& member : members_)
+            [](const membership::MemberRecord& a, const membership::MemberRecord& b) { return a.id < b.id; });
+  std::vector<membership::MemberRecord> others;
+  for (const membership::MemberRecord& member : members_)
     if (member.name != config_.name) others.push_back(member);
   const VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, config_.request_timeout()};
   survey.ask(others, [this](MemberVersions versions) {
@@ -352,7 +352,7 @@ void ClusterFinder::check_versions(bool downgrading) {
   if (!is_compatible(versions_, downgrading, parts_.log))
     return finish(failed_precondition("incompatible with current running cluster"));
   const auto learners = std::count_if(existing_.members.begin(), existing_.members.end(),
-                                      [](const membership::Member& m) { return m.is_learner; });
+                                      [](const membership::MemberRecord& m) { return m.is_learner; });
   if (learners > config_.max_learners)
     return finish(failed_precondition("membership: too many learner members in cluster"));
   finish(ClusterOrigin{.kind = ClusterOrigin::Kind::joined,

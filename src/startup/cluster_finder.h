@@ -25,9 +25,9 @@ struct ClusterOrigin {
   ClusterId cluster;
   // Sorted by id. Founded: the first members of the cluster. Joined: the members from the flags, with the ids that the
   // cluster gave them.
-  std::vector<membership::Member> members;
+  std::vector<membership::MemberRecord> members;
   // Joined: the members as the cluster reports them. This member may have to contact them before its log lists them.
-  std::vector<membership::Member> remotes;
+  std::vector<membership::MemberRecord> remotes;
 };
 
 // Interface of the discovery service, through which members that only share a token form a cluster (etcd
@@ -58,7 +58,7 @@ class ClusterFinder {
   void find(Done done);
 
  private:
-  using Members = std::vector<membership::Member>;
+  using Members = std::vector<membership::MemberRecord>;
   using Next = UniqueFunction<void(absl::Status)>;
   void found();
   void ask_bootstrapped();
@@ -78,7 +78,7 @@ class ClusterFinder {
   void compare_urls(std::vector<std::string> a, std::vector<std::string> b, env::Instant deadline,
                     Next next);
   std::vector<std::string> urls_of_others() const;
-  const membership::Member& self() const;
+  const membership::MemberRecord& self() const;
   void finish(absl::StatusOr<ClusterOrigin> origin);
 
   const Parts parts_;

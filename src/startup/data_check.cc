@@ -30,7 +30,7 @@ absl::StatusOr<bool> is_bbolt(env::FileSystem& files, const std::string& path) {
 // applied, so in this case the disk has lost synced data. This member may have acknowledged entries and given votes
 // that it no longer knows. It would also skip the entries that replace the lost ones, because its database already has
 // their indexes. etcd doesn't check this.
-absl::Status check_log_reaches(const Log& log, Index consistent_index) {
+absl::Status check_log_reaches(const StoredLog& log, Index consistent_index) {
   const Index last = last_index(log);
   if (!log.reopened || consistent_index <= last) return absl::OkStatus();
   return make_status(
@@ -42,14 +42,14 @@ absl::Status check_log_reaches(const Log& log, Index consistent_index) {
 }
 
 // Reads the log like reopen_log(), but without repairing or locking it.
-absl::StatusOr<Log> read_log(const wal::World& world, const MemberConfig& config) {
+absl::StatusOr<StoredLog> read_log(const wal::World& world, const MemberConfig& config) {
   const auto from = wal::newest_snapshot_entry(world, config.wal_path());
   if (!from.ok()) return from.status();
   auto state = wal::verify(world, config.wal_path(), *from);
   if (!state.ok()) return state.status();
   auto entries = wal::read_entries(world, config.wal_path(), *from);
   if (!entries.ok()) return entries.status();
-  Log log;
+  StoredLog log;
   log.reopened = true;
   log.snapshot.index = from->index;
   log.snapshot.term = from->term;
@@ -122,11 +122,11 @@ absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, con
   return result;
 }
 
-Index last_index(const Log& log) {
+Index last_index(const StoredLog& log) {
   return log.contents.entries.empty() ? log.snapshot.index : log.contents.entries.back().index;
 }
 
-absl::Status check_log_matches(const Log& log, Index consistent_index, const std::string& backend_path) {
+absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path) {
   if (consistent_index < log.snapshot.index)
     return make_status(absl::StatusCode::kDataLoss,
                        fmt::format("database file ({} index {}) does not match with snapshot (index {})", backend_path,

@@ -25,7 +25,7 @@ namespace {
 
 using backend::Bucket;
 
-std::set<MemberId> ids_of(const membership::Cluster& cluster) {
+std::set<MemberId> ids_of(const membership::RaftCluster& cluster) {
   std::set<MemberId> ids;
   for (const auto& [id, member] : cluster.members()) ids.insert(id);
   return ids;
@@ -37,7 +37,7 @@ std::set<MemberId> ids_of(const raft::ConfState& conf_state) {
   return ids;
 }
 
-void apply_v2_request(const membership::V2Request& request, membership::Cluster& cluster,
+void apply_v2_request(const membership::V2Request& request, membership::RaftCluster& cluster,
                       membership::RecordChanges& records) {
   if (request.method != "PUT") return;
   if (request.path == membership::kV2VersionPath) {
@@ -62,7 +62,7 @@ Pairs pairs_in(backend::Engine::Reader& state, Bucket bucket) {
 
 }  // namespace
 
-std::optional<membership::Cluster> members_by_v2_store(const raft::Snapshot& snapshot, const Log& log, Index until) {
+std::optional<membership::RaftCluster> members_by_v2_store(const raft::Snapshot& snapshot, const StoredLog& log, Index until) {
   auto cluster = membership::from_v2_store_json(snapshot.data.view(), log.cluster);
   if (!cluster || ids_of(*cluster) != ids_of(snapshot.metadata.conf_state)) return std::nullopt;
   membership::RecordChanges records;
@@ -79,7 +79,7 @@ std::optional<membership::Cluster> members_by_v2_store(const raft::Snapshot& sna
   return cluster;
 }
 
-absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapshot& snapshot, const Log& log,
+absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapshot& snapshot, const StoredLog& log,
                                      Index until) {
   auto state = engine.make_reader();
   state->begin();
@@ -356,14 +356,14 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::World& world, const Member
 namespace {
 
 // Returns the term of the entry at the database's consistent index; 0 if unknown. Members before 3.5 don't store it.
-Term term_at(const EtcdData& data, const Log& log) {
+Term term_at(const EtcdData& data, const StoredLog& log) {
   if (data.consistent == data.at.index) return data.at.term;
   for (const raft::Entry& entry : log.contents.entries)
     if (entry.index == data.consistent) return entry.term;
   return Term(0);
 }
 
-absl::Status check_members(const EtcdData& data, const wal::World& world, const MemberConfig& config, const Log& log,
+absl::Status check_members(const EtcdData& data, const wal::World& world, const MemberConfig& config, const StoredLog& log,
                            backend::Engine& engine) {
   if (!data.snapshot) return absl::OkStatus();
   auto corrected = correct_members(engine, *data.snapshot, log, data.consistent);
@@ -386,7 +386,7 @@ absl::Status keep_database_aside(const EtcdData& data, const wal::World& world, 
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<backend::Engine>> take_over_etcd_data(const EtcdData& data, const wal::World& world,
-                                                                     const MemberConfig& config, const Log& log,
+                                                                     const MemberConfig& config, const StoredLog& log,
                                                                      std::unique_ptr<backend::Engine> engine) {
   const Index present = consistent_index_of(*engine);
   if (present > data.consistent)

@@ -27,12 +27,12 @@ namespace holdfast::startup {
 
 // Returns the members at index `until`: those in the v2 store of `snapshot`, with the changes from `log`, which starts
 // after the snapshot. Returns nothing if the v2 store and the snapshot's configuration list different members.
-std::optional<membership::Cluster> members_by_v2_store(const raft::Snapshot& snapshot, const Log& log, Index until);
+std::optional<membership::RaftCluster> members_by_v2_store(const raft::Snapshot& snapshot, const StoredLog& log, Index until);
 
 // Compares the members in `engine`, whose state is that of index `until`, with those in the v2 store. If they differ,
 // replaces them and returns true. FailedPrecondition if the engine lists only members of another cluster and the v2
 // store has no valid list.
-absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapshot& snapshot, const Log& log,
+absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapshot& snapshot, const StoredLog& log,
                                      Index until);
 
 // import_snapshot() converts a received snapshot file to a backend, and recover_snapshot_backend() repeats that after a
@@ -87,7 +87,7 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::World& world, const Member
 // Imports the database and returns the engine that holds it. `log` must be open. `engine` must be the one at
 // config.backend_path(), with any content. FailedPrecondition if that content is newer than etcd's database.
 absl::StatusOr<std::unique_ptr<backend::Engine>> take_over_etcd_data(const EtcdData& data, const wal::World& world,
-                                                                     const MemberConfig& config, const Log& log,
+                                                                     const MemberConfig& config, const StoredLog& log,
                                                                      std::unique_ptr<backend::Engine> engine);
 
 }  // namespace holdfast::startup

@@ -4,7 +4,7 @@
 
 namespace holdfast::startup {
 
-void VersionSurvey::ask(const std::vector<membership::Member>& members,
+void VersionSurvey::ask(const std::vector<membership::MemberRecord>& members,
                         UniqueFunction<void(MemberVersions)> done) const {
   using Survey = MemberSurvey<RemoteCluster::Versions>;
   Survey survey{executor, timeout, nullptr, nullptr};

@@ -42,7 +42,7 @@ class RemoteCluster {
   // GET /members. The cluster id comes from the header X-Etcd-Cluster-Id. Any other kind of answer is an error.
   struct Membership {
     ClusterId cluster;
-    std::vector<membership::Member> members;
+    std::vector<membership::MemberRecord> members;
   };
   virtual void get_members(const Request& request, Done<Membership> done) = 0;
 
@@ -69,7 +69,7 @@ class RemoteCluster {
   //  - 404: member_not_found
   //  - any other: Unknown "member promote: unknown error(<body>)"
   virtual void promote(const Request& request, MemberId id, const std::string& token,
-                       Done<std::vector<membership::Member>> done) = 0;
+                       Done<std::vector<membership::MemberRecord>> done) = 0;
 };
 
 // MemberSurvey sends one request to several members in parallel. It tries the peer URLs of each member in turn until
@@ -86,12 +86,12 @@ struct MemberSurvey {
   using Answers = std::map<MemberId, absl::StatusOr<T>>;
 
   // Any thread. `question` and `done` run on the executor, never inside the call.
-  void ask(std::vector<membership::Member> members, UniqueFunction<void(Answers)> done) && {
+  void ask(std::vector<membership::MemberRecord> members, UniqueFunction<void(Answers)> done) && {
     auto pending = std::make_shared<Pending>(  // shared by the pending requests
         Pending{std::move(*this), members.size(), {}, std::move(done)});
     pending->survey.executor.post([pending, members = std::move(members)]() mutable {
       if (members.empty()) return pending->done({});
-      for (membership::Member& member : members)
+      for (membership::MemberRecord& member : members)
         ask_next(pending, std::move(member), 0, absl::UnavailableError("no peer URL"));
     });
   }
@@ -108,7 +108,7 @@ struct MemberSurvey {
     }
   };
 
-  static void ask_next(const std::shared_ptr<Pending>& pending, membership::Member member, size_t next,
+  static void ask_next(const std::shared_ptr<Pending>& pending, membership::MemberRecord member, size_t next,
                        absl::Status last) {
     if (next >= member.peer_urls.size()) return pending->answer(member.id, std::move(last));
     const MemberSurvey& survey = pending->survey;
@@ -134,7 +134,7 @@ struct VersionSurvey {
 
   // Asks all `members` in parallel; this member must not be among them. Any thread. `done` runs on the executor, never
   // inside the call.
-  void ask(const std::vector<membership::Member>& members, UniqueFunction<void(MemberVersions)> done) const;
+  void ask(const std::vector<membership::MemberRecord>& members, UniqueFunction<void(MemberVersions)> done) const;
 };
 
 }  // namespace holdfast::startup

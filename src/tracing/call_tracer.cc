@@ -63,7 +63,7 @@ class CallTracer::Trace {
     end_request();
     otlp::Span span;
     span.set_name(method_.path.substr(1));
-    Attributes(span)
+    SpanAttributes(span)
         .text("rpc.system.name", "grpc")
         .text("rpc.method", span.name())
         .text("rpc.response.status_code", absl::StatusCodeToString(code))

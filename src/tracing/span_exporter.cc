@@ -28,8 +28,8 @@ SpanExporter::SpanExporter(client::Transport& transport, env::Metrics& metrics, 
       exported_(metrics.counter("holdfast_tracing_spans_exported_total", "Spans that were sent to the collector.")),
       dropped_(metrics.counter("holdfast_tracing_spans_dropped_total",
                                "Spans that were lost because the collector was too slow or failed.")) {
-  Attributes(resource_).text("service.name", options.service_name);
-  if (!options.instance_id.empty()) Attributes(resource_).text("service.instance.id", options.instance_id);
+  SpanAttributes(resource_).text("service.name", options.service_name);
+  if (!options.instance_id.empty()) SpanAttributes(resource_).text("service.instance.id", options.instance_id);
   executor_.post([this, &transport, address = options.address] {
     client_ = std::make_unique<client::AsyncClient>(
         transport, client::Options{.endpoints = {address}, .max_request_bytes = kCollectorMessageBytesMax});

@@ -27,15 +27,15 @@ std::string from_lower_hex(std::string_view digits) {
 
 bool is_valid_id(const std::string& id) { return id.find_first_not_of('\0') != std::string::npos; }
 
-void describe(const pb::RangeRequest& range, Attributes& to) {
+void describe(const pb::RangeRequest& range, SpanAttributes& to) {
   to.text("range_begin", range.key()).text("range_end", range.range_end());
   to.number("rev", range.revision()).number("limit", range.limit());
   to.flag("count_only", range.count_only()).flag("keys_only", range.keys_only());
 }
 
-void describe(const pb::PutRequest& put, Attributes& to) { to.text("key", put.key()); }
+void describe(const pb::PutRequest& put, SpanAttributes& to) { to.text("key", put.key()); }
 
-void describe(const pb::DeleteRangeRequest& deletion, Attributes& to) {
+void describe(const pb::DeleteRangeRequest& deletion, SpanAttributes& to) {
   to.text("range_begin", deletion.key()).text("range_end", deletion.range_end());
 }
 
@@ -46,7 +46,7 @@ std::pair<std::string_view, std::string_view> type_and_key(const pb::RequestOp& 
   return {operation.has_request_txn() ? "txn" : "", ""};
 }
 
-void describe(const pb::TxnRequest& txn, Attributes& to) {
+void describe(const pb::TxnRequest& txn, SpanAttributes& to) {
   const auto& success = txn.success();
   const auto [type, key] = type_and_key(success.empty() ? pb::RequestOp::default_instance() : success[0]);
   const auto put = std::find_if(success.begin(), success.end(), [](const auto& op) { return op.has_request_put(); });
@@ -60,19 +60,19 @@ void describe(const pb::TxnRequest& txn, Attributes& to) {
   to.number("failure_len", txn.failure_size()).flag("read_only", only_reads(success) && only_reads(txn.failure()));
 }
 
-void describe(const pb::CompactionRequest& compaction, Attributes& to) {
+void describe(const pb::CompactionRequest& compaction, SpanAttributes& to) {
   to.flag("is_physical", compaction.physical()).number("rev", compaction.revision());
 }
 
-void describe(const pb::LeaseGrantRequest& grant, Attributes& to) {
+void describe(const pb::LeaseGrantRequest& grant, SpanAttributes& to) {
   to.number("id", grant.id()).number("ttl", grant.ttl());
 }
 
-void describe(const pb::LeaseRevokeRequest& revoke, Attributes& to) { to.number("id", revoke.id()); }
+void describe(const pb::LeaseRevokeRequest& revoke, SpanAttributes& to) { to.number("id", revoke.id()); }
 
-void describe(const pb::LeaseKeepAliveRequest& renewal, Attributes& to) { to.number("id", renewal.id()); }
+void describe(const pb::LeaseKeepAliveRequest& renewal, SpanAttributes& to) { to.number("id", renewal.id()); }
 
-void describe(const pb::WatchRequest& request, Attributes& to) {
+void describe(const pb::WatchRequest& request, SpanAttributes& to) {
   if (!request.has_create_request()) return;
   const pb::WatchCreateRequest& watch = request.create_request();
   to.text("key", watch.key()).text("range_end", watch.range_end()).number("start_rev", watch.start_revision());
@@ -86,7 +86,7 @@ std::optional<otlp::Span> span_of(const char* name, std::string_view bytes) {
   if (!rpc::parse(bytes, request)) return std::nullopt;
   otlp::Span span;
   span.set_name(name);
-  Attributes attributes(span);
+  SpanAttributes attributes(span);
   describe(request, attributes);
   if (span.attributes().empty()) return std::nullopt;
   return span;
@@ -107,24 +107,24 @@ std::optional<TraceParent> parse_traceparent(std::string_view header) {
   return parent;
 }
 
-otlp::AnyValue& Attributes::add(const char* key) {
+otlp::AnyValue& SpanAttributes::add(const char* key) {
   otlp::KeyValue& attribute = *list_.Add();
   attribute.set_key(key);
   return *attribute.mutable_value();
 }
 
-Attributes& Attributes::text(const char* key, std::string_view value) {
+SpanAttributes& SpanAttributes::text(const char* key, std::string_view value) {
   value = value.substr(0, kAttributeBytesMax);
   add(key).set_string_value(rpc::is_valid_utf8(value) ? std::string(value) : go_quote(value));
   return *this;
 }
 
-Attributes& Attributes::number(const char* key, int64_t value) {
+SpanAttributes& SpanAttributes::number(const char* key, int64_t value) {
   add(key).set_int_value(value);
   return *this;
 }
 
-Attributes& Attributes::flag(const char* key, bool value) {
+SpanAttributes& SpanAttributes::flag(const char* key, bool value) {
   add(key).set_bool_value(value);
   return *this;
 }

@@ -20,15 +20,15 @@ struct TraceParent {
 std::optional<TraceParent> parse_traceparent(std::string_view header);
 
 // Adds attributes to a span or a resource.
-class Attributes {
+class SpanAttributes {
  public:
   template <class Message>
-  explicit Attributes(Message& message) : list_(*message.mutable_attributes()) {}
+  explicit SpanAttributes(Message& message) : list_(*message.mutable_attributes()) {}
 
   // Long values are cut. Those that aren't UTF-8 are quoted, because a collector would reject the whole batch.
-  Attributes& text(const char* key, std::string_view value);
-  Attributes& number(const char* key, int64_t value);
-  Attributes& flag(const char* key, bool value);
+  SpanAttributes& text(const char* key, std::string_view value);
+  SpanAttributes& number(const char* key, int64_t value);
+  SpanAttributes& flag(const char* key, bool value);
 
  private:
   otlp::AnyValue& add(const char* key);

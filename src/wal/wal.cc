@@ -53,7 +53,7 @@ struct Wal::Instruments {
   env::Gauge& write_bytes;
 };
 
-Wal::Wal(const World& world, const Options& options, std::string directory, std::string metadata)
+Wal::Wal(const World& world, const WalOptions& options, std::string directory, std::string metadata)
     : world_(world),
       options_(options),
       directory_(std::move(directory)),
@@ -73,7 +73,7 @@ Wal::~Wal() {
   if (health_.ok()) preparer_->close();
 }
 
-absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const World& world, const Options& options,
+absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const World& world, const WalOptions& options,
                                                  const std::string& directory,
                                                  std::string_view metadata) {
   const std::string path = without_trailing_slashes(directory);
@@ -119,7 +119,7 @@ absl::Status Wal::create_in(const std::string& temporary) {
   return sync_directory_timed(parent_of(directory_));
 }
 
-absl::StatusOr<Wal::Opened> Wal::open(const World& world, const Options& options,
+absl::StatusOr<Wal::Opened> Wal::open(const World& world, const WalOptions& options,
                                       const std::string& directory, const SnapshotRecord& from) {
   std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
   if (absl::Status s = wal->settle_tail(); !s.ok()) return s;
@@ -131,7 +131,7 @@ absl::StatusOr<Wal::Opened> Wal::open(const World& world, const Options& options
   return Opened{std::move(wal), {from.index, from.term, {}}, *std::move(contents)};
 }
 
-absl::StatusOr<Wal::Opened> Wal::open_repairing(const World& world, const Options& options,
+absl::StatusOr<Wal::Opened> Wal::open_repairing(const World& world, const WalOptions& options,
                                                 const std::string& directory,
                                                 const SnapshotRecord& from) {
   absl::StatusOr<Opened> opened = open(world, options, directory, from);
@@ -141,7 +141,7 @@ absl::StatusOr<Wal::Opened> Wal::open_repairing(const World& world, const Option
   return open(world, options, directory, from);
 }
 
-absl::StatusOr<Wal::Opened> Wal::open_newest(const World& world, const Options& options, const std::string& directory,
+absl::StatusOr<Wal::Opened> Wal::open_newest(const World& world, const WalOptions& options, const std::string& directory,
                                              Index guess) {
   std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
   if (absl::Status s = wal->settle_tail(); !s.ok()) return s;
@@ -156,7 +156,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const World& world, const Options& 
   if (!snapshots.ok()) return snapshots.status();
   const SnapshotRecord from = newest_of(*snapshots);
   std::optional<std::vector<raft::Entry>> entries;
-  if (!snapshots->empty() && wal->let_go_before(from.index)) entries = replay.take_entries_behind(from);
+  if (!snapshots->empty() && wal->release_before(from.index)) entries = replay.take_entries_behind(from);
   if (!entries) {
     wal.reset();
     if (guess > Index(0)) return open_newest(world, options, directory);
@@ -190,7 +190,7 @@ absl::Status Wal::open_segments(const std::vector<SegmentName>& names) {
 }
 
 // Keeps the segments that segments_from() would return. Returns false if there are none.
-bool Wal::let_go_before(Index index) {
+bool Wal::release_before(Index index) {
   const auto last = std::find_if(segments_.rbegin(), segments_.rend(),
                                  [&](const LockedSegment& s) { return s.name.first_index <= index; });
   if (last == segments_.rend()) return false;

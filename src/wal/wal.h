@@ -43,7 +43,7 @@ struct World {
 
 enum class Fsync : uint8_t { yes, unsafe_no };  // unsafe_no: --unsafe-no-fsync
 
-struct Options {
+struct WalOptions {
   uint64_t segment_bytes = 64'000'000;  // WAL-02; at least 4,096
   // Number of zero bytes that are written ahead of the records. The first write to reserved space changes the file
   // system's metadata, which makes a sync take 1.5 times as long. Space that already contains zeros avoids that
@@ -73,23 +73,23 @@ class Wal {
 
   // Creates a log in `directory`, either completely or not at all: it is written to "{directory}.tmp", which is then
   // renamed. An empty directory is replaced. Returns AlreadyExists if there are segments.
-  static absl::StatusOr<std::unique_ptr<Wal>> create(const World& world, const Options& options,
+  static absl::StatusOr<std::unique_ptr<Wal>> create(const World& world, const WalOptions& options,
                                                      const std::string& directory,
                                                      std::string_view metadata);
   // Reads the log from the segment that contains `from`, and prepares it for appending: everything after the last valid
   // record is overwritten with zeros. {0, 0} is the beginning of the log. After an error with Fault::torn_tail, call
   // repair() and try again.
-  static absl::StatusOr<Opened> open(const World& world, const Options& options,
+  static absl::StatusOr<Opened> open(const World& world, const WalOptions& options,
                                      const std::string& directory, const SnapshotRecord& from);
   // Like open(), but repairs a torn tail once (WAL-10).
-  static absl::StatusOr<Opened> open_repairing(const World& world, const Options& options,
+  static absl::StatusOr<Opened> open_repairing(const World& world, const WalOptions& options,
                                                const std::string& directory,
                                                const SnapshotRecord& from);
   // Opens the log from its newest committed snapshot, as a member does when it starts. The result is that of
   // open_repairing() from newest_snapshot_entry(), but the log is read only once (replay.h). Older segments are
   // locked too while it reads. `guess`: the probable index of the snapshot, which saves work. If it is too high, the
   // log may have to be read again.
-  static absl::StatusOr<Opened> open_newest(const World& world, const Options& options, const std::string& directory,
+  static absl::StatusOr<Opened> open_newest(const World& world, const WalOptions& options, const std::string& directory,
                                             Index guess = Index(0));
   ~Wal();  // closes the files without writing
 
@@ -125,12 +125,12 @@ class Wal {
 
  private:
   struct Instruments;
-  Wal(const World& world, const Options& options, std::string directory, std::string metadata);
+  Wal(const World& world, const WalOptions& options, std::string directory, std::string metadata);
 
   absl::Status create_in(const std::string& temporary);
   absl::Status settle_tail() const;
   absl::Status open_segments(const std::vector<SegmentName>& names);
-  bool let_go_before(Index index);
+  bool release_before(Index index);
   absl::StatusOr<Contents> read(const SnapshotRecord& from);
   absl::StatusOr<Contents> go_on_behind(const Replay& replay, const Decoder& decoder, std::vector<raft::Entry> entries);
   absl::Status begin_append(uint64_t offset, uint32_t crc);
@@ -142,7 +142,7 @@ class Wal {
   absl::Status poison(absl::Status status);
 
   const World world_;
-  const Options options_;
+  const WalOptions options_;
   const std::string directory_;
   std::unique_ptr<Instruments> instruments_;
   std::shared_ptr<SegmentPreparer> preparer_;

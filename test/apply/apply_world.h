@@ -36,7 +36,7 @@ class Lines : public Logger {
 struct ApplyWorld : backend::TestWorld {
   StateMachine::Options options{.self = MemberId(0x11)};
   std::shared_ptr<backend::MemoryImage> image = std::make_shared<backend::MemoryImage>();
-  auth::Store users;
+  auth::AuthStore users;
   SeededSecrets secrets;
   auth::SimpleTokens tokens{clock, secrets, std::chrono::seconds(300), metrics};
   std::unique_ptr<backend::Backend> backend;
@@ -50,7 +50,7 @@ struct ApplyWorld : backend::TestWorld {
   void open() {
     backend = std::make_unique<backend::Backend>(backend::make_memory_engine(image),
                                                  backend::BackendOptions{}, backend_environment());
-    auto opened = StateMachine::open(*backend, membership::Cluster::provisional(ClusterId(0x22), {}), options,
+    auto opened = StateMachine::open(*backend, membership::RaftCluster::provisional(ClusterId(0x22), {}), options,
                                      {owner, background, process, metrics, *logger, users, tokens});
     ASSERT_TRUE(opened.ok()) << opened.status();
     machine = *std::move(opened);

@@ -14,7 +14,7 @@ class Clusters : public ApplyTest {
   using Effect = ConfChangeOutcome::Effect;
 
   static raft::ConfChange add(uint64_t id, const std::string& url, bool learner = false) {
-    const membership::Member member{.id = MemberId(id), .peer_urls = {url}, .is_learner = learner};
+    const membership::MemberRecord member{.id = MemberId(id), .peer_urls = {url}, .is_learner = learner};
     return {.type = learner ? raft::ConfChangeType::add_learner_node : raft::ConfChangeType::add_node,
             .node_id = MemberId(id),
             .context = SharedBytes(membership::to_json(member))};
@@ -27,7 +27,7 @@ class Clusters : public ApplyTest {
     return {.type = raft::ConfChangeType::remove_node, .node_id = MemberId(id)};
   }
   static raft::ConfChange update(uint64_t id, const std::string& url) {
-    const membership::Member member{.id = MemberId(id), .peer_urls = {url}};
+    const membership::MemberRecord member{.id = MemberId(id), .peer_urls = {url}};
     return {.type = raft::ConfChangeType::update_node,
             .node_id = MemberId(id),
             .context = SharedBytes(membership::to_json(member))};
@@ -107,7 +107,7 @@ TEST_F(Clusters, Downgrade) {
 TEST_F(Clusters, AttributesOfMembers) {
   change(add(0x11, "http://a"));
   expect("cluster_member_attr_set { member_ID: 17 member_attributes { name: 'one' client_urls: 'http://c' } }", "ok");
-  const membership::Member* member = machine->cluster()->find(MemberId(0x11));
+  const membership::MemberRecord* member = machine->cluster()->find(MemberId(0x11));
   EXPECT_EQ(member->name, "one");
   EXPECT_EQ(member->client_urls, std::vector<std::string>{"http://c"});
   change(add(0x33, "http://b"));

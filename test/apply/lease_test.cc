@@ -99,7 +99,7 @@ TEST_F(Leases, OpenFailsOnDamagedRecord) {
   close();
   backend = std::make_unique<backend::Backend>(backend::make_memory_engine(image), backend::BackendOptions{},
                                                backend_environment());
-  auto opened = StateMachine::open(*backend, membership::Cluster::provisional(ClusterId(0x22), {}), options,
+  auto opened = StateMachine::open(*backend, membership::RaftCluster::provisional(ClusterId(0x22), {}), options,
                                    {owner, background, process, metrics, TestWorld::log, users, tokens});
   EXPECT_EQ(opened.status().code(), absl::StatusCode::kDataLoss);
 }

@@ -5,7 +5,7 @@ namespace holdfast::apply {
 namespace {
 
 // Looking up who may put takes its time.
-class SlowToAllow : public auth::Store {
+class SlowToAllow : public auth::AuthStore {
  public:
   explicit SlowToAllow(ManualClock& clock) : clock_(clock) {}
   absl::Status may_put(const auth::Caller&, std::string_view) const override {
@@ -26,7 +26,7 @@ class SlowApply : public ApplyTest {
     backend = std::make_unique<backend::Backend>(backend::make_memory_engine(image), backend::BackendOptions{},
                                                  backend_environment());
     options.warning_apply_duration = std::chrono::milliseconds(50);
-    auto opened = StateMachine::open(*backend, membership::Cluster::provisional(ClusterId(0x22), {}), options,
+    auto opened = StateMachine::open(*backend, membership::RaftCluster::provisional(ClusterId(0x22), {}), options,
                                      {owner, background, process, metrics, lines, slow, tokens});
     ASSERT_TRUE(opened.ok()) << opened.status();
     machine = *std::move(opened);

@@ -67,8 +67,8 @@ std::string random_end(Random& random) {
 // The records in the backend.
 using Records = std::map<std::pair<RecordBucket, std::string>, std::string>;
 
-StoredRecords stored(const Records& records) {
-  StoredRecords result;
+AuthRecords stored(const Records& records) {
+  AuthRecords result;
   for (const auto& [place, value] : records) {
     if (place.first == RecordBucket::users) result.users.push_back(value);
     if (place.first == RecordBucket::roles) result.roles.push_back(value);
@@ -82,11 +82,11 @@ void run(uint64_t seed) {
   Random random(seed);
   Reference reference;
   Records records;
-  auto store = std::make_unique<Store>();
+  auto store = std::make_unique<AuthStore>();
   // Stores the records of a change. Returns true if there was one.
   const auto save = [&](const absl::StatusOr<RecordChanges>& changes) {
     if (!changes.ok()) return false;
-    for (const RecordChange& change : *changes) {
+    for (const AuthRecordChange& change : *changes) {
       const std::pair place(change.bucket, change.key);
       if (change.value)
         records[place] = *change.value;
@@ -171,7 +171,7 @@ void run(uint64_t seed) {
         break;
       }
       case 11: {  // a restart
-        auto restarted = std::make_unique<Store>();
+        auto restarted = std::make_unique<AuthStore>();
         ASSERT_FALSE(save(restarted->load(stored(records))));
         store = std::move(restarted);
         break;

@@ -30,7 +30,7 @@ class StoreTest : public testing::Test {
     return store.may_range(caller(user), key, end).ok();
   }
 
-  Store store;
+  AuthStore store;
 };
 
 #define EXPECT_ERROR(status, which) EXPECT_TRUE(is((status), EtcdError::which)) << (status)

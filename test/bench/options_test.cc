@@ -17,7 +17,7 @@ TEST(Options, Everything) {
                      "--key-space=7", "--key-size=64", "--value-size=0", "--sequential", "--seed=9",
                      "--cacert=ca.pem", "--cert=c.pem", "--key=k.pem", "--json"});
   ASSERT_TRUE(line.ok()) << line.status();
-  const Options& o = line->options;
+  const BenchOptions& o = line->options;
   EXPECT_EQ(o.operation, Operation::txn_put);
   EXPECT_EQ(o.address, "127.0.0.1");
   EXPECT_EQ(o.port, 2380);
@@ -68,7 +68,7 @@ TEST(Options, Refusals) {
 }
 
 TEST(Requests, KeysHaveTheirLengthAndDiffer) {
-  Options options;
+  BenchOptions options;
   options.key_bytes = 16;
   options.key_space = 10'000'000'000;
   Requests requests(options, 1);
@@ -78,7 +78,7 @@ TEST(Requests, KeysHaveTheirLengthAndDiffer) {
 }
 
 TEST(Requests, SequentialKeysWrapAround) {
-  Options options;
+  BenchOptions options;
   options.order = KeyOrder::sequential;
   options.key_space = 3;
   options.value_bytes = 10;
@@ -95,7 +95,7 @@ TEST(Requests, SequentialKeysWrapAround) {
 }
 
 TEST(Requests, ReadsAndTransactions) {
-  Options options;
+  BenchOptions options;
   options.operation = Operation::range;
   options.consistency = Consistency::serializable;
   etcdserverpb::RangeRequest range;

@@ -4,8 +4,8 @@
 namespace holdfast::bench {
 namespace {
 
-Outcome two_calls() {
-  Outcome outcome;
+LoadResult two_calls() {
+  LoadResult outcome;
   outcome.calls = 2;
   outcome.failures = 3;
   outcome.took = std::chrono::milliseconds(500);
@@ -31,15 +31,15 @@ TEST(Report, Text) {
 }
 
 TEST(Outcome, LimitsStoredErrors) {
-  Outcome sum;
+  LoadResult sum;
   for (int i = 0; i < 50; ++i) {
-    Outcome one;
+    LoadResult one;
     one.failures = 1;
     one.errors["UNKNOWN: " + std::to_string(i)] = 1;
     sum.add(one);
   }
   EXPECT_EQ(sum.failures, 50u);
-  EXPECT_EQ(sum.errors.size(), Outcome::kErrorsKept);
+  EXPECT_EQ(sum.errors.size(), LoadResult::kErrorsKept);
 }
 
 }  // namespace

@@ -16,7 +16,7 @@
 namespace holdfast::client {
 
 // A call as the server sees it.
-class FakeCall final : public Call, public std::enable_shared_from_this<FakeCall> {
+class FakeCall final : public TransportCall, public std::enable_shared_from_this<FakeCall> {
  public:
   FakeCall(env::Executor& executor, CallHead request_head, std::shared_ptr<CallEvents> events)
       : head(std::move(request_head)), executor_(executor), events_(std::move(events)) {}
@@ -111,7 +111,7 @@ class FakeTransport final : public Transport {
       });
     }
     bool connected() const override { return server_.up && epoch_ == server_.epoch; }
-    std::shared_ptr<Call> start(CallHead head, std::shared_ptr<CallEvents> events) override {
+    std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) override {
       server_.calls.push_back(std::make_shared<FakeCall>(tasks_, std::move(head), std::move(events)));
       return server_.calls.back();
     }

@@ -39,7 +39,7 @@ bool has_notice(const Outcome& outcome, std::string_view message) {
 TEST(CommandLine, Defaults) {
   const Outcome outcome = run({});
   ASSERT_EQ(outcome.next, Outcome::Next::run) << outcome.to_stderr;
-  const Config& c = outcome.config;
+  const ServerConfig& c = outcome.config;
   EXPECT_EQ(c.name, "default");
   EXPECT_EQ(c.data_dir, "default.etcd");
   EXPECT_EQ(c.snapshot_count, 10'000u);
@@ -116,8 +116,8 @@ TEST(CommandLine, FlagErrorsExitWithStatusTwo) {
 
 TEST(CommandLine, NegativeDurationsAreRefused) {
   int durations = 0;
-  for (const Flag& flag : flag_table()) {
-    if (!std::holds_alternative<env::Duration& (*)(Config&)>(flag.field)) continue;
+  for (const ServerFlag& flag : flag_table()) {
+    if (!std::holds_alternative<env::Duration& (*)(ServerConfig&)>(flag.field)) continue;
     ++durations;
     const Outcome outcome = run({fmt::format("--{}=-1s", flag.name)});
     EXPECT_EQ(outcome.exit_code, 2);
@@ -301,7 +301,7 @@ TEST(CommandLine, FlagsWithoutEffectAreAccepted) {
 }
 
 TEST(CommandLine, EveryFlagAcceptsItsDefault) {
-  for (const Flag& flag : flag_table()) {
+  for (const ServerFlag& flag : flag_table()) {
     if (flag.name == "config-file") continue;
     const Outcome outcome =
         run({"--advertise-client-urls=http://localhost:2379",

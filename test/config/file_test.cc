@@ -7,8 +7,8 @@
 namespace holdfast::config {
 namespace {
 
-Config read(std::string_view text) {
-  Config config = default_config();
+ServerConfig read(std::string_view text) {
+  ServerConfig config = default_config();
   std::vector<Notice> notices;
   const absl::Status status = apply_config_file(text, config, notices);
   EXPECT_TRUE(status.ok()) << status;
@@ -16,13 +16,13 @@ Config read(std::string_view text) {
 }
 
 std::string error(std::string_view text) {
-  Config config = default_config();
+  ServerConfig config = default_config();
   std::vector<Notice> notices;
   return std::string(apply_config_file(text, config, notices).message());
 }
 
 TEST(ConfigFile, YamlAndJsonMeanTheSame) {
-  const Config yaml = read(R"(
+  const ServerConfig yaml = read(R"(
 name: 'm1'
 snapshot-count: 5000
 pre-vote: no
@@ -33,11 +33,11 @@ host-whitelist: "b,a"
 cors: "http://x:1"
 unknown-key: {a: [1, 2]}
 )");
-  const Config json = read(R"({"name": "m1", "snapshot-count": 5000, "pre-vote": false,
+  const ServerConfig json = read(R"({"name": "m1", "snapshot-count": 5000, "pre-vote": false,
     "listen-client-urls": "http://127.0.0.1:2, http://127.0.0.1:1",
     "grpc-keepalive-timeout": 3000000000, "log-outputs": ["stderr", "/tmp/x.log"],
     "host-whitelist": "b,a", "cors": "http://x:1"})");
-  for (const Config* config : {&yaml, &json}) {
+  for (const ServerConfig* config : {&yaml, &json}) {
     EXPECT_EQ(config->name, "m1");
     EXPECT_EQ(config->snapshot_count, 5000u);
     EXPECT_FALSE(config->pre_vote);
@@ -52,7 +52,7 @@ unknown-key: {a: [1, 2]}
 }
 
 TEST(ConfigFile, NestedSections) {
-  const Config config = read(R"(
+  const ServerConfig config = read(R"(
 client-transport-security:
   cert-file: /c
   client-cert-auth: true
@@ -87,14 +87,14 @@ feature-gates: LeaseCheckpoint=true
 }
 
 TEST(ConfigFile, FlagNamesThatAreNotFileKeys) {
-  const Config config = read("cert-file: /x\nsocket-reuse-port: true\nclient-crl-file: /y\n");
+  const ServerConfig config = read("cert-file: /x\nsocket-reuse-port: true\nclient-crl-file: /y\n");
   EXPECT_EQ(config.client_tls.cert_file, "");
   EXPECT_FALSE(config.socket_reuse_port);
   EXPECT_EQ(config.client_tls.crl_file, "");
 }
 
 TEST(ConfigFile, KeysIgnoreCaseAndNullChangesNothing) {
-  const Config config = read("Name: x\nmax-wals:\ndata-dir: ~\ninitial-cluster-token: 123\n");
+  const ServerConfig config = read("Name: x\nmax-wals:\ndata-dir: ~\ninitial-cluster-token: 123\n");
   EXPECT_EQ(config.name, "x");
   EXPECT_EQ(config.max_wals, 5u);
   EXPECT_EQ(config.data_dir, "");
@@ -104,7 +104,7 @@ TEST(ConfigFile, KeysIgnoreCaseAndNullChangesNothing) {
 }
 
 TEST(ConfigFile, KeysOfOlderEtcdsAreIgnoredWithAHint) {
-  Config config = default_config();
+  ServerConfig config = default_config();
   std::vector<Notice> notices;
   ASSERT_TRUE(apply_config_file("name: m1\nenable-v2: true\nexperimental-initial-corrupt-check: no\n"
                                 "experimental-peer-skip-client-san-verification: true\nno-such-key: 1\n"

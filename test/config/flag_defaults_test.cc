@@ -126,12 +126,12 @@ constexpr Row kRows[] = {
 };
 
 TEST(FlagDefaults, MatchEtcd) {
-  const Config defaults = default_config();
+  const ServerConfig defaults = default_config();
   for (const Row& row : kRows) {
-    const Flag* flag = find_flag(row.name);
+    const ServerFlag* flag = find_flag(row.name);
     ASSERT_NE(flag, nullptr) << row.name;
     // What is in the configuration is what the text says.
-    Config again = defaults;
+    ServerConfig again = defaults;
     if (!row.value.empty()) {
       EXPECT_TRUE(set_from_text(*flag, row.value, again).ok()) << row.name;
     } else {

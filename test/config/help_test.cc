@@ -15,7 +15,7 @@ namespace {
 TEST(FlagTable, NamesAndFileKeysAreUnique) {
   std::set<std::string_view> names;
   std::set<std::string> keys;
-  for (const Flag& flag : flag_table()) {
+  for (const ServerFlag& flag : flag_table()) {
     EXPECT_TRUE(names.insert(flag.name).second) << flag.name;
     EXPECT_FALSE(flag.help.empty()) << flag.name;
     if (flag.file_key == "-") continue;
@@ -35,10 +35,10 @@ TEST(FlagTable, RemovedFlagsAreGoneAndTheirReplacementsExist) {
   for (const RemovedFlag& removed : removed_flags()) {
     EXPECT_EQ(find_flag(removed.name), nullptr) << removed.name;
     if (removed.replacement.empty()) continue;
-    const Flag* replacement = find_flag(removed.replacement);
+    const ServerFlag* replacement = find_flag(removed.replacement);
     ASSERT_NE(replacement, nullptr) << removed.name;
     EXPECT_NE(file_key(*replacement), "-") << removed.name;
-    Config config = default_config();
+    ServerConfig config = default_config();
     if (!removed.value.empty()) {
       EXPECT_TRUE(set_from_text(*replacement, removed.value, config).ok()) << removed.name;
     }
@@ -46,9 +46,9 @@ TEST(FlagTable, RemovedFlagsAreGoneAndTheirReplacementsExist) {
 }
 
 TEST(FlagTable, DefaultsPrintAsTheyAreWritten) {
-  const Config config = default_config();
-  for (const Flag& flag : flag_table())
-    if (!std::holds_alternative<env::Duration& (*)(Config&)>(flag.field) &&
+  const ServerConfig config = default_config();
+  for (const ServerFlag& flag : flag_table())
+    if (!std::holds_alternative<env::Duration& (*)(ServerConfig&)>(flag.field) &&
         flag.name != "feature-gates") {
       EXPECT_EQ(value_text(flag, config), flag.default_text) << flag.name;
     }
@@ -56,7 +56,7 @@ TEST(FlagTable, DefaultsPrintAsTheyAreWritten) {
 
 TEST(Help, NamesEveryFlag) {
   const std::string text = flags_text();
-  for (const Flag& flag : flag_table())
+  for (const ServerFlag& flag : flag_table())
     EXPECT_NE(text.find("  --" + std::string(flag.name) + " '"), std::string::npos) << flag.name;
   EXPECT_NE(text.find("FastLeaseKeepAlive=true|false (BETA - default=true)"), std::string::npos);
 }

@@ -12,7 +12,7 @@ namespace {
 TEST(LocalAddress, PicksFirstRoutableAddress) {
   NullLogger log;
   const auto found = [&](std::string_view urls, std::string_view gates = "SetMemberLocalAddr=true") {
-    Config config = default_config();
+    ServerConfig config = default_config();
     EXPECT_TRUE(config.feature_gates.set(gates).ok());
     config.initial_advertise_peer_urls = parse_urls(urls).value();
     return find_local_address(config, log);
@@ -34,7 +34,7 @@ std::string value_of(const std::vector<LogField>& fields, std::string_view name)
 }
 
 TEST(SettingsReport, NamesAndFormatsMatchEtcd) {
-  Config config = default_config();
+  ServerConfig config = default_config();
   config.snapshot_catchup_entries = 1000;
   config.heartbeat_interval_ms = 100;
   config.election_timeout_ms = 1250;

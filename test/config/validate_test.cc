@@ -10,8 +10,8 @@ namespace {
 
 using Setting = std::pair<std::string_view, std::string_view>;
 
-Config with(const std::vector<Setting>& settings) {
-  Config config = default_config();
+ServerConfig with(const std::vector<Setting>& settings) {
+  ServerConfig config = default_config();
   for (const auto& [name, value] : settings) {
     const absl::Status status = set_from_text(*find_flag(name), value, config);
     EXPECT_TRUE(status.ok()) << name << ": " << status;
@@ -20,7 +20,7 @@ Config with(const std::vector<Setting>& settings) {
 }
 
 std::string error(const std::vector<Setting>& settings) {
-  Config config = with(settings);
+  ServerConfig config = with(settings);
   if (auto status = validate_logging(config); !status.ok()) return std::string(status.message());
   std::vector<Notice> notices;
   return std::string(validate(config, notices).message());
@@ -59,7 +59,7 @@ TEST(Validate, OneWayToBootstrap) {
       "--discovery-endpoints must not contain empty endpoints");
   EXPECT_EQ(error({{"discovery-fallback", "proxy"}}),
             "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"");
-  Config config = default_config();
+  ServerConfig config = default_config();
   config.initial_cluster_state = "old";  // possible in a file
   std::vector<Notice> notices;
   EXPECT_EQ(validate(config, notices).message(), "unexpected clusterState \"old\"");
@@ -82,7 +82,7 @@ TEST(Validate, Timing) {
 // F-052, F-053
 TEST(Validate, Compaction) {
   const auto resolve = [](std::string_view mode, std::string_view retention) {
-    Config config = with({{"auto-compaction-mode", mode}, {"auto-compaction-retention", retention}});
+    ServerConfig config = with({{"auto-compaction-mode", mode}, {"auto-compaction-retention", retention}});
     std::vector<Notice> notices;
     EXPECT_TRUE(validate(config, notices).ok());
     return config.resolved;
@@ -158,7 +158,7 @@ TEST(Validate, Logging) {
 }
 
 TEST(Validate, Warnings) {
-  Config config = with({{"max-request-bytes", "10485761"}});
+  ServerConfig config = with({{"max-request-bytes", "10485761"}});
   std::vector<Notice> notices;
   ASSERT_TRUE(validate(config, notices).ok());
   ASSERT_EQ(notices.size(), 3u);

@@ -33,9 +33,9 @@ void check(Outcome outcome) {
   CHECK(outcome.config.election_ticks() >= 5);
   CHECK(!outcome.config.data_dir.empty());
   // What is printed is read back as the same value.
-  for (const Flag& flag : flag_table()) {
+  for (const ServerFlag& flag : flag_table()) {
     const std::string text = value_text(flag, outcome.config);
-    Config again = outcome.config;
+    ServerConfig again = outcome.config;
     if (text.empty() || !set_from_text(flag, text, again).ok()) continue;
     CHECK(value_text(flag, again) == text, "--{}: {}", flag.name, text);
   }

@@ -17,7 +17,7 @@ using namespace holdfast;
 void try_log(std::string_view bytes) {
   sim::SimDisk disk(1);
   wal::TestWorld test(disk);
-  const wal::Options options{.segment_bytes = 4096};
+  const wal::WalOptions options{.segment_bytes = 4096};
   CHECK(disk.create_directories("/wal").ok());
   auto file = disk.open("/wal/" + wal::SegmentName{}.text(), env::OpenMode::create);
   CHECK(file.ok() && (*file)->write_at(0, bytes).ok());

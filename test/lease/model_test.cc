@@ -49,7 +49,7 @@ class Oracle {
 
 void run(uint64_t seed) {
   Random random(seed);
-  const Options options{.ttl_min = 2, .expired_retry_interval = seconds(3)};
+  const LessorOptions options{.ttl_min = 2, .expired_retry_interval = seconds(3)};
   Lessor lessor(options);
   Oracle oracle;
   oracle.retry = options.expired_retry_interval.count();

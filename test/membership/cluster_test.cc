@@ -9,24 +9,24 @@ namespace {
 using raft::ConfChange;
 using raft::ConfChangeType;
 
-Member member(uint64_t id, std::string name = {}, bool is_learner = false) {
+MemberRecord member(uint64_t id, std::string name = {}, bool is_learner = false) {
   return {.id = MemberId(id),
           .peer_urls = {"http://h" + std::to_string(id) + ":2380"},
           .is_learner = is_learner,
           .name = std::move(name)};
 }
 
-Cluster cluster_of(const std::vector<Member>& members) {
-  Cluster cluster = Cluster::provisional(ClusterId(9), {});
+RaftCluster cluster_of(const std::vector<MemberRecord>& members) {
+  RaftCluster cluster = RaftCluster::provisional(ClusterId(9), {});
   RecordChanges ignored;
-  for (const Member& m : members) cluster.add(m, ignored);
+  for (const MemberRecord& m : members) cluster.add(m, ignored);
   return cluster;
 }
 
 ConfChange change(ConfChangeType type, uint64_t id, std::string context = {}) {
   return {.type = type, .node_id = MemberId(id), .context = SharedBytes(context)};
 }
-ConfChange add(const Member& m) {
+ConfChange add(const MemberRecord& m) {
   return change(m.is_learner ? ConfChangeType::add_learner_node : ConfChangeType::add_node,
                 m.id.value, to_json(m));
 }
@@ -35,14 +35,14 @@ ConfChange promote(uint64_t id) {
 }
 
 TEST(Validate, Additions) {  // CLU-05
-  Cluster cluster = cluster_of({member(1), member(2)});
+  RaftCluster cluster = cluster_of({member(1), member(2)});
   RecordChanges ignored;
   cluster.add(member(3), ignored);
   cluster.remove(MemberId(3), ignored);
   EXPECT_TRUE(cluster.validate(add(member(4)), 1).ok());
   EXPECT_TRUE(is(cluster.validate(add(member(3)), 1), EtcdError::member_not_found));  // CLU-07
   EXPECT_TRUE(is(cluster.validate(add(member(1)), 1), EtcdError::member_exist));
-  Member twin = member(5);
+  MemberRecord twin = member(5);
   twin.peer_urls = {"http://new:1", "http://h2:2380"};
   EXPECT_TRUE(is(cluster.validate(add(twin), 1), EtcdError::peer_url_exist));
   EXPECT_EQ(cluster.validate(change(ConfChangeType::add_node, 4, "{"), 1).code(),
@@ -50,7 +50,7 @@ TEST(Validate, Additions) {  // CLU-05
 }
 
 TEST(Validate, Learners) {  // CLU-05, CLU-09
-  Cluster cluster = cluster_of({member(1), member(2, "", true)});
+  RaftCluster cluster = cluster_of({member(1), member(2, "", true)});
   EXPECT_TRUE(is(cluster.validate(add(member(3, "", true)), 1), EtcdError::too_many_learners));
   EXPECT_TRUE(cluster.validate(add(member(3, "", true)), 2).ok());
   EXPECT_TRUE(cluster.validate(promote(2), 1).ok());
@@ -59,11 +59,11 @@ TEST(Validate, Learners) {  // CLU-05, CLU-09
 }
 
 TEST(Validate, RemovalsAndUpdates) {  // CLU-05, CLU-06, CLU-08
-  Cluster cluster = cluster_of({member(1), member(2)});
+  RaftCluster cluster = cluster_of({member(1), member(2)});
   EXPECT_TRUE(cluster.validate(change(ConfChangeType::remove_node, 1), 1).ok());
   EXPECT_TRUE(is(cluster.validate(change(ConfChangeType::remove_node, 7), 1),
                  EtcdError::member_not_found));
-  Member update = member(1);
+  MemberRecord update = member(1);
   EXPECT_TRUE(cluster.validate(change(ConfChangeType::update_node, 1, to_json(update)), 1).ok());
   update.peer_urls = {"http://h2:2380"};
   EXPECT_TRUE(is(cluster.validate(change(ConfChangeType::update_node, 1, to_json(update)), 1),
@@ -74,7 +74,7 @@ TEST(Validate, RemovalsAndUpdates) {  // CLU-05, CLU-06, CLU-08
 
 // Raft can't be without voters; etcd panics at such an entry, at each start again.
 TEST(Validate, TheLastVoterStays) {
-  Cluster cluster = cluster_of({member(1), member(2), member(3, "", true)});
+  RaftCluster cluster = cluster_of({member(1), member(2), member(3, "", true)});
   RecordChanges ignored;
   EXPECT_TRUE(cluster.validate(change(ConfChangeType::remove_node, 1), 1).ok());
   cluster.remove(MemberId(2), ignored);
@@ -84,7 +84,7 @@ TEST(Validate, TheLastVoterStays) {
 }
 
 TEST(Validate, ProvisionalMembersCauseNoConflicts) {  // RAL-15
-  Cluster cluster = Cluster::provisional(ClusterId(9), {member(1, "a"), member(2, "b")});
+  RaftCluster cluster = RaftCluster::provisional(ClusterId(9), {member(1, "a"), member(2, "b")});
   EXPECT_EQ(cluster.members().size(), 2u);
   EXPECT_FALSE(cluster.is_established());
   EXPECT_TRUE(cluster.conf_state().voters.empty());
@@ -99,7 +99,7 @@ TEST(Validate, ProvisionalMembersCauseNoConflicts) {  // RAL-15
 }
 
 TEST(Cluster, WritesEtcdsRecords) {  // MEM-09, BKT-07, VER-02, VER-07
-  Cluster cluster = cluster_of({});
+  RaftCluster cluster = cluster_of({});
   RecordChanges records;
   cluster.add(member(0xabc, "", true), records);
   EXPECT_EQ(records, (RecordChanges{{RecordBucket::members, "abc",
@@ -132,7 +132,7 @@ TEST(Cluster, IsReadBack) {  // MEM-07
                               .members_removed = {"5"},
                               .cluster_version = "3.7.0",
                               .downgrade = R"({"target-version":"3.6.0","enabled":true})"};
-  const auto cluster = Cluster::from_records(ClusterId(9), records);
+  const auto cluster = RaftCluster::from_records(ClusterId(9), records);
   ASSERT_TRUE(cluster.ok()) << cluster.status();
   EXPECT_EQ(cluster->voters(), (std::vector<MemberId>{MemberId(1)}));
   EXPECT_EQ(cluster->learners(), (std::vector<MemberId>{MemberId(255)}));
@@ -146,7 +146,7 @@ TEST(Cluster, IsReadBack) {  // MEM-07
        {StoredRecords{.members = {{"xyz", to_json(member(1))}}}, StoredRecords{.members = {{"1", "{"}}},
         StoredRecords{.members_removed = {""}}, StoredRecords{.cluster_version = "3"},
         StoredRecords{.downgrade = R"({"target-version":"x","enabled":true})"}})
-    EXPECT_EQ(Cluster::from_records(ClusterId(9), damaged).status().code(),
+    EXPECT_EQ(RaftCluster::from_records(ClusterId(9), damaged).status().code(),
               absl::StatusCode::kDataLoss);
 }
 
@@ -159,7 +159,7 @@ TEST(StrictReconfiguration, Quorums) {  // CLU-03, CLU-06, CLU-09
   EXPECT_TRUE(
       cluster_of({member(1, "a"), member(2, "b"), member(3, "", true)}).is_ready_to_add_voter());
 
-  const Cluster three = cluster_of({member(1, "a"), member(2, "b"), member(3)});
+  const RaftCluster three = cluster_of({member(1, "a"), member(2, "b"), member(3)});
   EXPECT_TRUE(three.is_ready_to_remove_voter(MemberId(3)));
   EXPECT_FALSE(three.is_ready_to_remove_voter(MemberId(1)));
   EXPECT_FALSE(cluster_of({member(1, "a")}).is_ready_to_remove_voter(MemberId(1)));

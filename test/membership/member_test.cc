@@ -7,14 +7,14 @@ namespace holdfast::membership {
 namespace {
 
 TEST(MemberJson, MatchesGo) {  // MEM-04, MEM-09, TRP-42
-  EXPECT_EQ(to_json(Member{.id = MemberId(UINT64_MAX),
+  EXPECT_EQ(to_json(MemberRecord{.id = MemberId(UINT64_MAX),
                            .peer_urls = {"http://10.0.0.1:2380", "http://a:1"},
                            .is_learner = true,
                            .name = "m0",
                            .client_urls = {"http://10.0.0.1:2379"}}),
             R"({"id":18446744073709551615,"peerURLs":["http://10.0.0.1:2380","http://a:1"],)"
             R"("isLearner":true,"name":"m0","clientURLs":["http://10.0.0.1:2379"]})");
-  EXPECT_EQ(to_json(Member{.id = MemberId(1)}), R"({"id":1,"peerURLs":null})");
+  EXPECT_EQ(to_json(MemberRecord{.id = MemberId(1)}), R"({"id":1,"peerURLs":null})");
   EXPECT_EQ(to_json(ConfChangeContext{{.id = MemberId(5)}, true}),
             R"({"id":5,"peerURLs":null,"isPromote":true})");
   EXPECT_EQ(to_json(ConfChangeContext{{.id = MemberId(5), .peer_urls = {"http://x:1"}}, false}),
@@ -24,7 +24,7 @@ TEST(MemberJson, MatchesGo) {  // MEM-04, MEM-09, TRP-42
 TEST(MemberJson, EscapesAsGoDoes) {
   const std::string name =
       "a\"\\<>&\b\f\n\r\t\x01\x1f\x7f\u2028\u2029\u00e9\xff\xe2\x28\U0001F600";
-  EXPECT_EQ(to_json(Member{.id = MemberId(2), .name = name}),
+  EXPECT_EQ(to_json(MemberRecord{.id = MemberId(2), .name = name}),
             "{\"id\":2,\"peerURLs\":null,\"name\":\"a\\\"\\\\\\u003c\\u003e\\u0026\\b\\f\\n\\r\\t"
             "\\u0001\\u001f\x7f\\u2028\\u2029\u00e9\\ufffd\\ufffd(\U0001F600\"}");
 }
@@ -58,7 +58,7 @@ TEST(MemberJson, DeepNestingIsRefused) {
 }
 
 TEST(MemberJson, RoundTrip) {
-  const Member member{.id = MemberId(0x8e9e05c52164694d),
+  const MemberRecord member{.id = MemberId(0x8e9e05c52164694d),
                       .peer_urls = {"http://127.0.0.1:2380"},
                       .is_learner = true,
                       .name = "n<\u2028>",

@@ -9,7 +9,7 @@ namespace {
 
 // RAFT-20, TRP-46: what etcd 3.4 to 3.6 reads from a raft snapshot.
 TEST(V2StoreTest, HoldsMembersRemovedMembersAndVersion) {
-  Cluster cluster;
+  RaftCluster cluster;
   RecordChanges records;
   cluster.add({.id = MemberId(0xab), .peer_urls = {"http://p"}, .name = "a", .client_urls = {"http://c"}},
               records);
@@ -44,7 +44,7 @@ TEST(V2StoreTest, HoldsMembersRemovedMembersAndVersion) {
 
 // RAFT-20
 TEST(V2StoreTest, IsReadAsItWasWritten) {
-  Cluster cluster = *Cluster::from_records(ClusterId(7), {});
+  RaftCluster cluster = *RaftCluster::from_records(ClusterId(7), {});
   RecordChanges records;
   cluster.add({.id = MemberId(0xab), .peer_urls = {"http://p", "http://p2"}, .name = "a", .client_urls = {"http://c"}},
               records);
@@ -54,7 +54,7 @@ TEST(V2StoreTest, IsReadAsItWasWritten) {
   const auto read = from_v2_store_json(to_v2_store_json(cluster), ClusterId(7));
   ASSERT_TRUE(read);
   EXPECT_EQ(*read, cluster);
-  EXPECT_EQ(*from_v2_store_json("{\"Root\":{}}", ClusterId(7)), *Cluster::from_records(ClusterId(7), {}));
+  EXPECT_EQ(*from_v2_store_json("{\"Root\":{}}", ClusterId(7)), *RaftCluster::from_records(ClusterId(7), {}));
   for (const char* bad :
        {"", "{", "[]", R"({"Root":{"Children":{"0":{"Children":{"members":{"Children":{"zz":{}}}}}}}})",
         R"({"Root":{"Children":{"0":{"Children":{"members":{"Children":{"a":{}}}}}}}})",
@@ -115,14 +115,14 @@ TEST(V2PathTest, NamesOneMembersAttributes) {
 }
 
 TEST(MembersJsonTest, MatchesPeerEndpointFormat) {  // PEERH-02
-  const std::vector<Member> members = {{.id = MemberId(1), .peer_urls = {"http://a"}, .name = "n"},
+  const std::vector<MemberRecord> members = {{.id = MemberId(1), .peer_urls = {"http://a"}, .name = "n"},
                                        {.id = MemberId(2), .peer_urls = {"http://b"}, .is_learner = true}};
   const std::string json = to_json(members);
   EXPECT_EQ(json,
             "[{\"id\":1,\"peerURLs\":[\"http://a\"],\"name\":\"n\"},"
             "{\"id\":2,\"peerURLs\":[\"http://b\"],\"isLearner\":true}]\n");
   EXPECT_EQ(parse_members(json), members);
-  EXPECT_EQ(parse_members("null\n"), std::vector<Member>());
+  EXPECT_EQ(parse_members("null\n"), std::vector<MemberRecord>());
   EXPECT_FALSE(parse_members("{}"));
   EXPECT_FALSE(parse_members("[1]"));
 }

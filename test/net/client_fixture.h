@@ -37,7 +37,7 @@ class BlockingGrpc {
     run([this] { client_.reset(); });
     pool_.stop();
   }
-  Answer unary(std::string_view path, std::string request, CallOptions options = {}) {
+  Answer unary(std::string_view path, std::string request, GrpcCallOptions options = {}) {
     std::promise<Answer> promise;
     std::shared_ptr<ClientCall> call;
     pool_.at(0).post([&] {
@@ -52,7 +52,7 @@ class BlockingGrpc {
   }
   // Sends the messages and the half-close, and collects the responses.
   Answer stream(std::string_view path, std::vector<std::string> messages, size_t* received_bytes,
-                std::vector<std::string>* received, CallOptions options = {}) {
+                std::vector<std::string>* received, GrpcCallOptions options = {}) {
     struct Events final : ClientCallEvents {
       void on_message(std::string_view m) override {
         if (bytes) *bytes += m.size();

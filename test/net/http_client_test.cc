@@ -48,7 +48,7 @@ class Pieces final : public HttpHandler {
     };
     return std::make_unique<Counter>(exchange);
   }
-  void let_go() { held_.clear(); }
+  void release() { held_.clear(); }
 
  private:
   std::vector<HttpExchangeRef> held_;
@@ -70,7 +70,7 @@ class HttpClientTest : public testing::Test {
   ~HttpClientTest() override {
     run([&] {
       client_.reset();
-      pieces_.let_go();
+      pieces_.release();
     });
     listener_.reset();
     pool_.stop();

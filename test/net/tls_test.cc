@@ -60,7 +60,7 @@ class Tls : public ::testing::Test {
         ".key -CAcreateserial -days 2 -extfile ext -out " + name + ".pem");
   }
   void copy(const std::string& from, const std::string& to) { run("cp " + from + " " + to); }
-  TlsOptions options(TlsOptions::ClientCertificate mode = TlsOptions::ClientCertificate::ignored) {
+  TlsServerOptions options(TlsServerOptions::ClientCertificate mode = TlsServerOptions::ClientCertificate::ignored) {
     return {.certificate_file = folder.file("server.pem"),
             .key_file = folder.file("server.key"),
             .trusted_ca_file = folder.file("ca.pem"),
@@ -100,7 +100,7 @@ TEST_F(Tls, BothProtocolsOnOnePort) {
 }
 
 TEST_F(Tls, ClientCertificates) {
-  EchoServer server(1, {.tls = options(TlsOptions::ClientCertificate::required)});
+  EchoServer server(1, {.tls = options(TlsServerOptions::ClientCertificate::required)});
   std::string curl = "curl -s -m 20 --cacert " + folder.file("ca.pem") + " ";
   EXPECT_EQ(output_of(curl + url(server, "/later", "https")), "");
   std::string with = curl + "--cert " + folder.file("client.pem") + " --key " + folder.file("client.key") + " ";
@@ -179,7 +179,7 @@ TEST_F(Tls, RejectionsAreReported) {
   IoPool pool(clock, 2, "refusing");
   pool.start();
   EchoHttp http;
-  ListenerOptions listening{.tls = options(TlsOptions::ClientCertificate::required), .refusal_message = "rejected"};
+  ListenerOptions listening{.tls = options(TlsServerOptions::ClientCertificate::required), .refusal_message = "rejected"};
   listening.tls->allowed_common_names = {"somebody-else"};
   Listener listener(pool, listening, log, nullptr, &http);
   ASSERT_TRUE(listener.start().ok());
@@ -204,8 +204,8 @@ TEST_F(Tls, RejectionsAreReported) {
 }
 
 TEST_F(Tls, UnusableFilesAreNamed) {
-  const auto error = [&](const TlsOptions& bad) { return std::string(EchoServer(1, {.tls = bad}).started.message()); };
-  TlsOptions bad = options();
+  const auto error = [&](const TlsServerOptions& bad) { return std::string(EchoServer(1, {.tls = bad}).started.message()); };
+  TlsServerOptions bad = options();
   for (std::string* file : {&bad.certificate_file, &bad.key_file, &bad.trusted_ca_file}) {
     const std::string good = std::exchange(*file, folder.file("absent"));
     EXPECT_EQ(error(bad), "open " + folder.file("absent") + ": no such file or directory");
@@ -223,7 +223,7 @@ TEST_F(Tls, IntermediateAuthorityIsTrusted) {
   SystemClock clock;
   IoPool pool(clock, 1, "client");
   pool.start();
-  TlsOptions serving = options(TlsOptions::ClientCertificate::required);
+  TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
   serving.certificate_file = folder.file("member.pem");
   serving.key_file = folder.file("member.key");
   serving.trusted_ca_file = folder.file("middle.pem");
@@ -244,7 +244,7 @@ TEST_F(Tls, TrustedAuthorityIsReloaded) {
   pool.start();
   EchoHttp http;
   Lines log;
-  TlsOptions serving = options(TlsOptions::ClientCertificate::required);
+  TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
   serving.trusted_ca_file = folder.file("trusted.pem");
   copy("ca.pem", "trusted.pem");
   Listener listener(pool, {.tls = serving}, log, nullptr, &http);
@@ -264,7 +264,7 @@ TEST_F(Tls, TrustedAuthorityIsReloaded) {
 TEST_F(Tls, SessionsWithClientCertificatesAreNotResumed) {
   const std::string session = folder.file("session");
   for (const std::string version : {"-tls1_2", "-tls1_3"}) {
-    for (const auto mode : {TlsOptions::ClientCertificate::ignored, TlsOptions::ClientCertificate::required}) {
+    for (const auto mode : {TlsServerOptions::ClientCertificate::ignored, TlsServerOptions::ClientCertificate::required}) {
       EchoServer server(1, {.tls = options(mode)});
       const auto connect = [&](const std::string& flags) {
         return output_of(
@@ -276,7 +276,7 @@ TEST_F(Tls, SessionsWithClientCertificatesAreNotResumed) {
       EXPECT_TRUE(has(connect("-sess_out " + session), "later"));
       const std::string again = connect("-sess_in " + session);
       EXPECT_TRUE(has(again, "later")) << again;
-      EXPECT_EQ(has(again, "Reused"), mode == TlsOptions::ClientCertificate::ignored) << version << again;
+      EXPECT_EQ(has(again, "Reused"), mode == TlsServerOptions::ClientCertificate::ignored) << version << again;
     }
   }
 }

@@ -39,9 +39,9 @@ TEST(Address, OfUrls) {
 // RAFT-13
 TEST(UrlPicker, PicksNextUrlAfterAFailure) {
   UrlPicker picker({"http://a:1", "http://b:2"});
-  const Address a = *picker.pick();
+  const DialAddress a = *picker.pick();
   picker.unreachable(a);
-  const Address b = *picker.pick();
+  const DialAddress b = *picker.pick();
   EXPECT_EQ(b.name, "b");
   picker.unreachable(a);  // old news
   EXPECT_EQ(picker.pick()->name, "b");

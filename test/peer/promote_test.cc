@@ -8,7 +8,7 @@
 namespace holdfast::peer {
 namespace {
 
-using Members = std::vector<membership::Member>;
+using Members = std::vector<membership::MemberRecord>;
 
 class OneEndpoint : public net::HttpHandler {
  public:
@@ -52,7 +52,7 @@ TEST_F(PromoteTest, ReturnsTheLeadersMemberList) {
   const auto members = promote(0xfff);
   ASSERT_TRUE(members.ok()) << members.status();
   ASSERT_EQ(members->size(), 2u);
-  for (const membership::Member& member : *members) EXPECT_FALSE(member.is_learner);
+  for (const membership::MemberRecord& member : *members) EXPECT_FALSE(member.is_learner);
 }
 
 // PEERH-03

@@ -41,7 +41,7 @@ struct RemoteCallsTest : ::testing::Test, PeerPort {
     return wait<bool>([&](auto done) { remote.is_downgrading(request(), std::move(done)); });
   }
   std::string promotion() {
-    const auto answer = wait<std::vector<membership::Member>>(
+    const auto answer = wait<std::vector<membership::MemberRecord>>(
         [&](auto done) { remote.promote(request(), MemberId(7), "", std::move(done)); });
     return answer.ok() ? "promoted" : std::string(message(answer.status()));
   }

@@ -155,8 +155,8 @@ struct Node {
     settings.snap_dir = folder;
     settings.redial_interval = std::chrono::milliseconds(20);
     settings.write_timeout = write_timeout;
-    transport = std::make_unique<Transport>(
-        Transport::Parts{io.at(0), transfers, files, metrics, log}, std::move(settings));
+    transport = std::make_unique<RaftTransport>(
+        RaftTransport::Parts{io.at(0), transfers, files, metrics, log}, std::move(settings));
     endpoints = std::make_unique<PeerEndpoints>(*transport, log, kPostedBytesMax);
     net::ListenerOptions options;
     options.write_timeout = write_timeout;
@@ -204,7 +204,7 @@ struct Node {
   Notes host;
   net::IoPool io;
   os::ThreadExecutor transfers;
-  std::unique_ptr<Transport> transport;
+  std::unique_ptr<RaftTransport> transport;
   std::unique_ptr<PeerEndpoints> endpoints;
   std::unique_ptr<net::Listener> listener;
   std::string url;

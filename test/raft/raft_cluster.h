@@ -20,7 +20,7 @@
 namespace holdfast::raft {
 
 // Stores the log lines.
-class RecordingLogger : public Logger {
+class RecordingLogger : public TextLogger {
  public:
   bool enabled(LogLevel) const override { return true; }
   void write(LogLevel, std::string_view line) override { lines.emplace_back(line); }

@@ -19,7 +19,7 @@ namespace {
 constexpr size_t kMembers = 5;
 constexpr size_t kFounders = 3;
 
-class SilentLogger : public Logger {
+class SilentLogger : public TextLogger {
  public:
   bool enabled(LogLevel) const override { return false; }
   void write(LogLevel, std::string_view) override {}

@@ -57,7 +57,7 @@ void finish(Single& s, const Message& work) {
 TEST(Bootstrap, MakesTheSameFirstEntriesEverywhere) {  // RAL-15
   Single s;
   s.node.emplace(s.config);
-  const std::vector<Peer> peers{{MemberId(1), SharedBytes(R"({"id":1})")},
+  const std::vector<Founder> peers{{MemberId(1), SharedBytes(R"({"id":1})")},
                                 {MemberId(2), SharedBytes(R"({"id":2})")}};
   ASSERT_TRUE(s.node->bootstrap(peers).ok());
   const Ready ready = s.node->ready();

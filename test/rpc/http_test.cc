@@ -110,7 +110,7 @@ TEST_F(HttpTest, Version) {  // HTTP-07
   HttpAnswer answer = rpc.get("/version");
   EXPECT_EQ(answer.body, R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})");
   EXPECT_EQ(answer.field("Content-Type"), "application/json");
-  rpc.w.member.cluster_now = std::make_shared<membership::Cluster>();
+  rpc.w.member.cluster_now = std::make_shared<membership::RaftCluster>();
   rpc.w.member.storage = "";
   EXPECT_EQ(rpc.get("/version").body, R"({"etcdserver":"3.7.4","etcdcluster":"not_decided","storage":"unknown"})");
 }

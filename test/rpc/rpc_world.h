@@ -117,7 +117,7 @@ struct RpcWorld {
   net::IoPool pool;
   server::ClusterWorld cluster;
   server::LeaseWorld leases;
-  auth::Store users;
+  auth::AuthStore users;
   auth::NoTokens no_tokens;
   server::Authenticator authenticator;
   server::MemberApi member_api;

@@ -38,7 +38,7 @@ class LoginProposer : public consensus::Proposer {
 
 struct AuthenticatorTest : testing::Test {
   V3World w;
-  auth::Store users;
+  auth::AuthStore users;
   auth::SimpleTokens tokens{w.world.clock, w.secrets, seconds(300), w.metrics};
   LoginProposer proposer{tokens};
   Authenticator authenticator{

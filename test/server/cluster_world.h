@@ -21,7 +21,7 @@ class FakeConfChanges : public consensus::ConfChangeProposer {
                            consensus::ProposalDone done) override {
     auto result = std::make_unique<apply::Result>();
     // Copied, because others may still use the old list.
-    auto cluster = std::make_shared<membership::Cluster>(*member_.cluster_now);
+    auto cluster = std::make_shared<membership::RaftCluster>(*member_.cluster_now);
     result->status = cluster->validate(change, 1);
     membership::RecordChanges records;
     if (result->status.ok()) cluster->apply(change, records);

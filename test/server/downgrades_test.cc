@@ -75,7 +75,7 @@ TEST_F(DowngradesTest, EnablingIsProposed) {
 TEST_F(DowngradesTest, FailsWithoutClusterVersionOrLinearizableRead) {
   w.reader.set(error(EtcdError::no_leader));
   EXPECT_EQ(validate("3.6"), holdfast::text(EtcdError::no_leader));
-  w.member.cluster_now = std::make_shared<membership::Cluster>();
+  w.member.cluster_now = std::make_shared<membership::RaftCluster>();
   EXPECT_EQ(validate("3.6"), holdfast::text(EtcdError::cluster_version_unavailable));
 }
 

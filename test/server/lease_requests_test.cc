@@ -15,7 +15,7 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 using testing::ElementsAre;
 
-constexpr lease::Options kLeases{.ttl_min = 2, .checkpoints = true, .checkpoint_interval = seconds(300)};
+constexpr lease::LessorOptions kLeases{.ttl_min = 2, .checkpoints = true, .checkpoint_interval = seconds(300)};
 
 struct LeaseRequestsTest : testing::Test {
   explicit LeaseRequestsTest(LeaseRequests::Options options = {})
@@ -299,7 +299,7 @@ TEST_F(LeaseRequestsTest, LeaseAccessRequiresPermissionOnItsKeys) {
 
 // LEA-14: sixteen at a time, and none while leadership is unsure.
 TEST_F(LeaseRequestsTest, ExpiredLeasesAreRevokedByTheLeaderOnly) {
-  const auth::Store auth;
+  const auth::AuthStore auth;
   LeaseExpirer expirer(w.world.owner, l.lessor, auth, l.leadership, w.proposer, w.log, w.metrics, seconds(1));
   for (int64_t id = 1; id <= 40; ++id) grant(id, 2);
   expirer.start();

@@ -71,7 +71,7 @@ struct LeaseWorld {
 
   LeaseWorld(env::Executor& apply, consensus::Proposer& proposer, consensus::LinearizableReader& reader,
              const consensus::MemberInfo& member, env::Metrics& metrics, Logger& log,
-             LeaseRequests::Options options = {}, lease::Options lease_options = {})
+             LeaseRequests::Options options = {}, lease::LessorOptions lease_options = {})
       : lessor(lease_options, metrics),
         applied(apply, raft_state),
         leadership(raft_state, reader, log, member.member_id(), kHeartbeat),

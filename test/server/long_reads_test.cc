@@ -17,8 +17,8 @@ using testing::ElementsAre;
 struct TestClient {
   std::string address;
   bool gone = false;
-  api::Client get() const {
-    static constexpr api::Client::Methods kMethods = {
+  api::Requester get() const {
+    static constexpr api::Requester::Methods kMethods = {
         [](const void* whom) { return static_cast<const TestClient*>(whom)->gone; },
         [](const void* whom) -> std::string_view { return static_cast<const TestClient*>(whom)->address; }};
     return {&kMethods, this};
@@ -38,7 +38,7 @@ struct Read {
   struct {
     env::Executor* reply_on;
   } context;
-  api::Client client;
+  api::Requester client;
   int steps;  // that it takes
 };
 
@@ -46,7 +46,7 @@ class LongReadsTest : public testing::Test {
  protected:
   void start(const TestClient& client, int steps) {
     auto read = std::make_unique<Read>(Read{{&io_}, client.get(), steps});
-    reads_.carry_out(
+    reads_.execute(
         std::move(read),
         [this](Read& read, api::Cancelled cancelled) {
           ++attempts_;

@@ -17,7 +17,7 @@ struct MembershipChangesTest : ::testing::Test {
   }
   // Voters besides this one; started, and connected since the beginning.
   void add_voter(MemberId id, bool connected = true) {
-    auto members = std::make_shared<membership::Cluster>(*w.member.cluster_now);
+    auto members = std::make_shared<membership::RaftCluster>(*w.member.cluster_now);
     membership::RecordChanges records;
     members->add({.id = id, .peer_urls = {"http://voter" + hex_id(id.value) + ":1"}, .name = "v" + hex_id(id.value)}, records);
     w.member.cluster_now = members;
@@ -58,7 +58,7 @@ struct MembershipChangesTest : ::testing::Test {
   V3World w;
   std::optional<ClusterWorld> cluster;
   std::optional<absl::Status> answer;
-  std::vector<membership::Member> listed;
+  std::vector<membership::MemberRecord> listed;
   MembershipChanges::Added added;
 };
 
@@ -99,7 +99,7 @@ TEST_F(MembershipChangesTest, ReturnsApplyErrors) {
 // CLU-03, OPS-07, TRP-49
 TEST_F(MembershipChangesTest, AddingNeedsAQuorumThatIsStarted) {
   add_voter(kTwo);
-  auto members = std::make_shared<membership::Cluster>(*w.member.cluster_now);
+  auto members = std::make_shared<membership::RaftCluster>(*w.member.cluster_now);
   membership::RecordChanges records;
   members->add({.id = kThree, .peer_urls = {"http://three"}}, records);  // added, not yet started
   w.member.cluster_now = members;
@@ -170,7 +170,7 @@ TEST_F(MembershipChangesTest, AFollowerAsksTheLeaderWithTheCallersToken) {
   add_voter(kTwo);
   w.member.leader_id = kTwo.value;
   cluster->remote.promotions.insert_or_assign("http://voter2:1",
-                                              std::vector<membership::Member>{{.id = kLearner, .peer_urls = {"http://p2"}}});
+                                              std::vector<membership::MemberRecord>{{.id = kLearner, .peer_urls = {"http://p2"}}});
   ASSERT_TRUE(promote(kLearner, "a token").ok());
   EXPECT_EQ(listed.size(), 1u) << "the leader's list";
   EXPECT_EQ(cluster->remote.promoted.back(), std::pair(kLearner, std::string("a token")));

@@ -15,7 +15,7 @@ using testing::HasSubstr;
 
 class V3ServerTest : public testing::Test {
  protected:
-  absl::StatusOr<pb::RangeResponse> range(const pb::RangeRequest& request, api::Client client = {}) {
+  absl::StatusOr<pb::RangeResponse> range(const pb::RangeRequest& request, api::Requester client = {}) {
     return ask_range(w, request, client);
   }
   std::unique_ptr<apply::Result> put(const pb::PutRequest& request) {
@@ -154,7 +154,7 @@ TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   pb::RangeRequest all = all_keys();
   all.set_serializable(true);
   std::vector<std::string> requests;  // must live until the answer
-  const auto ask = [&](const pb::RangeRequest& request, api::Client client = {}) {
+  const auto ask = [&](const pb::RangeRequest& request, api::Requester client = {}) {
     auto answer = std::make_shared<std::optional<absl::StatusOr<std::string>>>();
     requests.push_back(request.SerializeAsString());
     w.v3->range(w.context(), *api::parse_range(requests.back()), client,
@@ -439,7 +439,7 @@ TEST_F(V3ServerTest, EqualCallsShareARun) {
   w.put("a", "1");
   bool gone = false;
   int answers = 0;
-  const auto hash = [&](api::Client client, int revision) {
+  const auto hash = [&](api::Requester client, int revision) {
     w.v3->hash_kv(w.context(), client, Revision(revision),
                   [&](absl::StatusOr<std::unique_ptr<pb::HashKVResponse>> r) { answers += r.ok(); });
   };
@@ -471,7 +471,7 @@ TEST_F(V3ServerTest, OpenSnapshotsAreLimited) {
   const bool gone = false;
   std::vector<V3Server::ClientSnapshot> open;
   size_t refused = 0;
-  const auto snapshot = [&](api::Client client) {
+  const auto snapshot = [&](api::Requester client) {
     w.v3->snapshot(w.context(), client, [&](absl::StatusOr<V3Server::ClientSnapshot> s) {
       if (s.ok()) open.push_back(*std::move(s));
       refused += is(s.status(), EtcdError::too_many_requests);

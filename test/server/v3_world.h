@@ -124,7 +124,7 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
     const std::lock_guard lock(mutex);
     return alarms_now;
   }
-  std::shared_ptr<const membership::Cluster> cluster() const override { return cluster_now; }
+  std::shared_ptr<const membership::RaftCluster> cluster() const override { return cluster_now; }
   int64_t db_size() const override { return size.load(); }
   int64_t quota_size() const override { return size.load(); }
   int64_t db_size_in_use() const override { return 4096; }
@@ -179,7 +179,7 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
   std::atomic<bool> waits{false};
   std::string storage = "3.7.0";
   std::string snapshot_bytes = std::string(100'000, 's');
-  std::shared_ptr<membership::Cluster> cluster_now = std::make_shared<membership::Cluster>();
+  std::shared_ptr<membership::RaftCluster> cluster_now = std::make_shared<membership::RaftCluster>();
   std::shared_ptr<mvcc::Store> store_now;
   std::shared_ptr<mvcc::WatchFeed> feed;
   // Publishes the changes to the watch feed. Call it after the end of each write transaction.
@@ -390,8 +390,8 @@ struct V3World {
 };
 
 // A client that has gone once `gone` is true.
-inline api::Client client_that_leaves(const bool& gone) {
-  static constexpr api::Client::Methods kMethods = {[](const void* gone) { return *static_cast<const bool*>(gone); },
+inline api::Requester client_that_leaves(const bool& gone) {
+  static constexpr api::Requester::Methods kMethods = {[](const void* gone) { return *static_cast<const bool*>(gone); },
                                                     [](const void*) -> std::string_view { return "10.0.0.1:4000"; }};
   return {&kMethods, &gone};
 }
@@ -404,7 +404,7 @@ inline etcdserverpb::RangeRequest all_keys() {
 }
 
 inline absl::StatusOr<etcdserverpb::RangeResponse> ask_range(V3World& w, const etcdserverpb::RangeRequest& request,
-                                                             api::Client client = {}) {
+                                                             api::Requester client = {}) {
   std::optional<absl::StatusOr<std::string>> answer;
   const std::string bytes = request.SerializeAsString();
   w.v3->range(w.context(), *api::parse_range(bytes), client,

@@ -25,8 +25,8 @@ struct Connected : consensus::NoPeers {
   std::set<MemberId> ids;
 };
 
-membership::Cluster cluster_at(std::optional<Version> version, const char* downgrade_to = nullptr) {
-  membership::Cluster cluster;
+membership::RaftCluster cluster_at(std::optional<Version> version, const char* downgrade_to = nullptr) {
+  membership::RaftCluster cluster;
   membership::RecordChanges records;
   if (version) cluster.set_version(*version, records);
   if (downgrade_to != nullptr) cluster.set_downgrade({true, downgrade_to}, records);

@@ -150,8 +150,8 @@ TEST(WatchChecker, CompactedStart) {
 
 // --- leases ---
 
-LeaseRecord lease_of(std::vector<LeaseRecord::Renewal> renewals) {
-  LeaseRecord lease;
+LeaseHistory lease_of(std::vector<LeaseHistory::Renewal> renewals) {
+  LeaseHistory lease;
   lease.id = 1;
   lease.renewals = std::move(renewals);
   return lease;
@@ -160,7 +160,7 @@ LeaseRecord lease_of(std::vector<LeaseRecord::Renewal> renewals) {
 env::Instant at_seconds(int64_t s) { return env::Instant{s * 1'000'000'000}; }
 
 TEST(LeaseChecker, NeverEarly) {
-  LeaseRecord lease = lease_of({{at_seconds(1), at_seconds(2), 10}});
+  LeaseHistory lease = lease_of({{at_seconds(1), at_seconds(2), 10}});
   lease.watched_until = at_seconds(60);
   lease.seen_gone = at_seconds(12);
   EXPECT_TRUE(check_lease(lease, {}).holds());
@@ -172,7 +172,7 @@ TEST(LeaseChecker, NeverEarly) {
 }
 
 TEST(LeaseChecker, TtlStartsWhenKeepAliveIsSent) {
-  LeaseRecord lease = lease_of({{at_seconds(1), at_seconds(1), 10}, {at_seconds(8), at_seconds(9), 10}});
+  LeaseHistory lease = lease_of({{at_seconds(1), at_seconds(1), 10}, {at_seconds(8), at_seconds(9), 10}});
   lease.seen_gone = at_seconds(17);
   EXPECT_TRUE(check_lease(lease, {}).violated());
   lease.seen_gone = at_seconds(18);
@@ -180,13 +180,13 @@ TEST(LeaseChecker, TtlStartsWhenKeepAliveIsSent) {
 }
 
 TEST(LeaseChecker, ExpiredLeasesCannotBeRenewed) {
-  LeaseRecord lease = lease_of({{at_seconds(1), at_seconds(1), 2}, {at_seconds(9), at_seconds(9), 2}});
+  LeaseHistory lease = lease_of({{at_seconds(1), at_seconds(1), 2}, {at_seconds(9), at_seconds(9), 2}});
   lease.seen_gone = at_seconds(5);
   EXPECT_TRUE(check_lease(lease, {}).violated());
 }
 
 TEST(LeaseChecker, LeasesMustEventuallyExpire) {
-  LeaseRecord lease = lease_of({{at_seconds(1), at_seconds(2), 10}});
+  LeaseHistory lease = lease_of({{at_seconds(1), at_seconds(2), 10}});
   lease.watched_until = at_seconds(100);
   EXPECT_TRUE(check_lease(lease, {}).holds()) << "not asked for";
   EXPECT_TRUE(check_lease(lease, {.late_max = seconds(30)}).violated());

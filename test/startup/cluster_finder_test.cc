@@ -12,7 +12,7 @@
 namespace holdfast::startup {
 namespace {
 
-using membership::Member;
+using membership::MemberRecord;
 using std::chrono::seconds;
 
 class FakeDiscovery : public Discovery {
@@ -52,11 +52,11 @@ struct ClusterFinderTest : ::testing::Test {
       executor.run();
     }
   }
-  std::vector<Member> founders() {
+  std::vector<MemberRecord> founders() {
     return *membership::founding_members(config.initial_cluster, config.initial_cluster_token);
   }
-  const Member& named(const std::vector<Member>& members, std::string_view name) {
-    return *std::find_if(members.begin(), members.end(), [&](const Member& m) { return m.name == name; });
+  const MemberRecord& named(const std::vector<MemberRecord>& members, std::string_view name) {
+    return *std::find_if(members.begin(), members.end(), [&](const MemberRecord& m) { return m.name == name; });
   }
   // A running cluster of the same URLs, whose ids are its own; answered by two.
   RemoteCluster::Membership& run_cluster() {
@@ -94,11 +94,11 @@ TEST_F(ClusterFinderTest, BootstrapsWhenNoPeerIsReachable) {
 
 // MEM-12
 TEST_F(ClusterFinderTest, MemberDoesNotBootstrapTwice) {
-  std::vector<Member> members = founders();
+  std::vector<MemberRecord> members = founders();
   remote.memberships.emplace("http://10.0.0.4:2380", RemoteCluster::Membership{ClusterId(1), members});
   find();
   EXPECT_EQ(outcome(), "founded") << "it is known there, but has never been started";
-  for (Member& member : members) member.client_urls = {"http://client"};
+  for (MemberRecord& member : members) member.client_urls = {"http://client"};
   remote.memberships.begin()->second->members = members;
   find();
   EXPECT_EQ(outcome(), "member " + hex_id(named(members, "one").id.value) + " has already been bootstrapped");
@@ -174,9 +174,9 @@ TEST_F(ClusterFinderTest, JoinsWithIdsFromTheCluster) {
   ASSERT_EQ(outcome(), "joined");
   EXPECT_EQ((*origin)->cluster, ClusterId(0xc));
   EXPECT_EQ((*origin)->self, named((*origin)->members, "one").id);
-  for (const Member& theirs : cluster.members) {
+  for (const MemberRecord& theirs : cluster.members) {
     const auto mine = std::find_if((*origin)->members.begin(), (*origin)->members.end(),
-                                   [&](const Member& m) { return m.id == theirs.id; });
+                                   [&](const MemberRecord& m) { return m.id == theirs.id; });
     ASSERT_NE(mine, (*origin)->members.end());
     EXPECT_EQ(mine->peer_urls, theirs.peer_urls);
   }
@@ -186,7 +186,7 @@ TEST_F(ClusterFinderTest, JoinsWithIdsFromTheCluster) {
 // MEM-11
 TEST_F(ClusterFinderTest, MatchesByResolvedUrls) {
   RemoteCluster::Membership& cluster = run_cluster();
-  for (Member& member : cluster.members)
+  for (MemberRecord& member : cluster.members)
     if (member.peer_urls.front() == "http://10.0.0.2:2380") member.peer_urls = {"http://two.example:2380"};
   find();
   EXPECT_EQ(outcome(), "waits");
@@ -214,7 +214,7 @@ TEST_F(ClusterFinderTest, DoesNotJoinAMismatchedCluster) {
             std::string::npos)
       << outcome();
   cluster = whole;
-  for (Member& member : cluster.members) member.is_learner = true;
+  for (MemberRecord& member : cluster.members) member.is_learner = true;
   find();
   EXPECT_EQ(outcome(), "membership: too many learner members in cluster");
   cluster.members.clear();

@@ -26,7 +26,7 @@ class FakeRemote : public RemoteCluster {
     answer(request, hashes, std::move(done));
   }
   void promote(const Request& request, MemberId id, const std::string& token,
-               Done<std::vector<membership::Member>> done) override {
+               Done<std::vector<membership::MemberRecord>> done) override {
     promoted.emplace_back(id, token);
     answer(request, promotions, std::move(done));
   }
@@ -35,7 +35,7 @@ class FakeRemote : public RemoteCluster {
   std::map<std::string, absl::StatusOr<Versions>> versions;
   std::map<std::string, absl::StatusOr<bool>> downgrading;
   std::map<std::string, absl::StatusOr<mvcc::HashResult>> hashes;
-  std::map<std::string, absl::StatusOr<std::vector<membership::Member>>> promotions;
+  std::map<std::string, absl::StatusOr<std::vector<membership::MemberRecord>>> promotions;
   std::vector<std::string> asked;
   std::vector<std::pair<MemberId, std::string>> promoted;
 

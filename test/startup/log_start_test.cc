@@ -25,7 +25,7 @@ struct LogStartTest : ::testing::Test {
     auto begun = begin_log(world.world, config, *origin);
     EXPECT_TRUE(begun.ok()) << begun.status();
     log = *std::move(begun);
-    for (const raft::Peer& peer : log.founders) voters.voters.push_back(peer.id);
+    for (const raft::Founder& peer : log.founders) voters.voters.push_back(peer.id);
     others = voters.voters;
     std::erase(others, log.member);
   }
@@ -63,7 +63,7 @@ struct LogStartTest : ::testing::Test {
   wal::TestWorld world{disk};
   NullLogger logger;
   MemberConfig config;
-  Log log;
+  StoredLog log;
   raft::ConfState voters;
   std::vector<MemberId> others;
 };

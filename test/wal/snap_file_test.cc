@@ -146,7 +146,7 @@ TEST_F(SnapshotterTest, PurgeKeepsTheNewest) {
 }
 
 TEST_F(SnapshotterTest, PurgeOfTheLogStopsAtALockedSegment) {
-  const Options options{.segment_bytes = 4096};
+  const WalOptions options{.segment_bytes = 4096};
   auto wal = *Wal::create(test_.world, options, "/data/member/wal", "m");
   for (uint64_t i = 1; i <= 9; ++i) {
     const raft::Entry e = entry(i, 1, std::string(5000, 'x'));

@@ -149,7 +149,7 @@ class Model {
   Random random_;
   sim::SimDisk disk_;
   TestWorld test_;
-  Options options_;
+  WalOptions options_;
   std::unique_ptr<Wal> wal_;
 
   uint64_t term_ = 1;
@@ -176,7 +176,7 @@ TEST(WalCrash, LostSyncsShortenTheLogOrFailTheOpen) {
   for (uint64_t seed = 1; seed <= 400; ++seed) {
     sim::SimDisk disk(seed);
     TestWorld test(disk);
-    const Options options{.segment_bytes = 8192};
+    const WalOptions options{.segment_bytes = 8192};
     auto wal = *Wal::create(test.world, options, "/wal", "m");
     disk.set_faults({.lost_sync_ppm = 300'000});
     std::vector<raft::Entry> all;
@@ -206,7 +206,7 @@ TEST(WalCrash, AtEveryOperation) {
     for (uint64_t seed = 0; seed < 20; ++seed) {
       sim::SimDisk disk(seed);
       TestWorld test(disk);
-      const Options options{.segment_bytes = 4096};
+      const WalOptions options{.segment_bytes = 4096};
       uint64_t acknowledged = 0;
       bool created = false;
       run_until_power_fails(disk, stop, [&] {
@@ -248,7 +248,7 @@ TEST(WalCrash, ReceivedSnapshotLeavesNoHole) {
       ASSERT_TRUE(disk.create_directories("/data").ok());
       ASSERT_TRUE(disk.sync_directory("/").ok());
       TestWorld test(disk);
-      const Options options{.segment_bytes = 4096, .zero_ahead_bytes = 512};
+      const WalOptions options{.segment_bytes = 4096, .zero_ahead_bytes = 512};
       auto wal = Wal::create(test.world, options, kDir, "somedata");
       ASSERT_TRUE(wal.ok());
       ASSERT_TRUE((*wal)->save(state(1, 1, 3), before).ok());
@@ -287,7 +287,7 @@ TEST(WalCrash, KilledAtEveryOperationThenPowerLoss) {
     for (uint64_t seed = 0; seed < 10; ++seed) {
       sim::SimDisk disk(seed);
       TestWorld test(disk);
-      const Options options{.segment_bytes = 4096};
+      const WalOptions options{.segment_bytes = 4096};
       run_until_power_fails(disk, stop, [&] {
         auto wal = *Wal::create(test.world, options, "/wal", "m");
         for (uint64_t i = 1; i <= 12; ++i) {
@@ -319,7 +319,7 @@ TEST(WalCrash, FailedSyncThenRestartThenPowerLoss) {
   for (uint64_t seed = 0; seed < 100; ++seed) {
     sim::SimDisk disk(seed);
     TestWorld test(disk);
-    const Options options{.segment_bytes = 8192};
+    const WalOptions options{.segment_bytes = 8192};
     Random random(seed);
     uint64_t acknowledged = 0;
     {

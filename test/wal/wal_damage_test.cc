@@ -45,7 +45,7 @@ class WalDamageTest : public ::testing::Test {
 
   sim::SimDisk disk_{1};
   TestWorld test_{disk_};
-  Options options_{.segment_bytes = 4096};
+  WalOptions options_{.segment_bytes = 4096};
   std::string tail_;
   uint64_t tail_end_ = 0;
   Contents pristine_;

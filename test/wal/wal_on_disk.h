@@ -64,7 +64,7 @@ class WalTest : public ::testing::Test {
 
   sim::SimDisk disk_{1};
   TestWorld test_{disk_};
-  Options options_{.segment_bytes = 4096};
+  WalOptions options_{.segment_bytes = 4096};
 };
 
 }  // namespace holdfast::wal

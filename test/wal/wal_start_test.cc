@@ -24,14 +24,14 @@ struct Outcome {
   std::string text() const { return opened.ok() ? held : std::string(opened.status().message()); }
 };
 
-absl::StatusOr<Wal::Opened> open_in_two_readings(const World& world, const Options& options) {
+absl::StatusOr<Wal::Opened> open_in_two_readings(const World& world, const WalOptions& options) {
   const auto newest = newest_snapshot_entry(world, kLogDir);
   if (!newest.ok()) return newest.status();
   return Wal::open_repairing(world, options, kLogDir, *newest);
 }
 
 // On `disk`, which is changed as a start changes it.
-Outcome start(sim::SimDisk& disk, const Options& options, bool once, Index guess = Index(0)) {
+Outcome start(sim::SimDisk& disk, const WalOptions& options, bool once, Index guess = Index(0)) {
   Outcome outcome;
   disk.set_hook([&outcome](const sim::DiskOperation& operation) {
     if (!operation.path.ends_with(".wal")) return absl::OkStatus();

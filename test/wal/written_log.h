@@ -57,7 +57,7 @@ class WrittenLog {
   // order of recording a snapshot.
   bool may_have_hole() const { return may_have_hole_; }
   sim::SimDisk& disk() { return disk_; }
-  const Options& options() const { return options_; }
+  const WalOptions& options() const { return options_; }
   Index some_guess() { return Index(random_.below(last() + 50)); }
   size_t segments() { return newest_run(*list_segments(disk_, test_.logger, kLogDir)).size(); }
 
@@ -144,7 +144,7 @@ class WrittenLog {
   Random random_;
   sim::SimDisk disk_;
   TestWorld test_;
-  Options options_;
+  WalOptions options_;
   std::unique_ptr<Wal> wal_;
 
   uint64_t term_ = 1;
