@@ -109,10 +109,12 @@ const std::vector<Flag>& flags() {
   using Kind = Flag::Kind;
   static const std::vector<Flag> table = {
       {"endpoint", Kind::value, "ADDRESS:PORT", "where the server listens (127.0.0.1:2379)", endpoint},
-      {"connections", Kind::value, "N", "connections (10)", store_number(&BenchOptions::connections, 1, kConnectionsMax)},
+      {"connections", Kind::value, "N", "connections (10)",
+       store_number(&BenchOptions::connections, 1, kConnectionsMax)},
       {"streams", Kind::value, "N", "calls under way on each connection (50)",
        store_number(&BenchOptions::streams, 1, kStreamsMax)},
-      {"threads", Kind::value, "N", "threads of this program (1)", store_number(&BenchOptions::threads, 1, kThreadsMax)},
+      {"threads", Kind::value, "N", "threads of this program (1)",
+       store_number(&BenchOptions::threads, 1, kThreadsMax)},
       {"requests", Kind::value, "N", "end after so many calls", store_number(&BenchOptions::requests, 1, UINT64_MAX)},
       {"duration", Kind::value, "TIME", "end after this time (5s if neither is given)",
        store_duration(&BenchOptions::duration)},

@@ -62,7 +62,7 @@ struct BenchOptions {
   uint32_t key_bytes = 32;
   uint32_t value_bytes = 128;
   uint32_t value_bytes_max = 0;  // if above value_bytes, sizes are random between the two
-  int64_t ttl_seconds = 3600;  // of granted leases
+  int64_t ttl_seconds = 3600;    // of granted leases
   KeyOrder order = KeyOrder::random;
   uint64_t seed = 1;
   Consistency consistency = Consistency::linearizable;

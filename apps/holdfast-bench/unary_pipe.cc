@@ -58,8 +58,8 @@ std::string UnaryPipeProtocol::compress(const Target& target) {
                                net::fixed_field("te", "trailers"),
                                net::fixed_field("user-agent", "holdfast")};
   std::string out(nghttp2_hd_deflate_bound(deflater_, fields, std::size(fields)), '\0');
-  const ssize_t size = nghttp2_hd_deflate_hd(deflater_, reinterpret_cast<uint8_t*>(out.data()), out.size(), fields,
-                                             std::size(fields));
+  const ssize_t size =
+      nghttp2_hd_deflate_hd(deflater_, reinterpret_cast<uint8_t*>(out.data()), out.size(), fields, std::size(fields));
   CHECK(size > 0, "nghttp2: {}", nghttp2_strerror(static_cast<int>(size)));
   out.resize(static_cast<size_t>(size));
   return out;
@@ -67,8 +67,8 @@ std::string UnaryPipeProtocol::compress(const Target& target) {
 
 void UnaryPipeProtocol::append_frame_header(uint8_t type, uint8_t flags, uint32_t stream, size_t size) {
   const char header[net::kFrameHeaderBytes] = {
-      static_cast<char>(size >> 16),   static_cast<char>(size >> 8),    static_cast<char>(size),
-      static_cast<char>(type),         static_cast<char>(flags),        static_cast<char>(stream >> 24),
+      static_cast<char>(size >> 16),   static_cast<char>(size >> 8),   static_cast<char>(size),
+      static_cast<char>(type),         static_cast<char>(flags),       static_cast<char>(stream >> 24),
       static_cast<char>(stream >> 16), static_cast<char>(stream >> 8), static_cast<char>(stream)};
   out_.append(header, sizeof header);
 }
@@ -141,10 +141,14 @@ void UnaryPipeProtocol::on_input(std::string_view bytes) {
 void UnaryPipeProtocol::on_frame(const Frame& frame) {
   if (frame.flags & NGHTTP2_FLAG_PADDED && frame.type <= NGHTTP2_HEADERS) return fail("a padded frame");
   switch (frame.type) {
-    case NGHTTP2_DATA: return on_data(frame);
-    case NGHTTP2_HEADERS: return on_headers(frame);
-    case NGHTTP2_SETTINGS: return on_settings(frame);
-    case NGHTTP2_WINDOW_UPDATE: return on_window(frame);
+    case NGHTTP2_DATA:
+      return on_data(frame);
+    case NGHTTP2_HEADERS:
+      return on_headers(frame);
+    case NGHTTP2_SETTINGS:
+      return on_settings(frame);
+    case NGHTTP2_WINDOW_UPDATE:
+      return on_window(frame);
     case NGHTTP2_PING:
       if (!(frame.flags & NGHTTP2_FLAG_ACK)) append_frame(NGHTTP2_PING, NGHTTP2_FLAG_ACK, 0, frame.payload);
       return;
@@ -152,7 +156,8 @@ void UnaryPipeProtocol::on_frame(const Frame& frame) {
       // May follow a complete response and is ignored then.
       if (find(frame.stream) != nullptr) fail("a call was reset");
       return;
-    default: return fail(fmt::format("a frame of type {}", frame.type));
+    default:
+      return fail(fmt::format("a frame of type {}", frame.type));
   }
 }
 
@@ -228,9 +233,8 @@ UnaryPipe::UnaryPipe(net::IoThread& thread, const net::ConnectTarget& target, st
                  if (!status.ok()) return events.on_failure(message(status));
                  UnaryPipe& pipe = *shared->pipe;
                  pipe.connection_ = std::move(connection);
-                 auto protocol = std::make_unique<UnaryPipeProtocol>(
-                     UnaryPipeProtocol::Target{path, authority}, events,
-                     [c = pipe.connection_.get()] { c->flush_soon(); });
+                 auto protocol = std::make_unique<UnaryPipeProtocol>(UnaryPipeProtocol::Target{path, authority}, events,
+                                                                     [c = pipe.connection_.get()] { c->flush_soon(); });
                  pipe.protocol_ = protocol.get();
                  pipe.connection_->start(std::move(protocol));
                  events.on_ready();

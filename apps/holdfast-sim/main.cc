@@ -131,8 +131,7 @@ bool run(const Flags& flags, uint64_t seed) {
   seed_under_way = seed;
   SimOptions options = flags.options;
   options.seed = seed;
-  const SimReport report =
-      flags.leases ? holdfast::sim::simulate_leases(options) : holdfast::sim::simulate(options);
+  const SimReport report = flags.leases ? holdfast::sim::simulate_leases(options) : holdfast::sim::simulate(options);
   std::string text = describe(report) + "\n";
   if (!report.violation.empty()) {
     text += "VIOLATION: " + report.violation + "\nrepeat: holdfast-sim --seed=" + std::to_string(seed) +
@@ -180,7 +179,8 @@ int check_history(const std::string& path) {
 
 int main(int argc, char** argv) {
   for (int i = 1; i < argc; ++i)
-    if (std::string_view(argv[i]) == "--help" || std::string_view(argv[i]) == "-h") return std::fputs(kUsage, stdout) < 0;
+    if (std::string_view(argv[i]) == "--help" || std::string_view(argv[i]) == "-h")
+      return std::fputs(kUsage, stdout) < 0;
   Flags flags;
   if (const std::string wrong = parse_flags(argc, argv, flags); !wrong.empty()) {
     std::fputs(("holdfast-sim: " + wrong + "\n" + kUsage).c_str(), stderr);

@@ -30,8 +30,8 @@ std::atomic<size_t> chunks_taken;
 uint8_t step_of_chunk[kChunks];
 
 char* reserve_space() {
-  void* const at = mmap(nullptr, kChunks * kChunk, PROT_READ | PROT_WRITE,
-                        MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+  void* const at =
+      mmap(nullptr, kChunks * kChunk, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (at == MAP_FAILED) return nullptr;
   madvise(at, kChunks * kChunk, MADV_HUGEPAGE);
   return static_cast<char*>(at);
@@ -54,8 +54,7 @@ Piece* cut_chunk(size_t step) {
   step_of_chunk[chunk] = static_cast<uint8_t>(step);
   Piece* list = nullptr;
   char* const at = begin + chunk * kChunk;
-  for (size_t i = kChunk / (step * kStep); i-- > 0;)
-    list = new (at + i * step * kStep) Piece{list};
+  for (size_t i = kChunk / (step * kStep); i-- > 0;) list = new (at + i * step * kStep) Piece{list};
   return list;
 }
 

@@ -95,7 +95,8 @@ namespace {
 // TLS-09.
 std::string address_of(const config::Url& url) { return url.is_unix() ? url.socket_path() : url.host; }
 
-absl::Status add_url(const config::ServerConfig& config, const config::TlsFiles& tls, const config::Url& url, Port& port) {
+absl::Status add_url(const config::ServerConfig& config, const config::TlsFiles& tls, const config::Url& url,
+                     Port& port) {
   port.secure = port.secure || url.is_tls();
   port.insecure = port.insecure || !url.is_tls();
   if (url.is_tls()) {
@@ -172,7 +173,8 @@ absl::StatusOr<Port> port_of(const config::ServerConfig& config, const config::U
   return port;
 }
 
-absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& config, const config::TlsFiles& tls, Logger& log) {
+absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& config, const config::TlsFiles& tls,
+                                               Logger& log) {
   for (const auto* urls : {&config.listen_client_urls, &config.listen_client_http_urls})
     for (const config::Url& url : *urls)
       if (absl::Status s = check_certificates(tls, url, log); !s.ok()) return s;

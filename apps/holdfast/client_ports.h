@@ -52,7 +52,8 @@ absl::StatusOr<Port> port_of(const config::ServerConfig& config, const config::U
 // Returns the ports for --listen-client-urls and --listen-client-http-urls. `tls` is config.client_tls, or the
 // certificates that --auto-tls created. URLs with the same address share a port, which then accepts both TLS and plain
 // text. Logs a warning if a plain URL ignores the given certificates.
-absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& config, const config::TlsFiles& tls, Logger& log);
+absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& config, const config::TlsFiles& tls,
+                                               Logger& log);
 // Returns the ports for --listen-metrics-urls.
 absl::StatusOr<std::vector<Port>> metrics_ports(const config::ServerConfig& config, const config::TlsFiles& tls);
 

@@ -51,7 +51,8 @@ absl::Status check_descriptor_limit() {
   if (limit > net::kReservedFiles) return absl::OkStatus();
   return make_status(absl::StatusCode::kFailedPrecondition,
                      fmt::format("file descriptor limit of etcd process is too low; please set higher (limit {}, more "
-                                 "than {} are needed)", limit, net::kReservedFiles));
+                                 "than {} are needed)",
+                                 limit, net::kReservedFiles));
 }
 
 absl::Status lock_memory() {

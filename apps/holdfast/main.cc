@@ -31,8 +31,7 @@ std::vector<std::pair<std::string, std::string>> environment() {
   for (char** entry = environ; *entry != nullptr; ++entry) {
     const std::string_view text(*entry);
     const size_t equals = text.find('=');
-    if (equals != std::string_view::npos)
-      variables.emplace_back(text.substr(0, equals), text.substr(equals + 1));
+    if (equals != std::string_view::npos) variables.emplace_back(text.substr(0, equals), text.substr(equals + 1));
   }
   return variables;
 }
@@ -63,15 +62,13 @@ void raise_descriptor_limit() {
 
 os::ZapLoggerOptions log_options(const config::ServerConfig& config) {
   return {.level = config.resolved.log_level,
-          .encoding = config.resolved.log_format == config::LogFormat::json
-                          ? os::LogEncoding::json
-                          : os::LogEncoding::console};
+          .encoding =
+              config.resolved.log_format == config::LogFormat::json ? os::LogEncoding::json : os::LogEncoding::console};
 }
 
 void log_notices(const config::Outcome& outcome, Logger& log) {
   for (const config::Notice& notice : outcome.notices)
-    if (log.enabled(notice.level))
-      log.write(notice.level, notice.message, notice.fields, __FILE__, __LINE__);
+    if (log.enabled(notice.level)) log.write(notice.level, notice.message, notice.fields, __FILE__, __LINE__);
 }
 
 // Logs the notices, which contain the reason for the exit, and returns the exit code. Always logs to stderr, because
@@ -81,8 +78,7 @@ int leave(const config::Outcome& outcome) {
     os::SystemClock clock;
     std::vector<std::unique_ptr<os::LogOutput>> outputs;
     outputs.push_back(os::log_to_descriptor(STDERR_FILENO));
-    os::ZapLogger log(outcome.log_settings_valid ? log_options(outcome.config)
-                                                 : os::ZapLoggerOptions{},
+    os::ZapLogger log(outcome.log_settings_valid ? log_options(outcome.config) : os::ZapLoggerOptions{},
                       std::move(outputs), clock);
     log_notices(outcome, log);
   }
@@ -173,8 +169,7 @@ int main(int argc, char** argv) {
     return env::read_file(files, path, config::kConfigFileBytesMax);
   };
   surroundings.default_host = os::find_default_host();
-  const config::Outcome outcome =
-      config::read_configuration(arguments, surroundings);
+  const config::Outcome outcome = config::read_configuration(arguments, surroundings);
   app::raise_descriptor_limit();
   if (only_check && outcome.to_stdout.empty()) return app::check_start(outcome);  // unless it is --help or --version
   std::fputs(outcome.to_stdout.c_str(), stdout);

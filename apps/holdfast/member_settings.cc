@@ -3,16 +3,16 @@
 #include <algorithm>
 #include <climits>
 
+#include "api/quota.h"
 #include "apps/holdfast/client_ports.h"
 #include "auth/tokens.h"
 #include "base/errors.h"
 #include "config/go_values.h"
 #include "fmt/format.h"
 #include "membership/initial_cluster.h"
+#include "membership/version.h"
 #include "peer/stream_codec.h"
 #include "startup/discovery.h"
-#include "api/quota.h"
-#include "membership/version.h"
 
 namespace holdfast::app {
 
@@ -250,7 +250,7 @@ void export_constant_metrics(const config::ServerConfig& config, MemberId id, en
   // binary contains (MET-36).
   metrics.counter("etcd_debugging_store_expires_total", "Total number of expired keys.");
   metrics.counter("etcd_debugging_store_watch_requests_total",
-                    "Total number of incoming watch requests (new or reestablished).");
+                  "Total number of incoming watch requests (new or reestablished).");
   metrics.gauge("etcd_debugging_store_watchers", "Count of currently active watchers.");
   metrics.gauge("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits");
   metrics.gauge("etcd_grpc_proxy_cache_keys_total", "Total number of keys/ranges cached");

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "config/config.h"
 #include "env/executor.h"
+#include "env/metrics.h"
 #include "env/process.h"
 #include "net/grpc_server.h"
 #include "net/io_thread.h"
@@ -18,7 +19,6 @@
 #include "rpc/discovery_client.h"
 #include "startup/discovery.h"
 #include "startup/member_config.h"
-#include "env/metrics.h"
 
 namespace holdfast::app {
 

@@ -29,8 +29,7 @@ absl::Status PeerSide::bind() {
     options->memory = &world_.memory;
     if (absl::Status s = remove_socket_file(world_.files, *options); !s.ok()) return s;
     ports_.push_back(*options);
-    listeners_.push_back(
-        std::make_unique<net::Listener>(io_, *std::move(options), world_.log, nullptr, &endpoints_));
+    listeners_.push_back(std::make_unique<net::Listener>(io_, *std::move(options), world_.log, nullptr, &endpoints_));
     if (absl::Status s = listeners_.back()->bind(); !s.ok()) return s;
   }
   io_.start();
@@ -52,8 +51,9 @@ absl::Status PeerSide::serve(server::Member& member) {
   endpoints_.use({info, member.operations(), member.proposer()});
   for (size_t i = 0; i < listeners_.size(); ++i) {
     if (absl::Status s = listeners_[i]->start(); !s.ok()) return s;
-    world_.log.info("serving peer traffic", {{"address", config_.listen_peer_urls[i].is_unix() ? ports_[i].unix_path
-                                                                               : config_.listen_peer_urls[i].host}});
+    world_.log.info(
+        "serving peer traffic",
+        {{"address", config_.listen_peer_urls[i].is_unix() ? ports_[i].unix_path : config_.listen_peer_urls[i].host}});
   }
   return absl::OkStatus();
 }

@@ -51,8 +51,8 @@ class PeerSide {
   const startup::MemberConfig& member_config_;
   const config::TlsFiles tls_;
   const World world_;
-  net::IoPool io_;                  // one separate thread, so that bursts of client requests don't delay heartbeats
-  os::ThreadExecutor transfers_;    // reads and writes snapshots, which may take minutes
+  net::IoPool io_;                // one separate thread, so that bursts of client requests don't delay heartbeats
+  os::ThreadExecutor transfers_;  // reads and writes snapshots, which may take minutes
   const peer::TransportSettings settings_;
   peer::RemoteCalls remote_;
   peer::RaftTransport transport_;

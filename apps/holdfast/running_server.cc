@@ -139,8 +139,8 @@ struct RunningServer::Wiring {
 
   startup::MemberConfig settings;
   os::SystemNameResolver names;
-  PeerDialling dialling;      // tls_name is set by DNS discovery
-  bool has_log = false;       // the member has a log from an earlier run
+  PeerDialling dialling;  // tls_name is set by DNS discovery
+  bool has_log = false;   // the member has a log from an earlier run
   std::unique_ptr<DiscoveryMeeting> meeting;
   std::unique_ptr<PeerSide> peers;
   std::unique_ptr<startup::ClusterFinder> finder;
@@ -152,7 +152,7 @@ struct RunningServer::Wiring {
 
   std::unique_ptr<server::Member> member;
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
-  std::unique_ptr<rpc::AuditLog> audit;  // null without --audit-log
+  std::unique_ptr<rpc::AuditLog> audit;        // null without --audit-log
   std::unique_ptr<rpc::Traffic> traffic;
   std::unique_ptr<rpc::GrpcServices> services;
   std::unique_ptr<rpc::WatchService> watch;
@@ -265,8 +265,7 @@ absl::Status RunningServer::open_peer_side() {
   Wiring& w = *wiring_;
   auto tls = self_signed_files(w.files, log_, config_.peer_tls, net::SelfSignedUse::peers,
                                config_.data_dir + "/fixtures/peer", config_.listen_peer_urls,
-                               clock_.unix_nanoseconds() / 1'000'000'000,
-                               config_.self_signed_cert_validity_years);
+                               clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
   if (!tls.ok()) return tls.status();
   w.dialling.local_address = config::find_local_address(config_, log_);
   w.peers = std::make_unique<PeerSide>(config_, w.settings, *std::move(tls), w.dialling,
@@ -333,9 +332,8 @@ absl::Status RunningServer::open_member() {
         {w.raft, w.raft, w.apply, w.backend, w.background, readers, passwords, [&w] { return w.apply.cpu_time(); }},
         [&](const std::string& path) {
           return backend::open_lmdb_engine(
-              {.path = path,
-               .sync = w.settings.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes},
-              w.files, process_, log_);
+              {.path = path, .sync = w.settings.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes}, w.files,
+              process_, log_);
         },
         {w.peers->peers(), &w.peers->remote(), &w.peers->leader_lessor()}, std::move(w.origin));
     status = member.status();
@@ -363,7 +361,8 @@ absl::Status RunningServer::find_certificates() {
   std::vector<config::Url> urls = config_.listen_client_urls;
   urls.insert(urls.end(), config_.listen_client_http_urls.begin(), config_.listen_client_http_urls.end());
   auto files = self_signed_files(wiring_->files, log_, config_.client_tls, net::SelfSignedUse::server,
-                                 config_.data_dir + "/fixtures/client", urls, clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
+                                 config_.data_dir + "/fixtures/client", urls, clock_.unix_nanoseconds() / 1'000'000'000,
+                                 config_.self_signed_cert_validity_years);
   if (!files.ok()) return files.status();
   wiring_->client_tls = *std::move(files);
   return absl::OkStatus();
@@ -439,13 +438,11 @@ void RunningServer::open_services() {
   rpc::GrpcServices::Options options;
   options.election_timeout = std::chrono::milliseconds(config_.election_timeout_ms);
   options.warning_unary_request_duration = config_.warning_unary_request_duration;
-  options.histograms = config_.resolved.metrics == config::MetricsDetail::extensive
-                           ? rpc::Histograms::on
-                           : rpc::Histograms::off;
-  options.during_defragment =
-      config_.feature_gates.enabled(config::Feature::stop_grpc_service_on_defrag)
-          ? rpc::HealthDuringDefragment::not_serving
-          : rpc::HealthDuringDefragment::serving;
+  options.histograms =
+      config_.resolved.metrics == config::MetricsDetail::extensive ? rpc::Histograms::on : rpc::Histograms::off;
+  options.during_defragment = config_.feature_gates.enabled(config::Feature::stop_grpc_service_on_defrag)
+                                  ? rpc::HealthDuringDefragment::not_serving
+                                  : rpc::HealthDuringDefragment::serving;
   options.audit = w.audit.get();
   options.traffic = w.traffic.get();
   options.common_name = config_.client_tls.client_cert_auth ? rpc::CommonName::is_user : rpc::CommonName::ignored;
@@ -461,8 +458,7 @@ void RunningServer::open_services() {
       std::make_unique<net::GrpcServer>(grpc_settings(config_), w.tracer ? w.tracer.get() : &w.services->observer());
   w.watch = std::make_unique<rpc::WatchService>(
       w.services->rpc(), w.member->watch_feed(), w.metrics, log_,
-      rpc::WatchService::Options{config_.max_request_bytes,
-                                 config_.watch_progress_notify_interval, w.random.next()});
+      rpc::WatchService::Options{config_.max_request_bytes, config_.watch_progress_notify_interval, w.random.next()});
   w.watch->register_on(*w.grpc);
   open_monitor();
   w.services->register_all(*w.grpc);
@@ -519,8 +515,7 @@ void RunningServer::on_removed() {
   if (w.removed.exchange(true)) return;
   constexpr auto kDelay = std::chrono::seconds(1);
   w.background.post_after(kDelay, [this] {
-    log_.warn("server error",
-              {{"error", "the member has been permanently removed from the cluster"}});
+    log_.warn("server error", {{"error", "the member has been permanently removed from the cluster"}});
     log_.warn("data-dir used by this member must be removed");
     request_stop_();
   });
@@ -535,8 +530,7 @@ void RunningServer::on_ready() {
     if (absl::Status s = listener->start(); !s.ok()) process_.die(message(s));
   for (const Port& port : w.client_ports) {
     const std::string_view traffic = port.grpc ? port.http ? "grpc+http" : "grpc" : "http";
-    if (port.secure)
-      log_.info("serving client traffic securely", {{"traffic", traffic}, {"address", port.address}});
+    if (port.secure) log_.info("serving client traffic securely", {{"traffic", traffic}, {"address", port.address}});
     if (port.insecure)
       log_.info("serving client traffic insecurely; this is strongly discouraged!",
                 {{"traffic", traffic}, {"address", port.address}});
@@ -554,8 +548,7 @@ void RunningServer::stop() {
     std::lock_guard lock(w.serving);
     w.stopping = true;
   }
-  const env::Duration patience =
-      std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
+  const env::Duration patience = std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
   // Enough for the last line of the gateway's streams.
   constexpr env::Duration kLastLine = std::chrono::milliseconds(200);
   if (w.gateway) w.background.post_after(patience - kLastLine, [&w] { w.gateway->end_streams(); });

@@ -23,8 +23,8 @@ class RunningServer {
  public:
   // `request_stop` is called once, on any thread, when the member was removed from its cluster. The caller should then
   // call stop().
-  RunningServer(const config::ServerConfig& config, const env::Clock& clock, os::ZapLogger& log, os::ProcessExit& process,
-                Task request_stop);
+  RunningServer(const config::ServerConfig& config, const env::Clock& clock, os::ZapLogger& log,
+                os::ProcessExit& process, Task request_stop);
   ~RunningServer();
 
   // Opens the data directory, binds the ports and starts the member. Returns when the member runs; it may not be ready

@@ -89,7 +89,9 @@ absl::Status check_writable(const std::string& path) {
 
 class StartCheck {
  public:
-  StartCheck(const config::ServerConfig& config, CheckReport& report) : config_(config), report_(report) { io_.start(); }
+  StartCheck(const config::ServerConfig& config, CheckReport& report) : config_(config), report_(report) {
+    io_.start();
+  }
 
   // Returns what a start would do, as the end of a sentence.
   std::string run() {

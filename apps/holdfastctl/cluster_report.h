@@ -41,7 +41,7 @@ struct MemberReport {
 };
 
 struct ClusterReport {
-  absl::Status error;  // why no member could list the others
+  absl::Status error;                 // why no member could list the others
   std::vector<MemberReport> members;  // after `error`: the given endpoints, with what they tell without gRPC
   std::vector<pb::AlarmMember> alarms;
 };

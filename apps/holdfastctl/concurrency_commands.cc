@@ -13,8 +13,8 @@ namespace holdfast::ctl {
 
 namespace {
 
-// A session that ends when the user interrupts the program, so that others needn't wait for the end of its lease. Must be
-// created before the client (see Interruption).
+// A session that ends when the user interrupts the program, so that others needn't wait for the end of its lease. Must
+// be created before the client (see Interruption).
 class InterruptibleSession {
  public:
   // What an interruption does: it ends the program with an error (waiting) or with success (holding), or has no effect,

@@ -17,7 +17,7 @@ namespace {
 constexpr double kQuotaWarning = 0.8, kQuotaCritical = 0.95;
 constexpr double kSlowSyncSeconds = 0.1;           // one in 100 syncs of the log
 constexpr double kSlowMeasuredSyncSeconds = 0.05;  // the median
-constexpr double kSyncsMin = 100;  // fewer are no measurement
+constexpr double kSyncsMin = 100;                  // fewer are no measurement
 constexpr double kClockDifferenceSeconds = 1;
 constexpr int kCertificateDaysWarning = 30, kCertificateDaysCritical = 7;
 constexpr double kPendingEvents = 10'000;

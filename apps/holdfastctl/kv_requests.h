@@ -1,5 +1,5 @@
-// Builds the requests of `get`, `put` and `del` from their flags and arguments, and those of `txn` from its input, whose
-// lines have the same form. Functions end the program if something is wrong.
+// Builds the requests of `get`, `put` and `del` from their flags and arguments, and those of `txn` from its input,
+// whose lines have the same form. Functions end the program if something is wrong.
 #pragma once
 
 #include <optional>

@@ -30,7 +30,8 @@ struct MirrorOptions {
   std::string user, password;
 };
 
-client::Options destination_options(CommandContext& session, const MirrorOptions& options, const std::string& endpoint) {
+client::Options destination_options(CommandContext& session, const MirrorOptions& options,
+                                    const std::string& endpoint) {
   client::Options to = session.client_options();
   to.endpoints = {endpoint};
   to.tls.reset();

@@ -24,8 +24,8 @@ Ended run_program(const std::vector<std::string>& command, const std::vector<std
 // Lets a command finish its work when the user interrupts it (SIGINT or SIGTERM), instead of ending at once.
 class Interruption {
  public:
-  // Must be created before other threads, because they inherit the blocked signals. `act` is called once, on a thread of
-  // its own. A second signal ends the process.
+  // Must be created before other threads, because they inherit the blocked signals. `act` is called once, on a thread
+  // of its own. A second signal ends the process.
   explicit Interruption(std::function<void()> act);
   ~Interruption();
   Interruption(const Interruption&) = delete;

@@ -5,8 +5,8 @@
 
 #include "base/errors.h"
 #include "base/log.h"
-#include "cli/command_tree.h"
 #include "base/text.h"
+#include "cli/command_tree.h"
 #include "cli/table.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"

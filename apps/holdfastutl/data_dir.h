@@ -1,5 +1,5 @@
-// Opens, defragments, converts and checks the data directory of a member of Holdfast or etcd that isn't running. While one
-// runs, all functions but check() wait for Console::lock_timeout and then return Unavailable.
+// Opens, defragments, converts and checks the data directory of a member of Holdfast or etcd that isn't running. While
+// one runs, all functions but check() wait for Console::lock_timeout and then return Unavailable.
 #pragma once
 
 #include <memory>
@@ -22,8 +22,8 @@ struct DataDir {
   std::string etcd_database() const { return snap() + "/db"; }
 };
 
-// Opens a snapshot, or the database of etcd or Holdfast. Holdfast's is copied to a temporary file beside it, and is also
-// found under etcd's name, member/snap/db.
+// Opens a snapshot, or the database of etcd or Holdfast. Holdfast's is copied to a temporary file beside it, and is
+// also found under etcd's name, member/snap/db.
 absl::StatusOr<std::unique_ptr<backend::BboltFile>> open_database(Console& console, const std::string& path);
 
 // Implements `defrag`: rewrites the database without its free pages, in the format that it has (UTL-02).
@@ -37,8 +37,8 @@ absl::Status defragment(Console& console, const DataDir& dir);
 // The rename of the new file to `db` is the commit point. Before it, the directory belongs to Holdfast. After it, both
 // can start there; Holdfast would convert the directory again (startup/etcd_data.h).
 //
-// `target_version` ("3.6") is the storage version to write (UTL-08); empty: the cluster's. The log needn't be checked for
-// newer entries, because the snapshot contains them. In a directory of etcd, only this version changes.
+// `target_version` ("3.6") is the storage version to write (UTL-08); empty: the cluster's. The log needn't be checked
+// for newer entries, because the snapshot contains them. In a directory of etcd, only this version changes.
 struct MigrateOptions {
   std::string target_version;
   bool force = false;  // accepts a version that this program doesn't know, and a database from before 3.5

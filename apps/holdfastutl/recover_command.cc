@@ -129,7 +129,8 @@ void print_advice(const std::vector<recovery::Survivor>& survivors, const recove
 }
 
 // Takes the name and the peer URLs from the flags, or else from the member of the best directory.
-void name_new_member(const RecoverOptions& options, const membership::MemberRecord* old, startup::MemberConfig& config) {
+void name_new_member(const RecoverOptions& options, const membership::MemberRecord* old,
+                     startup::MemberConfig& config) {
   config.name = options.name.empty() && old != nullptr ? old->name : options.name;
   const auto& urls = options.peer_urls.empty() && old != nullptr ? old->peer_urls : options.peer_urls;
   if (config.name.empty() || urls.empty())

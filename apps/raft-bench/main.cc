@@ -50,16 +50,13 @@ struct Member {
 class Cluster {
  public:
   explicit Cluster(size_t members) {
-    for (uint64_t id = 1; id <= members; ++id)
-      members_.push_back(std::make_unique<Member>(id, members, logger_));
+    for (uint64_t id = 1; id <= members; ++id) members_.push_back(std::make_unique<Member>(id, members, logger_));
     CHECK(members_[0]->node->campaign() == StepResult::ok);
     settle();
     CHECK(members_[0]->node->state() == StateType::leader);
   }
 
-  void propose(const Entries& entries) {
-    CHECK(members_[0]->node->propose(entries) == StepResult::ok);
-  }
+  void propose(const Entries& entries) { CHECK(members_[0]->node->propose(entries) == StepResult::ok); }
 
   void settle() {
     for (bool busy = true; busy;) {

@@ -15,8 +15,7 @@ using raft::Snapshot;
 
 namespace {
 
-constexpr std::array<std::string_view, 6> kLevels = {"DEBUG", "INFO",  "WARN",
-                                                     "ERROR", "FATAL", "NONE"};
+constexpr std::array<std::string_view, 6> kLevels = {"DEBUG", "INFO", "WARN", "ERROR", "FATAL", "NONE"};
 
 std::string upper(std::string_view text) {
   std::string out(text);
@@ -53,12 +52,10 @@ absl::Status Output::set_level(std::string_view name) {
     level_ = static_cast<int>(i);
     return absl::OkStatus();
   }
-  return absl::InvalidArgumentError(
-      fmt::format("log levels must be either of [{}]", fmt::join(kLevels, " ")));
+  return absl::InvalidArgumentError(fmt::format("log levels must be either of [{}]", fmt::join(kLevels, " ")));
 }
 
-absl::Status Interaction::add_nodes(int count, const raft::Config& config,
-                                    const Snapshot& snapshot) {
+absl::Status Interaction::add_nodes(int count, const raft::Config& config, const Snapshot& snapshot) {
   const bool bootstrap = !(snapshot == Snapshot{});
   Snapshot first = snapshot;
   for (int i = 0; i < count; ++i) {
@@ -68,8 +65,7 @@ absl::Status Interaction::add_nodes(int count, const raft::Config& config,
         return absl::InvalidArgumentError("index must be specified as > 1 due to bootstrap");
       first.metadata.term = Term(1);
       if (!storage->apply_snapshot(first)) {
-        return absl::InvalidArgumentError(
-            std::string(text(raft::StorageError::snapshot_out_of_date)));
+        return absl::InvalidArgumentError(std::string(text(raft::StorageError::snapshot_out_of_date)));
       }
     }
     storage->history.push_back(std::make_shared<const Snapshot>(first));
@@ -84,16 +80,13 @@ absl::Status Interaction::add_nodes(int count, const raft::Config& config,
   return absl::OkStatus();
 }
 
-absl::Status Interaction::append(Node& node, const raft::HardState& state,
-                                 const raft::Entries& entries,
+absl::Status Interaction::append(Node& node, const raft::HardState& state, const raft::Entries& entries,
                                  const std::shared_ptr<const Snapshot>& snapshot) {
   if (!state.empty()) node.storage->set_hard_state(state);
   if (snapshot && !snapshot->empty()) {
-    if (!entries.empty())
-      return absl::InvalidArgumentError("can't apply snapshot and entries at the same time");
+    if (!entries.empty()) return absl::InvalidArgumentError("can't apply snapshot and entries at the same time");
     if (!node.storage->apply_snapshot(*snapshot)) {
-      return absl::InvalidArgumentError(
-          std::string(text(raft::StorageError::snapshot_out_of_date)));
+      return absl::InvalidArgumentError(std::string(text(raft::StorageError::snapshot_out_of_date)));
     }
     return absl::OkStatus();
   }
@@ -127,8 +120,7 @@ absl::Status Interaction::process_ready(size_t i) {
   raft::Ready ready = node.raw.ready();
   output_.print(describe(ready));
   if (!async) {
-    absl::Status status =
-        append(node, ready.hard_state.value_or(raft::HardState{}), ready.entries, ready.snapshot);
+    absl::Status status = append(node, ready.hard_state.value_or(raft::HardState{}), ready.entries, ready.snapshot);
     if (status.ok()) status = apply(node, ready.committed_entries);
     if (!status.ok()) return status;
   }
@@ -145,9 +137,7 @@ absl::Status Interaction::process_ready(size_t i) {
   return absl::OkStatus();
 }
 
-void Interaction::print_work(const Message& work) {
-  output_.print("Processing:\n" + describe(work) + "\n");
-}
+void Interaction::print_work(const Message& work) { output_.print("Processing:\n" + describe(work) + "\n"); }
 
 void Interaction::answer(std::vector<Message> responses) {
   output_.print("Responses:\n");
@@ -168,8 +158,7 @@ absl::Status Interaction::process_append_thread(size_t i) {
   std::vector<Message> responses;
   responses.swap(work.responses);
   print_work(work);
-  const absl::Status status =
-      append(node, {work.term, work.vote, work.commit}, work.entries, work.snapshot);
+  const absl::Status status = append(node, {work.term, work.vote, work.commit}, work.entries, work.snapshot);
   if (!status.ok()) return status;
   answer(std::move(responses));
   return absl::OkStatus();
@@ -191,8 +180,7 @@ absl::Status Interaction::process_apply_thread(size_t i) {
   return absl::OkStatus();
 }
 
-std::vector<Message> Interaction::take_messages(MemberId to, std::optional<MessageType> type,
-                                                bool drop) {
+std::vector<Message> Interaction::take_messages(MemberId to, std::optional<MessageType> type, bool drop) {
   std::vector<Message> taken;
   std::vector<Message> rest;
   for (Message& m : messages_) {
@@ -204,12 +192,10 @@ std::vector<Message> Interaction::take_messages(MemberId to, std::optional<Messa
 }
 
 bool Interaction::has_messages(MemberId to) const {
-  return std::any_of(messages_.begin(), messages_.end(),
-                     [to](const Message& m) { return m.to == to; });
+  return std::any_of(messages_.begin(), messages_.end(), [to](const Message& m) { return m.to == to; });
 }
 
-int Interaction::deliver(std::optional<MessageType> type,
-                         const std::vector<Recipient>& recipients) {
+int Interaction::deliver(std::optional<MessageType> type, const std::vector<Recipient>& recipients) {
   int count = 0;
   for (const Recipient& recipient : recipients) {
     for (Message& message : take_messages(recipient.id, type, recipient.drop)) {
@@ -223,8 +209,7 @@ int Interaction::deliver(std::optional<MessageType> type,
   return count;
 }
 
-absl::Status Interaction::under_heading(size_t i, std::string_view what,
-                                        absl::FunctionRef<absl::Status(size_t)> body) {
+absl::Status Interaction::under_heading(size_t i, std::string_view what, absl::FunctionRef<absl::Status(size_t)> body) {
   output_.print(fmt::format("> {} {}\n", i + 1, what));
   absl::Status status;
   output_.indented([&] { status = body(i); });
@@ -237,8 +222,7 @@ absl::StatusOr<bool> Interaction::stabilize_round(const std::vector<size_t>& nod
   for (size_t i : nodes) {
     if (!node(i).has_ready()) continue;
     busy = true;
-    const absl::Status status =
-        under_heading(i, "handling Ready", [this](size_t n) { return process_ready(n); });
+    const absl::Status status = under_heading(i, "handling Ready", [this](size_t n) { return process_ready(n); });
     if (!status.ok()) return status;
   }
   for (size_t i : nodes) {
@@ -287,10 +271,9 @@ absl::Status Interaction::stabilize(const std::vector<size_t>& nodes) {
 absl::Status Interaction::compact(size_t i, Index index) {
   Storage& storage = *nodes_[i]->storage;
   if (index > storage.last_index())
-    return absl::OutOfRangeError(fmt::format("compact {} is out of bound lastindex({})",
-                                             index.value, storage.last_index().value));
-  if (!storage.compact(index))
-    return absl::OutOfRangeError(std::string(text(raft::StorageError::compacted)));
+    return absl::OutOfRangeError(
+        fmt::format("compact {} is out of bound lastindex({})", index.value, storage.last_index().value));
+  if (!storage.compact(index)) return absl::OutOfRangeError(std::string(text(raft::StorageError::compacted)));
   print_log(i);
   return absl::OkStatus();
 }
@@ -300,8 +283,7 @@ void Interaction::print_log(size_t i) {
   const Index first = storage.first_index();
   const Index last = storage.last_index();
   if (last < first) {
-    output_.print(
-        fmt::format("log is empty: first index={}, last index={}", first.value, last.value));
+    output_.print(fmt::format("log is empty: first index={}, last index={}", first.value, last.value));
     return;
   }
   output_.print(describe(*storage.entries(first, last + 1, raft::kNoLimit)));
@@ -310,8 +292,7 @@ void Interaction::print_log(size_t i) {
 void Interaction::print_states() {
   for (const auto& node : nodes_) {
     const raft::Status status = node->raw.status();
-    output_.print(fmt::format("{}: {} {} Term:{} Lead:{}\n", status.id.value,
-                              name(status.soft_state.state),
+    output_.print(fmt::format("{}: {} {} Term:{} Lead:{}\n", status.id.value, name(status.soft_state.state),
                               status.config.voters.contains(status.id) ? "(Voter)" : "(Non-Voter)",
                               status.hard_state.term.value, status.soft_state.lead.value));
   }

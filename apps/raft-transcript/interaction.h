@@ -77,8 +77,7 @@ class Interaction {
   // Returns the state machine's latest snapshot, regardless of the log's length.
   class Storage : public raft::MemoryStorage {
    public:
-    raft::StorageResult<std::shared_ptr<const raft::Snapshot>> snapshot()
-        const override {  // shared with its sender
+    raft::StorageResult<std::shared_ptr<const raft::Snapshot>> snapshot() const override {  // shared with its sender
       return history.back();
     }
     std::vector<std::shared_ptr<const raft::Snapshot>> history;  // one per applied entry
@@ -102,10 +101,8 @@ class Interaction {
                       const std::shared_ptr<const raft::Snapshot>& snapshot);
   absl::Status apply(Node& node, const raft::Entries& entries);
   absl::StatusOr<bool> stabilize_round(const std::vector<size_t>& nodes);
-  absl::Status under_heading(size_t i, std::string_view what,
-                             absl::FunctionRef<absl::Status(size_t)> body);
-  std::vector<raft::Message> take_messages(MemberId to, std::optional<raft::MessageType> type,
-                                           bool drop);
+  absl::Status under_heading(size_t i, std::string_view what, absl::FunctionRef<absl::Status(size_t)> body);
+  std::vector<raft::Message> take_messages(MemberId to, std::optional<raft::MessageType> type, bool drop);
   bool has_messages(MemberId to) const;
   void print_work(const raft::Message& work);
   void answer(std::vector<raft::Message> responses);

@@ -22,9 +22,7 @@ using raft::Snapshot;
 // errors are.
 absl::Status broken(std::string text) { return absl::InvalidArgumentError(text); }
 absl::Status printed(std::string text) { return absl::FailedPreconditionError(text); }
-bool is_broken(const absl::Status& status) {
-  return status.code() == absl::StatusCode::kInvalidArgument;
-}
+bool is_broken(const absl::Status& status) { return status.code() == absl::StatusCode::kInvalidArgument; }
 absl::Status as_printed(const absl::Status& status) {
   return status.ok() ? status : printed(std::string(status.message()));
 }
@@ -44,16 +42,14 @@ absl::Status set_read_only(const std::string& text, Config& config) {
 // invalid value.
 bool set_own_option(const std::string& key, const std::string& value, Config& config) {
   if (key == "max-size-per-message") return parse(value, config.max_size_per_message);
-  if (key == "max-uncommitted-entries-size")
-    return parse(value, config.max_uncommitted_entries_size);
+  if (key == "max-uncommitted-entries-size") return parse(value, config.max_uncommitted_entries_size);
   if (key == "max-inflight-bytes") return parse(value, config.max_inflight_bytes);
   if (key == "disable-proposal-forwarding") return parse(value, config.disable_proposal_forwarding);
   return true;
 }
 
 // Applies one key=value argument of add-nodes.
-absl::Status set_option(const std::string& key, const std::string& value, Config& config,
-                        Snapshot& snapshot) {
+absl::Status set_option(const std::string& key, const std::string& value, Config& config, Snapshot& snapshot) {
   bool ok = true;
   uint64_t number = 0;
   raft::ConfState& members = snapshot.metadata.conf_state;
@@ -106,8 +102,7 @@ class InteractionKind : public Kind {
     Output& output = cluster_.output();
     output.clear();
     const auto command = commands_.find(directive.command);
-    const absl::Status status =
-        command == commands_.end() ? printed("unknown command") : command->second(directive);
+    const absl::Status status = command == commands_.end() ? printed("unknown command") : command->second(directive);
     if (is_broken(status)) return status;
     if (!status.ok()) {
       if (output.quiet()) return std::string(status.message());
@@ -130,8 +125,7 @@ class InteractionKind : public Kind {
 
   // A command for several nodes. Prints a heading for each if there is more than one.
   Command on_nodes(std::string heading, OnNode body) {
-    return [this, heading = std::move(heading),
-            body = std::move(body)](const Directive& d) -> absl::Status {
+    return [this, heading = std::move(heading), body = std::move(body)](const Directive& d) -> absl::Status {
       const absl::StatusOr<std::vector<size_t>> nodes = node_list(d);
       if (!nodes.ok()) return nodes.status();
       for (size_t i : *nodes) {
@@ -155,18 +149,15 @@ class InteractionKind : public Kind {
   void register_commands() {
     commands_["_breakpoint"] = [](const Directive&) { return absl::OkStatus(); };
     commands_["add-nodes"] = member(&InteractionKind::add_nodes);
-    commands_["campaign"] =
-        on_node([this](size_t i) { return as_status(cluster_.node(i).campaign()); });
+    commands_["campaign"] = on_node([this](size_t i) { return as_status(cluster_.node(i).campaign()); });
     commands_["compact"] = member(&InteractionKind::compact);
     commands_["deliver-msgs"] = member(&InteractionKind::deliver);
-    commands_["process-ready"] = on_nodes(
-        "handling Ready", [this](size_t i) { return as_printed(cluster_.process_ready(i)); });
-    commands_["process-append-thread"] = on_nodes("processing append thread", [this](size_t i) {
-      return as_printed(cluster_.process_append_thread(i));
-    });
-    commands_["process-apply-thread"] = on_nodes("processing apply thread", [this](size_t i) {
-      return as_printed(cluster_.process_apply_thread(i));
-    });
+    commands_["process-ready"] =
+        on_nodes("handling Ready", [this](size_t i) { return as_printed(cluster_.process_ready(i)); });
+    commands_["process-append-thread"] = on_nodes(
+        "processing append thread", [this](size_t i) { return as_printed(cluster_.process_append_thread(i)); });
+    commands_["process-apply-thread"] =
+        on_nodes("processing apply thread", [this](size_t i) { return as_printed(cluster_.process_apply_thread(i)); });
     commands_["log-level"] = member(&InteractionKind::log_level);
     commands_["raft-log"] = on_node([this](size_t i) {
       cluster_.print_log(i);
@@ -182,10 +173,8 @@ class InteractionKind : public Kind {
       cluster_.output().print(describe(cluster_.node(i).status().progress));
       return absl::OkStatus();
     });
-    commands_["tick-election"] =
-        on_node([this](size_t i) { return tick(i, cluster_.config(i).election_tick); });
-    commands_["tick-heartbeat"] =
-        on_node([this](size_t i) { return tick(i, cluster_.config(i).heartbeat_tick); });
+    commands_["tick-election"] = on_node([this](size_t i) { return tick(i, cluster_.config(i).election_tick); });
+    commands_["tick-heartbeat"] = on_node([this](size_t i) { return tick(i, cluster_.config(i).heartbeat_tick); });
     commands_["transfer-leadership"] = member(&InteractionKind::transfer_leadership);
     // raft's error isn't printed.
     commands_["forget-leader"] = on_node([this](size_t i) {
@@ -206,8 +195,7 @@ class InteractionKind : public Kind {
 
   absl::StatusOr<size_t> node_named(const std::string& text) const {
     uint64_t id = 0;
-    if (!parse(text, id) || id == 0 || id > cluster_.size())
-      return broken(fmt::format("no node {}", text));
+    if (!parse(text, id) || id == 0 || id > cluster_.size()) return broken(fmt::format("no node {}", text));
     return id - 1;
   }
   absl::StatusOr<size_t> node_at(const Directive& d, size_t position) const {
@@ -267,8 +255,7 @@ class InteractionKind : public Kind {
       MemberId id;
       if (!parse(name, id.value)) return broken(fmt::format("no node {}", name));
       for (const Interaction::Recipient& other : recipients) {
-        if (drop && other.id == id)
-          return broken(fmt::format("can't both deliver and drop msgs to {}", name));
+        if (drop && other.id == id) return broken(fmt::format("can't both deliver and drop msgs to {}", name));
       }
       recipients.push_back({id, drop});
       return absl::OkStatus();
@@ -297,8 +284,7 @@ class InteractionKind : public Kind {
     if (!i.ok()) return i.status();
     const Argument* timeout = argument(d, "timeout");
     int ticks = 0;
-    if (timeout == nullptr || !parse(timeout->values[0], ticks) || ticks == 0)
-      return broken("which timeout?");
+    if (timeout == nullptr || !parse(timeout->values[0], ticks) || ticks == 0) return broken("which timeout?");
     cluster_.node(*i).set_randomized_election_timeout(ticks);
     return absl::OkStatus();
   }
@@ -312,8 +298,7 @@ class InteractionKind : public Kind {
     Output& output = cluster_.output();
     const int level = output.level();
     absl::Status status;
-    if (const Argument* wanted = argument(d, "log-level"))
-      status = output.set_level(wanted->values[0]);
+    if (const Argument* wanted = argument(d, "log-level")) status = output.set_level(wanted->values[0]);
     if (status.ok()) status = cluster_.stabilize(*nodes);
     output.set_level(level);
     return as_printed(status);
@@ -362,8 +347,7 @@ class InteractionKind : public Kind {
         const std::string& key = d.arguments[a].key;
         if (key == "v1") {
           if (!parse(value, v1)) {
-            return printed(
-                fmt::format("strconv.ParseBool: parsing {}: invalid syntax", go_quote(value)));
+            return printed(fmt::format("strconv.ParseBool: parsing {}: invalid syntax", go_quote(value)));
           }
         } else if (key != "transition") {
           return printed(fmt::format("unknown command {}", key));
@@ -378,16 +362,14 @@ class InteractionKind : public Kind {
         }
       }
     }
-    absl::StatusOr<std::vector<raft::ConfChangeSingle>> changes =
-        raft::conf_changes_from_string(d.input);
+    absl::StatusOr<std::vector<raft::ConfChangeSingle>> changes = raft::conf_changes_from_string(d.input);
     if (!changes.ok()) return as_printed(changes.status());
     change.changes = *std::move(changes);
     if (!v1) return as_status(cluster_.node(*i).propose_conf_change(change));
     if (change.changes.size() > 1 || change.transition != raft::ConfChangeTransition::automatic)
       return printed("v1 conf change can only have one operation and no transition");
     if (change.changes.empty()) return broken("v1 conf change without an operation");
-    const raft::ConfChange single{.type = change.changes[0].type,
-                                  .node_id = change.changes[0].node_id};
+    const raft::ConfChange single{.type = change.changes[0].type, .node_id = change.changes[0].node_id};
     return as_status(cluster_.node(*i).propose_conf_change(single));
   }
 
@@ -395,8 +377,7 @@ class InteractionKind : public Kind {
     const absl::StatusOr<std::vector<size_t>> nodes = node_list(d);
     if (!nodes.ok()) return nodes.status();
     if (nodes->size() != 2) {
-      return printed(
-          "must specify exactly two node indexes: node on which to report, and reported node");
+      return printed("must specify exactly two node indexes: node on which to report, and reported node");
     }
     cluster_.node((*nodes)[0]).report_unreachable(MemberId((*nodes)[1] + 1));
     return absl::OkStatus();
@@ -418,8 +399,8 @@ class InteractionKind : public Kind {
     if (!i.ok()) return i.status();
     if (!to.ok()) return to.status();
     const bool failed = d.arguments.size() > 2 && d.arguments[2].key == "failed";
-    cluster_.node(*i).report_snapshot(
-        MemberId(*to + 1), failed ? raft::SnapshotStatus::failed : raft::SnapshotStatus::finished);
+    cluster_.node(*i).report_snapshot(MemberId(*to + 1),
+                                      failed ? raft::SnapshotStatus::failed : raft::SnapshotStatus::finished);
     return absl::OkStatus();
   }
 

@@ -16,8 +16,7 @@ struct Panic {
 
 // Replaces base/check.cc in programs that link this library.
 void check_failed(const char* file, int line, const char* condition, std::string_view message) {
-  throw Panic{message.empty() ? fmt::format("CHECK failed at {}:{}: {}", file, line, condition)
-                              : std::string(message)};
+  throw Panic{message.empty() ? fmt::format("CHECK failed at {}:{}: {}", file, line, condition) : std::string(message)};
 }
 
 namespace transcript {

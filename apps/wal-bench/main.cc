@@ -46,9 +46,7 @@ class VoidFiles : public env::FileSystem {
   absl::Status remove_all(const std::string&) override { return absl::OkStatus(); }
   absl::Status create_directories(const std::string&) override { return absl::OkStatus(); }
   absl::Status sync_directory(const std::string&) override { return absl::OkStatus(); }
-  absl::StatusOr<std::vector<std::string>> list(const std::string&) override {
-    return std::vector<std::string>{};
-  }
+  absl::StatusOr<std::vector<std::string>> list(const std::string&) override { return std::vector<std::string>{}; }
   absl::StatusOr<bool> exists(const std::string&) override { return false; }
   absl::StatusOr<bool> is_directory(const std::string&) override { return true; }
 };
@@ -69,16 +67,15 @@ void save_batches(benchmark::State& run, env::FileSystem& files, const std::stri
   uint64_t index = 0;
   for (auto _ : run) {
     for (raft::Entry& e : batch) e = {Term(2), Index(++index), raft::EntryType::normal, false, payload};
-    const absl::Status saved =
-        (*wal)->save({Term(2), MemberId(0x8e9e05c52164694d), Index(index - 1)}, batch);
+    const absl::Status saved = (*wal)->save({Term(2), MemberId(0x8e9e05c52164694d), Index(index - 1)}, batch);
     if (!saved.ok()) {
       run.SkipWithError("save failed");
       return;
     }
   }
   run.SetItemsProcessed(static_cast<int64_t>(index));
-  run.counters["per_entry"] = benchmark::Counter(static_cast<double>(index),
-                                                benchmark::Counter::kIsRate | benchmark::Counter::kInvert);
+  run.counters["per_entry"] =
+      benchmark::Counter(static_cast<double>(index), benchmark::Counter::kIsRate | benchmark::Counter::kInvert);
 }
 
 void BM_SaveCpu(benchmark::State& run) {
@@ -132,9 +129,8 @@ void BM_PostUncontended(benchmark::State& run) {
     run.ResumeTiming();
   }
   run.SetItemsProcessed(run.iterations() * kBatch);
-  run.counters["per_post"] =
-      benchmark::Counter(static_cast<double>(run.iterations()) * kBatch,
-                         benchmark::Counter::kIsRate | benchmark::Counter::kInvert);
+  run.counters["per_post"] = benchmark::Counter(static_cast<double>(run.iterations()) * kBatch,
+                                                benchmark::Counter::kIsRate | benchmark::Counter::kInvert);
 }
 BENCHMARK(BM_PostUncontended);
 

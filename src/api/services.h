@@ -69,7 +69,8 @@ class Kv {
                        std::string_view bytes, Done done) = 0;
 
   // For callers that can send large responses in pieces. By default, they call the methods above.
-  virtual void range_in_pieces(const CallContext& context, const RangeView& request, Requester client, AnswerDone&& done);
+  virtual void range_in_pieces(const CallContext& context, const RangeView& request, Requester client,
+                               AnswerDone&& done);
   virtual void delete_range_in_pieces(const CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
                                       std::string_view bytes, Requester client, AnswerDone&& done);
   virtual void txn_in_pieces(const CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,

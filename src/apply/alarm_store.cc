@@ -40,8 +40,7 @@ absl::Status AlarmStore::restore(backend::ReadView& view) {
   view.scan(backend::Bucket::alarm, {}, {}, [&](std::string_view key, std::string_view) {
     pb::AlarmMember member;
     understood = member.ParseFromArray(key.data(), static_cast<int>(key.size()));
-    if (understood)
-      alarms.insert({MemberId(member.memberid()), static_cast<AlarmType>(member.alarm())});
+    if (understood) alarms.insert({MemberId(member.memberid()), static_cast<AlarmType>(member.alarm())});
     return understood;
   });
   if (!understood) return make_status(absl::StatusCode::kDataLoss, "an alarm record is damaged");

@@ -1,5 +1,5 @@
-// Applies the commands of the Auth service (AUT-01..19; etcd apply/auth.go and apply/backend.go). auth::AuthStore executes
-// them; this file checks who may send them, stores the changed records and creates the responses.
+// Applies the commands of the Auth service (AUT-01..19; etcd apply/auth.go and apply/backend.go). auth::AuthStore
+// executes them; this file checks who may send them, stores the changed records and creates the responses.
 #include <algorithm>
 #include <optional>
 

@@ -87,8 +87,7 @@ void apply_added(State& state, const raft::ConfChange& change, bool should_apply
   const auto context = membership::parse_conf_change_context(change.context.view());
   if (!context || context->member.id != change.node_id) return;  // validate() rejected it when the entry was new
   const membership::MemberRecord& member = context->member;
-  outcome.effect = context->is_promote ? ConfChangeOutcome::Effect::promoted
-                                       : ConfChangeOutcome::Effect::added;
+  outcome.effect = context->is_promote ? ConfChangeOutcome::Effect::promoted : ConfChangeOutcome::Effect::added;
   outcome.peer_urls = member.peer_urls;
   if (!should_apply) return;
   RecordChanges records;

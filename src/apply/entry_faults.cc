@@ -40,7 +40,8 @@ std::string_view find_fault(const api::ParsedRequest& request) {
     }
     case api::Command::downgrade_info_set: {
       const auto& downgrade = request.message().downgrade_info_set();
-      if (downgrade.enabled() && !membership::parse_version(downgrade.ver())) return "the downgrade's version is invalid";
+      if (downgrade.enabled() && !membership::parse_version(downgrade.ver()))
+        return "the downgrade's version is invalid";
       return {};
     }
     default:

@@ -1,6 +1,6 @@
-// Finds log entries that no member can apply. Garbage can reach the log through an open peer port. A leader rejects such
-// entries when another member forwards them, and every member skips those that are in the log already. etcd's members
-// panic on them, at each start again.
+// Finds log entries that no member can apply. Garbage can reach the log through an open peer port. A leader rejects
+// such entries when another member forwards them, and every member skips those that are in the log already. etcd's
+// members panic on them, at each start again.
 #pragma once
 
 #include <string_view>
@@ -19,8 +19,8 @@ std::string_view find_fault(const api::ParsedRequest& request);
 // The same for an entry that hasn't been proposed yet. Also rejects commands that would end a member of this version.
 std::string_view find_fault(const raft::Entry& proposed);
 
-// Removes such entries from a proposal that another member forwards (MsgProp), and logs an error for each. Returns false
-// if no entry is left.
+// Removes such entries from a proposal that another member forwards (MsgProp), and logs an error for each. Returns
+// false if no entry is left.
 bool keep_valid_entries(raft::Message& proposal, Logger& log);
 
 }  // namespace holdfast::apply

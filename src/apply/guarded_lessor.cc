@@ -3,14 +3,11 @@
 namespace holdfast::apply {
 
 GuardedLessor::GuardedLessor(lease::LessorOptions options, env::Metrics& metrics)
-    : granted_(metrics.counter("etcd_debugging_lease_granted_total",
-                               "The total number of granted leases.")),
-      revoked_(metrics.counter("etcd_debugging_lease_revoked_total",
-                               "The total number of revoked leases.")),
-      renewed_(metrics.counter("etcd_debugging_lease_renewed_total",
-                               "The number of renewed leases seen by the leader.")),
-      ttls_(metrics.histogram("etcd_debugging_lease_ttl_total",
-                              "Bucketed histogram of lease TTLs.",
+    : granted_(metrics.counter("etcd_debugging_lease_granted_total", "The total number of granted leases.")),
+      revoked_(metrics.counter("etcd_debugging_lease_revoked_total", "The total number of revoked leases.")),
+      renewed_(
+          metrics.counter("etcd_debugging_lease_renewed_total", "The number of renewed leases seen by the leader.")),
+      ttls_(metrics.histogram("etcd_debugging_lease_ttl_total", "Bucketed histogram of lease TTLs.",
                               env::exponential_buckets(1, 2, 24))),
       lessor_(options) {}
 
@@ -21,19 +18,16 @@ lease::Lessor::Renewal GuardedLessor::renew(LeaseId id, env::Instant now) {
 }
 
 lease::Lessor::Renewal GuardedLessor::renew_after_checkpoint(LeaseId id, env::Instant now) {
-  const auto renewal =
-      with([&](lease::Lessor& lessor) { return lessor.renew_after_checkpoint(id, now); });
+  const auto renewal = with([&](lease::Lessor& lessor) { return lessor.renew_after_checkpoint(id, now); });
   if (renewal.outcome == lease::Lessor::RenewOutcome::renewed) renewed_.increment();
   return renewal;
 }
 
 void GuardedLessor::answer(std::vector<Waiter> waiters, Fate fate) {
-  for (Waiter& waiter : waiters)
-    waiter.reply_on->post([done = std::move(waiter.done), fate]() mutable { done(fate); });
+  for (Waiter& waiter : waiters) waiter.reply_on->post([done = std::move(waiter.done), fate]() mutable { done(fate); });
 }
 
-void GuardedLessor::wait_for_revocation(LeaseId id, env::Executor& reply_on,
-                                        UniqueFunction<void(Fate)> done) {
+void GuardedLessor::wait_for_revocation(LeaseId id, env::Executor& reply_on, UniqueFunction<void(Fate)> done) {
   std::vector<Waiter> now;
   Fate fate = Fate::revoked;
   {
@@ -63,8 +57,7 @@ void GuardedLessor::demote() {
   for (auto& [id, of_lease] : waiters) answer(std::move(of_lease), Fate::not_primary);
 }
 
-absl::StatusOr<lease::LeaseRecord> GuardedLessor::grant(LeaseId id, int64_t ttl,
-                                                        env::Instant now) {
+absl::StatusOr<lease::LeaseRecord> GuardedLessor::grant(LeaseId id, int64_t ttl, env::Instant now) {
   auto record = with([&](lease::Lessor& lessor) { return lessor.grant(id, ttl, now); });
   if (record.ok()) {
     granted_.increment();

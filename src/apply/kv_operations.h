@@ -63,8 +63,8 @@ absl::StatusOr<std::unique_ptr<etcdserverpb::TxnResponse>> read_txn(mvcc::TxnRea
                                                                     AnswerRoom room = {});
 
 // Executes the operations on the path. If `response` is null, nobody waits for it: no response is built, and ranges are
-// skipped (TXN-17). Returns answer_too_large() if the ranges return more than `room.bytes`. All writes are executed then
-// too, but the response is incomplete.
+// skipped (TXN-17). Returns answer_too_large() if the ranges return more than `room.bytes`. All writes are executed
+// then too, but the response is incomplete.
 absl::Status execute_txn(mvcc::WriteTxn& txn, const etcdserverpb::TxnRequest& request, const TxnPath& path,
                          etcdserverpb::TxnResponse* response, AnswerRoom room = {});
 

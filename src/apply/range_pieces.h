@@ -31,8 +31,8 @@ struct SelectedPairs {
 // Selects what execute_range() would return, each pair as field `field` (below 16). `txn` must be able to read the
 // request's revision. `cancelled` is as in mvcc::RangeOptions. Errors: CANCELLED.
 //
-// A range in key order takes constant memory. A sorted one, or one that sees changes of its own transaction, takes about
-// 5 bytes for each pair, and 25 while it is sorted.
+// A range in key order takes constant memory. A sorted one, or one that sees changes of its own transaction, takes
+// about 5 bytes for each pair, and 25 while it is sorted.
 absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeView& request, uint32_t field,
                                            const std::function<bool()>* cancelled);
 

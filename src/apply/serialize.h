@@ -1,5 +1,6 @@
 // serialize() encodes protobuf messages. Use it instead of protobuf's own functions: those return an empty string for a
-// message of more than 2 GiB, which a client reads as a valid answer without content. tools/tidy forbids them elsewhere.
+// message of more than 2 GiB, which a client reads as a valid answer without content. tools/tidy forbids them
+// elsewhere.
 #pragma once
 
 #include <cstddef>

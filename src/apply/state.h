@@ -121,7 +121,7 @@ struct State {
   backend::ConsistentIndex consistent;   // of the current entry, or of the last one applied
 
  private:
-  mutable std::mutex published_mutex_;                    // guards published_
+  mutable std::mutex published_mutex_;                        // guards published_
   std::shared_ptr<const membership::RaftCluster> published_;  // shared with readers
 };
 

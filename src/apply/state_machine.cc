@@ -44,8 +44,7 @@ absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::open(backend::Backen
                                                                  membership::RaftCluster members,
                                                                  const Options& options,
                                                                  const Environment& environment) {
-  auto machine = std::unique_ptr<StateMachine>(
-      new StateMachine(std::move(members), options, environment));
+  auto machine = std::unique_ptr<StateMachine>(new StateMachine(std::move(members), options, environment));
   if (absl::Status status = machine->load(backend); !status.ok()) return status;
   return machine;
 }
@@ -59,11 +58,12 @@ absl::Status StateMachine::install(backend::Backend& backend) {
 
 // Loads the leases first, because the store attaches keys to them (BKT-16).
 absl::Status StateMachine::load(backend::Backend& backend) {
-  if (absl::Status status = [&] {
-        backend::ReadView view = backend.view();
-        state_.consistent = backend::read_consistent_index(view);
-        return load_leases(view);
-      }();
+  if (absl::Status status =
+          [&] {
+            backend::ReadView view = backend.view();
+            state_.consistent = backend::read_consistent_index(view);
+            return load_leases(view);
+          }();
       !status.ok())
     return status;
   auto store = mvcc::Store::open(backend, state_.leases, state_.options.store,
@@ -183,8 +183,7 @@ void StateMachine::expect(const raft::Entry* entries, size_t count) {
 }
 
 const api::ParsedRequest* StateMachine::parse(const raft::Entry& entry) {
-  const std::string_view fault =
-      request_.parse(entry.data.view()) ? find_fault(request_) : "the request can't be read";
+  const std::string_view fault = request_.parse(entry.data.view()) ? find_fault(request_) : "the request can't be read";
   if (fault.empty()) return &request_;
   state_.environment.log.error(
       "skipping a log entry that can't be applied",
@@ -227,14 +226,11 @@ void StateMachine::report(const api::ParsedRequest& request, env::Duration took,
   if ((success && !slow) || !state_.environment.log.enabled(LogLevel::warn)) return;
 
   const std::string text = api::loggable(request);
-  const std::string response =
-      result.response ? fmt::format("size:{}", result.response->ByteSizeLong()) : "";
+  const std::string response = result.response ? fmt::format("size:{}", result.response->ByteSizeLong()) : "";
   const auto milliseconds = [](env::Duration d) {
     return fmt::format("{:.3f}ms", std::chrono::duration<double, std::milli>(d).count());
   };
-  std::vector<LogField> fields = {{"took", milliseconds(took)},
-                                  {"request", text},
-                                  {"response", response}};
+  std::vector<LogField> fields = {{"took", milliseconds(took)}, {"request", text}, {"response", response}};
   if (!result.status.ok()) fields.emplace_back("error", message(result.status));
   if (!success) state_.environment.log.write(LogLevel::warn, "failed to apply request", fields, __FILE__, __LINE__);
   if (!slow) return;

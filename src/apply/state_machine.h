@@ -31,14 +31,13 @@ class StateMachine {
   using Environment = State::Environment;
 
   // Opens the store and loads leases, alarms, users and members, in the order of BKT-16. `members` is the cluster as
-  // known from the flags (Cluster::provisional), or just the cluster's id. It is ignored if the backend contains members.
+  // known from the flags (Cluster::provisional), or just the cluster's id. It is ignored if the backend contains
+  // members.
   // Errors: DataLoss for damaged records, FailedPrecondition if the server is older than its cluster (VER-02).
   // The backend must outlive the state machine and every store() taken from it; a backend from Backend::make_shared()
   // is kept alive by them. Sets the backend's commit hook.
-  static absl::StatusOr<std::unique_ptr<StateMachine>> open(backend::Backend& backend,
-                                                            membership::RaftCluster members,
-                                                            const Options& options,
-                                                            const Environment& environment);
+  static absl::StatusOr<std::unique_ptr<StateMachine>> open(backend::Backend& backend, membership::RaftCluster members,
+                                                            const Options& options, const Environment& environment);
   ~StateMachine();
   StateMachine(const StateMachine&) = delete;
   StateMachine& operator=(const StateMachine&) = delete;

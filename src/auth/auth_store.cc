@@ -362,7 +362,7 @@ RecordChanges AuthStore::disable() {
 }
 
 absl::StatusOr<RecordChanges> AuthStore::add_user(std::string_view name, std::optional<std::string> password_hash,
-                                              bool no_password) {
+                                                  bool no_password) {
   if (name.empty()) return error(EtcdError::user_empty);
   if (state_.users.find(name) != nullptr) return error(EtcdError::user_already_exist);
   if (!no_password && !password_hash) return error(EtcdError::no_password_user);
@@ -376,7 +376,8 @@ absl::StatusOr<RecordChanges> AuthStore::add_user(std::string_view name, std::op
   return commit(std::move(changes));
 }
 
-absl::StatusOr<RecordChanges> AuthStore::change_password(std::string_view name, std::optional<std::string> password_hash) {
+absl::StatusOr<RecordChanges> AuthStore::change_password(std::string_view name,
+                                                         std::optional<std::string> password_hash) {
   const auto& found = state_.users.find(name);
   if (found == nullptr) return error(EtcdError::user_not_found);
   User user = found->user();
@@ -465,7 +466,7 @@ absl::StatusOr<RecordChanges> AuthStore::grant_permission(std::string_view name,
 }
 
 absl::StatusOr<RecordChanges> AuthStore::revoke_permission(std::string_view name, std::string_view key,
-                                                       std::string_view range_end) {
+                                                           std::string_view range_end) {
   const auto& found = state_.roles.find(name);
   if (found == nullptr) return error(EtcdError::role_not_found);
   Role role = found->role();

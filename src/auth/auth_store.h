@@ -29,8 +29,8 @@
 
 namespace holdfast::auth {
 
-// The stored forms of users and roles (BKT-06; etcd authpb.User, authpb.Role), and changes of these records. Names, keys
-// and values in the backend are equal to etcd's, byte for byte.
+// The stored forms of users and roles (BKT-06; etcd authpb.User, authpb.Role), and changes of these records. Names,
+// keys and values in the backend are equal to etcd's, byte for byte.
 
 // The values are those of authpb.Permission.Type. A client can send others; they permit nothing.
 inline constexpr int32_t kRead = 0;
@@ -167,8 +167,8 @@ class KeyRanges {
   explicit KeyRanges(std::vector<KeyRange> ranges);
 
   bool contains(std::string_view key) const;
-  // Returns true if all keys of [key, end) are in the set. `end` is as in a request: "\0" means no end. If `end` is at or
-  // below `key`, only `key` is checked.
+  // Returns true if all keys of [key, end) are in the set. `end` is as in a request: "\0" means no end. If `end` is at
+  // or below `key`, only `key` is checked.
   bool contains(std::string_view key, std::string_view end) const;
 
   const std::vector<KeyRange>& ranges() const { return ranges_; }

@@ -1,8 +1,8 @@
 // Hashes and checks passwords with bcrypt, in the form that etcd stores: "$2a$10$", 22 characters of salt, 31 of hash
 // (golang.org/x/crypto/bcrypt; AUT-05, AUT-10).
 //
-// At the default cost, bcrypt takes about 50 ms of CPU time. The functions do the work at once. The class Passwords does
-// it on worker threads, and remembers successful checks.
+// At the default cost, bcrypt takes about 50 ms of CPU time. The functions do the work at once. The class Passwords
+// does it on worker threads, and remembers successful checks.
 //
 // LoginDelays slows down clients whose logins fail repeatedly.
 #pragma once

@@ -154,7 +154,7 @@ class SimpleTokens final : public TokenProvider {
   // All guarded by mutex_.
   Tokens tokens_;
   std::vector<Recent> recent_{1024};  // by the first two letters; saves most searches in tokens_
-  uint64_t visited_ = 0;  // remove_expired() continues after this number
+  uint64_t visited_ = 0;              // remove_expired() continues after this number
   size_t size_ = 0;
   std::vector<User> users_;
   std::vector<uint32_t> free_users_;

@@ -108,15 +108,15 @@ class CommittedView {
   ReaderSlot* slot_;
 };
 
-// Changes that don't belong to a log entry (physical compaction, index snapshot). They are committed as a transaction of their
-// own.
+// Changes that don't belong to a log entry (physical compaction, index snapshot). They are committed as a transaction
+// of their own.
 struct SideBatch {
   struct Put {
     Bucket bucket;
     std::string key;
     std::string value;
   };
-  std::vector<RevisionKey> erased;  // of Bucket::key
+  std::vector<RevisionKey> erased;         // of Bucket::key
   std::vector<std::string> erased_chunks;  // of Bucket::index
   std::vector<Put> puts;                   // written after the erasures
 };

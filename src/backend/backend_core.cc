@@ -6,8 +6,8 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/errors.h"
 #include "base/crc32c.h"
+#include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
 

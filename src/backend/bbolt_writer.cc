@@ -34,8 +34,8 @@ void append_leaf(std::string& out, uint64_t id, const std::vector<Element>& elem
   const size_t begin = out.size();
   const uint64_t pages = pages_for(bytes);
   out.reserve(begin + pages * kPageBytes);
-  bbolt::append_header(out, {id, bbolt::kLeafPage, static_cast<uint16_t>(elements.size()),
-                             static_cast<uint32_t>(pages - 1)});
+  bbolt::append_header(
+      out, {id, bbolt::kLeafPage, static_cast<uint16_t>(elements.size()), static_cast<uint32_t>(pages - 1)});
   size_t position = elements.size() * bbolt::kElementHeaderBytes;
   for (const Element& e : elements) {
     bbolt::append32(out, e.flags);
@@ -59,8 +59,8 @@ struct Child {
 void append_branch(std::string& out, uint64_t id, const std::vector<Child>& children, size_t bytes) {
   const size_t begin = out.size();
   const uint64_t pages = pages_for(bytes);
-  bbolt::append_header(out, {id, bbolt::kBranchPage, static_cast<uint16_t>(children.size()),
-                             static_cast<uint32_t>(pages - 1)});
+  bbolt::append_header(
+      out, {id, bbolt::kBranchPage, static_cast<uint16_t>(children.size()), static_cast<uint32_t>(pages - 1)});
   size_t position = children.size() * bbolt::kElementHeaderBytes;
   for (const Child& c : children) {
     bbolt::append32(out, static_cast<uint32_t>(position));
@@ -101,8 +101,7 @@ class BboltWriter::Walk {
     }
     const uint64_t page = take_pages(bytes_);
     if (purpose_ == Purpose::write) append_leaf(out, page, elements_, bytes_);
-    add_child(0, std::string(elements_.empty() ? std::string_view() : elements_.front().key), page,
-              out);
+    add_child(0, std::string(elements_.empty() ? std::string_view() : elements_.front().key), page, out);
     return true;
   }
 
@@ -122,19 +121,18 @@ class BboltWriter::Walk {
     if (!levels_.empty() && next_key_.empty()) return false;
     const std::string from = std::exchange(next_key_, {});
     size_t room = kPageBytes;
-    state_.scan(kBucketsByName[bucket_], from, {},
-                [&](std::string_view key, std::string_view value) {
-                  const Element e{key, value};
-                  if (elements_.empty()) {
-                    room = e.bytes() > kLargeElementBytes ? kLargeRunBytes : kPageBytes;
-                  } else if (bytes_ + e.bytes() > room || elements_.size() == kRunElementsMax) {
-                    next_key_.assign(key);
-                    return false;
-                  }
-                  elements_.push_back(e);
-                  bytes_ += e.bytes();
-                  return true;
-                });
+    state_.scan(kBucketsByName[bucket_], from, {}, [&](std::string_view key, std::string_view value) {
+      const Element e{key, value};
+      if (elements_.empty()) {
+        room = e.bytes() > kLargeElementBytes ? kLargeRunBytes : kPageBytes;
+      } else if (bytes_ + e.bytes() > room || elements_.size() == kRunElementsMax) {
+        next_key_.assign(key);
+        return false;
+      }
+      elements_.push_back(e);
+      bytes_ += e.bytes();
+      return true;
+    });
     return true;
   }
 
@@ -149,8 +147,7 @@ class BboltWriter::Walk {
     if (level == levels_.size()) levels_.emplace_back();
     const size_t more = bbolt::kElementHeaderBytes + key.size();
     // At least two children, however long the keys are: otherwise a level might not be smaller than the one below.
-    if (levels_[level].children.size() >= 2 && levels_[level].bytes + more > kPageBytes)
-      write_branch(level, out);
+    if (levels_[level].children.size() >= 2 && levels_[level].bytes + more > kPageBytes) write_branch(level, out);
     levels_[level].bytes += more;
     levels_[level].children.push_back({std::move(key), page});
   }

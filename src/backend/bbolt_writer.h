@@ -41,9 +41,9 @@ class BboltWriter {
   Engine::Reader& state_;
   uint64_t pages_ = 0;
   std::unique_ptr<Walk> walk_;
-  std::string ready_;     // finished pages; the caller has read those before ready_begin_
+  std::string ready_;  // finished pages; the caller has read those before ready_begin_
   size_t ready_begin_ = 0;
-  uint64_t left_ = 0;     // bytes that the caller hasn't read yet
+  uint64_t left_ = 0;  // bytes that the caller hasn't read yet
 };
 
 }  // namespace holdfast::backend

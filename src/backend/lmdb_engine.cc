@@ -47,8 +47,8 @@ void load_pages(uintptr_t begin, size_t bytes) {
   madvise(reinterpret_cast<void*>(begin - offset), bytes + offset, MADV_WILLNEED);
 }
 
-// Loads the pages ahead of a scan while its values follow each other in the file. The kernel's read-ahead is off, because
-// most reads are random. Without this, a compaction or a backup of a large database would wait for each page.
+// Loads the pages ahead of a scan while its values follow each other in the file. The kernel's read-ahead is off,
+// because most reads are random. Without this, a compaction or a backup of a large database would wait for each page.
 class ReadAhead {
  public:
   void on_value(std::string_view value) {
@@ -97,16 +97,14 @@ class LmdbReader : public Engine::Reader {
   void require(int rc, std::string_view operation);
 
   LmdbEngine& engine_;
-  std::shared_ptr<LmdbEnv>
-      env_;  // shared with the engine until a defragmentation replaces it there
+  std::shared_ptr<LmdbEnv> env_;  // shared with the engine until a defragmentation replaces it there
   MDB_txn* txn_ = nullptr;
   ReadAhead read_ahead_;
 };
 
 class LmdbWriter : public Engine::Writer {
  public:
-  LmdbWriter(const LmdbEnv& env, MDB_txn* txn, std::string& last_key)
-      : env_(env), txn_(txn), last_key_(last_key) {}
+  LmdbWriter(const LmdbEnv& env, MDB_txn* txn, std::string& last_key) : env_(env), txn_(txn), last_key_(last_key) {}
   ~LmdbWriter() override { close(); }
 
   void put(Bucket bucket, std::string_view key, std::string_view value) override;
@@ -153,9 +151,7 @@ class LmdbEngine : public Engine {
   absl::Status sync() override;
   absl::Status take_place_of(Engine& predecessor) override;
 
-  bool is_current(const LmdbEnv* env) const {
-    return current_.load(std::memory_order_acquire) == env;
-  }
+  bool is_current(const LmdbEnv* env) const { return current_.load(std::memory_order_acquire) == env; }
   std::shared_ptr<LmdbEnv> current() {
     std::lock_guard lock(mutex_);
     return env_;
@@ -229,8 +225,7 @@ bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& valu
 
 void LmdbReader::scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) {
   std::map<std::string_view, std::string_view> long_entries;
-  if (bucket != Bucket::key)
-    require(long_all(txn_, env_->long_keys(), bucket, long_entries), "scan");
+  if (bucket != Bucket::key) require(long_all(txn_, env_->long_keys(), bucket, long_entries), "scan");
   auto other = long_entries.lower_bound(from);
   auto other_end = to.empty() ? long_entries.end() : long_entries.lower_bound(to);
 
@@ -244,8 +239,7 @@ void LmdbReader::scan(Bucket bucket, std::string_view from, std::string_view to,
     const std::string_view at = to_view(key);
     if (at < from) continue;  // `from` may have been truncated
     if (!to.empty() && at >= to) break;
-    for (; going && other != other_end && other->first < at; ++other)
-      going = visit(other->first, other->second);
+    for (; going && other != other_end && other->first < at; ++other) going = visit(other->first, other->second);
     if (bucket == Bucket::key) read_ahead_.on_value(to_view(value));
     if (going) going = visit(at, to_view(value));
     if (!going) break;
@@ -264,8 +258,7 @@ void LmdbReader::scan_back(Bucket bucket, std::string_view before, Visitor visit
   int rc = MDB_NOTFOUND;
   if (!before.empty()) rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
   rc = mdb_cursor_get(cursor, &key, &value, rc == 0 ? MDB_PREV : MDB_LAST);
-  while (rc == 0 && visit(to_view(key), to_view(value)))
-    rc = mdb_cursor_get(cursor, &key, &value, MDB_PREV);
+  while (rc == 0 && visit(to_view(key), to_view(value))) rc = mdb_cursor_get(cursor, &key, &value, MDB_PREV);
   mdb_cursor_close(cursor);
   if (rc != 0 && rc != MDB_NOTFOUND) require(rc, "scan");
 }
@@ -431,8 +424,7 @@ void LmdbEngine::release_pages() {
   madvise(map_begin_, env_->counted_bytes(), MADV_RANDOM);  // the mode that MDB_NORDAHEAD has set
 }
 
-absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEngine::make_compact_copy(
-    const std::string& copy_path) {
+absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEngine::make_compact_copy(const std::string& copy_path) {
   if (int rc = mdb_env_copy2(env_->env(), copy_path.c_str(), MDB_CP_COMPACT); rc != 0)
     return lmdb_status(rc, "copy to", copy_path);
   if (options_.sync == Sync::yes) {
@@ -453,12 +445,11 @@ absl::Status LmdbEngine::defragment() {
     (void)files_.remove_all(copy_path + lock_suffix);
   };
   const EngineSizes before = sizes();
-  log_.info("defragmenting",
-            {{"path", options_.path},
-             {"current-db-size-bytes", before.file_bytes},
-             {"current-db-size", human_bytes(before.file_bytes)},
-             {"current-db-size-in-use-bytes", before.in_use_bytes},
-             {"current-db-size-in-use", human_bytes(before.in_use_bytes)}});
+  log_.info("defragmenting", {{"path", options_.path},
+                              {"current-db-size-bytes", before.file_bytes},
+                              {"current-db-size", human_bytes(before.file_bytes)},
+                              {"current-db-size-in-use-bytes", before.in_use_bytes},
+                              {"current-db-size-in-use", human_bytes(before.in_use_bytes)}});
   remove_copy();
   auto copy = make_compact_copy(copy_path);
   if (!copy.ok()) {
@@ -473,8 +464,7 @@ absl::Status LmdbEngine::defragment() {
   // The new file has replaced the old one. From here on, an error can't be undone.
   (void)files_.rename(copy_path + lock_suffix, options_.path + lock_suffix);
   if (options_.sync == Sync::yes) {
-    if (absl::Status status = files_.sync_directory(parent_of(options_.path)); !status.ok())
-      die(status);
+    if (absl::Status status = files_.sync_directory(parent_of(options_.path)); !status.ok()) die(status);
   }
   std::shared_ptr<LmdbEnv> old;  // closed by the last reader that began on it
   {
@@ -486,10 +476,9 @@ absl::Status LmdbEngine::defragment() {
     find_map();
   }
   const EngineSizes after = sizes();
-  log_.info("finished defragmenting directory",
-            {{"path", options_.path},
-             {"current-db-size-bytes", after.file_bytes},
-             {"current-db-size-in-use-bytes", after.in_use_bytes}});
+  log_.info("finished defragmenting directory", {{"path", options_.path},
+                                                 {"current-db-size-bytes", after.file_bytes},
+                                                 {"current-db-size-in-use-bytes", after.in_use_bytes}});
   return absl::OkStatus();
 }
 
@@ -550,15 +539,13 @@ absl::Status look_at_file(const std::string& path, env::FileSystem& files) {
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options,
-                                                         env::FileSystem& files,
+absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log) {
   auto guard = files.open(options.path + std::string(kGuardSuffix), env::OpenMode::create_or_open);
   if (!guard.ok()) return guard.status();
   if (absl::Status status = (*guard)->try_lock(); !status.ok()) {
     if (status.code() != absl::StatusCode::kUnavailable) return status;
-    return make_status(status.code(),
-                       fmt::format("backend: {} is in use by another process", options.path));
+    return make_status(status.code(), fmt::format("backend: {} is in use by another process", options.path));
   }
   if (absl::Status status = look_at_file(options.path, files); !status.ok()) return status;
   for (const std::string_view suffix : {kDefragmentSuffix, kSuccessorSuffix})
@@ -567,11 +554,9 @@ absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& opti
   if (!env.ok()) return env.status();
   // Makes the directory entry of a new file durable.
   if (options.sync == Sync::yes) {
-    if (absl::Status status = files.sync_directory(parent_of(options.path)); !status.ok())
-      return status;
+    if (absl::Status status = files.sync_directory(parent_of(options.path)); !status.ok()) return status;
   }
-  return std::make_unique<LmdbEngine>(options, files, process, log, *std::move(guard),
-                                      *std::move(env));
+  return std::make_unique<LmdbEngine>(options, files, process, log, *std::move(guard), *std::move(env));
 }
 
 bool is_in_use(env::FileSystem& files, const std::string& path) {

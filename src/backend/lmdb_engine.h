@@ -31,8 +31,7 @@ struct LmdbOptions {
 // Errors: Unavailable (another process has the file open), FailedPrecondition (not a Holdfast backend file, for example
 // etcd's bbolt file), DataLoss (damaged or truncated), ResourceExhausted (disk full), PermissionDenied, NotFound,
 // Unknown. A failed open doesn't change an existing file. It may leave an incomplete new file if the disk filled up.
-absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options,
-                                                         env::FileSystem& files,
+absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log);
 // Returns true if another process has the file `path` open.
 bool is_in_use(env::FileSystem& files, const std::string& path);

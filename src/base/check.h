@@ -11,17 +11,15 @@
 namespace holdfast {
 
 // Writes one line to stderr and aborts.
-[[noreturn]] void check_failed(const char* file, int line, const char* condition,
-                               std::string_view message);
+[[noreturn]] void check_failed(const char* file, int line, const char* condition, std::string_view message);
 
 }  // namespace holdfast
 
 // CHECK(condition) or CHECK(condition, "format {}", args...)
-#define CHECK(condition, ...)                                                               \
-  do {                                                                                      \
-    if (__builtin_expect(!(condition), 0))                                                  \
-      ::holdfast::check_failed(__FILE__, __LINE__, #condition,                              \
-                               ::std::string{__VA_OPT__(::fmt::format(__VA_ARGS__))});      \
+#define CHECK(condition, ...)                                                                                          \
+  do {                                                                                                                 \
+    if (__builtin_expect(!(condition), 0))                                                                             \
+      ::holdfast::check_failed(__FILE__, __LINE__, #condition, ::std::string{__VA_OPT__(::fmt::format(__VA_ARGS__))}); \
   } while (false)
 
 #ifdef HOLDFAST_FAULT_POINTS

@@ -29,9 +29,7 @@ absl::Status failed_precondition(std::string_view message) {
   return make_status(absl::StatusCode::kFailedPrecondition, message);
 }
 
-std::string_view message(const absl::Status& status) {
-  return {status.message().data(), status.message().size()};
-}
+std::string_view message(const absl::Status& status) { return {status.message().data(), status.message().size()}; }
 
 absl::Status error(EtcdError which) { return make_status(row(which).code, row(which).text); }
 

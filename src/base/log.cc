@@ -9,12 +9,18 @@ namespace holdfast {
 
 std::string_view to_string(LogLevel level) {
   switch (level) {
-    case LogLevel::debug: return "debug";
-    case LogLevel::info: return "info";
-    case LogLevel::warn: return "warn";
-    case LogLevel::error: return "error";
-    case LogLevel::panic: return "panic";
-    case LogLevel::fatal: return "fatal";
+    case LogLevel::debug:
+      return "debug";
+    case LogLevel::info:
+      return "info";
+    case LogLevel::warn:
+      return "warn";
+    case LogLevel::error:
+      return "error";
+    case LogLevel::panic:
+      return "panic";
+    case LogLevel::fatal:
+      return "fatal";
   }
   return "unknown";
 }

@@ -45,34 +45,22 @@ class Logger {
  public:
   virtual ~Logger() = default;
   // Writes one line. Thread-safe. `file` and `line` are those of the caller.
-  virtual void write(LogLevel level, std::string_view message,
-                     const std::vector<LogField>& fields, const char* file, int line) = 0;
+  virtual void write(LogLevel level, std::string_view message, const std::vector<LogField>& fields, const char* file,
+                     int line) = 0;
   virtual bool enabled(LogLevel level) const = 0;
 
   struct Location {
     const char* file;
     int line;
-    static Location here(const char* f = __builtin_FILE(), int l = __builtin_LINE()) {
-      return {f, l};
-    }
+    static Location here(const char* f = __builtin_FILE(), int l = __builtin_LINE()) { return {f, l}; }
   };
   using Fields = std::initializer_list<LogField>;
-  void debug(std::string_view m, Fields f = {}, Location l = Location::here()) {
-    put(LogLevel::debug, m, f, l);
-  }
-  void info(std::string_view m, Fields f = {}, Location l = Location::here()) {
-    put(LogLevel::info, m, f, l);
-  }
-  void warn(std::string_view m, Fields f = {}, Location l = Location::here()) {
-    put(LogLevel::warn, m, f, l);
-  }
-  void error(std::string_view m, Fields f = {}, Location l = Location::here()) {
-    put(LogLevel::error, m, f, l);
-  }
+  void debug(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::debug, m, f, l); }
+  void info(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::info, m, f, l); }
+  void warn(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::warn, m, f, l); }
+  void error(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::error, m, f, l); }
   // Only writes the line. The caller must end the process itself (env/process.h).
-  void fatal(std::string_view m, Fields f = {}, Location l = Location::here()) {
-    put(LogLevel::fatal, m, f, l);
-  }
+  void fatal(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::fatal, m, f, l); }
 
  private:
   void put(LogLevel level, std::string_view m, Fields f, Location l) {

@@ -40,9 +40,7 @@ class SharedBytes {
   bool is_nil() const { return block_ == nullptr; }
   size_t size() const { return block_ ? block_->size : 0; }
   bool empty() const { return size() == 0; }
-  std::string_view view() const {
-    return block_ ? std::string_view(data(block_), block_->size) : std::string_view();
-  }
+  std::string_view view() const { return block_ ? std::string_view(data(block_), block_->size) : std::string_view(); }
   operator std::string_view() const { return view(); }
 
   // Compares the contents. Nil equals empty.
@@ -60,8 +58,7 @@ class SharedBytes {
     if (block_) block_->references.fetch_add(1, std::memory_order_relaxed);
   }
   void release() {
-    if (block_ && block_->references.fetch_sub(1, std::memory_order_acq_rel) == 1)
-      free_block(block_);
+    if (block_ && block_->references.fetch_sub(1, std::memory_order_acq_rel) == 1) free_block(block_);
   }
 
   Block* block_ = nullptr;

@@ -52,9 +52,7 @@ class UniqueFunction<R(Args...), kInlineBytes> {
   };
   template <class Fn>
   static constexpr Ops kInlineOps = {
-      [](void* p, Args&&... args) -> R {
-        return (*static_cast<Fn*>(p))(std::forward<Args>(args)...);
-      },
+      [](void* p, Args&&... args) -> R { return (*static_cast<Fn*>(p))(std::forward<Args>(args)...); },
       [](void* to, void* from) {
         new (to) Fn(std::move(*static_cast<Fn*>(from)));
         static_cast<Fn*>(from)->~Fn();
@@ -62,9 +60,7 @@ class UniqueFunction<R(Args...), kInlineBytes> {
       [](void* p) { static_cast<Fn*>(p)->~Fn(); }};
   template <class Fn>
   static constexpr Ops kHeapOps = {
-      [](void* p, Args&&... args) -> R {
-        return (**static_cast<Fn**>(p))(std::forward<Args>(args)...);
-      },
+      [](void* p, Args&&... args) -> R { return (**static_cast<Fn**>(p))(std::forward<Args>(args)...); },
       [](void* to, void* from) { new (to) Fn*(*static_cast<Fn**>(from)); },
       [](void* p) { delete *static_cast<Fn**>(p); }};
 

@@ -11,9 +11,7 @@ namespace holdfast::wire {
 
 enum class Type : uint8_t { varint = 0, fixed64 = 1, bytes = 2, group_begin = 3, group_end = 4, fixed32 = 5 };
 
-inline size_t varint_size(uint64_t v) {
-  return static_cast<size_t>((64 - __builtin_clzll(v | 1) + 6) / 7);
-}
+inline size_t varint_size(uint64_t v) { return static_cast<size_t>((64 - __builtin_clzll(v | 1) + 6) / 7); }
 
 // Writes `v` to `to`, which must have room for kVarintBytesMax bytes. Returns the end of the written bytes.
 inline constexpr size_t kVarintBytesMax = 10;
@@ -72,8 +70,8 @@ class Writer {
 struct Field {
   uint32_t number = 0;
   Type type = Type::varint;
-  uint64_t varint = 0;        // varint, fixed32, fixed64
-  std::string_view bytes;     // Type::bytes
+  uint64_t varint = 0;     // varint, fixed32, fixed64
+  std::string_view bytes;  // Type::bytes
 
   int64_t as_int64() const { return static_cast<int64_t>(varint); }
   int32_t as_int32() const { return static_cast<int32_t>(varint); }

@@ -80,8 +80,8 @@ std::string help_text(const Program& program, const Path& path);
 // Returns the part of the help that follows an error about flags.
 std::string usage_text(const Program& program, const Path& path);
 
-// Completion in a shell: the shell runs a script, which runs the program with `__complete`, the words before the cursor, and
-// the word at the cursor. The answer has cobra's format, so that scripts of etcdctl work too.
+// Completion in a shell: the shell runs a script, which runs the program with `__complete`, the words before the
+// cursor, and the word at the cursor. The answer has cobra's format, so that scripts of etcdctl work too.
 
 // Runs `__complete`, and `__completeNoDesc`, which leaves out the descriptions. Prints one candidate per line, as
 // "word<tab>description", then ":0" if the shell may also complete file names, or ":4". Returns the exit code.

@@ -219,11 +219,11 @@ class AsyncClient::RepeatedCall final : public TransportCall,
   const Request request_;
   const CallOptions options_;
   const Login login_;
-  const bool ordered_;                  // see Options::monotonic_reads
-  const int64_t newest_revision_;       // when the call began
-  std::shared_ptr<Balancer> balancer_;  // shared with the client
-  std::shared_ptr<CallEvents> events_;  // shared with the caller
-  std::shared_ptr<TransportCall> call_;          // the current attempt; shared with the transport
+  const bool ordered_;                   // see Options::monotonic_reads
+  const int64_t newest_revision_;        // when the call began
+  std::shared_ptr<Balancer> balancer_;   // shared with the client
+  std::shared_ptr<CallEvents> events_;   // shared with the caller
+  std::shared_ptr<TransportCall> call_;  // the current attempt; shared with the transport
   std::vector<std::string> unwritten_;
   std::string token_;
   env::Instant deadline_{};
@@ -312,7 +312,7 @@ void AsyncClient::sync_later() {
 }
 
 std::shared_ptr<TransportCall> AsyncClient::start(Request request, const CallOptions& options,
-                                         std::shared_ptr<CallEvents> events) {
+                                                  std::shared_ptr<CallEvents> events) {
   absl::Status refused;
   if (request.message.size() > options_.max_request_bytes)
     refused = request_too_large(request.message.size(), options_.max_request_bytes);

@@ -38,7 +38,7 @@ class CallReader final : public CallEvents {
   void on_end(const absl::Status& status, Sent) override { queue->end(status); }
 
   std::shared_ptr<ResponseQueue<Response>> queue;  // shared with the stream
-  std::shared_ptr<TransportCall> call;                      // shared with the client
+  std::shared_ptr<TransportCall> call;             // shared with the client
 
  private:
   const std::string key_prefix_;

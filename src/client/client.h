@@ -119,8 +119,8 @@ class Client {
   std::unique_ptr<Core> core_;
 };
 
-// Returns why no endpoint could be reached, if that made a call fail; otherwise "". A call without a connection ends with
-// DEADLINE_EXCEEDED, which alone doesn't explain much.
+// Returns why no endpoint could be reached, if that made a call fail; otherwise "". A call without a connection ends
+// with DEADLINE_EXCEEDED, which alone doesn't explain much.
 std::string connection_error(const absl::Status& status);
 
 }  // namespace holdfast::client

@@ -1,5 +1,5 @@
-// Encodes protobuf messages, as apply/serialize.h does for the server. Protobuf's own functions return an empty string for
-// a message of more than 2 GiB.
+// Encodes protobuf messages, as apply/serialize.h does for the server. Protobuf's own functions return an empty string
+// for a message of more than 2 GiB.
 #pragma once
 
 #include <cstddef>

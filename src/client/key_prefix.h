@@ -14,8 +14,8 @@ std::string prefix_end(std::string prefix);
 // Whether a request for `first` and `range_end` covers the key.
 bool in_range(const std::string& key, const std::string& first, const std::string& range_end);
 
-// Messages without keys stay as they are. Returns an error for a request without a key, which the server would no longer
-// notice.
+// Messages without keys stay as they are. Returns an error for a request without a key, which the server would no
+// longer notice.
 absl::Status add_prefix(const std::string& prefix, google::protobuf::MessageLite& request);
 void remove_prefix(const std::string& prefix, google::protobuf::MessageLite& response);
 

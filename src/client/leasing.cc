@@ -285,7 +285,8 @@ std::shared_ptr<Kind> Leasing::begin(const CallOptions& options, AsyncClient::Do
   return operation;
 }
 
-std::shared_ptr<TransportCall> Leasing::unary(AsyncClient::Request request, const CallOptions& options, AsyncClient::Done done) {
+std::shared_ptr<TransportCall> Leasing::unary(AsyncClient::Request request, const CallOptions& options,
+                                              AsyncClient::Done done) {
   pb::RequestOp operation = operation_of(request);
   if (is_cacheable(operation.request_range()) && options.endpoint.empty() && session_.alive()) {
     const auto read = begin<Read>(options, std::move(done));

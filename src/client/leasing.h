@@ -40,7 +40,8 @@ class Leasing {
 
   // Replaces AsyncClient::unary() for all methods. Those that have nothing to do with the cache are passed on. The call
   // is shared with the caller, who can cancel it.
-  std::shared_ptr<TransportCall> unary(AsyncClient::Request request, const CallOptions& options, AsyncClient::Done done);
+  std::shared_ptr<TransportCall> unary(AsyncClient::Request request, const CallOptions& options,
+                                       AsyncClient::Done done);
   // Gives up all claims, so that no writer has to wait for the TTL. `done` runs in a later task, within two seconds.
   void close(Task done);
 

@@ -33,8 +33,8 @@ struct Options {
 
   std::string key_prefix;  // stands before all keys on the server and isn't visible to the caller (CNC-07)
 
-  // No read returns an older state than an earlier response to this client. That matters for serializable reads, which a
-  // member answers without asking the others (CNC-08).
+  // No read returns an older state than an earlier response to this client. That matters for serializable reads, which
+  // a member answers without asking the others (CNC-08).
   bool monotonic_reads = false;
 
   std::chrono::nanoseconds dial_timeout = std::chrono::seconds(5);  // for one endpoint; then the next one is tried
@@ -49,14 +49,15 @@ struct Options {
   size_t max_response_bytes = INT32_MAX;
   size_t max_attempts = 100;  // of a call that may be repeated
 
-  // Asks each endpoint's gRPC health service this often. One that isn't serving, or doesn't answer within this time, gets
-  // no new calls while another is healthy. 0: never.
+  // Asks each endpoint's gRPC health service this often. One that isn't serving, or doesn't answer within this time,
+  // gets no new calls while another is healthy. 0: never.
   std::chrono::nanoseconds health_check_interval{};
   // Replaces the endpoints by the members' client URLs this often (CLI-07). 0: never.
   std::chrono::nanoseconds auto_sync_interval{};
 
-  // Makes a Client answer repeated reads of single keys from memory (CNC-10). They stay linearizable only if ALL writers
-  // of these keys have the same prefix here, or in clientv3's package leasing. No other keys may have the prefix.
+  // Makes a Client answer repeated reads of single keys from memory (CNC-10). They stay linearizable only if ALL
+  // writers of these keys have the same prefix here, or in clientv3's package leasing. No other keys may have the
+  // prefix.
   std::string leasing_prefix;
   int64_t leasing_ttl_seconds = 60;  // writers wait this long for a client that has crashed
 };

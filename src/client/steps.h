@@ -55,8 +55,8 @@ class Steps {
   AsyncClient& client_;
   CallOptions options_;
   std::optional<env::Instant> deadline_;
-  std::shared_ptr<TransportCall> call_;        // shared with the client
-  std::shared_ptr<WatchStep> watch_;  // shared with the watcher
+  std::shared_ptr<TransportCall> call_;  // shared with the client
+  std::shared_ptr<WatchStep> watch_;     // shared with the watcher
   env::TimerId timer_ = 0;
 };
 

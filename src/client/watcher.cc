@@ -227,8 +227,8 @@ void Watcher::on_response(uint64_t number, pb::WatchResponse response) {
   listener->on_response(std::move(response));
 }
 
-// The answer to request_progress(). Old versions of etcd may send it before events of its revision, so it doesn't change
-// where the watches go on.
+// The answer to request_progress(). Old versions of etcd may send it before events of its revision, so it doesn't
+// change where the watches go on.
 void Watcher::on_progress(const pb::WatchResponse& response) {
   std::vector<std::shared_ptr<Listener>> listeners;
   for (const auto& [number, watch] : watches_)

@@ -34,7 +34,8 @@ class Watcher {
   Watcher(const Watcher&) = delete;
   Watcher& operator=(const Watcher&) = delete;
 
-  // Starts a watch. The listener is shared with the caller until the watch ends. Returns a number for the methods below.
+  // Starts a watch. The listener is shared with the caller until the watch ends. Returns a number for the methods
+  // below.
   uint64_t add(pb::WatchCreateRequest request, std::shared_ptr<Listener> listener);
   // Ends a watch without further events.
   void remove(uint64_t number);
@@ -77,11 +78,11 @@ class Watcher {
   uint64_t last_number_ = 0;
   absl::flat_hash_map<int64_t, uint64_t> by_server_id_;
   std::deque<uint64_t> to_create_;
-  uint64_t creating_ = 0;         // the watch whose `created` response is awaited; 0: none
+  uint64_t creating_ = 0;                  // the watch whose `created` response is awaited; 0: none
   std::shared_ptr<TransportCall> stream_;  // shared with the client
-  int breaks_ = 0;                // since the last response
-  int logins_ = 0;                // after refused tokens, since the last response
-  env::TimerId timer_ = 0;        // of the next attempt
+  int breaks_ = 0;                         // since the last response
+  int logins_ = 0;                         // after refused tokens, since the last response
+  env::TimerId timer_ = 0;                 // of the next attempt
 };
 
 // Returns why the server ended a watch.

@@ -35,7 +35,8 @@ net::TlsClientOptions tls_options(const TlsOptions& options) {
 // Passes the events of net's call to the client's.
 class NetworkCall final : public TransportCall {
  public:
-  static std::shared_ptr<TransportCall> start(net::GrpcClient& client, CallHead head, std::shared_ptr<CallEvents> events) {
+  static std::shared_ptr<TransportCall> start(net::GrpcClient& client, CallHead head,
+                                              std::shared_ptr<CallEvents> events) {
     const auto call = std::make_shared<NetworkCall>();
     call->events_ = std::move(events);
     const net::GrpcCallOptions options{.timeout = head.timeout, .metadata = std::move(head.metadata)};

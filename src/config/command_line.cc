@@ -105,9 +105,7 @@ class FlagScanner {
 
   std::optional<FlagError> take_version(std::optional<std::string> value) {
     const auto on = parse_go_bool(value.value_or("true"));
-    if (!on.ok())
-      return FlagError{
-          fmt::format("invalid boolean value {} for -version: parse error", go_quote(*value))};
+    if (!on.ok()) return FlagError{fmt::format("invalid boolean value {} for -version: parse error", go_quote(*value))};
     parsed_.special = *on ? Special::version : Special::none;
     return std::nullopt;
   }
@@ -117,9 +115,8 @@ class FlagScanner {
     if (!value && next_ < arguments_.size()) value = arguments_[next_++];
     if (!value) return FlagError{fmt::format("flag needs an argument: -{}", flag.name)};
     if (auto status = set_from_text(flag, *value, config_); !status.ok())
-      return FlagError{fmt::format("invalid {}value {} for {}-{}: {}",
-                                   is_bool(flag) ? "boolean " : "", go_quote(*value),
-                                   is_bool(flag) ? "" : "flag ", flag.name,
+      return FlagError{fmt::format("invalid {}value {} for {}-{}: {}", is_bool(flag) ? "boolean " : "",
+                                   go_quote(*value), is_bool(flag) ? "" : "flag ", flag.name,
                                    std::string(status.message()))};
     config_.explicitly_set.emplace(flag.name);
     return std::nullopt;
@@ -149,15 +146,13 @@ std::string environment_value(const Surroundings& surroundings, std::string_view
 
 // Applies the ETCD_* variables (FLG-02). Returns an error if a flag and its variable are both given, even with the same
 // value.
-absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& config,
-                               std::vector<Notice>& notices) {
+absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& config, std::vector<Notice>& notices) {
   std::map<std::string, const ServerFlag*> by_variable;
   for (const ServerFlag& flag : flag_table()) by_variable[environment_name(flag.name)] = &flag;
   std::set<std::string> ignored;
   for (std::string_view name : ignored_flags()) ignored.insert(environment_name(name));
 
-  std::map<std::string, std::string> variables(surroundings.environment.begin(),
-                                               surroundings.environment.end());
+  std::map<std::string, std::string> variables(surroundings.environment.begin(), surroundings.environment.end());
   if (auto found = variables.find("ETCD_VERSION"); found != variables.end()) {
     if (!found->second.empty())
       notices.push_back({LogLevel::warn,
@@ -170,12 +165,11 @@ absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& c
   for (const auto& [variable, value] : variables) {
     if (variable.rfind("ETCD_", 0) != 0) continue;
     const auto known = by_variable.find(variable);
-    if (known != by_variable.end() &&
-        config.explicitly_set.count(std::string(known->second->name)) > 0)
-      return absl::InvalidArgumentError(fmt::format(
-          "conflicting environment variable is shadowed by corresponding command-line flag (either "
-          "unset environment variable or disable flag)): {}",
-          variable));
+    if (known != by_variable.end() && config.explicitly_set.count(std::string(known->second->name)) > 0)
+      return absl::InvalidArgumentError(
+          fmt::format("conflicting environment variable is shadowed by corresponding command-line flag (either "
+                      "unset environment variable or disable flag)): {}",
+                      variable));
     if (value.empty() || (known == by_variable.end() && ignored.count(variable) == 0)) {
       unrecognized.push_back(unrecognized_variable(variable, value));
       continue;
@@ -183,9 +177,8 @@ absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& c
     if (known == by_variable.end()) continue;
     const ServerFlag& flag = *known->second;
     if (auto status = set_from_text(flag, value, config); !status.ok()) {
-      failure = absl::InvalidArgumentError(fmt::format("invalid value {} for {}: {}",
-                                                       go_quote(value), variable,
-                                                       std::string(status.message())));
+      failure = absl::InvalidArgumentError(
+          fmt::format("invalid value {} for {}: {}", go_quote(value), variable, std::string(status.message())));
       continue;
     }
     notices.push_back({LogLevel::info,
@@ -217,14 +210,11 @@ bool is_supported(Surroundings& surroundings, std::vector<Notice>& notices) {
   return wanted;
 }
 
-void raise_raft_timeout(env::Duration& timeout, std::string_view name,
-                        std::vector<Notice>& notices) {
+void raise_raft_timeout(env::Duration& timeout, std::string_view name, std::vector<Notice>& notices) {
   if (timeout >= kRaftTimeoutMin) return;
   timeout = kRaftTimeoutMin;
-  notices.push_back({LogLevel::info,
-                     fmt::format("{} increased to minimum value: {}", name,
-                                 go_duration(kRaftTimeoutMin)),
-                     {}});
+  notices.push_back(
+      {LogLevel::info, fmt::format("{} increased to minimum value: {}", name, go_duration(kRaftTimeoutMin)), {}});
 }
 
 // Adjusts settings that depend on each other (etcd main/config.go configFromCmdLine).
@@ -232,11 +222,9 @@ void settle_command_line(ServerConfig& config, std::vector<Notice>& notices) {
   raise_raft_timeout(config.raft_read_timeout, "raft-read-timeout", notices);
   raise_raft_timeout(config.raft_write_timeout, "raft-write-timeout", notices);
   const auto given = [&](const char* name) { return config.explicitly_set.count(name) > 0; };
-  if (given("listen-client-urls") && !given("advertise-client-urls"))
-    config.advertise_client_urls.clear();
+  if (given("listen-client-urls") && !given("advertise-client-urls")) config.advertise_client_urls.clear();
   const DiscoveryConfig& discovery = config.discovery;
-  const bool discovers = !discovery.srv_domain.empty() || !discovery.srv_name.empty() ||
-                         !discovery.endpoints.empty();
+  const bool discovers = !discovery.srv_domain.empty() || !discovery.srv_name.empty() || !discovery.endpoints.empty();
   if (discovers && !given("initial-cluster")) config.initial_cluster.clear();
 }
 
@@ -245,8 +233,8 @@ absl::Status read_file_settings(Surroundings& surroundings, const std::string& p
   const auto text = surroundings.read_file(path);
   if (!text.ok()) return text.status();
   if (text->size() > kConfigFileBytesMax)
-    return absl::InvalidArgumentError(fmt::format(
-        "config file {} has {} bytes, more than {}", path, text->size(), kConfigFileBytesMax));
+    return absl::InvalidArgumentError(
+        fmt::format("config file {} has {} bytes, more than {}", path, text->size(), kConfigFileBytesMax));
   config = default_config();
   config.config_file = path;
   return apply_config_file(*text, config, notices);
@@ -254,9 +242,7 @@ absl::Status read_file_settings(Surroundings& surroundings, const std::string& p
 
 void note_deprecated_flags(const ServerConfig& config, std::vector<Notice>& notices) {
   if (config.explicitly_set.count("max-snapshots") > 0)
-    notices.push_back({LogLevel::warn,
-                       "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
-                       {}});
+    notices.push_back({LogLevel::warn, "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.", {}});
   if (config.explicitly_set.count("v2-deprecation") > 0)
     notices.push_back({LogLevel::warn,
                        "--v2-deprecation is deprecated and scheduled for removal in v3.8. The "
@@ -276,8 +262,7 @@ bool is_single_default(const std::vector<Url>& urls, std::string_view flag_name)
 
 // FLG-07: sets defaults that depend on other settings. A member that listens on all addresses advertises the host's
 // address instead of localhost. If only the name is given, the initial cluster consists of this member.
-void settle_defaults(ServerConfig& config, const Surroundings& surroundings,
-                     std::vector<Notice>& notices) {
+void settle_defaults(ServerConfig& config, const Surroundings& surroundings, std::vector<Notice>& notices) {
   const bool has_host = surroundings.default_host.ok();
   bool host_used = false;
   const auto advertise_host = [&](std::vector<Url>& advertised, std::string_view flag_name,
@@ -287,38 +272,30 @@ void settle_defaults(ServerConfig& config, const Surroundings& surroundings,
     advertised[0].host = fmt::format("{}:{}", *surroundings.default_host, listened[0].port());
     host_used = true;
   };
-  advertise_host(config.initial_advertise_peer_urls, "initial-advertise-peer-urls",
-                 config.listen_peer_urls);
-  if (config.name != "default" &&
-      config.initial_cluster == find_flag("initial-cluster")->default_text) {
+  advertise_host(config.initial_advertise_peer_urls, "initial-advertise-peer-urls", config.listen_peer_urls);
+  if (config.name != "default" && config.initial_cluster == find_flag("initial-cluster")->default_text) {
     const std::string name = config.name.empty() ? "default" : config.name;
     std::vector<std::string> pairs;
-    for (const Url& url : config.initial_advertise_peer_urls)
-      pairs.push_back(fmt::format("{}={}", name, url.text()));
+    for (const Url& url : config.initial_advertise_peer_urls) pairs.push_back(fmt::format("{}={}", name, url.text()));
     config.initial_cluster = fmt::format("{}", fmt::join(pairs, ","));
   }
   advertise_host(config.advertise_client_urls, "advertise-client-urls", config.listen_client_urls);
   if (host_used)
-    notices.push_back({LogLevel::info,
-                       "detected default host for advertise",
-                       {{"host", *surroundings.default_host}}});
+    notices.push_back({LogLevel::info, "detected default host for advertise", {{"host", *surroundings.default_host}}});
   if (!has_host)
     notices.push_back({LogLevel::info,
                        "failed to detect default host",
                        {{"error", std::string(surroundings.default_host.status().message())}}});
   if (config.data_dir.empty()) {
     config.data_dir = config.name + ".etcd";
-    notices.push_back({LogLevel::warn,
-                       "'data-dir' was empty; using default",
-                       {{"data-dir", config.data_dir}}});
+    notices.push_back({LogLevel::warn, "'data-dir' was empty; using default", {{"data-dir", config.data_dir}}});
   }
 }
 
 // Does everything after the flags were parsed. Errors are logged as etcd's "failed to verify flags".
 absl::Status complete(Surroundings& surroundings, Outcome& outcome) {
   ServerConfig& config = outcome.config;
-  if (config.config_file.empty())
-    config.config_file = environment_value(surroundings, "ETCD_CONFIG_FILE");
+  if (config.config_file.empty()) config.config_file = environment_value(surroundings, "ETCD_CONFIG_FILE");
   const bool from_file = !config.config_file.empty();
   absl::Status status;
   if (from_file) {
@@ -332,11 +309,10 @@ absl::Status complete(Surroundings& surroundings, Outcome& outcome) {
   outcome.log_settings_valid = status.ok();
   if (!status.ok()) return status;
   if (from_file)
-    outcome.notices.push_back(
-        {LogLevel::info,
-         "loaded server configuration, other configuration command line flags and environment "
-         "variables will be ignored if provided",
-         {{"path", config.config_file}}});
+    outcome.notices.push_back({LogLevel::info,
+                               "loaded server configuration, other configuration command line flags and environment "
+                               "variables will be ignored if provided",
+                               {{"path", config.config_file}}});
   if (status = validate(config, outcome.notices); !status.ok()) return status;
   enforce_fixed_values(config);
   note_deprecated_flags(config, outcome.notices);
@@ -362,8 +338,7 @@ Outcome read_configuration(const Arguments& arguments, Surroundings& surrounding
   }
   absl::Status status;
   if (parsed.has_stray) {
-    status = absl::InvalidArgumentError(
-        fmt::format("{} is not a valid flag", go_quote(parsed.stray)));
+    status = absl::InvalidArgumentError(fmt::format("{} is not a valid flag", go_quote(parsed.stray)));
   } else if (parsed.special == Special::version) {
     outcome.to_stdout = version_text();
     return leave(std::move(outcome), 0);
@@ -374,9 +349,7 @@ Outcome read_configuration(const Arguments& arguments, Surroundings& surrounding
   args.insert(args.end(), arguments.begin(), arguments.end());
   outcome.notices.push_back({LogLevel::info, "Running: ", {{"args", args}}});
   if (!status.ok()) {
-    outcome.notices.push_back({LogLevel::warn,
-                               "failed to verify flags",
-                               {{"error", std::string(status.message())}}});
+    outcome.notices.push_back({LogLevel::warn, "failed to verify flags", {{"error", std::string(status.message())}}});
     return leave(std::move(outcome), 1);
   }
   settle_defaults(outcome.config, surroundings, outcome.notices);

@@ -36,7 +36,7 @@ struct Notice {
 struct Outcome {
   enum class Next : uint8_t { run, leave };
   Next next = Next::run;
-  int exit_code = 0;        // if next is leave
+  int exit_code = 0;  // if next is leave
   std::string to_stdout;
   std::string to_stderr;
   std::vector<Notice> notices;  // in order; must be logged in both cases

@@ -19,10 +19,10 @@ std::string_view kind_of(const YAML::Node& node) {
 }
 
 absl::Status type_error(const YAML::Node& node, std::string_view key, std::string_view type) {
-  return absl::InvalidArgumentError(fmt::format(
-      "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {} into Go struct field "
-      "configYAML.{} of type {}",
-      kind_of(node), key, type));
+  return absl::InvalidArgumentError(
+      fmt::format("error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {} into Go struct field "
+                  "configYAML.{} of type {}",
+                  kind_of(node), key, type));
 }
 
 // Returns true for a scalar without quotes. Only such scalars can be numbers and bools.
@@ -33,8 +33,8 @@ std::optional<bool> yaml_bool(const YAML::Node& node) {
   const std::string& text = node.Scalar();
   const std::string lower = ascii_lower(text);
   // YAML 1.1 accepts these words in lower case, in upper case and capitalized.
-  const bool capitals = std::all_of(text.begin() + (text.empty() ? 0 : 1), text.end(),
-                                    [](char c) { return c >= 'A' && c <= 'Z'; });
+  const bool capitals =
+      std::all_of(text.begin() + (text.empty() ? 0 : 1), text.end(), [](char c) { return c >= 'A' && c <= 'Z'; });
   const bool small = text.substr(text.empty() ? 0 : 1) == lower.substr(lower.empty() ? 0 : 1);
   if (!capitals && !small) return std::nullopt;
   for (std::string_view word : {"true", "yes", "on", "y"})
@@ -46,8 +46,7 @@ std::optional<bool> yaml_bool(const YAML::Node& node) {
 
 // Sets `to` from a plain integer scalar of at most `bits` bits.
 template <class Int>
-absl::Status set_integer(Int& to, const YAML::Node& node, std::string_view key,
-                         std::string_view type) {
+absl::Status set_integer(Int& to, const YAML::Node& node, std::string_view key, std::string_view type) {
   if (!is_plain(node)) return type_error(node, key, type);
   if constexpr (std::is_signed_v<Int>) {
     const auto value = parse_go_int(node.Scalar());
@@ -80,59 +79,50 @@ absl::Status set_as_text(const YAML::Node& node, const ServerFlag& flag, ServerC
   if (!node.IsScalar()) return type_error(node, flag.name, "string");
   if (node.Scalar().empty()) return absl::OkStatus();
   if (auto status = set_from_text(flag, node.Scalar(), config); !status.ok())
-    return absl::InvalidArgumentError(fmt::format("unexpected error setting up {}: {}", flag.name,
-                                                  std::string(status.message())));
+    return absl::InvalidArgumentError(
+        fmt::format("unexpected error setting up {}: {}", flag.name, std::string(status.message())));
   return absl::OkStatus();
 }
 
 absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, ServerConfig& config) {
   if (node.IsNull()) return absl::OkStatus();
   return std::visit(
-      Overloaded{
-          [&](bool& (*get)(ServerConfig&)) {
-            const auto value = yaml_bool(node);
-            if (!value) return type_error(node, flag.name, "bool");
-            get(config) = *value;
-            return absl::OkStatus();
-          },
-          [&](uint32_t& (*get)(ServerConfig&)) {
-            return set_integer(get(config), node, flag.name, "uint32");
-          },
-          [&](uint64_t& (*get)(ServerConfig&)) {
-            return set_integer(get(config), node, flag.name, "uint");
-          },
-          [&](int64_t& (*get)(ServerConfig&)) {
-            return set_integer(get(config), node, flag.name, "int64");
-          },
-          [&](env::Duration& (*get)(ServerConfig&)) {
-            int64_t nanoseconds = 0;
-            auto status = set_integer(nanoseconds, node, flag.name, "time.Duration");
-            if (!status.ok()) return status;
-            if (nanoseconds < 0)
-              return absl::InvalidArgumentError(
-                  fmt::format("{} must not be negative (set to {})", flag.name, nanoseconds));
-            get(config) = env::Duration(nanoseconds);
-            return absl::OkStatus();
-          },
-          [&](std::string& (*get)(ServerConfig&)) {
-            if (!node.IsScalar()) return type_error(node, flag.name, "string");
-            get(config) = node.Scalar();
-            return absl::OkStatus();
-          },
-          [&](const Choice& choice) {  // validate() checks the word, as etcd does
-            if (!node.IsScalar()) return type_error(node, flag.name, "string");
-            if (!node.Scalar().empty()) choice.get(config) = node.Scalar();
-            return absl::OkStatus();
-          },
-          [&](const SortedTexts& field) { return set_texts(field.get(config), node, flag, config); },
-          [&](const OrderedTexts& field) {
-            return set_texts(field.get(config), node, flag, config);
-          },
-          [&](FeatureGates& (*get)(ServerConfig&)) {
-            if (!node.IsScalar()) return type_error(node, flag.name, "string");
-            return get(config).set(node.Scalar());
-          },
-          [&](auto&&) { return set_as_text(node, flag, config); }},
+      Overloaded{[&](bool& (*get)(ServerConfig&)) {
+                   const auto value = yaml_bool(node);
+                   if (!value) return type_error(node, flag.name, "bool");
+                   get(config) = *value;
+                   return absl::OkStatus();
+                 },
+                 [&](uint32_t& (*get)(ServerConfig&)) { return set_integer(get(config), node, flag.name, "uint32"); },
+                 [&](uint64_t& (*get)(ServerConfig&)) { return set_integer(get(config), node, flag.name, "uint"); },
+                 [&](int64_t& (*get)(ServerConfig&)) { return set_integer(get(config), node, flag.name, "int64"); },
+                 [&](env::Duration& (*get)(ServerConfig&)) {
+                   int64_t nanoseconds = 0;
+                   auto status = set_integer(nanoseconds, node, flag.name, "time.Duration");
+                   if (!status.ok()) return status;
+                   if (nanoseconds < 0)
+                     return absl::InvalidArgumentError(
+                         fmt::format("{} must not be negative (set to {})", flag.name, nanoseconds));
+                   get(config) = env::Duration(nanoseconds);
+                   return absl::OkStatus();
+                 },
+                 [&](std::string& (*get)(ServerConfig&)) {
+                   if (!node.IsScalar()) return type_error(node, flag.name, "string");
+                   get(config) = node.Scalar();
+                   return absl::OkStatus();
+                 },
+                 [&](const Choice& choice) {  // validate() checks the word, as etcd does
+                   if (!node.IsScalar()) return type_error(node, flag.name, "string");
+                   if (!node.Scalar().empty()) choice.get(config) = node.Scalar();
+                   return absl::OkStatus();
+                 },
+                 [&](const SortedTexts& field) { return set_texts(field.get(config), node, flag, config); },
+                 [&](const OrderedTexts& field) { return set_texts(field.get(config), node, flag, config); },
+                 [&](FeatureGates& (*get)(ServerConfig&)) {
+                   if (!node.IsScalar()) return type_error(node, flag.name, "string");
+                   return get(config).set(node.Scalar());
+                 },
+                 [&](auto&&) { return set_as_text(node, flag, config); }},
       flag.field);
 }
 
@@ -145,9 +135,10 @@ void warn_of_removed_key(const std::string& key, const YAML::Node& value, std::v
           {"hint", replacement_hint(*removed, Source::file, yaml_bool(value).value_or(true) ? "" : "false")}}});
 }
 
-// Applies the keys of a map whose path in the file is `prefix`. Maps that no flag uses aren't entered, so the table limits
-// the depth.
-absl::Status apply_map(const YAML::Node& map, const std::string& prefix, ServerConfig& config, std::vector<Notice>& notices) {
+// Applies the keys of a map whose path in the file is `prefix`. Maps that no flag uses aren't entered, so the table
+// limits the depth.
+absl::Status apply_map(const YAML::Node& map, const std::string& prefix, ServerConfig& config,
+                       std::vector<Notice>& notices) {
   for (const auto& entry : map) {
     if (!entry.first.IsScalar()) continue;
     const std::string path = prefix + ascii_lower(entry.first.Scalar());
@@ -175,8 +166,7 @@ absl::Status apply_map(const YAML::Node& map, const std::string& prefix, ServerC
 
 // Adjusts settings that depend on each other (etcd embed/config.go configFromFile).
 void settle(ServerConfig& config) {
-  const bool found_otherwise =
-      !config.discovery.srv_domain.empty() || !config.discovery.endpoints.empty();
+  const bool found_otherwise = !config.discovery.srv_domain.empty() || !config.discovery.endpoints.empty();
   if (found_otherwise && config.initial_cluster == find_flag("initial-cluster")->default_text)
     config.initial_cluster.clear();
   if (config.self_signed_cert_validity_years == 0) config.self_signed_cert_validity_years = 1;
@@ -189,14 +179,13 @@ absl::Status apply_config_file(std::string_view text, ServerConfig& config, std:
     const YAML::Node root = YAML::Load(std::string(text));
     if (root.IsNull()) return absl::OkStatus();
     if (!root.IsMap())
-      return absl::InvalidArgumentError(fmt::format(
-          "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {} into Go value of "
-          "type embed.configYAML",
-          kind_of(root)));
+      return absl::InvalidArgumentError(
+          fmt::format("error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {} into Go value of "
+                      "type embed.configYAML",
+                      kind_of(root)));
     if (auto status = apply_map(root, "", config, notices); !status.ok()) return status;
   } catch (const YAML::Exception& error) {
-    return absl::InvalidArgumentError(
-        fmt::format("error converting YAML to JSON: yaml: {}", error.what()));
+    return absl::InvalidArgumentError(fmt::format("error converting YAML to JSON: yaml: {}", error.what()));
   }
   settle(config);
   return absl::OkStatus();
@@ -204,8 +193,7 @@ absl::Status apply_config_file(std::string_view text, ServerConfig& config, std:
 
 absl::StatusOr<LogRotation> parse_log_rotation(std::string_view json) {
   const auto improper = [](std::string_view why) {
-    return absl::InvalidArgumentError(
-        fmt::format("improperly formatted log rotation config: {}", why));
+    return absl::InvalidArgumentError(fmt::format("improperly formatted log rotation config: {}", why));
   };
   const size_t begin = json.find_first_not_of(" \t\r\n");
   const size_t end = json.find_last_not_of(" \t\r\n");
@@ -222,20 +210,19 @@ absl::StatusOr<LogRotation> parse_log_rotation(std::string_view json) {
       absl::Status status;
       const auto set_flag = [&](bool& to) {
         const auto value = yaml_bool(entry.second);
-        if (value) to = *value;
-        else status = absl::InvalidArgumentError("");
+        if (value)
+          to = *value;
+        else
+          status = absl::InvalidArgumentError("");
       };
-      const auto set_number = [&](int64_t& to) {
-        status = set_integer(to, entry.second, key, "int");
-      };
+      const auto set_number = [&](int64_t& to) { status = set_integer(to, entry.second, key, "int"); };
       if (key == "maxsize") set_number(rotation.size_megabytes_max);
       if (key == "maxage") set_number(rotation.age_days_max);
       if (key == "maxbackups") set_number(rotation.backups_max);
       if (key == "localtime") set_flag(rotation.local_time);
       if (key == "compress") set_flag(rotation.compress);
       if (!status.ok()) {
-        const std::string_view kind =
-            yaml_bool(entry.second) ? std::string_view("bool") : kind_of(entry.second);
+        const std::string_view kind = yaml_bool(entry.second) ? std::string_view("bool") : kind_of(entry.second);
         return absl::InvalidArgumentError(
             fmt::format("invalid log rotation config: json: cannot unmarshal {} into Go struct field "
                         "logRotationConfig.Logger.{} of type {}",

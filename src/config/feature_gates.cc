@@ -17,8 +17,7 @@ constexpr std::string_view kAllBeta = "AllBeta";
 constexpr std::array<FeatureSpec, kFeatureCount> kFeatures = {{
     {Feature::stop_grpc_service_on_defrag, "StopGRPCServiceOnDefrag", FeatureStage::alpha, false},
     // No effect: this gate saves etcd a copy of its read buffer, and Holdfast never makes one.
-    {Feature::txn_mode_write_with_shared_buffer, "TxnModeWriteWithSharedBuffer", FeatureStage::beta,
-     true},
+    {Feature::txn_mode_write_with_shared_buffer, "TxnModeWriteWithSharedBuffer", FeatureStage::beta, true},
     {Feature::initial_corrupt_check, "InitialCorruptCheck", FeatureStage::alpha, false},
     {Feature::compact_hash_check, "CompactHashCheck", FeatureStage::alpha, false},
     {Feature::lease_checkpoint, "LeaseCheckpoint", FeatureStage::alpha, false},
@@ -36,8 +35,7 @@ std::string_view trim_blanks(std::string_view text) {
 
 bool is_known(std::string_view name) {
   if (name == kAllAlpha || name == kAllBeta) return true;
-  return std::any_of(kFeatures.begin(), kFeatures.end(),
-                     [&](const FeatureSpec& spec) { return spec.name == name; });
+  return std::any_of(kFeatures.begin(), kFeatures.end(), [&](const FeatureSpec& spec) { return spec.name == name; });
 }
 
 absl::StatusOr<std::map<std::string, bool, std::less<>>> parse_pairs(std::string_view text) {
@@ -54,9 +52,8 @@ absl::StatusOr<std::map<std::string, bool, std::less<>>> parse_pairs(std::string
     const std::string_view value = trim_blanks(pair.substr(equal + 1));
     const auto on = parse_go_bool(value);
     if (!on.ok())
-      return absl::InvalidArgumentError(
-          fmt::format("invalid value of {}={}, err: strconv.ParseBool: parsing {}: invalid syntax",
-                      name, value, go_quote(value)));
+      return absl::InvalidArgumentError(fmt::format(
+          "invalid value of {}={}, err: strconv.ParseBool: parsing {}: invalid syntax", name, value, go_quote(value)));
     pairs[std::string(name)] = *on;
   }
   return pairs;
@@ -66,9 +63,7 @@ absl::StatusOr<std::map<std::string, bool, std::less<>>> parse_pairs(std::string
 
 std::span<const FeatureSpec> feature_specs() { return kFeatures; }
 
-std::string_view to_string(FeatureStage stage) {
-  return stage == FeatureStage::alpha ? "ALPHA" : "BETA";
-}
+std::string_view to_string(FeatureStage stage) { return stage == FeatureStage::alpha ? "ALPHA" : "BETA"; }
 
 FeatureGates::FeatureGates() {
   for (size_t i = 0; i < kFeatureCount; ++i) enabled_[i] = kFeatures[i].enabled_by_default;
@@ -78,8 +73,7 @@ absl::Status FeatureGates::set(std::string_view text) {
   const auto pairs = parse_pairs(text);
   if (!pairs.ok()) return pairs.status();
   for (const auto& [name, on] : *pairs)
-    if (!is_known(name))
-      return absl::InvalidArgumentError(fmt::format("unrecognized feature gate: {}", name));
+    if (!is_known(name)) return absl::InvalidArgumentError(fmt::format("unrecognized feature gate: {}", name));
   for (size_t i = 0; i < kFeatureCount; ++i) {
     if (const auto found = pairs->find(kFeatures[i].name); found != pairs->end()) {
       enabled_[i] = found->second;
@@ -105,10 +99,8 @@ std::string FeatureGates::text() const {
   std::vector<std::string> pairs;
   for (size_t i = 0; i < kFeatureCount; ++i)
     if (chosen_[i]) pairs.push_back(fmt::format("{}={}", kFeatures[i].name, bool{enabled_[i]}));
-  if (all_alpha_ != Group::unset)
-    pairs.push_back(fmt::format("{}={}", kAllAlpha, all_alpha_ == Group::on));
-  if (all_beta_ != Group::unset)
-    pairs.push_back(fmt::format("{}={}", kAllBeta, all_beta_ == Group::on));
+  if (all_alpha_ != Group::unset) pairs.push_back(fmt::format("{}={}", kAllAlpha, all_alpha_ == Group::on));
+  if (all_beta_ != Group::unset) pairs.push_back(fmt::format("{}={}", kAllBeta, all_beta_ == Group::on));
   std::sort(pairs.begin(), pairs.end());
   return fmt::format("{}", fmt::join(pairs, ","));
 }
@@ -121,12 +113,11 @@ std::vector<FeatureGates::Shown> FeatureGates::shown() const {
 }
 
 std::vector<std::string> FeatureGates::known_features() {
-  std::vector<std::string> lines = {
-      fmt::format("{}=true|false (ALPHA - default=false)", kAllAlpha),
-      fmt::format("{}=true|false (BETA - default=false)", kAllBeta)};
+  std::vector<std::string> lines = {fmt::format("{}=true|false (ALPHA - default=false)", kAllAlpha),
+                                    fmt::format("{}=true|false (BETA - default=false)", kAllBeta)};
   for (const FeatureSpec& spec : kFeatures)
-    lines.push_back(fmt::format("{}=true|false ({} - default={})", spec.name,
-                                to_string(spec.stage), spec.enabled_by_default));
+    lines.push_back(
+        fmt::format("{}=true|false ({} - default={})", spec.name, to_string(spec.stage), spec.enabled_by_default));
   std::sort(lines.begin(), lines.end());
   return lines;
 }

@@ -11,7 +11,9 @@ namespace {
 
 // Accessor for a field of a nested struct: at<&ServerConfig::client_tls, &TlsFiles::cert_file>.
 template <auto... kPath>
-constexpr auto at = +[](ServerConfig& config) -> auto& { return (config.*....*kPath); };
+constexpr auto at = +[](ServerConfig& config) -> auto& {
+  return (config.*....*kPath);
+};
 
 constexpr Support built = Support::built;
 constexpr Support no_effect = Support::no_effect;
@@ -290,10 +292,21 @@ const ServerFlag kFlags[] = {
      "YAML or JSON file with all settings. Flags and environment variables are then ignored."},
 };
 
-constexpr std::string_view kIgnored[] = {
-    "cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force",
-    "max-result-buffer", "max-retry-attempts", "peer-heartbeat-interval", "peer-election-timeout",
-    "retry-interval", "snapshot", "v", "vv", "test.coverprofile", "test.outputdir"};
+constexpr std::string_view kIgnored[] = {"cluster-active-size",
+                                         "cluster-remove-delay",
+                                         "cluster-sync-interval",
+                                         "config",
+                                         "force",
+                                         "max-result-buffer",
+                                         "max-retry-attempts",
+                                         "peer-heartbeat-interval",
+                                         "peer-election-timeout",
+                                         "retry-interval",
+                                         "snapshot",
+                                         "v",
+                                         "vv",
+                                         "test.coverprofile",
+                                         "test.outputdir"};
 
 // Columns: name, replacement, the replacement's value if it isn't the old flag's.
 constexpr RemovedFlag kRemoved[] = {
@@ -372,15 +385,24 @@ std::string replacement_hint(const RemovedFlag& flag, Source source, std::string
 
 std::string_view heading(Group group) {
   switch (group) {
-    case Group::member: return "Member";
-    case Group::clustering: return "Clustering";
-    case Group::security: return "Security";
-    case Group::auth: return "Auth";
-    case Group::profiling: return "Profiling and Monitoring";
-    case Group::logging: return "Logging";
-    case Group::tracing: return "Distributed tracing";
-    case Group::features: return "Features";
-    case Group::unsafe: return "Unsafe feature";
+    case Group::member:
+      return "Member";
+    case Group::clustering:
+      return "Clustering";
+    case Group::security:
+      return "Security";
+    case Group::auth:
+      return "Auth";
+    case Group::profiling:
+      return "Profiling and Monitoring";
+    case Group::logging:
+      return "Logging";
+    case Group::tracing:
+      return "Distributed tracing";
+    case Group::features:
+      return "Features";
+    case Group::unsafe:
+      return "Unsafe feature";
   }
   return "";
 }

@@ -74,8 +74,8 @@ const RemovedFlag* find_removed_flag(std::string_view name);
 
 // Where a setting was given.
 enum class Source : uint8_t { command_line, environment, file };
-// Tells the user what to write instead of the flag with the value `given`: "use --log-level=debug" on the command line, "use
-// ETCD_LOG_LEVEL=debug" in the environment.
+// Tells the user what to write instead of the flag with the value `given`: "use --log-level=debug" on the command line,
+// "use ETCD_LOG_LEVEL=debug" in the environment.
 std::string replacement_hint(const RemovedFlag& flag, Source source, std::string_view given);
 
 ServerConfig default_config();

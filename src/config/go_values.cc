@@ -249,33 +249,35 @@ const ServerFlag* find_flag(std::string_view name) {
 }
 
 absl::Status set_from_text(const ServerFlag& flag, std::string_view text, ServerConfig& config) {
-  return std::visit(Overloaded{[&](bool& (*get)(ServerConfig&)) { return assign(get(config), parse_go_bool(text)); },
-                               [&](uint32_t& (*get)(ServerConfig&)) { return set_uint32(get(config), text); },
-                               [&](uint64_t& (*get)(ServerConfig&)) { return assign(get(config), parse_go_uint(text, 64)); },
-                               [&](int64_t& (*get)(ServerConfig&)) { return assign(get(config), parse_go_int(text)); },
-                               [&](std::string& (*get)(ServerConfig&)) {
-                                 get(config) = text;
-                                 return absl::OkStatus();
-                               },
-                               [&](env::Duration& (*get)(ServerConfig&)) { return set_duration(get(config), text); },
-                               [&](std::vector<Url>& (*get)(ServerConfig&)) { return set_urls(get(config), text); },
-                               [&](FeatureGates& (*get)(ServerConfig&)) { return get(config).set(text); },
-                               [&](const SortedTexts& field) {
-                                 auto& texts = field.get(config) = split(text, ',');
-                                 sort_and_deduplicate(texts);
-                                 return absl::OkStatus();
-                               },
-                               [&](const OrderedTexts& field) {
-                                 field.get(config) = split(text, ',');
-                                 return absl::OkStatus();
-                               },
-                               [&](const Origins& field) { return set_origins(field.get(config), text); },
-                               [&](const Choice& choice) { return set_choice(choice, text, config); }},
-                    flag.field);
+  return std::visit(
+      Overloaded{[&](bool& (*get)(ServerConfig&)) { return assign(get(config), parse_go_bool(text)); },
+                 [&](uint32_t& (*get)(ServerConfig&)) { return set_uint32(get(config), text); },
+                 [&](uint64_t& (*get)(ServerConfig&)) { return assign(get(config), parse_go_uint(text, 64)); },
+                 [&](int64_t& (*get)(ServerConfig&)) { return assign(get(config), parse_go_int(text)); },
+                 [&](std::string& (*get)(ServerConfig&)) {
+                   get(config) = text;
+                   return absl::OkStatus();
+                 },
+                 [&](env::Duration& (*get)(ServerConfig&)) { return set_duration(get(config), text); },
+                 [&](std::vector<Url>& (*get)(ServerConfig&)) { return set_urls(get(config), text); },
+                 [&](FeatureGates& (*get)(ServerConfig&)) { return get(config).set(text); },
+                 [&](const SortedTexts& field) {
+                   auto& texts = field.get(config) = split(text, ',');
+                   sort_and_deduplicate(texts);
+                   return absl::OkStatus();
+                 },
+                 [&](const OrderedTexts& field) {
+                   field.get(config) = split(text, ',');
+                   return absl::OkStatus();
+                 },
+                 [&](const Origins& field) { return set_origins(field.get(config), text); },
+                 [&](const Choice& choice) { return set_choice(choice, text, config); }},
+      flag.field);
 }
 
 std::string value_text(const ServerFlag& flag, const ServerConfig& config) {
-  ServerConfig& c = const_cast<ServerConfig&>(config);  // the accessors need a non-const ServerConfig; nothing is written
+  ServerConfig& c =
+      const_cast<ServerConfig&>(config);  // the accessors need a non-const ServerConfig; nothing is written
   return std::visit(
       Overloaded{[&](env::Duration& (*get)(ServerConfig&)) { return go_duration(get(c)); },
                  [&](std::string& (*get)(ServerConfig&)) { return get(c); },

@@ -8,14 +8,12 @@
 namespace holdfast::config {
 namespace {
 
-constexpr Group kGroups[] = {Group::member,  Group::clustering, Group::security,
-                             Group::auth,    Group::profiling,  Group::logging,
-                             Group::tracing, Group::features,   Group::unsafe};
+constexpr Group kGroups[] = {Group::member,  Group::clustering, Group::security, Group::auth,  Group::profiling,
+                             Group::logging, Group::tracing,    Group::features, Group::unsafe};
 
 std::string_view type_name(const ServerFlag& flag) {
-  constexpr std::string_view kNames[] = {"bool",     "number", "number",        "number",
-                                         "text",     "duration", "URLs",        "gates",
-                                         "list",     "list",   "origins",       "word"};
+  constexpr std::string_view kNames[] = {"bool", "number", "number", "number", "text",    "duration",
+                                         "URLs", "gates",  "list",   "list",   "origins", "word"};
   static_assert(std::size(kNames) == std::variant_size_v<Field>);
   return kNames[flag.field.index()];
 }
@@ -28,7 +26,8 @@ std::string_view support_text(Support support) {
   switch (support) {
     case Support::built:
       return "yes";
-    case Support::no_effect: return "no effect";
+    case Support::no_effect:
+      return "no effect";
   }
   return "";
 }
@@ -38,8 +37,7 @@ std::string flag_lines(const ServerFlag& flag) {
   if (!flag.unit.empty()) text += fmt::format(" [{}]", flag.unit);
   text += "\n";
   if (flag.name == "feature-gates")
-    for (const std::string& line : FeatureGates::known_features())
-      text += fmt::format("    {}\n", line);
+    for (const std::string& line : FeatureGates::known_features()) text += fmt::format("    {}\n", line);
   return text;
 }
 
@@ -128,9 +126,8 @@ names are ignored, with a warning in the log.
 
 std::string version_text() {
   // Scripts written for etcd read the first line.
-  return fmt::format(
-      "etcd Version: {}\nHoldfast Version: {}\nGit SHA: {}\nCompiler: {}\nOS/Arch: {}\n",
-      kEtcdVersion, kHoldfastVersion, git_sha(), compiler(), kPlatform);
+  return fmt::format("etcd Version: {}\nHoldfast Version: {}\nGit SHA: {}\nCompiler: {}\nOS/Arch: {}\n", kEtcdVersion,
+                     kHoldfastVersion, git_sha(), compiler(), kPlatform);
 }
 
 }  // namespace holdfast::config

@@ -79,8 +79,7 @@ absl::StatusOr<Url> parse_url(std::string_view all) {
     rest.remove_prefix(2);
     std::string_view authority = rest.substr(0, rest.find_first_of("/?#"));
     rest.remove_prefix(authority.size());
-    if (const size_t at = authority.rfind('@'); at != std::string_view::npos)
-      authority.remove_prefix(at + 1);
+    if (const size_t at = authority.rfind('@'); at != std::string_view::npos) authority.remove_prefix(at + 1);
     if (authority.find_first_of(" <>\"\\^`{}") != std::string_view::npos)
       return parse_failure(all, "invalid character in host name");
     if (auto status = check_port(authority, all); !status.ok()) return status;
@@ -95,20 +94,16 @@ absl::StatusOr<Url> parse_endpoint(std::string_view text) {
   if (!url.ok()) return url.status();
   if (url->scheme == "http" || url->scheme == "https") {
     if (!split_host_port(url->host).ok())
-      return absl::InvalidArgumentError(
-          fmt::format("URL address does not have the form \"host:port\": {}", text));
-    if (!url->path.empty())
-      return absl::InvalidArgumentError(fmt::format("URL must not contain a path: {}", text));
+      return absl::InvalidArgumentError(fmt::format("URL address does not have the form \"host:port\": {}", text));
+    if (!url->path.empty()) return absl::InvalidArgumentError(fmt::format("URL must not contain a path: {}", text));
   } else if (!url->is_unix()) {
-    return absl::InvalidArgumentError(
-        fmt::format("URL scheme must be http, https, unix, or unixs: {}", text));
+    return absl::InvalidArgumentError(fmt::format("URL scheme must be http, https, unix, or unixs: {}", text));
   }
   return url;
 }
 
 void sort_and_deduplicate(std::vector<Url>& urls) {
-  std::sort(urls.begin(), urls.end(),
-            [](const Url& a, const Url& b) { return a.text() < b.text(); });
+  std::sort(urls.begin(), urls.end(), [](const Url& a, const Url& b) { return a.text() < b.text(); });
   urls.erase(std::unique(urls.begin(), urls.end()), urls.end());
 }
 
@@ -138,8 +133,7 @@ absl::StatusOr<HostPort> split_host_port(std::string_view text) {
     if (end == std::string_view::npos) return failure("missing ']' in address");
     if (end + 1 == text.size()) return failure("missing port in address");
     if (end + 1 != colon)
-      return failure(text[end + 1] == ':' ? "too many colons in address"
-                                          : "missing port in address");
+      return failure(text[end + 1] == ':' ? "too many colons in address" : "missing port in address");
     host = text.substr(1, end - 1);
     if (host.find('[') != std::string_view::npos) return failure("unexpected '[' in address");
   } else {
@@ -154,8 +148,7 @@ absl::StatusOr<HostPort> split_host_port(std::string_view text) {
 bool is_ip_address(std::string_view text) {
   unsigned char buffer[16];
   const std::string terminated(text);
-  return inet_pton(AF_INET, terminated.c_str(), buffer) == 1 ||
-         inet_pton(AF_INET6, terminated.c_str(), buffer) == 1;
+  return inet_pton(AF_INET, terminated.c_str(), buffer) == 1 || inet_pton(AF_INET6, terminated.c_str(), buffer) == 1;
 }
 
 absl::StatusOr<std::vector<Url>> parse_urls(std::string_view list) {
@@ -179,9 +172,7 @@ std::vector<std::string> url_texts(const std::vector<Url>& urls) {
   return texts;
 }
 
-std::string join_urls(const std::vector<Url>& urls) {
-  return fmt::format("{}", fmt::join(url_texts(urls), ","));
-}
+std::string join_urls(const std::vector<Url>& urls) { return fmt::format("{}", fmt::join(url_texts(urls), ",")); }
 
 absl::StatusOr<NamedUrls> parse_named_urls(std::string_view list) {
   std::map<std::string, std::vector<Url>> by_name;
@@ -191,16 +182,14 @@ absl::StatusOr<NamedUrls> parse_named_urls(std::string_view list) {
     list.remove_prefix(comma == std::string_view::npos ? list.size() : comma + 1);
     if (pair.empty()) continue;
     const size_t equal = pair.find('=');
-    const std::string_view value =
-        equal == std::string_view::npos ? std::string_view() : pair.substr(equal + 1);
+    const std::string_view value = equal == std::string_view::npos ? std::string_view() : pair.substr(equal + 1);
     auto url = parse_endpoint(trim(value));
     if (!url.ok()) return url.status();
     by_name[std::string(pair.substr(0, equal))].push_back(*std::move(url));
   }
   NamedUrls result;
   for (auto& [name, urls] : by_name) {
-    std::sort(urls.begin(), urls.end(),
-              [](const Url& a, const Url& b) { return a.text() < b.text(); });
+    std::sort(urls.begin(), urls.end(), [](const Url& a, const Url& b) { return a.text() < b.text(); });
     result.emplace_back(name, std::move(urls));
   }
   return result;

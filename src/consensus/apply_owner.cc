@@ -17,8 +17,7 @@ constexpr size_t kAnswersTogether = 128;
 ApplyOwner::ApplyOwner(Parts parts, MemberId self, Index applied)
     : parts_(parts),
       self_(self),
-      applied_total_(parts.metrics.gauge("etcd_server_proposals_applied_total",
-                                         "Consensus proposals applied.")),
+      applied_total_(parts.metrics.gauge("etcd_server_proposals_applied_total", "Consensus proposals applied.")),
       applied_(applied) {
   parts_.raft_state.set_applied(applied_);
 }
@@ -68,8 +67,8 @@ void ApplyOwner::run() {
 }
 
 void ApplyOwner::begin_install(const raft::SnapshotMetadata& snapshot) {
-  CHECK(snapshot.index > applied_, "unexpected leader snapshot at index {}, {} applied",
-        snapshot.index.value, applied_.value);
+  CHECK(snapshot.index > applied_, "unexpected leader snapshot at index {}, {} applied", snapshot.index.value,
+        applied_.value);
   running_ = true;
   parts_.installer.install(snapshot, [this, snapshot] { finish_install(snapshot); });
 }
@@ -98,8 +97,7 @@ void ApplyOwner::execute(raft::Message& order) {
       expected += count;
     }
     if (entry.index <= applied_) continue;
-    CHECK(entry.index == applied_ + 1, "entry {} committed after {} applied", entry.index.value,
-          applied_.value);
+    CHECK(entry.index == applied_ + 1, "entry {} committed after {} applied", entry.index.value, applied_.value);
     apply_entry(entry);
     parts_.machine.backend().entry_boundary();
     applied_ = entry.index;
@@ -119,11 +117,11 @@ void ApplyOwner::answer() {
 // Reports that the order is applied, in this sequence: first raft, then waiting reads, then the callers that proposed
 // membership changes (CLU-11: raft must have finished this change before it gets the next one).
 void ApplyOwner::finish(raft::Message order) {
-  parts_.raft.executor().post([this, responses = std::move(order.responses),
-                               conf = std::move(conf_results_)]() mutable {
-    parts_.raft.on_apply_done(std::move(responses));
-    for (ConfResult& c : conf) parts_.waits.trigger(c.id, std::move(c.result));
-  });
+  parts_.raft.executor().post(
+      [this, responses = std::move(order.responses), conf = std::move(conf_results_)]() mutable {
+        parts_.raft.on_apply_done(std::move(responses));
+        for (ConfResult& c : conf) parts_.waits.trigger(c.id, std::move(c.result));
+      });
   conf_results_.clear();
   for (ApplyListener* listener : listeners_) listener->on_applied(applied_, applied_term_);
 }
@@ -152,8 +150,8 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
   const api::ParsedRequest* request = parts_.machine.parse(entry);
   if (request == nullptr) return;
   const uint64_t id = request->id();
-  std::unique_ptr<apply::Result> result = parts_.machine.apply(
-      *request, {.should_apply = should_apply, .has_waiter = parts_.waits.contains(id)});
+  std::unique_ptr<apply::Result> result =
+      parts_.machine.apply(*request, {.should_apply = should_apply, .has_waiter = parts_.waits.contains(id)});
   if (result == nullptr) return;
   if (!is(result->status, EtcdError::no_space) || parts_.machine.no_space_alarm()) {
     answers_.push_back({id, std::move(result)});
@@ -161,9 +159,8 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
   }
   parts_.log.warn("message exceeded backend quota; raising alarm",
                   {{"quota-size-bytes", parts_.machine.quota().limit_bytes()}});
-  raise_no_space_([waits = &parts_.waits, id, result = std::move(result)]() mutable {
-    waits->trigger(id, std::move(result));
-  });
+  raise_no_space_(
+      [waits = &parts_.waits, id, result = std::move(result)]() mutable { waits->trigger(id, std::move(result)); });
 }
 
 void ApplyOwner::apply_conf_change(const raft::Entry& entry) {
@@ -175,13 +172,11 @@ void ApplyOwner::apply_conf_change(const raft::Entry& entry) {
                             {{"index", entry.index}, {"term", entry.term}, {"error", message(change.status())}});
   apply::ConfChangeOutcome outcome = parts_.machine.apply_conf_change(*change, should_apply);
   if (mutant("server.conf_change_applied_twice") && !should_apply)
-    parts_.raft.executor().post([raft = &parts_.raft, change = *change, at = entry.index] {
-      raft->apply_conf_change(change, at);
-    });
+    parts_.raft.executor().post(
+        [raft = &parts_.raft, change = *change, at = entry.index] { raft->apply_conf_change(change, at); });
   if (outcome.tell_raft)
-    parts_.raft.executor().post([raft = &parts_.raft, change = outcome.for_raft, at = entry.index] {
-      raft->apply_conf_change(change, at);
-    });
+    parts_.raft.executor().post(
+        [raft = &parts_.raft, change = outcome.for_raft, at = entry.index] { raft->apply_conf_change(change, at); });
   tell_peers(outcome);
   auto result = std::make_unique<apply::Result>();
   result->status = outcome.status;
@@ -194,11 +189,15 @@ void ApplyOwner::tell_peers(const apply::ConfChangeOutcome& outcome) {
   using Effect = apply::ConfChangeOutcome::Effect;
   if (outcome.member == self_) return;
   switch (outcome.effect) {
-    case Effect::added: return parts_.peers.add(outcome.member, outcome.peer_urls);
-    case Effect::removed: return parts_.peers.remove(outcome.member);
-    case Effect::updated: return parts_.peers.update(outcome.member, outcome.peer_urls);
+    case Effect::added:
+      return parts_.peers.add(outcome.member, outcome.peer_urls);
+    case Effect::removed:
+      return parts_.peers.remove(outcome.member);
+    case Effect::updated:
+      return parts_.peers.update(outcome.member, outcome.peer_urls);
     case Effect::none:
-    case Effect::promoted: return;
+    case Effect::promoted:
+      return;
   }
 }
 

@@ -88,7 +88,7 @@ class ApplyOwner : public ApplySink {
   Index applied_;
   Term applied_term_;
   std::vector<WaitTable::Answer> answers_;  // results of applied entries, not sent yet
-  std::vector<ConfResult> conf_results_;  // of the current order
+  std::vector<ConfResult> conf_results_;    // of the current order
 };
 
 }  // namespace holdfast::consensus

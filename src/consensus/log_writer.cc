@@ -111,9 +111,7 @@ namespace {
 // Removes the acknowledgements that the last one in the batch, to the same member and in the same term, includes
 // (RAFT-26). Keeps rejections, because each has its own content.
 void keep_last_acknowledgement(std::vector<raft::Message>& outgoing) {
-  const auto acknowledges = [](const raft::Message& m) {
-    return m.type == raft::MessageType::app_resp && !m.reject;
-  };
+  const auto acknowledges = [](const raft::Message& m) { return m.type == raft::MessageType::app_resp && !m.reject; };
   const raft::Message* last = nullptr;
   for (const raft::Message& m : outgoing)
     if (acknowledges(m)) last = &m;

@@ -45,7 +45,7 @@ class MemberInfo {
   virtual Index applied() const = 0;
   // True if this member is a learner. False while it isn't in the member list (GEN-08).
   virtual bool is_learner() const = 0;
-  virtual int64_t db_size() const = 0;  // bytes allocated, BKT-15
+  virtual int64_t db_size() const = 0;     // bytes allocated, BKT-15
   virtual int64_t quota_size() const = 0;  // bytes that count towards the quota
   // The store to read from; never null. Installing a snapshot replaces the store. Reads in progress share the old one
   // and keep it alive; it is then destroyed on the apply executor.
@@ -78,7 +78,8 @@ class MemberOperations {
   virtual void commit_backend(env::Executor& reply_on, Done done) = 0;
 
   // Opens a snapshot of the applied state, as a bbolt file. Each call of the returned function starts to read it from
-  // the beginning. The snapshot stays open until all readers and all copies of the function are gone. Errors: `stopped`.
+  // the beginning. The snapshot stays open until all readers and all copies of the function are gone. Errors:
+  // `stopped`.
   using ReadSnapshot = std::function<std::unique_ptr<SnapshotPieces>()>;
   virtual void open_snapshot(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<ReadSnapshot>)> done) = 0;
 
@@ -87,8 +88,7 @@ class MemberOperations {
     Revision revision;
   };
   // Hashes the whole backend (MNT-06). Also returns the store's revision at that moment.
-  virtual void hash(env::Executor& reply_on,
-                    UniqueFunction<void(absl::StatusOr<BackendHash>)> done) = 0;
+  virtual void hash(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<BackendHash>)> done) = 0;
   // Runs mvcc::Store::hash_kv() outside the I/O threads (MNT-07). Errors: compacted, future_rev.
   virtual void hash_kv(env::Executor& reply_on, Revision revision,
                        UniqueFunction<void(absl::StatusOr<mvcc::HashResult>)> done) = 0;

@@ -120,7 +120,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::vector<LeadershipListener*> listeners_;
   std::function<void(raft::Status)> publish_status_;
 
-  Index alone_since_;           // as in PublishedRaftState
+  Index alone_since_;  // as in PublishedRaftState
   std::vector<Proposal> proposals_;
   bool ready_scheduled_ = false;
   bool started_ = false;

@@ -36,8 +36,8 @@ bool RequestProposer::too_far_behind(api::Command command) const {
 // Inlined, so that a proposal without tracing needs no further call.
 template <class Announce>
 [[gnu::always_inline]] inline void RequestProposer::submit_plain(const CallContext& context, api::Command command,
-                                                           std::string_view request, ProposalDone& done,
-                                                           Announce announce) {
+                                                                 std::string_view request, ProposalDone& done,
+                                                                 Announce announce) {
   const env::Instant now = clock_.now();
   WaitTable::Waiter waiter{context.reply_on, now, std::min(context.deadline, now + options_.request_timeout), command,
                            std::move(done)};

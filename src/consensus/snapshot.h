@@ -9,7 +9,8 @@
 //             2. SnapshotSender adds the member list and opens the current backend as a bbolt file.
 //             3. Peers::send_snapshot() posts the message and the file to the follower (peer/raft_transport.h).
 //   follower  4. The peer port writes the file to disk while it arrives, with SnapshotDownload (peer/raft_endpoints.h).
-//             5. MemberRecord::receive_snapshot() checks the file, gives it its final name and passes the message to raft.
+//             5. Member::receive_snapshot() checks the file, gives it its final name and passes the message to
+//             raft.
 //             6. Raft replaces its log. LogWriter makes the snapshot's record durable and passes the snapshot to
 //                ApplyOwner.
 //             7. SnapshotInstaller converts the file to a new backend and switches the state machine to it.
@@ -117,8 +118,8 @@ class SnapshotPieces {
 };
 
 // SnapshotDownload stores a snapshot that another member sends, and place_received_database() checks the file and gives
-// it its final name. Both happen before raft receives the snapshot's message (etcd snapshotHandler.ServeHTTP). Use it on
-// one executor, which may block on the disk.
+// it its final name. Both happen before raft receives the snapshot's message (etcd snapshotHandler.ServeHTTP). Use it
+// on one executor, which may block on the disk.
 struct SnapshotDownload {
   std::string path;
   std::unique_ptr<env::File> file;  // null before the first piece, and at the end

@@ -25,8 +25,8 @@ struct Instant {
 class Clock {
  public:
   virtual ~Clock() = default;
-  virtual Instant now() const = 0;              // monotonic
-  virtual int64_t unix_nanoseconds() const = 0; // wall clock; may jump
+  virtual Instant now() const = 0;               // monotonic
+  virtual int64_t unix_nanoseconds() const = 0;  // wall clock; may jump
 };
 
 }  // namespace holdfast::env

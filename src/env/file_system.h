@@ -62,10 +62,10 @@ class FileSystem {
   virtual ~FileSystem() = default;
 
   virtual absl::StatusOr<std::unique_ptr<File>> open(const std::string& path, OpenMode mode) = 0;  // files get 0600
-  virtual absl::Status rename(const std::string& from, const std::string& to) = 0;  // replaces `to`
-  virtual absl::Status remove(const std::string& path) = 0;             // a file or an empty directory
-  virtual absl::Status remove_all(const std::string& path) = 0;         // OK if absent
-  virtual absl::Status create_directories(const std::string& path) = 0; // 0700; OK if present
+  virtual absl::Status rename(const std::string& from, const std::string& to) = 0;                 // replaces `to`
+  virtual absl::Status remove(const std::string& path) = 0;              // a file or an empty directory
+  virtual absl::Status remove_all(const std::string& path) = 0;          // OK if absent
+  virtual absl::Status create_directories(const std::string& path) = 0;  // 0700; OK if present
   virtual absl::Status sync_directory(const std::string& path) = 0;
   virtual absl::StatusOr<std::vector<std::string>> list(const std::string& path) = 0;  // names, sorted
   virtual absl::StatusOr<bool> exists(const std::string& path) = 0;

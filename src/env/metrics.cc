@@ -11,8 +11,7 @@ std::vector<double> exponential_buckets(double start, double factor, int count) 
 
 Counter& NullMetrics::counter(const std::string&, const std::string&, const Labels&) { return counter_; }
 Gauge& NullMetrics::gauge(const std::string&, const std::string&, const Labels&) { return gauge_; }
-Histogram& NullMetrics::histogram(const std::string&, const std::string&, const std::vector<double>&,
-                                  const Labels&) {
+Histogram& NullMetrics::histogram(const std::string&, const std::string&, const std::vector<double>&, const Labels&) {
   return histogram_;
 }
 

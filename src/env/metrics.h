@@ -43,8 +43,8 @@ class Metrics {
   // Return the metric, and create it if it is new. The references are valid as long as the registry.
   virtual Counter& counter(const std::string& name, const std::string& help, const Labels& labels = {}) = 0;
   virtual Gauge& gauge(const std::string& name, const std::string& help, const Labels& labels = {}) = 0;
-  virtual Histogram& histogram(const std::string& name, const std::string& help,
-                               const std::vector<double>& buckets, const Labels& labels = {}) = 0;
+  virtual Histogram& histogram(const std::string& name, const std::string& help, const std::vector<double>& buckets,
+                               const Labels& labels = {}) = 0;
 };
 
 // Discards all values. For tests and simulation.
@@ -52,8 +52,7 @@ class NullMetrics : public Metrics {
  public:
   Counter& counter(const std::string&, const std::string&, const Labels&) override;
   Gauge& gauge(const std::string&, const std::string&, const Labels&) override;
-  Histogram& histogram(const std::string&, const std::string&, const std::vector<double>&,
-                       const Labels&) override;
+  Histogram& histogram(const std::string&, const std::string&, const std::vector<double>&, const Labels&) override;
 
  private:
   struct NullCounter : Counter {

@@ -15,17 +15,28 @@ bool is_space(char c) { return c == ' ' || c == '\t' || c == '\r' || c == '\n'; 
 // Quotes a character like encoding/json's quoteChar: strconv.Quote with single quotes.
 std::string quote_char(char c) {
   switch (c) {
-    case '\'': return R"('\'')";
-    case '"': return R"('"')";
-    case '\\': return R"('\\')";
-    case '\a': return R"('\a')";
-    case '\b': return R"('\b')";
-    case '\f': return R"('\f')";
-    case '\n': return R"('\n')";
-    case '\r': return R"('\r')";
-    case '\t': return R"('\t')";
-    case '\v': return R"('\v')";
-    default: break;
+    case '\'':
+      return R"('\'')";
+    case '"':
+      return R"('"')";
+    case '\\':
+      return R"('\\')";
+    case '\a':
+      return R"('\a')";
+    case '\b':
+      return R"('\b')";
+    case '\f':
+      return R"('\f')";
+    case '\n':
+      return R"('\n')";
+    case '\r':
+      return R"('\r')";
+    case '\t':
+      return R"('\t')";
+    case '\v':
+      return R"('\v')";
+    default:
+      break;
   }
   const auto byte = static_cast<unsigned char>(c);
   if (byte < 0x20 || byte == 0x7f) return fmt::format("'\\x{:02x}'", byte);
@@ -67,15 +78,29 @@ bool Scanner::begin_literal(std::string_view literal) {
 bool Scanner::begin_value(char c) {
   if (is_space(c)) return true;
   switch (c) {
-    case '{': state_ = State::begin_key_or_empty; return push(Inside::object_key);
-    case '[': state_ = State::begin_value_or_empty; return push(Inside::array_value);
-    case '"': state_ = State::in_string; return true;
-    case '-': state_ = State::after_minus; return true;
-    case '0': state_ = State::after_zero; return true;
-    case 't': return begin_literal("true");
-    case 'f': return begin_literal("false");
-    case 'n': return begin_literal("null");
-    default: break;
+    case '{':
+      state_ = State::begin_key_or_empty;
+      return push(Inside::object_key);
+    case '[':
+      state_ = State::begin_value_or_empty;
+      return push(Inside::array_value);
+    case '"':
+      state_ = State::in_string;
+      return true;
+    case '-':
+      state_ = State::after_minus;
+      return true;
+    case '0':
+      state_ = State::after_zero;
+      return true;
+    case 't':
+      return begin_literal("true");
+    case 'f':
+      return begin_literal("false");
+    case 'n':
+      return begin_literal("null");
+    default:
+      break;
   }
   if (!absl::ascii_isdigit(c)) return fail(c, "looking for beginning of value");
   state_ = State::in_integer;
@@ -114,7 +139,8 @@ bool Scanner::end_of_scalar(char c) {
 
 bool Scanner::step(char c) {
   switch (state_) {
-    case State::begin_value: return begin_value(c);
+    case State::begin_value:
+      return begin_value(c);
     case State::begin_value_or_empty:
       if (is_space(c)) return true;
       if (c == ']') return close();
@@ -128,7 +154,8 @@ bool Scanner::step(char c) {
       if (c != '"') return fail(c, "looking for beginning of object key string");
       state_ = State::in_string;
       return true;
-    case State::end_value: return end_value(c);
+    case State::end_value:
+      return end_value(c);
     case State::in_string:
       if (c == '"') {
         state_ = State::end_value;
@@ -187,11 +214,11 @@ bool Scanner::step(char c) {
       if (!absl::ascii_isdigit(c)) return fail(c, "in exponent of numeric literal");
       state_ = State::in_exponent;
       return true;
-    case State::in_exponent: return absl::ascii_isdigit(c) || end_of_scalar(c);
+    case State::in_exponent:
+      return absl::ascii_isdigit(c) || end_of_scalar(c);
     case State::in_literal:
       if (c != literal_[matched_])
-        return fail(c, fmt::format("in literal {} (expecting {})", literal_,
-                                   quote_char(literal_[matched_])));
+        return fail(c, fmt::format("in literal {} (expecting {})", literal_, quote_char(literal_[matched_])));
       if (++matched_ == literal_.size()) {
         state_ = State::end_value;
         done_ = stack_.empty();
@@ -235,9 +262,8 @@ Scanner::Event Scanner::consume(std::string_view& bytes) {
 Scanner::Event Scanner::finish() {
   if (!error_.empty()) return Event::failed;
   if (complete_ || value_.empty()) return Event::need_more;
-  const bool is_number = stack_.empty() &&
-                         (state_ == State::after_zero || state_ == State::in_integer ||
-                          state_ == State::in_fraction || state_ == State::in_exponent);
+  const bool is_number = stack_.empty() && (state_ == State::after_zero || state_ == State::in_integer ||
+                                            state_ == State::in_fraction || state_ == State::in_exponent);
   if (!is_number) {
     error_ = "unexpected EOF";
     return Event::failed;

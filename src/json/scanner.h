@@ -30,9 +30,23 @@ class Scanner {
 
  private:
   enum class State : uint8_t {
-    begin_value, begin_value_or_empty, begin_key_or_empty, begin_key, end_value,
-    in_string, in_string_escape, in_string_u, after_minus, after_zero, in_integer, after_dot,
-    in_fraction, after_e, after_e_sign, in_exponent, in_literal
+    begin_value,
+    begin_value_or_empty,
+    begin_key_or_empty,
+    begin_key,
+    end_value,
+    in_string,
+    in_string_escape,
+    in_string_u,
+    after_minus,
+    after_zero,
+    in_integer,
+    after_dot,
+    in_fraction,
+    after_e,
+    after_e_sign,
+    in_exponent,
+    in_literal
   };
   enum class Inside : uint8_t { object_key, object_value, array_value };
 

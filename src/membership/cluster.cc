@@ -378,7 +378,7 @@ bool RaftCluster::update_peer_urls(MemberId id, const std::vector<std::string>& 
 }
 
 bool RaftCluster::update_attributes(MemberId id, std::string name, std::vector<std::string> client_urls,
-                                RecordChanges& records) {
+                                    RecordChanges& records) {
   auto it = members_.find(id);
   if (it == members_.end()) return false;
   it->second.name = std::move(name);

@@ -18,9 +18,7 @@ std::string_view trimmed(std::string_view text) {
   return text.substr(from, text.find_last_not_of(kSpace) - from + 1);
 }
 
-absl::Status invalid(std::string_view text) {
-  return make_status(absl::StatusCode::kInvalidArgument, text);
-}
+absl::Status invalid(std::string_view text) { return make_status(absl::StatusCode::kInvalidArgument, text); }
 
 // Like Go's net.SplitHostPort: one colon outside of brackets.
 bool is_host_and_port(std::string_view text) {
@@ -49,11 +47,9 @@ absl::Status check_url(std::string_view url) {
     rest.remove_prefix(2);
     host = rest.substr(0, rest.find_first_of("/?#"));
     rest.remove_prefix(host.size());
-    if (const size_t at = host.rfind('@'); at != std::string_view::npos)
-      host.remove_prefix(at + 1);
+    if (const size_t at = host.rfind('@'); at != std::string_view::npos) host.remove_prefix(at + 1);
   }
-  if (!is_host_and_port(host))
-    return invalid(fmt::format("URL address does not have the form \"host:port\": {}", url));
+  if (!is_host_and_port(host)) return invalid(fmt::format("URL address does not have the form \"host:port\": {}", url));
   const std::string_view port = host.substr(host.rfind(':') + 1);
   if (port.find_first_not_of("0123456789") != std::string_view::npos)
     return invalid(fmt::format("parse \"{}\": invalid port \":{}\" after host", url, port));
@@ -84,8 +80,8 @@ absl::StatusOr<InitialCluster> parse_initial_cluster(std::string_view text) {
     text.remove_prefix(comma == std::string_view::npos ? text.size() : comma + 1);
     if (pair.empty()) continue;
     const size_t equals = pair.find('=');
-    raw[std::string(pair.substr(0, equals))].emplace_back(
-        equals == std::string_view::npos ? std::string_view() : pair.substr(equals + 1));
+    raw[std::string(pair.substr(0, equals))].emplace_back(equals == std::string_view::npos ? std::string_view()
+                                                                                           : pair.substr(equals + 1));
   }
   InitialCluster cluster;
   for (const auto& [name, urls] : raw) {
@@ -104,15 +100,14 @@ std::string to_string(const InitialCluster& cluster) {
   return fmt::format("{}", fmt::join(pairs, ","));
 }
 
-absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster& cluster,
-                                                     std::string_view token) {
+absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster& cluster, std::string_view token) {
   std::map<MemberId, MemberRecord> by_id;
   for (const auto& [name, urls] : cluster) {
     MemberRecord member{.id = member_id(urls, token), .peer_urls = urls, .name = name};
     if (!member.id) return invalid("cannot use 0 as member id");
     if (auto it = by_id.find(member.id); it != by_id.end())
-      return invalid(fmt::format("member exists with identical ID {} ({} and {})",
-                                 hex_id(member.id.value), it->second.name, name));
+      return invalid(fmt::format("member exists with identical ID {} ({} and {})", hex_id(member.id.value),
+                                 it->second.name, name));
     by_id[member.id] = std::move(member);
   }
   std::vector<MemberRecord> members;
@@ -122,10 +117,8 @@ absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster&
 
 std::vector<raft::Founder> bootstrap_peers(const std::vector<MemberRecord>& members) {
   std::vector<raft::Founder> peers;
-  for (const MemberRecord& member : members)
-    peers.push_back({member.id, SharedBytes(to_json(member))});
-  std::sort(peers.begin(), peers.end(),
-            [](const raft::Founder& a, const raft::Founder& b) { return a.id < b.id; });
+  for (const MemberRecord& member : members) peers.push_back({member.id, SharedBytes(to_json(member))});
+  std::sort(peers.begin(), peers.end(), [](const raft::Founder& a, const raft::Founder& b) { return a.id < b.id; });
   return peers;
 }
 

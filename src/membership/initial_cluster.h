@@ -26,8 +26,7 @@ std::string to_string(const InitialCluster& cluster);
 absl::StatusOr<std::vector<std::string>> parse_urls(const std::vector<std::string>& urls);
 
 // Returns the members ordered by id. As in etcd, two members with the same id and an id of 0 are errors.
-absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster& cluster,
-                                                     std::string_view token);
+absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster& cluster, std::string_view token);
 
 // Returns the peers that each initial member passes to raft::RawNode::bootstrap(): ordered by id, with the member's
 // JSON (RAL-15).

@@ -72,9 +72,8 @@ class Tree {
   static void append(std::string& out, const Node& node) {
     out += "{\"Path\":";
     json::append_string(out, node.path);
-    out += fmt::format(
-        ",\"CreatedIndex\":{0},\"ModifiedIndex\":{0},\"ExpireTime\":\"0001-01-01T00:00:00Z\",\"Value\":",
-        node.index);
+    out += fmt::format(",\"CreatedIndex\":{0},\"ModifiedIndex\":{0},\"ExpireTime\":\"0001-01-01T00:00:00Z\",\"Value\":",
+                       node.index);
     json::append_string(out, node.value.value_or(""));
     out += ",\"Children\":";
     if (node.value) {
@@ -106,8 +105,7 @@ std::string raft_attributes(const MemberRecord& member) {
 }
 
 bool is_method(std::string_view text) {
-  return text == "GET" || text == "PUT" || text == "POST" || text == "DELETE" || text == "QGET" ||
-         text == "SYNC";
+  return text == "GET" || text == "PUT" || text == "POST" || text == "DELETE" || text == "QGET" || text == "SYNC";
 }
 
 // Reads a bare request. Returns false if `bytes` isn't one.
@@ -132,9 +130,8 @@ using Visit = absl::FunctionRef<bool(std::string_view name, json::JsonReader&)>;
 
 // Reads a node of the dump, a directory or a value. `child` is called for each child and must read it.
 bool read_node(json::JsonReader& reader, Visit child) {
-  return reader.object([&](std::string_view name, json::JsonReader& r) {
-    return name == "Children" ? r.object(child) : r.skip();
-  });
+  return reader.object(
+      [&](std::string_view name, json::JsonReader& r) { return name == "Children" ? r.object(child) : r.skip(); });
 }
 
 }  // namespace
@@ -145,9 +142,7 @@ bool holds_v2_user_data(std::string_view json) {
     found = true;
     return r.skip();
   };
-  const auto under_authentication = [&](std::string_view, json::JsonReader& r) {
-    return read_node(r, user_data);
-  };
+  const auto under_authentication = [&](std::string_view, json::JsonReader& r) { return read_node(r, user_data); };
   json::JsonReader reader(json);
   (void)reader.object([&](std::string_view top, json::JsonReader& r) {
     if (top != "Root") return r.skip();
@@ -163,9 +158,8 @@ bool holds_v2_user_data(std::string_view json) {
 namespace {
 
 bool read_value(json::JsonReader& reader, std::string& value) {
-  return reader.object([&](std::string_view name, json::JsonReader& r) {
-    return name == "Value" ? r.string(value) : r.skip();
-  });
+  return reader.object(
+      [&](std::string_view name, json::JsonReader& r) { return name == "Value" ? r.string(value) : r.skip(); });
 }
 
 // Reads a member's directory, which contains two values: raftAttributes and attributes.
@@ -233,8 +227,7 @@ std::string to_v2_store_json(const RaftCluster& cluster) {
     if (member.is_started() || !member.client_urls.empty())
       tree.set(v2_attributes_path(id), to_json(Attributes{member.name, member.client_urls}));
   }
-  for (MemberId id : cluster.removed())
-    tree.set(fmt::format("{}/{}", kRemovedPath, member_key(id)), "");
+  for (MemberId id : cluster.removed()) tree.set(fmt::format("{}/{}", kRemovedPath, member_key(id)), "");
   if (cluster.version()) tree.set(kV2VersionPath, cluster.version()->to_string());
   return tree.to_json();
 }
@@ -250,8 +243,7 @@ std::optional<V2Request> parse_v2_request(std::string_view payload) {
   wire::Field field;
   while (reader.next(field)) {
     if (field.number == 1 && field.type == wire::Type::varint) id = field.varint;
-    if (field.number == 2 && field.type == wire::Type::bytes)
-      found = read_request(field.bytes, inner);
+    if (field.number == 2 && field.type == wire::Type::bytes) found = read_request(field.bytes, inner);
   }
   if (!reader.ok() || !found) return std::nullopt;
   if (inner.id == 0) inner.id = id;

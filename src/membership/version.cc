@@ -14,8 +14,7 @@ namespace {
 bool take_number(std::string_view& rest, int64_t& number) {
   const size_t end = std::min(rest.find('.'), rest.size());
   const std::string_view digits = rest.substr(0, end);
-  if (digits.empty() || digits.find_first_not_of("0123456789") != std::string_view::npos)
-    return false;
+  if (digits.empty() || digits.find_first_not_of("0123456789") != std::string_view::npos) return false;
   const auto [at, error] = std::from_chars(digits.begin(), digits.end(), number);
   if (error != std::errc()) return false;
   rest.remove_prefix(std::min(end + 1, rest.size()));
@@ -27,9 +26,7 @@ bool is_number(std::string_view part) {
 }
 
 std::strong_ordering compare_numbers(std::string_view a, std::string_view b) {
-  const auto strip = [](std::string_view& n) {
-    n.remove_prefix(std::min(n.find_first_not_of('0'), n.size()));
-  };
+  const auto strip = [](std::string_view& n) { n.remove_prefix(std::min(n.find_first_not_of('0'), n.size())); };
   strip(a);
   strip(b);
   if (a.size() != b.size()) return a.size() <=> b.size();
@@ -45,8 +42,7 @@ std::strong_ordering compare_pre_releases(std::string_view a, std::string_view b
     const std::string_view right = b.substr(0, b.find('.'));
     const bool left_number = is_number(left);
     const bool right_number = is_number(right);
-    if (left_number != right_number)
-      return left_number ? std::strong_ordering::less : std::strong_ordering::greater;
+    if (left_number != right_number) return left_number ? std::strong_ordering::less : std::strong_ordering::greater;
     const auto order = left_number ? compare_numbers(left, right) : left.compare(right) <=> 0;
     if (order != 0) return order;
     const bool left_ends = left.size() == a.size();
@@ -60,8 +56,7 @@ std::strong_ordering compare_pre_releases(std::string_view a, std::string_view b
 }  // namespace
 
 std::string Version::to_string() const {
-  return fmt::format("{}.{}.{}{}{}", major, minor, patch, pre_release.empty() ? "" : "-",
-                     pre_release);
+  return fmt::format("{}.{}.{}{}{}", major, minor, patch, pre_release.empty() ? "" : "-", pre_release);
 }
 
 std::string Version::major_minor() const { return fmt::format("{}.{}", major, minor); }
@@ -100,9 +95,7 @@ bool is_valid_cluster_version_change(const Version& from, const Version& to) {
          (old_version.major == new_version.major && old_version < new_version);
 }
 
-Version allowed_downgrade(const Version& cluster) {
-  return {cluster.major, cluster.minor - 1, 0, {}};
-}
+Version allowed_downgrade(const Version& cluster) { return {cluster.major, cluster.minor - 1, 0, {}}; }
 
 absl::Status check_not_older(const Version& server, const Version& cluster) {
   if (server.without_patch() >= cluster) return absl::OkStatus();

@@ -21,8 +21,8 @@ struct Version {
   int64_t patch = 0;
   std::string pre_release;  // for example "alpha.0"; sorts before the release
 
-  std::string to_string() const;        // "3.7.0", "3.8.0-alpha.0"
-  std::string major_minor() const;      // "3.7"
+  std::string to_string() const;    // "3.7.0", "3.8.0-alpha.0"
+  std::string major_minor() const;  // "3.7"
   Version without_patch() const { return {major, minor, 0, {}}; }
   bool operator==(const Version&) const = default;
   std::strong_ordering operator<=>(const Version& other) const;

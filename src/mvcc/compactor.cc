@@ -16,9 +16,7 @@ constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
 // Number of index steps in one task, so that the executor can run other tasks in between.
 constexpr int kIndexStepsPerTask = 8;
 
-double milliseconds(env::Duration d) {
-  return std::chrono::duration<double, std::milli>(d).count();
-}
+double milliseconds(env::Duration d) { return std::chrono::duration<double, std::milli>(d).count(); }
 
 }  // namespace
 
@@ -73,15 +71,13 @@ void Compactor::on_snapshot_extended() {
 
 void Compactor::turn_gate() {
   // A reader that raced with the last turn() may still be counted on the old side for a moment.
-  if (!core_.gate.old_side_is_empty())
-    return core_.post_step_after(kReaderPoll, &Compactor::turn_gate);
+  if (!core_.gate.old_side_is_empty()) return core_.post_step_after(kReaderPoll, &Compactor::turn_gate);
   core_.gate.turn();
   wait_for_readers();
 }
 
 void Compactor::wait_for_readers() {
-  if (!core_.gate.old_side_is_empty())
-    return core_.post_step_after(kReaderPoll, &Compactor::wait_for_readers);
+  if (!core_.gate.old_side_is_empty()) return core_.post_step_after(kReaderPoll, &Compactor::wait_for_readers);
   const CompactionJob& job = *jobs_.front();
   if (!core_.pins.clear_below(Revision(job.at), job.requested, core_.environment.background.now()))
     return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
@@ -119,14 +115,13 @@ void Compactor::walk() {
   int records = 0;
   {
     backend::ReadView view = core_.backend.view();
-    view.scan_revisions(position_, {at + 1, 0},
-                        [&](const RevisionKey& key, std::string_view value) {
-                          const bool stays = kept_->contains(key.revision);
-                          if (!stays) side.erased.push_back(key);
-                          hash_->add(key, value, stays, kept_->empty());
-                          position_ = {key.revision.main, key.revision.sub + 1};
-                          return ++records < limit;
-                        });
+    view.scan_revisions(position_, {at + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
+      const bool stays = kept_->contains(key.revision);
+      if (!stays) side.erased.push_back(key);
+      hash_->add(key, value, stays, kept_->empty());
+      position_ = {key.revision.main, key.revision.sub + 1};
+      return ++records < limit;
+    });
   }
   compact_index_snapshot(core_.backend.committed_view().reader(), side);
   deleted_ += static_cast<int64_t>(side.erased.size());
@@ -135,17 +130,14 @@ void Compactor::walk() {
     side.puts.push_back({backend::Bucket::meta, std::string(backend::kFinishedCompactKey),
                          std::string(backend::RevisionKeyBytes(RevisionPair{at, 0}).view())});
   }
-  core_.metrics.db_compaction_pause_ms.observe(
-      milliseconds(core_.environment.background.now() - begin));
+  core_.metrics.db_compaction_pause_ms.observe(milliseconds(core_.environment.background.now() - begin));
   if (!last && side.erased.empty()) return sleep_then_walk();
   core_.backend.commit_side(std::move(side), [self = core_.shared_from_this(), last] {
     self->post_step(last ? &Compactor::finish : &Compactor::sleep_then_walk);
   });
 }
 
-void Compactor::sleep_then_walk() {
-  core_.post_step_after(core_.options.compaction_sleep_interval, &Compactor::walk);
-}
+void Compactor::sleep_then_walk() { core_.post_step_after(core_.options.compaction_sleep_interval, &Compactor::walk); }
 
 void Compactor::finish() {
   std::shared_ptr<CompactionJob> job = std::move(jobs_.front());
@@ -166,8 +158,7 @@ void Compactor::finish() {
   if (job->hash == CompactionJob::Hash::whole) {
     core_.add_hash({hash_->value(), Revision(job->previous), Revision(job->at)});
   } else {
-    core_.environment.log.info(
-        "previous compaction was interrupted, skip storing compaction hash value");
+    core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");
   }
   kept_.reset();
   kept_list_.clear();

@@ -1,9 +1,9 @@
 // Reads and maintains the index snapshot: a compact list of the records of Bucket::key without their values. A start
 // builds the key index from it instead of reading the whole database (docs/decisions/0053). Private to mvcc/.
 //
-// The snapshot is stored in Bucket::index as chunks of about one page. A chunk's key is the revision of its last record,
-// and it lists exactly the records between the previous chunk's key and its own. Records after the last chunk, and
-// those of a damaged chunk, are read from Bucket::key.
+// The snapshot is stored in Bucket::index as chunks of about one page. A chunk's key is the revision of its last
+// record, and it lists exactly the records between the previous chunk's key and its own. Records after the last chunk,
+// and those of a damaged chunk, are read from Bucket::key.
 //
 // `state` is the backend's committed state. The changes that one call adds to `side` must be committed before the next
 // call reads the state; the Compactor ensures that.

@@ -11,8 +11,7 @@ namespace holdfast::mvcc {
 FairSharedMutex::FairSharedMutex() {
   pthread_rwlockattr_t attributes;
   CHECK(pthread_rwlockattr_init(&attributes) == 0);
-  CHECK(pthread_rwlockattr_setkind_np(&attributes, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP) ==
-        0);
+  CHECK(pthread_rwlockattr_setkind_np(&attributes, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP) == 0);
   CHECK(pthread_rwlock_init(&lock_, &attributes) == 0);
   pthread_rwlockattr_destroy(&attributes);
 }
@@ -36,8 +35,7 @@ KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision) {
   Before before;
   KeyVersions::State state;
   // The newest state, which may be from the same transaction.
-  if (entry.newest().main != 0 && entry.get(INT64_MAX, state))
-    before = {true, state.created, state.version};
+  if (entry.newest().main != 0 && entry.get(INT64_MAX, state)) before = {true, state.created, state.version};
   entry.put(revision);
   if (!before.existed) alive_.fetch_add(1, std::memory_order_relaxed);
   return before;
@@ -61,8 +59,7 @@ void continue_behind(std::string& from, std::string_view key) {
 
 }  // namespace
 
-KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t at,
-                               Found found) const {
+KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t at, Found found) const {
   Step step = Step::end;
   int visited = 0;
   std::shared_lock lock(mutex_);
@@ -96,8 +93,7 @@ KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<Revi
   return step;
 }
 
-KeyIndex::Step KeyIndex::keep(std::string& from, int64_t at,
-                              std::vector<RevisionPair>& kept) const {
+KeyIndex::Step KeyIndex::keep(std::string& from, int64_t at, std::vector<RevisionPair>& kept) const {
   Step step = Step::end;
   int visited = 0;
   std::shared_lock lock(mutex_);

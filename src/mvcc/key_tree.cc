@@ -25,8 +25,7 @@ uint32_t head_of(std::string_view key, size_t skip) {
     return __builtin_bswap32(head);
   }
   uint32_t head = 0;
-  for (size_t i = 0; i < 4; ++i)
-    head = head << 8 | (skip + i < key.size() ? static_cast<uint8_t>(key[skip + i]) : 0);
+  for (size_t i = 0; i < 4; ++i) head = head << 8 | (skip + i < key.size() ? static_cast<uint8_t>(key[skip + i]) : 0);
   return head;
 }
 
@@ -231,7 +230,8 @@ void KeyTree::prefetch(const std::string_view* keys, size_t count) const {
   }
   for (size_t i = 0; i < count; ++i) {
     auto* leaf = static_cast<Leaf*>(at[i]);
-    place[i] = leaf->count == 0 || keys[i].size() < leaf->skip ? kFanout : leaf->row().first_of_head(keys[i], leaf->count);
+    place[i] =
+        leaf->count == 0 || keys[i].size() < leaf->skip ? kFanout : leaf->row().first_of_head(keys[i], leaf->count);
     __builtin_prefetch(&leaf->entries[place[i]]);
   }
   for (size_t i = 0; i < count; ++i)
@@ -303,8 +303,8 @@ KeyVersions* KeyTree::insert_into_leaf(Leaf& leaf, std::string_view key, Split& 
   ++target->count;
   target->row().added(i, target->count);
   if (split.right != nullptr)
-    split.separator = shortest_separator(leaf.entries[leaf.count - 1]->key(),
-                                         static_cast<Leaf*>(split.right)->entries[0]->key());
+    split.separator =
+        shortest_separator(leaf.entries[leaf.count - 1]->key(), static_cast<Leaf*>(split.right)->entries[0]->key());
   return entry;
 }
 
@@ -408,8 +408,7 @@ void KeyTree::merge_leaves(Inner& inner, size_t left) {
 void KeyTree::visit(std::string_view from, absl::FunctionRef<bool(KeyVersions&)> visit) const {
   Leaf* leaf = leaf_for(from);
   size_t i = leaf->row().lower_bound(from, leaf->count);
-  constexpr size_t kAhead =
-      8;  // entries are scattered in memory: load them before they are needed
+  constexpr size_t kAhead = 8;  // entries are scattered in memory: load them before they are needed
   for (; leaf != nullptr; leaf = leaf->next, i = 0) {
     for (; i < leaf->count; ++i) {
       if (i + kAhead < leaf->count) __builtin_prefetch(leaf->entries[i + kAhead]);
@@ -434,8 +433,8 @@ void KeyTree::check() const {
   CHECK(linked == size_);
 }
 
-void KeyTree::check_below(const Node* node, std::string_view low, std::string_view high,
-                          size_t depth, size_t& leaf_depth, size_t& count) const {
+void KeyTree::check_below(const Node* node, std::string_view low, std::string_view high, size_t depth,
+                          size_t& leaf_depth, size_t& count) const {
   auto check_row = [&](auto row) {
     for (size_t i = 0; i < node->count; ++i) {
       const std::string_view key = row.keys[i];
@@ -456,8 +455,7 @@ void KeyTree::check_below(const Node* node, std::string_view low, std::string_vi
   check_row(inner->row());
   for (size_t i = 0; i <= inner->count; ++i) {
     check_below(inner->children[i], i == 0 ? low : std::string_view(inner->separators[i - 1]),
-                i == inner->count ? high : std::string_view(inner->separators[i]), depth + 1,
-                leaf_depth, count);
+                i == inner->count ? high : std::string_view(inner->separators[i]), depth + 1, leaf_depth, count);
   }
 }
 

@@ -63,8 +63,8 @@ class KeyTree {
   bool erase_below(Node* node, std::string_view key);
   static void remove_child(Inner& inner, size_t child);
   static void merge_leaves(Inner& inner, size_t left);
-  void check_below(const Node* node, std::string_view low, std::string_view high, size_t depth,
-                   size_t& leaf_depth, size_t& count) const;
+  void check_below(const Node* node, std::string_view low, std::string_view high, size_t depth, size_t& leaf_depth,
+                   size_t& count) const;
 
   Node* root_;
   size_t size_ = 0;

@@ -59,8 +59,8 @@ void KeyVersions::push_newest_to_older() {
 }
 
 void KeyVersions::put(RevisionPair revision) {
-  CHECK(newest() < revision, "put at {}.{}, but the key already has {}.{}", revision.main,
-        revision.sub, mod_main_, mod_sub_);
+  CHECK(newest() < revision, "put at {}.{}, but the key already has {}.{}", revision.main, revision.sub, mod_main_,
+        mod_sub_);
   CHECK(revision.sub <= UINT32_MAX);
   const bool begins = mod_main_ == 0 || ended_;
   if (mod_main_ != 0) push_newest_to_older();

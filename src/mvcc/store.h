@@ -110,7 +110,8 @@ class TxnRead {
                                              PairVisitor visit) = 0;
   // The revision that visit() reads by default: revision(), or revision() + 1 once the transaction has changes.
   virtual Revision result_revision() const { return revision(); }
-  // Keeps `oldest` and all later revisions readable after the transaction. compacted_revision() <= oldest <= revision().
+  // Keeps `oldest` and all later revisions readable after the transaction. compacted_revision() <= oldest <=
+  // revision().
   virtual std::shared_ptr<Pin> pin(Revision oldest) = 0;
   absl::StatusOr<RangeResult> range(std::string_view key, std::string_view end, const RangeOptions& options);
   // Returns the pair as this transaction sees it. A write transaction sees its own changes.
@@ -223,9 +224,9 @@ struct StoreEnvironment {
 
 class Store {
  public:
-  // Builds the index from the backend's committed state and attaches the keys to their leases, in key order (BKT-11). Resumes an
-  // interrupted compaction (TRP-56). Call it on the apply owner's executor. The backend and `leases` must outlive the
-  // store. Returns DataLoss if a record is damaged.
+  // Builds the index from the backend's committed state and attaches the keys to their leases, in key order (BKT-11).
+  // Resumes an interrupted compaction (TRP-56). Call it on the apply owner's executor. The backend and `leases` must
+  // outlive the store. Returns DataLoss if a record is damaged.
   static absl::StatusOr<std::unique_ptr<Store>> open(backend::Backend& backend, LeaseAttacher& leases,
                                                      const StoreOptions& options, const StoreEnvironment& environment);
   // Call it on the apply owner's executor, with no transaction open. A running compaction stops after its current step.

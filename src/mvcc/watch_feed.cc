@@ -59,8 +59,8 @@ void WatchInbox::skip_to(Revision to) {
 // --- feed ---
 
 WatchFeed::WatchFeed(std::shared_ptr<Store> store, env::Metrics& metrics)
-    : pending_events_(metrics.gauge("etcd_debugging_mvcc_pending_events_total",
-                                    "Total number of pending events to be sent.")),
+    : pending_events_(
+          metrics.gauge("etcd_debugging_mvcc_pending_events_total", "Total number of pending events to be sent.")),
       store_(std::move(store)),
       published_(store_->current_revision()) {}
 

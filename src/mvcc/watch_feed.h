@@ -47,7 +47,7 @@ class WatchInbox {
 
   const std::function<void()> wake_;
   env::Gauge& pending_events_;
-  std::mutex mutex_;  // guards the members below
+  std::mutex mutex_;                                      // guards the members below
   std::deque<std::shared_ptr<const WatchEvents>> queue_;  // shared with the other hubs
   size_t bytes_ = 0;
   std::optional<Revision> missed_to_;
@@ -86,9 +86,9 @@ class WatchFeed {
   std::shared_ptr<WatchEvents> gathered_;
   const std::shared_ptr<WatchEventsPool> pool_ = std::make_shared<WatchEventsPool>();  // shared with its batches
 
-  mutable std::mutex mutex_;  // guards the members below
-  std::shared_ptr<Store> store_;  // shared with readers
-  Revision published_;  // new subscribers get the changes after this revision
+  mutable std::mutex mutex_;                          // guards the members below
+  std::shared_ptr<Store> store_;                      // shared with readers
+  Revision published_;                                // new subscribers get the changes after this revision
   std::vector<std::shared_ptr<WatchInbox>> inboxes_;  // shared with their hubs
 };
 

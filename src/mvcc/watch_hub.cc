@@ -293,8 +293,8 @@ bool WatchHub::may_report(const Watcher& w, Revision revision) const {
   return (w.flags & kStartsAt) == 0 || w.min_revision <= revision.value;
 }
 
-// True if one of the stream's watchers starts after position(). Doesn't visit all watchers, because a client may ask for
-// the progress of a large stream thousands of times a second.
+// True if one of the stream's watchers starts after position(). Doesn't visit all watchers, because a client may ask
+// for the progress of a large stream thousands of times a second.
 bool WatchHub::starts_later(Stream& stream) const {
   while (!stream.starting_later.empty()) {
     const auto first = stream.starting_later.begin();

@@ -21,10 +21,11 @@ constexpr int kReadsPerEvent = 4;
 // read with thousands of small requests, chunks or TLS key updates.
 constexpr size_t kPieceBytes = 8 * 1024;
 constexpr env::Duration kInputTime = std::chrono::milliseconds(1);
-// While this much output is waiting in the TLS filter, no further input is read. Only records that need no request, such
-// as answers to key updates, collect there.
+// While this much output is waiting in the TLS filter, no further input is read. Only records that need no request,
+// such as answers to key updates, collect there.
 constexpr size_t kTlsOutputMax = 64 * 1024;
-// While memory is exhausted, a connection that holds much of it must read something of its output in each such interval.
+// While memory is exhausted, a connection that holds much of it must read something of its output in each such
+// interval.
 constexpr env::Duration kMemoryCheckInterval = std::chrono::seconds(1);
 // A flush takes about this much output from a protocol. The rest follows in the next turn.
 constexpr size_t kFlushBytes = 256 * 1024;
@@ -52,8 +53,7 @@ std::optional<boost::asio::ip::tcp::endpoint> tcp_end(int socket, decltype(::get
 // Formats an address like Go, which prints "@" for a client of a unix socket.
 std::string text_of(const std::optional<boost::asio::ip::tcp::endpoint>& endpoint) {
   if (!endpoint) return "@";
-  if (endpoint->address().is_v6())
-    return fmt::format("[{}]:{}", endpoint->address().to_string(), endpoint->port());
+  if (endpoint->address().is_v6()) return fmt::format("[{}]:{}", endpoint->address().to_string(), endpoint->port());
   return fmt::format("{}:{}", endpoint->address().to_string(), endpoint->port());
 }
 

@@ -48,10 +48,10 @@ class Protocol {
 
 // Describes a connection that failed in the TLS handshake or in the certificate checks after it.
 struct TlsRefusal {
-  std::string peer;         // as PeerInfo::address
-  std::string server_name;  // requested by the client
-  std::optional<AlternativeNames> certificate;  // of the peer, if its chain was verified
-  std::string error;        // with Go's text
+  std::string peer;                                    // as PeerInfo::address
+  std::string server_name;                             // requested by the client
+  std::optional<AlternativeNames> certificate;         // of the peer, if its chain was verified
+  std::string error;                                   // with Go's text
   enum class Cause : uint8_t { end_of_input, other };  // the peer closed the connection, or a real error
   Cause cause = Cause::other;
 };
@@ -154,7 +154,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   TrafficCounters& counters_;
   std::function<void(Connection&)> on_gone_;
   std::function<void(const TlsRefusal&)> on_refused_;
-  const int socket_;  // closed once closed_ is true
+  const int socket_;                      // closed once closed_ is true
   std::shared_ptr<const PeerInfo> peer_;  // shared with the calls, which may outlive the connection
   std::unique_ptr<Protocol> protocol_;
   std::unique_ptr<Protocol> replaced_;
@@ -166,8 +166,8 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   env::Duration write_timeout_{};
   env::TimerId timer_ = 0;  // handshake, later linger
   env::TimerId write_timer_ = 0;
-  env::TimerId memory_timer_ = 0;  // armed while the connection holds much
-  std::string unsent_;      // output that the socket didn't accept; at most one turn's output
+  env::TimerId memory_timer_ = 0;                // armed while the connection holds much
+  std::string unsent_;                           // output that the socket didn't accept; at most one turn's output
   std::string unprocessed_;                      // input for the next turn; at most one read
   size_t input_memory_ = 0, output_memory_ = 0;  // of the protocol
   MemoryShare memory_;
@@ -176,9 +176,9 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   size_t linger_budget_ = 0;
   std::string held_input_;  // decrypted input that waits for the address check; at most one read
   bool checking_address_ = false;
-  bool reading_ = false;      // input is wanted
-  bool readable_ = false;     // the socket may have input: the kernel hasn't reported an empty buffer
-  bool peer_ended_ = false;   // the peer's output has ended; epoll reports no further events
+  bool reading_ = false;     // input is wanted
+  bool readable_ = false;    // the socket may have input: the kernel hasn't reported an empty buffer
+  bool peer_ended_ = false;  // the peer's output has ended; epoll reports no further events
   bool input_ended_ = false;
   bool lingering_ = false;
   bool failed_ = false;  // close at the next flush

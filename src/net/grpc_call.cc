@@ -17,9 +17,7 @@ class OnOwnThread {
   OnOwnThread(CallType* call, Function function, void (*destroy)(CallType*))
       : call_(call), function_(std::move(function)), destroy_(destroy) {}
   OnOwnThread(OnOwnThread&& other) noexcept
-      : call_(std::exchange(other.call_, nullptr)),
-        function_(other.function_),
-        destroy_(other.destroy_) {}
+      : call_(std::exchange(other.call_, nullptr)), function_(other.function_), destroy_(other.destroy_) {}
   ~OnOwnThread() {
     if (call_) destroy_(call_);
   }
@@ -51,9 +49,8 @@ std::optional<std::string_view> HeaderFields::find(std::string_view wanted) cons
 }
 
 bool Call::is_reserved(std::string_view key) {
-  return key.starts_with(':') || key == "content-type" || key == "grpc-message-type" ||
-         key == "grpc-encoding" || key == "grpc-message" || key == "grpc-status" ||
-         key == "grpc-timeout" || key == "te";
+  return key.starts_with(':') || key == "content-type" || key == "grpc-message-type" || key == "grpc-encoding" ||
+         key == "grpc-message" || key == "grpc-status" || key == "grpc-timeout" || key == "te";
 }
 
 std::optional<std::string_view> Call::metadata(std::string_view key) const {
@@ -119,8 +116,7 @@ bool UnaryCall::repeat_if_held_back() {
 // Nobody can answer the call any more, so it fails.
 void UnaryCall::last_reference_gone() {
   auto settle = [](UnaryCall* call) {
-    if (call->stream_)
-      call->stream_->finish_call(make_status(absl::StatusCode::kInternal, "call dropped"));
+    if (call->stream_) call->stream_->finish_call(make_status(absl::StatusCode::kInternal, "call dropped"));
     call->recycle();
   };
   if (thread_->running_here()) {
@@ -128,7 +124,8 @@ void UnaryCall::last_reference_gone() {
     return;
   }
   IoThread* thread = thread_;
-  thread->post(OnOwnThread(this, settle, +[](UnaryCall* call) { call->recycle(); }));
+  thread->post(OnOwnThread(
+      this, settle, +[](UnaryCall* call) { call->recycle(); }));
 }
 
 void UnaryCall::recycle() {

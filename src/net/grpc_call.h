@@ -77,9 +77,7 @@ struct HeaderFields {
     fields.clear();
   }
   void add(std::string_view name, std::string_view value);
-  std::string_view name(size_t i) const {
-    return std::string_view(text).substr(fields[i].name, fields[i].name_size);
-  }
+  std::string_view name(size_t i) const { return std::string_view(text).substr(fields[i].name, fields[i].name_size); }
   std::string_view value(size_t i) const {
     return std::string_view(text).substr(fields[i].value, fields[i].value_size);
   }

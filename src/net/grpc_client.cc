@@ -31,14 +31,13 @@ struct GrpcClient::Session::Callbacks {
   static Stream* stream(nghttp2_session* session, int32_t id) {
     return static_cast<Stream*>(nghttp2_session_get_stream_user_data(session, id));
   }
-  static int header(nghttp2_session* session, const nghttp2_frame* frame, const uint8_t* name,
-                    size_t name_size, const uint8_t* value, size_t value_size, uint8_t, void*) {
+  static int header(nghttp2_session* session, const nghttp2_frame* frame, const uint8_t* name, size_t name_size,
+                    const uint8_t* value, size_t value_size, uint8_t, void*) {
     if (Stream* s = stream(session, frame->hd.stream_id))
       s->on_header(bytes_view(name, name_size), bytes_view(value, value_size));
     return 0;
   }
-  static int body(nghttp2_session* session, uint8_t, int32_t id, const uint8_t* data, size_t size,
-                  void*) {
+  static int body(nghttp2_session* session, uint8_t, int32_t id, const uint8_t* data, size_t size, void*) {
     nghttp2_session_consume_connection(session, size);
     if (Stream* s = stream(session, id)) s->on_data(bytes_view(data, size));
     Stream* remaining = stream(session, id);  // the call may have ended
@@ -55,8 +54,8 @@ struct GrpcClient::Session::Callbacks {
     if (frame->hd.type == NGHTTP2_SETTINGS && !std::exchange(self(user).greeted_, true)) self(user).core_.on_greeting();
     return 0;
   }
-  static int send_data(nghttp2_session* session, nghttp2_frame* frame, const uint8_t* header,
-                       size_t size, nghttp2_data_source*, void* user) {
+  static int send_data(nghttp2_session* session, nghttp2_frame* frame, const uint8_t* header, size_t size,
+                       nghttp2_data_source*, void* user) {
     if (self(user).out_->size() >= self(user).out_limit_) return NGHTTP2_ERR_WOULDBLOCK;
     Stream* s = stream(session, frame->hd.stream_id);
     if (s == nullptr) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
@@ -65,8 +64,7 @@ struct GrpcClient::Session::Callbacks {
   }
 };
 
-GrpcClient::Session::Session(Core& core, Connection& connection)
-    : core_(core), connection_(connection) {
+GrpcClient::Session::Session(Core& core, Connection& connection) : core_(core), connection_(connection) {
   nghttp2_session_callbacks* callbacks = nullptr;
   nghttp2_session_callbacks_new(&callbacks);
   nghttp2_session_callbacks_set_on_header_callback(callbacks, Callbacks::header);
@@ -84,16 +82,14 @@ GrpcClient::Session::Session(Core& core, Connection& connection)
   CHECK(result == 0, "nghttp2: {}", nghttp2_strerror(result));
   nghttp2_option_del(option);
   nghttp2_session_callbacks_del(callbacks);
-  nghttp2_settings_entry entries[] = {
-      {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
-      {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, core.options().stream_window_bytes},
-      {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, kMaxHeaderListBytes}};
+  nghttp2_settings_entry entries[] = {{NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
+                                      {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, core.options().stream_window_bytes},
+                                      {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, kMaxHeaderListBytes}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, entries, std::size(entries));
   nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0,
                                         static_cast<int32_t>(core.options().connection_window_bytes));
   last_heard_ = connection_.thread().now();
-  if (core.options().ping_after_idle.count() > 0)
-    watch_silence(last_heard_ + core.options().ping_after_idle);
+  if (core.options().ping_after_idle.count() > 0) watch_silence(last_heard_ + core.options().ping_after_idle);
 }
 
 void GrpcClient::Session::watch_silence(env::Instant when) {
@@ -125,8 +121,7 @@ void GrpcClient::Session::on_input(std::string_view bytes) {
     last_heard_ = connection_.thread().now();
     ping_unanswered_ = false;
   }
-  ssize_t used = nghttp2_session_mem_recv(
-      session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
+  ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   if (used < 0) failed_ = true;
   connection_.flush_soon();
 }
@@ -149,8 +144,9 @@ void GrpcClient::Session::on_closed() {
   failed_ = true;
   const std::string& refused = connection_.tls_error();
   const std::string why =
-      refused.empty() ? "error reading from server: EOF"
-                      : fmt::format("connection error: desc = \"transport: authentication handshake failed: {}\"", refused);
+      refused.empty()
+          ? "error reading from server: EOF"
+          : fmt::format("connection error: desc = \"transport: authentication handshake failed: {}\"", refused);
   absl::Status status = make_status(StatusCode::kUnavailable, why);
   core_.session_lost(*this, refused.empty() ? std::move(status) : unsent(std::move(status)));
 }

@@ -32,14 +32,14 @@ struct GrpcClientOptions {
   env::Duration ping_after_idle{};
   env::Duration ping_timeout = std::chrono::seconds(20);
   bool ping_without_calls = false;
-  size_t max_receive_message_bytes = INT32_MAX;              // etcd's Go client sets the same
+  size_t max_receive_message_bytes = INT32_MAX;  // etcd's Go client sets the same
   uint32_t stream_window_bytes = 4 * 1024 * 1024;
   uint32_t connection_window_bytes = 16 * 1024 * 1024;
   size_t outbox_low_water_bytes = 64 * 1024;
 };
 
 struct GrpcCallOptions {
-  std::optional<env::Duration> timeout;  // sent as grpc-timeout, and enforced by the client too
+  std::optional<env::Duration> timeout;                       // sent as grpc-timeout, and enforced by the client too
   std::vector<std::pair<std::string, std::string>> metadata;  // keys in lower case; "-bin" values raw
 };
 
@@ -87,12 +87,12 @@ class GrpcClient {
 
   // Makes a unary call. `done` gets OK and the answer, or the error and "".
   using UnaryDone = UniqueFunction<void(const absl::Status&, std::string_view)>;
-  std::shared_ptr<ClientCall> unary(std::string_view path, std::string request,
-                                    const GrpcCallOptions& options, UnaryDone done);
+  std::shared_ptr<ClientCall> unary(std::string_view path, std::string request, const GrpcCallOptions& options,
+                                    UnaryDone done);
 
   // Connects without a call, or waits for the attempt that is under way. `done` runs in a later task, unless the client
-  // is destroyed before. OK means that the server has sent its HTTP/2 settings, so it isn't just a listening socket of a
-  // stopped process.
+  // is destroyed before. OK means that the server has sent its HTTP/2 settings, so it isn't just a listening socket of
+  // a stopped process.
   void connect(UniqueFunction<void(const absl::Status&)> done);
 
   size_t calls_open() const;

@@ -28,8 +28,7 @@ inline constexpr size_t kMaxHeaderListBytes = 64 * 1024;
 
 class GrpcClient::Stream final : public ClientCall, public std::enable_shared_from_this<Stream> {
  public:
-  Stream(Core& core, std::string_view path, const GrpcCallOptions& options,
-         std::unique_ptr<ClientCallEvents> events)
+  Stream(Core& core, std::string_view path, const GrpcCallOptions& options, std::unique_ptr<ClientCallEvents> events)
       : core_(&core), path_(path), options_(options), events_(std::move(events)) {}
 
   void write(OutMessage message) override;
@@ -127,9 +126,9 @@ class GrpcClient::Core : public std::enable_shared_from_this<Core> {
   Core(IoThread& thread, GrpcClientOptions options)
       : thread_(thread),
         options_(std::move(options)),
-        link_(thread, {options_.address, options_.port, options_.unix_path, {}, options_.tls, options_.connect_timeout}) {
-    if (options_.authority.empty())
-      options_.authority = fmt::format("{}:{}", options_.address, options_.port);
+        link_(thread,
+              {options_.address, options_.port, options_.unix_path, {}, options_.tls, options_.connect_timeout}) {
+    if (options_.authority.empty()) options_.authority = fmt::format("{}:{}", options_.address, options_.port);
   }
 
   void add(std::shared_ptr<Stream> stream);

@@ -21,8 +21,7 @@ StatusCode code_for_http(std::string_view status) {
   if (status == "401") return StatusCode::kUnauthenticated;
   if (status == "403") return StatusCode::kPermissionDenied;
   if (status == "404") return StatusCode::kUnimplemented;
-  if (status == "429" || status == "502" || status == "503" || status == "504")
-    return StatusCode::kUnavailable;
+  if (status == "429" || status == "502" || status == "503" || status == "504") return StatusCode::kUnavailable;
   return StatusCode::kUnknown;
 }
 
@@ -50,9 +49,8 @@ bool GrpcClient::Stream::submit(Session& session) {
   nghttp2_data_provider provider;
   provider.source.ptr = this;
   provider.read_callback = [](nghttp2_session*, int32_t, uint8_t*, size_t max, uint32_t* flags,
-                              nghttp2_data_source* source, void*) -> ssize_t {
-    return static_cast<Stream*>(source->ptr)->produce(max, flags);
-  };
+                              nghttp2_data_source* source,
+                              void*) -> ssize_t { return static_cast<Stream*>(source->ptr)->produce(max, flags); };
   reader_.reset(core_->options().max_receive_message_bytes, "");
   fields_.fields.reserve(kFieldsOfAnswer);
   fields_.text.reserve(kFieldBytesOfAnswer);
@@ -97,9 +95,8 @@ size_t GrpcClient::Stream::window_to_give(size_t size) {
 
 void GrpcClient::Stream::cancel() {
   if (!core_) return;
-  core_->thread().post([self = shared_from_this()] {
-    self->finish(make_status(StatusCode::kCancelled, "context canceled"));
-  });
+  core_->thread().post(
+      [self = shared_from_this()] { self->finish(make_status(StatusCode::kCancelled, "context canceled")); });
 }
 
 ssize_t GrpcClient::Stream::produce(size_t max, uint32_t* flags) {
@@ -159,10 +156,10 @@ absl::Status GrpcClient::Stream::final_status(uint32_t error) const {
   if (error == NGHTTP2_CANCEL) return make_status(StatusCode::kCancelled, "stream cancelled by the server");
   auto http = fields_.find(":status");
   if (error == NGHTTP2_NO_ERROR && http && *http != "200")
-    return make_status(code_for_http(*http), fmt::format("unexpected HTTP status code received from server: {}", *http));
+    return make_status(code_for_http(*http),
+                       fmt::format("unexpected HTTP status code received from server: {}", *http));
   return make_status(StatusCode::kInternal,
-                     fmt::format("stream terminated by RST_STREAM with error code: {}",
-                                 nghttp2_http2_strerror(error)));
+                     fmt::format("stream terminated by RST_STREAM with error code: {}", nghttp2_http2_strerror(error)));
 }
 
 void GrpcClient::Stream::on_closed(uint32_t error) {

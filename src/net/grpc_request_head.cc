@@ -123,9 +123,9 @@ GrpcRequestHead::Judgement GrpcRequestHead::judge(const GrpcServer* server, Host
   judgement.method = server->find(path_);
   if (judgement.method == nullptr) return refuse(200, server->unknown_method(path_));
   if (!encoding_.empty() && encoding_ != "identity" && encoding_ != kGrpcGzip)
-    return refuse(200, make_status(StatusCode::kUnimplemented,
-                                   fmt::format("grpc: Decompressor is not installed for grpc-encoding {}",
-                                               go_quote(encoding_))));
+    return refuse(
+        200, make_status(StatusCode::kUnimplemented,
+                         fmt::format("grpc: Decompressor is not installed for grpc-encoding {}", go_quote(encoding_))));
   return judgement;
 }
 
@@ -149,7 +149,8 @@ absl::Status GrpcRequestHead::decode_binary_fields() {
 }
 
 std::optional<GrpcHttpRefusal> refuse_malformed_grpc(const HttpRequest& request) {
-  if (request.version != 20 || request.field("content-type").value_or("").find("application/grpc") == std::string_view::npos)
+  if (request.version != 20 ||
+      request.field("content-type").value_or("").find("application/grpc") == std::string_view::npos)
     return std::nullopt;
   if (request.method != "POST")
     return GrpcHttpRefusal{405, fmt::format("invalid gRPC request method {}", go_quote(request.method))};

@@ -8,8 +8,7 @@
 
 namespace holdfast::net {
 
-GrpcServer::GrpcServer(GrpcOptions options, GrpcObserver* observer)
-    : options_(options), observer_(observer) {}
+GrpcServer::GrpcServer(GrpcOptions options, GrpcObserver* observer) : options_(options), observer_(observer) {}
 
 void GrpcServer::register_unary(std::string_view path, UnaryHandler handler) {
   add(path, MethodKind::unary).unary = std::move(handler);
@@ -36,17 +35,14 @@ GrpcServer::Method& GrpcServer::add(std::string_view path, MethodKind kind) {
 }
 
 absl::Status GrpcServer::unknown_method(std::string_view path) const {
-  auto unimplemented = [](std::string_view text) {
-    return make_status(absl::StatusCode::kUnimplemented, text);
-  };
+  auto unimplemented = [](std::string_view text) { return make_status(absl::StatusCode::kUnimplemented, text); };
   size_t slash = path.rfind('/');
   if (!path.starts_with('/') || slash == 0)
     return unimplemented(fmt::format("malformed method name: {}", go_quote(path)));
   std::string_view service = path.substr(1, slash - 1);
   for (const auto& method : methods_)
     if (method->info.service == service)
-      return unimplemented(
-          fmt::format("unknown method {} for service {}", path.substr(slash + 1), service));
+      return unimplemented(fmt::format("unknown method {} for service {}", path.substr(slash + 1), service));
   return unimplemented(fmt::format("unknown service {}", service));
 }
 

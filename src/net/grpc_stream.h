@@ -102,8 +102,8 @@ class GrpcStream final : public CallCarrier {
   std::string waiting_;         // body bytes that arrived while paused; at most a stream window
   std::string single_request_;  // of a server_stream method, until the half-close; of a unary method that is delayed
   bool has_single_request_ = false;
-  bool input_done_ = false;     // further input is dropped
-  bool half_closed_ = false;    // by the client
+  bool input_done_ = false;   // further input is dropped
+  bool half_closed_ = false;  // by the client
   bool end_delivered_ = false;
   bool paused_ = false;
   CallLife life_;

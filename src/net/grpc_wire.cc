@@ -22,12 +22,8 @@ struct Unit {
   int64_t nanoseconds;
 };
 // From the smallest to the largest: format_grpc_timeout() uses the first that needs at most eight digits.
-constexpr std::array<Unit, 6> kUnits = {{{'n', 1},
-                                         {'u', 1'000},
-                                         {'m', 1'000'000},
-                                         {'S', 1'000'000'000},
-                                         {'M', 60'000'000'000},
-                                         {'H', 3'600'000'000'000}}};
+constexpr std::array<Unit, 6> kUnits = {
+    {{'n', 1}, {'u', 1'000}, {'m', 1'000'000}, {'S', 1'000'000'000}, {'M', 60'000'000'000}, {'H', 3'600'000'000'000}}};
 constexpr int64_t kEightDigits = 99'999'999;
 
 constexpr char kHex[] = "0123456789ABCDEF";
@@ -41,27 +37,21 @@ void append_percent(std::string& out, char c) {
 
 bool is_plain(char c) { return c >= ' ' && c <= '~' && c != '%'; }
 
-absl::Status invalid(std::string_view text) {
-  return make_status(absl::StatusCode::kInvalidArgument, text);
-}
+absl::Status invalid(std::string_view text) { return make_status(absl::StatusCode::kInvalidArgument, text); }
 
 }  // namespace
 
 absl::StatusOr<env::Duration> parse_grpc_timeout(std::string_view text) {
-  if (text.size() < 2)
-    return invalid(fmt::format("transport: timeout string is too short: {}", go_quote(text)));
-  if (text.size() > 9)
-    return invalid(fmt::format("transport: timeout string is too long: {}", go_quote(text)));
-  auto unit = std::find_if(kUnits.begin(), kUnits.end(),
-                           [&](const Unit& u) { return u.letter == text.back(); });
+  if (text.size() < 2) return invalid(fmt::format("transport: timeout string is too short: {}", go_quote(text)));
+  if (text.size() > 9) return invalid(fmt::format("transport: timeout string is too long: {}", go_quote(text)));
+  auto unit = std::find_if(kUnits.begin(), kUnits.end(), [&](const Unit& u) { return u.letter == text.back(); });
   if (unit == kUnits.end())
     return invalid(fmt::format("transport: timeout unit is not recognized: {}", go_quote(text)));
   int64_t count = 0;
   std::string_view digits = text.substr(0, text.size() - 1);
   for (char c : digits) {
     if (c < '0' || c > '9')
-      return invalid(
-          fmt::format("strconv.ParseUint: parsing {}: invalid syntax", go_quote(digits)));
+      return invalid(fmt::format("strconv.ParseUint: parsing {}: invalid syntax", go_quote(digits)));
     count = count * 10 + (c - '0');
   }
   constexpr int64_t kMax = std::numeric_limits<int64_t>::max();
@@ -232,22 +222,19 @@ bool MessageReader::read_prefix(std::string_view& input) {
   auto byte = [&](int i) { return static_cast<uint32_t>(static_cast<unsigned char>(prefix_[i])); };
   length_ = byte(1) << 24 | byte(2) << 16 | byte(3) << 8 | byte(4);
   if (length_ > max_message_bytes_)
-    return fail(make_status(absl::StatusCode::kResourceExhausted,
-                            fmt::format("grpc: received message larger than max ({} vs. {})",
-                                        length_, max_message_bytes_)));
+    return fail(
+        make_status(absl::StatusCode::kResourceExhausted,
+                    fmt::format("grpc: received message larger than max ({} vs. {})", length_, max_message_bytes_)));
   if (byte(0) > 1)
-    return fail(make_status(
-        absl::StatusCode::kInternal,
-        fmt::format("grpc: received unexpected payload format {}", byte(0))));
+    return fail(
+        make_status(absl::StatusCode::kInternal, fmt::format("grpc: received unexpected payload format {}", byte(0))));
   if (byte(0) == 1 && (encoding_.empty() || encoding_ == "identity"))
-    return fail(make_status(absl::StatusCode::kInternal,
-                            "grpc: compressed flag set with identity or empty encoding"));
+    return fail(make_status(absl::StatusCode::kInternal, "grpc: compressed flag set with identity or empty encoding"));
   compressed_ = byte(0) == 1;
   if (compressed_ && encoding_ != kGrpcGzip)
-    return fail(make_status(
-        absl::StatusCode::kUnimplemented,
-        fmt::format("grpc: Decompressor is not installed for grpc-encoding {}",
-                    go_quote(encoding_))));
+    return fail(
+        make_status(absl::StatusCode::kUnimplemented,
+                    fmt::format("grpc: Decompressor is not installed for grpc-encoding {}", go_quote(encoding_))));
   return true;
 }
 

@@ -32,7 +32,6 @@ bool is_grpc_content_type(std::string_view value);
 std::optional<std::string> decode_base64(std::string_view text);
 std::string encode_base64(std::string_view bytes);  // without padding
 
-
 // Parses grpc-status. Unknown codes become kUnknown.
 absl::StatusCode grpc_code(std::string_view decimal);
 

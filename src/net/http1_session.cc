@@ -29,14 +29,14 @@ std::string http_date(int64_t unix_nanoseconds) {
   static constexpr const char* kMonths[] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
                                             "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
   return fmt::format("{}, {:02} {} {} {:02}:{:02}:{:02} GMT", kDays[parts.tm_wday], parts.tm_mday,
-                     kMonths[parts.tm_mon], parts.tm_year + 1900, parts.tm_hour, parts.tm_min,
-                     parts.tm_sec);
+                     kMonths[parts.tm_mon], parts.tm_year + 1900, parts.tm_hour, parts.tm_min, parts.tm_sec);
 }
 
 // Removes line breaks, so that a handler's header can't start another one.
 std::string one_line(std::string_view text) {
   std::string out(text);
-  std::replace_if(out.begin(), out.end(), [](char c) { return c == '\r' || c == '\n'; }, ' ');
+  std::replace_if(
+      out.begin(), out.end(), [](char c) { return c == '\r' || c == '\n'; }, ' ');
   return out;
 }
 
@@ -181,18 +181,15 @@ void Http1Session::refuse(const HttpRequestParser::Error& error) {
   connection_.flush_soon();
 }
 
-void Http1Session::write_head(int status, const HttpFields& fields, bool chunked,
-                              size_t body_size) {
+void Http1Session::write_head(int status, const HttpFields& fields, bool chunked, size_t body_size) {
   auto reason = beast_http::obsolete_reason(beast_http::int_to_status(static_cast<unsigned>(status)));
   // The answer precedes the end of the request. The rest would be parsed as the next request.
   if (!body_done_) keep_alive_ = false;
   if (!options_.keep_alive) keep_alive_ = false;
   output_ += fmt::format("HTTP/1.1 {} {}\r\n", status, view(reason));
-  for (const auto& [name, value] : fields)
-    output_ += fmt::format("{}: {}\r\n", one_line(name), one_line(value));
+  for (const auto& [name, value] : fields) output_ += fmt::format("{}: {}\r\n", one_line(name), one_line(value));
   if (!find_field(fields, "date"))
-    output_ += fmt::format("Date: {}\r\n",
-                           http_date(connection_.thread().clock().unix_nanoseconds()));
+    output_ += fmt::format("Date: {}\r\n", http_date(connection_.thread().clock().unix_nanoseconds()));
   if (chunked) {
     output_ += "Transfer-Encoding: chunked\r\n";
   } else if (may_have_body(status) && !find_field(fields, "content-length") && body_size != SIZE_MAX) {
@@ -250,8 +247,7 @@ void Http1Session::start(int status, HttpFields fields) {
 bool Http1Session::upgrade(HttpFields fields, std::unique_ptr<HttpBodySink> tunnel) {
   if (old_client_ || phase_ != Phase::answer) return false;
   output_ += "HTTP/1.1 101 Switching Protocols\r\n";
-  for (const auto& [name, value] : fields)
-    output_ += fmt::format("{}: {}\r\n", one_line(name), one_line(value));
+  for (const auto& [name, value] : fields) output_ += fmt::format("{}: {}\r\n", one_line(name), one_line(value));
   output_ += "\r\n";
   sink_ = std::move(tunnel);
   phase_ = Phase::tunnel;

@@ -94,7 +94,7 @@ class Http1Session final : public Protocol, private HttpStream {
   bool chunked_ = false;
   bool body_done_ = false;
   bool draining_ = false;
-  bool closing_ = false;     // once the output is written
+  bool closing_ = false;  // once the output is written
   bool posted_ = false;
   bool waiting_for_client_ = false;  // until it has read enough; see too_much_unsent()
   int64_t published_calls_ = 0, published_in_ = 0, published_out_ = 0;

@@ -8,9 +8,8 @@
 namespace holdfast::net {
 namespace {
 
-constexpr std::array<std::string_view, 17> kCodeTexts = {"0", "1",  "2",  "3",  "4",  "5",
-                                                         "6", "7",  "8",  "9",  "10", "11",
-                                                         "12", "13", "14", "15", "16"};
+constexpr std::array<std::string_view, 17> kCodeTexts = {"0", "1",  "2",  "3",  "4",  "5",  "6",  "7", "8",
+                                                         "9", "10", "11", "12", "13", "14", "15", "16"};
 
 std::string_view code_text(absl::StatusCode code) {
   auto value = static_cast<size_t>(code);
@@ -26,7 +25,12 @@ nghttp2_nv field(std::string_view name, std::string_view value, uint8_t flags) {
 
 // A literal field without indexing (RFC 7541 6.2.2): it doesn't change the compression table, so nghttp2 needn't know
 // it.
-constexpr std::string_view kOkTrailers("\0\x0b" "grpc-status" "\x01" "0", 15);
+constexpr std::string_view kOkTrailers(
+    "\0\x0b"
+    "grpc-status"
+    "\x01"
+    "0",
+    15);
 
 }  // namespace
 

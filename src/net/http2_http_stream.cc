@@ -14,14 +14,13 @@ namespace {
 
 // True for HTTP/1.1 headers that HTTP/2 forbids (RFC 9113 8.2.2).
 bool belongs_to_connection(std::string_view name) {
-  return name == "connection" || name == "keep-alive" || name == "transfer-encoding" ||
-         name == "upgrade" || name == "proxy-connection";
+  return name == "connection" || name == "keep-alive" || name == "transfer-encoding" || name == "upgrade" ||
+         name == "proxy-connection";
 }
 
 }  // namespace
 
-void Http2HttpStream::on_head(std::string_view method, std::string_view target,
-                              const HeaderFields& fields) {
+void Http2HttpStream::on_head(std::string_view method, std::string_view target, const HeaderFields& fields) {
   HttpRequest request;
   request.method = method;
   request.target = target;
@@ -137,8 +136,7 @@ void Http2HttpStream::respond(int status, HttpFields fields, std::string body) {
     account();
     return abandon();
   }
-  if (!find_field(fields, "content-length"))
-    fields.emplace_back("content-length", std::to_string(body.size()));
+  if (!find_field(fields, "content-length")) fields.emplace_back("content-length", std::to_string(body.size()));
   bool with_body = !body.empty() && !head_request_;
   ended_ = true;
   if (with_body) output_ = std::move(body);

@@ -39,9 +39,7 @@ constexpr size_t kSettingsPerFrameMax = 32;
 // Memory of an open stream without its fields and messages, in nghttp2 and here.
 constexpr size_t kStreamBytes = 2048;
 
-std::string_view view(const uint8_t* data, size_t size) {
-  return {reinterpret_cast<const char*>(data), size};
-}
+std::string_view view(const uint8_t* data, size_t size) { return {reinterpret_cast<const char*>(data), size}; }
 
 const GrpcOptions& default_options() {
   static const GrpcOptions options;
@@ -52,8 +50,7 @@ const GrpcOptions& default_options() {
 
 bool RateLimit::take(env::Instant now) {
   if (tokens_ == burst_) refilled_ = now;
-  auto due = static_cast<uint64_t>(std::max<int64_t>((now - refilled_).count(), 0)) / 1'000'000 *
-             per_second_ / 1000;
+  auto due = static_cast<uint64_t>(std::max<int64_t>((now - refilled_).count(), 0)) / 1'000'000 * per_second_ / 1000;
   if (due != 0) {
     tokens_ = std::min(burst_, tokens_ + due);
     refilled_ = now;
@@ -70,13 +67,12 @@ struct Http2Session::Callbacks {
     Http2Session& session = self(user);
     session.headers_pending_ = true;
     // gRPC ignores a request's trailers.
-    session.pending_stream_ = frame->headers.cat == NGHTTP2_HCAT_REQUEST
-                                  ? &session.open_stream(frame->hd.stream_id)
-                                  : nullptr;
+    session.pending_stream_ =
+        frame->headers.cat == NGHTTP2_HCAT_REQUEST ? &session.open_stream(frame->hd.stream_id) : nullptr;
     return 0;
   }
-  static int header(nghttp2_session*, const nghttp2_frame*, const uint8_t* name,
-                    size_t name_size, const uint8_t* value, size_t value_size, uint8_t, void* user) {
+  static int header(nghttp2_session*, const nghttp2_frame*, const uint8_t* name, size_t name_size, const uint8_t* value,
+                    size_t value_size, uint8_t, void* user) {
     if (Http2Stream* stream = self(user).pending_stream_)
       stream->on_header(view(name, name_size), view(value, value_size));
     return 0;
@@ -85,8 +81,7 @@ struct Http2Session::Callbacks {
     self(user).on_frame(*frame);
     return 0;
   }
-  static int body(nghttp2_session*, uint8_t, int32_t id, const uint8_t* data, size_t size,
-                  void* user) {
+  static int body(nghttp2_session*, uint8_t, int32_t id, const uint8_t* data, size_t size, void* user) {
     return self(user).on_body(id, view(data, size));
   }
   static int stream_closed(nghttp2_session*, int32_t id, uint32_t, void* user) {
@@ -137,23 +132,19 @@ Http2Session::Http2Session(const Wiring& wiring)
   nghttp2_option_set_max_settings(option, kSettingsPerFrameMax);
   nghttp2_option_set_max_continuations(option, kContinuationsMax);
   const GrpcOptions& options = grpc_options();
-  nghttp2_option_set_stream_reset_rate_limit(option, options.reset_burst,
-                                             options.reset_rate_per_second);
+  nghttp2_option_set_stream_reset_rate_limit(option, options.reset_burst, options.reset_rate_per_second);
   int result = nghttp2_session_server_new3(&session_, callbacks, this, option, memory_.allocator());
   CHECK(result == 0, "nghttp2: {}", nghttp2_strerror(result));
   nghttp2_option_del(option);
   nghttp2_session_callbacks_del(callbacks);
   send_settings(options);
   last_read_ = thread().now();
-  if (options.keepalive.ping_after_idle.count() > 0)
-    arm_idle_timer(options.keepalive.ping_after_idle);
+  if (options.keepalive.ping_after_idle.count() > 0) arm_idle_timer(options.keepalive.ping_after_idle);
 }
 
 Http2Session::~Http2Session() { nghttp2_session_del(session_); }
 
-const GrpcOptions& Http2Session::grpc_options() const {
-  return grpc_ ? grpc_->options() : default_options();
-}
+const GrpcOptions& Http2Session::grpc_options() const { return grpc_ ? grpc_->options() : default_options(); }
 
 void Http2Session::send_settings(const GrpcOptions& options) {
   uint32_t streams = std::min(options.max_concurrent_streams, kStreamsPerConnectionMax);
@@ -170,8 +161,7 @@ void Http2Session::send_settings(const GrpcOptions& options) {
 void Http2Session::on_input(std::string_view bytes) {
   if (leaving_ == Leaving::now) return;
   last_read_ = thread().now();
-  ssize_t used = nghttp2_session_mem_recv(
-      session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
+  ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   if (used < 0) {
     // A flood, a bad preface or lack of memory. nghttp2 answers smaller errors with GOAWAY itself.
     go_away(used == NGHTTP2_ERR_FLOODED ? NGHTTP2_ENHANCE_YOUR_CALM : NGHTTP2_PROTOCOL_ERROR,
@@ -284,8 +274,7 @@ int Http2Session::on_body(int32_t id, std::string_view bytes) {
         held_.incomplete > kIncompleteMessages * grpc_options().max_receive_message_bytes)
       stream->drop_input();
   }
-  if (bytes.size() > withheld)
-    nghttp2_session_consume_stream(session_, id, bytes.size() - withheld);
+  if (bytes.size() > withheld) nghttp2_session_consume_stream(session_, id, bytes.size() - withheld);
   give_connection_window();
   return leaving_ == Leaving::now ? NGHTTP2_ERR_PAUSE : 0;
 }
@@ -314,8 +303,7 @@ void Http2Session::on_frame_sent(const nghttp2_frame& frame) {
       uint32_t code = frame.rst_stream.error_code;
       bool their_fault = code != NGHTTP2_NO_ERROR && code != NGHTTP2_CANCEL;
       // A client that makes the server reset streams costs as much as one that resets them itself (CVE-2025-8671).
-      if (their_fault && !our_resets_.take(last_read_))
-        go_away(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_stream_errors");
+      if (their_fault && !our_resets_.take(last_read_)) go_away(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_stream_errors");
       return;
     }
     case NGHTTP2_GOAWAY:
@@ -328,8 +316,7 @@ void Http2Session::on_frame_sent(const nghttp2_frame& frame) {
 
 void Http2Session::on_ping(const nghttp2_frame& frame) {
   if (frame.hd.flags & NGHTTP2_FLAG_ACK) {
-    if (leaving_ == Leaving::announced &&
-        memcmp(frame.ping.opaque_data, kGoawayPing.data(), kGoawayPing.size()) == 0)
+    if (leaving_ == Leaving::announced && memcmp(frame.ping.opaque_data, kGoawayPing.data(), kGoawayPing.size()) == 0)
       second_goaway();
     return;
   }
@@ -341,8 +328,7 @@ void Http2Session::on_ping(const nghttp2_frame& frame) {
     ping_strikes_ = 0;
     return;
   }
-  bool idle = streams_.empty() && options.pings_without_streams ==
-                                      KeepaliveOptions::PingsWithoutStreams::forbidden;
+  bool idle = streams_.empty() && options.pings_without_streams == KeepaliveOptions::PingsWithoutStreams::forbidden;
   env::Duration interval = idle ? kIdlePingInterval : options.min_ping_interval;
   if (!first && last + interval > now) ++ping_strikes_;
   if (ping_strikes_ > kPingStrikesMax) go_away(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_pings");
@@ -358,8 +344,7 @@ void Http2Session::go_away(uint32_t code, std::string_view reason) {
   if (leaving_ == Leaving::now) return;
   leaving_ = Leaving::now;
   connection_.count_refused();
-  nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE,
-                        nghttp2_session_get_last_proc_stream_id(session_), code,
+  nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, nghttp2_session_get_last_proc_stream_id(session_), code,
                         reinterpret_cast<const uint8_t*>(reason.data()), reason.size());
   flush_soon();
 }
@@ -370,8 +355,7 @@ void Http2Session::drain() {
   if (leaving_ != Leaving::no) return;
   leaving_ = Leaving::announced;
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, INT32_MAX, NGHTTP2_NO_ERROR,
-                        reinterpret_cast<const uint8_t*>(kGracefulStop.data()),
-                        kGracefulStop.size());
+                        reinterpret_cast<const uint8_t*>(kGracefulStop.data()), kGracefulStop.size());
   nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, kGoawayPing.data());
   goaway_timer_ = thread().post_after(kGoawayPatience, [this] {
     goaway_timer_ = 0;
@@ -384,10 +368,8 @@ void Http2Session::second_goaway() {
   if (leaving_ != Leaving::announced) return;
   leaving_ = Leaving::last_stream_named;
   thread().cancel(std::exchange(goaway_timer_, 0));
-  nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE,
-                        nghttp2_session_get_last_proc_stream_id(session_), NGHTTP2_NO_ERROR,
-                        reinterpret_cast<const uint8_t*>(kGracefulStop.data()),
-                        kGracefulStop.size());
+  nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, nghttp2_session_get_last_proc_stream_id(session_),
+                        NGHTTP2_NO_ERROR, reinterpret_cast<const uint8_t*>(kGracefulStop.data()), kGracefulStop.size());
   flush_soon();
 }
 
@@ -443,8 +425,7 @@ void Http2Session::publish_counters() {
 
 void Http2Session::on_closed() {
   leaving_ = Leaving::now;
-  for (env::TimerId* timer : {&idle_timer_, &goaway_timer_, &headers_timer_})
-    thread().cancel(std::exchange(*timer, 0));
+  for (env::TimerId* timer : {&idle_timer_, &goaway_timer_, &headers_timer_}) thread().cancel(std::exchange(*timer, 0));
   while (!streams_.empty()) stream_closed(*streams_.back());
   retired_sessions_.clear();
   publish_counters();

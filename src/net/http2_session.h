@@ -127,7 +127,7 @@ class Http2Session final : public Protocol {
   std::vector<Http2Stream*> streams_;                             // open streams, in any order
   std::vector<std::unique_ptr<Http2Stream>> spare_;               // for reuse
   std::vector<std::unique_ptr<StreamSession>> retired_sessions_;  // may still be on the call stack
-  std::string* out_ = nullptr;  // during produce()
+  std::string* out_ = nullptr;                                    // during produce()
   size_t out_limit_ = 0;
   std::optional<env::Instant> pieces_until_;  // set by the first piece of a produce()
   bool pieces_paused_ = false;

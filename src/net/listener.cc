@@ -64,10 +64,14 @@ class WhenAllGone {
 // that.
 class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
  public:
-  Core(IoPool& pool, ListenerOptions options, Logger& log, const GrpcServer* grpc,
-       HttpHandler* http)
-      : pool_(pool), options_(std::move(options)), log_(log), grpc_(grpc), http_(http),
-        shards_(pool.size()), acceptor_(pool.at(0).context()) {}
+  Core(IoPool& pool, ListenerOptions options, Logger& log, const GrpcServer* grpc, HttpHandler* http)
+      : pool_(pool),
+        options_(std::move(options)),
+        log_(log),
+        grpc_(grpc),
+        http_(http),
+        shards_(pool.size()),
+        acceptor_(pool.at(0).context()) {}
 
   absl::Status prepare();
   absl::Status start();
@@ -118,7 +122,7 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   HttpHandler* probes_ = nullptr;
   HttpOptions probe_options_;
   std::atomic<bool> started_{false};  // grpc_ and http_ may change until then
-  std::shared_ptr<TlsContext> tls_;  // shared with connections
+  std::shared_ptr<TlsContext> tls_;   // shared with connections
   size_t max_connections_ = 0;
   bool bound_ = false;
   uint16_t port_ = 0;
@@ -217,23 +221,22 @@ absl::Status Listener::Core::bind() {
   if (name.empty()) {
     auto address = boost::asio::ip::make_address(options_.address, error);
     if (error)
-      return make_status(absl::StatusCode::kInvalidArgument,
-                         fmt::format("not an IP address: {}", options_.address));
+      return make_status(absl::StatusCode::kInvalidArgument, fmt::format("not an IP address: {}", options_.address));
     endpoint = tcp::endpoint(address, options_.port);
-    name = fmt::format("{}:{}", address.is_v6() ? fmt::format("[{}]", options_.address) : options_.address,
-                       options_.port);
+    name =
+        fmt::format("{}:{}", address.is_v6() ? fmt::format("[{}]", options_.address) : options_.address, options_.port);
   } else if (name.size() < sizeof(sockaddr_un::sun_path)) {
     endpoint = boost::asio::local::stream_protocol::endpoint(name);
   } else {
-    return make_status(absl::StatusCode::kInvalidArgument,
-                       fmt::format("path too long for a unix socket: {}", name));
+    return make_status(absl::StatusCode::kInvalidArgument, fmt::format("path too long for a unix socket: {}", name));
   }
   // The format of Go's net.OpError, whose error texts begin with a lower-case letter.
   auto failed = [&](std::string_view what) {
     std::string reason = error.message();
     if (!reason.empty()) reason.front() = absl::ascii_tolower(static_cast<unsigned char>(reason.front()));
-    return make_status(absl::StatusCode::kUnavailable,
-                       fmt::format("listen {} {}: {}: {}", options_.unix_path.empty() ? "tcp" : "unix", name, what, reason));
+    return make_status(
+        absl::StatusCode::kUnavailable,
+        fmt::format("listen {} {}: {}: {}", options_.unix_path.empty() ? "tcp" : "unix", name, what, reason));
   };
   acceptor_.open(endpoint.protocol(), error);
   if (error) return failed("socket");
@@ -275,8 +278,7 @@ void Listener::Core::accept() {
     error_code error;
     acceptor_.accept(socket, error);
     if (error == boost::asio::error::would_block || error == boost::asio::error::try_again) break;
-    if (error == boost::asio::error::connection_aborted || error == boost::asio::error::interrupted)
-      continue;
+    if (error == boost::asio::error::connection_aborted || error == boost::asio::error::interrupted) continue;
     if (error) {
       pause_accepting(error);
       return;
@@ -293,8 +295,9 @@ void Listener::Core::accept() {
 }
 
 void Listener::Core::pause_accepting(const error_code& error) {
-  log_.warn("failed to accept a connection", {{"address", options_.unix_path.empty() ? options_.address : options_.unix_path},
-                                              {"error", error.message()}});
+  log_.warn(
+      "failed to accept a connection",
+      {{"address", options_.unix_path.empty() ? options_.address : options_.unix_path}, {"error", error.message()}});
   pause_timer_ = pool_.at(0).post_after(kAcceptPause, [self = shared_from_this()] {
     self->pause_timer_ = 0;
     self->accept();
@@ -304,8 +307,7 @@ void Listener::Core::pause_accepting(const error_code& error) {
 void Listener::Core::serve(size_t thread_index, StreamSocket socket) {
   if (state_ != State::open) return;
   error_code ignored;
-  if (auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.tcp_keepalive).count();
-      seconds > 0) {
+  if (auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.tcp_keepalive).count(); seconds > 0) {
     using Idle = boost::asio::detail::socket_option::integer<IPPROTO_TCP, TCP_KEEPIDLE>;
     using Interval = boost::asio::detail::socket_option::integer<IPPROTO_TCP, TCP_KEEPINTVL>;
     socket.set_option(boost::asio::socket_base::keep_alive(true), ignored);
@@ -359,19 +361,15 @@ void Listener::Core::remove(size_t thread_index, Connection& connection) {
   if (state_ == State::draining) check_drained();
 }
 
-std::unique_ptr<Protocol> Listener::Core::protocol_for(Connection& connection,
-                                                       std::string_view first_bytes) {
+std::unique_ptr<Protocol> Listener::Core::protocol_for(Connection& connection, std::string_view first_bytes) {
   bool draining = state_ != State::open;
   if (draining) return nullptr;
   if (first_bytes == kPreface) {
     auto requests = connection.tls() ? options_.http2_tls : options_.http2_plain_text;
     HttpHandler* http = requests == ListenerOptions::Http2Requests::all ? http_ : nullptr;
     if (grpc_ == nullptr && http == nullptr) return nullptr;
-    return std::make_unique<Http2Session>(Http2Session::Wiring{.connection = connection,
-                                                               .grpc = grpc_,
-                                                               .http = http,
-                                                               .http_options = options_.http,
-                                                               .requests = requests});
+    return std::make_unique<Http2Session>(Http2Session::Wiring{
+        .connection = connection, .grpc = grpc_, .http = http, .http_options = options_.http, .requests = requests});
   }
   if (http_ == nullptr) return nullptr;
   return std::make_unique<Http1Session>(connection, *http_, options_.http);
@@ -383,8 +381,7 @@ void Listener::Core::close_acceptor() {
   pool_.at(0).cancel(std::exchange(pause_timer_, 0));
 }
 
-void Listener::Core::on_every_thread(std::function<void(Shard&)> act,
-                                     std::shared_ptr<WhenAllGone> after) {
+void Listener::Core::on_every_thread(std::function<void(Shard&)> act, std::shared_ptr<WhenAllGone> after) {
   for (size_t i = 0; i < pool_.size(); ++i)
     pool_.at(i).post([self = shared_from_this(), act, after, i] { act(self->shards_[i]); });
 }
@@ -449,8 +446,7 @@ ListenerStats Listener::Core::stats() const {
           .bytes_out = counters_.bytes_out.load(std::memory_order_relaxed)};
 }
 
-Listener::Listener(IoPool& pool, ListenerOptions options, Logger& log, const GrpcServer* grpc,
-                   HttpHandler* http)
+Listener::Listener(IoPool& pool, ListenerOptions options, Logger& log, const GrpcServer* grpc, HttpHandler* http)
     : core_(std::make_shared<Core>(pool, std::move(options), log, grpc, http)) {}
 
 Listener::~Listener() {

@@ -20,8 +20,9 @@
 
 namespace holdfast::net {
 
-// TLS settings of a listener, with ALPN "h2" and "http/1.1". For each handshake, certificate, key and CAs are reloaded if
-// their files changed, and the revocation list is read, so they can be replaced while the server runs (TLS-01, TLS-02).
+// TLS settings of a listener, with ALPN "h2" and "http/1.1". For each handshake, certificate, key and CAs are reloaded
+// if their files changed, and the revocation list is read, so they can be replaced while the server runs (TLS-01,
+// TLS-02).
 struct TlsServerOptions {
   std::string certificate_file;  // PEM, chain allowed
   std::string key_file;          // PEM
@@ -63,7 +64,7 @@ struct ListenerOptions {
   bool reuse_address = true;
   // Further connections wait in the kernel's backlog. 0: the process's file limit minus kReservedFiles.
   size_t max_connections = 0;
-  std::string refusal_message;  // log message when TLS rejects a client; empty: none
+  std::string refusal_message;                                     // log message when TLS rejects a client; empty: none
   env::Duration tls_handshake_timeout = std::chrono::seconds(10);  // TLS-08
   env::Duration tcp_keepalive = std::chrono::seconds(30);          // TLS-10
   // Closes a connection whose client accepts no output for this long (0: never).
@@ -76,19 +77,18 @@ struct ListenerOptions {
 struct ListenerStats {
   uint64_t connections_accepted = 0;
   uint64_t connections_open = 0;
-  uint64_t connections_refused = 0;   // closed because of the client: protocol error, flood, timeout
-  uint64_t calls_open = 0;            // gRPC calls and HTTP exchanges
-  uint64_t request_bytes_held = 0;    // request bodies and messages in memory
-  uint64_t response_bytes_held = 0;   // queued answers
-  uint64_t bytes_in = 0;              // from sockets
+  uint64_t connections_refused = 0;  // closed because of the client: protocol error, flood, timeout
+  uint64_t calls_open = 0;           // gRPC calls and HTTP exchanges
+  uint64_t request_bytes_held = 0;   // request bodies and messages in memory
+  uint64_t response_bytes_held = 0;  // queued answers
+  uint64_t bytes_in = 0;             // from sockets
   uint64_t bytes_out = 0;
 };
 
 class Listener {
  public:
   // `grpc` or `http` may be null: such requests are then refused. All arguments must outlive the listener.
-  Listener(IoPool& pool, ListenerOptions options, Logger& log, const GrpcServer* grpc,
-           HttpHandler* http);
+  Listener(IoPool& pool, ListenerOptions options, Logger& log, const GrpcServer* grpc, HttpHandler* http);
   // Stops at once and waits until the I/O threads have closed all connections. Must not run on an I/O thread. The pool
   // must still run, or have stopped.
   ~Listener();
@@ -98,8 +98,8 @@ class Listener {
   // Replaces the constructor's `grpc` and `http`. Must be called before start(). For a port that is bound before they
   // exist.
   void answer_with(const GrpcServer* grpc, HttpHandler* http);
-  // Begins to accept before start(), and passes HTTP/1 requests for /livez and /readyz to `probes`. All other connections
-  // wait until start(). Must be called after bind(). `probes` must outlive the listener.
+  // Begins to accept before start(), and passes HTTP/1 requests for /livez and /readyz to `probes`. All other
+  // connections wait until start(). Must be called after bind(). `probes` must outlive the listener.
   void answer_probes(HttpHandler& probes);
   // Binds the port, unless bind() did, and starts to accept. INVALID_ARGUMENT for a bad address or TLS file;
   // UNAVAILABLE "listen tcp ADDRESS: bind: ..." if the system refuses.

@@ -12,12 +12,11 @@ namespace {
 constexpr size_t kUnacceptedHigh = 64 * 1024;
 }  // namespace
 
-LocalCall::LocalCall(const GrpcServer& server, IoThread& thread, LocalClient& client,
-                     Counted counted)
+LocalCall::LocalCall(const GrpcServer& server, IoThread& thread, LocalClient& client, Counted counted)
     : server_(server), thread_(thread), client_(&client), counted_(counted) {}
 
-std::shared_ptr<LocalCall> LocalCall::start(const GrpcServer& server, IoThread& thread,
-                                            Request request, LocalClient& client, Counted counted) {
+std::shared_ptr<LocalCall> LocalCall::start(const GrpcServer& server, IoThread& thread, Request request,
+                                            LocalClient& client, Counted counted) {
   std::shared_ptr<LocalCall> call(new LocalCall(server, thread, client, counted));
   call->self_ = call;
   call->metadata_ = std::move(request.metadata);
@@ -85,9 +84,9 @@ void LocalCall::deliver() {
 void LocalCall::deliver_message(std::string message) {
   const size_t limit = server_.options().max_receive_message_bytes;
   if (message.size() > limit) {
-    const absl::Status refused = make_status(
-        absl::StatusCode::kResourceExhausted,
-        fmt::format("grpc: received message larger than max ({} vs. {})", message.size(), limit));
+    const absl::Status refused =
+        make_status(absl::StatusCode::kResourceExhausted,
+                    fmt::format("grpc: received message larger than max ({} vs. {})", message.size(), limit));
     return life_.call() != nullptr ? abort(refused) : tell_end(refused);
   }
   if (method_->info.kind == MethodKind::unary) return start_unary(std::move(message));
@@ -105,8 +104,7 @@ void LocalCall::start_unary(std::string message) {
 
 void LocalCall::take_headers(Call* call) {
   if (call == nullptr) return;
-  for (auto& field : call->headers_)
-    headers_.emplace_back(std::move(field.name), std::move(field.value));
+  for (auto& field : call->headers_) headers_.emplace_back(std::move(field.name), std::move(field.value));
   call->headers_.clear();
 }
 
@@ -199,9 +197,7 @@ void LocalCall::abort(const absl::Status& reason) {
 
 void LocalCall::cancel() {
   client_ = nullptr;
-  post([](LocalCall& self) {
-    self.abort(make_status(absl::StatusCode::kCancelled, "context canceled"));
-  });
+  post([](LocalCall& self) { self.abort(make_status(absl::StatusCode::kCancelled, "context canceled")); });
 }
 
 }  // namespace holdfast::net

@@ -49,8 +49,8 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   enum class Counted : uint8_t { no, yes };
 
   // Starts a call in a posted task. `client` must live until on_end() or cancel().
-  static std::shared_ptr<LocalCall> start(const GrpcServer& server, IoThread& thread,
-                                          Request request, LocalClient& client, Counted counted);
+  static std::shared_ptr<LocalCall> start(const GrpcServer& server, IoThread& thread, Request request,
+                                          LocalClient& client, Counted counted);
   ~LocalCall() = default;
 
   // Sends a message. Unary and server_stream methods take exactly one, without half_close().

@@ -27,9 +27,9 @@ struct ProxyEndpoint {
   std::string address() const;  // "10.0.0.1:2379", "[::1]:2379"
 };
 
-// Chooses an endpoint for each connection: one of the active endpoints with the lowest priority. Their weights determine
-// how often each is chosen, and one in 100 connections goes to an endpoint without a weight. If none has a weight, they
-// take turns. Not thread-safe.
+// Chooses an endpoint for each connection: one of the active endpoints with the lowest priority. Their weights
+// determine how often each is chosen, and one in 100 connections goes to an endpoint without a weight. If none has a
+// weight, they take turns. Not thread-safe.
 class EndpointBalancer {
  public:
   EndpointBalancer(std::vector<ProxyEndpoint> endpoints, env::RandomSource& random);

@@ -349,7 +349,8 @@ void TlsFilter::close() {
 }
 
 std::optional<CertificateNames> TlsFilter::names_to_check(const std::string& address) const {
-  if (context_->client_ || context_->server_.client_address == TlsServerOptions::ClientAddress::any) return std::nullopt;
+  if (context_->client_ || context_->server_.client_address == TlsServerOptions::ClientAddress::any)
+    return std::nullopt;
   const CertificateHandle certificate(SSL_get1_peer_certificate(ssl_), X509_free);
   if (certificate == nullptr) return std::nullopt;
   AlternativeNames all = alternative_names(certificate.get());

@@ -57,7 +57,7 @@ class TlsContext {
 
   SSL_CTX* context_;
   bool client_;
-  TlsServerOptions server_;                    // servers only
+  TlsServerOptions server_;              // servers only
   std::unique_ptr<TlsFileCache> files_;  // servers only
   std::string server_name_;
   bool check_name_ = false;

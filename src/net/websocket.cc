@@ -30,8 +30,7 @@ WsReader::Event WsReader::read_head() {
   const unsigned code = byte(head_, 0) & 0x0f;
   opcode_ = static_cast<WsOpcode>(code);
   const bool known = code <= 2 || (code >= 8 && code <= 10);
-  if (!known || (byte(head_, 0) & kReserved) != 0 || (byte(head_, 1) & kMasked) == 0)
-    return fail(kWsProtocolError);
+  if (!known || (byte(head_, 0) & kReserved) != 0 || (byte(head_, 1) & kMasked) == 0) return fail(kWsProtocolError);
   left_ = length_bytes == 0 ? length : 0;
   for (size_t i = 0; i < length_bytes; ++i) left_ = left_ << 8 | byte(head_, 2 + i);
   if (is_control(opcode_)) {
@@ -79,8 +78,7 @@ WsReader::Event WsReader::consume(std::string_view& bytes) {
     std::string& into = is_control(opcode_) ? frame_ : message_;
     const size_t from = into.size();
     into.append(bytes.substr(0, size));
-    for (size_t i = from; i < into.size(); ++i)
-      into[i] = static_cast<char>(into[i] ^ mask_[mask_at_++ & 3]);
+    for (size_t i = from; i < into.size(); ++i) into[i] = static_cast<char>(into[i] ^ mask_[mask_at_++ & 3]);
     bytes.remove_prefix(size);
     left_ -= size;
     if (left_ != 0) return Event::need_more;
@@ -113,8 +111,7 @@ std::optional<std::string> ws_accept(std::string_view key) {
   text += "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
   unsigned char digest[EVP_MAX_MD_SIZE];
   unsigned size = 0;
-  if (EVP_Digest(text.data(), text.size(), digest, &size, EVP_sha1(), nullptr) != 1)
-    return std::nullopt;
+  if (EVP_Digest(text.data(), text.size(), digest, &size, EVP_sha1(), nullptr) != 1) return std::nullopt;
   std::string accept = encode_base64({reinterpret_cast<const char*>(digest), size});
   while (accept.size() % 4 != 0) accept += '=';
   return accept;

@@ -43,15 +43,15 @@ class WsReader {
   Event end_of_frame();
 
   const size_t max_message_bytes_;
-  std::string head_;       // of the current frame, until it is complete
+  std::string head_;  // of the current frame, until it is complete
   bool in_frame_ = false;
   bool final_ = false;
   WsOpcode opcode_ = WsOpcode::text;
-  uint64_t left_ = 0;      // remaining bytes of the frame's payload
+  uint64_t left_ = 0;  // remaining bytes of the frame's payload
   char mask_[4] = {};
   size_t mask_at_ = 0;
-  std::string frame_;      // a control frame's payload
-  std::string message_;    // payload of the message's frames so far
+  std::string frame_;    // a control frame's payload
+  std::string message_;  // payload of the message's frames so far
   bool in_message_ = false;
   std::string payload_;
   uint16_t failure_ = 0;

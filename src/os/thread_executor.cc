@@ -20,8 +20,7 @@ constexpr size_t kSweepDeadlines = 64;
 
 }  // namespace
 
-ThreadExecutor::ThreadExecutor(std::string name, const env::Clock& clock)
-    : clock_(clock), name_(std::move(name)) {
+ThreadExecutor::ThreadExecutor(std::string name, const env::Clock& clock) : clock_(clock), name_(std::move(name)) {
   thread_ = std::thread([this] { run(); });
 }
 

@@ -48,9 +48,7 @@ class ThreadExecutor final : public env::Executor {
     env::Instant when;
     env::TimerId id;
     // std::*_heap keeps the greatest element in front, so the earliest deadline must compare as the greatest.
-    bool operator<(const Deadline& other) const {
-      return when != other.when ? when > other.when : id > other.id;
-    }
+    bool operator<(const Deadline& other) const { return when != other.when ? when > other.when : id > other.id; }
   };
 
   void run();
@@ -65,12 +63,12 @@ class ThreadExecutor final : public env::Executor {
 
   std::mutex mutex_;
   std::condition_variable wake_;
-  bool asleep_ = false;                              // guarded by mutex_
-  std::atomic<bool> stopping_{false};                // written under mutex_; read without it between tasks
-  std::vector<Task> queue_;                          // guarded by mutex_
-  std::vector<Deadline> deadlines_;                  // guarded by mutex_; a heap; may contain cancelled ids
-  absl::flat_hash_map<env::TimerId, Task> timers_;   // guarded by mutex_; neither started nor cancelled
-  env::TimerId last_timer_ = 0;                      // guarded by mutex_
+  bool asleep_ = false;                             // guarded by mutex_
+  std::atomic<bool> stopping_{false};               // written under mutex_; read without it between tasks
+  std::vector<Task> queue_;                         // guarded by mutex_
+  std::vector<Deadline> deadlines_;                 // guarded by mutex_; a heap; may contain cancelled ids
+  absl::flat_hash_map<env::TimerId, Task> timers_;  // guarded by mutex_; neither started nor cancelled
+  env::TimerId last_timer_ = 0;                     // guarded by mutex_
 
   std::thread thread_;
 };

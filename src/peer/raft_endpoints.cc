@@ -96,8 +96,7 @@ bool RaftEndpoints::admit(net::HttpExchange& exchange) {
     reply_error(exchange, world.self, 412, *why);
     return false;
   }
-  if (const auto sender = introduced(exchange.request()))
-    transport_.add_remote_now(sender->from, sender->peer_urls);
+  if (const auto sender = introduced(exchange.request())) transport_.add_remote_now(sender->from, sender->peer_urls);
   return true;
 }
 
@@ -148,11 +147,9 @@ void RaftEndpoints::serve_stream(net::HttpExchangeRef exchange, std::string_view
   Peer* peer = transport_.find(from);
   if (!peer) {
     // The sender belongs to another cluster and has the same id, or it has joined and the local log lags behind.
-    if (const auto urls = peer_urls_of(exchange->request()); !urls.empty())
-      transport_.add_remote_now(from, urls);
-    world.log.warn("failed to find remote peer in cluster", {{"local-member-id", self.member},
-                                                             {"remote-peer-id-from", from},
-                                                             {"cluster-id", self.cluster}});
+    if (const auto urls = peer_urls_of(exchange->request()); !urls.empty()) transport_.add_remote_now(from, urls);
+    world.log.warn("failed to find remote peer in cluster",
+                   {{"local-member-id", self.member}, {"remote-peer-id-from", from}, {"cluster-id", self.cluster}});
     return reply_error(*exchange, self, 404, "error sender not found", version);
   }
   const std::string_view to = exchange->request().field("X-Raft-To").value_or("");

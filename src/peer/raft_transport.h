@@ -1,6 +1,6 @@
 // Sends raft messages and snapshots to all other members, over HTTP/1.1 (RAFT-01..29; etcd rafthttp/transport.go).
-// Implements consensus::Peers. Its state belongs to one I/O thread, to which all calls are posted, so callers never wait
-// for the network, and a slow peer doesn't delay the others.
+// Implements consensus::Peers. Its state belongs to one I/O thread, to which all calls are posted, so callers never
+// wait for the network, and a slow peer doesn't delay the others.
 #pragma once
 
 #include <map>

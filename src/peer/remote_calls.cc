@@ -17,9 +17,7 @@ namespace {
 // Large enough for any member list; the other answers are shorter.
 constexpr size_t kMembersBytesMax = 4 * 1024 * 1024;
 
-absl::Status unavailable(std::string_view text) {
-  return make_status(absl::StatusCode::kUnavailable, text);
-}
+absl::Status unavailable(std::string_view text) { return make_status(absl::StatusCode::kUnavailable, text); }
 
 net::HttpClientRequest get(std::string target) {
   net::HttpClientRequest request;
@@ -42,9 +40,7 @@ void RemoteCalls::ask(const Request& request, net::HttpClientRequest http, Answe
     Answer answer;
     env::Executor* reply_on;
     void finish(absl::StatusOr<net::HttpResponse> result) {
-      reply_on->post([answer = std::move(answer), result = std::move(result)]() mutable {
-        answer(std::move(result));
-      });
+      reply_on->post([answer = std::move(answer), result = std::move(result)]() mutable { answer(std::move(result)); });
     }
   };
   auto call = std::make_shared<Call>(Call{nullptr, std::move(answer), request.reply_on});  // shared by the two tasks
@@ -84,19 +80,17 @@ void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
 }
 
 void RemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
-  ask(request, get("/downgrade/enabled"),
-      [done = std::move(done)](absl::StatusOr<net::HttpResponse> response) mutable {
-        if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
-        std::string_view body = response->body;
-        while (body.ends_with('\n')) body.remove_suffix(1);
-        if (body != "true" && body != "false")
-          return done(unavailable(fmt::format("unexpected answer {}", response->body)));
-        done(body == "true");
-      });
+  ask(request, get("/downgrade/enabled"), [done = std::move(done)](absl::StatusOr<net::HttpResponse> response) mutable {
+    if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
+    std::string_view body = response->body;
+    while (body.ends_with('\n')) body.remove_suffix(1);
+    if (body != "true" && body != "false")
+      return done(unavailable(fmt::format("unexpected answer {}", response->body)));
+    done(body == "true");
+  });
 }
 
-void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision revision,
-                           Done<mvcc::HashResult> done) {
+void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) {
   net::HttpClientRequest http = get(kHashKvPath);
   http.fields.emplace_back("Content-Type", "application/json");
   http.fields.emplace_back("X-Etcd-Cluster-Id", hex_id(cluster.value));
@@ -137,13 +131,16 @@ void RemoteCalls::promote(const Request& request, MemberId id, const std::string
         if (!members) return done(unknown());
         return done(*std::move(members));
       }
-      case 408: return done(error(EtcdError::timeout));
-      case 404: return done(error(EtcdError::member_not_found));
+      case 408:
+        return done(error(EtcdError::timeout));
+      case 404:
+        return done(error(EtcdError::member_not_found));
       case 412:
         if (says(EtcdError::learner_not_ready)) return done(error(EtcdError::learner_not_ready));
         if (says(EtcdError::member_not_learner)) return done(error(EtcdError::member_not_learner));
         return done(unknown());
-      default: return done(unknown());
+      default:
+        return done(unknown());
     }
   });
 }

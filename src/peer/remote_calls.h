@@ -15,15 +15,14 @@ namespace holdfast::peer {
 
 class RemoteCalls final : public startup::RemoteCluster {
  public:
-  // `thread` and `settings` must outlive the object. Works as soon as the thread runs, also before RaftTransport::start().
-  RemoteCalls(net::IoThread& thread, const TransportSettings& settings)
-      : thread_(thread), settings_(settings) {}
+  // `thread` and `settings` must outlive the object. Works as soon as the thread runs, also before
+  // RaftTransport::start().
+  RemoteCalls(net::IoThread& thread, const TransportSettings& settings) : thread_(thread), settings_(settings) {}
 
   void get_members(const Request& request, Done<Membership> done) override;
   void get_versions(const Request& request, Done<Versions> done) override;
   void is_downgrading(const Request& request, Done<bool> done) override;
-  void get_hash(const Request& request, ClusterId cluster, Revision revision,
-                Done<mvcc::HashResult> done) override;
+  void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) override;
   void promote(const Request& request, MemberId id, const std::string& token,
                Done<std::vector<membership::MemberRecord>> done) override;
 

@@ -36,8 +36,9 @@ std::string encode_proxy_name(std::string_view name) {
 std::string decode_proxy_name(std::string_view metadata) {
   std::string object, name;
   json::JsonReader(metadata).string(object);
-  json::JsonReader(object).object(
-      [&](std::string_view field, json::JsonReader& value) { return field == "name" ? value.string(name) : value.skip(); });
+  json::JsonReader(object).object([&](std::string_view field, json::JsonReader& value) {
+    return field == "name" ? value.string(name) : value.skip();
+  });
   return name;
 }
 

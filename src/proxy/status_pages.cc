@@ -19,8 +19,8 @@ constexpr env::Duration kHealthWatchTimeout = std::chrono::seconds(3);
 constexpr env::Duration kMemberMetricsTimeout = std::chrono::seconds(10);  // Prometheus waits no longer
 constexpr size_t kWaitingRepliesMax = 256;  // for one page; far more than there are probes
 
-// The member shows its key prefixes and clients to the proxy. The proxy's readers may be limited to a namespace, or have
-// no certificate.
+// The member shows its key prefixes and clients to the proxy. The proxy's readers may be limited to a namespace, or
+// have no certificate.
 std::string without_prefixes_and_clients(const std::string& page) {
   std::string rest;
   for (const absl::string_view line : absl::StrSplit(page, '\n', absl::SkipEmpty()))

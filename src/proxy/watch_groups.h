@@ -88,7 +88,7 @@ class WatchGroups {
   const Upstream& upstream_;
   env::Gauge& merged_watchers_;
   env::Counter& merged_events_;
-  uint64_t last_number_ = 0;                   // of subscribers and groups
+  uint64_t last_number_ = 0;                           // of subscribers and groups
   std::map<ClientIdentity, client::Watcher> streams_;  // they own the groups
   std::map<Position, Group*> joinable_;
 

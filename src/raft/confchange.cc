@@ -15,8 +15,7 @@ absl::Status refuse(std::string text) { return absl::FailedPreconditionError(tex
 // Returns the number of ids that are in only one of the sets.
 size_t symmetric_difference(const MemberSet& a, const MemberSet& b) {
   const auto missing = [](const MemberSet& from, const MemberSet& in) {
-    return static_cast<size_t>(
-        std::count_if(from.begin(), from.end(), [&](MemberId id) { return !in.contains(id); }));
+    return static_cast<size_t>(std::count_if(from.begin(), from.end(), [&](MemberId id) { return !in.contains(id); }));
   };
   return missing(a, b) + missing(b, a);
 }
@@ -24,8 +23,7 @@ size_t symmetric_difference(const MemberSet& a, const MemberSet& b) {
 // Checks the invariants of TrackerConfig.
 absl::Status check_invariants(const Configuration& c) {
   const TrackerConfig& config = c.config;
-  for (const MemberSet& set :
-       {MemberSet(config.voters.ids()), config.learners, config.learners_next}) {
+  for (const MemberSet& set : {MemberSet(config.voters.ids()), config.learners, config.learners_next}) {
     for (MemberId id : set) {
       if (!c.progress.contains(id)) return refuse(fmt::format("no progress for {}", id.value));
     }
@@ -34,15 +32,12 @@ absl::Status check_invariants(const Configuration& c) {
     if (!config.voters.outgoing.contains(id))
       return refuse(fmt::format("{} is in LearnersNext, but not Voters[1]", id.value));
     if (c.progress.find(id)->is_learner) {
-      return refuse(
-          fmt::format("{} is in LearnersNext, but is already marked as learner", id.value));
+      return refuse(fmt::format("{} is in LearnersNext, but is already marked as learner", id.value));
     }
   }
   for (MemberId id : config.learners) {
-    if (config.voters.outgoing.contains(id))
-      return refuse(fmt::format("{} is in Learners and Voters[1]", id.value));
-    if (config.voters.incoming.contains(id))
-      return refuse(fmt::format("{} is in Learners and Voters[0]", id.value));
+    if (config.voters.outgoing.contains(id)) return refuse(fmt::format("{} is in Learners and Voters[1]", id.value));
+    if (config.voters.incoming.contains(id)) return refuse(fmt::format("{} is in Learners and Voters[0]", id.value));
     if (!c.progress.find(id)->is_learner)
       return refuse(fmt::format("{} is in Learners, but is not marked as learner", id.value));
   }
@@ -80,15 +75,12 @@ absl::StatusOr<ConfChangeSingle> conf_change_from_token(std::string_view token) 
       return absl::InvalidArgumentError(fmt::format("unknown input: {}", token));
   }
   const std::string_view digits = token.substr(1);
-  const auto [end, error] =
-      std::from_chars(digits.data(), digits.data() + digits.size(), change.node_id.value);
+  const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), change.node_id.value);
   if (error == std::errc::result_out_of_range) {
-    return absl::InvalidArgumentError(
-        fmt::format("strconv.ParseUint: parsing \"{}\": value out of range", digits));
+    return absl::InvalidArgumentError(fmt::format("strconv.ParseUint: parsing \"{}\": value out of range", digits));
   }
   if (error != std::errc() || end != digits.data() + digits.size()) {
-    return absl::InvalidArgumentError(
-        fmt::format("strconv.ParseUint: parsing \"{}\": invalid syntax", digits));
+    return absl::InvalidArgumentError(fmt::format("strconv.ParseUint: parsing \"{}\": invalid syntax", digits));
   }
   return change;
 }
@@ -104,8 +96,7 @@ ConfChangeV2 as_v2(const ConfChange& change) {
 JointEntry joint_entry(const ConfChangeV2& change) {
   // Several changes may still affect only one voter, but that depends on the current configuration. So they always use
   // joint consensus.
-  if (change.transition == ConfChangeTransition::joint_explicit)
-    return JointEntry::leave_explicitly;
+  if (change.transition == ConfChangeTransition::joint_explicit) return JointEntry::leave_explicitly;
   if (change.transition == ConfChangeTransition::joint_implicit || change.changes.size() > 1)
     return JointEntry::leave_automatically;
   return JointEntry::none;
@@ -169,8 +160,8 @@ absl::StatusOr<Configuration> Changer::simple(absl::Span<const ConfChangeSingle>
   return checked_configuration(*std::move(to));
 }
 
-absl::StatusOr<Configuration> Changer::enter_joint(
-    AutoLeave auto_leave, absl::Span<const ConfChangeSingle> changes) const {
+absl::StatusOr<Configuration> Changer::enter_joint(AutoLeave auto_leave,
+                                                   absl::Span<const ConfChangeSingle> changes) const {
   absl::StatusOr<Configuration> to = copy();
   if (!to.ok()) return to;
   if (to->config.joint()) return refuse("config is already joint");
@@ -194,8 +185,7 @@ absl::StatusOr<Configuration> Changer::leave_joint() const {
   }
   config.learners_next.clear();
   for (MemberId id : config.voters.outgoing) {
-    if (!config.voters.incoming.contains(id) && !config.learners.contains(id))
-      to->progress.erase(id);
+    if (!config.voters.incoming.contains(id) && !config.learners.contains(id)) to->progress.erase(id);
   }
   config.voters.outgoing.clear();
   config.auto_leave = false;
@@ -287,8 +277,7 @@ absl::StatusOr<Configuration> restore_configuration(const ProgressTracker& empty
   // all members and adds the remaining and new ones, which gives the right learners_next.
   for (MemberId id : state.voters_outgoing) {
     const ConfChangeSingle change = single(ConfChangeType::add_node, id);
-    if (absl::Status status = take(Changer(tracker, last_index).simple({&change, 1})); !status.ok())
-      return status;
+    if (absl::Status status = take(Changer(tracker, last_index).simple({&change, 1})); !status.ok()) return status;
     incoming.push_back(single(ConfChangeType::remove_node, id));
   }
   for (MemberId id : state.voters) incoming.push_back(single(ConfChangeType::add_node, id));
@@ -297,14 +286,12 @@ absl::StatusOr<Configuration> restore_configuration(const ProgressTracker& empty
   }
   if (!state.voters_outgoing.empty()) {
     const auto leave = state.auto_leave ? Changer::AutoLeave::yes : Changer::AutoLeave::no;
-    if (absl::Status status = take(Changer(tracker, last_index).enter_joint(leave, incoming));
-        !status.ok()) {
+    if (absl::Status status = take(Changer(tracker, last_index).enter_joint(leave, incoming)); !status.ok()) {
       return status;
     }
   } else {
     for (const ConfChangeSingle& change : incoming) {
-      if (absl::Status status = take(Changer(tracker, last_index).simple({&change, 1}));
-          !status.ok()) {
+      if (absl::Status status = take(Changer(tracker, last_index).simple({&change, 1})); !status.ok()) {
         return status;
       }
     }
@@ -318,9 +305,8 @@ bool equivalent(const ConfState& a, const ConfState& b) {
     std::sort(y.begin(), y.end());
     return x == y;
   };
-  return same(a.voters, b.voters) && same(a.learners, b.learners) &&
-         same(a.voters_outgoing, b.voters_outgoing) && same(a.learners_next, b.learners_next) &&
-         a.auto_leave == b.auto_leave;
+  return same(a.voters, b.voters) && same(a.learners, b.learners) && same(a.voters_outgoing, b.voters_outgoing) &&
+         same(a.learners_next, b.learners_next) && a.auto_leave == b.auto_leave;
 }
 
 absl::StatusOr<ConfChangeV2> conf_change_of(const Entry& entry) {

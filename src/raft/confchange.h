@@ -35,14 +35,12 @@ struct Configuration {
 class Changer {
  public:
   // last_index: the leader starts probing new members here.
-  Changer(const ProgressTracker& tracker, Index last_index)
-      : tracker_(tracker), last_index_(last_index) {}
+  Changer(const ProgressTracker& tracker, Index last_index) : tracker_(tracker), last_index_(last_index) {}
 
   // Applies the changes in a single step. They may add or remove at most one voter.
   absl::StatusOr<Configuration> simple(absl::Span<const ConfChangeSingle> changes) const;
   enum class AutoLeave : bool { no, yes };
-  absl::StatusOr<Configuration> enter_joint(AutoLeave auto_leave,
-                                            absl::Span<const ConfChangeSingle> changes) const;
+  absl::StatusOr<Configuration> enter_joint(AutoLeave auto_leave, absl::Span<const ConfChangeSingle> changes) const;
   absl::StatusOr<Configuration> leave_joint() const;
 
  private:

@@ -21,8 +21,7 @@ bool Raft::promotable() const {
 
 void Raft::reset_randomized_election_timeout() {
   randomized_election_timeout_ =
-      config_.election_tick +
-      static_cast<int>(random_.below(static_cast<uint64_t>(config_.election_tick)));
+      config_.election_tick + static_cast<int>(random_.below(static_cast<uint64_t>(config_.election_tick)));
 }
 
 void Raft::become_candidate() {
@@ -86,12 +85,10 @@ bool Raft::has_unapplied_conf_changes() const {
   bool found = false;
   const Index low = log_.applied() + 1;
   const Index high = log_.committed() + 1;
-  const bool complete =
-      log_.scan(low, high, log_.max_applying_size(), [&found](const Entries& page) {
-        found = std::any_of(page.begin(), page.end(),
-                            [](const Entry& entry) { return entry.type != EntryType::normal; });
-        return !found;
-      });
+  const bool complete = log_.scan(low, high, log_.max_applying_size(), [&found](const Entries& page) {
+    found = std::any_of(page.begin(), page.end(), [](const Entry& entry) { return entry.type != EntryType::normal; });
+    return !found;
+  });
   if (!complete) {
     logger_.panic("error scanning unapplied entries [{}, {})", low.value, high.value);
   }
@@ -110,8 +107,7 @@ void Raft::campaign(Campaign kind) {
     request = MessageType::vote;
     term = term_;
   }
-  const SharedBytes context =
-      kind == Campaign::transfer ? SharedBytes(kCampaignTransfer) : SharedBytes();
+  const SharedBytes context = kind == Campaign::transfer ? SharedBytes(kCampaignTransfer) : SharedBytes();
   const EntryId last = log_.last_id();
   for (MemberId id : tracker_.config.voters.ids()) {
     if (id == id_) {
@@ -119,21 +115,16 @@ void Raft::campaign(Campaign kind) {
       send({.type = response_to(request), .to = id, .term = term});
       continue;
     }
-    logger_.info("{:x} [logterm: {}, index: {}] sent {} request to {:x} at term {}", id_.value,
-                 last.term.value, last.index.value, name(request), id.value, term_.value);
-    send({.type = request,
-          .to = id,
-          .term = term,
-          .log_term = last.term,
-          .index = last.index,
-          .context = context});
+    logger_.info("{:x} [logterm: {}, index: {}] sent {} request to {:x} at term {}", id_.value, last.term.value,
+                 last.index.value, name(request), id.value, term_.value);
+    send({.type = request, .to = id, .term = term, .log_term = last.term, .index = last.index, .context = context});
   }
 }
 
 void Raft::handle_vote_request(const Message& m) {
   // Grant a repeated vote, a first vote while no leader is known, or a pre-vote for a future term.
-  const bool can_vote = vote_ == m.from || (vote_ == kNone && lead_ == kNone) ||
-                        (m.type == MessageType::pre_vote && m.term > term_);
+  const bool can_vote =
+      vote_ == m.from || (vote_ == kNone && lead_ == kNone) || (m.type == MessageType::pre_vote && m.term > term_);
   const EntryId theirs{m.log_term, m.index};
   const bool granted = can_vote && log_.up_to_date(theirs);
   if (logger_.enabled(LogLevel::info)) {
@@ -142,9 +133,8 @@ void Raft::handle_vote_request(const Message& m) {
     logger_.info(
         "{:x} [logterm: {}, index: {}, vote: {:x}] {} {} {} {:x} [logterm: {}, index: {}] at term "
         "{}",
-        id_.value, ours.term.value, ours.index.value, vote_.value, granted ? "cast" : "rejected",
-        name(m.type), granted ? "for" : "from", m.from.value, theirs.term.value, theirs.index.value,
-        term_.value);
+        id_.value, ours.term.value, ours.index.value, vote_.value, granted ? "cast" : "rejected", name(m.type),
+        granted ? "for" : "from", m.from.value, theirs.term.value, theirs.index.value, term_.value);
   }
   if (!granted) {
     send({.type = response_to(m.type), .reject = true, .to = m.from, .term = term_});
@@ -160,16 +150,14 @@ void Raft::handle_vote_request(const Message& m) {
 
 void Raft::handle_vote_response(const Message& m) {
   if (m.reject) {
-    logger_.info("{:x} received {} rejection from {:x} at term {}", id_.value, name(m.type),
-                 m.from.value, term_.value);
+    logger_.info("{:x} received {} rejection from {:x} at term {}", id_.value, name(m.type), m.from.value, term_.value);
   } else {
-    logger_.info("{:x} received {} from {:x} at term {}", id_.value, name(m.type), m.from.value,
-                 term_.value);
+    logger_.info("{:x} received {} from {:x} at term {}", id_.value, name(m.type), m.from.value, term_.value);
   }
   tracker_.record_vote(m.from, !m.reject);
   const VoteTally tally = tracker_.tally_votes();
-  logger_.info("{:x} has received {} {} votes and {} vote rejections", id_.value, tally.granted,
-               name(m.type), tally.rejected);
+  logger_.info("{:x} has received {} {} votes and {} vote rejections", id_.value, tally.granted, name(m.type),
+               tally.rejected);
   switch (tally.result) {
     case VoteResult::won:
       if (state_ == StateType::pre_candidate) {
@@ -190,8 +178,7 @@ void Raft::handle_vote_response(const Message& m) {
 
 // Steps of candidates and pre-candidates. Late responses to the other kind of request are ignored.
 StepResult Raft::step_candidate(Message& m) {
-  const MessageType awaited =
-      state_ == StateType::pre_candidate ? MessageType::pre_vote_resp : MessageType::vote_resp;
+  const MessageType awaited = state_ == StateType::pre_candidate ? MessageType::pre_vote_resp : MessageType::vote_resp;
   switch (m.type) {
     case MessageType::prop:
       logger_.info("{:x} no leader at term {}; dropping proposal", id_.value, term_.value);
@@ -213,8 +200,8 @@ StepResult Raft::step_candidate(Message& m) {
       if (m.type == awaited) handle_vote_response(m);
       break;
     case MessageType::timeout_now:
-      logger_.debug("{:x} [term {} state {}] ignored MsgTimeoutNow from {:x}", id_.value,
-                    term_.value, name(state_), m.from.value);
+      logger_.debug("{:x} [term {} state {}] ignored MsgTimeoutNow from {:x}", id_.value, term_.value, name(state_),
+                    m.from.value);
       break;
     default:
       break;

@@ -56,8 +56,7 @@ StepResult Raft::step_follower(Message& m) {
       break;
     case MessageType::transfer_leader:
       if (lead_ == kNone) {
-        logger_.info("{:x} no leader at term {}; dropping leader transfer msg", id_.value,
-                     term_.value);
+        logger_.info("{:x} no leader at term {}; dropping leader transfer msg", id_.value, term_.value);
         break;
       }
       forward(m);
@@ -75,16 +74,15 @@ StepResult Raft::step_follower(Message& m) {
       break;
     case MessageType::read_index:
       if (lead_ == kNone) {
-        logger_.info("{:x} no leader at term {}; dropping index reading msg", id_.value,
-                     term_.value);
+        logger_.info("{:x} no leader at term {}; dropping index reading msg", id_.value, term_.value);
         break;
       }
       forward(m);
       break;
     case MessageType::read_index_resp:
       if (m.entries.size() != 1) {
-        logger_.error("{:x} invalid format of MsgReadIndexResp from {:x}, entries count: {}",
-                      id_.value, m.from.value, m.entries.size());
+        logger_.error("{:x} invalid format of MsgReadIndexResp from {:x}, entries count: {}", id_.value, m.from.value,
+                      m.entries.size());
         break;
       }
       outbox_.read_states.push_back({m.index, m.entries[0].data});
@@ -108,8 +106,8 @@ StepResult Raft::forward_proposal(Message& m) {
     return StepResult::proposal_dropped;
   }
   if (config_.disable_proposal_forwarding) {
-    logger_.info("{:x} not forwarding to leader {:x} at term {}; dropping proposal", id_.value,
-                 lead_.value, term_.value);
+    logger_.info("{:x} not forwarding to leader {:x} at term {}; dropping proposal", id_.value, lead_.value,
+                 term_.value);
     return StepResult::proposal_dropped;
   }
   forward(m);
@@ -132,17 +130,15 @@ void Raft::handle_append(const Message& m) {
     return;
   }
   if (!well_formed(m)) {
-    logger_.error("{:x} ignored a MsgApp with inconsistent entries from {:x}", id_.value,
-                  m.from.value);
+    logger_.error("{:x} ignored a MsgApp with inconsistent entries from {:x}", id_.value, m.from.value);
     return;
   }
   if (const auto last = log_.maybe_append({m.log_term, m.index}, m.entries, m.commit)) {
     send({.type = MessageType::app_resp, .to = m.from, .index = *last});
     return;
   }
-  logger_.debug("{:x} [logterm: {}, index: {}] rejected MsgApp [logterm: {}, index: {}] from {:x}",
-                id_.value, log_.term_or_zero(m.index).value, m.index.value, m.log_term.value,
-                m.index.value, m.from.value);
+  logger_.debug("{:x} [logterm: {}, index: {}] rejected MsgApp [logterm: {}, index: {}] from {:x}", id_.value,
+                log_.term_or_zero(m.index).value, m.index.value, m.log_term.value, m.index.value, m.from.value);
   // RAL-07: the last entry that may match. Our entries with a higher term than m.log_term can't.
   const EntryId hint = log_.find_conflict_by_term(std::min(m.index, log_.last_index()), m.log_term);
   send({.type = MessageType::app_resp,
@@ -159,16 +155,13 @@ void Raft::handle_heartbeat(const Message& m) {
 }
 
 void Raft::handle_snapshot(const Message& m) {
-  const std::shared_ptr<const Snapshot> snapshot =
-      m.snapshot ? m.snapshot : std::make_shared<const Snapshot>();
+  const std::shared_ptr<const Snapshot> snapshot = m.snapshot ? m.snapshot : std::make_shared<const Snapshot>();
   const Index index = snapshot->metadata.index;
   const Term term = snapshot->metadata.term;
   const bool restored = restore(snapshot);
-  logger_.info("{:x} [commit: {}] {} snapshot [index: {}, term: {}]", id_.value,
-               log_.committed().value, restored ? "restored" : "ignored", index.value, term.value);
-  send({.type = MessageType::app_resp,
-        .to = m.from,
-        .index = restored ? log_.last_index() : log_.committed()});
+  logger_.info("{:x} [commit: {}] {} snapshot [index: {}, term: {}]", id_.value, log_.committed().value,
+               restored ? "restored" : "ignored", index.value, term.value);
+  send({.type = MessageType::app_resp, .to = m.from, .index = restored ? log_.last_index() : log_.committed()});
 }
 
 // Returns false if the snapshot isn't needed or isn't valid for this member.
@@ -185,11 +178,9 @@ bool Raft::restore(const std::shared_ptr<const Snapshot>& snapshot) {
   };
   // No need to check learners_next: its members are in voters_outgoing too.
   const ConfState& members = metadata.conf_state;
-  if (!has_self(members.voters) && !has_self(members.learners) &&
-      !has_self(members.voters_outgoing)) {
-    logger_.warning(
-        "{:x} attempted to restore snapshot but it is not in the ConfState {}; should never happen",
-        id_.value, field_text(members));
+  if (!has_self(members.voters) && !has_self(members.learners) && !has_self(members.voters_outgoing)) {
+    logger_.warning("{:x} attempted to restore snapshot but it is not in the ConfState {}; should never happen",
+                    id_.value, field_text(members));
     return false;
   }
   if (log_.matches({metadata.term, metadata.index})) {
@@ -209,10 +200,8 @@ bool Raft::restore(const std::shared_ptr<const Snapshot>& snapshot) {
   configured_by_snapshot_ = metadata.index;
   configured_at_ = metadata.index;
   const EntryId last = log_.last_id();
-  logger_.info(
-      "{:x} [commit: {}, lastindex: {}, lastterm: {}] restored snapshot [index: {}, term: {}]",
-      id_.value, log_.committed().value, last.index.value, last.term.value, metadata.index.value,
-      metadata.term.value);
+  logger_.info("{:x} [commit: {}, lastindex: {}, lastterm: {}] restored snapshot [index: {}, term: {}]", id_.value,
+               log_.committed().value, last.index.value, last.term.value, metadata.index.value, metadata.term.value);
   return true;
 }
 

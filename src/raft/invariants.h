@@ -39,8 +39,8 @@ class ConfigurationHistory {
   std::map<Index, ConfState> after_;
 };
 
-// Checks one member, also across restarts. A violation gives an Internal error that names the broken rule. A check costs
-// a few comparisons and log look-ups, and changes nothing.
+// Checks one member, also across restarts. A violation gives an Internal error that names the broken rule. A check
+// costs a few comparisons and log look-ups, and changes nothing.
 //
 // State rules: the log's positions are in order and inside the log; terms don't decrease along the log and don't exceed
 // the node's term; each follower's progress fits the configuration, the log and its own state; the known leader fits

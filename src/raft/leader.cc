@@ -69,13 +69,12 @@ StepResult Raft::handle_proposal(Message& m) {
   // This leader was removed from the configuration.
   if (!tracker_.progress.contains(id_)) return StepResult::proposal_dropped;
   if (leader_->transferee != kNone) {
-    logger_.debug("{:x} [term {}] transfer leadership to {:x} is in progress; dropping proposal",
-                  id_.value, term_.value, leader_->transferee.value);
+    logger_.debug("{:x} [term {}] transfer leadership to {:x} is in progress; dropping proposal", id_.value,
+                  term_.value, leader_->transferee.value);
     return StepResult::proposal_dropped;
   }
-  const bool plain = std::all_of(m.entries.begin(), m.entries.end(), [](const Entry& entry) {
-    return entry.type == EntryType::normal;
-  });
+  const bool plain = std::all_of(m.entries.begin(), m.entries.end(),
+                                 [](const Entry& entry) { return entry.type == EntryType::normal; });
   if (!plain && !admit_conf_changes(m)) return StepResult::proposal_dropped;
   if (!append_entries(m.entries)) return StepResult::proposal_dropped;
   broadcast_append();
@@ -110,8 +109,8 @@ bool Raft::admit_conf_changes(Message& m) {
 
 std::string Raft::conf_change_refusal(const ConfChangeV2& change) const {
   if (leader_->pending_conf_index > log_.applied()) {
-    return fmt::format("possible unapplied conf change at index {} (applied to {})",
-                       leader_->pending_conf_index.value, log_.applied().value);
+    return fmt::format("possible unapplied conf change at index {} (applied to {})", leader_->pending_conf_index.value,
+                       log_.applied().value);
   }
   const bool leaves = change.changes.empty();
   if (tracker_.config.joint() && !leaves) return "must transition out of joint config first";
@@ -138,8 +137,7 @@ bool Raft::append_entries(const Entries& entries) {
 // else is uncommitted.
 bool Raft::increase_uncommitted_size(uint64_t payload) {
   const uint64_t before = leader_->uncommitted_size;
-  if (before > 0 && payload > 0 && before + payload > config_.max_uncommitted_entries_size)
-    return false;
+  if (before > 0 && payload > 0 && before + payload > config_.max_uncommitted_entries_size) return false;
   leader_->uncommitted_size += payload;
   return true;
 }
@@ -157,17 +155,15 @@ void Raft::handle_append_response(const Message& m, Progress& progress) {
 // higher term can't match, so the next probe skips them, one whole term at a time. The follower has already done the
 // same with its log.
 void Raft::handle_append_rejection(const Message& m, Progress& progress) {
-  logger_.debug(
-      "{:x} received MsgAppResp(rejected, hint: (index {}, term {})) from {:x} for index {}",
-      id_.value, m.reject_hint.value, m.log_term.value, m.from.value, m.index.value);
+  logger_.debug("{:x} received MsgAppResp(rejected, hint: (index {}, term {})) from {:x} for index {}", id_.value,
+                m.reject_hint.value, m.log_term.value, m.from.value, m.index.value);
   Index next_probe = m.reject_hint;
   if (m.log_term > Term(0)) {
     // If our log ends before reject_hint, find_conflict_by_term() returns it unchanged.
     next_probe = log_.find_conflict_by_term(m.reject_hint, m.log_term).index;
   }
   if (!progress.maybe_decrease_to(m.index, next_probe)) return;
-  logger_.debug("{:x} decreased progress of {:x} to [{}]", id_.value, m.from.value,
-                describe(progress));
+  logger_.debug("{:x} decreased progress of {:x} to [{}]", id_.value, m.from.value, describe(progress));
   if (progress.state == ProgressState::replicate) progress.become_probe();
   maybe_send_append(m.from, progress, SendEmpty::yes);
 }
@@ -207,8 +203,7 @@ void Raft::handle_append_progress(const Message& m, Progress& progress) {
     }
   }
   if (m.from == leader_->transferee && progress.match == log_.last_index()) {
-    logger_.info("{:x} sent MsgTimeoutNow to {:x} after received MsgAppResp", id_.value,
-                 m.from.value);
+    logger_.info("{:x} sent MsgTimeoutNow to {:x} after received MsgAppResp", id_.value, m.from.value);
     send_timeout_now(m.from);
   }
 }
@@ -240,8 +235,8 @@ void Raft::handle_snapshot_status(const Message& m, Progress& progress) {
 void Raft::handle_unreachable(const Message& m, Progress& progress) {
   // Unacknowledged appends are probably lost.
   if (progress.state == ProgressState::replicate) progress.become_probe();
-  logger_.debug("{:x} failed to send message to {:x} because it is unreachable [{}]", id_.value,
-                m.from.value, describe(progress));
+  logger_.debug("{:x} failed to send message to {:x} because it is unreachable [{}]", id_.value, m.from.value,
+                describe(progress));
 }
 
 // Starts a leadership transfer (thesis 3.10, RAL-10).
@@ -261,22 +256,20 @@ void Raft::handle_transfer_leader(const Message& m, Progress& progress) {
       return;
     }
     leader_->transferee = kNone;
-    logger_.info("{:x} [term {}] abort previous transferring leadership to {:x}", id_.value,
-                 term_.value, before.value);
+    logger_.info("{:x} [term {}] abort previous transferring leadership to {:x}", id_.value, term_.value, before.value);
   }
   if (to == id_) {
     logger_.debug("{:x} is already leader. Ignored transferring leadership to self", id_.value);
     return;
   }
-  logger_.info("{:x} [term {}] starts to transfer leadership to {:x}", id_.value, term_.value,
-               to.value);
+  logger_.info("{:x} [term {}] starts to transfer leadership to {:x}", id_.value, term_.value, to.value);
   // The transfer times out after one election timeout.
   election_elapsed_ = 0;
   leader_->transferee = to;
   if (progress.match == log_.last_index()) {
     send_timeout_now(to);
-    logger_.info("{:x} sends MsgTimeoutNow to {:x} immediately as {:x} already has up-to-date log",
-                 id_.value, to.value, to.value);
+    logger_.info("{:x} sends MsgTimeoutNow to {:x} immediately as {:x} already has up-to-date log", id_.value, to.value,
+                 to.value);
   } else {
     maybe_send_append(to, progress, SendEmpty::yes);
   }
@@ -297,9 +290,8 @@ void Raft::broadcast_heartbeat() {
   for (auto& [id, progress] : tracker_.progress) {
     if (id == id_) continue;
     // RAL-08: a follower must not commit entries that it may not have.
-    const Index commit = mutant("raft.heartbeat_commits_too_far")
-                             ? log_.committed()
-                             : std::min(progress.match, log_.committed());
+    const Index commit =
+        mutant("raft.heartbeat_commits_too_far") ? log_.committed() : std::min(progress.match, log_.committed());
     send({.type = MessageType::heartbeat, .to = id, .commit = commit, .context = context});
     progress.sent_commit = commit;
   }
@@ -341,19 +333,17 @@ bool Raft::maybe_send_snapshot(MemberId to, Progress& progress) {
   }
   const StorageResult<std::shared_ptr<const Snapshot>> snapshot = log_.snapshot();
   if (snapshot.is(StorageError::snapshot_temporarily_unavailable)) {
-    logger_.debug(
-        "{:x} failed to send snapshot to {:x} because snapshot is temporarily unavailable",
-        id_.value, to.value);
+    logger_.debug("{:x} failed to send snapshot to {:x} because snapshot is temporarily unavailable", id_.value,
+                  to.value);
     return false;
   }
   CHECK(!(*snapshot)->empty(), "need non-empty snapshot");
   const SnapshotMetadata& metadata = (*snapshot)->metadata;
-  logger_.debug("{:x} [firstindex: {}, commit: {}] sent snapshot[index: {}, term: {}] to {:x} [{}]",
-                id_.value, log_.first_index().value, log_.committed().value, metadata.index.value,
-                metadata.term.value, to.value, describe(progress));
-  progress.become_snapshot(metadata.index);
-  logger_.debug("{:x} paused sending replication messages to {:x} [{}]", id_.value, to.value,
+  logger_.debug("{:x} [firstindex: {}, commit: {}] sent snapshot[index: {}, term: {}] to {:x} [{}]", id_.value,
+                log_.first_index().value, log_.committed().value, metadata.index.value, metadata.term.value, to.value,
                 describe(progress));
+  progress.become_snapshot(metadata.index);
+  logger_.debug("{:x} paused sending replication messages to {:x} [{}]", id_.value, to.value, describe(progress));
   send({.type = MessageType::snap, .to = to, .snapshot = *snapshot});
   return true;
 }

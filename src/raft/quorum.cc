@@ -12,9 +12,7 @@ namespace {
 constexpr size_t kUsualVoters = 7;
 }  // namespace
 
-std::string quorum_index_text(Index index) {
-  return index == kInfiniteIndex ? "∞" : fmt::format("{}", index.value);
-}
+std::string quorum_index_text(Index index) { return index == kInfiniteIndex ? "∞" : fmt::format("{}", index.value); }
 
 std::string_view name(VoteResult result) {
   switch (result) {
@@ -33,9 +31,7 @@ MemberSet::MemberSet(const std::vector<MemberId>& ids) : ids_(ids) {
   ids_.erase(std::unique(ids_.begin(), ids_.end()), ids_.end());
 }
 
-bool MemberSet::contains(MemberId id) const {
-  return std::binary_search(ids_.begin(), ids_.end(), id);
-}
+bool MemberSet::contains(MemberId id) const { return std::binary_search(ids_.begin(), ids_.end(), id); }
 
 void MemberSet::insert(MemberId id) {
   const auto at = std::lower_bound(ids_.begin(), ids_.end(), id);
@@ -103,14 +99,13 @@ std::string MajorityConfig::describe_progress(AckedIndex acked) const {
     rows.push_back({id, index.value_or(Index(0)), index.has_value(), 0});
   }
   for (Row& row : rows) {
-    row.bar = static_cast<size_t>(std::count_if(
-        rows.begin(), rows.end(), [&](const Row& other) { return other.index < row.index; }));
+    row.bar = static_cast<size_t>(
+        std::count_if(rows.begin(), rows.end(), [&](const Row& other) { return other.index < row.index; }));
   }
   const size_t n = size();
   std::string out = std::string(n, ' ') + "    idx\n";
   for (const Row& row : rows) {
-    out += row.known ? std::string(row.bar, 'x') + ">" + std::string(n - row.bar, ' ')
-                     : "?" + std::string(n, ' ');
+    out += row.known ? std::string(row.bar, 'x') + ">" + std::string(n - row.bar, ' ') : "?" + std::string(n, ' ');
     fmt::format_to(std::back_inserter(out), " {:>5}    (id={:x})\n", row.index.value, row.id.value);
   }
   return out;

@@ -70,8 +70,8 @@ struct Config {
   int election_tick = 10;
   int heartbeat_tick = 1;
 
-  Storage* storage = nullptr;  // outlives the node
-  TextLogger* logger = nullptr;    // outlives the node
+  Storage* storage = nullptr;    // outlives the node
+  TextLogger* logger = nullptr;  // outlives the node
   // Seed for random election timeouts. It is mixed with `id`, so members with the same seed have different timeouts.
   uint64_t random_seed = 0;
 

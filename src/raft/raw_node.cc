@@ -17,8 +17,7 @@ RawNode::RawNode(const Config& config)
       previous_hard_state_(raft_.hard_state()) {}
 
 absl::Status RawNode::bootstrap(const std::vector<Founder>& peers) {
-  if (peers.empty())
-    return absl::InvalidArgumentError("must provide at least one peer to Bootstrap");
+  if (peers.empty()) return absl::InvalidArgumentError("must provide at least one peer to Bootstrap");
   if (raft_.log().storage().last_index() != Index(0))
     return absl::FailedPreconditionError("can't bootstrap a nonempty Storage");
   // Nothing of this is stored yet, so the first Ready must contain all of it.
@@ -45,9 +44,7 @@ StepResult RawNode::campaign() {
   return raft_.step(std::move(message));
 }
 
-StepResult RawNode::propose(SharedBytes data) {
-  return propose(Entries{Entry{.data = std::move(data)}});
-}
+StepResult RawNode::propose(SharedBytes data) { return propose(Entries{Entry{.data = std::move(data)}}); }
 
 StepResult RawNode::propose(Entries entries) {
   CHECK(!entries.empty(), "empty proposal");
@@ -69,8 +66,7 @@ StepResult RawNode::propose_conf_change(const ConfChangeV2& change) {
 StepResult RawNode::step(Message message) {
   const bool from_storage = is_local_target(message.from);
   if (is_local_message(message.type) && !from_storage) return StepResult::local_message;
-  if (is_response_message(message.type) && !from_storage &&
-      !raft_.tracker().progress.contains(message.from)) {
+  if (is_response_message(message.type) && !from_storage && !raft_.tracker().progress.contains(message.from)) {
     return StepResult::peer_not_found;
   }
   return raft_.step(std::move(message));
@@ -114,13 +110,11 @@ void RawNode::report_snapshot(MemberId id, SnapshotStatus status) {
 bool RawNode::has_ready() const {
   const Log& log = raft_.log();
   const Raft::Outbox& outbox = raft_.outbox();
-  if (!outbox.now.empty() || !outbox.after_append.empty() || !outbox.read_states.empty())
-    return true;
+  if (!outbox.now.empty() || !outbox.after_append.empty() || !outbox.read_states.empty()) return true;
   if (raft_.soft_state() != previous_soft_state_) return true;
   const HardState hard_state = raft_.hard_state();
   if (!hard_state.empty() && hard_state != previous_hard_state_) return true;
-  return log.next_unstable_snapshot() != nullptr || log.has_next_unstable() ||
-         log.has_next_committed(apply_unstable());
+  return log.next_unstable_snapshot() != nullptr || log.has_next_unstable() || log.has_next_committed(apply_unstable());
 }
 
 Ready RawNode::ready() {
@@ -149,15 +143,12 @@ Ready RawNode::ready() {
 }
 
 bool RawNode::needs_append(const Ready& ready) const {
-  return !ready.entries.empty() || ready.hard_state || ready.snapshot ||
-         !raft_.outbox().after_append.empty();
+  return !ready.entries.empty() || ready.hard_state || ready.snapshot || !raft_.outbox().after_append.empty();
 }
 
 // Also true for a Ready without entries: an earlier response may have been ignored because of a new term, and then a
 // later one must report those entries as stable.
-bool RawNode::needs_append_response(const Ready& ready) const {
-  return raft_.log().has_unstable() || ready.snapshot;
-}
+bool RawNode::needs_append_response(const Ready& ready) const { return raft_.log().has_unstable() || ready.snapshot; }
 
 // Creates the response to a write. It contains the current term: if the term changes before the write is done, later
 // writes may replace the same entries, and the response is ignored. Index and term are those of the last log entry,
@@ -239,8 +230,7 @@ void RawNode::accept(const Ready& ready) {
   Log& log = raft_.log();
   log.accept_unstable();
   if (!ready.committed_entries.empty()) {
-    log.accept_applying(ready.committed_entries.back().index, encoded_size(ready.committed_entries),
-                        apply_unstable());
+    log.accept_applying(ready.committed_entries.back().index, encoded_size(ready.committed_entries), apply_unstable());
   }
 }
 

@@ -56,12 +56,8 @@ class RawNode {
   // new configuration, which belongs in the next snapshot. A change that isn't allowed ends the process.
   // Changes that are already part of a restored snapshot are ignored: with asynchronous writes, entries before the
   // snapshot may still be applied after it.
-  ConfState apply_conf_change(const ConfChange& change, Index at) {
-    return raft_.apply_conf_change(as_v2(change), at);
-  }
-  ConfState apply_conf_change(const ConfChangeV2& change, Index at) {
-    return raft_.apply_conf_change(change, at);
-  }
+  ConfState apply_conf_change(const ConfChange& change, Index at) { return raft_.apply_conf_change(as_v2(change), at); }
+  ConfState apply_conf_change(const ConfChangeV2& change, Index at) { return raft_.apply_conf_change(change, at); }
 
   // Requests a ReadState with this context. The request may be lost without an error (no leader, lost messages): retry
   // after a timeout.

@@ -32,9 +32,7 @@ std::string_view text(StorageError error) {
 
 MemoryStorage::MemoryStorage() : snapshot_(std::make_shared<Snapshot>()) {}
 
-Storage::InitialState MemoryStorage::initial_state() const {
-  return {hard_state_, snapshot_->metadata.conf_state};
-}
+Storage::InitialState MemoryStorage::initial_state() const { return {hard_state_, snapshot_->metadata.conf_state}; }
 
 Index MemoryStorage::last_index() const {
   return blocks_.empty() ? compacted_index_ : blocks_.back().first + blocks_.back().used - 1;
@@ -62,8 +60,7 @@ StorageResult<Term> MemoryStorage::term(Index index) const {
 
 StorageResult<Entries> MemoryStorage::entries(Index low, Index high, uint64_t max_size) const {
   if (low <= compacted_index_) return StorageError::compacted;
-  CHECK(high <= last_index() + 1, "entries' hi({}) is out of bound lastindex({})", high.value,
-        last_index().value);
+  CHECK(high <= last_index() + 1, "entries' hi({}) is out of bound lastindex({})", high.value, last_index().value);
   if (blocks_.empty()) return StorageError::unavailable;
   if (low >= high) return Entries();
 
@@ -108,26 +105,22 @@ bool MemoryStorage::apply_snapshot(Snapshot snapshot) {
 
 void MemoryStorage::append(const Entries& entries) {
   if (entries.empty() || entries.back().index <= compacted_index_) return;
-  const size_t skip =
-      entries.front().index > compacted_index_ ? 0 : compacted_index_ + 1 - entries.front().index;
+  const size_t skip = entries.front().index > compacted_index_ ? 0 : compacted_index_ + 1 - entries.front().index;
   const Index first = entries[skip].index;
-  CHECK(first <= last_index() + 1, "missing log entry [last: {}, append at: {}]",
-        last_index().value, first.value);
+  CHECK(first <= last_index() + 1, "missing log entry [last: {}, append at: {}]", last_index().value, first.value);
   if (first <= last_index()) truncate_from(first);
   for (size_t i = skip; i < entries.size(); ++i) push(entries[i]);
 }
 
 void MemoryStorage::truncate_from(Index index) {
   while (!blocks_.empty() && blocks_.back().first >= index) blocks_.pop_back();
-  if (!blocks_.empty())
-    blocks_.back().used = std::min<uint64_t>(blocks_.back().used, index - blocks_.back().first);
+  if (!blocks_.empty()) blocks_.back().used = std::min<uint64_t>(blocks_.back().used, index - blocks_.back().first);
 }
 
 void MemoryStorage::push(const Entry& entry) {
   // Don't append to a truncated block: views of its old entries may be in use.
   const bool usable = !blocks_.empty() && !blocks_.back().entries.full() &&
-                      blocks_.back().entries.size() == blocks_.back().used &&
-                      blocks_.back().bytes < kMostBytesInBlock;
+                      blocks_.back().entries.size() == blocks_.back().used && blocks_.back().bytes < kMostBytesInBlock;
   if (!usable) {
     const size_t before = blocks_.empty() ? 0 : blocks_.back().entries.capacity();
     const size_t capacity = std::clamp(before * 2, kLeastEntriesInBlock, kMostEntriesInBlock);
@@ -139,11 +132,11 @@ void MemoryStorage::push(const Entry& entry) {
   ++block.used;
 }
 
-StorageResult<std::shared_ptr<const Snapshot>> MemoryStorage::create_snapshot(
-    Index index, const ConfState* conf_state, SharedBytes data) {
+StorageResult<std::shared_ptr<const Snapshot>> MemoryStorage::create_snapshot(Index index, const ConfState* conf_state,
+                                                                              SharedBytes data) {
   if (index <= snapshot_->metadata.index) return StorageError::snapshot_out_of_date;
-  CHECK(index <= last_index() && index >= compacted_index_,
-        "snapshot {} is out of bound lastindex({})", index.value, last_index().value);
+  CHECK(index <= last_index() && index >= compacted_index_, "snapshot {} is out of bound lastindex({})", index.value,
+        last_index().value);
   Snapshot made;
   made.data = std::move(data);
   made.metadata.index = index;
@@ -155,12 +148,10 @@ StorageResult<std::shared_ptr<const Snapshot>> MemoryStorage::create_snapshot(
 
 bool MemoryStorage::compact(Index index) {
   if (index <= compacted_index_) return false;
-  CHECK(index <= last_index(), "compact {} is out of bound lastindex({})", index.value,
-        last_index().value);
+  CHECK(index <= last_index(), "compact {} is out of bound lastindex({})", index.value, last_index().value);
   compacted_term_ = term_at(index);
   compacted_index_ = index;
-  while (!blocks_.empty() && blocks_.front().first + blocks_.front().used <= index + 1)
-    blocks_.pop_front();
+  while (!blocks_.empty() && blocks_.front().first + blocks_.front().used <= index + 1) blocks_.pop_front();
   return true;
 }
 

@@ -102,8 +102,7 @@ class MemoryStorage : public Storage {
 
   // Creates the snapshot at `index`, which must be in the log. If conf_state is null, it takes that of the last
   // snapshot. Errors: snapshot_out_of_date.
-  StorageResult<std::shared_ptr<const Snapshot>> create_snapshot(Index index,
-                                                                 const ConfState* conf_state,
+  StorageResult<std::shared_ptr<const Snapshot>> create_snapshot(Index index, const ConfState* conf_state,
                                                                  SharedBytes data);
 
   // Drops the entries up to and including `index`, which must be applied and in the log. Returns false if they are

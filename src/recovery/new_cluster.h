@@ -1,6 +1,6 @@
 // Turns the database of an old cluster into the data directory of a member of a new one (UTL-04..UTL-06). The new
-// members replace those in the database. The new log contains the entries that added them, and a .snap file records that
-// the database contains all of these entries. Blocks on the disk.
+// members replace those in the database. The new log contains the entries that added them, and a .snap file records
+// that the database contains all of these entries. Blocks on the disk.
 #pragma once
 
 #include "absl/status/status.h"

@@ -1,5 +1,5 @@
-// Examines the data directories that are left of a cluster without a majority, and chooses the database and the log that
-// together keep the most (docs/decisions/0079). Changes nothing. Blocks on the disk.
+// Examines the data directories that are left of a cluster without a majority, and chooses the database and the log
+// that together keep the most (docs/decisions/0079). Changes nothing. Blocks on the disk.
 #pragma once
 
 #include <string>

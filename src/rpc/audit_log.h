@@ -1,5 +1,5 @@
-// AuditLog writes one JSON line for each gRPC call that changes users, roles, members, alarms or the cluster's settings,
-// and for each call that is refused because of the caller's rights or password (--audit-log):
+// AuditLog writes one JSON line for each gRPC call that changes users, roles, members, alarms or the cluster's
+// settings, and for each call that is refused because of the caller's rights or password (--audit-log):
 //   {"ts":"2026-01-02T15:04:05.000000Z","user":"root","remote":"10.0.0.1:40312","method":"/etcdserverpb.Auth/UserAdd",
 //    "code":"OK","request":{"name":"ann"}}
 // `request` is left out for refused calls that change no settings. Passwords and tokens are never written. Requests of

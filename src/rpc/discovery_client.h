@@ -1,5 +1,5 @@
-// Implements startup::DiscoveryStore: reads and writes the keys of v3 discovery in another etcd cluster, with the client
-// library (F-036..F-045; etcd api/v3discovery).
+// Implements startup::DiscoveryStore: reads and writes the keys of v3 discovery in another etcd cluster, with the
+// client library (F-036..F-045; etcd api/v3discovery).
 #pragma once
 
 #include <memory>

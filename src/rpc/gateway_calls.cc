@@ -24,13 +24,10 @@ namespace {
 namespace gpb = google::protobuf;
 
 std::unique_ptr<gpb::Message> new_message(const gpb::Descriptor* type) {
-  return std::unique_ptr<gpb::Message>(
-      gpb::MessageFactory::generated_factory()->GetPrototype(type)->New());
+  return std::unique_ptr<gpb::Message>(gpb::MessageFactory::generated_factory()->GetPrototype(type)->New());
 }
 
-absl::Status invalid(std::string_view text) {
-  return make_status(absl::StatusCode::kInvalidArgument, text);
-}
+absl::Status invalid(std::string_view text) { return make_status(absl::StatusCode::kInvalidArgument, text); }
 
 // Converts a request message from JSON to its wire format.
 absl::StatusOr<std::string> to_wire_bytes(const Gateway::Route& route, std::string_view json) {
@@ -49,8 +46,8 @@ absl::StatusOr<std::string> body_to_wire(const Gateway::Route& route, std::strin
   return to_wire_bytes(route, scanner.value());
 }
 
-absl::StatusOr<std::string> to_json(const Gateway::Route& route, std::string_view head,
-                                    std::string_view tail, Html html) {
+absl::StatusOr<std::string> to_json(const Gateway::Route& route, std::string_view head, std::string_view tail,
+                                    Html html) {
   auto message = new_message(route.method->output_type());
   // The answer comes from this server, so its nesting is limited to that of a transaction.
   std::string joined;
@@ -65,10 +62,8 @@ absl::StatusOr<std::string> to_json(const Gateway::Route& route, std::string_vie
   return out;
 }
 
-absl::StatusOr<net::LocalCall::Request> local_request(const Gateway::Route& route,
-                                                      net::IoThread& thread,
-                                                      const net::HttpRequest& request,
-                                                      const net::PeerInfo& peer,
+absl::StatusOr<net::LocalCall::Request> local_request(const Gateway::Route& route, net::IoThread& thread,
+                                                      const net::HttpRequest& request, const net::PeerInfo& peer,
                                                       std::optional<std::string_view> authorization) {
   auto metadata = gateway_metadata(request, peer.address, authorization);
   if (!metadata.ok()) return metadata.status();
@@ -85,10 +80,8 @@ absl::StatusOr<net::LocalCall::Request> local_request(const Gateway::Route& rout
 }
 
 net::HttpFields answer_fields(const net::LocalCall& call) {
-  net::HttpFields fields = {{"Content-Type", "application/json"},
-                            {"Grpc-Metadata-Content-Type", "application/grpc"}};
-  for (const auto& [name, value] : call.headers())
-    fields.emplace_back("Grpc-Metadata-" + name, value);
+  net::HttpFields fields = {{"Content-Type", "application/json"}, {"Grpc-Metadata-Content-Type", "application/grpc"}};
+  for (const auto& [name, value] : call.headers()) fields.emplace_back("Grpc-Metadata-" + name, value);
   return fields;
 }
 
@@ -154,11 +147,11 @@ class UnaryExchange : public net::LocalClient {
   UnaryExchange(const GatewayTarget& target, net::HttpExchangeRef exchange, net::HttpFields common)
       : route_(*target.route), readers_(target.readers), exchange_(std::move(exchange)), common_(std::move(common)) {}
 
-  static void start(std::unique_ptr<UnaryExchange> self, const net::GrpcServer& server,
-                    net::LocalCall::Request request, std::string message) {
+  static void start(std::unique_ptr<UnaryExchange> self, const net::GrpcServer& server, net::LocalCall::Request request,
+                    std::string message) {
     UnaryExchange& e = *self;
-    e.call_ = net::LocalCall::start(server, e.exchange_->executor(), std::move(request), e,
-                                    net::LocalCall::Counted::yes);
+    e.call_ =
+        net::LocalCall::start(server, e.exchange_->executor(), std::move(request), e, net::LocalCall::Counted::yes);
     e.call_->send(std::move(message));
     e.self_ = std::move(self);
     e.exchange_->on_cancel([&e] {
@@ -261,9 +254,7 @@ class HttpOut : public GatewayOut {
   bool started_ = false;
 };
 
-class Stream : public GatewayStream,
-               public net::LocalClient,
-               public std::enable_shared_from_this<Stream> {
+class Stream : public GatewayStream, public net::LocalClient, public std::enable_shared_from_this<Stream> {
  public:
   Stream(const GatewayTarget& target, std::unique_ptr<GatewayOut> out)
       : route_(*target.route),
@@ -272,16 +263,14 @@ class Stream : public GatewayStream,
         readers_(target.readers),
         out_(std::move(out)) {}
 
-  void start(const net::GrpcServer& server, net::IoThread& thread,
-             absl::StatusOr<net::LocalCall::Request> request) {
+  void start(const net::GrpcServer& server, net::IoThread& thread, absl::StatusOr<net::LocalCall::Request> request) {
     if (!request.ok()) {
       input_over_ = over_ = true;
       return out_->fail(request.status());
     }
     self_ = shared_from_this();
     streams_.add(self_, thread);
-    call_ = net::LocalCall::start(server, thread, *std::move(request), *this,
-                                  net::LocalCall::Counted::yes);
+    call_ = net::LocalCall::start(server, thread, *std::move(request), *this, net::LocalCall::Counted::yes);
     thread_ = &thread;
     out_->on_drained([this] {
       report_outbox();
@@ -484,7 +473,7 @@ class Stream : public GatewayStream,
   std::optional<JsonPieces> large_;  // the one that is being converted, if it is in pieces
   bool piece_posted_ = false;
   std::optional<absl::Status> end_;  // the call's, if it ended meanwhile
-  std::shared_ptr<Stream> self_;  // keeps the object alive during the call
+  std::shared_ptr<Stream> self_;     // keeps the object alive during the call
 };
 
 class StreamSink : public net::HttpBodySink {
@@ -541,22 +530,18 @@ void call_unary(const GatewayTarget& target, net::HttpExchangeRef exchange, net:
 }
 
 std::shared_ptr<GatewayStream> open_stream(const GatewayTarget& target, net::IoThread& thread,
-                                           const net::HttpRequest& request,
-                                           const net::PeerInfo& peer,
+                                           const net::HttpRequest& request, const net::PeerInfo& peer,
                                            std::optional<std::string_view> authorization,
                                            std::unique_ptr<GatewayOut> out) {
   auto stream = std::make_shared<Stream>(target, std::move(out));
-  stream->start(target.server, thread,
-                local_request(*target.route, thread, request, peer, authorization));
+  stream->start(target.server, thread, local_request(*target.route, thread, request, peer, authorization));
   return stream;
 }
 
-std::unique_ptr<net::HttpBodySink> receive_stream(const GatewayTarget& target,
-                                                  const net::HttpExchangeRef& exchange,
+std::unique_ptr<net::HttpBodySink> receive_stream(const GatewayTarget& target, const net::HttpExchangeRef& exchange,
                                                   net::HttpFields common) {
-  return std::make_unique<StreamSink>(open_stream(target, exchange->executor(), exchange->request(),
-                                                  exchange->peer(), {},
-                                                  make_http_out(exchange, std::move(common))));
+  return std::make_unique<StreamSink>(open_stream(target, exchange->executor(), exchange->request(), exchange->peer(),
+                                                  {}, make_http_out(exchange, std::move(common))));
 }
 
 }  // namespace holdfast::rpc

@@ -84,15 +84,12 @@ std::unique_ptr<GatewayOut> make_http_out(net::HttpExchangeRef exchange, net::Ht
 void call_unary(const GatewayTarget& target, net::HttpExchangeRef exchange, net::HttpFields common);
 // Starts a streaming call. The stream keeps itself alive until the call is over; the caller may hold it to feed it.
 std::shared_ptr<GatewayStream> open_stream(const GatewayTarget& target, net::IoThread& thread,
-                                           const net::HttpRequest& request,
-                                           const net::PeerInfo& peer,
+                                           const net::HttpRequest& request, const net::PeerInfo& peer,
                                            std::optional<std::string_view> authorization,
                                            std::unique_ptr<GatewayOut> out);
-std::unique_ptr<net::HttpBodySink> receive_stream(const GatewayTarget& target,
-                                                  const net::HttpExchangeRef& exchange,
+std::unique_ptr<net::HttpBodySink> receive_stream(const GatewayTarget& target, const net::HttpExchangeRef& exchange,
                                                   net::HttpFields common);
 // Upgrades the exchange to a websocket and starts a stream on it (GW-10).
-void open_websocket(const GatewayTarget& target, net::HttpExchangeRef exchange,
-                    net::HttpFields common, Logger& log);
+void open_websocket(const GatewayTarget& target, net::HttpExchangeRef exchange, net::HttpFields common, Logger& log);
 
 }  // namespace holdfast::rpc

@@ -15,11 +15,30 @@ namespace holdfast::rpc {
 namespace {
 
 // IANA's permanent header names that grpc-gateway passes on, sorted.
-constexpr std::string_view kPermanent[] = {
-    "accept", "accept-charset", "accept-language", "accept-ranges", "authorization",
-    "cache-control", "content-type", "cookie", "date", "expect", "from", "host", "if-match",
-    "if-modified-since", "if-none-match", "if-schedule-tag-match", "if-unmodified-since",
-    "max-forwards", "origin", "pragma", "referer", "user-agent", "via", "warning"};
+constexpr std::string_view kPermanent[] = {"accept",
+                                           "accept-charset",
+                                           "accept-language",
+                                           "accept-ranges",
+                                           "authorization",
+                                           "cache-control",
+                                           "content-type",
+                                           "cookie",
+                                           "date",
+                                           "expect",
+                                           "from",
+                                           "host",
+                                           "if-match",
+                                           "if-modified-since",
+                                           "if-none-match",
+                                           "if-schedule-tag-match",
+                                           "if-unmodified-since",
+                                           "max-forwards",
+                                           "origin",
+                                           "pragma",
+                                           "referer",
+                                           "user-agent",
+                                           "via",
+                                           "warning"};
 constexpr std::string_view kMetadataPrefix = "grpc-metadata-";
 
 bool is_valid_key(std::string_view key) {
@@ -67,8 +86,7 @@ absl::Status add_field(std::string_view name, std::string_view value, net::Heade
 
 }  // namespace
 
-absl::StatusOr<GatewayMetadata> gateway_metadata(const net::HttpRequest& request,
-                                                 std::string_view remote_address,
+absl::StatusOr<GatewayMetadata> gateway_metadata(const net::HttpRequest& request, std::string_view remote_address,
                                                  std::optional<std::string_view> authorization) {
   GatewayMetadata metadata;
   std::string forwarded_for, forwarded_host;
@@ -83,8 +101,7 @@ absl::StatusOr<GatewayMetadata> gateway_metadata(const net::HttpRequest& request
     } else if (name == "grpc-timeout") {
       const auto timeout = net::parse_grpc_timeout(value);
       if (!timeout.ok())
-        return make_status(absl::StatusCode::kInvalidArgument,
-                           fmt::format("invalid grpc-timeout: {}", value));
+        return make_status(absl::StatusCode::kInvalidArgument, fmt::format("invalid grpc-timeout: {}", value));
       metadata.timeout = *timeout;
     } else if (name == "authorization" && authorization) {
       continue;
@@ -125,21 +142,33 @@ std::optional<std::string> websocket_token(const net::HttpRequest& request) {
 
 int http_status(absl::StatusCode code) {
   switch (code) {
-    case absl::StatusCode::kOk: return 200;
-    case absl::StatusCode::kCancelled: return 499;
+    case absl::StatusCode::kOk:
+      return 200;
+    case absl::StatusCode::kCancelled:
+      return 499;
     case absl::StatusCode::kInvalidArgument:
     case absl::StatusCode::kFailedPrecondition:
-    case absl::StatusCode::kOutOfRange: return 400;
-    case absl::StatusCode::kUnauthenticated: return 401;
-    case absl::StatusCode::kPermissionDenied: return 403;
-    case absl::StatusCode::kNotFound: return 404;
+    case absl::StatusCode::kOutOfRange:
+      return 400;
+    case absl::StatusCode::kUnauthenticated:
+      return 401;
+    case absl::StatusCode::kPermissionDenied:
+      return 403;
+    case absl::StatusCode::kNotFound:
+      return 404;
     case absl::StatusCode::kAlreadyExists:
-    case absl::StatusCode::kAborted: return 409;
-    case absl::StatusCode::kResourceExhausted: return 429;
-    case absl::StatusCode::kUnimplemented: return 501;
-    case absl::StatusCode::kUnavailable: return 503;
-    case absl::StatusCode::kDeadlineExceeded: return 504;
-    default: return 500;
+    case absl::StatusCode::kAborted:
+      return 409;
+    case absl::StatusCode::kResourceExhausted:
+      return 429;
+    case absl::StatusCode::kUnimplemented:
+      return 501;
+    case absl::StatusCode::kUnavailable:
+      return 503;
+    case absl::StatusCode::kDeadlineExceeded:
+      return 504;
+    default:
+      return 500;
   }
 }
 

@@ -19,8 +19,7 @@ struct GatewayMetadata {
   std::optional<env::Duration> timeout;  // Grpc-Timeout
 };
 // `authorization` replaces the request's field of that name. A websocket's token comes from its handshake.
-absl::StatusOr<GatewayMetadata> gateway_metadata(const net::HttpRequest& request,
-                                                 std::string_view remote_address,
+absl::StatusOr<GatewayMetadata> gateway_metadata(const net::HttpRequest& request, std::string_view remote_address,
                                                  std::optional<std::string_view> authorization);
 
 // Returns the token of a websocket's handshake as a value for "authorization": "Bearer, <token>" in the subprotocol, or

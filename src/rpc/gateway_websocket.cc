@@ -145,8 +145,7 @@ class Tunnel : public net::HttpBodySink {
 
 }  // namespace
 
-void open_websocket(const GatewayTarget& target, net::HttpExchangeRef exchange,
-                    net::HttpFields common, Logger& log) {
+void open_websocket(const GatewayTarget& target, net::HttpExchangeRef exchange, net::HttpFields common, Logger& log) {
   const net::HttpRequest& request = exchange->request();
   const auto bad = [&](std::string_view why) {
     log.warn("error upgrading websocket", {{"error", why}, {"remote", exchange->peer().address}});
@@ -157,15 +156,13 @@ void open_websocket(const GatewayTarget& target, net::HttpExchangeRef exchange,
     return bad("unsupported version: 13 not found in 'Sec-Websocket-Version' header");
   const auto accept = net::ws_accept(request.field("sec-websocket-key").value_or(""));
   if (!accept) return bad("'Sec-WebSocket-Key' header must be Base64 encoded value of 16-byte in length");
-  net::HttpFields fields = {
-      {"Upgrade", "websocket"}, {"Connection", "Upgrade"}, {"Sec-WebSocket-Accept", *accept}};
+  net::HttpFields fields = {{"Upgrade", "websocket"}, {"Connection", "Upgrade"}, {"Sec-WebSocket-Accept", *accept}};
   if (request.field("sec-websocket-protocol").value_or("").starts_with("Bearer"))
     fields.emplace_back("Sec-WebSocket-Protocol", "Bearer");
   auto socket = std::make_shared<Socket>(Socket{exchange});
   auto tunnel = std::make_unique<Tunnel>(socket, target.max_json_bytes);
   Tunnel& opened = *tunnel;
-  if (!exchange->upgrade(std::move(fields), std::move(tunnel)))
-    return bad("the connection can't be upgraded");
+  if (!exchange->upgrade(std::move(fields), std::move(tunnel))) return bad("the connection can't be upgraded");
   if (target.route == nullptr) {
     socket->send(net::WsOpcode::text, status_json(make_status(absl::StatusCode::kNotFound, "Not Found"), false));
     return socket->close(net::kWsNormalClosure);
@@ -174,8 +171,7 @@ void open_websocket(const GatewayTarget& target, net::HttpExchangeRef exchange,
   WebSocketOut* output = out.get();
   const auto token = websocket_token(request);
   auto stream = open_stream(target, exchange->executor(), proxied(request), exchange->peer(),
-                            token ? std::optional<std::string_view>(*token) : std::nullopt,
-                            std::move(out));
+                            token ? std::optional<std::string_view>(*token) : std::nullopt, std::move(out));
   exchange->on_cancel([socket, stream, output] {
     socket->closed = true;
     output->client_left();

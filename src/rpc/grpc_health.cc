@@ -37,8 +37,7 @@ class HealthWatchSession : public net::StreamSession {
     health_pb::HealthCheckRequest request;
     if (const std::string_view why = parse_request(message, request); !why.empty())
       return call_->finish(malformed_stream_message(why));
-    id_ = health_.add(call_, request.service().empty() ? GrpcHealth::Service::known
-                                                       : GrpcHealth::Service::unknown);
+    id_ = health_.add(call_, request.service().empty() ? GrpcHealth::Service::known : GrpcHealth::Service::unknown);
   }
   void on_half_close() override {}
 
@@ -98,9 +97,8 @@ void register_health(net::GrpcServer& server, const Rpc& rpc) {
           return call->finish(make_status(absl::StatusCode::kNotFound, "unknown service"));
         rpc.replies.answer(*call, health_response(rpc.health.serving()));
       });
-  server.register_stream(
-      "/grpc.health.v1.Health/Watch", net::MethodKind::server_stream,
-      [&rpc](net::StreamCallRef call) { return open_watch(rpc, std::move(call)); });
+  server.register_stream("/grpc.health.v1.Health/Watch", net::MethodKind::server_stream,
+                         [&rpc](net::StreamCallRef call) { return open_watch(rpc, std::move(call)); });
   // HealthListResponse{map<string, HealthCheckResponse> statuses = 1}. The installed protobuf classes lack it.
   register_unary<health_pb::HealthCheckRequest>(server, rpc, "/grpc.health.v1.Health/List", OnLearner::refused,
                                                 [&rpc](net::UnaryCallRef call, auto, const api::CallContext&) {

@@ -41,7 +41,7 @@ class GrpcServices {
     Histograms histograms = Histograms::off;
     HealthDuringDefragment during_defragment = HealthDuringDefragment::serving;
     CommonName common_name = CommonName::ignored;
-    AuditLog* audit = nullptr;  // null: none
+    AuditLog* audit = nullptr;   // null: none
     Traffic* traffic = nullptr;  // null: nothing is counted by prefix and client
   };
   GrpcServices(Parts parts, Options options);

@@ -25,20 +25,16 @@ struct HealthEndpoints::Run {
   std::string output;  // a line for each check
 };
 
-HealthEndpoints::HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log,
-                                 Options options)
+HealthEndpoints::HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log, Options options)
     : v3_(v3),
       metrics_(metrics),
       log_(log),
       options_(options),
       livez_{"livez", {Check::serializable_read}},
       readyz_{"readyz",
-              {Check::data_corruption, Check::serializable_read, Check::linearizable_read,
-               Check::non_learner}},
-      health_success_(metrics.counter("etcd_server_health_success",
-                                      "The total number of successful health checks")),
-      health_failures_(metrics.counter("etcd_server_health_failures",
-                                       "The total number of failed health checks")) {}
+              {Check::data_corruption, Check::serializable_read, Check::linearizable_read, Check::non_learner}},
+      health_success_(metrics.counter("etcd_server_health_success", "The total number of successful health checks")),
+      health_failures_(metrics.counter("etcd_server_health_failures", "The total number of failed health checks")) {}
 
 std::string_view HealthEndpoints::name(Check check) {
   switch (check) {
@@ -85,8 +81,8 @@ void HealthEndpoints::serve_health(const net::HttpReply& reply) {
   }
   const net::QueryPairs query = net::parse_query(reply.request().query());
   const std::vector<std::string> excluded = net::query_set(query, "exclude");
-  const auto flag = std::find_if(query.begin(), query.end(),
-                                 [](const auto& pair) { return pair.first == "serializable"; });
+  const auto flag =
+      std::find_if(query.begin(), query.end(), [](const auto& pair) { return pair.first == "serializable"; });
   const bool serializable = flag != query.end() && flag->second == "true";
 
   for (const apply::Alarm& alarm : v3_.member().alarms()) {
@@ -96,9 +92,8 @@ void HealthEndpoints::serve_health(const net::HttpReply& reply) {
     if (std::find(excluded.begin(), excluded.end(), alarm_name) != excluded.end()) continue;
     log_.warn("serving /health false due to an alarm",
               {{"alarm", fmt::format("memberID:{} alarm:{}", alarm.member.value, alarm_name)}});
-    return finish_health(reply, alarm.type == AlarmType::none
-                                    ? std::string("ALARM UNKNOWN")
-                                    : fmt::format("ALARM {}", alarm_name));
+    return finish_health(
+        reply, alarm.type == AlarmType::none ? std::string("ALARM UNKNOWN") : fmt::format("ALARM {}", alarm_name));
   }
   if (!serializable && !v3_.member().leader()) {
     log_.warn("serving /health false; no leader");
@@ -162,8 +157,7 @@ std::vector<HealthEndpoints::Check> HealthEndpoints::without_excluded(const Kind
   }
   if (!excluded.empty()) {
     std::string missing;
-    for (const std::string& one : excluded)
-      missing += (missing.empty() ? "" : ",") + go_quote(one);
+    for (const std::string& one : excluded) missing += (missing.empty() ? "" : ",") + go_quote(one);
     log_.warn("some health checks cannot be excluded", {{"missing-health-checks", missing}});
   }
   return checks;
@@ -185,9 +179,8 @@ void HealthEndpoints::run_check(const Run& run, Check check, consensus::ReadDone
   switch (check) {
     case Check::data_corruption: {
       const std::vector<apply::Alarm> alarms = v3_.member().alarms();
-      const bool corrupt = std::any_of(alarms.begin(), alarms.end(), [](const apply::Alarm& alarm) {
-        return alarm.type == AlarmType::corrupt;
-      });
+      const bool corrupt = std::any_of(alarms.begin(), alarms.end(),
+                                       [](const apply::Alarm& alarm) { return alarm.type == AlarmType::corrupt; });
       return done(corrupt ? absl::UnknownError("alarm activated: CORRUPT") : absl::OkStatus());
     }
     case Check::serializable_read:
@@ -195,8 +188,7 @@ void HealthEndpoints::run_check(const Run& run, Check check, consensus::ReadDone
     case Check::linearizable_read:
       return v3_.health_read(context, Consistency::linearizable, std::move(done));
     case Check::non_learner:
-      return done(v3_.member().is_learner() ? absl::UnknownError("not supported for learner")
-                                            : absl::OkStatus());
+      return done(v3_.member().is_learner() ? absl::UnknownError("not supported for learner") : absl::OkStatus());
   }
 }
 
@@ -208,29 +200,24 @@ void HealthEndpoints::record(Run& run, Check check, const absl::Status& status) 
     run.failed = true;
   }
   const env::Labels labels = {{"type", std::string(run.type)}, {"name", std::string(name(check))}};
-  metrics_.gauge("etcd_server_healthcheck", "The result of each kind of healthcheck.", labels)
-      .set(status.ok() ? 1 : 0);
+  metrics_.gauge("etcd_server_healthcheck", "The result of each kind of healthcheck.", labels).set(status.ok() ? 1 : 0);
   env::Labels with_status = labels;
   with_status.emplace_back("status", status.ok() ? "success" : "error");
-  metrics_
-      .counter("etcd_server_healthchecks_total", "The total number of each kind of healthcheck.",
-               with_status)
+  metrics_.counter("etcd_server_healthchecks_total", "The total number of each kind of healthcheck.", with_status)
       .increment();
 }
 
 void HealthEndpoints::finish(const Run& run) {
   if (run.failed) {
     run.reply.error(503, run.output);
-    log_.error("Health check error",
-               {{"path", run.path}, {"reason", run.output}, {"status-code", 503}});
+    log_.error("Health check error", {{"path", run.path}, {"reason", run.output}, {"status-code", 503}});
     return;
   }
   const net::QueryPairs query = net::parse_query(run.reply.request().query());
-  const bool verbose = std::any_of(query.begin(), query.end(),
-                                   [](const auto& pair) { return pair.first == "verbose"; });
-  run.reply.respond(
-      200, {{"Content-Type", "text/plain; charset=utf-8"}, {"X-Content-Type-Options", "nosniff"}},
-      (verbose ? run.output : "") + "ok\n");
+  const bool verbose =
+      std::any_of(query.begin(), query.end(), [](const auto& pair) { return pair.first == "verbose"; });
+  run.reply.respond(200, {{"Content-Type", "text/plain; charset=utf-8"}, {"X-Content-Type-Options", "nosniff"}},
+                    (verbose ? run.output : "") + "ok\n");
 }
 
 void StartupProbes::handle(net::HttpExchangeRef exchange) {

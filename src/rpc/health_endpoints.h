@@ -34,8 +34,7 @@ class StartupProbes final : public net::HttpHandler {
 class HealthEndpoints {
  public:
   struct Options {
-    env::Duration request_timeout =
-        std::chrono::seconds(7);  // ReqTimeout (PUT-07), of /health's read
+    env::Duration request_timeout = std::chrono::seconds(7);  // ReqTimeout (PUT-07), of /health's read
   };
   HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log, Options options);
 

@@ -29,9 +29,7 @@ This requirement has been added to help prevent "DNS Rebinding" attacks (CVE-201
                      go_quote(host));
 }
 
-bool allows_all(const std::set<std::string, std::less<>>& names) {
-  return names.empty() || names.contains("*");
-}
+bool allows_all(const std::set<std::string, std::less<>>& names) { return names.empty() || names.contains("*"); }
 
 }  // namespace
 
@@ -55,15 +53,13 @@ HttpEndpoints::HttpEndpoints(Parts parts, Options options)
       options_(std::move(options)),
       health_(parts_.v3, parts_.metrics, parts_.log, options_.health),
       scrapes_(parts_.metrics.counter("promhttp_metric_handler_requests_total",
-                                      "Total number of scrapes by HTTP status code.",
-                                      {{"code", "200"}})),
+                                      "Total number of scrapes by HTTP status code.", {{"code", "200"}})),
       scrapes_in_flight_(parts_.metrics.gauge("promhttp_metric_handler_requests_in_flight",
                                               "Current number of scrapes being served.")) {
   for (const char* code : {"500", "503"})
-    parts_.metrics.counter("promhttp_metric_handler_requests_total",
-                           "Total number of scrapes by HTTP status code.", {{"code", code}});
-  parts_.debug_vars.push_back(
-      {"raft.status", [&v3 = parts_.v3] { return v3.member().raft_status_json(); }});
+    parts_.metrics.counter("promhttp_metric_handler_requests_total", "Total number of scrapes by HTTP status code.",
+                           {{"code", code}});
+  parts_.debug_vars.push_back({"raft.status", [&v3 = parts_.v3] { return v3.member().raft_status_json(); }});
   std::sort(parts_.debug_vars.begin(), parts_.debug_vars.end(),
             [](const DebugVar& a, const DebugVar& b) { return a.name < b.name; });
 }
@@ -117,8 +113,7 @@ std::unique_ptr<net::HttpBodySink> HttpEndpoints::receive(const net::HttpExchang
   return parts_.gateway->receive(*path, exchange, cors_fields(exchange->request()));
 }
 
-void HttpEndpoints::route(const std::string& path, net::HttpExchangeRef exchange,
-                          net::HttpFields cors) {
+void HttpEndpoints::route(const std::string& path, net::HttpExchangeRef exchange, net::HttpFields cors) {
   const bool on_client_port = options_.port == Port::client;
   if (const auto clean = net::clean_target(exchange->request()))
     return net::redirect(net::HttpReply(std::move(exchange), std::move(cors)), *clean);

@@ -47,7 +47,7 @@ class HttpEndpoints : public net::HttpHandler {
     Logger& log;
     std::function<std::string()> metrics_text;  // Prometheus text; called on I/O threads
     std::vector<DebugVar> debug_vars;           // in addition to raft.status
-    const Gateway* gateway = nullptr;  // null: paths below /v3/ get 404
+    const Gateway* gateway = nullptr;           // null: paths below /v3/ get 404
   };
   HttpEndpoints(Parts parts, Options options);
 

@@ -60,8 +60,7 @@ std::optional<std::string> decode_bytes(std::string_view text) {
     if (text[i] != '=' || !padded) return std::nullopt;
     ++pads;
   }
-  if (count == 1 || (padded && count != 0 && pads != static_cast<size_t>(4 - count)) ||
-      (count == 0 && pads != 0))
+  if (count == 1 || (padded && count != 0 && pads != static_cast<size_t>(4 - count)) || (count == 0 && pads != 0))
     return std::nullopt;
   if (count == 2) out += static_cast<char>(group >> 4);
   if (count == 3) {
@@ -155,8 +154,7 @@ class Reader {
 
  private:
   char peek() {
-    while (at_ < json_.size() && (json_[at_] == ' ' || json_[at_] == '\t' || json_[at_] == '\r' ||
-                                  json_[at_] == '\n'))
+    while (at_ < json_.size() && (json_[at_] == ' ' || json_[at_] == '\t' || json_[at_] == '\r' || json_[at_] == '\n'))
       ++at_;
     CHECK(at_ < json_.size(), "a JSON text that ends too early");
     return json_[at_];
@@ -315,8 +313,7 @@ bool Reader::read_message(gpb::Message& message, int depth) {
     } else {
       const gpb::OneofDescriptor* oneof = field->real_containing_oneof();
       if (oneof != nullptr && !seen_oneofs.insert(oneof->index()).second)
-        return fail(name_at, fmt::format("error parsing {}, oneof {} is already set", token,
-                                         oneof->full_name()));
+        return fail(name_at, fmt::format("error parsing {}, oneof {} is already set", token, oneof->full_name()));
       if (!read_field(message, *field, depth)) return false;
     }
     if (take('}')) return true;
@@ -337,8 +334,7 @@ bool Reader::read_list(gpb::Message& message, const FieldDescriptor& field, int 
   if (take(']')) return true;
   while (true) {
     if (field.cpp_type() == FieldDescriptor::CPPTYPE_MESSAGE) {
-      if (!read_message(*message.GetReflection()->AddMessage(&message, &field), depth + 1))
-        return false;
+      if (!read_message(*message.GetReflection()->AddMessage(&message, &field), depth + 1)) return false;
     } else if (!read_scalar(message, field)) {
       return false;
     }
@@ -354,24 +350,27 @@ bool store(const FieldDescriptor& field, const std::optional<T>& value, Set set,
   return true;
 }
 
-bool Reader::set_number(gpb::Message& message, const FieldDescriptor& field,
-                        std::string_view number) {
+bool Reader::set_number(gpb::Message& message, const FieldDescriptor& field, std::string_view number) {
   const gpb::Reflection& r = *message.GetReflection();
   gpb::Message* m = &message;
   const FieldDescriptor* f = &field;
   switch (field.cpp_type()) {
     case FieldDescriptor::CPPTYPE_INT32:
-      return store(field, to_integer<int32_t>(number), [&](int32_t v) { r.SetInt32(m, f, v); },
-                   [&](int32_t v) { r.AddInt32(m, f, v); });
+      return store(
+          field, to_integer<int32_t>(number), [&](int32_t v) { r.SetInt32(m, f, v); },
+          [&](int32_t v) { r.AddInt32(m, f, v); });
     case FieldDescriptor::CPPTYPE_INT64:
-      return store(field, to_integer<int64_t>(number), [&](int64_t v) { r.SetInt64(m, f, v); },
-                   [&](int64_t v) { r.AddInt64(m, f, v); });
+      return store(
+          field, to_integer<int64_t>(number), [&](int64_t v) { r.SetInt64(m, f, v); },
+          [&](int64_t v) { r.AddInt64(m, f, v); });
     case FieldDescriptor::CPPTYPE_UINT32:
-      return store(field, to_integer<uint32_t>(number), [&](uint32_t v) { r.SetUInt32(m, f, v); },
-                   [&](uint32_t v) { r.AddUInt32(m, f, v); });
+      return store(
+          field, to_integer<uint32_t>(number), [&](uint32_t v) { r.SetUInt32(m, f, v); },
+          [&](uint32_t v) { r.AddUInt32(m, f, v); });
     case FieldDescriptor::CPPTYPE_UINT64:
-      return store(field, to_integer<uint64_t>(number), [&](uint64_t v) { r.SetUInt64(m, f, v); },
-                   [&](uint64_t v) { r.AddUInt64(m, f, v); });
+      return store(
+          field, to_integer<uint64_t>(number), [&](uint64_t v) { r.SetUInt64(m, f, v); },
+          [&](uint64_t v) { r.AddUInt64(m, f, v); });
     default:
       return false;  // etcd's messages have no other number types
   }
@@ -389,8 +388,9 @@ bool Reader::set_enum(gpb::Message& message, const FieldDescriptor& field, std::
     number = to_integer<int32_t>(token);
   }
   const gpb::Reflection& r = *message.GetReflection();
-  return store(field, number, [&](int v) { r.SetEnumValue(&message, &field, v); },
-               [&](int v) { r.AddEnumValue(&message, &field, v); });
+  return store(
+      field, number, [&](int v) { r.SetEnumValue(&message, &field, v); },
+      [&](int v) { r.AddEnumValue(&message, &field, v); });
 }
 
 bool Reader::read_scalar(gpb::Message& message, const FieldDescriptor& field) {
@@ -398,8 +398,7 @@ bool Reader::read_scalar(gpb::Message& message, const FieldDescriptor& field) {
   const char first = json_[at_];
   const gpb::Reflection& r = *message.GetReflection();
   const auto invalid = [&](std::string_view token) {
-    return fail(token_at, fmt::format("invalid value for {} field {}: {}", kind_name(field),
-                                      field.json_name(), token));
+    return fail(token_at, fmt::format("invalid value for {} field {}: {}", kind_name(field), field.json_name(), token));
   };
   if (first == '{' || first == '[') return invalid(json_.substr(token_at, 1));
   const std::string_view token = take_token();
@@ -409,9 +408,9 @@ bool Reader::read_scalar(gpb::Message& message, const FieldDescriptor& field) {
   switch (field.cpp_type()) {
     case FieldDescriptor::CPPTYPE_BOOL:
       if (token == "true" || token == "false") {
-        fits = store(field, std::optional<bool>(token == "true"),
-                     [&](bool v) { r.SetBool(&message, &field, v); },
-                     [&](bool v) { r.AddBool(&message, &field, v); });
+        fits = store(
+            field, std::optional<bool>(token == "true"), [&](bool v) { r.SetBool(&message, &field, v); },
+            [&](bool v) { r.AddBool(&message, &field, v); });
       }
       break;
     case FieldDescriptor::CPPTYPE_ENUM:
@@ -422,8 +421,9 @@ bool Reader::read_scalar(gpb::Message& message, const FieldDescriptor& field) {
         auto text = unquote(token);
         if (!text) return fail(token_at, fmt::format("invalid UTF-8 in string {}", token));
         if (field.type() == FieldDescriptor::TYPE_BYTES) text = decode_bytes(*text);
-        fits = store(field, text, [&](const std::string& v) { r.SetString(&message, &field, v); },
-                     [&](const std::string& v) { r.AddString(&message, &field, v); });
+        fits = store(
+            field, text, [&](const std::string& v) { r.SetString(&message, &field, v); },
+            [&](const std::string& v) { r.AddString(&message, &field, v); });
       }
       break;
     default:
@@ -450,8 +450,7 @@ class Writer {
     const gpb::Reflection& r = *message.GetReflection();
     for (int i = 0; i < type.field_count(); ++i) {
       const FieldDescriptor& field = *type.field(i);
-      if (field.is_repeated() ? r.FieldSize(message, &field) == 0 : !r.HasField(message, &field))
-        continue;
+      if (field.is_repeated() ? r.FieldSize(message, &field) == 0 : !r.HasField(message, &field)) continue;
       if (!std::exchange(first, false)) out_ += ',';
       out_ += '"';
       out_ += field.name();
@@ -499,8 +498,8 @@ class Writer {
         return append_json_enum(out_, field, one ? r.GetEnumValue(m, f) : r.GetRepeatedEnumValue(m, f, index));
       case FieldDescriptor::CPPTYPE_STRING: {
         std::string scratch;
-        const std::string& text = one ? r.GetStringReference(m, f, &scratch)
-                                      : r.GetRepeatedStringReference(m, f, index, &scratch);
+        const std::string& text =
+            one ? r.GetStringReference(m, f, &scratch) : r.GetRepeatedStringReference(m, f, index, &scratch);
         if (field.type() != FieldDescriptor::TYPE_BYTES) return append_json_string(out_, text, html_);
         out_ += '"';
         out_ += absl::Base64Escape({text.data(), text.size()});
@@ -526,9 +525,7 @@ std::optional<std::string> from_json(std::string_view json, gpb::Message& messag
   return reader.error();
 }
 
-void append_json(std::string& out, const gpb::Message& message, Html html) {
-  Writer(out, html).write_message(message);
-}
+void append_json(std::string& out, const gpb::Message& message, Html html) { Writer(out, html).write_message(message); }
 
 void append_json_enum(std::string& out, const FieldDescriptor& field, int number) {
   const gpb::EnumValueDescriptor* value = field.enum_type()->FindValueByNumber(number);

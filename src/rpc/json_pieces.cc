@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/escaping.h"
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "rpc/json_mapping.h"
-#include "absl/strings/escaping.h"
 
 namespace holdfast::rpc {
 

@@ -19,8 +19,8 @@ class JsonPieces {
  public:
   JsonPieces(const google::protobuf::Descriptor& type, std::unique_ptr<Pieces> message);
 
-  // Appends the next part of the text, which may be empty. Must not be called after is_done() or an error. Errors: those
-  // of the message, and INTERNAL if it is malformed.
+  // Appends the next part of the text, which may be empty. Must not be called after is_done() or an error. Errors:
+  // those of the message, and INTERNAL if it is malformed.
   absl::Status read(std::string& out);
   bool is_done() const { return open_.empty(); }
   // The memory to count for this object.

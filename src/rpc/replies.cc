@@ -50,23 +50,20 @@ int64_t number_in(std::string_view message, uint32_t field_number) {
 }
 
 Stats range_stats(std::string_view request, std::string_view response) {
-  Stats stats{
-      0, static_cast<int64_t>(request.size()), 0, static_cast<int64_t>(response.size()), {}};
+  Stats stats{0, static_cast<int64_t>(request.size()), 0, static_cast<int64_t>(response.size()), {}};
   if (auto view = api::parse_range(request)) stats.request = api::loggable(*view);
   stats.response_count = number_in(response, pb::RangeResponse::kCountFieldNumber);
   return stats;
 }
 
 Stats put_stats(std::string_view request, std::string_view response) {
-  Stats stats{
-      1, static_cast<int64_t>(request.size()), 0, static_cast<int64_t>(response.size()), {}};
+  Stats stats{1, static_cast<int64_t>(request.size()), 0, static_cast<int64_t>(response.size()), {}};
   if (auto view = api::parse_put(request)) stats.request = api::loggable(*view);
   return stats;
 }
 
 Stats delete_stats(std::string_view request, std::string_view response) {
-  Stats stats{
-      0, static_cast<int64_t>(request.size()), 0, static_cast<int64_t>(response.size()), {}};
+  Stats stats{0, static_cast<int64_t>(request.size()), 0, static_cast<int64_t>(response.size()), {}};
   pb::DeleteRangeRequest asked;
   if (parse(request, asked)) stats.request = api::loggable(asked);
   stats.response_count = number_in(response, pb::DeleteRangeResponse::kDeletedFieldNumber);
@@ -80,8 +77,7 @@ Stats txn_stats(std::string_view request, std::string_view response) {
   const bool succeeded = number_in(response, pb::TxnResponse::kSucceededFieldNumber) != 0;
   const auto& taken = succeeded ? asked.success() : asked.failure();
   stats.request_count = taken.size();
-  for (const pb::RequestOp& op : taken)
-    stats.request_size += static_cast<int64_t>(op.ByteSizeLong());
+  for (const pb::RequestOp& op : taken) stats.request_size += static_cast<int64_t>(op.ByteSizeLong());
   stats.request = api::loggable(asked);
   return stats;
 }
@@ -100,9 +96,8 @@ std::string time_text(int64_t unix_nanoseconds) {
   const std::time_t seconds = static_cast<std::time_t>(unix_nanoseconds / 1'000'000'000);
   std::tm tm{};
   gmtime_r(&seconds, &tm);
-  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:06}Z", tm.tm_year + 1900, tm.tm_mon + 1,
-                     tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec,
-                     unix_nanoseconds % 1'000'000'000 / 1000);
+  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:06}Z", tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday,
+                     tm.tm_hour, tm.tm_min, tm.tm_sec, unix_nanoseconds % 1'000'000'000 / 1000);
 }
 
 }  // namespace

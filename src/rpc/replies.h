@@ -57,8 +57,8 @@ class Replies {
     answer(call, *std::move(bytes));
   }
 
-  // Answers an error, or repeats a read that was held back. Such a read fails with CANCELLED, and nothing else does while
-  // the client still waits.
+  // Answers an error, or repeats a read that was held back. Such a read fails with CANCELLED, and nothing else does
+  // while the client still waits.
   void answer_or_repeat(net::UnaryCall& call, const absl::Status& status) const {
     if (!absl::IsCancelled(status) || !call.repeat_if_held_back()) answer(call, status);
   }

@@ -45,8 +45,7 @@ void register_unary(net::GrpcServer& server, const Rpc& rpc, std::string_view pa
     auto request = std::make_unique<Request>();
     if (const std::string_view why = parse_request(call->request(), *request); !why.empty())
       return rpc.replies.refuse(*call, malformed_request(why));
-    if (absl::Status status = rpc.gate.admit(*call, on_learner); !status.ok())
-      return rpc.replies.refuse(*call, status);
+    if (absl::Status status = rpc.gate.admit(*call, on_learner); !status.ok()) return rpc.replies.refuse(*call, status);
     const absl::StatusOr<api::CallContext> context =
         user == User::anonymous ? rpc.gate.anonymous_context(*call) : rpc.gate.context(*call);
     if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());

@@ -39,16 +39,16 @@ void Downgrades::check(const consensus::CallContext& context, const std::string&
   const auto version = membership::parse_version_or_major_minor(target);
   if (!version) return done(error(EtcdError::wrong_downgrade_version_format));
   if (auto current = cluster_version(); !current.ok()) return done(current.status());
-  parts_.reader.wait_read(context, [this, version = version->without_patch(),
-                                    done = std::move(done)](absl::Status read) mutable {
-    if (!read.ok()) return done(std::move(read));
-    const auto cluster = parts_.member.cluster();
-    const Version& current = *cluster->version();
-    if (version != membership::allowed_downgrade(current) || current < kFirstWithDowngrade)
-      return done(error(EtcdError::invalid_downgrade_target_version));
-    if (cluster->downgrade().enabled) return done(error(EtcdError::downgrade_in_process));
-    done(version);
-  });
+  parts_.reader.wait_read(
+      context, [this, version = version->without_patch(), done = std::move(done)](absl::Status read) mutable {
+        if (!read.ok()) return done(std::move(read));
+        const auto cluster = parts_.member.cluster();
+        const Version& current = *cluster->version();
+        if (version != membership::allowed_downgrade(current) || current < kFirstWithDowngrade)
+          return done(error(EtcdError::invalid_downgrade_target_version));
+        if (cluster->downgrade().enabled) return done(error(EtcdError::downgrade_in_process));
+        done(version);
+      });
 }
 
 void Downgrades::validate(const consensus::CallContext& context, const std::string& target, Done done) {
@@ -59,19 +59,18 @@ void Downgrades::validate(const consensus::CallContext& context, const std::stri
 }
 
 void Downgrades::enable(const consensus::CallContext& context, const std::string& target, Done done) {
-  check(context, target,
-        [this, context, done = std::move(done)](absl::StatusOr<Version> version) mutable {
-          if (!version.ok()) {
-            parts_.log.warn("reject downgrade request", {{"error", message(version.status())}});
-            return done(version.status());
-          }
-          parts_.proposer.propose(context, api::Command::downgrade_info_set, set_request(true, version->to_string()),
-                                  [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
-                                    if (result->status.ok()) return done(cluster_version());
-                                    parts_.log.warn("reject downgrade request", {{"error", message(result->status)}});
-                                    done(std::move(result->status));
-                                  });
-        });
+  check(context, target, [this, context, done = std::move(done)](absl::StatusOr<Version> version) mutable {
+    if (!version.ok()) {
+      parts_.log.warn("reject downgrade request", {{"error", message(version.status())}});
+      return done(version.status());
+    }
+    parts_.proposer.propose(context, api::Command::downgrade_info_set, set_request(true, version->to_string()),
+                            [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
+                              if (result->status.ok()) return done(cluster_version());
+                              parts_.log.warn("reject downgrade request", {{"error", message(result->status)}});
+                              done(std::move(result->status));
+                            });
+  });
 }
 
 // MNT-11: errors after the permission check are only logged, and the call succeeds.
@@ -79,15 +78,12 @@ void Downgrades::cancel(const consensus::CallContext& context, Done done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
   auto finish = [this, done = std::move(done)](const absl::Status& status) mutable {
-    if (!status.ok())
-      parts_.log.warn("failed to cancel downgrade", {{"error", message(status)}});
+    if (!status.ok()) parts_.log.warn("failed to cancel downgrade", {{"error", message(status)}});
     done(cluster_version());
   };
-  parts_.reader.wait_read(context, [this, context,
-                                    finish = std::move(finish)](absl::Status read) mutable {
+  parts_.reader.wait_read(context, [this, context, finish = std::move(finish)](absl::Status read) mutable {
     if (!read.ok()) return finish(read);
-    if (!parts_.member.cluster()->downgrade().enabled)
-      return finish(error(EtcdError::no_inflight_downgrade));
+    if (!parts_.member.cluster()->downgrade().enabled) return finish(error(EtcdError::no_inflight_downgrade));
     parts_.proposer.propose(
         context, api::Command::downgrade_info_set, set_request(false, ""),
         [finish = std::move(finish)](std::unique_ptr<apply::Result> result) mutable { finish(result->status); });
@@ -98,14 +94,12 @@ void Downgrades::cancel(const consensus::CallContext& context, Done done) {
 
 bool all_run(const startup::MemberVersions& versions, const Version& target) {
   return std::all_of(versions.begin(), versions.end(), [&](const auto& entry) {
-    const auto version =
-        entry.second ? membership::parse_version(entry.second->server) : std::nullopt;
+    const auto version = entry.second ? membership::parse_version(entry.second->server) : std::nullopt;
     return version && version->without_patch() == target.without_patch();
   });
 }
 
-DowngradeMonitor::DowngradeMonitor(Parts parts, env::Duration interval,
-                                   env::Duration request_timeout)
+DowngradeMonitor::DowngradeMonitor(Parts parts, env::Duration interval, env::Duration request_timeout)
     : parts_(std::move(parts)), interval_(interval), request_timeout_(request_timeout) {}
 
 DowngradeMonitor::~DowngradeMonitor() { parts_.executor.cancel(timer_); }
@@ -130,9 +124,7 @@ void DowngradeMonitor::check() {
   if (stopped_) return;
   arm();
   const auto cluster = parts_.member.cluster();
-  if (busy_ || !cluster->downgrade().enabled ||
-      parts_.member.leader() != parts_.member.member_id())
-    return;
+  if (busy_ || !cluster->downgrade().enabled || parts_.member.leader() != parts_.member.member_id()) return;
   const auto target = membership::parse_version(cluster->downgrade().target_version);
   if (!target) return;
   busy_ = true;

@@ -1,6 +1,6 @@
-// LeaderCall sends a request that only the leader can answer to the leader's peer URLs, one after the other, until there
-// is a final answer or the deadline has passed (LEA-10, FWD-02). It waits while there is no leader, and follows a change
-// of the leader.
+// LeaderCall sends a request that only the leader can answer to the leader's peer URLs, one after the other, until
+// there is a final answer or the deadline has passed (LEA-10, FWD-02). It waits while there is no leader, and follows a
+// change of the leader.
 #pragma once
 
 #include <algorithm>

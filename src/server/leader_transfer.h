@@ -53,9 +53,9 @@ class LeaderTransfer {
   const Options options_;
 };
 
-// StallMonitor hands leadership over if this member leads but no longer applies committed entries, because a thread or a
-// disk hangs. Clients would wait for this leader, while another member could serve them. A long entry is no reason: the
-// apply thread is busy then, and it would be as busy on any other member.
+// StallMonitor hands leadership over if this member leads but no longer applies committed entries, because a thread or
+// a disk hangs. Clients would wait for this leader, while another member could serve them. A long entry is no reason:
+// the apply thread is busy then, and it would be as busy on any other member.
 //
 // If the log's disk hangs, no such check is needed. The raft thread is blocked then, so the other members miss its
 // heartbeats and elect a new leader.

@@ -78,17 +78,16 @@ void Member::stop(Task stopped) {
   Parts& p = *parts_;
   env::Executor& background = p.dependencies.executors.background;
   background.post([&p, &background, stopped = std::move(stopped)]() mutable {
-    p.services->transfer.hand_over(
-        background, [&p, stopped = std::move(stopped)](const absl::Status& status) mutable {
-          if (!status.ok())
-            p.dependencies.world.log.warn("leadership transfer failed",
-                                          {{"local-member-id", p.dependencies.log.member}, {"error", message(status)}});
-          p.jobs->stop();
-          p.consensus.stop([&p, stopped = std::move(stopped)]() mutable {
-            p.state.save_tokens();
-            stopped();
-          });
-        });
+    p.services->transfer.hand_over(background, [&p, stopped = std::move(stopped)](const absl::Status& status) mutable {
+      if (!status.ok())
+        p.dependencies.world.log.warn("leadership transfer failed",
+                                      {{"local-member-id", p.dependencies.log.member}, {"error", message(status)}});
+      p.jobs->stop();
+      p.consensus.stop([&p, stopped = std::move(stopped)]() mutable {
+        p.state.save_tokens();
+        stopped();
+      });
+    });
   });
 }
 

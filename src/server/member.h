@@ -61,8 +61,8 @@ class Member final : public consensus::PeerListener {
   // executor.
   void check_for_corruption(UniqueFunction<void(absl::Status)> done);
   // Any thread. `ready` runs on the background executor once the member has published its name and URLs (TRP-65).
-  // `removed` runs on the apply executor if the cluster has removed this member (MEM-15); the caller should then stop it
-  // soon.
+  // `removed` runs on the apply executor if the cluster has removed this member (MEM-15); the caller should then stop
+  // it soon.
   struct Events {
     Task ready;
     Task removed;

@@ -1,5 +1,5 @@
-// MemberApi implements etcd's services (api/services.h) with the parts of one member. It passes each request to the part
-// that executes it, and encodes the response with its header.
+// MemberApi implements etcd's services (api/services.h) with the parts of one member. It passes each request to the
+// part that executes it, and encodes the response with its header.
 #pragma once
 
 #include <memory>

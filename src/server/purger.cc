@@ -9,8 +9,7 @@ namespace {
 constexpr env::Duration kPurgeInterval = std::chrono::seconds(30);
 }
 
-Purger::Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log,
-               Options options)
+Purger::Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log, Options options)
     : executor_(executor), files_(files), process_(process), log_(log), options_(std::move(options)) {}
 
 Purger::~Purger() { executor_.cancel(timer_); }

@@ -21,8 +21,7 @@ class Purger : public BackgroundJob {
     size_t keep_wals;   // 0: all
     size_t keep_snaps;  // 0: all
   };
-  Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log,
-         Options options);
+  Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log, Options options);
   ~Purger() override;
 
   std::string_view name() const override { return "purge"; }

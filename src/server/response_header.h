@@ -8,7 +8,7 @@
 #include "consensus/member_info.h"
 
 namespace etcdserverpb {
-class MemberRecord;
+class Member;
 class ResponseHeader;
 }  // namespace etcdserverpb
 namespace holdfast::membership {

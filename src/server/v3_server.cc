@@ -44,8 +44,7 @@ V3Server::~V3Server() = default;
 void V3Server::refuse_for_room(const consensus::CallContext& context, consensus::ProposalDone done) {
   const MemberId self = parts_.member.member_id();
   for (const apply::Alarm& alarm : parts_.member.alarms())
-    if (alarm.member == self && alarm.type == apply::AlarmType::nospace)
-      return fail(done, error(EtcdError::no_space));
+    if (alarm.member == self && alarm.type == apply::AlarmType::nospace) return fail(done, error(EtcdError::no_space));
   pb::AlarmRequest raise;
   raise.set_memberid(self.value);
   raise.set_action(pb::AlarmRequest::ACTIVATE);
@@ -95,11 +94,9 @@ void V3Server::compact(const consensus::CallContext& context, const pb::Compacti
     apply::CompactionBarrier& barrier = *result->compaction;
     // Wait for the deletion, then make it durable. Otherwise, a crash could bring back revisions after the client got
     // the answer that they are gone.
-    barrier.on_done(executor, [this, &executor, answer, done = std::move(done),
-                               result = std::move(result)]() mutable {
-      parts_.operations.commit_backend(
-          executor, [answer, done = std::move(done), result = std::move(result)](
-                        absl::Status) mutable { answer(done, std::move(result)); });
+    barrier.on_done(executor, [this, &executor, answer, done = std::move(done), result = std::move(result)]() mutable {
+      parts_.operations.commit_backend(executor, [answer, done = std::move(done), result = std::move(result)](
+                                                     absl::Status) mutable { answer(done, std::move(result)); });
     });
   };
   parts_.proposer.propose(context, api::Command::compaction, bytes, std::move(wait_and_answer));

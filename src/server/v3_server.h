@@ -87,7 +87,8 @@ class V3Server {
 
   // --- KV ---
 
-  void range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client, RangeDone done);
+  void range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
+             RangeDone done);
   // The same, but a large answer comes in pieces.
   void range_in_pieces(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
                        api::AnswerDone&& done);

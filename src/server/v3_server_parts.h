@@ -28,14 +28,11 @@ struct V3Server::Metrics {
 
   explicit Metrics(env::Metrics& metrics)
       : range{request(metrics, "Range", "true"), request(metrics, "Range", "false")},
-        read_only_txn{request(metrics, "ReadonlyTxn", "true"),
-                      request(metrics, "ReadonlyTxn", "false")},
+        read_only_txn{request(metrics, "ReadonlyTxn", "true"), request(metrics, "ReadonlyTxn", "false")},
         store_range{store(metrics, "true"), store(metrics, "false")},
-        slow(metrics.counter(
-            "etcd_server_slow_apply_total",
-            "The total number of slow apply requests (likely overloaded from slow disk).")),
-        quota_bytes(metrics.gauge("etcd_server_quota_backend_bytes",
-                                  "Current backend storage quota size in bytes.")) {}
+        slow(metrics.counter("etcd_server_slow_apply_total",
+                             "The total number of slow apply requests (likely overloaded from slow disk).")),
+        quota_bytes(metrics.gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")) {}
 
   Durations range;
   Durations read_only_txn;
@@ -45,13 +42,11 @@ struct V3Server::Metrics {
 
  private:
   static env::Histogram& request(env::Metrics& metrics, const char* type, const char* success) {
-    return metrics.histogram(
-        "etcd_server_request_duration_seconds", "Seconds from proposing a request to its result.",
-        env::exponential_buckets(0.001, 2, 14), {{"type", type}, {"success", success}});
+    return metrics.histogram("etcd_server_request_duration_seconds", "Seconds from proposing a request to its result.",
+                             env::exponential_buckets(0.001, 2, 14), {{"type", type}, {"success", success}});
   }
   static env::Histogram& store(env::Metrics& metrics, const char* success) {
-    return metrics.histogram("etcd_server_range_duration_seconds",
-                             "The latency distributions of txn.Range",
+    return metrics.histogram("etcd_server_range_duration_seconds", "The latency distributions of txn.Range",
                              env::exponential_buckets(0.0001, 2, 20), {{"success", success}});
   }
 };

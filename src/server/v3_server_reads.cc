@@ -30,8 +30,8 @@ constexpr size_t kUsualAnswerBytes = 512;
 
 // True if the store's own order and content are what the request wants, without sorting or filtering.
 bool in_key_order(const api::RangeView& request) {
-  return request.sort_target == pb::RangeRequest::KEY &&
-         request.sort_order != pb::RangeRequest::DESCEND && !request.has_revision_filters();
+  return request.sort_target == pb::RangeRequest::KEY && request.sort_order != pb::RangeRequest::DESCEND &&
+         !request.has_revision_filters();
 }
 
 // Completes an answer of which `begun` has the header and the pairs that `read` describes.
@@ -60,8 +60,7 @@ std::string loggable_response(apply::Result& result) {
   std::string counts;
   for (const pb::ResponseOp& op : response.responses())
     if (op.has_response_range())
-      counts += fmt::format("{}range_response_count:{}", counts.empty() ? "" : " ",
-                            op.response_range().kvs_size());
+      counts += fmt::format("{}range_response_count:{}", counts.empty() ? "" : " ", op.response_range().kvs_size());
   return fmt::format("responses:<{}> size:{}", counts, size);
 }
 
@@ -91,8 +90,8 @@ void V3Server::range(const consensus::CallContext& context, const api::RangeView
   range_in_pieces(context, request, client, api::joining_pieces(std::move(done)));
 }
 
-void V3Server::range_in_pieces(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
-                               api::AnswerDone&& done) {
+void V3Server::range_in_pieces(const consensus::CallContext& context, const api::RangeView& request,
+                               api::Requester client, api::AnswerDone&& done) {
   if (absl::Status status = api::check_range_request(request); !status.ok()) return done(std::move(status));
   start_range(context, request, client, Authorization::caller, std::move(done));
 }
@@ -191,16 +190,14 @@ void V3Server::finish_range(const api::RangeView& request, env::Instant started,
   done(std::move(answer));
 }
 
-void V3Server::warn_of_slow_read(env::Duration took, std::string_view prefix,
-                                 const std::string& request, const std::string& response,
-                                 const absl::Status& status) const {
+void V3Server::warn_of_slow_read(env::Duration took, std::string_view prefix, const std::string& request,
+                                 const std::string& response, const absl::Status& status) const {
   metrics_->slow.increment();
-  std::vector<LogField> fields = {
-      {"took", go_duration(took)},
-      {"expected-duration", go_duration(options_.warning_apply_duration)},
-      {"prefix", prefix},
-      {"request", request},
-      {"response", response}};
+  std::vector<LogField> fields = {{"took", go_duration(took)},
+                                  {"expected-duration", go_duration(options_.warning_apply_duration)},
+                                  {"prefix", prefix},
+                                  {"request", request},
+                                  {"response", response}};
   if (!status.ok()) fields.emplace_back("error", message(status));
   if (parts_.log.enabled(LogLevel::warn))
     parts_.log.write(LogLevel::warn, "apply request took too long", fields, __FILE__, __LINE__);

@@ -22,8 +22,8 @@ constexpr int64_t kHandlingMax = 4'000'000'000;
 
 }  // namespace
 
-Administrator::Administrator(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const Knobs& knobs,
-                             Logger& log)
+Administrator::Administrator(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines,
+                             const Knobs& knobs, Logger& log)
     : scheduler_(scheduler), machines_(machines), knobs_(knobs), log_(log), random_(scheduler.random().fork()) {
   for (const auto& machine : machines_)
     if (machine->in_cluster()) begun_.insert(machine->id());
@@ -84,8 +84,7 @@ void Administrator::tick() {
     // Nobody can join without a cluster version. As in etcd, a member that was added but doesn't run may prevent the
     // decision about it.
     if ((!over_ || alias_in(*cluster) != nullptr) && cluster->version() && scheduler_.now() >= next_change_) {
-      next_change_ = scheduler_.now() +
-                     env::Duration(random_.between(100'000'000, 2 * knobs_.between_changes.count()));
+      next_change_ = scheduler_.now() + env::Duration(random_.between(100'000'000, 2 * knobs_.between_changes.count()));
       change(*cluster);
     }
   }
@@ -226,9 +225,8 @@ void Administrator::change(const membership::RaftCluster& cluster) {
 void Administrator::add(const membership::RaftCluster& cluster) {
   std::vector<std::string> free;
   for (const auto& machine : machines_) {
-    const bool listed = std::any_of(cluster.members().begin(), cluster.members().end(), [&](const auto& m) {
-      return machine_at(m.second.peer_urls) == machine.get();
-    });
+    const bool listed = std::any_of(cluster.members().begin(), cluster.members().end(),
+                                    [&](const auto& m) { return machine_at(m.second.peer_urls) == machine.get(); });
     // A machine that is still to be wiped may be chosen already.
     if (!listed) free.push_back(machine->peer_url());
   }
@@ -253,13 +251,14 @@ void Administrator::ask(std::string_view what, Request request, uint64_t* acknow
   ++under_way_;
   unsettled_ = scheduler_.now();
   // Shared by the response and the timeout.
-  auto answered = std::make_shared<Answered>([this, what = std::string(what), acknowledged](const absl::Status& status) {
-    --under_way_;
-    unsettled_ = scheduler_.now();
-    if (status.ok() && acknowledged != nullptr) ++*acknowledged;
-    log_.info("answer", {{"what", what}, {"status", message(status)}});
-    scheduler_.note(static_cast<uint64_t>(status.code()));
-  });
+  auto answered =
+      std::make_shared<Answered>([this, what = std::string(what), acknowledged](const absl::Status& status) {
+        --under_way_;
+        unsettled_ = scheduler_.now();
+        if (status.ok() && acknowledged != nullptr) ++*acknowledged;
+        log_.info("answer", {{"what", what}, {"status", message(status)}});
+        scheduler_.note(static_cast<uint64_t>(status.code()));
+      });
   const auto answer = [answered](const absl::Status& status) {
     if (*answered) std::exchange(*answered, nullptr)(status);
   };

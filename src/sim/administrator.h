@@ -32,9 +32,9 @@ class Administrator {
  public:
   struct Counts {
     uint64_t asked = 0;
-    uint64_t joined = 0;   // machines started as new members
-    uint64_t left = 0;     // machines wiped after their removal
-    uint64_t promoted = 0; // acknowledged requests; so is `moved`
+    uint64_t joined = 0;    // machines started as new members
+    uint64_t left = 0;      // machines wiped after their removal
+    uint64_t promoted = 0;  // acknowledged requests; so is `moved`
     uint64_t moved = 0;
   };
   Administrator(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const Knobs& knobs,

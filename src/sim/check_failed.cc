@@ -6,8 +6,8 @@
 namespace holdfast {
 
 void check_failed(const char* file, int line, const char* condition, std::string_view message) {
-  throw sim::ProcessDied{fmt::format("CHECK failed at {}:{}: {}{}{}", file, line, condition,
-                                     message.empty() ? "" : ": ", message)};
+  throw sim::ProcessDied{
+      fmt::format("CHECK failed at {}:{}: {}{}{}", file, line, condition, message.empty() ? "" : ": ", message)};
 }
 
 }  // namespace holdfast

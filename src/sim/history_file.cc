@@ -20,11 +20,12 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr std::array<std::pair<std::string_view, Outcome>, 5> kOutcomes{{{"ok", Outcome::ok},
-                                                                         {"unknown", Outcome::unknown},
-                                                                         {"refused", Outcome::refused},
-                                                                         {"compacted", Outcome::compacted},
-                                                                         {"future_revision", Outcome::future_revision}}};
+constexpr std::array<std::pair<std::string_view, Outcome>, 5> kOutcomes{
+    {{"ok", Outcome::ok},
+     {"unknown", Outcome::unknown},
+     {"refused", Outcome::refused},
+     {"compacted", Outcome::compacted},
+     {"future_revision", Outcome::future_revision}}};
 
 // Reads the fields of one line from left to right. After an error, ok() stays false.
 class Fields {
@@ -227,8 +228,8 @@ Verdict check_run(const RecordedRun& run) {
   if (run.stores.empty()) return Verdict::violation("no member's store was recorded");
   for (const RecordedStore& store : run.stores) {
     if (store.revision != run.stores.front().revision || store.pairs != run.stores.front().pairs)
-      return Verdict::violation(fmt::format("members {} and {} hold different stores", run.stores.front().member,
-                                            store.member));
+      return Verdict::violation(
+          fmt::format("members {} and {} hold different stores", run.stores.front().member, store.member));
     if (Verdict v = check_acknowledged(run.history, store.pairs, store.revision); !v.holds())
       return about(fmt::format("member {}", store.member), std::move(v));
   }

@@ -17,40 +17,40 @@ struct ClientKnobs {
   // The clients use the client library. Otherwise, each request goes to one member, once.
   bool library = false;
   int clients = 4;
-  bool keeps_a_key = false;       // one key is put before all others and never deleted
-  bool monitors = false;          // also one client per machine that reads from it all the time
+  bool keeps_a_key = false;  // one key is put before all others and never deleted
+  bool monitors = false;     // also one client per machine that reads from it all the time
   int keys = 10;
-  env::Duration think_min{0};     // pause between an answer and the next operation
+  env::Duration think_min{0};  // pause between an answer and the next operation
   env::Duration think_max{0};
   env::Duration timeout_min = std::chrono::milliseconds(500);
   env::Duration timeout_max = std::chrono::seconds(9);
   // Relative weights of the operations.
   uint32_t puts = 30, ranges = 25, deletes = 8, txns = 25, compactions = 1, leases = 2;
   size_t value_bytes_max = 64;
-  uint32_t big_value_ppm = 0;      // of puts
+  uint32_t big_value_ppm = 0;  // of puts
   size_t big_value_bytes = 100'000;
-  uint32_t lost_request_ppm = 0;   // between client and member
+  uint32_t lost_request_ppm = 0;  // between client and member
   uint32_t lost_answer_ppm = 0;
   // Maximum length of occasional pauses of a client.
   env::Duration rest_max{0};
 };
 
 struct Knobs {
-  int members = 3;              // founding members
-  int machines = 3;             // founding members and spare machines that may join
+  int members = 3;   // founding members
+  int machines = 3;  // founding members and spare machines that may join
   int members_max = 3;
   env::Duration between_changes{0};  // average time between membership changes; 0: none
-  bool learners_stay = false;   // members join only as learners and aren't promoted
-  bool address_mistakes = false;  // members are added with the address of a running one, and removed again
-  startup::MemberConfig config;   // common settings; name and data_dir are set per member
+  bool learners_stay = false;        // members join only as learners and aren't promoted
+  bool address_mistakes = false;     // members are added with the address of a running one, and removed again
+  startup::MemberConfig config;      // common settings; name and data_dir are set per member
   Wiring wiring = Wiring::five_executors;
   LinkQuality link;
-  env::Duration chaos{0};       // length of the phase with faults
+  env::Duration chaos{0};           // length of the phase with faults
   env::Duration between_faults{0};  // on average
   ClientKnobs clients;
   size_t snapshot_piece_bytes = 65'536;  // size of the pieces in which snapshots are sent
-  bool refused_dials = false;   // dials of an ended process are refused (peer_traffic.h)
-  bool clock_faults = true;     // clocks may jump or run at a wrong rate
+  bool refused_dials = false;            // dials of an ended process are refused (peer_traffic.h)
+  bool clock_faults = true;              // clocks may jump or run at a wrong rate
 };
 
 // Draws the parameters. `members` or `chaos` 0: chosen from the seed.

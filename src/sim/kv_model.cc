@@ -18,11 +18,15 @@ bool KvOp::writes() const {
 
 bool KvResult::changed(const KvOp& op) const {
   switch (op.kind) {
-    case KvKind::put: return true;
-    case KvKind::delete_range: return count > 0;
+    case KvKind::put:
+      return true;
+    case KvKind::delete_range:
+      return count > 0;
     case KvKind::range:
-    case KvKind::compact: return false;
-    case KvKind::txn: break;
+    case KvKind::compact:
+      return false;
+    case KvKind::txn:
+      break;
   }
   const std::vector<KvOp>& ops = succeeded ? op.then_ops : op.else_ops;
   for (size_t i = 0; i < ops.size() && i < children.size(); ++i)
@@ -35,9 +39,7 @@ uint64_t mix(uint64_t h, uint64_t x) {
   h = (h ^ x) * 0x9e3779b97f4a7c15;
   return h ^ (h >> 31);
 }
-uint64_t mix(uint64_t h, std::string_view s) {
-  return mix(h, std::hash<std::string_view>()(s));
-}
+uint64_t mix(uint64_t h, std::string_view s) { return mix(h, std::hash<std::string_view>()(s)); }
 }  // namespace
 
 uint64_t KvModel::hash_of(const std::string& key, const Version& v) {
@@ -82,8 +84,7 @@ KvResult KvModel::read(const KvOp& op, int64_t revision) const {
 
 bool KvModel::holds(const KvCompare& compare) const {
   auto found = keys_.find(compare.key);
-  const Version* version =
-      found == keys_.end() ? nullptr : live_at(found->second, INT64_MAX);
+  const Version* version = found == keys_.end() ? nullptr : live_at(found->second, INT64_MAX);
   int order = 0;
   if (compare.target == KvCompare::Target::value) {
     // A missing key has no value, so the comparison is always false (TXN-05).
@@ -99,10 +100,14 @@ bool KvModel::holds(const KvCompare& compare) const {
     order = number < compare.number ? -1 : number > compare.number;
   }
   switch (compare.result) {
-    case KvCompare::Result::equal: return order == 0;
-    case KvCompare::Result::not_equal: return order != 0;
-    case KvCompare::Result::greater: return order > 0;
-    case KvCompare::Result::less: return order < 0;
+    case KvCompare::Result::equal:
+      return order == 0;
+    case KvCompare::Result::not_equal:
+      return order != 0;
+    case KvCompare::Result::greater:
+      return order > 0;
+    case KvCompare::Result::less:
+      return order < 0;
   }
   return false;
 }
@@ -110,8 +115,7 @@ bool KvModel::holds(const KvCompare& compare) const {
 void KvModel::put(const KvOp& op, int64_t revision, KvResult& result) {
   Versions& versions = keys_[op.key];
   const Version* before = live_at(versions, INT64_MAX);
-  Version version{revision, before ? before->create : revision, before ? before->version + 1 : 1,
-                  op.value};
+  Version version{revision, before ? before->create : revision, before ? before->version + 1 : 1, op.value};
   version.hash = hash_of(op.key, version);
   live_hash_ ^= version.hash ^ (before ? before->hash : 0);
   if (op.prev_kv && before) result.pairs.push_back(pair_of(op.key, *before));
@@ -135,20 +139,25 @@ void KvModel::delete_range(const KvOp& op, int64_t revision, KvResult& result) {
 KvResult KvModel::apply_at(const KvOp& op, int64_t revision) {
   KvResult result;
   switch (op.kind) {
-    case KvKind::put: put(op, revision, result); break;
-    case KvKind::delete_range: delete_range(op, revision, result); break;
+    case KvKind::put:
+      put(op, revision, result);
+      break;
+    case KvKind::delete_range:
+      delete_range(op, revision, result);
+      break;
     case KvKind::range:
       result = read(op, op.revision > 0 ? op.revision : INT64_MAX);
       result.revision = 0;
       break;
     case KvKind::txn: {
-      result.succeeded = std::all_of(op.compares.begin(), op.compares.end(),
-                                     [this](const KvCompare& c) { return holds(c); });
+      result.succeeded =
+          std::all_of(op.compares.begin(), op.compares.end(), [this](const KvCompare& c) { return holds(c); });
       for (const KvOp& child : result.succeeded ? op.then_ops : op.else_ops)
         result.children.push_back(apply_at(child, revision));
       break;
     }
-    case KvKind::compact: break;
+    case KvKind::compact:
+      break;
   }
   return result;
 }
@@ -199,7 +208,8 @@ std::vector<KvPair> KvModel::pairs() const {
 }
 
 uint64_t KvModel::hash_at(int64_t revision) const {
-  const uint64_t alive = revision == revision_ ? live_hash_ : log_[static_cast<size_t>(revision + 1 - first_)].hash_before;
+  const uint64_t alive =
+      revision == revision_ ? live_hash_ : log_[static_cast<size_t>(revision + 1 - first_)].hash_before;
   return mix(alive, static_cast<uint64_t>(revision));
 }
 
@@ -213,8 +223,7 @@ std::string KvModel::serialize() const {
   for (const KvPair& p : pairs()) {
     append(p.key);
     append(p.value);
-    for (int64_t n : {p.create_revision, p.mod_revision, p.version})
-      wire::append_be64(out, static_cast<uint64_t>(n));
+    for (int64_t n : {p.create_revision, p.mod_revision, p.version}) wire::append_be64(out, static_cast<uint64_t>(n));
   }
   return out;
 }
@@ -266,11 +275,16 @@ std::string describe_range(const KvOp& op) {
 
 std::string describe(const KvOp& op) {
   switch (op.kind) {
-    case KvKind::put: return fmt::format("put {}={}", short_text(op.key), short_text(op.value));
-    case KvKind::range: return "range " + describe_range(op);
-    case KvKind::delete_range: return "delete " + describe_range(op);
-    case KvKind::compact: return fmt::format("compact {}", op.revision);
-    case KvKind::txn: break;
+    case KvKind::put:
+      return fmt::format("put {}={}", short_text(op.key), short_text(op.value));
+    case KvKind::range:
+      return "range " + describe_range(op);
+    case KvKind::delete_range:
+      return "delete " + describe_range(op);
+    case KvKind::compact:
+      return fmt::format("compact {}", op.revision);
+    case KvKind::txn:
+      break;
   }
   std::string text = "txn if";
   static constexpr const char* kTargets[] = {"version", "create", "mod", "value"};
@@ -278,8 +292,7 @@ std::string describe(const KvOp& op) {
   for (const KvCompare& c : op.compares)
     text += fmt::format(" {}({}){}{}", kTargets[static_cast<int>(c.target)], short_text(c.key),
                         kSigns[static_cast<int>(c.result)],
-                        c.target == KvCompare::Target::value ? short_text(c.value)
-                                                             : std::to_string(c.number));
+                        c.target == KvCompare::Target::value ? short_text(c.value) : std::to_string(c.number));
   text += " then";
   for (const KvOp& child : op.then_ops) text += " [" + describe(child) + "]";
   text += " else";
@@ -290,8 +303,8 @@ std::string describe(const KvOp& op) {
 std::string describe(const KvResult& result) {
   std::string text = fmt::format("revision {} count {}", result.revision, result.count);
   for (const KvPair& p : result.pairs)
-    text += fmt::format(" {}={}(create {} mod {} version {})", short_text(p.key),
-                        short_text(p.value), p.create_revision, p.mod_revision, p.version);
+    text += fmt::format(" {}={}(create {} mod {} version {})", short_text(p.key), short_text(p.value),
+                        p.create_revision, p.mod_revision, p.version);
   if (!result.children.empty()) {
     text += result.succeeded ? " succeeded" : " failed";
     for (const KvResult& child : result.children) text += " [" + describe(child) + "]";

@@ -41,11 +41,11 @@ struct KvOp {
   KvKind kind = KvKind::range;
   std::string key;
   std::string end;
-  std::string value;           // put
-  bool prev_kv = false;        // put, delete_range
-  bool serializable = false;   // range: may read a stale state
-  int64_t limit = 0;           // range
-  int64_t revision = 0;        // range: 0 = latest; compact: the revision to compact to
+  std::string value;                // put
+  bool prev_kv = false;             // put, delete_range
+  bool serializable = false;        // range: may read a stale state
+  int64_t limit = 0;                // range
+  int64_t revision = 0;             // range: 0 = latest; compact: the revision to compact to
   std::vector<KvCompare> compares;  // txn
   std::vector<KvOp> then_ops;
   std::vector<KvOp> else_ops;
@@ -56,11 +56,11 @@ struct KvOp {
 };
 
 struct KvResult {
-  int64_t revision = 0;        // of the store, after the operation
-  bool succeeded = false;      // txn
-  int64_t count = 0;           // range: number of matching keys; delete_range: number of deleted keys
-  bool more = false;           // range
-  std::vector<KvPair> pairs;   // range; put and delete_range with prev_kv
+  int64_t revision = 0;            // of the store, after the operation
+  bool succeeded = false;          // txn
+  int64_t count = 0;               // range: number of matching keys; delete_range: number of deleted keys
+  bool more = false;               // range
+  std::vector<KvPair> pairs;       // range; put and delete_range with prev_kv
   std::vector<KvResult> children;  // txn; without revisions
 
   bool operator==(const KvResult&) const = default;
@@ -79,7 +79,7 @@ class KvModel {
   // Undoes all changes after `revision`.
   void rollback(int64_t revision);
 
-  std::vector<KvPair> pairs() const;  // all current pairs
+  std::vector<KvPair> pairs() const;                      // all current pairs
   std::optional<KvPair> get(std::string_view key) const;  // now
   // Hash of the current state. Two states with the same hash answer all later operations alike, except reads of past
   // revisions.

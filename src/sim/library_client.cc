@@ -158,7 +158,9 @@ class SimConnection : public std::enable_shared_from_this<SimConnection> {
 };
 
 // Both ends of a call. Shared by the library, the connection and the call's messages.
-class SimCall final : public client::TransportCall, public mvcc::WatchSink, public std::enable_shared_from_this<SimCall> {
+class SimCall final : public client::TransportCall,
+                      public mvcc::WatchSink,
+                      public std::enable_shared_from_this<SimCall> {
  public:
   SimCall(std::shared_ptr<SimConnection> connection, client::CallHead head, std::shared_ptr<client::CallEvents> events)
       : connection_(std::move(connection)), head_(std::move(head)), events_(std::move(events)) {}
@@ -331,7 +333,8 @@ class SimChannel final : public client::Channel {
     });
   }
   bool connected() const override { return connection_ != nullptr && connection_->is_open(); }
-  std::shared_ptr<client::TransportCall> start(client::CallHead head, std::shared_ptr<client::CallEvents> events) override {
+  std::shared_ptr<client::TransportCall> start(client::CallHead head,
+                                               std::shared_ptr<client::CallEvents> events) override {
     CHECK(connected());
     auto call = std::make_shared<SimCall>(connection_, std::move(head), std::move(events));
     connection_->add(call);

@@ -1,4 +1,5 @@
-// LibraryClient runs the client library (src/client) in a simulated process, over simulated connections to the machines.
+// LibraryClient runs the client library (src/client) in a simulated process, over simulated connections to the
+// machines.
 // serve_call() stands in for the gRPC layer of a member, which needs real sockets.
 #pragma once
 
@@ -38,8 +39,8 @@ Message decode(const std::string& bytes) {
   return message;
 }
 
-// Executes a unary call, or one keep-alive. Must be called on machine.rpc(), and calls `done` there at most once: never,
-// if the process ends first. A method that no simulated client uses is a failed CHECK.
+// Executes a unary call, or one keep-alive. Must be called on machine.rpc(), and calls `done` there at most once:
+// never, if the process ends first. A method that no simulated client uses is a failed CHECK.
 void serve_call(Machine& machine, const api::CallContext& context, std::string_view path, std::string request,
                 Responded done);
 

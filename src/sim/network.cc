@@ -20,13 +20,11 @@ uint64_t size_of(const raft::Message& message) {
 
 env::Duration line_time(uint64_t bytes, uint64_t bytes_per_second) {
   if (bytes_per_second == 0) return env::Duration(0);
-  return env::Duration(static_cast<int64_t>(
-      static_cast<unsigned __int128>(bytes) * 1'000'000'000 / bytes_per_second));
+  return env::Duration(static_cast<int64_t>(static_cast<unsigned __int128>(bytes) * 1'000'000'000 / bytes_per_second));
 }
 }  // namespace
 
-SimNetwork::SimNetwork(SimScheduler& scheduler)
-    : scheduler_(scheduler), random_(scheduler.random().fork()) {}
+SimNetwork::SimNetwork(SimScheduler& scheduler) : scheduler_(scheduler), random_(scheduler.random().fork()) {}
 
 void SimNetwork::attach(MemberId id, Address at, Endpoint endpoint) {
   places_[id] = at;
@@ -58,13 +56,11 @@ void SimNetwork::heal() {
   }
 }
 
-env::Instant SimNetwork::arrival(Link& link, const LinkQuality& quality,
-                                 const raft::Message& message, env::Instant leaves) {
+env::Instant SimNetwork::arrival(Link& link, const LinkQuality& quality, const raft::Message& message,
+                                 env::Instant leaves) {
   const env::Duration longest = strikes(quality.slow_ppm) ? quality.slow_max : quality.delay_max;
-  const env::Duration delay(random_.between(quality.delay_min.count(),
-                                            std::max(quality.delay_min, longest).count()));
-  link.line_free = std::max(link.line_free, leaves) +
-                   line_time(size_of(message), quality.bytes_per_second);
+  const env::Duration delay(random_.between(quality.delay_min.count(), std::max(quality.delay_min, longest).count()));
+  link.line_free = std::max(link.line_free, leaves) + line_time(size_of(message), quality.bytes_per_second);
   env::Instant when = link.line_free + delay;
   if (strikes(quality.reorder_ppm)) {
     ++counts_.reordered;
@@ -103,8 +99,7 @@ void SimNetwork::carry(Address from, Address to, uint64_t bytes, env::Instant le
   const bool lost = strikes(quality.loss_ppm);
   if (l.blocked || (lost && random_.chance(1, 4))) return break_off(std::move(breaks));
   const env::Duration longest = lost || strikes(quality.slow_ppm) ? quality.slow_max : quality.delay_max;
-  const env::Duration delay(
-      random_.between(quality.delay_min.count(), std::max(quality.delay_min, longest).count()));
+  const env::Duration delay(random_.between(quality.delay_min.count(), std::max(quality.delay_min, longest).count()));
   struct Piece {
     Task arrives;
     Task breaks;
@@ -140,9 +135,8 @@ void SimNetwork::arrive(Link& l, Sent sent, uint64_t connection) {
   auto receiver = endpoints_.find(message.to);
   if (l.blocked || receiver == endpoints_.end()) return lose(message, quality_of(l));
   ++counts_.delivered;
-  scheduler_.note(message.to.value ^ message.from.value << 8 ^
-                  static_cast<uint64_t>(message.type) << 16 ^ message.index.value << 24 ^
-                  message.term.value << 48);
+  scheduler_.note(message.to.value ^ message.from.value << 8 ^ static_cast<uint64_t>(message.type) << 16 ^
+                  message.index.value << 24 ^ message.term.value << 48);
   receiver->second.endpoint.receive(std::move(message));
 }
 

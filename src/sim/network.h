@@ -42,7 +42,7 @@ struct LinkQuality {
   env::Duration slow_max = std::chrono::milliseconds(200);
   uint32_t loss_ppm = 0;
   uint32_t duplicate_ppm = 0;
-  uint32_t reorder_ppm = 0;  // may arrive out of order
+  uint32_t reorder_ppm = 0;                // may arrive out of order
   uint64_t bytes_per_second = 0;           // 0: unlimited
   uint64_t snapshot_bytes_per_second = 0;  // 0: unlimited
   uint32_t report_ppm = 500'000;           // share of losses that are reported to the sender
@@ -120,11 +120,8 @@ class SimNetwork {
     bool left() const { return sender == nullptr || leaves <= sender->ended; }
   };
   Link& link(Address from, Address to) { return links_[{from, to}]; }
-  const LinkQuality& quality_of(const Link& link) const {
-    return link.has_quality ? link.quality : quality_;
-  }
-  env::Instant arrival(Link& link, const LinkQuality& quality, const raft::Message& message,
-                       env::Instant leaves);
+  const LinkQuality& quality_of(const Link& link) const { return link.has_quality ? link.quality : quality_; }
+  env::Instant arrival(Link& link, const LinkQuality& quality, const raft::Message& message, env::Instant leaves);
   void deliver_at(env::Instant when, Link& link, Sent sent);
   void arrive(Link& link, Sent sent, uint64_t connection);
   void break_off(Task breaks);

@@ -61,7 +61,7 @@ struct SimRemoteCalls::Call {
 };
 
 SimRemoteCalls::SimRemoteCalls(SimScheduler& scheduler, SimNetwork& network, Machine& self,
-                         std::function<Machine*(const std::string&)> find_url)
+                               std::function<Machine*(const std::string&)> find_url)
     : scheduler_(scheduler), network_(network), self_(self), find_url_(std::move(find_url)) {}
 
 template <class T>
@@ -132,7 +132,8 @@ void SimRemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
       std::move(done));
 }
 
-void SimRemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) {
+void SimRemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision revision,
+                              Done<mvcc::HashResult> done) {
   call<mvcc::HashResult>(
       request,
       [cluster, revision](Machine& to, Done<mvcc::HashResult> answer) {
@@ -143,7 +144,7 @@ void SimRemoteCalls::get_hash(const Request& request, ClusterId cluster, Revisio
 }
 
 void SimRemoteCalls::promote(const Request& request, MemberId id, const std::string& token,
-                          Done<std::vector<membership::MemberRecord>> done) {
+                             Done<std::vector<membership::MemberRecord>> done) {
   using Members = std::vector<membership::MemberRecord>;
   call<Members>(
       request,
@@ -182,7 +183,7 @@ void SimRemoteCalls::renew(Question question, UniqueFunction<void(absl::StatusOr
 }
 
 void SimRemoteCalls::time_to_live(Question question, server::LeaseKeys keys,
-                               UniqueFunction<void(absl::StatusOr<server::LeaseInfo>)> done) {
+                                  UniqueFunction<void(absl::StatusOr<server::LeaseInfo>)> done) {
   using Info = server::LeaseInfo;
   call<Info>(
       {question.url, question.patience, question.reply_on},

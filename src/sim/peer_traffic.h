@@ -30,7 +30,7 @@ void refuse_dials(SimScheduler& scheduler, SimNetwork& network, Machine& gone,
 class SimRemoteCalls final : public startup::RemoteCluster, public server::LeaderLessor {
  public:
   SimRemoteCalls(SimScheduler& scheduler, SimNetwork& network, Machine& self,
-              std::function<Machine*(const std::string&)> find_url);
+                 std::function<Machine*(const std::string&)> find_url);
 
   void get_members(const Request& request, Done<Membership> done) override;
   void get_versions(const Request& request, Done<Versions> done) override;

@@ -22,8 +22,8 @@ namespace holdfast::sim {
 
 inline constexpr std::array<const char*, 3> kUsers = {"root", "ann", "bob"};
 
-// A model of the rights at one log index, which shares no code with auth::AuthStore. The permissions of a role must have
-// different keys, and only the user root may have the role root.
+// A model of the rights at one log index, which shares no code with auth::AuthStore. The permissions of a role must
+// have different keys, and only the user root may have the role root.
 class Rights {
  public:
   // Applies a command of the Auth service. Returns true if it changed anything.

@@ -89,8 +89,8 @@ const SimScheduler::Entry* SimScheduler::first() {
 void SimScheduler::bring_nearer() {
   std::erase_if(far_, [this](const Entry& entry) { return cancelled(entry); });
   if (far_.empty()) return;
-  const auto next = std::min_element(far_.begin(), far_.end(),
-                                     [](const Entry& a, const Entry& b) { return a.when < b.when; });
+  const auto next =
+      std::min_element(far_.begin(), far_.end(), [](const Entry& a, const Entry& b) { return a.when < b.when; });
   horizon_ = next->when + kNear;
   std::erase_if(far_, [this](const Entry& entry) {
     if (entry.when >= horizon_) return false;

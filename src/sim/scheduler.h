@@ -51,9 +51,7 @@ class SimScheduler {
     uint32_t generation;
 
     uint32_t slot() const { return static_cast<uint32_t>(order); }
-    bool before(const Entry& other) const {
-      return when != other.when ? when < other.when : order < other.order;
-    }
+    bool before(const Entry& other) const { return when != other.when ? when < other.when : order < other.order; }
   };
   struct Slot {
     Task task;

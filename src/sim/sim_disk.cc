@@ -27,9 +27,7 @@ std::vector<std::string> split(const std::string& path) {
 
 }  // namespace
 
-SimDisk::SimDisk(uint64_t seed) : random_(seed), root_(std::make_shared<Node>()) {
-  root_->directory = true;
-}
+SimDisk::SimDisk(uint64_t seed) : random_(seed), root_(std::make_shared<Node>()) { root_->directory = true; }
 
 SimDisk::~SimDisk() = default;
 
@@ -85,8 +83,7 @@ void SimDisk::change_names(NameChange change) {
   pending_names_.push_back(std::move(change));
 }
 
-absl::StatusOr<std::unique_ptr<env::File>> SimDisk::open(const std::string& path,
-                                                         env::OpenMode mode) {
+absl::StatusOr<std::unique_ptr<env::File>> SimDisk::open(const std::string& path, env::OpenMode mode) {
   if (absl::Status s = begin({DiskAction::open, path}); !s.ok()) return s;
   std::lock_guard lock(mutex_);
   std::string name;
@@ -96,16 +93,13 @@ absl::StatusOr<std::unique_ptr<env::File>> SimDisk::open(const std::string& path
   NodePointer node = it == parent->entries.end() ? nullptr : it->second;
   if (node && mode == env::OpenMode::create)
     return failure(absl::StatusCode::kAlreadyExists, "open", path, "File exists");
-  if (node && node->directory)
-    return failure(absl::StatusCode::kUnknown, "open", path, "Is a directory");
+  if (node && node->directory) return failure(absl::StatusCode::kUnknown, "open", path, "Is a directory");
   if (!node) {
-    if (mode == env::OpenMode::read || mode == env::OpenMode::read_write)
-      return not_found("open", path);
+    if (mode == env::OpenMode::read || mode == env::OpenMode::read_write) return not_found("open", path);
     node = std::make_shared<Node>();
     change_names({{parent, name, node}});
   }
-  return std::make_unique<SimFile>(*this, std::move(node), path, mode != env::OpenMode::read,
-                                   generation_);
+  return std::make_unique<SimFile>(*this, std::move(node), path, mode != env::OpenMode::read, generation_);
 }
 
 absl::Status SimDisk::rename(const std::string& from, const std::string& to) {
@@ -114,14 +108,12 @@ absl::Status SimDisk::rename(const std::string& from, const std::string& to) {
   std::string from_name, to_name;
   const NodePointer from_parent = parent_of(from, from_name);
   const NodePointer to_parent = parent_of(to, to_name);
-  if (!from_parent || !to_parent || !from_parent->entries.contains(from_name))
-    return not_found("rename", from);
+  if (!from_parent || !to_parent || !from_parent->entries.contains(from_name)) return not_found("rename", from);
   const NodePointer node = from_parent->entries[from_name];
   const auto target = to_parent->entries.find(to_name);
   if (target != to_parent->entries.end()) {
     if (target->second == node) return absl::OkStatus();
-    if (target->second->directory &&
-        (!node->directory || !target->second->entries.empty()))
+    if (target->second->directory && (!node->directory || !target->second->entries.empty()))
       return failure(absl::StatusCode::kAlreadyExists, "rename", to, "Directory not empty");
   }
   change_names({{from_parent, from_name, nullptr}, {to_parent, to_name, node}});
@@ -166,8 +158,7 @@ absl::Status SimDisk::create_directories(const std::string& path) {
       change_names({{node, part, made}});
     }
     node = node->entries[part];
-    if (!node->directory)
-      return failure(absl::StatusCode::kAlreadyExists, "mkdir", path, "File exists");
+    if (!node->directory) return failure(absl::StatusCode::kAlreadyExists, "mkdir", path, "File exists");
   }
   return absl::OkStatus();
 }
@@ -326,8 +317,7 @@ std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
   std::lock_guard lock(mutex_);
   auto copy = std::make_unique<SimDisk>(seed);
   std::map<const Node*, NodePointer> copies;
-  const std::function<NodePointer(const NodePointer&)> copy_node =
-      [&](const NodePointer& node) -> NodePointer {
+  const std::function<NodePointer(const NodePointer&)> copy_node = [&](const NodePointer& node) -> NodePointer {
     if (!node) return nullptr;
     if (const auto it = copies.find(node.get()); it != copies.end()) return it->second;
     auto made = std::make_shared<Node>(*node);
@@ -340,8 +330,7 @@ std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
   copy->root_ = copy_node(root_);
   for (const NameChange& change : pending_names_) {
     NameChange copied;
-    for (const Entry& e : change)
-      copied.push_back({copy_node(e.directory), e.name, copy_node(e.node)});
+    for (const Entry& e : change) copied.push_back({copy_node(e.directory), e.name, copy_node(e.node)});
     copy->pending_names_.push_back(std::move(copied));
   }
   return copy;
@@ -393,8 +382,7 @@ void SimDisk::flip_bit(const std::string& path, uint64_t offset, int bit) {
 std::vector<std::string> SimDisk::files_under(const std::string& directory) const {
   std::lock_guard lock(mutex_);
   std::vector<std::string> files;
-  const std::function<void(const Node&, const std::string&)> walk = [&](const Node& node,
-                                                                        const std::string& path) {
+  const std::function<void(const Node&, const std::string&)> walk = [&](const Node& node, const std::string& path) {
     for (const auto& [name, child] : node.entries) {
       const std::string child_path = path + "/" + name;
       if (child->directory) {

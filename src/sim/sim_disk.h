@@ -57,10 +57,10 @@ struct DiskOperation {
 
 // Probabilities are in parts per million per operation. With the defaults the disk never fails.
 struct DiskFaults {
-  uint32_t read_error_ppm = 0;   // EIO
-  uint32_t write_error_ppm = 0;  // EIO after writing a random number of sectors
-  uint32_t sync_error_ppm = 0;   // EIO, and the data is lost
-  uint32_t lost_sync_ppm = 0;    // returns OK but makes nothing durable: only safe for a minority of members
+  uint32_t read_error_ppm = 0;           // EIO
+  uint32_t write_error_ppm = 0;          // EIO after writing a random number of sectors
+  uint32_t sync_error_ppm = 0;           // EIO, and the data is lost
+  uint32_t lost_sync_ppm = 0;            // returns OK but makes nothing durable: only safe for a minority of members
   uint64_t capacity_bytes = UINT64_MAX;  // ENOSPC above it; preallocated bytes count
 };
 
@@ -75,8 +75,7 @@ class SimDisk final : public env::FileSystem {
   explicit SimDisk(uint64_t seed);
   ~SimDisk() override;
 
-  absl::StatusOr<std::unique_ptr<env::File>> open(const std::string& path,
-                                                  env::OpenMode mode) override;
+  absl::StatusOr<std::unique_ptr<env::File>> open(const std::string& path, env::OpenMode mode) override;
   absl::Status rename(const std::string& from, const std::string& to) override;
   absl::Status remove(const std::string& path) override;
   absl::Status remove_all(const std::string& path) override;
@@ -159,7 +158,7 @@ class SimDisk final : public env::FileSystem {
   uint64_t room() const;
 
   std::atomic<int64_t> busy_{0};  // nanoseconds
-  mutable std::mutex mutex_;  // guards all below
+  mutable std::mutex mutex_;      // guards all below
   Random random_;
   DiskFaults faults_;
   DiskLatency latency_;
@@ -171,7 +170,7 @@ class SimDisk final : public env::FileSystem {
   NodePointer root_;
   std::vector<NameChange> pending_names_;  // not yet durable, in order
   std::optional<Sync> under_way_;
-  std::set<NodePointer> lied_about_;       // nodes whose sync was lost
+  std::set<NodePointer> lied_about_;  // nodes whose sync was lost
 };
 
 }  // namespace holdfast::sim

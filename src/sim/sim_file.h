@@ -13,13 +13,8 @@ namespace holdfast::sim {
 
 class SimFile final : public env::File {
  public:
-  SimFile(SimDisk& disk, DiskNode::Pointer node, std::string path, bool writable,
-          uint64_t generation)
-      : disk_(disk),
-        node_(std::move(node)),
-        path_(std::move(path)),
-        writable_(writable),
-        generation_(generation) {}
+  SimFile(SimDisk& disk, DiskNode::Pointer node, std::string path, bool writable, uint64_t generation)
+      : disk_(disk), node_(std::move(node)), path_(std::move(path)), writable_(writable), generation_(generation) {}
   ~SimFile() override {
     std::lock_guard lock(disk_.mutex_);
     if (node_->lock_holder == this) node_->lock_holder = nullptr;
@@ -37,12 +32,10 @@ class SimFile final : public env::File {
   }
 
   absl::Status write_at(uint64_t offset, std::string_view data) override {
-    if (absl::Status s = disk_.begin({DiskAction::write, path_, offset, data.size()}); !s.ok())
-      return s;
+    if (absl::Status s = disk_.begin({DiskAction::write, path_, offset, data.size()}); !s.ok()) return s;
     std::lock_guard lock(disk_.mutex_);
     if (absl::Status s = alive("write"); !s.ok()) return s;
-    if (!writable_)
-      return failure(absl::StatusCode::kUnknown, "write", path_, "Bad file descriptor");
+    if (!writable_) return failure(absl::StatusCode::kUnknown, "write", path_, "Bad file descriptor");
     if (disk_.strikes(disk_.faults_.write_error_ppm)) {
       // A failed write ends at a sector boundary.
       const uint64_t end = (offset + disk_.random_.below(data.size() + 1)) / kSectorBytes * kSectorBytes;
@@ -55,8 +48,7 @@ class SimFile final : public env::File {
       const uint64_t limit = node_->size + room;
       const uint64_t fits = limit > offset ? std::min<uint64_t>(data.size(), limit - offset) : 0;
       node_->write(offset, data.substr(0, fits));
-      return failure(absl::StatusCode::kResourceExhausted, "write", path_,
-                     "No space left on device");
+      return failure(absl::StatusCode::kResourceExhausted, "write", path_, "No space left on device");
     }
     node_->write(offset, data);
     return absl::OkStatus();
@@ -82,8 +74,7 @@ class SimFile final : public env::File {
     if (absl::Status s = alive("fallocate"); !s.ok()) return s;
     if (size <= node_->size) return absl::OkStatus();
     if (size - node_->size > disk_.room())
-      return failure(absl::StatusCode::kResourceExhausted, "fallocate", path_,
-                     "No space left on device");
+      return failure(absl::StatusCode::kResourceExhausted, "fallocate", path_, "No space left on device");
     node_->resize(size);
     return absl::OkStatus();
   }
@@ -110,8 +101,7 @@ class SimFile final : public env::File {
  private:
   absl::Status alive(std::string_view operation) const {
     if (generation_ == disk_.generation_) return absl::OkStatus();
-    return failure(absl::StatusCode::kUnavailable, operation, path_,
-                   "opened before the crash");
+    return failure(absl::StatusCode::kUnavailable, operation, path_, "opened before the crash");
   }
 
   absl::Status persist(std::string_view operation) {

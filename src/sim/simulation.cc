@@ -231,8 +231,8 @@ void Simulation::converge() {
       if (leases_left() == 0) return;
       if (agreed.nanoseconds == 0) agreed = scheduler_.now();
       if (scheduler_.now() - agreed > kLeasesEndMax)
-        return violate(fmt::format("leases: {} are left {} s after everybody agreed", leases_left(),
-                                   kLeasesEndMax / seconds(1)));
+        return violate(
+            fmt::format("leases: {} are left {} s after everybody agreed", leases_left(), kLeasesEndMax / seconds(1)));
     }
   }
   std::string state;

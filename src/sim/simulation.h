@@ -12,12 +12,12 @@ namespace holdfast::sim {
 
 struct SimOptions {
   uint64_t seed = 1;
-  int members = 0;            // 0: from the seed, 1 to 7
-  env::Duration chaos{0};     // length of the phase with faults; 0: from the seed
+  int members = 0;                 // 0: from the seed, 1 to 7
+  env::Duration chaos{0};          // length of the phase with faults; 0: from the seed
   env::Duration until{INT64_MAX};  // virtual time at which the run ends, in any phase; then nothing is checked
-  bool trace = false;         // logs all events to stderr
-  bool direct = false;        // clients call the members directly, without the client library
-  bool auth = false;          // clients log in, and their rights change; not with `direct`
+  bool trace = false;              // logs all events to stderr
+  bool direct = false;             // clients call the members directly, without the client library
+  bool auth = false;               // clients log in, and their rights change; not with `direct`
 };
 
 struct SimReport {
@@ -29,7 +29,7 @@ struct SimReport {
   uint64_t acknowledged = 0;
   uint64_t unknown = 0;
   uint64_t faults = 0;
-  uint64_t snapshots_sent = 0;       // between members
+  uint64_t snapshots_sent = 0;  // between members
   uint64_t snapshots_installed = 0;
   uint64_t joined = 0;  // members that joined, and members that were removed and wiped
   uint64_t left = 0;

@@ -129,7 +129,8 @@ class WatchClients::DirectWatch final : public Client, public mvcc::WatchSink {
     hub_ = make_watch_hub(machine, all_.watch_metrics_);
     on_machine([this] {
       stream_ = hub_->open(*this, {});
-      hub_->create(*stream_, {.key = record_.key, .end = record_.end, .start = Revision(next_), .progress_notify = true});
+      hub_->create(*stream_,
+                   {.key = record_.key, .end = record_.end, .start = Revision(next_), .progress_notify = true});
     });
   }
   // Closes the watch normally.
@@ -147,8 +148,8 @@ class WatchClients::DirectWatch final : public Client, public mvcc::WatchSink {
   }
 
   Machine* machine_ = nullptr;
-  uint64_t start_ = 0;        // the machine's start count
-  uint64_t connections_ = 0;  // distinguishes this connection's tasks from those of earlier ones
+  uint64_t start_ = 0;                   // the machine's start count
+  uint64_t connections_ = 0;             // distinguishes this connection's tasks from those of earlier ones
   std::shared_ptr<mvcc::WatchHub> hub_;  // shared only with its tasks; null: not connected
   mvcc::WatchHub::Stream* stream_ = nullptr;
   size_t waiting_ = 0;
@@ -222,13 +223,11 @@ void WatchClients::learn(Machine& machine) {
   const std::shared_ptr<mvcc::Store> store = machine.member().info().store();  // shared with other readers
   const Revision current = store->current_revision();
   if (current.value <= known_) return;
-  const absl::Status status =
-      store->visit_changes(Revision(known_ + 1), current, [&](const mvcc::Change& change) {
-        truth_.push_back({change.deleted ? WatchEvent::Type::erase : WatchEvent::Type::put,
-                          std::string(change.pair.key), std::string(change.pair.value), change.revision.main,
-                          change.revision.sub});
-        return true;
-      });
+  const absl::Status status = store->visit_changes(Revision(known_ + 1), current, [&](const mvcc::Change& change) {
+    truth_.push_back({change.deleted ? WatchEvent::Type::erase : WatchEvent::Type::put, std::string(change.pair.key),
+                      std::string(change.pair.value), change.revision.main, change.revision.sub});
+    return true;
+  });
   has_gap_ = !status.ok();
   known_ = current.value;
 }

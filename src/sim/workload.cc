@@ -94,15 +94,12 @@ void Workload::probe(size_t machine, UniqueFunction<void(bool)> done) {
   send(client, machine, {.op = std::move(put)},
        [this, &client, machine, range = std::move(range), done = std::move(done)](const KvAnswer& answer) mutable {
          if (answer.outcome != Outcome::ok) return done(false);
-         send(client, machine, {.op = std::move(range)}, [done = std::move(done)](const KvAnswer& answer) mutable {
-           done(answer.outcome == Outcome::ok);
-         });
+         send(client, machine, {.op = std::move(range)},
+              [done = std::move(done)](const KvAnswer& answer) mutable { done(answer.outcome == Outcome::ok); });
        });
 }
 
-env::Duration Workload::travel() {
-  return env::Duration(random_.between(20'000, 1'000'000));
-}
+env::Duration Workload::travel() { return env::Duration(random_.between(20'000, 1'000'000)); }
 
 void Workload::send(Client& client, size_t machine, Request request, UniqueFunction<void(const KvAnswer&)> done) {
   CHECK(!client.busy);
@@ -113,7 +110,8 @@ void Workload::send(Client& client, size_t machine, Request request, UniqueFunct
   // Counts from the request on, because it isn't known when it takes effect.
   if (request.kind == Kind::revoke && lease->second.record.revoked_by_client.nanoseconds < 0)
     lease->second.record.revoked_by_client = scheduler_.now();
-  auto learning = [this, request, had_key, asked = scheduler_.now(), done = std::move(done)](const KvAnswer& answer) mutable {
+  auto learning = [this, request, had_key, asked = scheduler_.now(),
+                   done = std::move(done)](const KvAnswer& answer) mutable {
     learn_lease(request, asked, had_key, answer);
     done(answer);
   };
@@ -215,8 +213,7 @@ void Workload::learn(const KvOp& op, const KvAnswer& answer) {
     }
   };
   for (const KvPair& pair : answer.result.pairs) see(pair);
-  if (op.kind == KvKind::put)
-    see({op.key, op.value, answer.result.revision, answer.result.revision, 1});
+  if (op.kind == KvKind::put) see({op.key, op.value, answer.result.revision, answer.result.revision, 1});
 }
 
 std::string Workload::draw_key() { return fmt::format("k{}", random_.below(static_cast<uint64_t>(knobs_.keys))); }
@@ -235,10 +232,18 @@ KvOp Workload::draw_put() {
 KvOp Workload::draw_range(bool in_txn) {
   KvOp op{.kind = KvKind::range, .key = draw_key()};
   switch (random_.below(4)) {
-    case 0: break;
-    case 1: op.end = draw_key(); break;
-    case 2: op.key = "k"; op.end = "l"; break;
-    default: op.end = op.key + "\xff"; break;
+    case 0:
+      break;
+    case 1:
+      op.end = draw_key();
+      break;
+    case 2:
+      op.key = "k";
+      op.end = "l";
+      break;
+    default:
+      op.end = op.key + "\xff";
+      break;
   }
   if (random_.chance(1, 3)) op.limit = random_.between(1, 5);
   if (in_txn) return op;
@@ -252,9 +257,15 @@ int64_t Workload::draw_past_revision() {
   // Often at the limits of the existing revisions.
   int64_t revision = 0;
   switch (random_.below(4)) {
-    case 0: revision = compacted_ + random_.between(-1, 1); break;
-    case 1: revision = latest_revision_ + random_.between(-1, 1); break;
-    default: revision = random_.between(compacted_ - 2, latest_revision_ + 1); break;
+    case 0:
+      revision = compacted_ + random_.between(-1, 1);
+      break;
+    case 1:
+      revision = latest_revision_ + random_.between(-1, 1);
+      break;
+    default:
+      revision = random_.between(compacted_ - 2, latest_revision_ + 1);
+      break;
   }
   return std::max<int64_t>(1, revision);
 }
@@ -280,10 +291,17 @@ KvCompare Workload::draw_compare() {
   compare.result = random_.chance(3, 4) ? KvCompare::Result::equal : compare.result;
   compare.value = pair.value;
   switch (compare.target) {
-    case KvCompare::Target::version: compare.number = pair.version; break;
-    case KvCompare::Target::create: compare.number = pair.create_revision; break;
-    case KvCompare::Target::mod: compare.number = pair.mod_revision; break;
-    case KvCompare::Target::value: break;
+    case KvCompare::Target::version:
+      compare.number = pair.version;
+      break;
+    case KvCompare::Target::create:
+      compare.number = pair.create_revision;
+      break;
+    case KvCompare::Target::mod:
+      compare.number = pair.mod_revision;
+      break;
+    case KvCompare::Target::value:
+      break;
   }
   return compare;
 }

@@ -51,8 +51,8 @@ class Workload {
   };
   struct Client {
     int id = 0;
-    size_t machine = 0;   // of the last request
-    uint64_t call = 0;    // number of the current or last call
+    size_t machine = 0;  // of the last request
+    uint64_t call = 0;   // number of the current or last call
     bool busy = false;
     bool asking = false;  // waits before its next operation
     Habits habits;

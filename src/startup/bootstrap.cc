@@ -161,7 +161,8 @@ std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vect
 
 }  // namespace
 
-absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfState& conf_state, Index consistent_index) {
+absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfState& conf_state,
+                               Index consistent_index) {
   raft::HardState& state = log.contents.hard_state;
   std::vector<raft::Entry>& entries = log.contents.entries;
   const Index commit_by_log = state.commit;
@@ -189,8 +190,8 @@ absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfS
   if (!ids.contains(log.member))
     append({.type = raft::ConfChangeType::add_node,
             .node_id = log.member,
-            .context = SharedBytes(
-                membership::to_json(membership::MemberRecord{.id = log.member, .peer_urls = {"http://localhost:2380"}}))});
+            .context = SharedBytes(membership::to_json(
+                membership::MemberRecord{.id = log.member, .peer_urls = {"http://localhost:2380"}}))});
   for (MemberId id : ids)
     if (id != log.member) append({.type = raft::ConfChangeType::remove_node, .node_id = id});
   if (!forced.empty()) {

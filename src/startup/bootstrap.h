@@ -42,7 +42,7 @@ struct StoredLog {
   std::unique_ptr<wal::Wal> wal;
   raft::SnapshotMetadata snapshot;  // the snapshot that the log starts from; without its configuration
   wal::Contents contents;
-  std::vector<raft::Founder> founders;               // the members of a new cluster, else empty
+  std::vector<raft::Founder> founders;                  // the members of a new cluster, else empty
   std::vector<membership::MemberRecord> known_members;  // only for a new member: known before its log lists them
   std::vector<membership::MemberRecord> remotes;        // only for a member that joins: see ClusterOrigin
 };
@@ -55,7 +55,8 @@ absl::StatusOr<StoredLog> reopen_log(const wal::World& world, const MemberConfig
 // For --force-new-cluster, before step 3: drops the uncommitted entries, appends entries that remove all other members,
 // and marks these as committed (MEM-14, TRP-59). `conf_state` and `consistent_index` are the backend's. DataLoss, with
 // nothing changed, if the log ends before the commit index or before `consistent_index`.
-absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfState& conf_state, Index consistent_index);
+absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfState& conf_state,
+                               Index consistent_index);
 
 // Step 3: creates raft's storage. The configuration comes from the backend, not from the snapshot (MEM-07). DataLoss if
 // the backend is older than the snapshot (DIR-06), or has applied entries that the log doesn't contain.

@@ -81,8 +81,7 @@ HostPort split(const std::string& url) {
 }
 
 // Replaces host names by addresses. Keeps "localhost" and unix sockets. Unavailable if a name can't be resolved.
-absl::StatusOr<std::vector<std::string>> resolved(env::NameResolver& names,
-                                                  const std::vector<std::string>& urls) {
+absl::StatusOr<std::vector<std::string>> resolved(env::NameResolver& names, const std::vector<std::string>& urls) {
   std::vector<std::string> result;
   for (const std::string& url : urls) {
     const HostPort parts = split(url);
@@ -93,8 +92,7 @@ absl::StatusOr<std::vector<std::string>> resolved(env::NameResolver& names,
     auto addresses = names.addresses(parts.host);
     if (!addresses.ok())
       return make_status(absl::StatusCode::kUnavailable,
-                         fmt::format("failed to resolve \"{}\" ({})", url,
-                                     message(addresses.status())));
+                         fmt::format("failed to resolve \"{}\" ({})", url, message(addresses.status())));
     result.push_back(parts.front + addresses->front() + parts.port);
   }
   std::sort(result.begin(), result.end());
@@ -102,8 +100,7 @@ absl::StatusOr<std::vector<std::string>> resolved(env::NameResolver& names,
 }
 
 // Compares two URL lists, by resolved addresses if the texts differ. Unavailable if a name can't be resolved now.
-absl::Status urls_equal(env::NameResolver& names, std::vector<std::string> a,
-                        std::vector<std::string> b) {
+absl::Status urls_equal(env::NameResolver& names, std::vector<std::string> a, std::vector<std::string> b) {
   if (a.size() != b.size())
     return failed_precondition(fmt::format("len([{}]) != len([{}])", fmt::join(a, " "), fmt::join(b, " ")));
   std::sort(a.begin(), a.end());
@@ -129,14 +126,14 @@ ClusterId id_of(const std::vector<membership::MemberRecord>& members) {
 std::string describe(const RemoteCluster::Membership& cluster) {
   std::map<MemberId, std::string> ordered;
   for (const membership::MemberRecord& member : cluster.members)
-    ordered[member.id] = fmt::format(
-        "&{{ID:{} RaftAttributes:{{PeerURLs:[{}] IsLearner:{}}} Attributes:{{Name:{} ClientURLs:[{}]}}}}",
-        hex_id(member.id.value), fmt::join(member.peer_urls, " "), member.is_learner, member.name,
-        fmt::join(member.client_urls, " "));
+    ordered[member.id] =
+        fmt::format("&{{ID:{} RaftAttributes:{{PeerURLs:[{}] IsLearner:{}}} Attributes:{{Name:{} ClientURLs:[{}]}}}}",
+                    hex_id(member.id.value), fmt::join(member.peer_urls, " "), member.is_learner, member.name,
+                    fmt::join(member.client_urls, " "));
   std::vector<std::string> members;
   for (auto& [id, text] : ordered) members.push_back(std::move(text));
-  return fmt::format("{{ClusterID:{} Members:[{}] RemovedMemberIDs:[]}}",
-                     hex_id(cluster.cluster.value), fmt::join(members, " "));
+  return fmt::format("{{ClusterID:{} Members:[{}] RemovedMemberIDs:[]}}", hex_id(cluster.cluster.value),
+                     fmt::join(members, " "));
 }
 
 }  // namespace
@@ -147,15 +144,13 @@ absl::Status verify_founding(env::NameResolver& names, const MemberConfig& confi
   return equal.ok() ? equal : not_advertised(config, equal);
 }
 
-ClusterFinder::ClusterFinder(Parts parts, const MemberConfig& config)
-    : parts_(parts), config_(config) {}
+ClusterFinder::ClusterFinder(Parts parts, const MemberConfig& config) : parts_(parts), config_(config) {}
 
 void ClusterFinder::find(Done done) {
   parts_.executor.post([this, done = std::move(done)]() mutable {
     done_ = std::move(done);
     if (absl::Status s = check_initial_cluster(config_); !s.ok()) return finish(std::move(s));
-    auto members =
-        membership::founding_members(config_.initial_cluster, config_.initial_cluster_token);
+    auto members = membership::founding_members(config_.initial_cluster, config_.initial_cluster_token);
     if (!members.ok()) return finish(members.status());
     members_ = *std::move(members);
     if (config_.initial_cluster_state == ClusterState::existing) return join();
@@ -163,9 +158,7 @@ void ClusterFinder::find(Done done) {
   });
 }
 
-void ClusterFinder::finish(absl::StatusOr<ClusterOrigin> origin) {
-  std::exchange(done_, nullptr)(std::move(origin));
-}
+void ClusterFinder::finish(absl::StatusOr<ClusterOrigin> origin) { std::exchange(done_, nullptr)(std::move(origin)); }
 
 const membership::MemberRecord& ClusterFinder::self() const {
   return *std::find_if(members_.begin(), members_.end(),
@@ -175,45 +168,40 @@ const membership::MemberRecord& ClusterFinder::self() const {
 std::vector<std::string> ClusterFinder::urls_of_others() const {
   std::vector<std::string> urls;
   for (const membership::MemberRecord& member : members_)
-    if (member.name != config_.name)
-      urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
+    if (member.name != config_.name) urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
   std::sort(urls.begin(), urls.end());
   return urls;
 }
 
-void ClusterFinder::ask_members(
-    std::vector<std::string> urls, size_t next, env::Duration timeout,
-    UniqueFunction<void(absl::StatusOr<RemoteCluster::Membership>)> done) {
+void ClusterFinder::ask_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
+                                UniqueFunction<void(absl::StatusOr<RemoteCluster::Membership>)> done) {
   if (parts_.remote == nullptr || next >= urls.size())
     return done(failed_precondition("could not retrieve cluster information from the given URLs"));
   const RemoteCluster::Request request{urls[next], timeout, &parts_.executor};
-  parts_.remote->get_members(
-      request, [this, urls = std::move(urls), next, timeout, done = std::move(done)](
-                   absl::StatusOr<RemoteCluster::Membership> cluster) mutable {
-        if (!cluster.ok()) {
-          if (config_.initial_cluster_state == ClusterState::existing)
-            parts_.log.warn("failed to get cluster response", {{"address", urls[next] + "/members"},
-                                                               {"error", message(cluster.status())}});
-          return ask_members(std::move(urls), next + 1, timeout, std::move(done));
-        }
-        if (cluster->members.empty())
-          return done(failed_precondition("failed to get raft cluster member(s) from the given URLs"));
-        done(std::move(cluster));
-      });
+  parts_.remote->get_members(request, [this, urls = std::move(urls), next, timeout, done = std::move(done)](
+                                          absl::StatusOr<RemoteCluster::Membership> cluster) mutable {
+    if (!cluster.ok()) {
+      if (config_.initial_cluster_state == ClusterState::existing)
+        parts_.log.warn("failed to get cluster response",
+                        {{"address", urls[next] + "/members"}, {"error", message(cluster.status())}});
+      return ask_members(std::move(urls), next + 1, timeout, std::move(done));
+    }
+    if (cluster->members.empty())
+      return done(failed_precondition("failed to get raft cluster member(s) from the given URLs"));
+    done(std::move(cluster));
+  });
 }
 
-void ClusterFinder::compare_urls(std::vector<std::string> a, std::vector<std::string> b,
-                                 env::Instant deadline, Next next) {
+void ClusterFinder::compare_urls(std::vector<std::string> a, std::vector<std::string> b, env::Instant deadline,
+                                 Next next) {
   absl::Status status = urls_equal(parts_.names, a, b);
-  if (status.code() != absl::StatusCode::kUnavailable ||
-      parts_.executor.now() + kResolveRetry > deadline)
+  if (status.code() != absl::StatusCode::kUnavailable || parts_.executor.now() + kResolveRetry > deadline)
     return next(std::move(status));
   parts_.log.warn("failed to resolve URL Host", {{"error", message(status)}});
-  parts_.executor.post_after(
-      kResolveRetry, [this, a = std::move(a), b = std::move(b), deadline,
-                      next = std::move(next)]() mutable {
-        compare_urls(std::move(a), std::move(b), deadline, std::move(next));
-      });
+  parts_.executor.post_after(kResolveRetry,
+                             [this, a = std::move(a), b = std::move(b), deadline, next = std::move(next)]() mutable {
+                               compare_urls(std::move(a), std::move(b), deadline, std::move(next));
+                             });
 }
 
 // --- a new cluster ---
@@ -228,43 +216,39 @@ void ClusterFinder::found() {
 
 // MEM-12: a member that lost its disk must not found the cluster again, because it may already have voted.
 void ClusterFinder::ask_bootstrapped() {
-  ask_members(urls_of_others(), 0, kBootstrapTimeout,
-              [this](absl::StatusOr<RemoteCluster::Membership> cluster) {
-                if (cluster.ok())
-                  for (const membership::MemberRecord& member : cluster->members)
-                    if (member.id == self().id && !member.client_urls.empty())
-                      return finish(failed_precondition(
-                          fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
-                discover();
-              });
+  ask_members(urls_of_others(), 0, kBootstrapTimeout, [this](absl::StatusOr<RemoteCluster::Membership> cluster) {
+    if (cluster.ok())
+      for (const membership::MemberRecord& member : cluster->members)
+        if (member.id == self().id && !member.client_urls.empty())
+          return finish(
+              failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
+    discover();
+  });
 }
 
 void ClusterFinder::discover() {
   const auto found_with = [this](MemberId own) {
-    finish(ClusterOrigin{.kind = ClusterOrigin::Kind::founded,
-                         .self = own,
-                         .cluster = id_of(members_),
-                         .members = members_});
+    finish(ClusterOrigin{
+        .kind = ClusterOrigin::Kind::founded, .self = own, .cluster = id_of(members_), .members = members_});
   };
   const MemberId own = self().id;
   if (parts_.discovery == nullptr) return found_with(own);
   parts_.log.info("Bootstrapping cluster using v3 discovery.");
-  parts_.discovery->join(
-      own, membership::to_string(config_.initial_cluster), parts_.executor,
-      [this, own, found_with](absl::StatusOr<std::string> text) {
-        if (!text.ok())
-          return finish(
-              failed_precondition(fmt::format("failed to join discovery cluster ({})", message(text.status()))));
-        auto cluster = membership::parse_initial_cluster(*text);
-        if (!cluster.ok()) return finish(cluster.status());
-        if (has_duplicate_url(*cluster))
-          return finish(failed_precondition(
-              fmt::format("discovery cluster {} has duplicate url", membership::to_string(*cluster))));
-        auto members = membership::founding_members(*cluster, config_.initial_cluster_token);
-        if (!members.ok()) return finish(members.status());
-        members_ = *std::move(members);
-        found_with(own);
-      });
+  parts_.discovery->join(own, membership::to_string(config_.initial_cluster), parts_.executor,
+                         [this, own, found_with](absl::StatusOr<std::string> text) {
+                           if (!text.ok())
+                             return finish(failed_precondition(
+                                 fmt::format("failed to join discovery cluster ({})", message(text.status()))));
+                           auto cluster = membership::parse_initial_cluster(*text);
+                           if (!cluster.ok()) return finish(cluster.status());
+                           if (has_duplicate_url(*cluster))
+                             return finish(failed_precondition(fmt::format("discovery cluster {} has duplicate url",
+                                                                           membership::to_string(*cluster))));
+                           auto members = membership::founding_members(*cluster, config_.initial_cluster_token);
+                           if (!members.ok()) return finish(members.status());
+                           members_ = *std::move(members);
+                           found_with(own);
+                         });
 }
 
 // --- an existing cluster ---
@@ -276,19 +260,18 @@ void ClusterFinder::join() {
 }
 
 void ClusterFinder::ask_membership() {
-  ask_members(urls_of_others(), 0, kJoinTimeout,
-              [this](absl::StatusOr<RemoteCluster::Membership> cluster) {
-                if (!cluster.ok())
-                  return finish(failed_precondition(
-                      fmt::format("cannot fetch cluster info from peer urls: {}", message(cluster.status()))));
-                existing_ = *std::move(cluster);
-                if (existing_.members.size() != members_.size())
-                  return finish(failed_precondition(
-                      fmt::format("error validating peerURLs {}: member count is unequal", describe(existing_))));
-                std::vector<size_t> free(members_.size());
-                for (size_t i = 0; i < free.size(); ++i) free[i] = i;
-                match(0, std::move(free));
-              });
+  ask_members(urls_of_others(), 0, kJoinTimeout, [this](absl::StatusOr<RemoteCluster::Membership> cluster) {
+    if (!cluster.ok())
+      return finish(
+          failed_precondition(fmt::format("cannot fetch cluster info from peer urls: {}", message(cluster.status()))));
+    existing_ = *std::move(cluster);
+    if (existing_.members.size() != members_.size())
+      return finish(failed_precondition(
+          fmt::format("error validating peerURLs {}: member count is unequal", describe(existing_))));
+    std::vector<size_t> free(members_.size());
+    for (size_t i = 0; i < free.size(); ++i) free[i] = i;
+    match(0, std::move(free));
+  });
 }
 
 // Finds the member in the flags that has the same URLs as the cluster's member number `existing`, and sets its id. Then
@@ -340,12 +323,11 @@ void ClusterFinder::check_compatible() {
 void ClusterFinder::ask_downgrading(size_t next) {
   const std::vector<std::string> urls = urls_of_others();
   if (parts_.remote == nullptr || next >= urls.size()) return check_versions(false);
-  parts_.remote->is_downgrading(
-      {urls[next], config_.request_timeout(), &parts_.executor},
-      [this, next](absl::StatusOr<bool> downgrading) {
-        if (downgrading.ok()) return check_versions(*downgrading);
-        ask_downgrading(next + 1);
-      });
+  parts_.remote->is_downgrading({urls[next], config_.request_timeout(), &parts_.executor},
+                                [this, next](absl::StatusOr<bool> downgrading) {
+                                  if (downgrading.ok()) return check_versions(*downgrading);
+                                  ask_downgrading(next + 1);
+                                });
 }
 
 void ClusterFinder::check_versions(bool downgrading) {
@@ -376,9 +358,8 @@ bool is_compatible(const MemberVersions& versions, bool downgrading, Logger& log
       continue;
     }
     if (*cluster < lowest || highest < *cluster) {
-      log.warn(*cluster < lowest
-                   ? "cluster version of remote member is not compatible; too low"
-                   : "cluster version of remote member is not compatible; too high",
+      log.warn(*cluster < lowest ? "cluster version of remote member is not compatible; too low"
+                                 : "cluster version of remote member is not compatible; too high",
                {{"remote-member-id", id},
                 {"remote-member-cluster-version", cluster->to_string()},
                 {"minimum-cluster-version-supported", lowest.to_string()},

@@ -44,10 +44,10 @@ class Discovery {
 class ClusterFinder {
  public:
   struct Parts {
-    env::Executor& executor;   // also resolves names, which may block it for seconds
-    RemoteCluster* remote;     // null: other members can't be contacted
+    env::Executor& executor;  // also resolves names, which may block it for seconds
+    RemoteCluster* remote;    // null: other members can't be contacted
     env::NameResolver& names;
-    Discovery* discovery;      // null: the members come from --initial-cluster
+    Discovery* discovery;  // null: the members come from --initial-cluster
     Logger& log;
   };
   ClusterFinder(Parts parts, const MemberConfig& config);
@@ -75,8 +75,7 @@ class ClusterFinder {
                    UniqueFunction<void(absl::StatusOr<RemoteCluster::Membership>)> done);
   // Compares two URL lists as etcd does: if the texts differ, by their resolved addresses. Retries until `deadline`
   // while a name can't be resolved.
-  void compare_urls(std::vector<std::string> a, std::vector<std::string> b, env::Instant deadline,
-                    Next next);
+  void compare_urls(std::vector<std::string> a, std::vector<std::string> b, env::Instant deadline, Next next);
   std::vector<std::string> urls_of_others() const;
   const membership::MemberRecord& self() const;
   void finish(absl::StatusOr<ClusterOrigin> origin);
@@ -84,7 +83,7 @@ class ClusterFinder {
   const Parts parts_;
   const MemberConfig& config_;
   Done done_;
-  Members members_;                        // from the flags
+  Members members_;  // from the flags
   RemoteCluster::Membership existing_;
   MemberVersions versions_;
 };

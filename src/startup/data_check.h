@@ -19,8 +19,8 @@ absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, con
 // Returns the index of the log's last entry, or of its snapshot if there is none.
 Index last_index(const StoredLog& log);
 
-// Returns DataLoss if the backend is older than the log's snapshot (DIR-06), or has applied entries that the log doesn't
-// contain.
+// Returns DataLoss if the backend is older than the log's snapshot (DIR-06), or has applied entries that the log
+// doesn't contain.
 absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path);
 
 struct DataCheck {

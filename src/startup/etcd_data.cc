@@ -62,7 +62,8 @@ Pairs pairs_in(backend::Engine::Reader& state, Bucket bucket) {
 
 }  // namespace
 
-std::optional<membership::RaftCluster> members_by_v2_store(const raft::Snapshot& snapshot, const StoredLog& log, Index until) {
+std::optional<membership::RaftCluster> members_by_v2_store(const raft::Snapshot& snapshot, const StoredLog& log,
+                                                           Index until) {
   auto cluster = membership::from_v2_store_json(snapshot.data.view(), log.cluster);
   if (!cluster || ids_of(*cluster) != ids_of(snapshot.metadata.conf_state)) return std::nullopt;
   membership::RecordChanges records;
@@ -363,8 +364,8 @@ Term term_at(const EtcdData& data, const StoredLog& log) {
   return Term(0);
 }
 
-absl::Status check_members(const EtcdData& data, const wal::World& world, const MemberConfig& config, const StoredLog& log,
-                           backend::Engine& engine) {
+absl::Status check_members(const EtcdData& data, const wal::World& world, const MemberConfig& config,
+                           const StoredLog& log, backend::Engine& engine) {
   if (!data.snapshot) return absl::OkStatus();
   auto corrected = correct_members(engine, *data.snapshot, log, data.consistent);
   if (!corrected.ok()) return refused(config, message(corrected.status()));

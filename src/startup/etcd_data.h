@@ -27,7 +27,8 @@ namespace holdfast::startup {
 
 // Returns the members at index `until`: those in the v2 store of `snapshot`, with the changes from `log`, which starts
 // after the snapshot. Returns nothing if the v2 store and the snapshot's configuration list different members.
-std::optional<membership::RaftCluster> members_by_v2_store(const raft::Snapshot& snapshot, const StoredLog& log, Index until);
+std::optional<membership::RaftCluster> members_by_v2_store(const raft::Snapshot& snapshot, const StoredLog& log,
+                                                           Index until);
 
 // Compares the members in `engine`, whose state is that of index `until`, with those in the v2 store. If they differ,
 // replaces them and returns true. FailedPrecondition if the engine lists only members of another cluster and the v2

@@ -8,14 +8,11 @@
 
 namespace holdfast::wal {
 
-std::string SegmentName::text() const {
-  return fmt::format("{:016x}-{:016x}.wal", sequence, first_index.value);
-}
+std::string SegmentName::text() const { return fmt::format("{:016x}-{:016x}.wal", sequence, first_index.value); }
 
 std::optional<SegmentName> parse_segment_name(std::string_view name) {
   constexpr size_t kDigits = 16;
-  if (name.size() != 2 * kDigits + 5 || name[kDigits] != '-' || name.substr(33) != ".wal")
-    return std::nullopt;
+  if (name.size() != 2 * kDigits + 5 || name[kDigits] != '-' || name.substr(33) != ".wal") return std::nullopt;
   const auto number = [&](size_t from) -> std::optional<uint64_t> {
     uint64_t value = 0;
     const char* end = name.data() + from + kDigits;
@@ -41,8 +38,7 @@ absl::StatusOr<std::vector<SegmentName>> list_segments(env::FileSystem& files, L
       logger.warn("ignored file in WAL directory", {{"path", name}});
     }
   }
-  if (segments.empty())
-    return fault_status(Fault::file_not_found, fmt::format("wal: file not found in {}", directory));
+  if (segments.empty()) return fault_status(Fault::file_not_found, fmt::format("wal: file not found in {}", directory));
   return segments;  // list() sorts by name, and names have fixed width
 }
 
@@ -59,21 +55,19 @@ absl::StatusOr<std::vector<SegmentName>> segments_from(env::FileSystem& files, L
                                                        const std::string& directory, Index index) {
   auto all = list_segments(files, logger, directory);
   if (!all.ok()) return all.status();
-  const auto last = std::find_if(all->rbegin(), all->rend(),
-                                 [&](const SegmentName& s) { return s.first_index <= index; });
+  const auto last =
+      std::find_if(all->rbegin(), all->rend(), [&](const SegmentName& s) { return s.first_index <= index; });
   if (last == all->rend()) {
     return fault_status(Fault::file_not_found,
-                        fmt::format("wal: file not found which matches the snapshot index '{}'",
-                                    index.value));
+                        fmt::format("wal: file not found which matches the snapshot index '{}'", index.value));
   }
   const size_t start = static_cast<size_t>(all->rend() - last) - 1;
   for (size_t i = start + 1; i < all->size(); ++i) {
     if ((*all)[i].sequence == (*all)[i - 1].sequence + 1) continue;
-    return fault_status(
-        Fault::not_continuous,
-        fmt::format("wal: file sequence numbers (starting from {}) do not increase continuously: "
-                    "{} follows {} in {}",
-                    start, (*all)[i].text(), (*all)[i - 1].text(), directory));
+    return fault_status(Fault::not_continuous,
+                        fmt::format("wal: file sequence numbers (starting from {}) do not increase continuously: "
+                                    "{} follows {} in {}",
+                                    start, (*all)[i].text(), (*all)[i - 1].text(), directory));
   }
   return std::vector<SegmentName>(all->begin() + static_cast<ptrdiff_t>(start), all->end());
 }
@@ -81,8 +75,7 @@ absl::StatusOr<std::vector<SegmentName>> segments_from(env::FileSystem& files, L
 absl::Status SegmentPreparer::make() {
   const std::string path = fmt::format("{}/{}.tmp", directory_, made_ % 2);
   // A crash may have left a file of this name with data in it. Start with an empty one.
-  if (const absl::Status status = files_.remove(path); !status.ok() && !absl::IsNotFound(status))
-    return status;
+  if (const absl::Status status = files_.remove(path); !status.ok() && !absl::IsNotFound(status)) return status;
   auto file = files_.open(path, env::OpenMode::create);
   if (!file.ok()) return file.status();
   absl::Status status = (*file)->try_lock();

@@ -77,10 +77,10 @@ class SegmentPreparer {
   const std::string directory_;
   const uint64_t segment_bytes_;
 
-  mutable std::mutex mutex_;         // held while a file is created, so that take() waits for it
-  std::optional<Prepared> prepared_; // guarded by mutex_
-  uint64_t made_ = 0;                // guarded by mutex_
-  bool closed_ = false;              // guarded by mutex_
+  mutable std::mutex mutex_;          // held while a file is created, so that take() waits for it
+  std::optional<Prepared> prepared_;  // guarded by mutex_
+  uint64_t made_ = 0;                 // guarded by mutex_
+  bool closed_ = false;               // guarded by mutex_
 };
 
 }  // namespace holdfast::wal

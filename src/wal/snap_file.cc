@@ -19,9 +19,7 @@ constexpr std::string_view kDatabaseSuffix = ".snap.db";
 // Far above the size of any v2 JSON and configuration that etcd has written. A larger file isn't a snapshot file.
 constexpr uint64_t kMaxSnapshotFileBytes = uint64_t{1} << 30;
 
-absl::Status damaged(std::string_view text) {
-  return make_status(absl::StatusCode::kDataLoss, text);
-}
+absl::Status damaged(std::string_view text) { return make_status(absl::StatusCode::kDataLoss, text); }
 
 }  // namespace
 
@@ -73,23 +71,21 @@ std::string snapshot_file_name(Term term, Index index) {
   return fmt::format("{:016x}-{:016x}{}", term.value, index.value, kSnapshotSuffix);
 }
 
-std::string database_file_name(Index index) {
-  return fmt::format("{:016x}{}", index.value, kDatabaseSuffix);
-}
+std::string database_file_name(Index index) { return fmt::format("{:016x}{}", index.value, kDatabaseSuffix); }
 
 Snapshotter::Snapshotter(const World& world, std::string directory)
     : world_(world),
       directory_(std::move(directory)),
-      instruments_(new Instruments{
-          world.metrics.histogram("etcd_debugging_snap_save_marshalling_duration_seconds",
-                                  "The marshalling cost distributions of save called by snapshot.",
-                                  env::exponential_buckets(0.001, 2, 14)),
-          world.metrics.histogram("etcd_debugging_snap_save_total_duration_seconds",
-                                  "The total latency distributions of save called by snapshot.",
-                                  env::exponential_buckets(0.001, 2, 14)),
-          world.metrics.histogram("etcd_snap_fsync_duration_seconds",
-                                  "The latency distributions of fsync called by snap.",
-                                  env::exponential_buckets(0.001, 2, 14))}) {}
+      instruments_(
+          new Instruments{world.metrics.histogram("etcd_debugging_snap_save_marshalling_duration_seconds",
+                                                  "The marshalling cost distributions of save called by snapshot.",
+                                                  env::exponential_buckets(0.001, 2, 14)),
+                          world.metrics.histogram("etcd_debugging_snap_save_total_duration_seconds",
+                                                  "The total latency distributions of save called by snapshot.",
+                                                  env::exponential_buckets(0.001, 2, 14)),
+                          world.metrics.histogram("etcd_snap_fsync_duration_seconds",
+                                                  "The latency distributions of fsync called by snap.",
+                                                  env::exponential_buckets(0.001, 2, 14))}) {}
 
 Snapshotter::~Snapshotter() = default;
 
@@ -108,17 +104,14 @@ absl::Status Snapshotter::save_snap(const raft::Snapshot& snapshot) {
   const std::string bytes = encode_snapshot_file(snapshot);
   const env::Instant encoded = world_.clock.now();
   instruments_->marshal_seconds.observe(env::in_seconds(encoded - start));
-  const std::string path =
-      directory_ + "/" + snapshot_file_name(snapshot.metadata.term, snapshot.metadata.index);
+  const std::string path = directory_ + "/" + snapshot_file_name(snapshot.metadata.term, snapshot.metadata.index);
   const absl::Status status = write_file(path, bytes);
   const env::Instant end = world_.clock.now();
   instruments_->sync_seconds.observe(env::in_seconds(end - encoded));
   if (!status.ok()) {
-    world_.logger.warn("failed to write a snap file",
-                       {{"path", path}, {"error", message(status)}});
+    world_.logger.warn("failed to write a snap file", {{"path", path}, {"error", message(status)}});
     if (absl::Status s = world_.files.remove(path); !s.ok()) {
-      world_.logger.warn("failed to remove a broken snap file",
-                         {{"path", path}, {"error", message(s)}});
+      world_.logger.warn("failed to remove a broken snap file", {{"path", path}, {"error", message(s)}});
     }
     return status;
   }
@@ -163,8 +156,7 @@ absl::StatusOr<raft::Snapshot> Snapshotter::load_file(const std::string& name) {
   absl::StatusOr<raft::Snapshot> snapshot =
       bytes.ok() ? decode_snapshot_file(*bytes) : absl::StatusOr<raft::Snapshot>(bytes.status());
   if (snapshot.ok()) return snapshot;
-  world_.logger.warn("failed to read a snap file",
-                     {{"path", path}, {"error", message(snapshot.status())}});
+  world_.logger.warn("failed to read a snap file", {{"path", path}, {"error", message(snapshot.status())}});
   const std::string broken = path + ".broken";
   if (absl::Status s = world_.files.rename(path, broken); !s.ok()) {
     world_.logger.warn("failed to rename a broken snap file",
@@ -190,12 +182,10 @@ absl::StatusOr<raft::Snapshot> Snapshotter::load() {
   return load_matching([](const raft::SnapshotMetadata&) { return true; });
 }
 
-absl::StatusOr<raft::Snapshot> Snapshotter::load_newest_available(
-    const std::vector<SnapshotRecord>& wal_snapshots) {
+absl::StatusOr<raft::Snapshot> Snapshotter::load_newest_available(const std::vector<SnapshotRecord>& wal_snapshots) {
   return load_matching([&](const raft::SnapshotMetadata& m) {
-    return std::any_of(wal_snapshots.begin(), wal_snapshots.end(), [&](const SnapshotRecord& s) {
-      return s.term == m.term && s.index == m.index;
-    });
+    return std::any_of(wal_snapshots.begin(), wal_snapshots.end(),
+                       [&](const SnapshotRecord& s) { return s.term == m.term && s.index == m.index; });
   });
 }
 
@@ -205,9 +195,7 @@ absl::Status Snapshotter::remove_leftovers() {
   for (const std::string& name : *all) {
     if (!name.starts_with("tmp") && !name.starts_with("db.tmp")) continue;
     world_.logger.info("found orphaned temporary file; deleting", {{"path", name}});
-    if (absl::Status s = world_.files.remove(directory_ + "/" + name);
-        !s.ok() && !absl::IsNotFound(s))
-      return s;
+    if (absl::Status s = world_.files.remove(directory_ + "/" + name); !s.ok() && !absl::IsNotFound(s)) return s;
   }
   return absl::OkStatus();
 }
@@ -226,10 +214,8 @@ absl::Status Snapshotter::release_databases(Index index) {
     }
     if (Index(found) >= index) continue;
     world_.logger.info("found orphaned .snap.db file; deleting", {{"path", name}});
-    if (absl::Status s = world_.files.remove(directory_ + "/" + name);
-        !s.ok() && !absl::IsNotFound(s)) {
-      world_.logger.error("failed to remove orphaned .snap.db file",
-                          {{"path", name}, {"error", message(s)}});
+    if (absl::Status s = world_.files.remove(directory_ + "/" + name); !s.ok() && !absl::IsNotFound(s)) {
+      world_.logger.error("failed to remove orphaned .snap.db file", {{"path", name}, {"error", message(s)}});
     }
   }
   return absl::OkStatus();

@@ -42,8 +42,7 @@ class Snapshotter {
   // Return the newest readable snapshot; load_newest_available() only considers those in `wal_snapshots`. Files that
   // can't be read are renamed to *.broken and skipped. Errors: NotFound "snap: no available snapshot".
   absl::StatusOr<raft::Snapshot> load();
-  absl::StatusOr<raft::Snapshot> load_newest_available(
-      const std::vector<SnapshotRecord>& wal_snapshots);
+  absl::StatusOr<raft::Snapshot> load_newest_available(const std::vector<SnapshotRecord>& wal_snapshots);
 
   // Deletes tmp* and db.tmp* (DIR-03). Call it once at the start, before anything writes to the directory.
   absl::Status remove_leftovers();
@@ -57,8 +56,7 @@ class Snapshotter {
   struct Instruments;
   absl::StatusOr<std::vector<std::string>> names();
   absl::StatusOr<raft::Snapshot> load_file(const std::string& name);
-  absl::StatusOr<raft::Snapshot> load_matching(
-      const std::function<bool(const raft::SnapshotMetadata&)>& matches);
+  absl::StatusOr<raft::Snapshot> load_matching(const std::function<bool(const raft::SnapshotMetadata&)>& matches);
   absl::Status write_file(const std::string& path, std::string_view bytes);
 
   const World world_;

@@ -64,8 +64,7 @@ Wal::Wal(const World& world, const WalOptions& options, std::string directory, s
           world.metrics.histogram("etcd_disk_wal_write_duration_seconds",
                                   "The latency distributions of write called by WAL.",
                                   env::exponential_buckets(0.001, 2, 14)),
-          world.metrics.gauge("etcd_disk_wal_write_bytes_total",
-                              "Total number of bytes written in WAL.")}),
+          world.metrics.gauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.")}),
       preparer_(std::make_shared<SegmentPreparer>(world.files, directory_, options.segment_bytes)),
       metadata_(std::move(metadata)) {}
 
@@ -74,12 +73,10 @@ Wal::~Wal() {
 }
 
 absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const World& world, const WalOptions& options,
-                                                 const std::string& directory,
-                                                 std::string_view metadata) {
+                                                 const std::string& directory, std::string_view metadata) {
   const std::string path = without_trailing_slashes(directory);
   if (exists(world.files, path)) {
-    return make_status(absl::StatusCode::kAlreadyExists,
-                       fmt::format("wal: {}: file already exists", path));
+    return make_status(absl::StatusCode::kAlreadyExists, fmt::format("wal: {}: file already exists", path));
   }
   const std::string temporary = path + ".tmp";
   std::unique_ptr<Wal> wal(new Wal(world, options, path, std::string(metadata)));
@@ -119,8 +116,8 @@ absl::Status Wal::create_in(const std::string& temporary) {
   return sync_directory_timed(parent_of(directory_));
 }
 
-absl::StatusOr<Wal::Opened> Wal::open(const World& world, const WalOptions& options,
-                                      const std::string& directory, const SnapshotRecord& from) {
+absl::StatusOr<Wal::Opened> Wal::open(const World& world, const WalOptions& options, const std::string& directory,
+                                      const SnapshotRecord& from) {
   std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
   if (absl::Status s = wal->settle_tail(); !s.ok()) return s;
   const auto names = segments_from(world.files, world.logger, wal->directory_, from.index);
@@ -132,8 +129,7 @@ absl::StatusOr<Wal::Opened> Wal::open(const World& world, const WalOptions& opti
 }
 
 absl::StatusOr<Wal::Opened> Wal::open_repairing(const World& world, const WalOptions& options,
-                                                const std::string& directory,
-                                                const SnapshotRecord& from) {
+                                                const std::string& directory, const SnapshotRecord& from) {
   absl::StatusOr<Opened> opened = open(world, options, directory, from);
   if (opened.ok() || fault_of(opened.status()) != Fault::torn_tail) return opened;
   if (absl::Status s = repair(world, directory); !s.ok()) return s;
@@ -141,8 +137,8 @@ absl::StatusOr<Wal::Opened> Wal::open_repairing(const World& world, const WalOpt
   return open(world, options, directory, from);
 }
 
-absl::StatusOr<Wal::Opened> Wal::open_newest(const World& world, const WalOptions& options, const std::string& directory,
-                                             Index guess) {
+absl::StatusOr<Wal::Opened> Wal::open_newest(const World& world, const WalOptions& options,
+                                             const std::string& directory, Index guess) {
   std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
   if (absl::Status s = wal->settle_tail(); !s.ok()) return s;
   const auto names = list_segments(world.files, world.logger, wal->directory_);
@@ -235,13 +231,11 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   return absl::OkStatus();
 }
 
-absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry> entries,
-                       Sync sync) {
+absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry> entries, Sync sync) {
   if (!health_.ok()) return health_;
   if (state.empty() && entries.empty()) return absl::OkStatus();
-  const bool must_sync =
-      sync == Sync::always || !entries.empty() ||
-      (!state.empty() && (state.term != state_.term || state.vote != state_.vote));
+  const bool must_sync = sync == Sync::always || !entries.empty() ||
+                         (!state.empty() && (state.term != state_.term || state.vote != state_.vote));
   for (const raft::Entry& entry : entries) writer_.put_entry(entry);
   if (!entries.empty()) last_index_ = entries.back().index;
   if (!state.empty()) {
@@ -258,8 +252,7 @@ absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry
 absl::Status Wal::save_snapshot(const SnapshotRecord& snapshot) {
   if (!health_.ok()) return health_;
   if (!snapshot.conf_state && snapshot.index > Index(0)) {
-    return make_status(absl::StatusCode::kInvalidArgument,
-                       "Saved (not-initial) snapshot is missing ConfState");
+    return make_status(absl::StatusCode::kInvalidArgument, "Saved (not-initial) snapshot is missing ConfState");
   }
   writer_.put(RecordType::snapshot, encode(snapshot));
   last_index_ = std::max(last_index_, snapshot.index);
@@ -294,8 +287,7 @@ absl::Status Wal::poison(absl::Status status) {
 absl::Status Wal::flush() {
   const std::string_view bytes = writer_.buffered();
   if (bytes.empty()) return absl::OkStatus();
-  if (FAULT_POINT(world_.faults, "wal.before_write"))
-    return poison(absl::AbortedError("fault point wal.before_write"));
+  if (FAULT_POINT(world_.faults, "wal.before_write")) return poison(absl::AbortedError("fault point wal.before_write"));
   const env::Instant start = world_.clock.now();
   const absl::Status status = segments_.back().file->write_at(written_, bytes);
   instruments_->write_seconds.observe(env::in_seconds(world_.clock.now() - start));
@@ -323,8 +315,7 @@ absl::Status Wal::zero_ahead() {
 absl::Status Wal::flush_and_sync() {
   if (absl::Status s = flush(); !s.ok()) return s;
   if (options_.fsync == Fsync::unsafe_no) return absl::OkStatus();
-  if (FAULT_POINT(world_.faults, "wal.before_sync"))
-    return poison(absl::AbortedError("fault point wal.before_sync"));
+  if (FAULT_POINT(world_.faults, "wal.before_sync")) return poison(absl::AbortedError("fault point wal.before_sync"));
   if (mutant("wal.ack_before_sync")) return absl::OkStatus();
   const env::Instant start = world_.clock.now();
   const absl::Status status = segments_.back().file->sync_data();
@@ -335,8 +326,7 @@ absl::Status Wal::flush_and_sync() {
     world_.logger.warn("slow fdatasync",
                        {{"took", fmt::format("{:.9g}s", env::in_seconds(took))}, {"expected-duration", "1s"}});
   }
-  if (FAULT_POINT(world_.faults, "wal.after_sync"))
-    return poison(absl::AbortedError("fault point wal.after_sync"));
+  if (FAULT_POINT(world_.faults, "wal.after_sync")) return poison(absl::AbortedError("fault point wal.after_sync"));
   return absl::OkStatus();
 }
 
@@ -368,17 +358,15 @@ absl::Status Wal::cut() {
 
   if (absl::Status s = world_.files.rename(next->path, path); !s.ok()) return poison(s);
   if (absl::Status s = sync_directory_timed(directory_); !s.ok()) return poison(s);
-  if (FAULT_POINT(world_.faults, "wal.after_cut"))
-    return poison(absl::AbortedError("fault point wal.after_cut"));
+  if (FAULT_POINT(world_.faults, "wal.after_cut")) return poison(absl::AbortedError("fault point wal.after_cut"));
   world_.logger.info("created a new WAL segment", {{"path", path}});
   return absl::OkStatus();
 }
 
 // Keeps the last segment that begins before `index`, because it may contain that entry.
 void Wal::release_lock_to(Index index) {
-  const auto first_not_before = std::find_if(
-      segments_.begin(), segments_.end(),
-      [&](const LockedSegment& s) { return s.name.first_index >= index; });
+  const auto first_not_before = std::find_if(segments_.begin(), segments_.end(),
+                                             [&](const LockedSegment& s) { return s.name.first_index >= index; });
   if (first_not_before == segments_.begin()) return;
   segments_.erase(segments_.begin(), first_not_before - 1);
 }

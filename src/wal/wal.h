@@ -74,17 +74,15 @@ class Wal {
   // Creates a log in `directory`, either completely or not at all: it is written to "{directory}.tmp", which is then
   // renamed. An empty directory is replaced. Returns AlreadyExists if there are segments.
   static absl::StatusOr<std::unique_ptr<Wal>> create(const World& world, const WalOptions& options,
-                                                     const std::string& directory,
-                                                     std::string_view metadata);
+                                                     const std::string& directory, std::string_view metadata);
   // Reads the log from the segment that contains `from`, and prepares it for appending: everything after the last valid
   // record is overwritten with zeros. {0, 0} is the beginning of the log. After an error with Fault::torn_tail, call
   // repair() and try again.
-  static absl::StatusOr<Opened> open(const World& world, const WalOptions& options,
-                                     const std::string& directory, const SnapshotRecord& from);
+  static absl::StatusOr<Opened> open(const World& world, const WalOptions& options, const std::string& directory,
+                                     const SnapshotRecord& from);
   // Like open(), but repairs a torn tail once (WAL-10).
   static absl::StatusOr<Opened> open_repairing(const World& world, const WalOptions& options,
-                                               const std::string& directory,
-                                               const SnapshotRecord& from);
+                                               const std::string& directory, const SnapshotRecord& from);
   // Opens the log from its newest committed snapshot, as a member does when it starts. The result is that of
   // open_repairing() from newest_snapshot_entry(), but the log is read only once (replay.h). Older segments are
   // locked too while it reads. `guess`: the probable index of the snapshot, which saves work. If it is too high, the
@@ -96,8 +94,7 @@ class Wal {
   // Appends the entries, and the state if it is not empty, with one write and at most one sync. Then starts the next
   // segment if this one is full. If only the commit index has changed, the state stays in memory until the next sync or
   // until 128 KiB are buffered.
-  absl::Status save(const raft::HardState& state, std::span<const raft::Entry> entries,
-                    Sync sync = Sync::by_rule);
+  absl::Status save(const raft::HardState& state, std::span<const raft::Entry> entries, Sync sync = Sync::by_rule);
   // Records durably that a snapshot exists. Returns InvalidArgument if conf_state is missing and index > 0 (WAL-08).
   absl::Status save_snapshot(const SnapshotRecord& snapshot);
   // Records durably a snapshot that was received, and the entries after it. `state` must commit the snapshot. The
@@ -167,13 +164,11 @@ struct Wal::Opened {
 bool exists(env::FileSystem& files, const std::string& directory);
 
 // Returns the committed snapshot records, in the order of the log (WAL-14). Takes no locks and accepts a torn tail.
-absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const World& world,
-                                                                   const std::string& directory);
+absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const World& world, const std::string& directory);
 // Returns the newest of them (newest_of() in replay.h).
 absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const World& world, const std::string& directory);
 // Checks the log from `from` on and returns the last hard state. Takes no locks and accepts a torn tail.
-absl::StatusOr<raft::HardState> verify(const World& world, const std::string& directory,
-                                       const SnapshotRecord& from);
+absl::StatusOr<raft::HardState> verify(const World& world, const std::string& directory, const SnapshotRecord& from);
 // Returns the entries after `from`, committed or not. Takes no locks and accepts a torn tail.
 absl::StatusOr<std::vector<raft::Entry>> read_entries(const World& world, const std::string& directory,
                                                       const SnapshotRecord& from);

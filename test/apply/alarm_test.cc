@@ -72,10 +72,9 @@ TEST_F(Alarms, CorruptRejectsAllDataAccess) {
   say("lease_grant { ID: 7 TTL: 60 }");
   alarm("ACTIVATE", "memberID: 9 alarm: NOSPACE", "alarms { memberID: 9 alarm: NOSPACE }");
   alarm("ACTIVATE", "memberID: 9 alarm: CORRUPT", "alarms { memberID: 9 alarm: CORRUPT }");
-  for (const char* command :
-       {"put { key: 'a' }", "range { key: 'a' }", "delete_range { key: 'a' }",
-        "txn { success { request_range { key: 'a' } } }", "compaction { revision: 1 }",
-        "lease_grant { ID: 8 TTL: 60 }", "lease_revoke { ID: 7 }"})
+  for (const char* command : {"put { key: 'a' }", "range { key: 'a' }", "delete_range { key: 'a' }",
+                              "txn { success { request_range { key: 'a' } } }", "compaction { revision: 1 }",
+                              "lease_grant { ID: 8 TTL: 60 }", "lease_revoke { ID: 7 }"})
     expect(command, kCorrupt);
   expect("lease_checkpoint { checkpoints { ID: 7 remaining_TTL: 5 } }", "header { revision: 1 }");
   alarm("DEACTIVATE", "memberID: 9 alarm: CORRUPT", "alarms { memberID: 9 alarm: CORRUPT }");
@@ -107,8 +106,8 @@ TEST_F(QuotaOf, WriteOverQuotaIsAppliedButReturnsAnError) {
   EXPECT_EQ(revision(), before + 1);
   EXPECT_NE(get("big"), "(none)");
   // All members act upon it, waiter or not.
-  auto result = submit(parse("txn { success { request_put { key: 'c' value: '" + std::string(5000, 'v') + "' } } }"),
-                       false);
+  auto result =
+      submit(parse("txn { success { request_put { key: 'c' value: '" + std::string(5000, 'v') + "' } } }"), false);
   ASSERT_NE(result, nullptr);
   EXPECT_TRUE(is(result->status, EtcdError::no_space));
   EXPECT_NE(get("c"), "(none)");

@@ -48,8 +48,8 @@ struct ApplyWorld : backend::TestWorld {
   ~ApplyWorld() { close(); }
 
   void open() {
-    backend = std::make_unique<backend::Backend>(backend::make_memory_engine(image),
-                                                 backend::BackendOptions{}, backend_environment());
+    backend = std::make_unique<backend::Backend>(backend::make_memory_engine(image), backend::BackendOptions{},
+                                                 backend_environment());
     auto opened = StateMachine::open(*backend, membership::RaftCluster::provisional(ClusterId(0x22), {}), options,
                                      {owner, background, process, metrics, *logger, users, tokens});
     ASSERT_TRUE(opened.ok()) << opened.status();
@@ -75,17 +75,14 @@ struct ApplyWorld : backend::TestWorld {
 
   raft::Entry& append(etcdserverpb::InternalRaftRequest request) {
     request.mutable_header()->set_id(log.size() + 1);
-    log.push_back({.term = Term(2),
-                   .index = Index(log.size() + 1),
-                   .data = SharedBytes(request.SerializeAsString())});
+    log.push_back({.term = Term(2), .index = Index(log.size() + 1), .data = SharedBytes(request.SerializeAsString())});
     return log.back();
   }
   std::unique_ptr<Result> hand_in(const raft::Entry& entry, bool has_waiter = true) {
     const bool should_apply = machine->begin_entry(entry.index, entry.term);
     std::unique_ptr<Result> result;
     const api::ParsedRequest* request = entry.data.empty() ? nullptr : machine->parse(entry);
-    if (request != nullptr)
-      result = machine->apply(*request, {.should_apply = should_apply, .has_waiter = has_waiter});
+    if (request != nullptr) result = machine->apply(*request, {.should_apply = should_apply, .has_waiter = has_waiter});
     backend->entry_boundary();
     return result;
   }
@@ -131,9 +128,7 @@ class ApplyTest : public testing::Test, protected ApplyWorld {
  protected:
   void SetUp() override { open(); }
   // Checks that `request` returns `answer`.
-  void expect(const std::string& request, const std::string& answer) {
-    EXPECT_EQ(say(request), answer) << request;
-  }
+  void expect(const std::string& request, const std::string& answer) { EXPECT_EQ(say(request), answer) << request; }
 };
 
 }  // namespace holdfast::apply

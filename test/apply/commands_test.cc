@@ -52,8 +52,7 @@ TEST_F(Commands, PutNeedsItsLease) {
 
 // KV-02, KV-26
 TEST_F(Commands, DeleteRangeDeletesKeysInOneRevision) {
-  for (const char* key : {"a", "b", "c", "d"})
-    say(std::string("put { key: '") + key + "' value: '1' }");
+  for (const char* key : {"a", "b", "c", "d"}) say(std::string("put { key: '") + key + "' value: '1' }");
   expect("delete_range { key: 'x' }", "header { revision: 5 }");
   expect("delete_range { key: 'c' range_end: 'b' }", "header { revision: 5 }");
   expect("delete_range { key: 'b' range_end: 'd' prev_kv: true }",
@@ -76,8 +75,7 @@ TEST_F(Commands, RangeOptions) {
     if (!result->status.ok()) return text(result.get());
     std::string answer;
     auto& response = result->as<etcdserverpb::RangeResponse>();
-    for (const auto& kv : response.kvs())
-      answer += kv.key() + (kv.value().empty() ? "" : "=" + kv.value()) + " ";
+    for (const auto& kv : response.kvs()) answer += kv.key() + (kv.value().empty() ? "" : "=" + kv.value()) + " ";
     answer += "#" + std::to_string(response.count()) + (response.more() ? "+" : "");
     return answer;
   };
@@ -196,8 +194,9 @@ TEST_F(Commands, GarbageInTheLogIsSkipped) {
   open();
   log.push_back({.term = Term(2), .index = Index(1), .data = SharedBytes(std::string_view("\x22\x05z", 3))});
   EXPECT_EQ(hand_in(log.back()), nullptr);
-  EXPECT_EQ(lines.lines, "skipping a log entry that can't be applied\n"
-                         "  index 1\n  term 2\n  size 3\n  error \"the request can't be read\"\n");
+  EXPECT_EQ(lines.lines,
+            "skipping a log entry that can't be applied\n"
+            "  index 1\n  term 2\n  size 3\n  error \"the request can't be read\"\n");
   EXPECT_EQ(submit({}), nullptr);  // no command
   EXPECT_EQ(machine->consistent_index(), Index(2));
 }
@@ -240,7 +239,7 @@ TEST_F(Commands, DeeplyNestedTransactions) {
   std::string txn;
   for (int depth = 0; depth < 4900; ++depth) {
     std::string op, outer;
-    wire::Writer(op).put_bytes(4, txn);  // RequestOp.request_txn
+    wire::Writer(op).put_bytes(4, txn);    // RequestOp.request_txn
     wire::Writer(outer).put_bytes(2, op);  // TxnRequest.success
     txn = std::move(outer);
   }

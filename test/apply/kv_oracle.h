@@ -136,11 +136,16 @@ class KvOracle {
     using R = etcdserverpb::RangeRequest;
     const auto before = [&](const Pair& a, const Pair& b) {
       switch (request.sort_target()) {
-        case R::KEY: return a.key < b.key;
-        case R::VERSION: return a.version < b.version;
-        case R::CREATE: return a.create_revision < b.create_revision;
-        case R::MOD: return a.mod_revision < b.mod_revision;
-        default: return a.value < b.value;
+        case R::KEY:
+          return a.key < b.key;
+        case R::VERSION:
+          return a.version < b.version;
+        case R::CREATE:
+          return a.create_revision < b.create_revision;
+        case R::MOD:
+          return a.mod_revision < b.mod_revision;
+        default:
+          return a.value < b.value;
       }
     };
     if (request.sort_order() == R::DESCEND)
@@ -161,9 +166,8 @@ class KvOracle {
   // Evaluates the compares and returns the chosen branch as `success`. A failed transaction has one compare, a
   // successful one has none.
   etcdserverpb::TxnRequest decide(const etcdserverpb::TxnRequest& request) const {
-    const bool succeeded =
-        std::all_of(request.compare().begin(), request.compare().end(),
-                    [&](const etcdserverpb::Compare& compare) { return holds(compare); });
+    const bool succeeded = std::all_of(request.compare().begin(), request.compare().end(),
+                                       [&](const etcdserverpb::Compare& compare) { return holds(compare); });
     etcdserverpb::TxnRequest path;
     if (!succeeded) path.add_compare();
     for (const auto& operation : succeeded ? request.success() : request.failure()) {
@@ -187,17 +191,30 @@ class KvOracle {
     int order = 0;
     const auto against = [&](int64_t have, int64_t want) { order = have < want ? -1 : have > want ? 1 : 0; };
     switch (compare.target()) {
-      case C::VERSION: against(pair.version, compare.version()); break;
-      case C::CREATE: against(pair.create_revision.value, compare.create_revision()); break;
-      case C::MOD: against(pair.mod_revision.value, compare.mod_revision()); break;
-      case C::LEASE: against(pair.lease.value, compare.lease()); break;
-      default: order = pair.value.compare(compare.value());
+      case C::VERSION:
+        against(pair.version, compare.version());
+        break;
+      case C::CREATE:
+        against(pair.create_revision.value, compare.create_revision());
+        break;
+      case C::MOD:
+        against(pair.mod_revision.value, compare.mod_revision());
+        break;
+      case C::LEASE:
+        against(pair.lease.value, compare.lease());
+        break;
+      default:
+        order = pair.value.compare(compare.value());
     }
     switch (compare.result()) {
-      case C::EQUAL: return order == 0;
-      case C::GREATER: return order > 0;
-      case C::LESS: return order < 0;
-      default: return order != 0;
+      case C::EQUAL:
+        return order == 0;
+      case C::GREATER:
+        return order > 0;
+      case C::LESS:
+        return order < 0;
+      default:
+        return order != 0;
     }
   }
 

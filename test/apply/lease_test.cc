@@ -10,8 +10,8 @@ class Leases : public ApplyTest, protected StateObserver {
   void on_lease_revoked(LeaseId id) override { revoked_.push_back(id.value); }
   void on_changes(Revision, const std::vector<mvcc::Change>& changes) override {
     for (const mvcc::Change& change : changes)
-      changes_ += std::string(change.pair.key) + (change.deleted ? "-" : "+") +
-                  std::to_string(change.revision.main) + "." + std::to_string(change.revision.sub) + " ";
+      changes_ += std::string(change.pair.key) + (change.deleted ? "-" : "+") + std::to_string(change.revision.main) +
+                  "." + std::to_string(change.revision.sub) + " ";
   }
   std::vector<std::string> keys_of(int64_t id) {
     return machine->leases().with([&](const lease::Lessor& lessor) { return lessor.keys_of(LeaseId(id)); });
@@ -35,9 +35,8 @@ TEST_F(Leases, Grant) {
 TEST_F(Leases, RevokeDeletesKeysInOrderInOneRevision) {
   machine->set_observer(this);
   say("lease_grant { ID: 5 TTL: 60 }");
-  for (const char* key : {"m", "a", "z", "b"})
-    say(std::string("put { key: '") + key + "' lease: 5 }");
-  say("put { key: 'b' }");          // detached
+  for (const char* key : {"m", "a", "z", "b"}) say(std::string("put { key: '") + key + "' lease: 5 }");
+  say("put { key: 'b' }");           // detached
   say("delete_range { key: 'z' }");  // gone
   EXPECT_EQ(keys_of(5), (std::vector<std::string>{"a", "m"}));
   changes_.clear();
@@ -85,8 +84,8 @@ TEST_F(Leases, RestartRestoresLeasesAndTheirKeys) {
   open();
   EXPECT_EQ(keys_of(5), std::vector<std::string>{"a"});
   EXPECT_FALSE(machine->leases().contains(LeaseId(6)));
-  const auto status = machine->leases().with(
-      [](const lease::Lessor& lessor) { return lessor.status(LeaseId(5), env::Instant{1}); });
+  const auto status =
+      machine->leases().with([](const lease::Lessor& lessor) { return lessor.status(LeaseId(5), env::Instant{1}); });
   ASSERT_TRUE(status);
   EXPECT_EQ(status->granted_ttl, 60);
   EXPECT_EQ(status->remaining_ttl, 40);

@@ -56,9 +56,12 @@ class RandomRequests {
   // Usually a single key; sometimes a range, an empty range, or all keys from the first one on.
   std::string end() {
     switch (random_.between(0, 5)) {
-      case 0: return key();
-      case 1: return std::string(1, '\0');
-      default: return "";
+      case 0:
+        return key();
+      case 1:
+        return std::string(1, '\0');
+      default:
+        return "";
     }
   }
   int64_t near_revision() { return random_.between(std::max<int64_t>(compacted_ - 2, 0), revision_ + 1); }
@@ -98,11 +101,20 @@ class RandomRequests {
     compare.set_result(static_cast<C::CompareResult>(random_.between(0, 3)));
     compare.set_target(static_cast<C::CompareTarget>(random_.between(0, 4)));
     switch (compare.target()) {
-      case C::VERSION: compare.set_version(random_.between(0, 3)); break;
-      case C::CREATE: compare.set_create_revision(random_.chance(1, 2) ? 0 : near_revision()); break;
-      case C::MOD: compare.set_mod_revision(near_revision()); break;
-      case C::LEASE: compare.set_lease(random_.chance(1, 2) ? 0 : lease()); break;
-      default: compare.set_value("v" + std::to_string(random_.between(0, 20)));
+      case C::VERSION:
+        compare.set_version(random_.between(0, 3));
+        break;
+      case C::CREATE:
+        compare.set_create_revision(random_.chance(1, 2) ? 0 : near_revision());
+        break;
+      case C::MOD:
+        compare.set_mod_revision(near_revision());
+        break;
+      case C::LEASE:
+        compare.set_lease(random_.chance(1, 2) ? 0 : lease());
+        break;
+      default:
+        compare.set_value("v" + std::to_string(random_.between(0, 20)));
     }
   }
   void fill(etcdserverpb::TxnRequest& txn, int depth) {

@@ -75,8 +75,8 @@ TEST_F(Txns, Compares) {
 }
 
 TEST_F(Txns, ComparesWithUnknownEnumValues) {
-  etcdserverpb::InternalRaftRequest request = parse(
-      "txn { compare { key: 'a' target: VERSION version: 77 } success { request_range { key: 'a' } } }");
+  etcdserverpb::InternalRaftRequest request =
+      parse("txn { compare { key: 'a' target: VERSION version: 77 } success { request_range { key: 'a' } } }");
   auto& compare = *request.mutable_txn()->mutable_compare(0);
   compare.set_result(static_cast<etcdserverpb::Compare_CompareResult>(9));
   EXPECT_TRUE(submit(request)->as<etcdserverpb::TxnResponse>().succeeded());
@@ -170,11 +170,12 @@ TEST_F(Txns, NegativeRevisionsBeforeTheFirstCompaction) {
 
 // TXN-04, TRP-11: etcd's check lets this pass, and the key whose value is to be kept is gone by then.
 TEST_F(Txns, PutAfterDeleteKeepsNeitherValueNorLease) {
-  expect("txn { success { request_delete_range { key: 'a' range_end: '\\000' } } "
-         "success { request_put { key: 'b' ignore_value: true ignore_lease: true } } }",
-         "header { revision: 5 } succeeded: true "
-         "responses { response_delete_range { header { revision: 5 } deleted: 2 } } "
-         "responses { response_put { header { revision: 5 } } }");
+  expect(
+      "txn { success { request_delete_range { key: 'a' range_end: '\\000' } } "
+      "success { request_put { key: 'b' ignore_value: true ignore_lease: true } } }",
+      "header { revision: 5 } succeeded: true "
+      "responses { response_delete_range { header { revision: 5 } deleted: 2 } } "
+      "responses { response_put { header { revision: 5 } } }");
   EXPECT_EQ(get("b"), "");
   EXPECT_EQ(machine->leases().lease_of("b"), LeaseId(0));
 }
@@ -190,8 +191,7 @@ TEST_F(Txns, ReadOnlyTransactions) {
       {"", true, true},
       {"compare { key: 'a' }", true, true},
       {"success { request_range { key: 'a' serializable: true } }", true, true},
-      {"success { request_range { key: 'a' serializable: true } } failure { request_range { key: 'a' } }", true,
-       false},
+      {"success { request_range { key: 'a' serializable: true } } failure { request_range { key: 'a' } }", true, false},
       {"failure { request_put { key: 'a' } }", false, false},
       {"success { request_txn { success { request_range { key: 'a' serializable: true } } } }", false, false},
       {"success { }", false, false},

@@ -24,8 +24,8 @@ class BackendTest : public testing::TestWithParam<Kind> {
     if (GetParam() == Kind::memory) {
       engine = make_memory_engine(image);
     } else {
-      auto opened = open_lmdb_engine({.path = folder.path() + "/db", .sync = Sync::no}, files,
-                                     world.process, world.log);
+      auto opened =
+          open_lmdb_engine({.path = folder.path() + "/db", .sync = Sync::no}, files, world.process, world.log);
       ASSERT_TRUE(opened.ok()) << opened.status();
       engine = *std::move(opened);
     }
@@ -45,15 +45,12 @@ class BackendTest : public testing::TestWithParam<Kind> {
     if (!value) return std::nullopt;
     return std::string(*value);
   }
-  std::optional<std::string> read(Bucket bucket, std::string_view key) {
-    return backend->view().get(bucket, key);
-  }
+  std::optional<std::string> read(Bucket bucket, std::string_view key) { return backend->view().get(bucket, key); }
   std::string all_revisions() {
     std::string text;
     ReadView view = backend->view();
     view.scan_revisions({0, 0}, {1000, 0}, [&](const RevisionKey& key, std::string_view value) {
-      text += std::to_string(key.revision.main) + (key.tombstone ? "t" : "") + "=" +
-              std::string(value) + " ";
+      text += std::to_string(key.revision.main) + (key.tombstone ? "t" : "") + "=" + std::string(value) + " ";
       return true;
     });
     return text;
@@ -434,9 +431,7 @@ TEST_P(BackendTest, AFullDiskDelaysCommits) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Engines, BackendTest, testing::Values(Kind::memory, Kind::lmdb),
-                         [](const auto& info) {
-                           return info.param == Kind::memory ? "memory" : "lmdb";
-                         });
+                         [](const auto& info) { return info.param == Kind::memory ? "memory" : "lmdb"; });
 
 }  // namespace
 }  // namespace holdfast::backend

@@ -46,8 +46,7 @@ inline std::shared_ptr<MemoryImage> image_of(const Contents& contents) {
   auto image = std::make_shared<MemoryImage>();
   for (const auto& [at, value] : contents)
     for (const Bucket bucket : kBucketsByName)
-      if (name(bucket) == at.first)
-        image->state->buckets[static_cast<size_t>(bucket)][at.second] = value;
+      if (name(bucket) == at.first) image->state->buckets[static_cast<size_t>(bucket)][at.second] = value;
   return image;
 }
 

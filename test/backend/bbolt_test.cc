@@ -14,9 +14,7 @@
 namespace holdfast::backend {
 namespace {
 
-std::string revision(int64_t main, int64_t sub = 0) {
-  return std::string(RevisionKeyBytes(RevisionPair{main, sub}));
-}
+std::string revision(int64_t main, int64_t sub = 0) { return std::string(RevisionKeyBytes(RevisionPair{main, sub})); }
 
 Contents small() {
   Contents contents;
@@ -49,8 +47,7 @@ TEST(Bbolt, OutputIsIndependentOfChunkSize) {
 TEST(Bbolt, RecordsOfAllSizes) {
   Contents contents;
   int64_t main = 2;
-  for (size_t bytes = 3900; bytes < 4200; ++bytes)
-    contents[{"key", revision(main++)}] = std::string(bytes, 'a');
+  for (size_t bytes = 3900; bytes < 4200; ++bytes) contents[{"key", revision(main++)}] = std::string(bytes, 'a');
   for (const size_t bytes : {0, 1, 1000, 1001, 32 << 10, 32 << 10, 1 << 20, 3, 5 << 20})
     contents[{"key", revision(main++)}] = std::string(bytes, 'b');
   for (size_t bytes = 1; bytes < 9000; bytes += 700)
@@ -68,10 +65,9 @@ TEST(Bbolt, RandomStates) {
     const uint64_t records = random.below(3000);
     for (uint64_t i = 0; i < records; ++i) {
       const Bucket bucket = kBucketsByName[random.below(kBucketsByName.size())];
-      std::string key = bucket == Bucket::key
-                            ? revision(static_cast<int64_t>(random.below(1 << 20)))
-                            : std::string(1 + random.below(random.below(20) == 0 ? 3000 : 30),
-                                          static_cast<char>('a' + random.below(26)));
+      std::string key = bucket == Bucket::key ? revision(static_cast<int64_t>(random.below(1 << 20)))
+                                              : std::string(1 + random.below(random.below(20) == 0 ? 3000 : 30),
+                                                            static_cast<char>('a' + random.below(26)));
       contents[{std::string(name(bucket)), key}] = std::string(random.below(largest), 'v');
     }
     auto back = read_bbolt(write_bbolt(contents, 1 + random.below(100'000)));
@@ -116,8 +112,7 @@ TEST(Bbolt, InlineBuckets) {
   std::string root;
   const uint64_t page = bytes.size() / bbolt::kPageBytes - 1;
   bbolt::append_header(root, {page, bbolt::kLeafPage, 1, 0});
-  for (const uint32_t field : {1u, 16u, 4u, static_cast<uint32_t>(value.size())})
-    bbolt::append32(root, field);
+  for (const uint32_t field : {1u, 16u, 4u, static_cast<uint32_t>(value.size())}) bbolt::append32(root, field);
   root += "auth" + value;
   bytes.replace(page * bbolt::kPageBytes, root.size(), root);
   auto back = read_bbolt(bytes);
@@ -132,8 +127,7 @@ TEST(Bbolt, UsesTheNewerMetaPage) {
   ASSERT_TRUE(back.ok()) << back.status();
   EXPECT_EQ(*back, small());
   bytes[bbolt::kPageBytes + 70] ^= 1;
-  EXPECT_EQ(message(read_bbolt(bytes).status()),
-            "bbolt file x.db: page 0 at offset 0: unknown version of the format");
+  EXPECT_EQ(message(read_bbolt(bytes).status()), "bbolt file x.db: page 0 at offset 0: unknown version of the format");
 }
 
 TEST(Bbolt, RejectsNonBboltFiles) {
@@ -197,11 +191,9 @@ TEST(Bbolt, EtcdReadsIt) {
   if (std::system("command -v etcdctl >/dev/null") != 0) GTEST_SKIP() << "no etcdctl here";
   TemporaryFolder folder;
   Contents contents;
-  for (int i = 0; i < 20'000; ++i)
-    contents[{"key", revision(i + 2)}] = std::string(static_cast<size_t>(i % 700), 'v');
+  for (int i = 0; i < 20'000; ++i) contents[{"key", revision(i + 2)}] = std::string(static_cast<size_t>(i % 700), 'v');
   contents[{"key", revision(30'000)}] = std::string(3 << 20, 'v');
-  for (int i = 0; i < 50; ++i)
-    contents[{"authUsers", std::string(1 + 300 * static_cast<size_t>(i), 'u')}] = "user";
+  for (int i = 0; i < 50; ++i) contents[{"authUsers", std::string(1 + 300 * static_cast<size_t>(i), 'u')}] = "user";
   const std::string path = folder.path() + "/snapshot.db";
   std::ofstream(path, std::ios::binary) << write_bbolt(contents);
   const std::string command =

@@ -22,9 +22,7 @@ namespace {
 
 class LmdbEngineTest : public testing::Test {
  protected:
-  absl::StatusOr<std::unique_ptr<Engine>> open() {
-    return open_lmdb_engine({.path = path}, files, process, log);
-  }
+  absl::StatusOr<std::unique_ptr<Engine>> open() { return open_lmdb_engine({.path = path}, files, process, log); }
   void write_file(const std::string& bytes) { std::ofstream(path, std::ios::binary) << bytes; }
   std::string file_bytes() {
     std::ifstream in(path, std::ios::binary);
@@ -99,12 +97,10 @@ TEST_F(LmdbEngineTest, TruncatedFileIsRejectedAndKept) {
     for (int64_t i = 0; i < 20; ++i) fill(**engine, i * 100, i * 100 + 100);
   }
   const std::string whole = file_bytes();
-  for (size_t size :
-       {size_t{4096}, size_t{8192 + 4096}, whole.size() / 2, whole.size() - 3 * 4096}) {
+  for (size_t size : {size_t{4096}, size_t{8192 + 4096}, whole.size() / 2, whole.size() - 3 * 4096}) {
     write_file(whole.substr(0, size));
     auto opened = open();
-    EXPECT_EQ(opened.status().code(), absl::StatusCode::kDataLoss)
-        << size << " " << opened.status();
+    EXPECT_EQ(opened.status().code(), absl::StatusCode::kDataLoss) << size << " " << opened.status();
     EXPECT_EQ(file_bytes().size(), size);
   }
   write_file(whole);
@@ -121,10 +117,8 @@ TEST_F(LmdbEngineTest, AcceptsFileShorterThanItsPageCount) {
     fill(**engine, round * 100, round * 100 + 100);
     absl::Status status = (*engine)->commit([&](Engine::Writer& writer) {
       for (int64_t i = 0; i < 300; ++i)
-        writer.put(Bucket::key, RevisionKeyBytes(RevisionPair{1'000'000 + i, 0}),
-                   std::string(3000, 'x'));
-      for (int64_t i = 0; i < 300; ++i)
-        writer.erase(Bucket::key, RevisionKeyBytes(RevisionPair{1'000'000 + i, 0}));
+        writer.put(Bucket::key, RevisionKeyBytes(RevisionPair{1'000'000 + i, 0}), std::string(3000, 'x'));
+      for (int64_t i = 0; i < 300; ++i) writer.erase(Bucket::key, RevisionKeyBytes(RevisionPair{1'000'000 + i, 0}));
     });
     ASSERT_TRUE(status.ok()) << status;
   }
@@ -132,8 +126,7 @@ TEST_F(LmdbEngineTest, AcceptsFileShorterThanItsPageCount) {
 
 TEST_F(LmdbEngineTest, UnwritableFolder) {
   if (geteuid() == 0) GTEST_SKIP() << "root may write everywhere";
-  std::filesystem::permissions(
-      folder.path(), std::filesystem::perms::owner_read | std::filesystem::perms::owner_exec);
+  std::filesystem::permissions(folder.path(), std::filesystem::perms::owner_read | std::filesystem::perms::owner_exec);
   EXPECT_EQ(open().status().code(), absl::StatusCode::kPermissionDenied);
 }
 
@@ -254,15 +247,13 @@ TEST_F(LmdbEngineTest, KilledWriterLosesNothingCommitted) {
         const int64_t main = (round + 1) * 1'000'000 + i;
         absl::Status status = (*engine)->commit([&](Engine::Writer& writer) {
           for (int64_t sub = 0; sub < 10; ++sub)
-            writer.put(Bucket::key, RevisionKeyBytes(RevisionPair{main, sub}),
-                       std::string(900, 'v'));
+            writer.put(Bucket::key, RevisionKeyBytes(RevisionPair{main, sub}), std::string(900, 'v'));
         });
         if (!status.ok() || write(pipe_ends[1], &main, sizeof main) != sizeof main) _exit(1);
       }
     }
     int64_t last = 0;
-    for (int i = 0; i < 20 + round * 7; ++i)
-      ASSERT_EQ(read(pipe_ends[0], &last, sizeof last), ssize_t{sizeof last});
+    for (int i = 0; i < 20 + round * 7; ++i) ASSERT_EQ(read(pipe_ends[0], &last, sizeof last), ssize_t{sizeof last});
     kill(child, SIGKILL);
     waitpid(child, nullptr, 0);
     close(pipe_ends[1]);

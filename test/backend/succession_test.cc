@@ -25,8 +25,7 @@ class Succession : public testing::TestWithParam<Kind> {
     return engine.ok() ? *std::move(engine) : nullptr;
   }
   static void put(Engine& engine, std::string_view value) {
-    absl::Status s = engine.commit(
-        [&](Engine::Writer& writer) { writer.put(Bucket::meta, "who", value); });
+    absl::Status s = engine.commit([&](Engine::Writer& writer) { writer.put(Bucket::meta, "who", value); });
     ASSERT_TRUE(s.ok()) << s;
   }
   static std::string get(Engine::Reader& reader) {
@@ -115,8 +114,7 @@ TEST_P(Succession, FileStaysLocked) {
   ASSERT_TRUE(next.ok());
   ASSERT_TRUE((*next)->take_place_of(*old).ok());
   old.reset();
-  EXPECT_EQ(open_lmdb_engine({.path = path}, files, process, log).status().code(),
-            absl::StatusCode::kUnavailable);
+  EXPECT_EQ(open_lmdb_engine({.path = path}, files, process, log).status().code(), absl::StatusCode::kUnavailable);
 }
 
 TEST_P(Succession, ImportsABboltFile) {
@@ -138,14 +136,11 @@ TEST_P(Succession, ImportsABboltFile) {
   EXPECT_EQ(write_bbolt(*reader), bytes);
   reader->end();
   int asked = 0;
-  EXPECT_EQ(import_bbolt(**file, **next, [&] { return ++asked == 3; }).code(),
-            absl::StatusCode::kCancelled);
+  EXPECT_EQ(import_bbolt(**file, **next, [&] { return ++asked == 3; }).code(), absl::StatusCode::kCancelled);
 }
 
 INSTANTIATE_TEST_SUITE_P(, Succession, testing::Values(Kind::lmdb, Kind::memory),
-                         [](const auto& kind) {
-                           return kind.param == Kind::lmdb ? "lmdb" : "memory";
-                         });
+                         [](const auto& kind) { return kind.param == Kind::lmdb ? "lmdb" : "memory"; });
 
 }  // namespace
 }  // namespace holdfast::backend

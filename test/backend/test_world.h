@@ -30,8 +30,7 @@ struct TestWorld {
     const int64_t end = clock.now().nanoseconds + time.count();
     run_ready();
     while (true) {
-      const int64_t next =
-          std::min({owner.next_timer(), committer.next_timer(), background.next_timer()});
+      const int64_t next = std::min({owner.next_timer(), committer.next_timer(), background.next_timer()});
       if (next > end) break;
       clock.set(std::max(clock.now().nanoseconds, next));
       run_ready();

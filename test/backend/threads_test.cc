@@ -25,8 +25,7 @@ TEST(BackendThreads, APublishedRevisionIsAlwaysFound) {
   env::NullMetrics metrics;
   NullLogger log;
   os::ThreadExecutor owner("owner", clock), committer("committer", clock);
-  auto engine =
-      open_lmdb_engine({.path = folder.path() + "/db", .sync = Sync::no}, files, process, log);
+  auto engine = open_lmdb_engine({.path = folder.path() + "/db", .sync = Sync::no}, files, process, log);
   ASSERT_TRUE(engine.ok()) << engine.status();
   std::unique_ptr<Backend> backend;
   std::atomic<int64_t> published = 1;
@@ -43,8 +42,7 @@ TEST(BackendThreads, APublishedRevisionIsAlwaysFound) {
   };
   run_on_owner([&] {
     backend = std::make_unique<Backend>(
-        *std::move(engine),
-        BackendOptions{.batch_interval = std::chrono::milliseconds(1), .batch_limit = 300},
+        *std::move(engine), BackendOptions{.batch_interval = std::chrono::milliseconds(1), .batch_limit = 300},
         BackendEnvironment{owner, committer, process, metrics, log});
   });
   std::vector<std::thread> readers;
@@ -61,11 +59,10 @@ TEST(BackendThreads, APublishedRevisionIsAlwaysFound) {
         if (!value || *value != std::to_string(wanted)) ++problems;
         if (random.chance(1, 50)) {
           int64_t next = std::max<int64_t>(2, last - 1000);
-          view.scan_revisions({next, 0}, {last + 1, 0},
-                              [&](const RevisionKey& key, std::string_view) {
-                                if (key.revision.main != next++) ++problems;
-                                return true;
-                              });
+          view.scan_revisions({next, 0}, {last + 1, 0}, [&](const RevisionKey& key, std::string_view) {
+            if (key.revision.main != next++) ++problems;
+            return true;
+          });
           if (next != last + 1) ++problems;
           if (!view.get(Bucket::meta, "last")) ++problems;
         }

@@ -87,7 +87,11 @@ TEST(SharedBytesTest, CopiesOnManyThreads) {
 
 TEST(LogFields, AreJson) {
   EXPECT_EQ(LogField("a", "x\"\\\n\x01").json, R"("x\"\\\n\u0001")");
-  EXPECT_EQ(LogField("a", "\xff" "b").json, R"("\ufffdb")");
+  EXPECT_EQ(LogField("a",
+                     "\xff"
+                     "b")
+                .json,
+            R"("\ufffdb")");
   EXPECT_EQ(LogField("a", true).json, "true");
   EXPECT_EQ(LogField("a", int64_t{-5}).json, "-5");
   EXPECT_EQ(LogField("a", UINT64_MAX).json, "18446744073709551615");
@@ -129,7 +133,8 @@ TEST(GoText, Quotes) {
   EXPECT_EQ(go_quote("a\"\\\n\x01\xff\u00fc"), "\"a\\\"\\\\\\n\\x01\\xff\u00fc\"");
   EXPECT_EQ(go_quote("\a\b\f\r\t\v\x7f"), R"("\a\b\f\r\t\v\x7f")");
   EXPECT_EQ(go_quote(std::string_view("\0", 1)), R"("\x00")");
-  // Not printable: a no-break space, a byte order mark, a private character; a surrogate and a cut character are no UTF-8.
+  // Not printable: a no-break space, a byte order mark, a private character; a surrogate and a cut character are no
+  // UTF-8.
   EXPECT_EQ(go_quote("\u00a0\ufeff\U000f0000"), R"("\u00a0\ufeff\U000f0000")");
   EXPECT_EQ(go_quote("\xed\xa0\x80\xe2\x82"), R"("\xed\xa0\x80\xe2\x82")");
   EXPECT_EQ(go_quote("\u20ac\U0001f600"), "\"\u20ac\U0001f600\"");

@@ -13,7 +13,8 @@ std::string written(uint64_t v) {
 }
 
 TEST(Wire, Varints) {
-  for (uint64_t v : {uint64_t{0}, uint64_t{1}, uint64_t{127}, uint64_t{128}, uint64_t{300}, uint64_t{1} << 63, UINT64_MAX}) {
+  for (uint64_t v :
+       {uint64_t{0}, uint64_t{1}, uint64_t{127}, uint64_t{128}, uint64_t{300}, uint64_t{1} << 63, UINT64_MAX}) {
     const std::string bytes = written(v);
     EXPECT_EQ(bytes.size(), varint_size(v));
     for (size_t n = 0; n < bytes.size(); ++n) {
@@ -75,16 +76,19 @@ bool walks(std::string_view input) {
 TEST(Wire, MalformedInputIsRefused) {
   EXPECT_TRUE(walks(""));
   const std::string_view bad[] = {
-      "\x0a",                      // a length is missing
-      "\x0a\x05" "abcd",           // and bytes are
+      "\x0a",  // a length is missing
+      "\x0a\x05"
+      "abcd",                      // and bytes are
       "\x0a\xff\xff\xff\xff\x0f",  // four gigabytes of them
-      "\x09" "1234567",            // seven bytes of eight
-      "\x0d" "123",                // three of four
+      "\x09"
+      "1234567",  // seven bytes of eight
+      "\x0d"
+      "123",                            // three of four
       std::string_view("\x00\x01", 2),  // field 0
-      "\x0e",                      // type 6
-      "\x0b",                      // a group that doesn't end
-      "\x0c",                      // one that didn't begin
-      "\x0b\x14",                  // one that ends as another
+      "\x0e",                           // type 6
+      "\x0b",                           // a group that doesn't end
+      "\x0c",                           // one that didn't begin
+      "\x0b\x14",                       // one that ends as another
   };
   for (std::string_view input : bad) EXPECT_FALSE(walks(input)) << testing::PrintToString(input);
   // Groups are passed over.

@@ -12,10 +12,26 @@ namespace {
 using testing::HasSubstr;
 
 TEST(Options, Everything) {
-  auto line = parse({"txn-put", "--endpoint=https://localhost:2380", "--connections", "3", "--streams=4",
-                     "--threads", "8", "--requests=1000", "--duration=1m30s", "--warm-up=250ms", "--timeout=1s",
-                     "--key-space=7", "--key-size=64", "--value-size=0", "--sequential", "--seed=9",
-                     "--cacert=ca.pem", "--cert=c.pem", "--key=k.pem", "--json"});
+  auto line = parse({"txn-put",
+                     "--endpoint=https://localhost:2380",
+                     "--connections",
+                     "3",
+                     "--streams=4",
+                     "--threads",
+                     "8",
+                     "--requests=1000",
+                     "--duration=1m30s",
+                     "--warm-up=250ms",
+                     "--timeout=1s",
+                     "--key-space=7",
+                     "--key-size=64",
+                     "--value-size=0",
+                     "--sequential",
+                     "--seed=9",
+                     "--cacert=ca.pem",
+                     "--cert=c.pem",
+                     "--key=k.pem",
+                     "--json"});
   ASSERT_TRUE(line.ok()) << line.status();
   const BenchOptions& o = line->options;
   EXPECT_EQ(o.operation, Operation::txn_put);

@@ -15,7 +15,8 @@ class Caller : public UnaryPipeEvents {
   static constexpr uint64_t kUnderWay = 100;
 
   // The error, or nothing when all were answered.
-  static std::string run(const env::Clock& clock, uint16_t port, std::string path, std::string request, uint64_t wanted) {
+  static std::string run(const env::Clock& clock, uint16_t port, std::string path, std::string request,
+                         uint64_t wanted) {
     net::IoPool pool(clock, 1, "pipe");
     pool.start();
     Caller caller;
@@ -23,9 +24,8 @@ class Caller : public UnaryPipeEvents {
     caller.wanted_ = wanted;
     pool.at(0).post([&] {
       caller.pipe_ = std::make_unique<UnaryPipe>(
-          pool.at(0),
-          net::ConnectTarget{.address = "127.0.0.1", .port = port, .timeout = std::chrono::seconds(10)}, path,
-          caller);
+          pool.at(0), net::ConnectTarget{.address = "127.0.0.1", .port = port, .timeout = std::chrono::seconds(10)},
+          path, caller);
     });
     const std::string why = caller.over_.get_future().get();
     std::promise<void> dropped;
@@ -72,7 +72,8 @@ TEST(UnaryPipe, EveryCallIsAnsweredOnce) {
 
 TEST(UnaryPipe, AnErrorOfTheServerIsAFailure) {
   net::EchoServer server;
-  EXPECT_EQ(Caller::run(server.clock, server.listener->port(), "/test.Echo/Fail", "x", 1), "a call failed with status 9: because: 100% ü");
+  EXPECT_EQ(Caller::run(server.clock, server.listener->port(), "/test.Echo/Fail", "x", 1),
+            "a call failed with status 9: because: 100% ü");
   EXPECT_EQ(Caller::run(server.clock, server.listener->port(), "/test.Echo/None", "x", 1),
             "a call failed with status 12: unknown method None for service test.Echo");
 }

@@ -65,9 +65,8 @@ TEST(CommandLine, Defaults) {
 
 // FLG-01
 TEST(CommandLine, GoSyntax) {
-  const Outcome outcome =
-      run({"-name", "a", "--snapshot-count=7", "-pre-vote=false", "--unsafe-no-fsync",
-           "--election-timeout", "0x7d0", "--log-outputs=stdout,stderr,stdout", "--"});
+  const Outcome outcome = run({"-name", "a", "--snapshot-count=7", "-pre-vote=false", "--unsafe-no-fsync",
+                               "--election-timeout", "0x7d0", "--log-outputs=stdout,stderr,stdout", "--"});
   ASSERT_EQ(outcome.next, Outcome::Next::run);
   EXPECT_EQ(outcome.config.name, "a");
   EXPECT_EQ(outcome.config.snapshot_count, 7u);
@@ -193,11 +192,9 @@ TEST(CommandLine, GrpcProxyIsNoCommandAfterAFlag) {
 
 // FLG-02, TRP-61
 TEST(CommandLine, Environment) {
-  const Outcome outcome = run({"--name=a"}, {{"ETCD_MAX_TXN_OPS", "9"},
-                                             {"ETCD_DATA_DIR", ""},
-                                             {"ETCD_NO_SUCH", "1"},
-                                             {"ETCD_VERSION", "3"},
-                                             {"HOME", "/"}});
+  const Outcome outcome = run(
+      {"--name=a"},
+      {{"ETCD_MAX_TXN_OPS", "9"}, {"ETCD_DATA_DIR", ""}, {"ETCD_NO_SUCH", "1"}, {"ETCD_VERSION", "3"}, {"HOME", "/"}});
   ASSERT_EQ(outcome.next, Outcome::Next::run);
   EXPECT_EQ(outcome.config.max_txn_ops, 9u);
   EXPECT_EQ(outcome.config.data_dir, "a.etcd");
@@ -208,8 +205,7 @@ TEST(CommandLine, Environment) {
                 .find("conflicting environment variable is shadowed by corresponding command-line "
                       "flag (either unset environment variable or disable flag))"),
             std::string::npos);
-  EXPECT_EQ(refusal(run({}, {{"ETCD_MAX_WALS", "x"}})),
-            R"("invalid value \"x\" for ETCD_MAX_WALS: parse error")");
+  EXPECT_EQ(refusal(run({}, {{"ETCD_MAX_WALS", "x"}})), R"("invalid value \"x\" for ETCD_MAX_WALS: parse error")");
 }
 
 // FLG-08
@@ -242,17 +238,17 @@ TEST(CommandLine, UnsupportedArchitecturesRequireOptIn) {
 
 // FLG-03, TRP-61
 TEST(CommandLine, ConfigFileOverridesFlags) {
-  const Outcome outcome = run({"--name=flag", "--config-file=/conf"}, {{"ETCD_NAME", "env"}},
-                              "name: file\nelection-timeout: 2000\n");
+  const Outcome outcome =
+      run({"--name=flag", "--config-file=/conf"}, {{"ETCD_NAME", "env"}}, "name: file\nelection-timeout: 2000\n");
   ASSERT_EQ(outcome.next, Outcome::Next::run);
   EXPECT_EQ(outcome.config.name, "file");
   EXPECT_EQ(outcome.config.election_timeout_ms, 2000u);
   EXPECT_EQ(outcome.config.config_file, "/conf");
   EXPECT_EQ(run({}, {{"ETCD_CONFIG_FILE", "/conf"}}, "name: file").config.name, "file");
   EXPECT_EQ(refusal(run({"--config-file=/none"})), R"("open /none: no such file or directory")");
-  EXPECT_NE(refusal(run({"--config-file=/conf"}, {}, std::string(kConfigFileBytesMax + 1, '#')))
-                .find("more than 1048576"),
-            std::string::npos);
+  EXPECT_NE(
+      refusal(run({"--config-file=/conf"}, {}, std::string(kConfigFileBytesMax + 1, '#'))).find("more than 1048576"),
+      std::string::npos);
 }
 
 // FLG-06
@@ -271,8 +267,7 @@ TEST(CommandLine, InitialClusterIsDerivedFromName) {
 }
 
 TEST(CommandLine, AdvertisesTheMachineWhenListeningEverywhere) {
-  const Outcome outcome =
-      run({"--name=m1", "--listen-peer-urls=http://0.0.0.0:12380"});
+  const Outcome outcome = run({"--name=m1", "--listen-peer-urls=http://0.0.0.0:12380"});
   EXPECT_EQ(join_urls(outcome.config.initial_advertise_peer_urls), "http://10.1.2.3:12380");
   EXPECT_EQ(outcome.config.initial_cluster, "m1=http://10.1.2.3:12380");
   EXPECT_EQ(join_urls(outcome.config.advertise_client_urls), "http://localhost:2379");
@@ -303,9 +298,8 @@ TEST(CommandLine, FlagsWithoutEffectAreAccepted) {
 TEST(CommandLine, EveryFlagAcceptsItsDefault) {
   for (const ServerFlag& flag : flag_table()) {
     if (flag.name == "config-file") continue;
-    const Outcome outcome =
-        run({"--advertise-client-urls=http://localhost:2379",
-             "--" + std::string(flag.name) + "=" + std::string(flag.default_text)});
+    const Outcome outcome = run({"--advertise-client-urls=http://localhost:2379",
+                                 "--" + std::string(flag.name) + "=" + std::string(flag.default_text)});
     // Empty lists become lists of one empty text, as in etcd.
     if (flag.default_text.empty() && std::holds_alternative<SortedTexts>(flag.field)) continue;
     if (flag.default_text.empty() && std::holds_alternative<OrderedTexts>(flag.field)) continue;

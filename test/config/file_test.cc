@@ -156,8 +156,8 @@ TEST(ConfigFile, DeepAndAliasedInputEndsInBoundedTime) {
 
 // TLS-13
 TEST(LogRotation, Values) {
-  const auto rotation = parse_log_rotation(
-      R"({"maxsize": 1, "maxage": 2, "maxbackups": 3, "localtime": true, "compress": true})");
+  const auto rotation =
+      parse_log_rotation(R"({"maxsize": 1, "maxage": 2, "maxbackups": 3, "localtime": true, "compress": true})");
   ASSERT_TRUE(rotation.ok());
   EXPECT_EQ(rotation->size_megabytes_max, 1);
   EXPECT_EQ(rotation->age_days_max, 2);

@@ -19,8 +19,7 @@ TEST(FlagTable, NamesAndFileKeysAreUnique) {
     EXPECT_TRUE(names.insert(flag.name).second) << flag.name;
     EXPECT_FALSE(flag.help.empty()) << flag.name;
     if (flag.file_key == "-") continue;
-    EXPECT_TRUE(keys.insert(std::string(flag.file_key.empty() ? flag.name : flag.file_key)).second)
-        << flag.name;
+    EXPECT_TRUE(keys.insert(std::string(flag.file_key.empty() ? flag.name : flag.file_key)).second) << flag.name;
   }
 }
 
@@ -48,8 +47,7 @@ TEST(FlagTable, RemovedFlagsAreGoneAndTheirReplacementsExist) {
 TEST(FlagTable, DefaultsPrintAsTheyAreWritten) {
   const ServerConfig config = default_config();
   for (const ServerFlag& flag : flag_table())
-    if (!std::holds_alternative<env::Duration& (*)(ServerConfig&)>(flag.field) &&
-        flag.name != "feature-gates") {
+    if (!std::holds_alternative<env::Duration& (*)(ServerConfig&)>(flag.field) && flag.name != "feature-gates") {
       EXPECT_EQ(value_text(flag, config), flag.default_text) << flag.name;
     }
 }

@@ -39,8 +39,8 @@ TEST(SettingsReport, NamesAndFormatsMatchEtcd) {
   config.heartbeat_interval_ms = 100;
   config.election_timeout_ms = 1250;
   config.resolved.compaction_period = std::chrono::hours(1);
-  const auto fields = settings_report(
-      config, {.initial_cluster = "a=http://a:1", .member_dir = "d/member", .quota_backend_bytes = 5});
+  const auto fields =
+      settings_report(config, {.initial_cluster = "a=http://a:1", .member_dir = "d/member", .quota_backend_bytes = 5});
   EXPECT_EQ(value_of(fields, "etcd-version"), R"("3.7.4")");
   EXPECT_EQ(value_of(fields, "snapshot-catchup-entries"), "1000");
   EXPECT_EQ(value_of(fields, "v2-deprecation"), R"("write-only")");

@@ -31,10 +31,8 @@ TEST(Validate, Defaults) { EXPECT_EQ(error({}), ""); }
 TEST(Validate, Urls) {
   EXPECT_EQ(error({{"listen-peer-urls", "http://example.com:1"}}),
             "expected IP in URL for binding (http://example.com:1)");
-  EXPECT_EQ(error({{"listen-client-urls", "http://:1"}}),
-            "expected IP in URL for binding (http://:1)");
-  EXPECT_EQ(error({{"listen-metrics-urls", "http://host:1"}}),
-            "expected IP in URL for binding (http://host:1)");
+  EXPECT_EQ(error({{"listen-client-urls", "http://:1"}}), "expected IP in URL for binding (http://:1)");
+  EXPECT_EQ(error({{"listen-metrics-urls", "http://host:1"}}), "expected IP in URL for binding (http://host:1)");
   EXPECT_EQ(error({{"listen-client-urls", "unix://whatever,http://[::1]:2,http://localhost:3"}}), "");
   EXPECT_EQ(error({{"initial-advertise-peer-urls", "http://:2380"}}),
             "--initial-advertise-peer-urls \"http://:2380\" must be \"host:port\" (unexpected empty "
@@ -54,9 +52,8 @@ TEST(Validate, OneWayToBootstrap) {
   EXPECT_EQ(error({{"discovery-endpoints", "a"}, {"discovery-token", "t"}}), conflict);
   EXPECT_EQ(error({{"initial-cluster", ""}, {"discovery-endpoints", "a"}}),
             "both --discovery-token and --discovery-endpoints must be set");
-  EXPECT_EQ(
-      error({{"initial-cluster", ""}, {"discovery-endpoints", "a, "}, {"discovery-token", "t"}}),
-      "--discovery-endpoints must not contain empty endpoints");
+  EXPECT_EQ(error({{"initial-cluster", ""}, {"discovery-endpoints", "a, "}, {"discovery-token", "t"}}),
+            "--discovery-endpoints must not contain empty endpoints");
   EXPECT_EQ(error({{"discovery-fallback", "proxy"}}),
             "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"");
   ServerConfig config = default_config();
@@ -66,8 +63,7 @@ TEST(Validate, OneWayToBootstrap) {
 }
 
 TEST(Validate, Timing) {
-  EXPECT_EQ(error({{"heartbeat-interval", "0"}}),
-            "--heartbeat-interval must be >0 (set to 0ms)");
+  EXPECT_EQ(error({{"heartbeat-interval", "0"}}), "--heartbeat-interval must be >0 (set to 0ms)");
   EXPECT_EQ(error({{"election-timeout", "0"}}), "--election-timeout must be >0 (set to 0ms)");
   EXPECT_EQ(error({{"election-timeout", "499"}}),
             "--election-timeout[499ms] should be at least as 5 times as "
@@ -105,17 +101,14 @@ TEST(Validate, Compaction) {
 }
 
 TEST(Validate, FeaturesAndTracing) {
-  EXPECT_EQ(error({{"compact-hash-check-time", "0"}}),
-            "--compact-hash-check-time must be >0 (set to 0s)");
+  EXPECT_EQ(error({{"compact-hash-check-time", "0"}}), "--compact-hash-check-time must be >0 (set to 0s)");
   EXPECT_EQ(error({{"feature-gates", "LeaseCheckpointPersist=true"}}),
             "enabling feature gate LeaseCheckpointPersist requires enabling feature gate "
             "LeaseCheckpoint");
-  EXPECT_EQ(error({{"enable-distributed-tracing", "true"},
-                   {"distributed-tracing-sampling-rate", "-1"}}),
+  EXPECT_EQ(error({{"enable-distributed-tracing", "true"}, {"distributed-tracing-sampling-rate", "-1"}}),
             "distributed tracing configurition is not valid: (tracing sampling rate must be "
             "positive)");
-  EXPECT_EQ(error({{"enable-distributed-tracing", "true"},
-                   {"distributed-tracing-sampling-rate", "1000001"}}),
+  EXPECT_EQ(error({{"enable-distributed-tracing", "true"}, {"distributed-tracing-sampling-rate", "1000001"}}),
             "distributed tracing configurition is not valid: (tracing sampling rate must be less "
             "than 1000000)");
   EXPECT_EQ(error({{"distributed-tracing-sampling-rate", "-1"}}), "");
@@ -138,22 +131,17 @@ TEST(Validate, Tls) {
 TEST(Validate, Logging) {
   EXPECT_EQ(error({{"logger", "capnslog"}}), "--logger=capnslog is removed in v3.5");
   EXPECT_EQ(error({{"logger", "x"}}), "unknown logger option \"x\"");
-  EXPECT_EQ(error({{"log-outputs", "default,stderr"}}),
-            "multi logoutput for \"default\" is not supported yet");
+  EXPECT_EQ(error({{"log-outputs", "default,stderr"}}), "multi logoutput for \"default\" is not supported yet");
   EXPECT_EQ(error({{"log-outputs", "systemd/journal"}}),
             "--log-outputs=systemd/journal is not supported by this version of holdfast yet");
   EXPECT_EQ(error({{"log-level", "loud"}}), "unrecognized level: \"loud\"");
   EXPECT_EQ(error({{"log-level", "WARN"}}), "");
-  EXPECT_EQ(error({{"log-format", "xml"}}),
-            "unknown log format: xml, supported values json, console");
-  const std::string needs_file =
-      "--log-outputs requires a single file path when --log-rotate-config-json is defined";
+  EXPECT_EQ(error({{"log-format", "xml"}}), "unknown log format: xml, supported values json, console");
+  const std::string needs_file = "--log-outputs requires a single file path when --log-rotate-config-json is defined";
   EXPECT_EQ(error({{"enable-log-rotation", "true"}}), needs_file);
   EXPECT_EQ(error({{"enable-log-rotation", "true"}, {"log-outputs", "/a,/b"}}), needs_file);
   EXPECT_EQ(error({{"enable-log-rotation", "true"}, {"log-outputs", "/a,stderr"}}), "");
-  EXPECT_EQ(error({{"enable-log-rotation", "true"},
-                   {"log-outputs", "/a"},
-                   {"log-rotation-config-json", "{"}}),
+  EXPECT_EQ(error({{"enable-log-rotation", "true"}, {"log-outputs", "/a"}, {"log-rotation-config-json", "{"}}),
             "improperly formatted log rotation config: unexpected end of JSON input");
 }
 
@@ -162,8 +150,7 @@ TEST(Validate, Warnings) {
   std::vector<Notice> notices;
   ASSERT_TRUE(validate(config, notices).ok());
   ASSERT_EQ(notices.size(), 3u);
-  EXPECT_EQ(notices[0].message,
-            "Running http and grpc server on single port. This is not recommended for production.");
+  EXPECT_EQ(notices[0].message, "Running http and grpc server on single port. This is not recommended for production.");
   EXPECT_EQ(notices[1].message.rfind("it isn't recommended to use default name", 0), 0u);
   EXPECT_EQ(notices[2].message, "exceeded recommended request limit");
 }

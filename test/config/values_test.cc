@@ -12,10 +12,8 @@ namespace {
 std::string text_of(const absl::Status& status) { return std::string(status.message()); }
 
 TEST(GoValues, Bools) {
-  for (const char* yes : {"1", "t", "T", "TRUE", "true", "True"})
-    EXPECT_EQ(parse_go_bool(yes).value(), true) << yes;
-  for (const char* no : {"0", "f", "F", "FALSE", "false", "False"})
-    EXPECT_EQ(parse_go_bool(no).value(), false) << no;
+  for (const char* yes : {"1", "t", "T", "TRUE", "true", "True"}) EXPECT_EQ(parse_go_bool(yes).value(), true) << yes;
+  for (const char* no : {"0", "f", "F", "FALSE", "false", "False"}) EXPECT_EQ(parse_go_bool(no).value(), false) << no;
   for (const char* bad : {"", "yes", "tRUE", "2", "true "})
     EXPECT_EQ(text_of(parse_go_bool(bad).status()), "parse error") << bad;
 }
@@ -51,11 +49,9 @@ TEST(GoValues, Durations) {
   EXPECT_EQ(parse_go_duration("9223372036854775807ns").value().count(), INT64_MAX);
   EXPECT_EQ(parse_go_duration("-9223372036854775808ns").value().count(), INT64_MIN);
   EXPECT_EQ(text_of(parse_go_duration("10").status()), "time: missing unit in duration \"10\"");
-  EXPECT_EQ(text_of(parse_go_duration("1d").status()),
-            "time: unknown unit \"d\" in duration \"1d\"");
+  EXPECT_EQ(text_of(parse_go_duration("1d").status()), "time: unknown unit \"d\" in duration \"1d\"");
   for (const char* bad : {"", "s", ".s", "-", "9223372036854775808ns", "3000000h"})
-    EXPECT_EQ(text_of(parse_go_duration(bad).status()),
-              "time: invalid duration " + go_quote(bad));
+    EXPECT_EQ(text_of(parse_go_duration(bad).status()), "time: invalid duration " + go_quote(bad));
 }
 
 TEST(GoValues, DurationText) {
@@ -92,20 +88,15 @@ TEST(Urls, UnixSockets) {
 
 TEST(Urls, Errors) {
   const auto error = [](const char* text) { return text_of(parse_urls(text).status()); };
-  EXPECT_EQ(error("http://localhost"),
-            "URL address does not have the form \"host:port\": http://localhost");
-  EXPECT_EQ(error("http://localhost:1/x"),
-            "URL must not contain a path: http://localhost:1/x");
-  EXPECT_EQ(error("localhost:2379"),
-            "URL scheme must be http, https, unix, or unixs: localhost:2379");
-  EXPECT_EQ(error("127.0.0.1:2379"),
-            "parse \"127.0.0.1:2379\": first path segment in URL cannot contain colon");
+  EXPECT_EQ(error("http://localhost"), "URL address does not have the form \"host:port\": http://localhost");
+  EXPECT_EQ(error("http://localhost:1/x"), "URL must not contain a path: http://localhost:1/x");
+  EXPECT_EQ(error("localhost:2379"), "URL scheme must be http, https, unix, or unixs: localhost:2379");
+  EXPECT_EQ(error("127.0.0.1:2379"), "parse \"127.0.0.1:2379\": first path segment in URL cannot contain colon");
   EXPECT_EQ(error("http://a:b"), "parse \"http://a:b\": invalid port \":b\" after host");
   EXPECT_EQ(error(":x"), "parse \":x\": missing protocol scheme");
   EXPECT_EQ(error("http://a:1,"), "URL scheme must be http, https, unix, or unixs: ");
   EXPECT_EQ(error("http://[::1:2"), "parse \"http://[::1:2\": missing ']' in host");
-  EXPECT_EQ(error("http://\x01:2"),
-            "parse \"http://\\x01:2\": net/url: invalid control character in URL");
+  EXPECT_EQ(error("http://\x01:2"), "parse \"http://\\x01:2\": net/url: invalid control character in URL");
 }
 
 TEST(Urls, HostAndPort) {
@@ -144,9 +135,9 @@ TEST(FeatureGates, ExplicitWinsOverItsGroup) {
   EXPECT_FALSE(gates.enabled(Feature::lease_checkpoint));
   EXPECT_FALSE(gates.enabled(Feature::fast_lease_keep_alive));
   for (const FeatureGates::Shown& feature : gates.shown())
-    EXPECT_EQ(feature.enabled, feature.stage == FeatureStage::alpha && feature.name != "LeaseCheckpoint") << feature.name;
-  EXPECT_NE(gates.text().find("AllAlpha=true,AllBeta=false,CompactHashCheck=true"),
-            std::string::npos);
+    EXPECT_EQ(feature.enabled, feature.stage == FeatureStage::alpha && feature.name != "LeaseCheckpoint")
+        << feature.name;
+  EXPECT_NE(gates.text().find("AllAlpha=true,AllBeta=false,CompactHashCheck=true"), std::string::npos);
 }
 
 // FG-10

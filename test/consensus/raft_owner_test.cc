@@ -207,8 +207,8 @@ TEST_F(RaftOwnerTest, IgnoresHeartbeatFromItself) {
   EXPECT_LT(owner_->node().term(), Term(9));
 }
 
-// The metrics port answers /readyz, and so asks for a read index, before the transport to the peers can take what entries
-// of the log say about members.
+// The metrics port answers /readyz, and so asks for a read index, before the transport to the peers can take what
+// entries of the log say about members.
 TEST_F(RaftOwnerTest, AppliesNothingBeforeItIsStarted) {
   apply_up_to(10);
   storage_.set_hard_state({.term = owner_->node().term(), .vote = MemberId(1), .commit = Index(10)});
@@ -221,8 +221,8 @@ TEST_F(RaftOwnerTest, AppliesNothingBeforeItIsStarted) {
   EXPECT_EQ(owner_->node().applied(), Index(10));
 }
 
-// A follower whose leader is an etcd 3.7.0 to 3.7.2: it appends proposals one by one, and sends the messages of each Ready in
-// reverse order.
+// A follower whose leader is an etcd 3.7.0 to 3.7.2: it appends proposals one by one, and sends the messages of each
+// Ready in reverse order.
 class FollowerOfReversingLeader : public OwnerTest {
  protected:
   void SetUp() override {
@@ -276,7 +276,8 @@ class FollowerOfReversingLeader : public OwnerTest {
   size_t rejections_ = 0;  // answered by the follower
 };
 
-// RAFT-26: it takes part all the same, and costs the leader little more than its messages. `batch`: how many arrive together.
+// RAFT-26: it takes part all the same, and costs the leader little more than its messages. `batch`: how many arrive
+// together.
 TEST_F(FollowerOfReversingLeader, KeepsUp) {
   for (const size_t batch : {1, 30, 1000}) {
     appends_ = entries_ = rejections_ = 0;

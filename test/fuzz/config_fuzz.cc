@@ -43,9 +43,7 @@ void check(Outcome outcome) {
 
 Surroundings surroundings_with(std::string file) {
   Surroundings surroundings;
-  surroundings.read_file = [file = std::move(file)](const std::string&) {
-    return absl::StatusOr<std::string>(file);
-  };
+  surroundings.read_file = [file = std::move(file)](const std::string&) { return absl::StatusOr<std::string>(file); };
   return surroundings;
 }
 

@@ -28,12 +28,10 @@ struct Service {
   Service() : grpc({.max_receive_message_bytes = 4096}) {
     grpc.register_unary("/E/U", [](UnaryCallRef call) { call->finish(std::string(call->request())); });
     grpc.register_unary("/E/H", [this](UnaryCallRef call) { hanging.push_back(std::move(call)); });
-    grpc.register_stream("/E/B", MethodKind::bidi_stream, [](StreamCallRef call) {
-      return std::make_unique<EchoSession>(std::move(call));
-    });
-    grpc.register_stream("/E/S", MethodKind::server_stream, [](StreamCallRef call) {
-      return std::make_unique<EchoSession>(std::move(call));
-    });
+    grpc.register_stream("/E/B", MethodKind::bidi_stream,
+                         [](StreamCallRef call) { return std::make_unique<EchoSession>(std::move(call)); });
+    grpc.register_stream("/E/S", MethodKind::server_stream,
+                         [](StreamCallRef call) { return std::make_unique<EchoSession>(std::move(call)); });
   }
   GrpcServer grpc;
   EchoHttp http;
@@ -42,9 +40,9 @@ struct Service {
 
 void feed(IoThread& thread, Service& service, uint8_t choice, std::string_view bytes) {
   TrafficCounters counters;
-  auto connection = std::make_shared<Connection>(
-      Connection::Wiring{.thread = thread, .counters = counters, .on_gone = nullptr},
-      boost::asio::ip::tcp::socket(thread.context()));
+  auto connection =
+      std::make_shared<Connection>(Connection::Wiring{.thread = thread, .counters = counters, .on_gone = nullptr},
+                                   boost::asio::ip::tcp::socket(thread.context()));
   HttpOptions options{.max_header_bytes = 4096, .max_body_bytes = 4096};
   std::unique_ptr<Protocol> protocol;
   if (choice & 1) {

@@ -42,10 +42,18 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   const std::string_view bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
   switch (data[0] % 5) {
-    case 0: check_v2_request(bytes); break;
-    case 1: check_member(bytes); break;
-    case 2: check_context(bytes); break;
-    case 3: (void)holds_v2_user_data(bytes); break;
+    case 0:
+      check_v2_request(bytes);
+      break;
+    case 1:
+      check_member(bytes);
+      break;
+    case 2:
+      check_context(bytes);
+      break;
+    case 3:
+      (void)holds_v2_user_data(bytes);
+      break;
     default:
       (void)parse_members(bytes);
       (void)parse_attributes(bytes);

@@ -23,8 +23,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   }
   if (const auto snapshot = decode_snapshot(bytes); snapshot.ok())
     CHECK(*decode_snapshot(encoded(*snapshot)) == *snapshot);
-  if (const auto state = decode_hard_state(bytes); state.ok())
-    CHECK(*decode_hard_state(encoded(*state)) == *state);
+  if (const auto state = decode_hard_state(bytes); state.ok()) CHECK(*decode_hard_state(encoded(*state)) == *state);
   if (const auto change = decode_conf_change(bytes); change.ok())
     CHECK(*decode_conf_change(encoded(*change)) == *change);
   if (const auto change = decode_conf_change_v2(bytes); change.ok())

@@ -62,10 +62,17 @@ void mutate(std::string& input, const std::vector<std::string>& corpus, holdfast
     case 1:
       if (!input.empty()) input[random.below(input.size())] ^= static_cast<char>(1 << random.below(8));
       break;
-    case 2: input.insert(place(), 1, static_cast<char>(random.below(256))); break;
-    case 3: input.erase(place(), static_cast<size_t>(random.below(20))); break;
-    case 4: input.insert(place(), part(input)); break;
-    default: input.insert(place(), part(corpus[random.below(corpus.size())]));
+    case 2:
+      input.insert(place(), 1, static_cast<char>(random.below(256)));
+      break;
+    case 3:
+      input.erase(place(), static_cast<size_t>(random.below(20)));
+      break;
+    case 4:
+      input.insert(place(), part(input));
+      break;
+    default:
+      input.insert(place(), part(corpus[random.below(corpus.size())]));
   }
   if (input.size() > kInputBytesMax) input.resize(kInputBytesMax);
 }

@@ -112,12 +112,23 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
   check_counted_keys(bytes);
   switch (data[0] % 6) {
-    case 0: check_entry(bytes); break;
-    case 1: check_put(bytes); break;
-    case 2: check_range(bytes); break;
-    case 3: check_spliced(bytes); break;
-    case 4: (void)as_go_reads<pb::WatchRequest>(bytes); break;
-    default: (void)as_go_reads<pb::MemberAddRequest>(bytes);
+    case 0:
+      check_entry(bytes);
+      break;
+    case 1:
+      check_put(bytes);
+      break;
+    case 2:
+      check_range(bytes);
+      break;
+    case 3:
+      check_spliced(bytes);
+      break;
+    case 4:
+      (void)as_go_reads<pb::WatchRequest>(bytes);
+      break;
+    default:
+      (void)as_go_reads<pb::MemberAddRequest>(bytes);
   }
   return 0;
 }

@@ -53,8 +53,7 @@ void try_log(std::string_view bytes) {
     CHECK(wal::fault_of(again.status()) == wal::Fault::slice_out_of_range);
     return;
   }
-  CHECK(again->contents.entries.size() >= entries.size() ||
-        again->contents.entries.back().data.view() == "x");
+  CHECK(again->contents.entries.size() >= entries.size() || again->contents.entries.back().data.view() == "x");
 }
 
 // The same bytes as the payload of well-formed records, which mutation alone would rarely make.

@@ -54,7 +54,8 @@ std::string summary(const ClusterReport& cluster) {
 }
 
 void stop(MemberReport& member) {
-  member = {.member = member.member, .endpoint = member.endpoint, .error = absl::UnavailableError("connection refused")};
+  member = {
+      .member = member.member, .endpoint = member.endpoint, .error = absl::UnavailableError("connection refused")};
 }
 
 TEST(Diagnosis, HealthyClusterHasNoFindings) { EXPECT_EQ(summary(healthy()), ""); }

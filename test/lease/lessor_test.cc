@@ -41,8 +41,7 @@ TEST(Lessor, Grants) {  // LEA-01, LEA-02
   EXPECT_EQ(*record, (LeaseRecord{LeaseId(7), 100, 0}));
   EXPECT_TRUE(is(lessor.grant(LeaseId(7), 5, kStart).status(), EtcdError::lease_exist));
   EXPECT_TRUE(is(lessor.grant(LeaseId(0), 5, kStart).status(), EtcdError::lease_not_found));
-  EXPECT_TRUE(is(lessor.grant(LeaseId(8), kTtlMax + 1, kStart).status(),
-                 EtcdError::lease_ttl_too_large));
+  EXPECT_TRUE(is(lessor.grant(LeaseId(8), kTtlMax + 1, kStart).status(), EtcdError::lease_ttl_too_large));
   EXPECT_TRUE(lessor.grant(LeaseId(8), kTtlMax, kStart).ok());
   EXPECT_EQ(lessor.grant(LeaseId(-9), 0, kStart)->ttl, 2);  // negative ids are ids
   EXPECT_EQ(lessor.grant(LeaseId(10), -5, kStart)->ttl, 2);
@@ -52,8 +51,7 @@ TEST(Lessor, Grants) {  // LEA-01, LEA-02
 TEST(Lessor, TtlLimitIsCheckedBeforeTheId) {
   Lessor lessor({});
   ASSERT_TRUE(lessor.grant(LeaseId(1), 10, kStart).ok());
-  EXPECT_TRUE(is(lessor.grant(LeaseId(1), kTtlMax + 1, kStart).status(),
-                 EtcdError::lease_ttl_too_large));
+  EXPECT_TRUE(is(lessor.grant(LeaseId(1), kTtlMax + 1, kStart).status(), EtcdError::lease_ttl_too_large));
 }
 
 TEST(Lessor, KeysAreAttachedToOneLease) {  // LEA-04, KV-21
@@ -157,8 +155,7 @@ TEST(Lessor, FewLeasesAreNotSpread) {
   Lessor lessor({.revoke_rate = 1000});
   for (int64_t id = 1; id <= 999; ++id) ASSERT_TRUE(lessor.grant(LeaseId(id), 10, kStart).ok());
   lessor.promote(seconds(1), kStart);
-  for (int64_t id = 1; id <= 999; ++id)
-    EXPECT_EQ(lessor.status(LeaseId(id), kStart)->remaining, seconds(11));
+  for (int64_t id = 1; id <= 999; ++id) EXPECT_EQ(lessor.status(LeaseId(id), kStart)->remaining, seconds(11));
 }
 
 TEST(Lessor, Checkpoints) {  // LEA-15
@@ -171,8 +168,7 @@ TEST(Lessor, Checkpoints) {  // LEA-15
             (std::vector<Checkpoint>{{LeaseId(1), 3300}}));
   EXPECT_TRUE(lessor.checkpoints_due(kStart + minutes(6), 10).empty());
 
-  EXPECT_EQ(lessor.checkpoint(LeaseId(1), 3300, kStart + minutes(6)),
-            (LeaseRecord{LeaseId(1), 3600, 3300}));
+  EXPECT_EQ(lessor.checkpoint(LeaseId(1), 3300, kStart + minutes(6)), (LeaseRecord{LeaseId(1), 3600, 3300}));
   EXPECT_FALSE(lessor.checkpoint(LeaseId(9), 1, kStart).has_value());
   EXPECT_EQ(lessor.renew(LeaseId(1), kStart + minutes(6)).outcome, Outcome::checkpointed);
   EXPECT_EQ(lessor.checkpoints_due(kStart + minutes(11), 10).size(), 1u);

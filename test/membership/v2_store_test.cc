@@ -11,8 +11,7 @@ namespace {
 TEST(V2StoreTest, HoldsMembersRemovedMembersAndVersion) {
   RaftCluster cluster;
   RecordChanges records;
-  cluster.add({.id = MemberId(0xab), .peer_urls = {"http://p"}, .name = "a", .client_urls = {"http://c"}},
-              records);
+  cluster.add({.id = MemberId(0xab), .peer_urls = {"http://p"}, .name = "a", .client_urls = {"http://c"}}, records);
   cluster.add({.id = MemberId(0xcd), .peer_urls = {"http://q"}, .is_learner = true}, records);
   cluster.remove(MemberId(0xef), records);
   cluster.set_version({3, 5, 0, {}}, records);
@@ -20,12 +19,10 @@ TEST(V2StoreTest, HoldsMembersRemovedMembersAndVersion) {
   const auto leaf = [](std::string_view name, std::string_view path, int index, std::string_view value) {
     return std::string("\"") + std::string(name) + "\":{\"Path\":\"" + std::string(path) +
            "\",\"CreatedIndex\":" + std::to_string(index) + ",\"ModifiedIndex\":" + std::to_string(index) +
-           ",\"ExpireTime\":\"0001-01-01T00:00:00Z\",\"Value\":\"" + std::string(value) +
-           "\",\"Children\":null}";
+           ",\"ExpireTime\":\"0001-01-01T00:00:00Z\",\"Value\":\"" + std::string(value) + "\",\"Children\":null}";
   };
   const auto has = [&](const std::string& part) { return json.find(part) != std::string::npos; };
-  EXPECT_TRUE(has(leaf("raftAttributes", "/0/members/ab/raftAttributes", 1,
-                       "{\\\"peerURLs\\\":[\\\"http://p\\\"]}")))
+  EXPECT_TRUE(has(leaf("raftAttributes", "/0/members/ab/raftAttributes", 1, "{\\\"peerURLs\\\":[\\\"http://p\\\"]}")))
       << json;
   EXPECT_TRUE(has(leaf("attributes", "/0/members/ab/attributes", 2,
                        "{\\\"name\\\":\\\"a\\\",\\\"clientURLs\\\":[\\\"http://c\\\"]}")))
@@ -37,8 +34,9 @@ TEST(V2StoreTest, HoldsMembersRemovedMembersAndVersion) {
   EXPECT_TRUE(has(leaf("ef", "/0/removed_members/ef", 4, ""))) << json;
   EXPECT_TRUE(has(leaf("version", "/0/version", 5, "3.5.0"))) << json;
   EXPECT_TRUE(json.starts_with("{\"Root\":{\"Path\":\"/\",\"CreatedIndex\":0,"));
-  EXPECT_TRUE(has("\"1\":{\"Path\":\"/1\",\"CreatedIndex\":0,\"ModifiedIndex\":0,"
-                  "\"ExpireTime\":\"0001-01-01T00:00:00Z\",\"Value\":\"\",\"Children\":{}}"));
+  EXPECT_TRUE(
+      has("\"1\":{\"Path\":\"/1\",\"CreatedIndex\":0,\"ModifiedIndex\":0,"
+          "\"ExpireTime\":\"0001-01-01T00:00:00Z\",\"Value\":\"\",\"Children\":{}}"));
   EXPECT_TRUE(json.ends_with("\"watchers\":0},\"CurrentVersion\":2}"));
 }
 
@@ -116,7 +114,7 @@ TEST(V2PathTest, NamesOneMembersAttributes) {
 
 TEST(MembersJsonTest, MatchesPeerEndpointFormat) {  // PEERH-02
   const std::vector<MemberRecord> members = {{.id = MemberId(1), .peer_urls = {"http://a"}, .name = "n"},
-                                       {.id = MemberId(2), .peer_urls = {"http://b"}, .is_learner = true}};
+                                             {.id = MemberId(2), .peer_urls = {"http://b"}, .is_learner = true}};
   const std::string json = to_json(members);
   EXPECT_EQ(json,
             "[{\"id\":1,\"peerURLs\":[\"http://a\"],\"name\":\"n\"},"

@@ -11,8 +11,8 @@ TEST(Version, IsParsed) {
   EXPECT_EQ(v("3.7.1"), (Version{3, 7, 1, {}}));
   EXPECT_EQ(v("3.8.0-alpha.0"), (Version{3, 8, 0, "alpha.0"}));
   EXPECT_EQ(v("3.7.1+git"), (Version{3, 7, 1, {}}));
-  for (std::string_view bad : {"", "3", "3.7", "3.7.", "3.7.1.2", "a.b.c", "3.7.1-", "3.-7.1",
-                               "3.7.99999999999999999999", " 3.7.1"})
+  for (std::string_view bad :
+       {"", "3", "3.7", "3.7.", "3.7.1.2", "a.b.c", "3.7.1-", "3.-7.1", "3.7.99999999999999999999", " 3.7.1"})
     EXPECT_FALSE(parse_version(bad).has_value()) << bad;
   EXPECT_EQ(parse_version_or_major_minor("3.6"), v("3.6.0"));  // MNT-10
   EXPECT_EQ(parse_version_or_major_minor("3.6.2"), v("3.6.2"));
@@ -22,9 +22,9 @@ TEST(Version, IsParsed) {
 }
 
 TEST(Version, IsOrdered) {
-  const std::vector<std::string_view> ascending = {
-      "3.6.9", "3.7.0-alpha", "3.7.0-alpha.1", "3.7.0-alpha.2", "3.7.0-alpha.10", "3.7.0-alpha.x",
-      "3.7.0-rc.0", "3.7.0", "3.7.1", "3.10.0", "4.0.0"};
+  const std::vector<std::string_view> ascending = {"3.6.9",          "3.7.0-alpha",   "3.7.0-alpha.1", "3.7.0-alpha.2",
+                                                   "3.7.0-alpha.10", "3.7.0-alpha.x", "3.7.0-rc.0",    "3.7.0",
+                                                   "3.7.1",          "3.10.0",        "4.0.0"};
   for (size_t i = 0; i < ascending.size(); ++i)
     for (size_t j = 0; j < ascending.size(); ++j)
       EXPECT_EQ(v(ascending[i]) <=> v(ascending[j]), i <=> j) << ascending[i] << " " << ascending[j];

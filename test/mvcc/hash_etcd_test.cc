@@ -35,10 +35,10 @@ class Etcd {
       const int fd = open(log.c_str(), O_CREAT | O_WRONLY, 0600);
       dup2(fd, 1);
       dup2(fd, 2);
-      execl(kEtcd, kEtcd, "--data-dir", (folder_.path() + "/data").c_str(), "--listen-client-urls",
-            client.c_str(), "--advertise-client-urls", client.c_str(), "--listen-peer-urls",
-            peer.c_str(), "--initial-advertise-peer-urls", peer.c_str(), "--initial-cluster",
-            ("default=" + peer).c_str(), "--unsafe-no-fsync", nullptr);
+      execl(kEtcd, kEtcd, "--data-dir", (folder_.path() + "/data").c_str(), "--listen-client-urls", client.c_str(),
+            "--advertise-client-urls", client.c_str(), "--listen-peer-urls", peer.c_str(),
+            "--initial-advertise-peer-urls", peer.c_str(), "--initial-cluster", ("default=" + peer).c_str(),
+            "--unsafe-no-fsync", nullptr);
       _exit(127);
     }
     // etcdctl waits for the connection by itself.
@@ -50,8 +50,7 @@ class Etcd {
   }
 
   // What etcdctl printed; nullopt if it failed.
-  std::optional<std::string> ctl(std::vector<std::string> arguments,
-                                 const std::string& input = "") {
+  std::optional<std::string> ctl(std::vector<std::string> arguments, const std::string& input = "") {
     arguments.insert(arguments.begin(), {kEtcdctl, "--endpoints", endpoint_});
     const std::string in_path = folder_.path() + "/in";
     std::ofstream(in_path) << input;

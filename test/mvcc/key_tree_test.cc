@@ -107,8 +107,7 @@ TEST(KeyTree, AgreesWithAMap) {
       if (testing::Test::HasFailure()) FAIL() << "seed " << seed;
     }
     while (!both.keys().empty()) {
-      for (int i = 0; i < 500 && !both.keys().empty(); ++i)
-        both.erase(std::string(both.keys().rbegin()->first));
+      for (int i = 0; i < 500 && !both.keys().empty(); ++i) both.erase(std::string(both.keys().rbegin()->first));
       both.compare(random);
     }
   }
@@ -124,8 +123,7 @@ TEST(KeyTree, ManyKeysInAnyOrder) {
       const uint64_t n = order == 0   ? static_cast<uint64_t>(i)
                          : order == 1 ? static_cast<uint64_t>(kKeys - i)
                                       : random.next();
-      std::string key =
-          "key-" + std::string(20 - std::to_string(n).size(), '0') + std::to_string(n);
+      std::string key = "key-" + std::string(20 - std::to_string(n).size(), '0') + std::to_string(n);
       tree.find_or_insert(key);
       keys.insert(std::move(key));
     }

@@ -6,8 +6,8 @@
 namespace holdfast::mvcc {
 namespace {
 
-KeyValueView pair(std::string_view key, std::string_view value, int64_t created, int64_t modified,
-                  int64_t version, int64_t lease) {
+KeyValueView pair(std::string_view key, std::string_view value, int64_t created, int64_t modified, int64_t version,
+                  int64_t lease) {
   return {.key = key,
           .value = value,
           .create_revision = Revision(created),
@@ -19,15 +19,12 @@ KeyValueView pair(std::string_view key, std::string_view value, int64_t created,
 // BKT-17, TRP-57: fields in the order of their numbers, zero ones left out, negative numbers in ten
 // bytes.
 TEST(KeyValueCodec, EncodingMatchesGo) {
-  EXPECT_EQ(encode(pair("foo", "bar", 2, 300, 1, 0)),
-            std::string_view("\x0a\x03"
-                             "foo\x10\x02\x18\xac\x02\x20\x01\x2a\x03"
-                             "bar"));
-  EXPECT_EQ(encode(pair("k", "", 1, 1, 1, 5)),
-            std::string_view("\x0a\x01k\x10\x01\x18\x01\x20\x01\x30\x05"));
+  EXPECT_EQ(encode(pair("foo", "bar", 2, 300, 1, 0)), std::string_view("\x0a\x03"
+                                                                       "foo\x10\x02\x18\xac\x02\x20\x01\x2a\x03"
+                                                                       "bar"));
+  EXPECT_EQ(encode(pair("k", "", 1, 1, 1, 5)), std::string_view("\x0a\x01k\x10\x01\x18\x01\x20\x01\x30\x05"));
   EXPECT_EQ(encode(pair("k", "", 0, 0, 0, 0)), std::string_view("\x0a\x01k"));  // a tombstone
-  EXPECT_EQ(encode(pair("", "", 0, 0, 0, -1)),
-            std::string_view("\x30\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"));
+  EXPECT_EQ(encode(pair("", "", 0, 0, 0, -1)), std::string_view("\x30\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"));
 }
 
 TEST(KeyValueCodec, RoundTrip) {

@@ -38,9 +38,8 @@ struct Oracle {
       if (ended(g) && revisions.back().main <= at) return std::nullopt;
       for (size_t i = revisions.size(); i-- > 0;) {
         if (revisions[i].main <= at)
-          return KeyVersions::State{
-              revisions[i], generations[g].created,
-              generations[g].version - static_cast<int64_t>(revisions.size() - 1 - i)};
+          return KeyVersions::State{revisions[i], generations[g].created,
+                                    generations[g].version - static_cast<int64_t>(revisions.size() - 1 - i)};
       }
     }
     return std::nullopt;
@@ -50,8 +49,7 @@ struct Oracle {
     size_t g = 0;
     // The second half: deleted and put again in one transaction.
     while (ended(g) && (generations[g].revisions.back().main < at ||
-                        (!generations[g + 1].revisions.empty() &&
-                         generations[g + 1].revisions.front().main <= at)))
+                        (!generations[g + 1].revisions.empty() && generations[g + 1].revisions.front().main <= at)))
       ++g;
     int i = static_cast<int>(generations[g].revisions.size()) - 1;
     while (i >= 0 && generations[g].revisions[static_cast<size_t>(i)].main > at) --i;
@@ -60,8 +58,7 @@ struct Oracle {
   std::optional<RevisionPair> keep(int64_t at) const {
     auto [g, i] = cut(at);
     if (i < 0) return std::nullopt;
-    if (ended(g) && static_cast<size_t>(i) + 1 == generations[g].revisions.size())
-      return std::nullopt;
+    if (ended(g) && static_cast<size_t>(i) + 1 == generations[g].revisions.size()) return std::nullopt;
     return generations[g].revisions[static_cast<size_t>(i)];
   }
   std::optional<RevisionPair> compact(int64_t at) {

@@ -98,9 +98,7 @@ class StoreOracle {
       crc = crc32c_extend(crc, backend::RevisionKeyBytes(RevisionKey{revision, record.tombstone}));
       const KeyValue& kv = record.pair;
       crc = crc32c_extend(
-          crc,
-          encode(KeyValueView{
-              kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease, {}}));
+          crc, encode(KeyValueView{kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease, {}}));
     }
     return crc;
   }

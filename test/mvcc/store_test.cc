@@ -66,8 +66,7 @@ TEST_F(StoreTest, Ranges) {  // KV-02, KV-03
 TEST_F(StoreTest, LimitAndCount) {  // KV-04, KV-05, TRP-05
   for (const char* key : {"a", "b", "c", "d"}) put(key, "v");
   EXPECT_EQ(text("a", kFromKey, {.limit = 2}), "a=v(2,2,1) b=v(3,3,1) #4@5");
-  EXPECT_EQ(text("a", kFromKey, {.limit = 2, .count = Count::up_to_limit}),
-            "a=v(2,2,1) b=v(3,3,1) #2@5");
+  EXPECT_EQ(text("a", kFromKey, {.limit = 2, .count = Count::up_to_limit}), "a=v(2,2,1) b=v(3,3,1) #2@5");
   EXPECT_EQ(text("a", kFromKey, {.limit = -1}).substr(0, 10), "a=v(2,2,1)");
   EXPECT_EQ(text("a", kFromKey, {.limit = 1, .kind = RangeKind::count_only}), "#4@5");  // KV-06
   EXPECT_EQ(text("a", "", {.kind = RangeKind::count_only}), "#1@5");
@@ -80,10 +79,8 @@ TEST_F(StoreTest, KeysOnlyComesFromTheIndex) {  // KV-07, TRP-06, VD-19
   ReadTxn txn = store->read();
   auto result = txn.range("a", "c", {.kind = RangeKind::keys_only});
   ASSERT_EQ(result->pairs.size(), 2u);
-  EXPECT_EQ(
-      result->pairs[1],
-      (KeyValue{
-          .key = "b", .create_revision = Revision(3), .mod_revision = Revision(4), .version = 2}));
+  EXPECT_EQ(result->pairs[1],
+            (KeyValue{.key = "b", .create_revision = Revision(3), .mod_revision = Revision(4), .version = 2}));
   EXPECT_EQ(result->pairs[0].lease, LeaseId(0));
   EXPECT_EQ(text("a", "", {.kind = RangeKind::keys_only}), "a=(2,2,1) #1@4");
 }
@@ -96,8 +93,7 @@ TEST_F(StoreTest, ReadsInThePast) {  // KV-08, KV-09
   EXPECT_EQ(text("a", "", {.revision = Revision(3)}), "a=2(2,3,2) #1@4");
   EXPECT_EQ(text("a", "", {.revision = Revision(1)}), "#0@4");
   EXPECT_EQ(text("a", "", {.revision = Revision(-5)}), "#0@4");
-  EXPECT_EQ(text("a", "", {.revision = Revision(5)}),
-            "etcdserver: mvcc: required revision is a future revision");
+  EXPECT_EQ(text("a", "", {.revision = Revision(5)}), "etcdserver: mvcc: required revision is a future revision");
 }
 
 TEST_F(StoreTest, OldReadsFailAtOnceAfterCompact) {  // KV-28, TRP-07
@@ -107,8 +103,7 @@ TEST_F(StoreTest, OldReadsFailAtOnceAfterCompact) {  // KV-28, TRP-07
   ReadTxn before = store->read();
   EXPECT_TRUE(store->compact(Revision(3), {}).ok());
   EXPECT_EQ(store->compacted_revision(), Revision(3));
-  EXPECT_EQ(text("a", "", {.revision = Revision(2)}),
-            "etcdserver: mvcc: required revision has been compacted");
+  EXPECT_EQ(text("a", "", {.revision = Revision(2)}), "etcdserver: mvcc: required revision has been compacted");
   EXPECT_EQ(text("a", "", {.revision = Revision(3)}), "a=2(2,3,2) #1@4");
   // A read that began before is a snapshot: it isn't pulled away from under.
   pass(milliseconds(1000));
@@ -146,8 +141,7 @@ TEST_F(StoreTest, BarrierWaitsForThePreviousCompaction) {  // KV-29, TRP-23
   for (int i = 0; i < 5000; ++i) put("a", "v");
   std::string order;
   EXPECT_TRUE(store->compact(Revision(5001), [&] { order += "first "; }).ok());
-  EXPECT_TRUE(
-      is(store->compact(Revision(4000), [&] { order += "barrier "; }), EtcdError::compacted));
+  EXPECT_TRUE(is(store->compact(Revision(4000), [&] { order += "barrier "; }), EtcdError::compacted));
   run_ready();
   EXPECT_EQ(order, "");
   pass(milliseconds(200));
@@ -266,8 +260,7 @@ TEST_F(StoreTest, TxnSeesItsOwnChanges) {  // TXN-11
   EXPECT_EQ(txn.put("c", "2", LeaseId(0)), Revision(4));
   EXPECT_EQ(txn.delete_range("b", "c"), 0);
   EXPECT_EQ(StoreWorld::text(txn, "a", "z", {}), "a=2(2,4,2) c=2(4,4,1) #2@4");
-  EXPECT_EQ(StoreWorld::text(txn, "a", "z", {.revision = Revision(3)}),
-            "a=1(2,2,1) b=1(3,3,1) #2@4");
+  EXPECT_EQ(StoreWorld::text(txn, "a", "z", {.revision = Revision(3)}), "a=1(2,2,1) b=1(3,3,1) #2@4");
   EXPECT_TRUE(is(txn.range("a", "", {.revision = Revision(5)}).status(), EtcdError::future_rev));
   // Nobody else does, before the end.
   EXPECT_EQ(text("a", "z"), "a=1(2,2,1) b=1(3,3,1) #2@3");
@@ -329,8 +322,7 @@ TEST_F(StoreTest, Leases) {  // KV-21, KV-26
   put("a", "2", 5);  // the same again
   put("b", "2", 7);
   put("c", "2");
-  EXPECT_EQ(leases.attached,
-            (std::map<std::string, LeaseId, std::less<>>{{"a", LeaseId(5)}, {"b", LeaseId(7)}}));
+  EXPECT_EQ(leases.attached, (std::map<std::string, LeaseId, std::less<>>{{"a", LeaseId(5)}, {"b", LeaseId(7)}}));
   erase("a");
   EXPECT_EQ(leases.attached.size(), 1u);
   put("a", "3", 9);
@@ -338,8 +330,7 @@ TEST_F(StoreTest, Leases) {  // KV-21, KV-26
   run_ready();
   close();
   open();
-  EXPECT_EQ(leases.attached,
-            (std::map<std::string, LeaseId, std::less<>>{{"a", LeaseId(9)}, {"b", LeaseId(7)}}));
+  EXPECT_EQ(leases.attached, (std::map<std::string, LeaseId, std::less<>>{{"a", LeaseId(9)}, {"b", LeaseId(7)}}));
 }
 
 TEST_F(StoreTest, CancelledRead) {  // KV-15
@@ -375,8 +366,7 @@ TEST_F(StoreTest, RangesLongerThanAStep) {
 TEST_F(StoreTest, EncodedRecordIsTheStoredOne) {  // BKT-02, BKT-17
   put("k", "v", 3);
   ReadTxn txn = store->read();
-  (void)txn.visit("k", "", {},
-                  [](const KeyValueView& pair) { EXPECT_EQ(pair.encoded, encode(pair)); });
+  (void)txn.visit("k", "", {}, [](const KeyValueView& pair) { EXPECT_EQ(pair.encoded, encode(pair)); });
   backend->force_commit({});
   run_ready();
   const auto& bucket = image->state->buckets[0];
@@ -391,8 +381,7 @@ TEST_F(StoreTest, HashKv) {  // MNT-07, BKT-13
       "\x0a\x01"
       "a\x10\x02\x18\x02\x20\x01\x2a\x01"
       "1";
-  const uint32_t expected =
-      crc32c("key" + std::string("\0\0\0\0\0\0\0\2_\0\0\0\0\0\0\0\0", 17) + record);
+  const uint32_t expected = crc32c("key" + std::string("\0\0\0\0\0\0\0\2_\0\0\0\0\0\0\0\0", 17) + record);
   auto hash = store->hash_kv(Revision(0));
   ASSERT_TRUE(hash.ok());
   EXPECT_EQ(*hash, (HashResult{expected, Revision(-1), Revision(2), Revision(2)}));
@@ -476,9 +465,8 @@ TEST(StoreOnLmdb, SurvivesReopening) {
   backend::TemporaryFolder folder;
   os::PosixFileSystem files;
   for (int round = 0; round < 4; ++round) {
-    auto engine =
-        backend::open_lmdb_engine({.path = folder.path() + "/db", .sync = backend::Sync::no}, files,
-                                  world.process, world.log);
+    auto engine = backend::open_lmdb_engine({.path = folder.path() + "/db", .sync = backend::Sync::no}, files,
+                                            world.process, world.log);
     ASSERT_TRUE(engine.ok()) << engine.status();
     world.open_backend(*std::move(engine));
     ASSERT_TRUE(world.open_store().ok());
@@ -487,9 +475,8 @@ TEST(StoreOnLmdb, SurvivesReopening) {
     if (round == 2) {
       EXPECT_TRUE(world.compact(700).ok());
     }
-    EXPECT_EQ(world.text("k7"),
-              "k7=" + std::to_string(round) + "(9," + std::to_string(9 + round * 300) + "," +
-                  std::to_string(round + 1) + ") #1@" + std::to_string(1 + (round + 1) * 300));
+    EXPECT_EQ(world.text("k7"), "k7=" + std::to_string(round) + "(9," + std::to_string(9 + round * 300) + "," +
+                                    std::to_string(round + 1) + ") #1@" + std::to_string(1 + (round + 1) * 300));
     world.backend->force_commit({});
     world.run_ready();
     world.close();

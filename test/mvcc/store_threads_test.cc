@@ -43,10 +43,9 @@ TEST(StoreThreads, EverySnapshotIsConsistent) {
   env::NullMetrics metrics;
   NullLogger log;
   NoLeases leases;
-  os::ThreadExecutor owner("owner", clock), committer("committer", clock),
-      background("background", clock);
-  auto engine = backend::open_lmdb_engine(
-      {.path = folder.path() + "/db", .sync = backend::Sync::no}, files, process, log);
+  os::ThreadExecutor owner("owner", clock), committer("committer", clock), background("background", clock);
+  auto engine =
+      backend::open_lmdb_engine({.path = folder.path() + "/db", .sync = backend::Sync::no}, files, process, log);
   ASSERT_TRUE(engine.ok());
   std::unique_ptr<backend::Backend> backend;
   std::unique_ptr<Store> store;
@@ -60,8 +59,7 @@ TEST(StoreThreads, EverySnapshotIsConsistent) {
   };
   on_owner([&] {
     backend = std::make_unique<backend::Backend>(
-        *std::move(engine),
-        backend::BackendOptions{.batch_interval = std::chrono::milliseconds(2), .batch_limit = 200},
+        *std::move(engine), backend::BackendOptions{.batch_interval = std::chrono::milliseconds(2), .batch_limit = 200},
         backend::BackendEnvironment{owner, committer, process, metrics, log});
     auto opened =
         Store::open(*backend, leases,
@@ -88,9 +86,8 @@ TEST(StoreThreads, EverySnapshotIsConsistent) {
         const int64_t past = random.between(oldest, txn.revision().value);
         if (sum_of(txn, Revision(past), accounts) != kTotal) ++problems;
         if (txn.compacted_revision().value > 2) {
-          auto gone =
-              txn.range("account/", "account0",
-                        {.revision = txn.compacted_revision() - 1, .kind = RangeKind::count_only});
+          auto gone = txn.range("account/", "account0",
+                                {.revision = txn.compacted_revision() - 1, .kind = RangeKind::count_only});
           if (!is(gone.status(), EtcdError::compacted)) ++problems;
           ++compacted_reads;
         }

@@ -70,8 +70,10 @@ class Model {
       }
       for (char k = 'a'; k < 'g'; ++k) {
         const std::string one(1, k);
-        if (random_.chance(1, 4)) txn.put(one, std::string(random_.below(300), 'v'), LeaseId(0));
-        else if (random_.chance(1, 12)) txn.delete_range(one, {});
+        if (random_.chance(1, 4))
+          txn.put(one, std::string(random_.below(300), 'v'), LeaseId(0));
+        else if (random_.chance(1, 12))
+          txn.delete_range(one, {});
       }
     });
   }

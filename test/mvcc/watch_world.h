@@ -55,7 +55,9 @@ struct WatchWorld : StoreWorld {
     return std::make_shared<WatchHub>(feed, io, watch_metrics, hub_options);
   }
   // Returns a pointer that doesn't own the store.
-  std::shared_ptr<Store> share_store() { return {store.get(), [](Store*) {}}; }
+  std::shared_ptr<Store> share_store() {
+    return {store.get(), [](Store*) {}};
+  }
 
   // Applies one log entry.
   template <class Change>
@@ -71,8 +73,7 @@ struct WatchWorld : StoreWorld {
       } else {
         ASSERT_TRUE(etcdserverpb_kv.ParseFromString(std::string(c.pair.encoded)));
       }
-      happened.push_back({c.revision.main, std::string(c.pair.key), c.deleted,
-                          etcdserverpb_kv.SerializeAsString(),
+      happened.push_back({c.revision.main, std::string(c.pair.key), c.deleted, etcdserverpb_kv.SerializeAsString(),
                           !c.deleted && c.pair.create_revision.value == c.revision.main});
     }
     if (!txn.changes().empty()) feed->publish(txn.result_revision(), txn.changes());

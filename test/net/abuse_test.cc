@@ -16,9 +16,7 @@ class AbuseTest : public ::testing::Test {
   EchoServer server{1, {.http = {.read_header_timeout = 300ms, .read_body_timeout = 300ms}}};
   BlockingGrpc neighbour{server.listener->port()};
 
-  void expect_neighbour_served() {
-    EXPECT_EQ(neighbour.unary("/test.Echo/Unary", "fine").message, "fine");
-  }
+  void expect_neighbour_served() { EXPECT_EQ(neighbour.unary("/test.Echo/Unary", "fine").message, "fine"); }
   // Everything that clients made the server hold is gone with them.
   void expect_nothing_left() {
     EXPECT_TRUE(eventually([&] {
@@ -62,7 +60,8 @@ TEST_F(AbuseTest, EveryByteOfTheFramesChanged) {
 }
 
 TEST_F(AbuseTest, MalformedPreface) {
-  for (std::string text : {"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n", "PRI / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x02\x00\x01", "\0\0\0\0"}) {
+  for (std::string text :
+       {"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n", "PRI / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x02\x00\x01", "\0\0\0\0"}) {
     RawSocket raw(server.listener->port());
     raw.send(text + std::string(100, '\n'));
     raw.half_close();
@@ -149,8 +148,7 @@ TEST_F(AbuseTest, FourGibibyteMessage) {
   RawSocket raw(server.listener->port());
   raw.send(hello() + h2_headers(1, "/test.Echo/Unary") +
            h2_frame(0, 0, 1, std::string("\0\xff\xff\xff\xff", 5) + std::string(10000, 'x')));
-  EXPECT_NE(h2_answer(raw).find("grpc: received message larger than max (4294967295 vs. 2097152)"),
-            std::string::npos);
+  EXPECT_NE(h2_answer(raw).find("grpc: received message larger than max (4294967295 vs. 2097152)"), std::string::npos);
   EXPECT_LT(stats().request_bytes_held, 1000u);
   expect_neighbour_served();
 }
@@ -189,8 +187,7 @@ TEST_F(AbuseTest, SlowLoris) {
   for (std::string begin :
        {std::string(), std::string("G"), std::string("GET / HTTP/1.1\r\nHost: x\r\nX: "),
         std::string("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nabc"),
-        std::string(kPrefaceText.substr(0, 10)),
-        hello() + h2_frame(1, 0, 1, h2_request_block("/test.Echo/Unary"))}) {
+        std::string(kPrefaceText.substr(0, 10)), hello() + h2_frame(1, 0, 1, h2_request_block("/test.Echo/Unary"))}) {
     sockets.push_back(std::make_unique<RawSocket>(server.listener->port()));
     sockets.back()->send(begin);
   }
@@ -206,10 +203,12 @@ TEST_F(AbuseTest, HttpLimits) {
     return raw.read_all();
   };
   EXPECT_TRUE(answer("GET / HTTP/1.1\r\nHost: x\r\nX: " + std::string(1'100'000, 'x')).starts_with("HTTP/1.1 431"));
-  EXPECT_TRUE(answer("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\n\r\n").starts_with("HTTP/1.1 413"));
+  EXPECT_TRUE(
+      answer("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\n\r\n").starts_with("HTTP/1.1 413"));
   std::string chunk = "100000\r\n" + std::string(0x100000, 'c') + "\r\n", chunked;
   for (int i = 0; i < 5; ++i) chunked += chunk;
-  EXPECT_TRUE(answer("POST /echo HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + chunked).starts_with("HTTP/1.1 413"));
+  EXPECT_TRUE(answer("POST /echo HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + chunked)
+                  .starts_with("HTTP/1.1 413"));
   EXPECT_TRUE(answer("GET / HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 400"));
   EXPECT_TRUE(answer("GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n").starts_with("HTTP/1.1 400"));
   EXPECT_TRUE(answer("what is this\r\n\r\n").starts_with("HTTP/1.1 400"));
@@ -254,8 +253,10 @@ TEST(AbuseLimits, ConcurrentStreams) {
   EchoServer server(1, {}, {.max_concurrent_streams = 5});
   RawSocket raw(server.listener->port());
   raw.send(hello());
-  EXPECT_NE(raw.read_until(std::string_view("\0\3\0\0\0\5", 6)).find(std::string("\0\3\0\0\0\5", 6)), std::string::npos);
-  // Before the client has acknowledged the limit it may not know it: streams beyond are refused, and can be tried again.
+  EXPECT_NE(raw.read_until(std::string_view("\0\3\0\0\0\5", 6)).find(std::string("\0\3\0\0\0\5", 6)),
+            std::string::npos);
+  // Before the client has acknowledged the limit it may not know it: streams beyond are refused, and can be tried
+  // again.
   for (uint32_t id = 1; id <= 13; id += 2) raw.send(h2_headers(id, "/test.Echo/Bidi"));
   std::string refused("\0\0\4\3\0\0\0\0\xd\0\0\0\7", 13);
   EXPECT_NE(raw.read_until(refused).find(refused), std::string::npos);

@@ -2,8 +2,8 @@
 #pragma once
 
 #include <arpa/inet.h>
-#include <nghttp2/nghttp2.h>
 #include <netinet/in.h>
+#include <nghttp2/nghttp2.h>
 #include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -30,8 +30,7 @@ class BlockingGrpc {
   explicit BlockingGrpc(uint16_t port, std::optional<TlsClientOptions> tls = std::nullopt)
       : pool_(clock_, 1, "client") {
     pool_.start();
-    client_ = std::make_unique<GrpcClient>(
-        pool_.at(0), GrpcClientOptions{.port = port, .tls = std::move(tls)});
+    client_ = std::make_unique<GrpcClient>(pool_.at(0), GrpcClientOptions{.port = port, .tls = std::move(tls)});
   }
   ~BlockingGrpc() {
     run([this] { client_.reset(); });
@@ -41,10 +40,10 @@ class BlockingGrpc {
     std::promise<Answer> promise;
     std::shared_ptr<ClientCall> call;
     pool_.at(0).post([&] {
-      call = client_->unary(path, std::move(request), options,
-                            [&](const absl::Status& status, std::string_view message) {
-                              promise.set_value({status, std::string(message), nullptr});
-                            });
+      call =
+          client_->unary(path, std::move(request), options, [&](const absl::Status& status, std::string_view message) {
+            promise.set_value({status, std::string(message), nullptr});
+          });
     });
     Answer answer = promise.get_future().get();
     run([&] { answer.call = call; });
@@ -178,8 +177,7 @@ inline std::string h2_literal(std::string_view name, std::string_view value) {
 }
 inline std::string h2_request_block(std::string_view path) {
   return h2_literal(":method", "POST") + h2_literal(":scheme", "http") + h2_literal(":path", path) +
-         h2_literal(":authority", "x") + h2_literal("content-type", "application/grpc") +
-         h2_literal("te", "trailers");
+         h2_literal(":authority", "x") + h2_literal("content-type", "application/grpc") + h2_literal("te", "trailers");
 }
 inline std::string h2_headers(uint32_t stream, std::string_view path) {
   return h2_frame(1, 4, stream, h2_request_block(path));

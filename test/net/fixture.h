@@ -33,12 +33,8 @@ class LostPieces final : public Pieces {
 
 class SystemClock final : public env::Clock {
  public:
-  env::Instant now() const override {
-    return {std::chrono::steady_clock::now().time_since_epoch().count()};
-  }
-  int64_t unix_nanoseconds() const override {
-    return std::chrono::system_clock::now().time_since_epoch().count();
-  }
+  env::Instant now() const override { return {std::chrono::steady_clock::now().time_since_epoch().count()}; }
+  int64_t unix_nanoseconds() const override { return std::chrono::system_clock::now().time_since_epoch().count(); }
 };
 
 // bidi: returns each message, and finishes with OK after the half-close.
@@ -95,8 +91,8 @@ class EchoHttp final : public HttpHandler {
       std::lock_guard lock(mutex_);
       hanging_.push_back(exchange);
     } else if (request.path() == "/peer") {
-      exchange->respond(200, {}, exchange->peer().common_name +
-                                     (exchange->peer().certificate_verified ? " verified" : ""));
+      exchange->respond(200, {},
+                        exchange->peer().common_name + (exchange->peer().certificate_verified ? " verified" : ""));
     } else if (request.path() == "/drop") {
     } else {
       exchange->respond(404, {{"Content-Type", "text/plain; charset=utf-8"}}, "404 page not found\n");
@@ -113,12 +109,10 @@ class EchoHttp final : public HttpHandler {
 };
 
 struct EchoServer {
-  explicit EchoServer(size_t threads = 1, ListenerOptions listener_options = {},
-                      GrpcOptions grpc_options = {}, GrpcObserver* observer = nullptr)
+  explicit EchoServer(size_t threads = 1, ListenerOptions listener_options = {}, GrpcOptions grpc_options = {},
+                      GrpcObserver* observer = nullptr)
       : pool(clock, threads), grpc(grpc_options, observer) {
-    grpc.register_unary("/test.Echo/Unary", [](UnaryCallRef call) {
-      call->finish(std::string(call->request()));
-    });
+    grpc.register_unary("/test.Echo/Unary", [](UnaryCallRef call) { call->finish(std::string(call->request())); });
     grpc.register_unary("/test.Echo/Fail", [](UnaryCallRef call) {
       call->finish(absl::Status(absl::StatusCode::kFailedPrecondition, "because: 100% ü"));
     });
@@ -157,12 +151,10 @@ struct EchoServer {
       IoThread& thread = call->executor();
       thread.post([call = std::move(call)] { call->finish(std::string(1 << 20, 'w')); });
     });
-    grpc.register_stream("/test.Echo/Bidi", MethodKind::bidi_stream, [](StreamCallRef call) {
-      return std::make_unique<EchoSession>(std::move(call));
-    });
-    grpc.register_stream("/test.Echo/Flood", MethodKind::server_stream, [](StreamCallRef call) {
-      return std::make_unique<FloodSession>(std::move(call));
-    });
+    grpc.register_stream("/test.Echo/Bidi", MethodKind::bidi_stream,
+                         [](StreamCallRef call) { return std::make_unique<EchoSession>(std::move(call)); });
+    grpc.register_stream("/test.Echo/Flood", MethodKind::server_stream,
+                         [](StreamCallRef call) { return std::make_unique<FloodSession>(std::move(call)); });
     listener = std::make_unique<Listener>(pool, std::move(listener_options), log, &grpc, &http);
     pool.start();
     started = listener->start();

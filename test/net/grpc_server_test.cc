@@ -57,8 +57,7 @@ TEST_F(GrpcServerTest, ErrorsTravelInTrailers) {
 
 TEST_F(GrpcServerTest, UnknownMethodErrorsMatchGrpcGo) {
   expect_error(client.unary("/test.Nope/X", ""), StatusCode::kUnimplemented, "unknown service test.Nope");
-  expect_error(client.unary("/test.Echo/X", ""), StatusCode::kUnimplemented,
-               "unknown method X for service test.Echo");
+  expect_error(client.unary("/test.Echo/X", ""), StatusCode::kUnimplemented, "unknown method X for service test.Echo");
   expect_error(client.unary("/x", ""), StatusCode::kUnimplemented, "malformed method name: \"/x\"");
 }
 
@@ -75,8 +74,7 @@ TEST_F(GrpcServerTest, MetadataBothWays) {
 
 // GEN-02, TRP-39
 TEST_F(GrpcServerTest, MessagesOverTheLimit) {
-  expect_error(client.unary("/test.Echo/Unary", std::string(2 * 1024 * 1024 + 1, 'x')),
-               StatusCode::kResourceExhausted,
+  expect_error(client.unary("/test.Echo/Unary", std::string(2 * 1024 * 1024 + 1, 'x')), StatusCode::kResourceExhausted,
                "grpc: received message larger than max (2097153 vs. 2097152)");
   EXPECT_TRUE(client.unary("/test.Echo/Unary", std::string(2 * 1024 * 1024, 'x')).status.ok());
 }
@@ -195,8 +193,8 @@ TEST_F(GrpcServerTest, NonGrpcRequests) {
     std::string got = h2_answer(raw);
     EXPECT_NE(got.find(wanted), std::string::npos) << wanted << "\n" << got;
   };
-  std::string head = h2_literal(":scheme", "http") + h2_literal(":path", "/test.Echo/Unary") +
-                     h2_literal(":authority", "x");
+  std::string head =
+      h2_literal(":scheme", "http") + h2_literal(":path", "/test.Echo/Unary") + h2_literal(":authority", "x");
   std::string post = h2_literal(":method", "POST") + head;
   std::string grpc = h2_literal("content-type", "application/grpc");
   answer_to(post + h2_literal("content-type", "text/html"), {}, "invalid gRPC request content-type \"text/html\"");
@@ -211,8 +209,7 @@ TEST_F(GrpcServerTest, NonGrpcRequests) {
   answer_to(post + grpc + h2_literal("host", "y") + h2_literal("host", "z"), {},
             "num values of :authority: 1, num values of host: 2, both must only have 1 value as per HTTP/2 spec");
   answer_to(nowhere + h2_literal("host", "x"), std::string_view("\0\0\0", 3), "unexpected EOF");
-  answer_to(post + grpc + h2_literal("x-bin", "*"), {},
-            "malformed binary metadata \"*\" in header \"x-bin\"");
+  answer_to(post + grpc + h2_literal("x-bin", "*"), {}, "malformed binary metadata \"*\" in header \"x-bin\"");
   answer_to(post + grpc + h2_literal("grpc-encoding", "snappy"), std::string_view("\1\0\0\0\0", 5),
             "grpc: Decompressor is not installed for grpc-encoding \"snappy\"");
   answer_to(post + grpc, std::string_view("\1\0\0\0\0", 5),
@@ -247,7 +244,8 @@ TEST(GrpcServerStop, GracefulLetsCallsFinish) {
   BlockingGrpc client(server.listener->port());
   std::promise<absl::Status> hanging;
   client.io().post([&] {
-    client.client().unary("/test.Echo/Hang", "", {}, [&](const absl::Status& s, std::string_view) { hanging.set_value(s); });
+    client.client().unary("/test.Echo/Hang", "", {},
+                          [&](const absl::Status& s, std::string_view) { hanging.set_value(s); });
   });
   ASSERT_TRUE(eventually([&] { return server.listener->stats().calls_open == 1; }));
   RawSocket idle(server.listener->port());
@@ -280,7 +278,8 @@ TEST(GrpcServerStop, GracePeriodExpires) {
   BlockingGrpc client(server.listener->port());
   std::promise<absl::Status> hanging;
   client.io().post([&] {
-    client.client().unary("/test.Echo/Hang", "", {}, [&](const absl::Status& s, std::string_view) { hanging.set_value(s); });
+    client.client().unary("/test.Echo/Hang", "", {},
+                          [&](const absl::Status& s, std::string_view) { hanging.set_value(s); });
   });
   ASSERT_TRUE(eventually([&] { return server.listener->stats().calls_open == 1; }));
   std::promise<void> stopped;

@@ -29,9 +29,7 @@ TEST(GrpcTimeout, ReadsEveryUnit) {
 }
 
 TEST(GrpcTimeout, ErrorsMatchGrpcGo) {
-  auto text = [](std::string_view input) {
-    return std::string(message(parse_grpc_timeout(input).status()));
-  };
+  auto text = [](std::string_view input) { return std::string(message(parse_grpc_timeout(input).status())); };
   EXPECT_EQ(text(""), "transport: timeout string is too short: \"\"");
   EXPECT_EQ(text("S"), "transport: timeout string is too short: \"S\"");
   EXPECT_EQ(text("123456789S"), "transport: timeout string is too long: \"123456789S\"");
@@ -124,8 +122,7 @@ TEST(MessageReader, RefusesByThePrefixAlone) {
   absl::Status zipped = error(frame("x", 1), "snappy");
   EXPECT_EQ(zipped.code(), absl::StatusCode::kUnimplemented);
   EXPECT_EQ(message(zipped), "grpc: Decompressor is not installed for grpc-encoding \"snappy\"");
-  EXPECT_EQ(message(error(frame("x", 1), "")),
-            "grpc: compressed flag set with identity or empty encoding");
+  EXPECT_EQ(message(error(frame("x", 1), "")), "grpc: compressed flag set with identity or empty encoding");
   EXPECT_EQ(message(error(frame("x", 7), "")), "grpc: received unexpected payload format 7");
 }
 

@@ -24,8 +24,8 @@ std::string text_of(const grpc::ByteBuffer& buffer) {
 class Grpcpp : public ::testing::Test {
  protected:
   EchoServer server{2};
-  std::shared_ptr<grpc::Channel> channel = grpc::CreateChannel(
-      "127.0.0.1:" + std::to_string(server.listener->port()), grpc::InsecureChannelCredentials());
+  std::shared_ptr<grpc::Channel> channel =
+      grpc::CreateChannel("127.0.0.1:" + std::to_string(server.listener->port()), grpc::InsecureChannelCredentials());
   grpc::GenericStub stub{channel};
   grpc::CompletionQueue queue;
 

@@ -14,8 +14,8 @@ namespace {
 
 constexpr auto kPatience = std::chrono::seconds(30);
 
-// /count answers how many bytes it got, in pieces; /refuse answers 412 before the body's end; /flood sends a body of 64 MiB,
-// never holding more than 256 KiB of it.
+// /count answers how many bytes it got, in pieces; /refuse answers 412 before the body's end; /flood sends a body of 64
+// MiB, never holding more than 256 KiB of it.
 class Pieces final : public HttpHandler {
  public:
   void handle(HttpExchangeRef exchange) override {
@@ -63,8 +63,8 @@ class HttpClientTest : public testing::Test {
     pool_.start();
     EXPECT_TRUE(listener_->start().ok());
     run([&] {
-      client_ = std::make_unique<HttpClient>(
-          pool_.at(0), HttpClientOptions{.address = "localhost", .port = listener_->port()});
+      client_ = std::make_unique<HttpClient>(pool_.at(0),
+                                             HttpClientOptions{.address = "localhost", .port = listener_->port()});
     });
   }
   ~HttpClientTest() override {
@@ -164,8 +164,7 @@ TEST_F(HttpClientTest, PausedAnswerWaitsAtTheServer) {
   bool paused = false, told = false;
   std::promise<void> is_paused, done;
   run([&] {
-    client_->send({.target = "/flood"},
-                  std::make_unique<Counter>([&](size_t size) {
+    client_->send({.target = "/flood"}, std::make_unique<Counter>([&](size_t size) {
                     bytes += size;
                     if (bytes > (1 << 20) && !std::exchange(paused, true)) {
                       client_->pause();
@@ -211,10 +210,8 @@ TEST_F(HttpClientTest, UnresolvableNameIsAnError) {
   std::promise<absl::Status> answer;
   std::unique_ptr<HttpClient> client;
   run([&] {
-    client = std::make_unique<HttpClient>(
-        pool_.at(0), HttpClientOptions{.address = "no-such-host.invalid", .port = 1});
-    client->send({.target = "/"},
-                 [&](const absl::Status& status, const HttpResponse&) { answer.set_value(status); });
+    client = std::make_unique<HttpClient>(pool_.at(0), HttpClientOptions{.address = "no-such-host.invalid", .port = 1});
+    client->send({.target = "/"}, [&](const absl::Status& status, const HttpResponse&) { answer.set_value(status); });
   });
   const absl::Status status = get(answer);
   EXPECT_EQ(status.code(), absl::StatusCode::kUnavailable);

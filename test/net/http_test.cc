@@ -41,7 +41,8 @@ class HttpTest : public ::testing::Test {
 TEST_F(HttpTest, KeepsOneConnectionForManyRequests) {
   std::vector<std::future<HttpAnswer>> answers;
   for (int i = 0; i < 50; ++i)
-    answers.push_back(send({.method = "POST", .target = "/echo", .body = std::string(static_cast<size_t>(i) * 1000, 'b')}));
+    answers.push_back(
+        send({.method = "POST", .target = "/echo", .body = std::string(static_cast<size_t>(i) * 1000, 'b')}));
   for (size_t i = 0; i < answers.size(); ++i) {
     HttpAnswer answer = answers[i].get();
     ASSERT_TRUE(answer.status.ok()) << answer.status;

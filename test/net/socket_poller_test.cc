@@ -35,7 +35,9 @@ struct Watched : Pollable {
     told.push_back(events);
     if (then) then();
   }
-  void send(const std::string& bytes) const { ASSERT_EQ(::write(there, bytes.data(), bytes.size()), ssize_t(bytes.size())); }
+  void send(const std::string& bytes) const {
+    ASSERT_EQ(::write(there, bytes.data(), bytes.size()), ssize_t(bytes.size()));
+  }
   std::string receive(size_t size) const {
     std::string bytes(size, '\0');
     const ssize_t got = ::read(here, bytes.data(), size);

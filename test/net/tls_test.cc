@@ -179,7 +179,8 @@ TEST_F(Tls, RejectionsAreReported) {
   IoPool pool(clock, 2, "refusing");
   pool.start();
   EchoHttp http;
-  ListenerOptions listening{.tls = options(TlsServerOptions::ClientCertificate::required), .refusal_message = "rejected"};
+  ListenerOptions listening{.tls = options(TlsServerOptions::ClientCertificate::required),
+                            .refusal_message = "rejected"};
   listening.tls->allowed_common_names = {"somebody-else"};
   Listener listener(pool, listening, log, nullptr, &http);
   ASSERT_TRUE(listener.start().ok());
@@ -204,7 +205,9 @@ TEST_F(Tls, RejectionsAreReported) {
 }
 
 TEST_F(Tls, UnusableFilesAreNamed) {
-  const auto error = [&](const TlsServerOptions& bad) { return std::string(EchoServer(1, {.tls = bad}).started.message()); };
+  const auto error = [&](const TlsServerOptions& bad) {
+    return std::string(EchoServer(1, {.tls = bad}).started.message());
+  };
   TlsServerOptions bad = options();
   for (std::string* file : {&bad.certificate_file, &bad.key_file, &bad.trusted_ca_file}) {
     const std::string good = std::exchange(*file, folder.file("absent"));
@@ -264,7 +267,8 @@ TEST_F(Tls, TrustedAuthorityIsReloaded) {
 TEST_F(Tls, SessionsWithClientCertificatesAreNotResumed) {
   const std::string session = folder.file("session");
   for (const std::string version : {"-tls1_2", "-tls1_3"}) {
-    for (const auto mode : {TlsServerOptions::ClientCertificate::ignored, TlsServerOptions::ClientCertificate::required}) {
+    for (const auto mode :
+         {TlsServerOptions::ClientCertificate::ignored, TlsServerOptions::ClientCertificate::required}) {
       EchoServer server(1, {.tls = options(mode)});
       const auto connect = [&](const std::string& flags) {
         return output_of(

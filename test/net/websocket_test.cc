@@ -59,8 +59,8 @@ TEST(WebSocket, ReassemblesMessagesSplitAnywhere) {
                             client_frame(0x81, medium) + client_frame(0x81, "") + client_frame(0x8a, "") +
                             client_frame(0x88, "\x03\xe8");
   for (const size_t step : {size_t{1}, size_t{7}, size_t{100'000}})
-    EXPECT_EQ(read_all(bytes, step), (std::vector<std::string>{"m one", "p ping", "m two", "m " + big,
-                                                               "m " + medium, "m ", "o ", "c"}));
+    EXPECT_EQ(read_all(bytes, step),
+              (std::vector<std::string>{"m one", "p ping", "m two", "m " + big, "m " + medium, "m ", "o ", "c"}));
 }
 
 TEST(WebSocket, ProtocolErrors) {
@@ -71,7 +71,7 @@ TEST(WebSocket, ProtocolErrors) {
   EXPECT_EQ(read_all(client_frame(0x80, "x"), 100), failed);                   // goes on with nothing
   EXPECT_EQ(read_all(client_frame(0x09, "x"), 100), failed);                   // a ping in pieces
   EXPECT_EQ(read_all(client_frame(0x89, std::string(126, 'x')), 1000), failed);
-  EXPECT_EQ(read_all(client_frame(0x88, "x"), 100), failed);                   // half a close code
+  EXPECT_EQ(read_all(client_frame(0x88, "x"), 100), failed);  // half a close code
   EXPECT_EQ(read_all(client_frame(0x01, "x") + client_frame(0x81, "x"), 100), failed);
 }
 

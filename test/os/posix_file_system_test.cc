@@ -48,8 +48,7 @@ TEST_F(PosixFileSystemTest, WritesReadsAndGrows) {
   ASSERT_TRUE(file->truncate(6).ok());
   EXPECT_EQ(*file->size(), 6u);
   EXPECT_EQ(*env::read_file(fs_, path("f"), 100), std::string(5, '\0') + "h");
-  EXPECT_EQ(env::read_file(fs_, path("f"), 5).status().code(),
-            absl::StatusCode::kResourceExhausted);
+  EXPECT_EQ(env::read_file(fs_, path("f"), 5).status().code(), absl::StatusCode::kResourceExhausted);
 }
 
 TEST_F(PosixFileSystemTest, PreallocateReadsAsZeroAndNeverShrinks) {

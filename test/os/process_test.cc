@@ -10,8 +10,7 @@ namespace {
 
 class StderrLogger : public Logger {
  public:
-  void write(LogLevel level, std::string_view message, const std::vector<LogField>&, const char*,
-             int) override {
+  void write(LogLevel level, std::string_view message, const std::vector<LogField>&, const char*, int) override {
     pending_ = fmt::format("{}: {}\n", to_string(level), message);
   }
   bool enabled(LogLevel) const override { return true; }

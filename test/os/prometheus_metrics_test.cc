@@ -28,8 +28,7 @@ TEST(PrometheusMetrics, Page) {
   metrics.gauge("b_gauge", "A \\ line\nbreak.").set(-2.5);
   metrics.counter("a_total", "Counts.", {{"z", "1"}, {"a", "q\"\\\n"}}).add(2);
   metrics.counter("a_total", "Counts.", {{"a", "0"}, {"z", "1"}}).increment();
-  auto& histogram = metrics.histogram("c_seconds", "Times.", env::exponential_buckets(0.001, 2, 3),
-                                      {{"op", "put"}});
+  auto& histogram = metrics.histogram("c_seconds", "Times.", env::exponential_buckets(0.001, 2, 3), {{"op", "put"}});
   histogram.observe(0.001);  // on the bound: counts as below
   histogram.observe(0.0015);
   histogram.observe(7);
@@ -113,8 +112,7 @@ TEST(ProcessMetrics, Page) {
   metrics.render();
   const std::string page = metrics.render();
   EXPECT_GT(value_of(page, "process_resident_memory_bytes"), 1e5);
-  EXPECT_GT(value_of(page, "process_virtual_memory_bytes"),
-            value_of(page, "process_resident_memory_bytes"));
+  EXPECT_GT(value_of(page, "process_virtual_memory_bytes"), value_of(page, "process_resident_memory_bytes"));
   EXPECT_GE(value_of(page, "process_virtual_memory_max_bytes"), value_of(page, "process_virtual_memory_bytes"));
   // The host's: nothing may have gone over its network yet.
   EXPECT_GE(value_of(page, "process_network_receive_bytes_total"), 0);

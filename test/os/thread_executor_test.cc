@@ -195,7 +195,9 @@ TEST_F(ThreadExecutorTest, DestroyedTaskMayPost) {
   struct PostsWhenDestroyed {
     ThreadExecutor* executor;
     explicit PostsWhenDestroyed(ThreadExecutor* e) : executor(e) {}
-    ~PostsWhenDestroyed() { executor->post([] { FAIL(); }); }
+    ~PostsWhenDestroyed() {
+      executor->post([] { FAIL(); });
+    }
   };
   executor_.post_after(hours(1), [p = std::make_unique<PostsWhenDestroyed>(&executor_)] {});
   executor_.stop();

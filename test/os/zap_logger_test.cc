@@ -84,10 +84,9 @@ TEST_F(ZapLoggerTest, JsonLine) {
   log->info("ready to serve client requests", {{"id", MemberId{0xABCu}}, {"n", 3}, {"quote", "\"\n"}},
             {"/src/holdfast/src/server/member.cc", 42});
   log->flush();
-  EXPECT_EQ(lines_.get(),
-            R"({"level":"info","ts":"2026-01-02T15:04:05.012345Z","caller":"server/member.cc:42",)"
-            R"("msg":"ready to serve client requests","id":"abc","n":3,"quote":"\"\n"})"
-            "\n");
+  EXPECT_EQ(lines_.get(), R"({"level":"info","ts":"2026-01-02T15:04:05.012345Z","caller":"server/member.cc:42",)"
+                          R"("msg":"ready to serve client requests","id":"abc","n":3,"quote":"\"\n"})"
+                          "\n");
 }
 
 TEST_F(ZapLoggerTest, NameAndZone) {
@@ -184,8 +183,7 @@ class LogFileTest : public ZapLoggerTest {
   }
   std::vector<std::string> names() const {
     std::vector<std::string> names;
-    for (const auto& entry : std::filesystem::directory_iterator(directory_))
-      names.push_back(entry.path().filename());
+    for (const auto& entry : std::filesystem::directory_iterator(directory_)) names.push_back(entry.path().filename());
     std::sort(names.begin(), names.end());
     return names;
   }
@@ -218,8 +216,8 @@ TEST_F(LogFileTest, Rotation) {
     (*output)->write("0123456789 line one\nx\n");
     clock_.advance(std::chrono::milliseconds(1));
   }
-  EXPECT_EQ(names(), (std::vector<std::string>{"m-2026-01-02T15-04-05.015.log",
-                                               "m-2026-01-02T15-04-05.016.log", "m.log"}));
+  EXPECT_EQ(names(),
+            (std::vector<std::string>{"m-2026-01-02T15-04-05.015.log", "m-2026-01-02T15-04-05.016.log", "m.log"}));
   EXPECT_EQ(content(path("m.log")), "0123456789 line one\nx\n");
   EXPECT_EQ(content(path("m-2026-01-02T15-04-05.016.log")), "0123456789 line one\nx\n");
   struct stat info {};
@@ -232,13 +230,11 @@ TEST_F(LogFileTest, DeletesOldBackupsAndCompressesNewOnes) {
   std::ofstream(path("m-2025-12-31T00-00-00.000.log.gz")) << "old";
   std::ofstream(path("m-2026-01-01T00-00-00.000.log")) << "new";
   std::ofstream(path("m-else.log")) << "not ours";
-  auto output = log_to_rotated_file(
-      path("m.log"), {.size_bytes_max = 1, .age_days_max = 1, .compress = true}, clock_);
+  auto output = log_to_rotated_file(path("m.log"), {.size_bytes_max = 1, .age_days_max = 1, .compress = true}, clock_);
   ASSERT_TRUE(output.ok());
   (*output)->write("a\nb\n");
-  EXPECT_EQ(names(),
-            (std::vector<std::string>{"m-2026-01-01T00-00-00.000.log",
-                                      "m-2026-01-02T15-04-05.012.log.gz", "m-else.log", "m.log"}));
+  EXPECT_EQ(names(), (std::vector<std::string>{"m-2026-01-01T00-00-00.000.log", "m-2026-01-02T15-04-05.012.log.gz",
+                                               "m-else.log", "m.log"}));
   EXPECT_EQ(content(path("m-2026-01-02T15-04-05.012.log.gz")).substr(0, 2), "\x1f\x8b");
 }
 

@@ -43,14 +43,17 @@ std::string hex(std::string_view bytes) {
 TEST(MessageStream, LinkHeartbeatEncodesOnlyItsType) {
   std::string out;
   append_message_frame(link_heartbeat(), out);
-  EXPECT_EQ(hex(out), "0000000000000002" "0808");
+  EXPECT_EQ(hex(out),
+            "0000000000000002"
+            "0808");
   std::vector<Message> messages;
   ASSERT_TRUE(MessageDecoder().feed(out, messages).ok());
   ASSERT_EQ(messages.size(), 1u);
   EXPECT_TRUE(is_link_heartbeat(messages[0]));
   // 3.4 to 3.6 write the zeros too, and an empty snapshot.
-  const std::string old = std::string("\0\0\0\0\0\0\0\x1c", 8) +
-                          std::string("\x08\x08\x10\0\x18\0\x20\0\x28\0\x30\0\x40\0\x4a\x08\x12\x06\x0a\0\x10\0\x18\0\x50\0\x58\0", 28);
+  const std::string old =
+      std::string("\0\0\0\0\0\0\0\x1c", 8) +
+      std::string("\x08\x08\x10\0\x18\0\x20\0\x28\0\x30\0\x40\0\x4a\x08\x12\x06\x0a\0\x10\0\x18\0\x50\0\x58\0", 28);
   messages.clear();
   ASSERT_TRUE(MessageDecoder().feed(old, messages).ok());
   ASSERT_EQ(messages.size(), 1u);
@@ -58,7 +61,8 @@ TEST(MessageStream, LinkHeartbeatEncodesOnlyItsType) {
 }
 
 TEST(MessageStream, MessagesRoundTripWithAnyChunkSize) {
-  std::vector<Message> sent = {app(3, 2, 7, {entry(3, 8, "a"), entry(3, 9, std::string(70'000, 'x'))}, 6), link_heartbeat()};
+  std::vector<Message> sent = {app(3, 2, 7, {entry(3, 8, "a"), entry(3, 9, std::string(70'000, 'x'))}, 6),
+                               link_heartbeat()};
   Message vote;
   vote.type = MessageType::pre_vote;
   vote.from = MemberId(UINT64_MAX - 5);
@@ -98,11 +102,20 @@ TEST(MsgAppStream, FramesAsEtcdWritesThem) {
   // What follows in the same term is entries alone.
   encoder.append(app(1, 1, 1, {entry(1, 2, "bc")}, 1), out);
   EXPECT_EQ(hex(out),
-            "01" "0000000000000001" "0000000000000008" "1001" "1802" "22026263" "0000000000000001");
+            "01"
+            "0000000000000001"
+            "0000000000000008"
+            "1001"
+            "1802"
+            "22026263"
+            "0000000000000001");
   out.clear();
   // So is an empty one, which carries the commit index.
   encoder.append(app(1, 1, 2, {}, 2), out);
-  EXPECT_EQ(hex(out), "01" "0000000000000000" "0000000000000002");
+  EXPECT_EQ(hex(out),
+            "01"
+            "0000000000000000"
+            "0000000000000002");
   out.clear();
   // Another place in the log, or another term: whole again.
   encoder.append(app(1, 1, 1, {}, 2), out);
@@ -121,7 +134,8 @@ TEST(MsgAppStream, DecoderFollowsTheEncoder) {
   for (int i = 0; i < 500; ++i) {
     if (random.next() % 20 == 0) ++term;
     if (random.next() % 20 == 0) index -= std::min<uint64_t>(index, random.next() % 3);
-    Message m = random.next() % 10 == 0 ? link_heartbeat() : app(term, term - (random.next() % 30 == 0 ? 1 : 0), index, {}, index);
+    Message m = random.next() % 10 == 0 ? link_heartbeat()
+                                        : app(term, term - (random.next() % 30 == 0 ? 1 : 0), index, {}, index);
     if (!is_link_heartbeat(m)) {
       std::vector<Entry> entries;
       for (uint64_t n = random.next() % 4; n > 0; --n)

@@ -32,7 +32,8 @@ TEST(Address, OfUrls) {
   EXPECT_EQ(path->host, "localhost");
   EXPECT_EQ(path->name, "m1.sock");
   EXPECT_TRUE(path->tls);
-  for (const char* bad : {"", "http://", "http://host", "unix://", "ftp://a:1", "http://:1", "http://h:70000", "http://h:1x"})
+  for (const char* bad :
+       {"", "http://", "http://host", "unix://", "ftp://a:1", "http://:1", "http://h:70000", "http://h:1x"})
     EXPECT_FALSE(parse_address(bad)) << bad;
 }
 
@@ -77,7 +78,8 @@ TEST(Headers, IdentifyTheMember) {
 TEST(Headers, RejectIncompatiblePeers) {
   NullLogger log;
   const auto with = [](std::string version, std::string min, std::string cluster) {
-    return request({{"X-Server-Version", std::move(version)}, {"X-Min-Cluster-Version", std::move(min)},
+    return request({{"X-Server-Version", std::move(version)},
+                    {"X-Min-Cluster-Version", std::move(min)},
                     {"X-Etcd-Cluster-ID", std::move(cluster)}});
   };
   EXPECT_FALSE(refusal(with("3.7.1", "3.0.0", "1f"), kSelf, log));

@@ -28,9 +28,7 @@ struct PeerPort {
     EXPECT_TRUE(listener->start().ok());
   }
   RemoteCalls::Request request() { return request("http://127.0.0.1:" + std::to_string(listener->port())); }
-  RemoteCalls::Request request(std::string url) {
-    return {std::move(url), std::chrono::seconds(10), &pool.at(0)};
-  }
+  RemoteCalls::Request request(std::string url) { return {std::move(url), std::chrono::seconds(10), &pool.at(0)}; }
   // Calls `ask` with a callback, waits for the callback, and returns its argument.
   template <class T, class Ask>
   static absl::StatusOr<T> wait(Ask ask) {

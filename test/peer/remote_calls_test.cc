@@ -53,7 +53,8 @@ struct RemoteCallsTest : ::testing::Test, PeerPort {
 TEST_F(RemoteCallsTest, MembersWithTheClustersId) {
   auto& answer = server.answers["/members"];
   answer.fields = {{"X-Etcd-Cluster-ID", "c0ffee"}};
-  answer.body = R"([{"id":17,"peerURLs":["http://a:1"],"name":"a","clientURLs":["http://a:2"]}])" "\n";
+  answer.body = R"([{"id":17,"peerURLs":["http://a:1"],"name":"a","clientURLs":["http://a:2"]}])"
+                "\n";
   const auto found = members();
   ASSERT_TRUE(found.ok()) << found.status();
   EXPECT_EQ(found->cluster, ClusterId(0xc0ffee));
@@ -112,13 +113,11 @@ TEST_F(RemoteCallsTest, PromotionResults) {
 
 TEST_F(RemoteCallsTest, UnreachablePeer) {
   listener.reset();
-  const auto answer = wait<bool>([&](auto done) {
-    remote.is_downgrading(request("http://127.0.0.1:1"), std::move(done));
-  });
+  const auto answer =
+      wait<bool>([&](auto done) { remote.is_downgrading(request("http://127.0.0.1:1"), std::move(done)); });
   EXPECT_TRUE(absl::IsUnavailable(answer.status()));
-  const auto strange = wait<bool>([&](auto done) {
-    remote.is_downgrading(request("ftp://127.0.0.1:1"), std::move(done));
-  });
+  const auto strange =
+      wait<bool>([&](auto done) { remote.is_downgrading(request("ftp://127.0.0.1:1"), std::move(done)); });
   EXPECT_TRUE(absl::IsUnavailable(strange.status()));
 }
 

@@ -121,8 +121,7 @@ class Notes : public consensus::PeerListener {
 // Counts lines, so that a test can wait for what the transport says it did.
 class Lines : public Logger {
  public:
-  void write(LogLevel, std::string_view message, const std::vector<LogField>& fields, const char*,
-             int) override {
+  void write(LogLevel, std::string_view message, const std::vector<LogField>& fields, const char*, int) override {
     std::lock_guard lock(mutex_);
     std::string line(message);
     for (const LogField& f : fields)
@@ -155,8 +154,8 @@ struct Node {
     settings.snap_dir = folder;
     settings.redial_interval = std::chrono::milliseconds(20);
     settings.write_timeout = write_timeout;
-    transport = std::make_unique<RaftTransport>(
-        RaftTransport::Parts{io.at(0), transfers, files, metrics, log}, std::move(settings));
+    transport = std::make_unique<RaftTransport>(RaftTransport::Parts{io.at(0), transfers, files, metrics, log},
+                                                std::move(settings));
     endpoints = std::make_unique<PeerEndpoints>(*transport, log, kPostedBytesMax);
     net::ListenerOptions options;
     options.write_timeout = write_timeout;
@@ -189,9 +188,8 @@ struct Node {
     messages[0].term = Term(1);
     messages[0].index = Index(index);
     if (bytes > 0)
-      messages[0].entries = {raft::Entry{.term = Term(1),
-                                         .index = Index(index + 1),
-                                         .data = SharedBytes(std::string(bytes, 'x'))}};
+      messages[0].entries = {
+          raft::Entry{.term = Term(1), .index = Index(index + 1), .data = SharedBytes(std::string(bytes, 'x'))}};
     transport->send(std::move(messages));
   }
 
@@ -238,8 +236,7 @@ TEST(Transport, EachStreamKeepsItsOrder) {
     b.send(a.id, MessageType::app_resp, i);
   }
   EXPECT_TRUE(b.host.wait([](const Notes& n) {
-    return indexes(n, MessageType::app) == counted(1, 500) &&
-           indexes(n, MessageType::heartbeat) == counted(1, 500);
+    return indexes(n, MessageType::app) == counted(1, 500) && indexes(n, MessageType::heartbeat) == counted(1, 500);
   }));
   EXPECT_TRUE(a.host.wait([](const Notes& n) { return indexes(n, MessageType::app_resp) == counted(1, 500); }));
 }
@@ -266,9 +263,8 @@ std::string status_of(int fd) {
 // A member's dial of a stream, by hand.
 class Dialled {
  public:
-  Dialled(net::IoThread& thread, const Node& to, const Identity& self) : opened(events_->opened.get_future()),
-                                                                         ended(events_->ended.get_future()),
-                                                                         got(events_->got.get_future()) {
+  Dialled(net::IoThread& thread, const Node& to, const Identity& self)
+      : opened(events_->opened.get_future()), ended(events_->ended.get_future()), got(events_->got.get_future()) {
     net::HttpClientRequest request;
     request.target = "/raft/stream/message/" + hex_id(self.member.value);
     request.fields = introduction(self);
@@ -436,14 +432,17 @@ TEST(Transport, PostsShareOneLimit) {
   Node a(1), b(2);
   b.serve();
   const auto post = [&](const std::string& path, const std::string& cluster, const std::string& body) {
-    return open_connection(b.listener->port(), "POST " + path + " HTTP/1.1\r\nHost: x\r\nX-Server-From: 5\r\nX-Server-Version: 3.7.1\r\n"
-                     "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: " + cluster +
-                     "\r\nContent-Length: 9999999999\r\n\r\n" + body);
+    return open_connection(b.listener->port(),
+                           "POST " + path +
+                               " HTTP/1.1\r\nHost: x\r\nX-Server-From: 5\r\nX-Server-Version: 3.7.1\r\n"
+                               "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: " +
+                               cluster + "\r\nContent-Length: 9999999999\r\n\r\n" + body);
   };
   const std::string half(kPostedBytesMax / 2 + 1, 'x');
   // The message of a snapshot has its length in front.
-  std::array<pollfd, 2> posts{pollfd{post("/raft", "7", half), POLLIN, 0},
-                              pollfd{post("/raft/snapshot", "7", std::string("\0\0\0\0\2\0\0\0", 8) + half), POLLIN, 0}};
+  std::array<pollfd, 2> posts{
+      pollfd{post("/raft", "7", half), POLLIN, 0},
+      pollfd{post("/raft/snapshot", "7", std::string("\0\0\0\0\2\0\0\0", 8) + half), POLLIN, 0}};
   // The one of which too much came is sent away, and the other one waits.
   ASSERT_EQ(::poll(posts.data(), posts.size(), 30'000), 1);
   EXPECT_EQ(status_of(posts[posts[0].revents == 0 ? 1 : 0].fd), "413");
@@ -536,10 +535,10 @@ class Glutton {
   }
   // As member 3 of cluster 7.
   void open_stream(uint16_t port, const std::string& path) {
-    const int fd = open_connection(
-        port, "GET " + path +
-                  "/3 HTTP/1.1\r\nHost: x\r\nX-Server-From: 3\r\nX-Server-Version: 3.7.1\r\n"
-                  "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: 7\r\nX-Raft-To: 1\r\n\r\n");
+    const int fd =
+        open_connection(port, "GET " + path +
+                                  "/3 HTTP/1.1\r\nHost: x\r\nX-Server-From: 3\r\nX-Server-Version: 3.7.1\r\n"
+                                  "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: 7\r\nX-Raft-To: 1\r\n\r\n");
     char byte = 0;
     ASSERT_EQ(::recv(fd, &byte, 1, 0), 1);  // the answer begins
     streams_.push_back(fd);

@@ -22,9 +22,7 @@ const ConfState kMembers{.voters = {MemberId(1), MemberId(2), MemberId(300)},
                          .auto_leave = true};
 const Entry kEntry{.term = Term(3), .index = Index(300), .data = SharedBytes("hello")};
 
-Snapshot snapshot() {
-  return {.data = SharedBytes("snap"), .metadata = {kMembers, Index(11), Term(2)}};
-}
+Snapshot snapshot() { return {.data = SharedBytes("snap"), .metadata = {kMembers, Index(11), Term(2)}}; }
 
 Message message(MessageType type, uint64_t from, uint64_t to, uint64_t term) {
   Message m;
@@ -39,22 +37,17 @@ Message message(MessageType type, uint64_t from, uint64_t to, uint64_t term) {
 TEST(Codec, WritesWhatEtcdWrites) {
   EXPECT_EQ(encoded(kEntry), unhex("100318ac02220568656c6c6f"));
   EXPECT_EQ(encoded(Entry{.term = Term(1), .index = Index(1)}), unhex("10011801"));
-  EXPECT_EQ(encoded(Entry{.term = Term(1),
-                          .index = Index(2),
-                          .type = EntryType::conf_change,
-                          .data = SharedBytes("")}),
+  EXPECT_EQ(encoded(Entry{.term = Term(1), .index = Index(2), .type = EntryType::conf_change, .data = SharedBytes("")}),
             unhex("0801100118022200"));
   EXPECT_EQ(encoded(HardState{Term(5), kNone, Index(7)}), unhex("080510001807"));
   EXPECT_EQ(encoded(kMembers), unhex("0801080208ac02100418011802180520052801"));
-  EXPECT_EQ(encoded(snapshot()),
-            unhex("0a04736e617012190a130801080208ac02100418011802180520052801100b1802"));
-  EXPECT_EQ(encoded(ConfChange{
-                .node_id = MemberId(0x8e9e05c52164694d), .context = SharedBytes("ctx"), .id = 77}),
+  EXPECT_EQ(encoded(snapshot()), unhex("0a04736e617012190a130801080208ac02100418011802180520052801100b1802"));
+  EXPECT_EQ(encoded(ConfChange{.node_id = MemberId(0x8e9e05c52164694d), .context = SharedBytes("ctx"), .id = 77}),
             unhex("084d100018cdd2918bd2b881cf8e012203637478"));
-  EXPECT_EQ(encoded(ConfChangeV2{.transition = ConfChangeTransition::joint_explicit,
-                                 .changes = {{ConfChangeType::add_learner_node, MemberId(4)},
-                                             {ConfChangeType::add_node, MemberId(5)}},
-                                 .context = SharedBytes("c")}),
+  EXPECT_EQ(encoded(ConfChangeV2{
+                .transition = ConfChangeTransition::joint_explicit,
+                .changes = {{ConfChangeType::add_learner_node, MemberId(4)}, {ConfChangeType::add_node, MemberId(5)}},
+                .context = SharedBytes("c")}),
             unhex("08021204080310041204080010051a0163"));
 }
 
@@ -70,8 +63,7 @@ std::vector<Golden> golden_messages() {
   app.index = Index(299);
   app.commit = Index(298);
   app.entries = {kEntry, Entry{.term = Term(5), .index = Index(301)}};
-  all.push_back(
-      {app, "0803100218012005280330ab023a0c100318ac02220568656c6c6f3a05100518ad0240aa02"});
+  all.push_back({app, "0803100218012005280330ab023a0c100318ac02220568656c6c6f3a05100518ad0240aa02"});
   Message refusal = message(MessageType::app_resp, 2, 1, 5);
   refusal.log_term = Term(2);
   refusal.index = Index(299);
@@ -145,9 +137,7 @@ TEST(Codec, ComputedSizesMatchTheEncoding) {
     const Entry entry{.term = Term(random.next() >> random.below(64)),
                       .index = Index(random.next() >> random.below(64)),
                       .type = static_cast<EntryType>(random.below(3)),
-                      .data = random.chance(1, 3)
-                                  ? SharedBytes()
-                                  : SharedBytes(std::string(random.below(300), 'z'))};
+                      .data = random.chance(1, 3) ? SharedBytes() : SharedBytes(std::string(random.below(300), 'z'))};
     ASSERT_EQ(encoded_size(entry), encoded(entry).size());
     ASSERT_EQ(*decode_entry(encoded(entry)), entry);
   }
@@ -165,9 +155,7 @@ TEST(Codec, LimitKeepsAtLeastOneEntry) {
 
 Message random_message(Random& random, int depth) {
   Message m;
-  const auto number = [&random] {
-    return random.chance(1, 3) ? uint64_t{0} : random.next() >> random.below(64);
-  };
+  const auto number = [&random] { return random.chance(1, 3) ? uint64_t{0} : random.next() >> random.below(64); };
   m.type = static_cast<MessageType>(random.below(kMessageTypes));
   m.to = MemberId(number());
   m.from = MemberId(number());
@@ -183,8 +171,7 @@ Message random_message(Random& random, int depth) {
   if (random.chance(1, 3)) m.snapshot = std::make_shared<Snapshot>(snapshot());
   if (random.chance(1, 2)) m.context = SharedBytes("context");
   if (depth == 0) {
-    for (uint64_t i = random.below(3); i > 0; --i)
-      m.responses.push_back(random_message(random, depth + 1));
+    for (uint64_t i = random.below(3); i > 0; --i) m.responses.push_back(random_message(random, depth + 1));
   }
   return m;
 }
@@ -233,8 +220,7 @@ TEST(Codec, ConfChangeEntriesCarryTheirChange) {
   const Entry v1 = conf_change_entry(change);
   EXPECT_EQ(v1.type, EntryType::conf_change);
   ASSERT_TRUE(conf_change_of(v1).ok());
-  EXPECT_EQ(conf_change_of(v1)->changes,
-            (std::vector<ConfChangeSingle>{{ConfChangeType::remove_node, MemberId(3)}}));
+  EXPECT_EQ(conf_change_of(v1)->changes, (std::vector<ConfChangeSingle>{{ConfChangeType::remove_node, MemberId(3)}}));
   EXPECT_TRUE(leave_joint_entry().data.is_nil());
   EXPECT_TRUE(conf_change_of(leave_joint_entry())->changes.empty());
   EXPECT_FALSE(conf_change_of(kEntry).ok());

@@ -40,10 +40,10 @@ TEST(ConfChange, AnySequenceOfChangesKeepsTheConfigurationSound) {
       const Changer changer(tracker, Index(10));
       std::vector<ConfChangeSingle> changes;
       for (uint64_t i = random.below(4); i > 0; --i) changes.push_back(random_change(random));
-      absl::StatusOr<Configuration> next =
-          random.chance(1, 3)   ? changer.leave_joint()
-          : random.chance(1, 2) ? changer.simple(changes)
-                                : changer.enter_joint(Changer::AutoLeave::yes, changes);
+      absl::StatusOr<Configuration> next = random.chance(1, 3) ? changer.leave_joint()
+                                           : random.chance(1, 2)
+                                               ? changer.simple(changes)
+                                               : changer.enter_joint(Changer::AutoLeave::yes, changes);
       if (!next.ok()) continue;
       ++changed;
       const MajorityConfig before = tracker.config.voters.incoming;

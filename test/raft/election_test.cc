@@ -53,10 +53,8 @@ TEST(Election, TimeoutsAreRandomWithinTheirBounds) {  // RAL-03
   }
   EXPECT_EQ(seen.size(), 10u);
   // Members with the same seed differ all the same.
-  EXPECT_TRUE(cluster.raft(1).randomized_election_timeout() !=
-                  cluster.raft(2).randomized_election_timeout() ||
-              cluster.raft(2).randomized_election_timeout() !=
-                  cluster.raft(3).randomized_election_timeout());
+  EXPECT_TRUE(cluster.raft(1).randomized_election_timeout() != cluster.raft(2).randomized_election_timeout() ||
+              cluster.raft(2).randomized_election_timeout() != cluster.raft(3).randomized_election_timeout());
 }
 
 TEST(Election, AFollowerCampaignsAfterItsTimeout) {
@@ -148,11 +146,9 @@ TEST(Election, NoCampaignWithConfChangesCommittedButNotApplied) {
     Cluster cluster(3);
     cluster.elect(1);
     if (v2) {
-      (void)cluster[1].propose_conf_change(
-          ConfChangeV2{.changes = {{ConfChangeType::update_node, MemberId(2)}}});
+      (void)cluster[1].propose_conf_change(ConfChangeV2{.changes = {{ConfChangeType::update_node, MemberId(2)}}});
     } else {
-      (void)cluster[1].propose_conf_change(
-          ConfChange{.type = ConfChangeType::update_node, .node_id = MemberId(2)});
+      (void)cluster[1].propose_conf_change(ConfChange{.type = ConfChangeType::update_node, .node_id = MemberId(2)});
     }
     // 2 gets the entry and its commitment, but applies nothing.
     cluster.process(1);

@@ -13,8 +13,7 @@ struct Made {
   Made(uint64_t id, uint64_t term, uint64_t vote, uint64_t committed, std::vector<uint64_t> terms,
        std::string_view data = "x", uint64_t applied = 0) {
     Snapshot snapshot;
-    snapshot.metadata = {ConfState{.voters = {MemberId(1), MemberId(2), MemberId(3)}}, Index(1),
-                         Term(1)};
+    snapshot.metadata = {ConfState{.voters = {MemberId(1), MemberId(2), MemberId(3)}}, Index(1), Term(1)};
     EXPECT_TRUE(storage.apply_snapshot(snapshot));
     Index index(2);
     for (uint64_t t : terms) {
@@ -76,8 +75,7 @@ TEST(Invariants, DetectForbiddenChanges) {
   EXPECT_EQ(after(before, before), "");
   EXPECT_EQ(after(before, Made(1, 6, 3, 4, {1, 2, 3}, "x", 4)), "");
   EXPECT_THAT(after(before, Made(1, 4, 0, 3, {1, 2, 3}, "x", 3)), HasSubstr("term fell from 5"));
-  EXPECT_THAT(after(before, Made(1, 5, 3, 3, {1, 2, 3}, "x", 3)),
-              HasSubstr("voted for 2 and then for 3"));
+  EXPECT_THAT(after(before, Made(1, 5, 3, 3, {1, 2, 3}, "x", 3)), HasSubstr("voted for 2 and then for 3"));
   EXPECT_THAT(after(before, Made(1, 5, 2, 2, {1, 2, 3}, "x", 2)), HasSubstr("commit fell from 3"));
   EXPECT_THAT(after(before, Made(1, 5, 2, 3, {1, 2, 3}, "x", 2)), HasSubstr("applied fell from 3"));
   EXPECT_THAT(after(before, Made(1, 5, 2, 3, {1, 1, 3}, "x", 3)),
@@ -100,8 +98,7 @@ TEST(Invariants, DetectTwoLeadersAndLostLeaderEntries) {
 
 TEST(Invariants, DetectImpossibleStates) {
   // The last entry is of a term that the member has not reached.
-  EXPECT_THAT(message(Invariants().check(Made(1, 2, 0, 1, {3}).raft())),
-              HasSubstr("future term 3"));
+  EXPECT_THAT(message(Invariants().check(Made(1, 2, 0, 1, {3}).raft())), HasSubstr("future term 3"));
 }
 
 TEST(Invariants, ARestartMayForgetCommitAndApplied) {
@@ -155,10 +152,8 @@ TEST(ClusterInvariants, LogMatching) {
   const Made d(3, 5, 0, 1, {2, 2, 3}, "a");
   EXPECT_TRUE(ClusterInvariants::check_log_matching(a.raft(), b.raft()).ok());
   EXPECT_TRUE(ClusterInvariants::check_log_matching(a.raft(), c.raft()).ok());
-  EXPECT_THAT(message(ClusterInvariants::check_log_matching(a.raft(), d.raft())),
-              HasSubstr("Log Matching: entry 2"));
-  EXPECT_THAT(message(ClusterInvariants::check_log_matching(b.raft(), c.raft())),
-              HasSubstr("Log Matching: entry 3"));
+  EXPECT_THAT(message(ClusterInvariants::check_log_matching(a.raft(), d.raft())), HasSubstr("Log Matching: entry 2"));
+  EXPECT_THAT(message(ClusterInvariants::check_log_matching(b.raft(), c.raft())), HasSubstr("Log Matching: entry 3"));
 }
 
 ConfChange adds(uint64_t id) { return {.type = ConfChangeType::add_node, .node_id = MemberId(id)}; }
@@ -190,7 +185,8 @@ TEST(ConfigurationHistory, NoEntryTakesEffectTwice) {
   a.node->apply_conf_change(adds(4), Index(5));
   EXPECT_TRUE(history.check(a.raft()).ok());
   a.node->apply_conf_change(adds(4), Index(4));
-  EXPECT_THAT(message(history.check(a.raft())), HasSubstr("takes the configuration of entry 4 over, and has all up to 5"));
+  EXPECT_THAT(message(history.check(a.raft())),
+              HasSubstr("takes the configuration of entry 4 over, and has all up to 5"));
 
   // Across a restart: the backend says what it has.
   Made again(1, 1, 0, 1, {});

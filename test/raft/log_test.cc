@@ -48,16 +48,14 @@ TEST(MemoryStorage, MatchesVectorModel) {
         term += random.below(2);
         std::vector<Entry> entries;
         const uint64_t n = random.below(random.chance(1, 10) ? 3000 : 40) + 1;
-        for (uint64_t i = 0; i < n; ++i)
-          entries.push_back(entry(first + i, term, std::string(random.below(20), 'd')));
+        for (uint64_t i = 0; i < n; ++i) entries.push_back(entry(first + i, term, std::string(random.below(20), 'd')));
         storage.append(entries);
         for (const Entry& e : entries) {
           if (e.index.value <= compacted) continue;
           model.resize(std::min<size_t>(model.size(), e.index.value - compacted - 1));
           model.push_back(e);
         }
-        if (entries.back().index.value > compacted)
-          model.resize(entries.back().index.value - compacted);
+        if (entries.back().index.value > compacted) model.resize(entries.back().index.value - compacted);
       } else if (random.chance(1, 3) && !model.empty()) {
         const uint64_t to = compacted + random.below(model.size()) + 1;
         EXPECT_TRUE(storage.compact(Index(to)));
@@ -110,8 +108,7 @@ TEST(MemoryStorage, SnapshotsOnlyMoveForward) {
   ASSERT_TRUE(made.ok());
   EXPECT_EQ((*made)->metadata.term, Term(2));
   EXPECT_EQ(storage.initial_state().conf_state, members);
-  EXPECT_TRUE(
-      storage.create_snapshot(Index(3), nullptr, {}).is(StorageError::snapshot_out_of_date));
+  EXPECT_TRUE(storage.create_snapshot(Index(3), nullptr, {}).is(StorageError::snapshot_out_of_date));
   EXPECT_EQ(storage.first_index(), Index(1));
   Snapshot old;
   old.metadata.index = Index(2);
@@ -187,8 +184,7 @@ TEST(Unstable, MatchesVectorModel) {
       ASSERT_EQ(unstable.offset_in_progress(), Index(in_progress));
       ASSERT_TRUE(unstable.slice(Index(offset), Index(offset + model.size())) == Entries(model));
       ASSERT_EQ(unstable.next_entries().size(), offset + model.size() - in_progress);
-      if (random.chance(1, 3))
-        taken.emplace_back(unstable.slice(Index(offset), Index(offset + model.size())));
+      if (random.chance(1, 3)) taken.emplace_back(unstable.slice(Index(offset), Index(offset + model.size())));
     }
     for (const Taken& t : taken) ASSERT_TRUE(t.unchanged());
   }
@@ -211,24 +207,22 @@ TEST(Log, AppendsOnlyAfterAMatchingEntry) {
     uint64_t committed_after;
   };
   // The log is 1 2 3, the first of them committed.
-  for (const Case& c : std::initializer_list<Case>{
-           {{Term(2), Index(3)}, run(4, {4}), 3, std::nullopt, {1, 2, 3}, 1},
-           {{Term(3), Index(4)}, run(5, {4}), 3, std::nullopt, {1, 2, 3}, 1},
-           {{Term(3), Index(3)}, {}, 3, 3, {1, 2, 3}, 3},
-           {{Term(3), Index(3)}, {}, 9, 3, {1, 2, 3}, 3},
-           {{Term(3), Index(3)}, {}, 0, 3, {1, 2, 3}, 1},
-           {{}, {}, 3, 0, {1, 2, 3}, 1},
-           {{Term(3), Index(3)}, run(4, {4}), 4, 4, {1, 2, 3, 4}, 4},
-           {{Term(3), Index(3)}, run(4, {4, 4}), 4, 5, {1, 2, 3, 4, 4}, 4},
-           {{Term(2), Index(2)}, run(3, {4}), 3, 3, {1, 2, 4}, 3},
-           {{Term(1), Index(1)}, run(2, {4, 4}), 3, 3, {1, 4, 4}, 3},
-           // Entries that are there already do not cut off what is behind them.
-           {{Term(1), Index(1)}, run(2, {2}), 2, 2, {1, 2, 3}, 2}}) {
+  for (const Case& c : std::initializer_list<Case>{{{Term(2), Index(3)}, run(4, {4}), 3, std::nullopt, {1, 2, 3}, 1},
+                                                   {{Term(3), Index(4)}, run(5, {4}), 3, std::nullopt, {1, 2, 3}, 1},
+                                                   {{Term(3), Index(3)}, {}, 3, 3, {1, 2, 3}, 3},
+                                                   {{Term(3), Index(3)}, {}, 9, 3, {1, 2, 3}, 3},
+                                                   {{Term(3), Index(3)}, {}, 0, 3, {1, 2, 3}, 1},
+                                                   {{}, {}, 3, 0, {1, 2, 3}, 1},
+                                                   {{Term(3), Index(3)}, run(4, {4}), 4, 4, {1, 2, 3, 4}, 4},
+                                                   {{Term(3), Index(3)}, run(4, {4, 4}), 4, 5, {1, 2, 3, 4, 4}, 4},
+                                                   {{Term(2), Index(2)}, run(3, {4}), 3, 3, {1, 2, 4}, 3},
+                                                   {{Term(1), Index(1)}, run(2, {4, 4}), 3, 3, {1, 4, 4}, 3},
+                                                   // Entries that are there already do not cut off what is behind them.
+                                                   {{Term(1), Index(1)}, run(2, {2}), 2, 2, {1, 2, 3}, 2}}) {
     Whole whole;
     whole.log.append(run(1, {1, 2, 3}));
     whole.log.commit_to(Index(1));
-    const std::optional<Index> last =
-        whole.log.maybe_append(c.previous, c.entries, Index(c.committed));
+    const std::optional<Index> last = whole.log.maybe_append(c.previous, c.entries, Index(c.committed));
     ASSERT_EQ(last.has_value(), c.last.has_value());
     if (last) {
       EXPECT_EQ(last->value, *c.last);
@@ -278,8 +272,7 @@ TEST(Log, MoreUpToDateMeansLaterTermThenLongerLog) {
 TEST(Log, SlicesSpanStableAndUnstableEntries) {
   Random random(6);
   std::vector<Entry> model;
-  for (uint64_t i = 1; i <= 40; ++i)
-    model.push_back(entry(i, 1 + i / 10, std::string(random.below(30), 'v')));
+  for (uint64_t i = 1; i <= 40; ++i) model.push_back(entry(i, 1 + i / 10, std::string(random.below(30), 'v')));
   for (uint64_t stable = 0; stable <= 40; stable += 5) {
     MemoryStorage storage;
     storage.append(std::vector<Entry>(model.begin(), model.begin() + static_cast<long>(stable)));

@@ -10,8 +10,7 @@ namespace {
 // --- Configuration changes
 
 void change(Cluster& cluster, size_t id, ConfChangeType type, uint64_t member) {
-  EXPECT_EQ(cluster[id].propose_conf_change(ConfChange{.type = type, .node_id = MemberId(member)}),
-            StepResult::ok);
+  EXPECT_EQ(cluster[id].propose_conf_change(ConfChange{.type = type, .node_id = MemberId(member)}), StepResult::ok);
   cluster.settle();
 }
 
@@ -73,8 +72,7 @@ TEST(Membership, AProposalThatCannotBeReadIsDropped) {
 TEST(Membership, RemovalLetsOthersCommit) {
   Cluster cluster(2);
   cluster.elect(1);
-  (void)cluster[1].propose_conf_change(
-      ConfChange{.type = ConfChangeType::remove_node, .node_id = MemberId(2)});
+  (void)cluster[1].propose_conf_change(ConfChange{.type = ConfChangeType::remove_node, .node_id = MemberId(2)});
   cluster.settle();
   cluster.isolate(2);
   cluster.put(1, "alone");
@@ -133,8 +131,8 @@ TEST(Membership, AJointConfigurationNeedsBothMajorities) {
 TEST(Membership, LeavesJointConfigurationAutomatically) {
   Cluster cluster(3);
   cluster.elect(1);
-  const ConfChangeV2 demote{.changes = {{ConfChangeType::add_learner_node, MemberId(2)},
-                                        {ConfChangeType::add_learner_node, MemberId(3)}}};
+  const ConfChangeV2 demote{
+      .changes = {{ConfChangeType::add_learner_node, MemberId(2)}, {ConfChangeType::add_learner_node, MemberId(3)}}};
   EXPECT_EQ(cluster[1].propose_conf_change(demote), StepResult::ok);
   cluster.settle();
   EXPECT_EQ(describe(cluster.raft(1).tracker().config), "voters=(1) learners=(2 3)");
@@ -219,8 +217,7 @@ TEST(Transfer, AnotherTargetReplacesTheFirst) {
 }
 
 TEST(Transfer, EndsWhenTheTargetIsRemovedOrDemoted) {
-  for (const ConfChangeType type :
-       {ConfChangeType::remove_node, ConfChangeType::add_learner_node}) {
+  for (const ConfChangeType type : {ConfChangeType::remove_node, ConfChangeType::add_learner_node}) {
     Cluster cluster(3);
     cluster.elect(1);
     (void)cluster[1].propose_conf_change(ConfChange{.type = type, .node_id = MemberId(3)});

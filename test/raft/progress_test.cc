@@ -19,8 +19,7 @@ TEST(Inflights, BehaveAsAQueue) {
     uint64_t bytes = 0;
     Index last(1);
     for (int step = 0; step < 300; ++step) {
-      const bool full = model.size() == static_cast<size_t>(max_messages) ||
-                        (max_bytes != 0 && bytes >= max_bytes);
+      const bool full = model.size() == static_cast<size_t>(max_messages) || (max_bytes != 0 && bytes >= max_bytes);
       ASSERT_EQ(inflights.full(), full);
       if (!full && random.chance(2, 3)) {
         last = last + random.below(3);
@@ -110,16 +109,15 @@ TEST(Progress, StaleRefusalsChangeNothing) {
     bool changed;
     uint64_t next_after;
   };
-  for (const Case& c :
-       std::initializer_list<Case>{{ProgressState::replicate, 5, 10, 5, 5, false, 10},
-                                   {ProgressState::replicate, 5, 10, 4, 4, false, 10},
-                                   {ProgressState::replicate, 5, 10, 9, 9, true, 6},
-                                   {ProgressState::probe, 0, 0 + 1, 0, 0, true, 1},
-                                   {ProgressState::probe, 0, 10, 5, 5, false, 10},
-                                   {ProgressState::probe, 0, 10, 9, 9, true, 9},
-                                   {ProgressState::probe, 0, 10, 9, 2, true, 3},
-                                   {ProgressState::probe, 0, 10, 9, 0, true, 1},
-                                   {ProgressState::probe, 6, 10, 9, 2, true, 7}}) {
+  for (const Case& c : std::initializer_list<Case>{{ProgressState::replicate, 5, 10, 5, 5, false, 10},
+                                                   {ProgressState::replicate, 5, 10, 4, 4, false, 10},
+                                                   {ProgressState::replicate, 5, 10, 9, 9, true, 6},
+                                                   {ProgressState::probe, 0, 0 + 1, 0, 0, true, 1},
+                                                   {ProgressState::probe, 0, 10, 5, 5, false, 10},
+                                                   {ProgressState::probe, 0, 10, 9, 9, true, 9},
+                                                   {ProgressState::probe, 0, 10, 9, 2, true, 3},
+                                                   {ProgressState::probe, 0, 10, 9, 0, true, 1},
+                                                   {ProgressState::probe, 6, 10, 9, 2, true, 7}}) {
     Progress progress = fresh(c.match, c.next, c.state);
     EXPECT_EQ(progress.maybe_decrease_to(Index(c.rejected), Index(c.hint)), c.changed);
     EXPECT_EQ(progress.next, Index(c.next_after));
@@ -146,11 +144,9 @@ TEST(Progress, DescribesItself) {
   progress.append_paused = true;
   progress.recent_active = false;
   progress.is_learner = true;
-  EXPECT_EQ(describe(progress),
-            "StateReplicate match=3 next=5 learner paused inactive inflight=2[full]");
+  EXPECT_EQ(describe(progress), "StateReplicate match=3 next=5 learner paused inactive inflight=2[full]");
   progress.become_snapshot(Index(9));
-  EXPECT_EQ(describe(progress),
-            "StateSnapshot match=3 next=10 learner paused pendingSnap=9 inactive");
+  EXPECT_EQ(describe(progress), "StateSnapshot match=3 next=10 learner paused pendingSnap=9 inactive");
 }
 
 }  // namespace

@@ -72,8 +72,7 @@ std::set<bool> outcomes(const JointConfig& config, const Votes& votes) {
 TEST(Quorum, VoteIsDecidedWhenTheMissingVotesCannotChangeIt) {
   Random random(2);
   for (int round = 0; round < 3'000; ++round) {
-    const JointConfig config{random_config(random),
-                             random.chance(1, 2) ? random_config(random) : MajorityConfig()};
+    const JointConfig config{random_config(random), random.chance(1, 2) ? random_config(random) : MajorityConfig()};
     if (config.ids().size() > 8) continue;
     Votes votes;
     for (MemberId id : config.ids()) {

@@ -36,9 +36,7 @@ struct Machine {
     chain = (chain ^ entry.term.value) * 0x9e3779b97f4a7c15u + 1;
     for (char c : entry.data.view()) chain = (chain ^ static_cast<uint8_t>(c)) * 0x100000001b3u;
   }
-  Snapshot snapshot(Term term) const {
-    return {SharedBytes(std::to_string(chain)), {members, applied, term}};
-  }
+  Snapshot snapshot(Term term) const { return {SharedBytes(std::to_string(chain)), {members, applied, term}}; }
   void restore(const Snapshot& from) {
     applied = from.metadata.index;
     chain = std::stoull(std::string(from.data.view()));
@@ -227,8 +225,8 @@ class RandomCluster {
     ConfChangeV2 change;
     for (uint64_t n = random_.below(3); n > 0; --n) {
       // Voter 1 is never touched: somebody must be left.
-      change.changes.push_back({static_cast<ConfChangeType>(random_.below(4)),
-                                MemberId(2 + random_.below(kMembers - 1))});
+      change.changes.push_back(
+          {static_cast<ConfChangeType>(random_.below(4)), MemberId(2 + random_.below(kMembers - 1))});
     }
     change.transition = static_cast<ConfChangeTransition>(random_.below(3));
     if (change.changes.empty()) change.transition = ConfChangeTransition::automatic;
@@ -275,8 +273,7 @@ class RandomCluster {
       check(i);
     }
     for (; pieces > 0 && !failed_; --pieces) {
-      const bool append =
-          !member.append_work.empty() && (member.apply_work.empty() || random_.chance(1, 2));
+      const bool append = !member.append_work.empty() && (member.apply_work.empty() || random_.chance(1, 2));
       std::deque<Message>& queue = append ? member.append_work : member.apply_work;
       if (queue.empty()) return;
       Message m = std::move(queue.front());
@@ -333,21 +330,18 @@ class RandomCluster {
     const Raft& raft = member.node->raft();
     const Changer changer(raft.tracker(), raft.log().last_index());
     const JointEntry entry = joint_entry(change);
-    const auto next = leaves_joint(change) ? changer.leave_joint()
-                      : entry == JointEntry::none
-                          ? changer.simple(change.changes)
-                          : changer.enter_joint(Changer::AutoLeave::no, change.changes);
-    return next.ok() ? member.node->apply_conf_change(change, at)
-                     : conf_state(raft.tracker().config);
+    const auto next = leaves_joint(change)        ? changer.leave_joint()
+                      : entry == JointEntry::none ? changer.simple(change.changes)
+                                                  : changer.enter_joint(Changer::AutoLeave::no, change.changes);
+    return next.ok() ? member.node->apply_conf_change(change, at) : conf_state(raft.tracker().config);
   }
 
   void deliver_one() {
     if (network_.empty()) return;
     const size_t at = random_.chance(2, 3) ? 0 : random_.below(network_.size());
     Message m = network_[at];
-    if (!random_.chance(1, 20))
-      network_.erase(network_.begin() + static_cast<long>(at));  // or again
-    if (random_.chance(1, 10)) return;                           // lost
+    if (!random_.chance(1, 20)) network_.erase(network_.begin() + static_cast<long>(at));  // or again
+    if (random_.chance(1, 10)) return;                                                     // lost
     deliver(std::move(m));
     // A queue that only grows would leave every message out of date.
     if (network_.size() > 200) network_.erase(network_.begin(), network_.begin() + 50);
@@ -377,8 +371,8 @@ class RandomCluster {
     std::string out;
     for (size_t i = 0; i < kMembers; ++i) {
       const Status status = members_[i]->node->status();
-      out += to_json(status) + " " + describe(status.config) + " " +
-             describe(members_[i]->node->raft().log()) + "\n" + describe(status.progress);
+      out += to_json(status) + " " + describe(status.config) + " " + describe(members_[i]->node->raft().log()) + "\n" +
+             describe(status.progress);
     }
     return out;
   }
@@ -398,8 +392,7 @@ class RandomCluster {
     if (lead.applied() != lead.raft().log().last_index()) return false;
     for (const auto& [id, progress] : lead.raft().tracker().progress) {
       const Member& member = *members_[id.value - 1];
-      if (member.node->applied() != lead.applied() ||
-          member.machine.chain != members_[leader]->machine.chain) {
+      if (member.node->applied() != lead.applied() || member.machine.chain != members_[leader]->machine.chain) {
         return false;
       }
       const ConfState ours = conf_state(member.node->raft().tracker().config);

@@ -36,8 +36,8 @@ Cluster::Tune async() {
 }
 
 const Message* find(const Ready& ready, MessageType type) {
-  const auto at = std::find_if(ready.messages.begin(), ready.messages.end(),
-                               [type](const Message& m) { return m.type == type; });
+  const auto at =
+      std::find_if(ready.messages.begin(), ready.messages.end(), [type](const Message& m) { return m.type == type; });
   return at == ready.messages.end() ? nullptr : &*at;
 }
 
@@ -58,7 +58,7 @@ TEST(Bootstrap, MakesTheSameFirstEntriesEverywhere) {  // RAL-15
   Single s;
   s.node.emplace(s.config);
   const std::vector<Founder> peers{{MemberId(1), SharedBytes(R"({"id":1})")},
-                                {MemberId(2), SharedBytes(R"({"id":2})")}};
+                                   {MemberId(2), SharedBytes(R"({"id":2})")}};
   ASSERT_TRUE(s.node->bootstrap(peers).ok());
   const Ready ready = s.node->ready();
   EXPECT_EQ(*ready.hard_state, (HardState{Term(1), kNone, Index(2)}));
@@ -117,8 +117,7 @@ TEST(RawNode, CommittedEntriesComeInPages) {
   s.start_with_voters({MemberId(1)});
   std::vector<Entry> entries;
   for (uint64_t i = 2; i < 12; ++i)
-    entries.push_back(
-        {.term = Term(1), .index = Index(i), .data = SharedBytes(std::string(1000, 'a'))});
+    entries.push_back({.term = Term(1), .index = Index(i), .data = SharedBytes(std::string(1000, 'a'))});
   s.storage.append(entries);
   s.storage.set_hard_state({Term(1), kNone, Index(11)});
   s.node.emplace(s.config);
@@ -156,11 +155,10 @@ TEST(RawNode, ReportsStatus) {
   cluster.elect(1);
   cluster.put(1, "a");
   const Status status = cluster[1].status();
-  EXPECT_EQ(
-      to_json(status),
-      R"({"id":"1","term":2,"vote":"1","commit":3,"lead":"1","raftState":"StateLeader","applied":3,)"
-      R"("progress":{"1":{"match":3,"next":4,"state":"StateReplicate"},)"
-      R"("2":{"match":3,"next":4,"state":"StateReplicate"}},"leadtransferee":"0"})");
+  EXPECT_EQ(to_json(status),
+            R"({"id":"1","term":2,"vote":"1","commit":3,"lead":"1","raftState":"StateLeader","applied":3,)"
+            R"("progress":{"1":{"match":3,"next":4,"state":"StateReplicate"},)"
+            R"("2":{"match":3,"next":4,"state":"StateReplicate"}},"leadtransferee":"0"})");
   EXPECT_TRUE(cluster[2].status().progress.empty());
   size_t seen = 0;
   cluster[1].visit_progress([&seen](MemberId id, const Progress&) { EXPECT_EQ(id.value, ++seen); });
@@ -279,8 +277,7 @@ TEST(AsyncStorage, AResponseOfAnEarlierTermLeavesEntriesUnstable) {
   const Message second = append(3, 2, "new");
   finish(s, first);
   EXPECT_EQ(s.node->raft().log().unstable().size(), 1u);
-  EXPECT_TRUE(
-      s.logger.has("ignored entry appends from a MsgStorageAppendResp message with lower term"));
+  EXPECT_TRUE(s.logger.has("ignored entry appends from a MsgStorageAppendResp message with lower term"));
   finish(s, second);
   EXPECT_TRUE(s.node->raft().log().unstable().empty());
   EXPECT_EQ((*s.storage.entries(Index(2), Index(3), kNoLimit))[0].data, SharedBytes("new"));
@@ -290,8 +287,7 @@ TEST(AsyncStorage, ChangesInASnapshotAreNotReapplied) {
   Single s(async());
   s.start_with_voters({MemberId(1), MemberId(2)});
   Snapshot snapshot;
-  snapshot.metadata = {ConfState{.voters = {MemberId(1), MemberId(2), MemberId(3)}}, Index(9),
-                       Term(2)};
+  snapshot.metadata = {ConfState{.voters = {MemberId(1), MemberId(2), MemberId(3)}}, Index(9), Term(2)};
   Message m;
   m.type = MessageType::snap;
   m.from = MemberId(2);
@@ -303,8 +299,7 @@ TEST(AsyncStorage, ChangesInASnapshotAreNotReapplied) {
   const ConfChange old{.type = ConfChangeType::remove_node, .node_id = MemberId(3)};
   EXPECT_EQ(s.node->apply_conf_change(old, Index(8)), snapshot.metadata.conf_state);
   EXPECT_EQ(s.node->apply_conf_change(old, Index(9)), snapshot.metadata.conf_state);
-  EXPECT_EQ(s.node->apply_conf_change(old, Index(10)).voters,
-            (std::vector<MemberId>{MemberId(1), MemberId(2)}));
+  EXPECT_EQ(s.node->apply_conf_change(old, Index(10)).voters, (std::vector<MemberId>{MemberId(1), MemberId(2)}));
 }
 
 TEST(Config, ReportsValidationErrors) {
@@ -316,13 +311,10 @@ TEST(Config, ReportsValidationErrors) {
   EXPECT_EQ(text([](Config& c) { c.id = kNone; }), "cannot use none as id");
   EXPECT_EQ(text([](Config& c) { c.id = kLocalApplyThread; }), "cannot use local target as id");
   EXPECT_EQ(text([](Config& c) { c.heartbeat_tick = 0; }), "heartbeat tick must be greater than 0");
-  EXPECT_EQ(text([](Config& c) { c.election_tick = 1; }),
-            "election tick must be greater than heartbeat tick");
+  EXPECT_EQ(text([](Config& c) { c.election_tick = 1; }), "election tick must be greater than heartbeat tick");
   EXPECT_EQ(text([](Config& c) { c.storage = nullptr; }), "storage cannot be nil");
-  EXPECT_EQ(text([](Config& c) { c.max_inflight_messages = 0; }),
-            "max inflight messages must be greater than 0");
-  EXPECT_EQ(text([](Config& c) { c.max_inflight_bytes = 1; }),
-            "max inflight bytes must be >= max message size");
+  EXPECT_EQ(text([](Config& c) { c.max_inflight_messages = 0; }), "max inflight messages must be greater than 0");
+  EXPECT_EQ(text([](Config& c) { c.max_inflight_bytes = 1; }), "max inflight bytes must be >= max message size");
   EXPECT_EQ(text([](Config& c) { c.read_only_option = ReadOnlyOption::lease_based; }),
             "CheckQuorum must be enabled when ReadOnlyOption is ReadOnlyLeaseBased");
 }
@@ -331,8 +323,7 @@ TEST(Describe, ReadStatesAndConfChanges) {
   Ready ready;
   ready.read_states = {{Index(7), SharedBytes("ab")}, {Index(8), {}}};
   EXPECT_EQ(describe(ready), "Ready MustSync=false:\nReadStates [{7 [97 98]} {8 []}]\n");
-  EXPECT_EQ(describe(ConfChangeV2{.changes = {{ConfChangeType::add_node, MemberId(4)}},
-                                  .context = SharedBytes("c")}),
+  EXPECT_EQ(describe(ConfChangeV2{.changes = {{ConfChangeType::add_node, MemberId(4)}}, .context = SharedBytes("c")}),
             "transition:ConfChangeTransitionAuto changes:{type:ConfChangeAddNode node_id:4} "
             "context:\"c\"");
 }

@@ -135,8 +135,7 @@ TEST(Step, RejectsLocalMessagesAndUnknownSenders) {
 TEST(Step, UnknownMessageTypesAreIgnored) {
   Cluster cluster(3);
   cluster.elect(1);
-  EXPECT_EQ(cluster[1].step(message(static_cast<MessageType>(77), 2, 1, cluster[1].term())),
-            StepResult::ok);
+  EXPECT_EQ(cluster[1].step(message(static_cast<MessageType>(77), 2, 1, cluster[1].term())), StepResult::ok);
   EXPECT_FALSE(cluster[1].has_ready());
 }
 

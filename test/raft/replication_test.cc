@@ -24,9 +24,8 @@ TEST(Replication, ProposalsReachEverybodyInOrder) {
 TEST(Replication, SeveralProposalsAreOneMessage) {
   Cluster cluster(3);
   cluster.elect(1);
-  EXPECT_EQ(
-      cluster[1].propose(Entries{Entry{.data = SharedBytes("a")}, Entry{.data = SharedBytes("b")}}),
-      StepResult::ok);
+  EXPECT_EQ(cluster[1].propose(Entries{Entry{.data = SharedBytes("a")}, Entry{.data = SharedBytes("b")}}),
+            StepResult::ok);
   const Ready ready = cluster.process(1);
   EXPECT_EQ(ready.entries.size(), 2u);
   EXPECT_EQ(of_type(ready.messages, MessageType::app).size(), 2u);
@@ -120,8 +119,7 @@ TEST(Replication, ProbingSkipsWholeTerms) {  // RAL-07
     for (size_t id : {1, 2, 3}) {
       while (cluster[id].has_ready()) cluster.process(id);
     }
-    for (const Message& m : cluster.messages())
-      refusals += m.type == MessageType::app_resp && m.reject ? 1 : 0;
+    for (const Message& m : cluster.messages()) refusals += m.type == MessageType::app_resp && m.reject ? 1 : 0;
     cluster.deliver_all();
   }
   EXPECT_EQ(cluster.at(1).applied, cluster.at(2).applied);
@@ -180,8 +178,7 @@ TEST(Replication, HeartbeatCommitIsCappedAtMatchIndex) {  // RAL-08
   cluster.ignore(MessageType::app_resp);
   cluster.tick(1);
   for (const Message& m : of_type(cluster[1].ready().messages, MessageType::heartbeat))
-    EXPECT_EQ(m.commit, std::min(cluster.raft(1).tracker().progress.find(m.to)->match,
-                                 cluster[1].committed()));
+    EXPECT_EQ(m.commit, std::min(cluster.raft(1).tracker().progress.find(m.to)->match, cluster[1].committed()));
 }
 
 // --- Flow control
@@ -191,9 +188,7 @@ TEST(FlowControl, AFullWindowIsProbedByHeartbeats) {
   cluster.elect(1);
   cluster.cut(1, 2);
   for (int i = 0; i < 5; ++i) cluster.put(1, "x");
-  const auto progress = [&cluster] {
-    return *cluster.raft(1).tracker().progress.find(MemberId(2));
-  };
+  const auto progress = [&cluster] { return *cluster.raft(1).tracker().progress.find(MemberId(2)); };
   EXPECT_EQ(progress().state, ProgressState::replicate);
   EXPECT_TRUE(progress().inflights.full());
   EXPECT_TRUE(progress().paused());
@@ -236,8 +231,7 @@ void lose_log_of_3(Cluster& cluster) {
   for (int i = 0; i < 5; ++i) cluster.put(1, std::to_string(i));
   for (size_t id : {1, 2}) {
     Cluster::Node& node = cluster.at(id);
-    ASSERT_TRUE(
-        node.storage.create_snapshot(node.raw->applied(), &node.members, SharedBytes("s")).ok());
+    ASSERT_TRUE(node.storage.create_snapshot(node.raw->applied(), &node.members, SharedBytes("s")).ok());
     ASSERT_TRUE(node.storage.compact(node.raw->applied()));
   }
   cluster.put(1, "after");

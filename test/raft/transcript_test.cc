@@ -32,8 +32,8 @@ std::string environment(const char* name, const std::string& otherwise = "") {
   return value != nullptr && *value != '\0' ? value : otherwise;
 }
 
-// The folder of etcd's transcripts: $HOLDFAST_RAFT_TRANSCRIPTS, or the published Go module in Go's module cache, or a copy
-// beside this repository. May be a folder that doesn't exist.
+// The folder of etcd's transcripts: $HOLDFAST_RAFT_TRANSCRIPTS, or the published Go module in Go's module cache, or a
+// copy beside this repository. May be a folder that doesn't exist.
 fs::path etcd_transcripts() {
   const std::string named = environment("HOLDFAST_RAFT_TRANSCRIPTS");
   if (!named.empty()) return named;

@@ -79,9 +79,7 @@ struct GatewayTest : testing::Test, RpcWorld {
   HttpAnswer post(const std::string& target, const std::string& body, const std::string& fields = kHost) {
     return http_request("POST", target, fields, body);
   }
-  void grant(int64_t id, int64_t ttl) {
-    ASSERT_TRUE(leases.lessor.grant(LeaseId(id), ttl, clock.now()).ok());
-  }
+  void grant(int64_t id, int64_t ttl) { ASSERT_TRUE(leases.lessor.grant(LeaseId(id), ttl, clock.now()).ok()); }
   std::string header(int64_t revision) const {
     return fmt::format(R"("header":{{"cluster_id":"3567","member_id":"2748","revision":"{}","raft_term":"7"}})",
                        revision);
@@ -89,9 +87,10 @@ struct GatewayTest : testing::Test, RpcWorld {
   // A client that has upgraded.
   std::unique_ptr<RawClient> websocket(const std::string& path, const std::string& fields = "") {
     auto client = std::make_unique<RawClient>(listener->port());
-    client->send(fmt::format("GET {} HTTP/1.1\r\n{}Connection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n"
-                             "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n{}\r\n",
-                             path, kHost, fields));
+    client->send(
+        fmt::format("GET {} HTTP/1.1\r\n{}Connection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n"
+                    "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n{}\r\n",
+                    path, kHost, fields));
     head = client->read_until("\r\n\r\n");
     EXPECT_THAT(head, StartsWith("HTTP/1.1 101 Switching Protocols\r\n"));
     EXPECT_THAT(head, HasSubstr("Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"));
@@ -108,8 +107,9 @@ TEST_F(GatewayTest, Unary) {
   EXPECT_EQ(answer.body, "{" + header(2) + "}");
   // GW-06; unknown fields, and what follows the first value, are passed over.
   answer = post("/v3beta/kv/range", R"({"key":"Zm9v","none":[]} trailing)");
-  EXPECT_EQ(answer.body, "{" + header(2) + R"(,"kvs":[{"key":"Zm9v","create_revision":"2","mod_revision":"2",)"
-                                           R"("version":"1","value":"YmFy"}],"count":"1"})");
+  EXPECT_EQ(answer.body, "{" + header(2) +
+                             R"(,"kvs":[{"key":"Zm9v","create_revision":"2","mod_revision":"2",)"
+                             R"("version":"1","value":"YmFy"}],"count":"1"})");
   EXPECT_EQ(w.metrics.value("grpc_server_handled_total{grpc_type=unary,grpc_service=etcdserverpb.KV,"
                             "grpc_method=Range,grpc_code=OK,}"),
             1);
@@ -126,8 +126,7 @@ TEST_F(GatewayTest, ErrorsHaveStatusAndBody) {
   EXPECT_EQ(answer.body,
             R"({"code":3,"message":"invalid character '\\'' looking for beginning of object key string"})");
   answer = post("/v3/kv/range", R"({"key":1})");
-  EXPECT_EQ(answer.body,
-            R"({"code":3,"message":"proto: (line 1:8): invalid value for bytes field key: 1"})");
+  EXPECT_EQ(answer.body, R"({"code":3,"message":"proto: (line 1:8): invalid value for bytes field key: 1"})");
   answer = post("/v3/lease/revoke", R"({"ID":7})");
   EXPECT_EQ(answer.status, 404);
   EXPECT_EQ(answer.body, R"({"code":5,"message":"etcdserver: requested lease not found"})");
@@ -145,8 +144,7 @@ TEST_F(GatewayTest, ErrorsHaveStatusAndBody) {
 }
 
 TEST_F(GatewayTest, OversizedMessageGetsTheGrpcError) {
-  const HttpAnswer answer =
-      post("/v3/kv/put", R"({"key":"YQ==","value":")" + std::string(2'800'000, 'A') + "\"}");
+  const HttpAnswer answer = post("/v3/kv/put", R"({"key":"YQ==","value":")" + std::string(2'800'000, 'A') + "\"}");
   EXPECT_EQ(answer.status, 429);
   EXPECT_THAT(answer.body, HasSubstr("grpc: received message larger than max"));
 }
@@ -203,8 +201,7 @@ TEST_F(GatewayTest, StreamErrorIsSentAsALine) {
   w.member.learner = true;
   const HttpAnswer answer = post("/v3/lease/keepalive", "{}");
   EXPECT_EQ(answer.status, 400);
-  EXPECT_EQ(answer.body,
-            "{\"error\":{\"code\":9,\"message\":\"etcdserver: rpc not supported for learner\"}}\n");
+  EXPECT_EQ(answer.body, "{\"error\":{\"code\":9,\"message\":\"etcdserver: rpc not supported for learner\"}}\n");
 }
 
 TEST_F(GatewayTest, DisconnectCancelsTheCall) {
@@ -276,9 +273,16 @@ TEST_F(GuardedGatewayTest, TheHostIsCheckedForStreamsToo) {  // HTTP-11
 
 TEST(GatewayMetadata, ForwardedHeaders) {
   net::HttpRequest request;
-  request.fields = {{"Host", "h:1"}, {"Authorization", "tok"}, {"Grpc-Metadata-hasLeader", "true"},
-                    {"Grpc-Metadata-X-Bin", "AAE="}, {"Accept", "*/*"}, {"X-Forwarded-For", "1.2.3.4"},
-                    {"X-Other", "no"}, {"User-Agent", "curl"}, {"Grpc-Timeout", "5S"}, {"Cookie", "caf\xe9"}};
+  request.fields = {{"Host", "h:1"},
+                    {"Authorization", "tok"},
+                    {"Grpc-Metadata-hasLeader", "true"},
+                    {"Grpc-Metadata-X-Bin", "AAE="},
+                    {"Accept", "*/*"},
+                    {"X-Forwarded-For", "1.2.3.4"},
+                    {"X-Other", "no"},
+                    {"User-Agent", "curl"},
+                    {"Grpc-Timeout", "5S"},
+                    {"Cookie", "caf\xe9"}};
   const auto metadata = gateway_metadata(request, "10.0.0.1:5", {});
   ASSERT_TRUE(metadata.ok());
   const auto find = [&](std::string_view name) { return metadata->fields.find(name).value_or("none"); };
@@ -305,17 +309,17 @@ TEST(GatewayMetadata, TokenOfAWebsocket) {  // GW-10, VD-23
   };
   EXPECT_EQ(token({}), std::nullopt);
   EXPECT_EQ(token({{"Sec-WebSocket-Protocol", "Bearer, secret "}}), "Bearer secret");
-  EXPECT_EQ(token({{"Sec-WebSocket-Protocol", "chat"}}), "");  // takes the place of what else might speak for the client
+  EXPECT_EQ(token({{"Sec-WebSocket-Protocol", "chat"}}),
+            "");  // takes the place of what else might speak for the client
   EXPECT_EQ(token({{"Cookie", "a=b; token=t1"}}), "Bearer t1");
   EXPECT_EQ(token({{"Sec-WebSocket-Protocol", "Bearer, secret"}, {"Cookie", "token=t1; c=d"}}), "Bearer t1");
 }
 
 TEST(GatewayMetadata, StatusOfCodes) {  // GW-08
-  const std::vector<std::pair<int, int>> table = {{1, 499}, {2, 500}, {3, 400}, {4, 504}, {5, 404}, {6, 409},
-                                                  {7, 403}, {8, 429}, {9, 400}, {10, 409}, {11, 400}, {12, 501},
+  const std::vector<std::pair<int, int>> table = {{1, 499},  {2, 500},  {3, 400},  {4, 504},  {5, 404},  {6, 409},
+                                                  {7, 403},  {8, 429},  {9, 400},  {10, 409}, {11, 400}, {12, 501},
                                                   {13, 500}, {14, 503}, {15, 500}, {16, 401}};
-  for (const auto& [code, status] : table)
-    EXPECT_EQ(http_status(static_cast<absl::StatusCode>(code)), status) << code;
+  for (const auto& [code, status] : table) EXPECT_EQ(http_status(static_cast<absl::StatusCode>(code)), status) << code;
   EXPECT_EQ(status_json(make_status(absl::StatusCode::kNotFound, ""), false), R"({"code":5})");
 }
 

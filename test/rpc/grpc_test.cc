@@ -96,8 +96,7 @@ TEST_F(GrpcTest, ExactErrorMessages) {
 }
 
 TEST_F(GrpcTest, MalformedMessages) {
-  for (const char* path :
-       {kPut, kRange, "/etcdserverpb.KV/Txn", "/etcdserverpb.Lease/LeaseGrant"}) {
+  for (const char* path : {kPut, kRange, "/etcdserverpb.KV/Txn", "/etcdserverpb.Lease/LeaseGrant"}) {
     const ::grpc::Status status = send_raw(path, "\x0a\x7fk");
     EXPECT_EQ(status.error_code(), ::grpc::INTERNAL) << path;
     EXPECT_EQ(status.error_message(),
@@ -120,7 +119,7 @@ TEST_F(GrpcTest, MessagesThatGoRefuses) {
   const char* kDelete = "/etcdserverpb.KV/DeleteRange";
   const std::string key = "\x0a\x01k";
   for (const std::string& bytes : {key + "\x18\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02",  // 65 bits
-                                   key + std::string("\x7b\x00\x00\x7c", 4)}) {             // field 0
+                                   key + std::string("\x7b\x00\x00\x7c", 4)}) {           // field 0
     for (const char* path : {kDelete, kPut}) {
       const ::grpc::Status status = send_raw(path, bytes);
       EXPECT_EQ(status.error_code(), ::grpc::INTERNAL) << path;
@@ -207,10 +206,8 @@ TEST_F(GrpcTest, LearnerRejectsMostMethods) {  // GEN-08, TRP-35
   EXPECT_TRUE(rpc.call("/etcdserverpb.Maintenance/Status", pb::StatusRequest(), &state).ok());
   EXPECT_TRUE(state.islearner());
   ::grpc::health::v1::HealthCheckResponse health;
-  EXPECT_EQ(
-      rpc.call("/grpc.health.v1.Health/Check", ::grpc::health::v1::HealthCheckRequest(), &health)
-          .error_code(),
-      ::grpc::FAILED_PRECONDITION);
+  EXPECT_EQ(rpc.call("/grpc.health.v1.Health/Check", ::grpc::health::v1::HealthCheckRequest(), &health).error_code(),
+            ::grpc::FAILED_PRECONDITION);
   ::grpc::ClientContext context;
   auto stream = rpc.read<pb::RangeStreamResponse>("/etcdserverpb.KV/RangeStream", range, &context);
   pb::RangeStreamResponse chunk;
@@ -260,10 +257,8 @@ TEST(LeaderMonitorTest, StreamsEndAfterProlongedLeaderLoss) {  // GEN-09
   with.AddMetadata("hasleader", "true");
   const ::grpc::health::v1::HealthCheckRequest request;
   ::grpc::health::v1::HealthCheckResponse response;
-  auto careful = rpc.read<::grpc::health::v1::HealthCheckResponse>("/grpc.health.v1.Health/Watch",
-                                                                   request, &with);
-  auto careless = rpc.read<::grpc::health::v1::HealthCheckResponse>("/grpc.health.v1.Health/Watch",
-                                                                    request, &without);
+  auto careful = rpc.read<::grpc::health::v1::HealthCheckResponse>("/grpc.health.v1.Health/Watch", request, &with);
+  auto careless = rpc.read<::grpc::health::v1::HealthCheckResponse>("/grpc.health.v1.Health/Watch", request, &without);
   ASSERT_TRUE(careful->Read(&response));
   ASSERT_TRUE(careless->Read(&response));
   rpc.w.member.leader_id = 0;
@@ -285,9 +280,7 @@ TEST_F(GrpcTest, ClientVersions) {  // GEN-10, MET-12
   context.AddMetadata("client-api-version", "3.5");
   ASSERT_TRUE(rpc.call(kPut, put_of("a", "1"), &put, &context).ok());
   expect_metric("etcd_server_client_requests_total{type=unary,client_api_version=3.5,}", 1);
-  EXPECT_GE(rpc.w.metrics.value(
-                "etcd_server_client_requests_total{type=unary,client_api_version=unknown,}"),
-            1);
+  EXPECT_GE(rpc.w.metrics.value("etcd_server_client_requests_total{type=unary,client_api_version=unknown,}"), 1);
 }
 
 TEST(ClientVersionsTest, SeriesAreBounded) {
@@ -296,9 +289,8 @@ TEST(ClientVersionsTest, SeriesAreBounded) {
   for (int i = 0; i < 1000; ++i) versions.count(fmt::format("v{}", i));
   versions.count(std::string(10'000, 'x'));
   EXPECT_EQ(metrics.count_of("etcd_server_client_requests_total"), kClientVersionsMax);
-  EXPECT_EQ(
-      metrics.value("etcd_server_client_requests_total{type=unary,client_api_version=other,}"),
-      1000 - (kClientVersionsMax - 1) + 1);
+  EXPECT_EQ(metrics.value("etcd_server_client_requests_total{type=unary,client_api_version=other,}"),
+            1000 - (kClientVersionsMax - 1) + 1);
 }
 
 TEST(ClientVersionsTest, Utf8ValidationMatchesGo) {
@@ -327,8 +319,7 @@ TEST_F(GrpcTest, MetricsExistFromTheStart) {  // MET-34, MET-14
   expect_metric("grpc_server_started_total" + labels + "}", 2);
   expect_metric("grpc_server_msg_received_total" + labels + "}", 2);
   expect_metric("grpc_server_msg_sent_total" + labels + "}", 1);
-  EXPECT_GE(*rpc.w.metrics.value("etcd_network_client_grpc_received_bytes_total{}"),
-            request.ByteSizeLong() + 3);
+  EXPECT_GE(*rpc.w.metrics.value("etcd_network_client_grpc_received_bytes_total{}"), request.ByteSizeLong() + 3);
   EXPECT_GT(*rpc.w.metrics.value("etcd_network_client_grpc_sent_bytes_total{}"), 0);
 }
 
@@ -340,11 +331,10 @@ TEST(SlowRequestLog, SizesOnly) {  // GEN-13
   pb::PutResponse put;
   ASSERT_TRUE(rpc.call(kPut, request, &put).ok());
   const std::vector<std::string> lines = rpc.w.log.lines();
-  const auto line = std::find_if(lines.begin(), lines.end(),
-                                 [](const auto& l) { return l.starts_with("request stats"); });
+  const auto line =
+      std::find_if(lines.begin(), lines.end(), [](const auto& l) { return l.starts_with("request stats"); });
   ASSERT_NE(line, lines.end());
-  EXPECT_THAT(*line,
-              HasSubstr(R"(response type="/etcdserverpb.KV/Put" request count=1 request size=13)"));
+  EXPECT_THAT(*line, HasSubstr(R"(response type="/etcdserverpb.KV/Put" request count=1 request size=13)"));
   EXPECT_THAT(*line, HasSubstr(R"(request content="key:\"key\" value_size:6")"));
   EXPECT_THAT(*line, HasSubstr(R"(remote="127.0.0.1:)"));
   rpc.w.put("a", "1");
@@ -355,9 +345,9 @@ TEST(SlowRequestLog, SizesOnly) {  // GEN-13
   range.set_limit(1);
   pb::RangeResponse answer;
   ASSERT_TRUE(rpc.call(kRange, range, &answer).ok());
-  EXPECT_THAT(rpc.w.log.lines(), testing::Contains(HasSubstr(fmt::format(
-                                     "request count=0 request size=8 response count=3 response size={}",
-                                     answer.ByteSizeLong()))));
+  EXPECT_THAT(rpc.w.log.lines(),
+              testing::Contains(HasSubstr(fmt::format(
+                  "request count=0 request size=8 response count=3 response size={}", answer.ByteSizeLong()))));
 }
 
 TEST_F(GrpcTest, RangeStreamOverTheWire) {  // RS-01, back-pressure
@@ -388,15 +378,14 @@ TEST_F(GrpcTest, RangeStreamOverTheWire) {  // RS-01, back-pressure
 }
 
 TEST_F(GrpcTest, SnapshotOverTheWire) {  // MNT-08, TRP-37, VD-05
-  rpc.w.member.learner = true;  // served all the same
+  rpc.w.member.learner = true;           // served all the same
   for (const size_t bytes : {32 * 1024 * 40, 32 * 1024 * 8 + 1, 1}) {
     std::string all;
     while (all.size() < bytes) all += fmt::format("byte {} ", all.size());
     all.resize(bytes);
     rpc.w.member.snapshot_bytes = all;
     ::grpc::ClientContext context;
-    auto stream = rpc.read<pb::SnapshotResponse>("/etcdserverpb.Maintenance/Snapshot",
-                                                 pb::SnapshotRequest(), &context);
+    auto stream = rpc.read<pb::SnapshotResponse>("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest(), &context);
     pb::SnapshotResponse response;
     std::string received, last;
     while (stream->Read(&response)) {
@@ -404,8 +393,7 @@ TEST_F(GrpcTest, SnapshotOverTheWire) {  // MNT-08, TRP-37, VD-05
       EXPECT_EQ(response.version(), "3.7.0");
       EXPECT_LE(response.blob().size(), 32u * 1024);
       received += std::exchange(last, response.blob());
-      EXPECT_EQ(response.remaining_bytes(),
-                received.size() == bytes ? 0 : bytes - received.size() - last.size());
+      EXPECT_EQ(response.remaining_bytes(), received.size() == bytes ? 0 : bytes - received.size() - last.size());
     }
     ASSERT_TRUE(stream->Finish().ok());
     EXPECT_EQ(received, all);
@@ -437,8 +425,7 @@ TEST_F(GrpcTest, Health) {  // MNT-12
   EXPECT_EQ(status.error_code(), ::grpc::NOT_FOUND);
   EXPECT_EQ(status.error_message(), "unknown service");
   ::grpc::ClientContext unknown;
-  auto stream =
-      rpc.read<health::HealthCheckResponse>("/grpc.health.v1.Health/Watch", request, &unknown);
+  auto stream = rpc.read<health::HealthCheckResponse>("/grpc.health.v1.Health/Watch", request, &unknown);
   ASSERT_TRUE(stream->Read(&response));
   EXPECT_EQ(response.status(), health::HealthCheckResponse::SERVICE_UNKNOWN);
   unknown.TryCancel();
@@ -456,9 +443,7 @@ TEST_F(GrpcTest, MaintenanceAndCluster) {
   ASSERT_TRUE(rpc.call("/etcdserverpb.Maintenance/Alarm", pb::AlarmRequest(), &alarms).ok());
   EXPECT_EQ(alarms.header().member_id(), 0xabcu);
   pb::DefragmentResponse defragmented;
-  ASSERT_TRUE(
-      rpc.call("/etcdserverpb.Maintenance/Defragment", pb::DefragmentRequest(), &defragmented)
-          .ok());
+  ASSERT_TRUE(rpc.call("/etcdserverpb.Maintenance/Defragment", pb::DefragmentRequest(), &defragmented).ok());
   EXPECT_FALSE(defragmented.has_header());
   pb::LeaseGrantRequest grant;
   grant.set_ttl(5);
@@ -468,17 +453,19 @@ TEST_F(GrpcTest, MaintenanceAndCluster) {
 }
 
 TEST_F(GrpcTest, Services) {  // GEN-01
-  for (const std::string service :
-       {"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "etcdserverpb.Cluster", "etcdserverpb.Maintenance",
-        "etcdserverpb.Auth", "v3lockpb.Lock", "v3electionpb.Election", "grpc.health.v1.Health"}) {
+  for (const std::string service : {"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease",
+                                    "etcdserverpb.Cluster", "etcdserverpb.Maintenance", "etcdserverpb.Auth",
+                                    "v3lockpb.Lock", "v3electionpb.Election", "grpc.health.v1.Health"}) {
     pb::RangeResponse response;
     const ::grpc::Status status = rpc.call(("/" + service + "/Nothing").c_str(), pb::RangeRequest(), &response);
     EXPECT_EQ(status.error_code(), ::grpc::UNIMPLEMENTED);
     EXPECT_EQ(status.error_message(), "unknown method Nothing for service " + service);
   }
-  for (const std::string service : {"grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"}) {
+  for (const std::string service :
+       {"grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"}) {
     pb::RangeResponse response;
-    const ::grpc::Status status = rpc.call(("/" + service + "/ServerReflectionInfo").c_str(), pb::RangeRequest(), &response);
+    const ::grpc::Status status =
+        rpc.call(("/" + service + "/ServerReflectionInfo").c_str(), pb::RangeRequest(), &response);
     EXPECT_EQ(status.error_message(), "unknown service " + service);
   }
 }

@@ -24,16 +24,15 @@ struct GrpcWorld : RpcWorld {
     ::grpc::ClientContext own;
     if (context == nullptr) context = &own;
     const ::grpc::internal::RpcMethod method(path, ::grpc::internal::RpcMethod::NORMAL_RPC);
-    return ::grpc::internal::BlockingUnaryCall<Request, Response, Request, Response>(
-        channel.get(), method, context, request, response);
+    return ::grpc::internal::BlockingUnaryCall<Request, Response, Request, Response>(channel.get(), method, context,
+                                                                                     request, response);
   }
   template <class Response, class Request>
   std::unique_ptr<::grpc::ClientReader<Response>> read(const char* path, const Request& request,
                                                        ::grpc::ClientContext* context) {
     const ::grpc::internal::RpcMethod method(path, ::grpc::internal::RpcMethod::SERVER_STREAMING);
     return std::unique_ptr<::grpc::ClientReader<Response>>(
-        ::grpc::internal::ClientReaderFactory<Response>::Create(channel.get(), method, context,
-                                                                request));
+        ::grpc::internal::ClientReaderFactory<Response>::Create(channel.get(), method, context, request));
   }
 
   std::shared_ptr<::grpc::Channel> channel;

@@ -31,8 +31,7 @@ TEST_F(HttpTest, Health) {  // HTTP-04, MET-13, TRP-62, HTTP-06
   EXPECT_EQ(rpc.get("/health?exclude=NOSPACE").status, 200);
   EXPECT_EQ(rpc.get("/health?exclude=CORRUPT").status, 503);
   rpc.w.member.alarms_now.push_back({MemberId(1), apply::AlarmType::corrupt});
-  EXPECT_EQ(rpc.get("/health?exclude=NOSPACE").body,
-            "{\"health\":\"false\",\"reason\":\"ALARM CORRUPT\"}\n");
+  EXPECT_EQ(rpc.get("/health?exclude=NOSPACE").body, "{\"health\":\"false\",\"reason\":\"ALARM CORRUPT\"}\n");
   EXPECT_EQ(rpc.get("/health?exclude=NOSPACE&exclude=CORRUPT").status, 200);
 }
 
@@ -48,10 +47,8 @@ TEST_F(HttpTest, HealthWithoutLeaderOrQuorum) {  // HTTP-04
 }
 
 TEST_F(HttpTest, OnlyGet) {
-  for (const char* path :
-       {"/health", "/livez", "/readyz", "/readyz/non_learner", "/version", "/debug/vars"}) {
-    const HttpAnswer answer =
-        rpc.http_request("POST", path, "Host: localhost\r\nContent-Length: 0\r\n");
+  for (const char* path : {"/health", "/livez", "/readyz", "/readyz/non_learner", "/version", "/debug/vars"}) {
+    const HttpAnswer answer = rpc.http_request("POST", path, "Host: localhost\r\nContent-Length: 0\r\n");
     EXPECT_EQ(answer.status, 405) << path;
     EXPECT_EQ(answer.body, "Method Not Allowed\n") << path;
     EXPECT_EQ(answer.field("Allow"), "GET") << path;
@@ -71,10 +68,8 @@ TEST_F(HttpTest, Livez) {  // HTTP-05, MET-13, TRP-62, VD-05
   EXPECT_EQ(rpc.get("/livez/linearizable_read").status, 404);
   EXPECT_EQ(rpc.get("/livez/").status, 404);
   EXPECT_EQ(rpc.w.metrics.value("etcd_server_healthcheck{type=livez,name=serializable_read,}"), 1);
-  EXPECT_EQ(
-      rpc.w.metrics.value(
-          "etcd_server_healthchecks_total{type=livez,name=serializable_read,status=success,}"),
-      4);
+  EXPECT_EQ(rpc.w.metrics.value("etcd_server_healthchecks_total{type=livez,name=serializable_read,status=success,}"),
+            4);
 }
 
 TEST_F(HttpTest, Readyz) {  // HTTP-05, TRP-62, VD-05
@@ -91,19 +86,15 @@ TEST_F(HttpTest, Readyz) {  // HTTP-05, TRP-62, VD-05
             "[-]data_corruption failed: alarm activated: CORRUPT\n[+]serializable_read ok\n"
             "[-]linearizable_read failed: etcdserver: leader changed\n"
             "[-]non_learner failed: not supported for learner\n\n");
-  EXPECT_EQ(
-      rpc.get("/readyz?exclude=data_corruption&exclude=linearizable_read&exclude=non_learner").body,
-      "ok\n");
-  EXPECT_EQ(rpc.get("/readyz/data_corruption").body,
-            "[-]data_corruption failed: alarm activated: CORRUPT\n\n");
+  EXPECT_EQ(rpc.get("/readyz?exclude=data_corruption&exclude=linearizable_read&exclude=non_learner").body, "ok\n");
+  EXPECT_EQ(rpc.get("/readyz/data_corruption").body, "[-]data_corruption failed: alarm activated: CORRUPT\n\n");
   EXPECT_EQ(rpc.get("/readyz/serializable_read").status, 200);
 }
 
 TEST_F(HttpTest, UnknownExclusionsAreLogged) {  // HTTP-05
   EXPECT_EQ(rpc.get("/livez?exclude=b&exclude=a").status, 200);
   EXPECT_THAT(rpc.w.log.lines(),
-              testing::Contains(
-                  R"(some health checks cannot be excluded missing-health-checks="\"a\",\"b\"")"));
+              testing::Contains(R"(some health checks cannot be excluded missing-health-checks="\"a\",\"b\"")"));
 }
 
 TEST_F(HttpTest, Version) {  // HTTP-07
@@ -124,15 +115,15 @@ TEST_F(HttpTest, MetricsCompressed) {  // HTTP-08
   EXPECT_THAT(packed.field("Content-Type"), testing::StartsWith("text/plain; version=0.0.4"));
   EXPECT_EQ(packed.body, net::gzip("metric 1\n"));
   EXPECT_EQ(packed.body.substr(0, 2), "\x1f\x8b");
-  for (const char* accept : {"identity", "gzip;q=0", "br, gzip; q=0.0", "*;q=0"}) EXPECT_EQ(ask(accept).body, "metric 1\n");
+  for (const char* accept : {"identity", "gzip;q=0", "br, gzip; q=0.0", "*;q=0"})
+    EXPECT_EQ(ask(accept).body, "metric 1\n");
   EXPECT_EQ(ask("*").field("Content-Encoding"), "gzip");
 }
 
 TEST_F(HttpTest, MetricsAndDebugVars) {  // HTTP-08, HTTP-09
   const HttpAnswer metrics = rpc.get("/metrics");
   EXPECT_EQ(metrics.body, "metric 1\n");
-  EXPECT_THAT(metrics.field("Content-Type"),
-              testing::StartsWith("text/plain; version=0.0.4; charset=utf-8"));
+  EXPECT_THAT(metrics.field("Content-Type"), testing::StartsWith("text/plain; version=0.0.4; charset=utf-8"));
   EXPECT_EQ(rpc.w.metrics.value("promhttp_metric_handler_requests_total{code=200,}"), 1);
   const HttpAnswer vars = rpc.get("/debug/vars");
   EXPECT_EQ(vars.field("Content-Type"), "application/json; charset=utf-8");
@@ -150,7 +141,8 @@ TEST_F(HttpTest, NoProfiles) {
 
 // PRX-12: nothing of v2.
 TEST_F(HttpTest, UnknownPath) {  // HTTP-13
-  for (const char* path : {"/", "/v2", "/v2/keys", "/v2/members", "/v2/stats/self", "/members", "/v4/kv/range", "/healthz"}) {
+  for (const char* path :
+       {"/", "/v2", "/v2/keys", "/v2/members", "/v2/stats/self", "/members", "/v4/kv/range", "/healthz"}) {
     const HttpAnswer answer = rpc.get(path);
     EXPECT_EQ(answer.status, 404) << path;
     EXPECT_EQ(answer.body, "404 page not found\n");
@@ -161,13 +153,13 @@ TEST_F(HttpTest, UnknownPath) {  // HTTP-13
 
 // What Go's mux does before anything is looked up.
 TEST_F(HttpTest, UncleanPathsAreRedirected) {
-  for (const auto& [path, location] : std::vector<std::pair<std::string, std::string>>{
-           {"//v3/kv/range", "/v3/kv/range"},
-           {"/v3/./kv//range/", "/v3/kv/range/"},
-           {"/x/../health?serializable=true", "/health?serializable=true"},
-           {"/../..", "/"},
-           {"/v3", "/v3/"},
-           {"/a//b%20c", "/a/b%2520c"}}) {
+  for (const auto& [path, location] :
+       std::vector<std::pair<std::string, std::string>>{{"//v3/kv/range", "/v3/kv/range"},
+                                                        {"/v3/./kv//range/", "/v3/kv/range/"},
+                                                        {"/x/../health?serializable=true", "/health?serializable=true"},
+                                                        {"/../..", "/"},
+                                                        {"/v3", "/v3/"},
+                                                        {"/a//b%20c", "/a/b%2520c"}}) {
     const HttpAnswer posted = rpc.http_request("POST", path);
     EXPECT_EQ(posted.status, 307) << path;
     EXPECT_EQ(posted.field("Location"), location);
@@ -192,12 +184,12 @@ TEST_F(HttpTest, CorsForAll) {  // HTTP-12
 
 TEST(HttpAccess, CorsForSome) {  // HTTP-12
   RpcWorld rpc({.http = {.cors_origins = {"http://good"}}});
-  EXPECT_EQ(rpc.http_request("GET", "/version", "Host: h\r\nOrigin: http://good\r\n")
-                .field("Access-Control-Allow-Origin"),
-            "http://good");
-  EXPECT_EQ(rpc.http_request("GET", "/version", "Host: h\r\nOrigin: http://bad\r\n")
-                .field("Access-Control-Allow-Methods"),
-            "");
+  EXPECT_EQ(
+      rpc.http_request("GET", "/version", "Host: h\r\nOrigin: http://good\r\n").field("Access-Control-Allow-Origin"),
+      "http://good");
+  EXPECT_EQ(
+      rpc.http_request("GET", "/version", "Host: h\r\nOrigin: http://bad\r\n").field("Access-Control-Allow-Methods"),
+      "");
 }
 
 TEST(HttpAccess, HostWhitelist) {  // HTTP-11

@@ -116,9 +116,16 @@ TEST(JsonMapping, ReadsWhatGoReads) {
 }
 
 TEST(JsonMapping, BytesInBothAlphabetsWithAndWithoutPadding) {
-  for (const auto& [text, bytes] : std::vector<std::pair<std::string, std::string>>{
-           {"", ""}, {"YQ==", "a"}, {"YQ", "a"}, {"YWI=", "ab"}, {"YWI", "ab"}, {"YWJj", "abc"},
-           {"+/+/", "\xfb\xff\xbf"}, {"-_-_", "\xfb\xff\xbf"}, {"Y\\nQ\\r=\\r=", "!"}, {"YR==", "a"}}) {
+  for (const auto& [text, bytes] : std::vector<std::pair<std::string, std::string>>{{"", ""},
+                                                                                    {"YQ==", "a"},
+                                                                                    {"YQ", "a"},
+                                                                                    {"YWI=", "ab"},
+                                                                                    {"YWI", "ab"},
+                                                                                    {"YWJj", "abc"},
+                                                                                    {"+/+/", "\xfb\xff\xbf"},
+                                                                                    {"-_-_", "\xfb\xff\xbf"},
+                                                                                    {"Y\\nQ\\r=\\r=", "!"},
+                                                                                    {"YR==", "a"}}) {
     pb::PutRequest put;
     const std::string error = read("{\"key\":\"" + text + "\"}", put);
     if (bytes == "!") continue;
@@ -127,19 +134,28 @@ TEST(JsonMapping, BytesInBothAlphabetsWithAndWithoutPadding) {
   }
   for (const char* bad : {"Y", "YQ=", "Y=Q=", "+_+_", "YQ==YQ==", "====", "a b "})
     EXPECT_THAT(error_of<pb::PutRequest>(std::string("{\"key\":\"") + bad + "\"}"),
-                testing::StartsWith("proto: (line 1:8): invalid value for bytes field key: \"")) << bad;
+                testing::StartsWith("proto: (line 1:8): invalid value for bytes field key: \""))
+        << bad;
 }
 
 TEST(JsonMapping, Numbers) {
-  for (const auto& [text, number] : std::vector<std::pair<std::string, int64_t>>{
-           {"0", 0}, {"-0", 0}, {"12", 12}, {"\"12\"", 12}, {"1.0", 1}, {"1e2", 100}, {"1.5e1", 15},
-           {"\"100e-2\"", 1}, {"9223372036854775807", INT64_MAX}, {"\"-9223372036854775808\"", INT64_MIN}}) {
+  for (const auto& [text, number] :
+       std::vector<std::pair<std::string, int64_t>>{{"0", 0},
+                                                    {"-0", 0},
+                                                    {"12", 12},
+                                                    {"\"12\"", 12},
+                                                    {"1.0", 1},
+                                                    {"1e2", 100},
+                                                    {"1.5e1", 15},
+                                                    {"\"100e-2\"", 1},
+                                                    {"9223372036854775807", INT64_MAX},
+                                                    {"\"-9223372036854775808\"", INT64_MIN}}) {
     pb::RangeRequest range;
     EXPECT_EQ(read("{\"limit\":" + text + "}", range), "") << text;
     EXPECT_EQ(range.limit(), number) << text;
   }
-  for (const char* bad : {"1.5", "9223372036854775808", "1e400", "1e99999999999", "\" 1\"", "\"1 \"",
-                          "\"\"", "\"x\"", "\"0x1\"", "true", "{}", "[]"})
+  for (const char* bad : {"1.5", "9223372036854775808", "1e400", "1e99999999999", "\" 1\"", "\"1 \"", "\"\"", "\"x\"",
+                          "\"0x1\"", "true", "{}", "[]"})
     EXPECT_NE(error_of<pb::RangeRequest>(std::string("{\"limit\":") + bad + "}"), "") << bad;
   pb::WatchRequest watch;
   EXPECT_EQ(read(R"({"create_request":{"watch_id":-1}})", watch), "");
@@ -149,19 +165,15 @@ TEST(JsonMapping, Numbers) {
 TEST(JsonMapping, ErrorsMatchProtojson) {
   EXPECT_EQ(error_of<pb::PutRequest>("[]"), "proto: syntax error (line 1:1): unexpected token [");
   EXPECT_EQ(error_of<pb::PutRequest>("\"x\""), "proto: syntax error (line 1:1): unexpected token \"x\"");
-  EXPECT_EQ(error_of<pb::PutRequest>("{\n \"key\": 1}"),
-            "proto: (line 2:9): invalid value for bytes field key: 1");
+  EXPECT_EQ(error_of<pb::PutRequest>("{\n \"key\": 1}"), "proto: (line 2:9): invalid value for bytes field key: 1");
   EXPECT_EQ(error_of<pb::PutRequest>(R"({"lease":"x"})"),
             "proto: (line 1:10): invalid value for int64 field lease: \"x\"");
-  EXPECT_EQ(error_of<pb::PutRequest>(R"({"prevKv":1})"),
-            "proto: (line 1:11): invalid value for bool field prevKv: 1");
-  EXPECT_EQ(error_of<pb::PutRequest>(R"({"key":"YQ==","key":"YQ=="})"),
-            "proto: (line 1:15): duplicate field \"key\"");
+  EXPECT_EQ(error_of<pb::PutRequest>(R"({"prevKv":1})"), "proto: (line 1:11): invalid value for bool field prevKv: 1");
+  EXPECT_EQ(error_of<pb::PutRequest>(R"({"key":"YQ==","key":"YQ=="})"), "proto: (line 1:15): duplicate field \"key\"");
   EXPECT_EQ(error_of<pb::Compare>(R"({"version":1,"lease":2})"),
             "proto: (line 1:14): error parsing \"lease\", oneof etcdserverpb.Compare.target_union is "
             "already set");
-  EXPECT_EQ(error_of<pb::TxnRequest>(R"({"compare":{}})"),
-            "proto: syntax error (line 1:12): unexpected token {");
+  EXPECT_EQ(error_of<pb::TxnRequest>(R"({"compare":{}})"), "proto: syntax error (line 1:12): unexpected token {");
   EXPECT_EQ(error_of<pb::AuthUserAddRequest>("{\"name\":\"\xff\"}"),
             "proto: (line 1:9): invalid UTF-8 in string \"\xff\"");
 }
@@ -200,9 +212,8 @@ TEST(JsonMapping, WritesWhatGoWrites) {
   kv->set_value(std::string("\x00\xff<", 3));
   range.add_kvs();
   range.set_more(true);
-  EXPECT_EQ(write(range),
-            R"({"header":{"cluster_id":"18446744073709551615","revision":"-1"},)"
-            R"("kvs":[{"key":"YQ==","value":"AP88"},{}],"more":true})");
+  EXPECT_EQ(write(range), R"({"header":{"cluster_id":"18446744073709551615","revision":"-1"},)"
+                          R"("kvs":[{"key":"YQ==","value":"AP88"},{}],"more":true})");
   pb::Compare compare;
   compare.set_version(0);
   compare.set_target(pb::Compare::MOD);

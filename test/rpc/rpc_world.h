@@ -85,8 +85,7 @@ struct RpcWorld {
   }
 
   HttpAnswer http_request(const std::string& method, const std::string& target,
-                          const std::string& fields = "Host: localhost\r\n",
-                          const std::string& body = "") {
+                          const std::string& fields = "Host: localhost\r\n", const std::string& body = "") {
     const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     sockaddr_in address{};
     address.sin_family = AF_INET;

@@ -16,8 +16,8 @@ class WatchTest : public testing::Test {
   std::unique_ptr<Stream> open(GrpcWorld& world, ::grpc::ClientContext* context) {
     const ::grpc::internal::RpcMethod method("/etcdserverpb.Watch/Watch", ::grpc::internal::RpcMethod::BIDI_STREAMING);
     return std::unique_ptr<Stream>(
-        ::grpc::internal::ClientReaderWriterFactory<pb::WatchRequest, pb::WatchResponse>::Create(
-            world.channel.get(), method, context));
+        ::grpc::internal::ClientReaderWriterFactory<pb::WatchRequest, pb::WatchResponse>::Create(world.channel.get(),
+                                                                                                 method, context));
   }
   static pb::WatchRequest create(const std::string& key, const std::string& end = {}) {
     pb::WatchRequest request;
@@ -182,8 +182,8 @@ TEST_F(WatchTest, LearnersAndMembersWithoutLeader) {
   EXPECT_EQ(status.error_message(), "etcdserver: no leader");
 }
 
-// A client that doesn't read, over HTTP/2's windows: the server keeps a bounded part for it, others go on, and it misses
-// nothing.
+// A client that doesn't read, over HTTP/2's windows: the server keeps a bounded part for it, others go on, and it
+// misses nothing.
 TEST_F(WatchTest, ClientThatDoesNotRead) {
   GrpcWorld world;
   ::grpc::ClientContext slow_context, quick_context;
@@ -239,8 +239,8 @@ TEST_F(WatchTest, StreamFailures) {
     ::grpc::ClientContext context;
     const ::grpc::internal::RpcMethod method(path, ::grpc::internal::RpcMethod::BIDI_STREAMING);
     std::unique_ptr<::grpc::ClientReaderWriter<::grpc::ByteBuffer, ::grpc::ByteBuffer>> stream(
-        ::grpc::internal::ClientReaderWriterFactory<::grpc::ByteBuffer, ::grpc::ByteBuffer>::Create(
-            world.channel.get(), method, &context));
+        ::grpc::internal::ClientReaderWriterFactory<::grpc::ByteBuffer, ::grpc::ByteBuffer>::Create(world.channel.get(),
+                                                                                                    method, &context));
     ::grpc::Slice slice("\xff");
     stream->Write(::grpc::ByteBuffer(&slice, 1));
     const ::grpc::Status status = stream->Finish();
@@ -255,8 +255,9 @@ TEST_F(WatchTest, StreamFailures) {
   context.TryCancel();
   EXPECT_EQ(stream->Finish().error_code(), ::grpc::CANCELLED);
   for (const char* api : {"watch", "lease-keepalive"})
-    EXPECT_EQ(world.w.metrics.value(fmt::format(
-                  "etcd_network_server_stream_failures_total{{Type=receive,API={},}}", api)), 1) << api;
+    EXPECT_EQ(
+        world.w.metrics.value(fmt::format("etcd_network_server_stream_failures_total{{Type=receive,API={},}}", api)), 1)
+        << api;
   EXPECT_THAT(world.w.log.lines(),
               testing::Contains(testing::HasSubstr("failed to receive watch request from gRPC stream")));
 }

@@ -27,9 +27,7 @@ class FakeConfChanges : public consensus::ConfChangeProposer {
     if (result->status.ok()) cluster->apply(change, records);
     member_.cluster_now = cluster;
     changes.push_back(std::move(change));
-    context.reply_on->post([result = std::move(result), done = std::move(done)]() mutable {
-      done(std::move(result));
-    });
+    context.reply_on->post([result = std::move(result), done = std::move(done)]() mutable { done(std::move(result)); });
   }
   std::vector<raft::ConfChange> changes;
 
@@ -44,11 +42,12 @@ class FakeRaft : public consensus::RaftControl {
     transfers.push_back(to);
     if (transfers_succeed) member_.leader_id = to.value;
   }
-  void ask_match(MemberId id, env::Executor& reply_on,
-                 UniqueFunction<void(absl::StatusOr<Match>)> done) override {
+  void ask_match(MemberId id, env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<Match>)> done) override {
     absl::StatusOr<Match> match = error(EtcdError::member_not_found);
-    if (member_.leader_id != member_.member_id().value) match = error(EtcdError::not_leader);
-    else if (matches.contains(id)) match = Match{matches[id], Index(100)};
+    if (member_.leader_id != member_.member_id().value)
+      match = error(EtcdError::not_leader);
+    else if (matches.contains(id))
+      match = Match{matches[id], Index(100)};
     reply_on.post([match, done = std::move(done)]() mutable { done(match); });
   }
   bool transfers_succeed = true;

@@ -40,8 +40,7 @@ TEST(MembersOffTheLog, IncludeMembersThatAreAheadOrDiverged) {
   EXPECT_EQ(off(MemberId(2), hash(8, 4, 10)), ids({})) << "compacted meanwhile: can't be compared";
   EXPECT_EQ(off(MemberId(2), hash(7, 3, 10, 13)), ids({2})) << "ahead of the leader";
   EXPECT_EQ(off(MemberId(2), hash(7, 5, 10)), ids({2})) << "compacted further than the leader";
-  EXPECT_EQ(members_off_the_log(MemberId(1), before, hash(8, 3, 10), {}), ids({1}))
-      << "the leader's own data changed";
+  EXPECT_EQ(members_off_the_log(MemberId(1), before, hash(8, 3, 10), {}), ids({1})) << "the leader's own data changed";
   EXPECT_EQ(members_off_the_log(MemberId(1), before, hash(8, 4, 10), {}), ids({}));
 }
 
@@ -158,8 +157,7 @@ TEST(CorruptionMonitorTest, CompactionsAreComparedOnce) {
   w.remote.hashes["http://p2"]->hash ^= 1;
   w.pass(kInterval);
   ASSERT_EQ(w.v3.member.alarms_now.size(), 1U);
-  EXPECT_EQ(w.v3.member.alarms_now[0], (apply::Alarm{MemberId(0), apply::AlarmType::corrupt}))
-      << "one against one";
+  EXPECT_EQ(w.v3.member.alarms_now[0], (apply::Alarm{MemberId(0), apply::AlarmType::corrupt})) << "one against one";
 }
 
 }  // namespace

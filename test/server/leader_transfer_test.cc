@@ -15,7 +15,8 @@ struct LeaderTransferTest : ::testing::Test {
   LeaderTransferTest() : cluster(w, w.world.owner, w.world.clock) {
     membership::RecordChanges records;
     for (const MemberId id : {kTwo, kThree})
-      w.member.cluster_now->add({.id = id, .peer_urls = {"http://" + hex_id(id.value)}, .name = hex_id(id.value)}, records);
+      w.member.cluster_now->add({.id = id, .peer_urls = {"http://" + hex_id(id.value)}, .name = hex_id(id.value)},
+                                records);
   }
   LeaderTransfer::Done note() {
     answer.reset();

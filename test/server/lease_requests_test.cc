@@ -21,9 +21,7 @@ struct LeaseRequestsTest : testing::Test {
   explicit LeaseRequestsTest(LeaseRequests::Options options = {})
       : l(w.world.owner, w.proposer, w.reader, w.member, w.metrics, w.log, options, kLeases) {}
 
-  void grant(int64_t id, int64_t ttl) {
-    ASSERT_TRUE(l.lessor.grant(LeaseId(id), ttl, w.world.clock.now()).ok());
-  }
+  void grant(int64_t id, int64_t ttl) { ASSERT_TRUE(l.lessor.grant(LeaseId(id), ttl, w.world.clock.now()).ok()); }
   void pass(env::Duration time) {
     // The member ticks all the while.
     for (env::Duration left = time; left.count() > 0; left -= milliseconds(100)) {
@@ -46,9 +44,8 @@ struct LeaseRequestsTest : testing::Test {
   };
   std::shared_ptr<PendingInfo> look_up(int64_t id, LeaseKeys keys = LeaseKeys::left_out) {
     auto pending = std::make_shared<PendingInfo>();
-    l.requests.time_to_live(w.context(), LeaseId(id), keys, [pending](absl::StatusOr<LeaseInfo> info) {
-      pending->answer = std::move(info);
-    });
+    l.requests.time_to_live(w.context(), LeaseId(id), keys,
+                            [pending](absl::StatusOr<LeaseInfo> info) { pending->answer = std::move(info); });
     w.world.run_ready();
     return pending;
   }

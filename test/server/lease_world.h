@@ -31,8 +31,7 @@ class FakeLeaderLessor : public LeaderLessor {
     asked.push_back({std::move(question)});
     reply_on.post([done = std::move(done), answer = std::move(answer)]() mutable { done(std::move(answer)); });
   }
-  void time_to_live(Question question, LeaseKeys keys,
-                    UniqueFunction<void(absl::StatusOr<LeaseInfo>)> done) override {
+  void time_to_live(Question question, LeaseKeys keys, UniqueFunction<void(absl::StatusOr<LeaseInfo>)> done) override {
     absl::StatusOr<LeaseInfo> answer = error(EtcdError::timeout);
     if (!infos.empty()) {
       answer = infos.front();
@@ -42,7 +41,7 @@ class FakeLeaderLessor : public LeaderLessor {
     asked.push_back({std::move(question), keys});
     reply_on.post([done = std::move(done), answer = std::move(answer)]() mutable { done(std::move(answer)); });
   }
-  std::deque<absl::StatusOr<int64_t>> ttls;    // next responses; after them, calls time out
+  std::deque<absl::StatusOr<int64_t>> ttls;  // next responses; after them, calls time out
   std::deque<absl::StatusOr<LeaseInfo>> infos;
   std::vector<Asked> asked;
 };

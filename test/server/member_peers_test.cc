@@ -33,7 +33,8 @@ class Phantoms : public consensus::NoPeers {
   env::Instant active_since(MemberId) const override { return {connected ? 1 : 0}; }
 
   size_t count(MessageType type) const {
-    return static_cast<size_t>(std::count_if(sent.begin(), sent.end(), [&](const Message& m) { return m.type == type; }));
+    return static_cast<size_t>(
+        std::count_if(sent.begin(), sent.end(), [&](const Message& m) { return m.type == type; }));
   }
 
   bool connected = false;  // they tell nobody their version: whoever is connected is waited for
@@ -46,11 +47,20 @@ class Phantoms : public consensus::NoPeers {
   void answer(const Message& m) {
     Message reply;
     switch (m.type) {
-      case MessageType::pre_vote: reply.type = MessageType::pre_vote_resp; break;
-      case MessageType::vote: reply.type = MessageType::vote_resp; break;
-      case MessageType::heartbeat: reply.type = MessageType::heartbeat_resp; break;
-      case MessageType::app: reply.type = MessageType::app_resp; break;
-      default: return;
+      case MessageType::pre_vote:
+        reply.type = MessageType::pre_vote_resp;
+        break;
+      case MessageType::vote:
+        reply.type = MessageType::vote_resp;
+        break;
+      case MessageType::heartbeat:
+        reply.type = MessageType::heartbeat_resp;
+        break;
+      case MessageType::app:
+        reply.type = MessageType::app_resp;
+        break;
+      default:
+        return;
     }
     if (silent || (m.type == MessageType::app && !acknowledge)) return;
     reply.from = m.to;
@@ -198,8 +208,8 @@ TEST_F(MemberPeers, ConnectedMembersSkipElectionTicks) {
   EXPECT_GE(*cut_off.begin(), timeout - 1);
 }
 
-// OPS-10: votes are asked for twice, a leader that hears nobody steps down, and what is under way to a follower is bounded
-// in messages and in the size of each.
+// OPS-10: votes are asked for twice, a leader that hears nobody steps down, and what is under way to a follower is
+// bounded in messages and in the size of each.
 TEST_F(MemberPeers, RaftIsSetUpAsInEtcd) {
   lead();
   EXPECT_GT(phantoms->count(MessageType::pre_vote), 0u);
@@ -228,7 +238,8 @@ TEST_F(MemberPeers, RaftIsSetUpAsInEtcd) {
   EXPECT_TRUE(world->run_until([this] { return world->member->info().leader() == raft::kNone; }));
 }
 
-// RD-01: its commit index is not synced with every entry, so an only voter may know less than its clients when it leads again.
+// RD-01: its commit index is not synced with every entry, so an only voter may know less than its clients when it leads
+// again.
 TEST_F(MemberPeers, SoleVoterGivesLearnerAnUpToDateReadIndex) {
   prepare(1);
   world->config.initial_cluster = {{"one", {"http://one"}}};
@@ -269,14 +280,15 @@ TEST_F(MemberPeers, StartsWithoutSnapshotFiles) {
     return names;
   };
   ASSERT_TRUE(world->run_until([&] { return !snapshots().empty(); }));
-  const auto decoded = wal::decode_snapshot_file(*env::read_file(world->disk, folder + "/" + snapshots().back(), 1 << 20));
+  const auto decoded =
+      wal::decode_snapshot_file(*env::read_file(world->disk, folder + "/" + snapshots().back(), 1 << 20));
   ASSERT_TRUE(decoded.ok());
   EXPECT_NE(decoded->data.view().find("/0/members/"), std::string_view::npos);
   world->stop();
   // WAL-15: the log notes each, so that a 3.6 can start from it.
   env::NoFaults faults;
-  const auto noted = wal::valid_snapshot_entries(
-      {world->disk, world->clock, world->log, world->metrics, faults}, world->config.wal_path());
+  const auto noted = wal::valid_snapshot_entries({world->disk, world->clock, world->log, world->metrics, faults},
+                                                 world->config.wal_path());
   ASSERT_TRUE(noted.ok()) << noted.status();
   for (const std::string& name : snapshots()) {
     const auto file = wal::decode_snapshot_file(*env::read_file(world->disk, folder + "/" + name, 1 << 20));

@@ -182,8 +182,8 @@ TEST_F(MemberRequests, ReadsWaitForWhatIsCommitted) {
   }
 }
 
-// RD-01. A member without others answers each write after it has applied it, so its reads don't wait for raft. A restarted
-// one first applies what was answered before. When another member joins, reads need confirmation again.
+// RD-01. A member without others answers each write after it has applied it, so its reads don't wait for raft. A
+// restarted one first applies what was answered before. When another member joins, reads need confirmation again.
 TEST_F(MemberRequests, MemberWithoutOthersReadsAtOnce) {
   const auto can_read_now = [this] { return world_.member->proposer().can_read_now(); };
   const auto revision = [this] { return world_.member->info().store()->current_revision().value; };
@@ -210,8 +210,8 @@ TEST_F(MemberRequests, MemberWithoutOthersReadsAtOnce) {
   EXPECT_FALSE(can_read_now());
 }
 
-// LEA-05. Raft replaces a membership change by an empty entry if another one is still under way. Only the first empty entry of a
-// term is the new leader's, after which leases start again.
+// LEA-05. Raft replaces a membership change by an empty entry if another one is still under way. Only the first empty
+// entry of a term is the new leader's, after which leases start again.
 TEST_F(MemberRequests, RejectedMembershipChangeExtendsNoLease) {
   world_.boot();
   etcdserverpb::LeaseGrantRequest lease;

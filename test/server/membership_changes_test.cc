@@ -19,7 +19,8 @@ struct MembershipChangesTest : ::testing::Test {
   void add_voter(MemberId id, bool connected = true) {
     auto members = std::make_shared<membership::RaftCluster>(*w.member.cluster_now);
     membership::RecordChanges records;
-    members->add({.id = id, .peer_urls = {"http://voter" + hex_id(id.value) + ":1"}, .name = "v" + hex_id(id.value)}, records);
+    members->add({.id = id, .peer_urls = {"http://voter" + hex_id(id.value) + ":1"}, .name = "v" + hex_id(id.value)},
+                 records);
     w.member.cluster_now = members;
     if (connected) cluster->peers.active[id] = env::Instant{1};
   }
@@ -143,9 +144,8 @@ TEST_F(MembershipChangesTest, RemovingLeavesAQuorumThatIsConnected) {
 
 TEST_F(MembershipChangesTest, AllowsUnsafeChangesWithoutStrictCheck) {
   cluster.emplace(w, w.world.owner, w.world.clock,
-                  MembershipChanges::Options{.strict_reconfig_check = false,
-                                             .request_timeout = seconds(7),
-                                             .election_timeout = seconds(1)});
+                  MembershipChanges::Options{
+                      .strict_reconfig_check = false, .request_timeout = seconds(7), .election_timeout = seconds(1)});
   add_voter(kTwo, /*connected=*/false);
   EXPECT_TRUE(add({"http://new:1"}).ok());
   EXPECT_TRUE(remove(kSelf).ok());
@@ -169,8 +169,8 @@ TEST_F(MembershipChangesTest, PromotesALearnerThatHasCaughtUp) {
 TEST_F(MembershipChangesTest, AFollowerAsksTheLeaderWithTheCallersToken) {
   add_voter(kTwo);
   w.member.leader_id = kTwo.value;
-  cluster->remote.promotions.insert_or_assign("http://voter2:1",
-                                              std::vector<membership::MemberRecord>{{.id = kLearner, .peer_urls = {"http://p2"}}});
+  cluster->remote.promotions.insert_or_assign(
+      "http://voter2:1", std::vector<membership::MemberRecord>{{.id = kLearner, .peer_urls = {"http://p2"}}});
   ASSERT_TRUE(promote(kLearner, "a token").ok());
   EXPECT_EQ(listed.size(), 1u) << "the leader's list";
   EXPECT_EQ(cluster->remote.promoted.back(), std::pair(kLearner, std::string("a token")));

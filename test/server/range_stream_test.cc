@@ -14,8 +14,7 @@ using testing::ElementsAre;
 
 class RangeStreamTest : public testing::Test {
  protected:
-  std::unique_ptr<RangeStream> open(const pb::RangeRequest& request,
-                                    absl::Status* status = nullptr) {
+  std::unique_ptr<RangeStream> open(const pb::RangeRequest& request, absl::Status* status = nullptr) {
     bytes = request.SerializeAsString();
     std::unique_ptr<RangeStream> stream;
     w.v3->range_stream(w.context(), *api::parse_range(bytes), {}, [&](absl::StatusOr<std::unique_ptr<RangeStream>> s) {

@@ -79,8 +79,7 @@ class Machine : public consensus::Peers {
   // To see what happens in a failing run: SHOW_LOG=1.
   struct PrintLogger : Logger {
     bool enabled(LogLevel) const override { return std::getenv("SHOW_LOG") != nullptr; }
-    void write(LogLevel, std::string_view text, const std::vector<LogField>& fields, const char*,
-               int) override {
+    void write(LogLevel, std::string_view text, const std::vector<LogField>& fields, const char*, int) override {
       std::string line = fmt::format("{}: {}", who, text);
       for (const LogField& f : fields) line += fmt::format(" {}={}", f.name, f.json);
       std::fprintf(stderr, "%s\n", line.c_str());
@@ -169,8 +168,8 @@ Machine::Machine(Cluster& cluster, std::string n)
 
 void Machine::start() {
   died.clear();
-  process_ = std::make_unique<sim::SimProcess>(
-      cluster_.scheduler, clock_, sim::SimProcess::Options{cluster_.scheduler.random().next()});
+  process_ = std::make_unique<sim::SimProcess>(cluster_.scheduler, clock_,
+                                               sim::SimProcess::Options{cluster_.scheduler.random().next()});
   process_->on_death([this](std::string why) {
     died = std::move(why);
     cluster_.scheduler.after(env::Duration(0), [this] { crash(); });
@@ -180,8 +179,7 @@ void Machine::start() {
   auto& backend = process_->add_executor("backend");
   auto& background = process_->add_executor("background");
   client_ = &process_->add_executor("client");
-  executors_ = std::make_unique<Member::Executors>(
-      Member::Executors{raft, raft, *apply_, backend, background});
+  executors_ = std::make_unique<Member::Executors>(Member::Executors{raft, raft, *apply_, backend, background});
   apply_->post([this] { open(); });
 }
 
@@ -189,8 +187,7 @@ void Machine::open() {
   startup::MemberConfig config;
   config.name = name;
   config.data_dir = "/data";
-  for (const char* other : {"a", "b", "c"})
-    config.initial_cluster[other] = {fmt::format("http://{}:2380", other)};
+  for (const char* other : {"a", "b", "c"}) config.initial_cluster[other] = {fmt::format("http://{}:2380", other)};
   config.advertise_peer_urls = config.initial_cluster[name];
   config.advertise_client_urls = {fmt::format("http://{}:2379", name)};
   config.snapshot_count = 100;
@@ -224,8 +221,7 @@ void Machine::send(std::vector<raft::Message> messages) {
   for (raft::Message& m : messages)
     cluster_.scheduler.after(milliseconds(1), [this, m = std::move(m)]() mutable {
       Machine* to = cluster_.find(m.to);
-      if (to != nullptr && to->member() != nullptr && connected && to->connected)
-        to->member()->receive(std::move(m));
+      if (to != nullptr && to->member() != nullptr && connected && to->connected) to->member()->receive(std::move(m));
     });
 }
 
@@ -364,8 +360,7 @@ TEST(SnapshotCluster, SurvivesPowerLossAtAnyPoint) {
     cluster.put(40, 300);
     late.connected = true;
     late.crash_at_operation(nth);
-    for (int i = 0; i < 100 && late.died.empty() && !cluster.converged(); ++i)
-      cluster.run(milliseconds(100));
+    for (int i = 0; i < 100 && late.died.empty() && !cluster.converged(); ++i) cluster.run(milliseconds(100));
     cluster.run(milliseconds(100));
     if (late.died.empty() && late.member() != nullptr) break;  // beyond the last operation
     ++cuts;

@@ -202,8 +202,7 @@ TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   *txn->add_success()->mutable_request_range() = all;
   const std::string bytes = txn->SerializeAsString();
   std::unique_ptr<apply::Result> result;
-  w.v3->txn(w.context(), std::move(txn), bytes, {},
-            [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
+  w.v3->txn(w.context(), std::move(txn), bytes, {}, [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
   EXPECT_EQ(result, nullptr);
   ASSERT_TRUE(readers.run_one());
   w.world.run_ready();
@@ -354,8 +353,7 @@ TEST_F(V3ServerTest, LeaseIdIsChosenAndAppended) {  // LEA-01
   EXPECT_EQ(result->as<pb::LeaseGrantResponse>().ttl(), 10);
   request.set_id(-5);
   const std::string bytes = request.SerializeAsString();
-  w.v3->lease_grant(w.context(), request, bytes,
-                    [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
+  w.v3->lease_grant(w.context(), request, bytes, [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
   w.world.run_ready();
   EXPECT_EQ(result->as<pb::LeaseGrantResponse>().id(), -5);
   EXPECT_EQ(w.proposer.proposals.back().request, bytes);
@@ -383,9 +381,7 @@ TEST_F(V3ServerTest, Status) {  // MNT-04, TRP-36
 
 TEST_F(V3ServerTest, MemberList) {  // CLU-10, GEN-06, VD-06, RD-09, TRP-36
   std::unique_ptr<pb::MemberListResponse> list;
-  const auto take = [&](absl::StatusOr<std::unique_ptr<pb::MemberListResponse>> r) {
-    list = *std::move(r);
-  };
+  const auto take = [&](absl::StatusOr<std::unique_ptr<pb::MemberListResponse>> r) { list = *std::move(r); };
   w.v3->member_list(w.context(), V3Server::Consistency::local, take);
   ASSERT_NE(list, nullptr);
   EXPECT_EQ(w.reader.reads, 0);
@@ -407,8 +403,7 @@ TEST_F(V3ServerTest, HealthReadNeedsNoKey) {  // HTTP-04
   w.v3->health_read(w.context(), V3Server::Consistency::local, [&](absl::Status s) { status = s; });
   EXPECT_TRUE(status.ok());
   w.reader.set(error(EtcdError::timeout));
-  w.v3->health_read(w.context(), V3Server::Consistency::linearizable,
-                    [&](absl::Status s) { status = s; });
+  w.v3->health_read(w.context(), V3Server::Consistency::linearizable, [&](absl::Status s) { status = s; });
   w.world.run_ready();
   EXPECT_TRUE(is(status, EtcdError::timeout));
 }

@@ -25,12 +25,10 @@ namespace holdfast::server {
 // Stores metrics by "name{label=value,...}". Histograms count their observations. Thread-safe.
 class MapMetrics : public env::Metrics {
  public:
-  env::Counter& counter(const std::string& name, const std::string&,
-                        const env::Labels& labels) override {
+  env::Counter& counter(const std::string& name, const std::string&, const env::Labels& labels) override {
     return series(name, labels);
   }
-  env::Gauge& gauge(const std::string& name, const std::string&,
-                    const env::Labels& labels) override {
+  env::Gauge& gauge(const std::string& name, const std::string&, const env::Labels& labels) override {
     return series(name, labels);
   }
   env::Histogram& histogram(const std::string& name, const std::string&, const std::vector<double>&,
@@ -81,8 +79,7 @@ class MapMetrics : public env::Metrics {
 
 class RecordingLogger : public Logger {
  public:
-  void write(LogLevel level, std::string_view message, const std::vector<LogField>& fields,
-             const char*, int) override {
+  void write(LogLevel level, std::string_view message, const std::vector<LogField>& fields, const char*, int) override {
     std::string line = std::string(message);
     for (const LogField& field : fields) line += " " + field.name + "=" + field.json;
     const std::lock_guard lock(mutex_);
@@ -103,13 +100,9 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
  public:
   FakeMember() {
     membership::RecordChanges records;
-    cluster_now->add({.id = MemberId(0xabc),
-                      .peer_urls = {"http://p1"},
-                      .name = "one",
-                      .client_urls = {"http://c1"}},
+    cluster_now->add({.id = MemberId(0xabc), .peer_urls = {"http://p1"}, .name = "one", .client_urls = {"http://c1"}},
                      records);
-    cluster_now->add({.id = MemberId(0xfff), .peer_urls = {"http://p2"}, .is_learner = true},
-                     records);
+    cluster_now->add({.id = MemberId(0xfff), .peer_urls = {"http://p2"}, .is_learner = true}, records);
     cluster_now->set_version({3, 7, 0, {}}, records);
   }
   MemberId member_id() const override { return MemberId(0xabc); }
@@ -160,16 +153,14 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
       }));
     });
   }
-  void hash(env::Executor& reply_on,
-            UniqueFunction<void(absl::StatusOr<BackendHash>)> done) override {
+  void hash(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<BackendHash>)> done) override {
     reply_on.post([done = std::move(done)]() mutable { done(BackendHash{42, Revision(5)}); });
   }
   void hash_kv(env::Executor& reply_on, Revision revision,
                UniqueFunction<void(absl::StatusOr<mvcc::HashResult>)> done) override {
     ++hashes;
     auto hash = store_now->hash_kv(revision);
-    reply_on.post(
-        [hash = std::move(hash), done = std::move(done)]() mutable { done(std::move(hash)); });
+    reply_on.post([hash = std::move(hash), done = std::move(done)]() mutable { done(std::move(hash)); });
   }
 
   std::atomic<uint64_t> leader_id{0xabc};
@@ -230,9 +221,7 @@ class FakeProposer : public consensus::Proposer {
       proposals.push_back({command, std::string(request), context.only_as_leader});
       result = next ? std::move(next) : apply_now(command, std::string(request));
     }
-    context.reply_on->post([result = std::move(result), done = std::move(done)]() mutable {
-      done(std::move(result));
-    });
+    context.reply_on->post([result = std::move(result), done = std::move(done)]() mutable { done(std::move(result)); });
   }
   std::vector<Proposal> seen() const {
     const std::lock_guard lock(mutex);
@@ -277,8 +266,7 @@ class FakeProposer : public consensus::Proposer {
         if (!request.ParseFromString(bytes)) return error_of(absl::InternalError("bytes"));
         if (request.action() == pb::AlarmRequest::ACTIVATE) {
           const std::lock_guard lock(member_.mutex);
-          member_.alarms_now.push_back(
-              {MemberId(request.memberid()), static_cast<apply::AlarmType>(request.alarm())});
+          member_.alarms_now.push_back({MemberId(request.memberid()), static_cast<apply::AlarmType>(request.alarm())});
         }
         if (request.action() == pb::AlarmRequest::DEACTIVATE) {
           const std::lock_guard lock(member_.mutex);
@@ -353,8 +341,7 @@ struct V3World {
   explicit V3World(V3Server::Options options = {})
       : backend(backend::make_memory_engine(std::make_shared<backend::MemoryImage>()), {},
                 world.backend_environment()) {
-    auto opened =
-        mvcc::Store::open(backend, leases, {}, {world.background, world.metrics, world.log});
+    auto opened = mvcc::Store::open(backend, leases, {}, {world.background, world.metrics, world.log});
     member.store_now = *std::move(opened);
     member.feed = std::make_shared<mvcc::WatchFeed>(member.store_now, metrics);
     v3.emplace(V3Server::Parts{proposer, reader, member, member, access, passwords, ids, world.clock, metrics, log},
@@ -392,7 +379,7 @@ struct V3World {
 // A client that has gone once `gone` is true.
 inline api::Requester client_that_leaves(const bool& gone) {
   static constexpr api::Requester::Methods kMethods = {[](const void* gone) { return *static_cast<const bool*>(gone); },
-                                                    [](const void*) -> std::string_view { return "10.0.0.1:4000"; }};
+                                                       [](const void*) -> std::string_view { return "10.0.0.1:4000"; }};
   return {&kMethods, &gone};
 }
 

@@ -57,8 +57,7 @@ TEST(NextClusterVersionTest, RisesWithTheOldestMember) {
 TEST(NextClusterVersionTest, FallsToTheTargetOfADowngrade) {
   const Version v37{3, 7, 0, {}};
   EXPECT_EQ(*next_cluster_version(cluster_at(v37, "3.6.0"), v37), (Version{3, 6, 0, {}}));
-  EXPECT_EQ(*next_cluster_version(cluster_at(Version{3, 6, 0, {}}, "3.6.0"), v37), std::nullopt)
-      << "it is there";
+  EXPECT_EQ(*next_cluster_version(cluster_at(Version{3, 6, 0, {}}, "3.6.0"), v37), std::nullopt) << "it is there";
   EXPECT_FALSE(next_cluster_version(cluster_at(v37, "3.5.0"), v37).ok());
 }
 

@@ -24,8 +24,7 @@ HistoryEntry acknowledged_put(std::string key, std::string value, int64_t revisi
 }
 
 TEST(AcknowledgedWrites, PassesIfAllWritesArePresent) {
-  const History history = {acknowledged_put("a", "1", 2), acknowledged_put("a", "2", 3),
-                           acknowledged_put("b", "3", 4)};
+  const History history = {acknowledged_put("a", "1", 2), acknowledged_put("a", "2", 3), acknowledged_put("b", "3", 4)};
   EXPECT_TRUE(check_acknowledged(history, {{"a", "2", 2, 3, 2}, {"b", "3", 4, 4, 1}}, 4).holds());
 }
 
@@ -101,7 +100,7 @@ TEST(StateDigests, AMemberMustAgreeWithItselfAfterARestart) {
 using Type = WatchEvent::Type;
 
 const std::vector<WatchEvent> kTruth = {
-    {Type::put, "a", "1", 2, 0}, {Type::put, "b", "2", 3, 0},   {Type::put, "a", "3", 4, 0},
+    {Type::put, "a", "1", 2, 0},  {Type::put, "b", "2", 3, 0},  {Type::put, "a", "3", 4, 0},
     {Type::erase, "b", "", 4, 1}, {Type::erase, "a", "", 5, 0}, {Type::put, "c", "4", 6, 0},
 };
 

@@ -364,8 +364,9 @@ TEST(SnapshotStream, IsResentAfterAFailure) {
 TEST(RemoteCalls, CompleteExactlyOnceUnderFaults) {
   SimCluster cluster(quiet_knobs(2, 2));
   cluster.start();
-  SimRemoteCalls calls(cluster.scheduler, cluster.network, cluster[0],
-                    [&](const std::string& url) { return cluster.find([&](Machine& m) { return m.peer_url() == url; }); });
+  SimRemoteCalls calls(cluster.scheduler, cluster.network, cluster[0], [&](const std::string& url) {
+    return cluster.find([&](Machine& m) { return m.peer_url() == url; });
+  });
   std::vector<absl::Status> answers;
   const auto ask = [&](const std::string& url) {
     cluster[0].rpc().post([&, url] {

@@ -59,8 +59,7 @@ TEST_P(FaultPoints, EndTheMemberAndLoseNothing) {
 
   EXPECT_GT(workload.counts().acknowledged, 100u);
   ASSERT_GE(cluster.ended.size(), 3u) << point << " never struck";
-  for (const std::string& why : cluster.ended)
-    EXPECT_NE(why.find("fault point " + point), std::string::npos) << why;
+  for (const std::string& why : cluster.ended) EXPECT_NE(why.find("fault point " + point), std::string::npos) << why;
   EXPECT_TRUE(cluster.violations.empty());
   for (const auto& machine : cluster.machines) {
     ASSERT_TRUE(machine->serving());

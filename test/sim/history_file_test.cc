@@ -103,11 +103,11 @@ TEST(HistoryFile, DetectsViolations) {
 }
 
 TEST(HistoryFile, RejectsMalformedInput) {
-  for (const char* line : {"", "other", "operation", "operation 1 1 1 2 ok Put - - more", "operation 1 1 1 2 ok Put zz -",
-                           "operation 1 1 1 2 ok Put 0 -", "operation 1 1 1 2 fine Put - -", "operation 1 1 2 1 ok Put - -",
-                           "operation 1 1 1 - ok Put - -", "operation 1 1 1 2 unknown Put - -",
-                           "operation 1 1 x 2 ok Put - -", "operation 1 1 1 2 ok Get - -", "told v -", "store", "change ff",
-                           "watch w 6b - 1 3 4"}) {
+  for (const char* line :
+       {"", "other", "operation", "operation 1 1 1 2 ok Put - - more", "operation 1 1 1 2 ok Put zz -",
+        "operation 1 1 1 2 ok Put 0 -", "operation 1 1 1 2 fine Put - -", "operation 1 1 2 1 ok Put - -",
+        "operation 1 1 1 - ok Put - -", "operation 1 1 1 2 unknown Put - -", "operation 1 1 x 2 ok Put - -",
+        "operation 1 1 1 2 ok Get - -", "told v -", "store", "change ff", "watch w 6b - 1 3 4"}) {
     const auto run = parse_history(good() + line + "\n");
     EXPECT_EQ(message(run.status()), "line 12 makes no sense") << line;
   }

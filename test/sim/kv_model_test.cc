@@ -60,8 +60,10 @@ TEST(KvModel, ATransactionIsOneRevision) {
 KvOp random_op(Random& random) {
   const auto key = [&random] { return std::string(1, static_cast<char>('a' + random.below(5))); };
   switch (random.below(5)) {
-    case 0: return erase(key());
-    case 1: return erase(key(), key());
+    case 0:
+      return erase(key());
+    case 1:
+      return erase(key(), key());
     case 2: {
       KvOp txn;
       txn.kind = KvKind::txn;
@@ -70,7 +72,8 @@ KvOp random_op(Random& random) {
       txn.else_ops = {put(key(), "e")};
       return txn;
     }
-    default: return put(key(), std::to_string(random.below(100)));
+    default:
+      return put(key(), std::to_string(random.below(100)));
   }
 }
 

@@ -16,9 +16,7 @@ inline KvOp kv_op(KvKind kind, std::string key, std::string value = {}, std::str
   op.end = std::move(end);
   return op;
 }
-inline KvOp put(std::string key, std::string value) {
-  return kv_op(KvKind::put, std::move(key), std::move(value));
-}
+inline KvOp put(std::string key, std::string value) { return kv_op(KvKind::put, std::move(key), std::move(value)); }
 inline KvOp get(std::string key, std::string end = {}) {
   return kv_op(KvKind::range, std::move(key), {}, std::move(end));
 }

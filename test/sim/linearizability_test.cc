@@ -316,10 +316,14 @@ KvOp random_op(Random& random, int client, int n) {
   const std::string key(1, static_cast<char>('a' + random.below(4)));
   const std::string value = std::to_string(client) + "." + std::to_string(n);
   switch (random.below(8)) {
-    case 0: return get(key);
-    case 1: return get_serializable(key);
-    case 2: return erase(key);
-    case 3: return put_if_absent(key, value);
+    case 0:
+      return get(key);
+    case 1:
+      return get_serializable(key);
+    case 2:
+      return erase(key);
+    case 3:
+      return put_if_absent(key, value);
     case 4: {
       KvOp op = erase("a");
       op.end = "c";
@@ -406,10 +410,18 @@ TEST(Linearizability, RandomBadHistoriesAreFound) {
     HistoryEntry& entry = run.history[reads[random.below(reads.size())]];
     KvPair& pair = entry.result.pairs[random.below(entry.result.pairs.size())];
     switch (random.below(4)) {
-      case 0: pair.value += "?"; break;
-      case 1: ++pair.version; break;
-      case 2: --pair.create_revision; break;
-      default: entry.result.pairs.clear(); break;
+      case 0:
+        pair.value += "?";
+        break;
+      case 1:
+        ++pair.version;
+        break;
+      case 2:
+        --pair.create_revision;
+        break;
+      default:
+        entry.result.pairs.clear();
+        break;
     }
     ++tried;
     EXPECT_TRUE(check_linearizable(run.history).violated()) << "seed " << seed << ": " << describe(entry);

@@ -23,27 +23,24 @@ class SimCluster {
         scheduler(seed),
         network(scheduler),
         configurations(Index(static_cast<uint64_t>(knobs.members))) {
-    const Machine::World world{scheduler,
-                               network,
-                               log,
-                               invariants,
-                               configurations,
-                               [this](std::string what) { violations.push_back(std::move(what)); },
-                               [this](Machine& machine, std::string why) {
-                                 ended.push_back(machine.name() + ": " + why);
-                                 if (on_ended) on_ended(machine);
-                               },
-                               [](Machine&) {},
-                               [this](MemberId id) {
-                                 return find([id](Machine& m) { return m.in_cluster() && m.id() == id; });
-                               },
-                               [this](const std::string& url) {
-                                 return find([&url](Machine& m) { return m.peer_url() == url; });
-                               },
-                               [this] { return initial_cluster(); },
-                               [this](Machine& m) {
-                                 if (knobs.refused_dials) refuse_dials(scheduler, network, m, machines);
-                               }};
+    const Machine::World world{
+        scheduler,
+        network,
+        log,
+        invariants,
+        configurations,
+        [this](std::string what) { violations.push_back(std::move(what)); },
+        [this](Machine& machine, std::string why) {
+          ended.push_back(machine.name() + ": " + why);
+          if (on_ended) on_ended(machine);
+        },
+        [](Machine&) {},
+        [this](MemberId id) { return find([id](Machine& m) { return m.in_cluster() && m.id() == id; }); },
+        [this](const std::string& url) { return find([&url](Machine& m) { return m.peer_url() == url; }); },
+        [this] { return initial_cluster(); },
+        [this](Machine& m) {
+          if (knobs.refused_dials) refuse_dials(scheduler, network, m, machines);
+        }};
     for (int i = 0; i < knobs.machines; ++i)
       machines.push_back(std::make_unique<Machine>(world, Address{static_cast<uint32_t>(i)},
                                                    i < knobs.members ? Machine::Role::founder : Machine::Role::spare,

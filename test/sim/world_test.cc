@@ -180,8 +180,8 @@ raft::Message message(uint64_t from, uint64_t to, uint64_t index = 0) {
 struct Net {
   explicit Net(uint64_t seed = 1) : scheduler(seed), network(scheduler) {
     for (uint64_t id : {1, 2})
-      network.attach(MemberId(id), Address{static_cast<uint32_t>(id)}, {[this](raft::Message m) { got.push_back(m.commit.value); },
-                                    [this](MemberId) { ++unreachable; }});
+      network.attach(MemberId(id), Address{static_cast<uint32_t>(id)},
+                     {[this](raft::Message m) { got.push_back(m.commit.value); }, [this](MemberId) { ++unreachable; }});
   }
   void send(int n) {
     for (int i = 0; i < n; ++i) network.send(Address{1}, message(1, 2, static_cast<uint64_t>(i)), scheduler.now());
@@ -246,7 +246,8 @@ TEST(SimNetwork, StreamsArriveOrBreak) {
   int arrived = 0;
   int broken = 0;
   const auto carry = [&](uint64_t bytes) {
-    net.network.carry(Address{1}, Address{2}, bytes, net.scheduler.now(), [&] { ++arrived; }, [&] { ++broken; });
+    net.network.carry(
+        Address{1}, Address{2}, bytes, net.scheduler.now(), [&] { ++arrived; }, [&] { ++broken; });
   };
   carry(1000);
   net.scheduler.run_until(net.scheduler.now() + seconds(1));

@@ -88,8 +88,8 @@ TEST_F(ClusterFinderTest, BootstrapsWhenNoPeerIsReachable) {
   EXPECT_EQ((*origin)->members, founders());
   EXPECT_EQ((*origin)->self, named(founders(), "one").id);
   EXPECT_TRUE((*origin)->remotes.empty());
-  EXPECT_EQ(remote.asked, (std::vector<std::string>{"http://10.0.0.2:2380", "http://10.0.0.3:2380",
-                                                    "http://10.0.0.4:2380"}));
+  EXPECT_EQ(remote.asked,
+            (std::vector<std::string>{"http://10.0.0.2:2380", "http://10.0.0.3:2380", "http://10.0.0.4:2380"}));
 }
 
 // MEM-12
@@ -157,8 +157,7 @@ TEST_F(ClusterFinderTest, BootstrapsWithDiscoveredMembers) {
 
   meeting.answer = "one=http://10.0.0.1:2380,other=http://10.0.0.1:2380";
   find();
-  EXPECT_EQ(outcome(),
-            "discovery cluster one=http://10.0.0.1:2380,other=http://10.0.0.1:2380 has duplicate url");
+  EXPECT_EQ(outcome(), "discovery cluster one=http://10.0.0.1:2380,other=http://10.0.0.1:2380 has duplicate url");
   meeting.answer = absl::FailedPreconditionError("discovery: cluster is full");
   find();
   EXPECT_EQ(outcome(), "failed to join discovery cluster (discovery: cluster is full)");
@@ -222,9 +221,8 @@ TEST_F(ClusterFinderTest, DoesNotJoinAMismatchedCluster) {
   EXPECT_NE(outcome().find("cannot fetch cluster info from peer urls: "), std::string::npos) << outcome();
   remote.memberships.clear();
   find();
-  EXPECT_EQ(
-      outcome(),
-      "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs");
+  EXPECT_EQ(outcome(),
+            "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs");
 }
 
 // VER-09

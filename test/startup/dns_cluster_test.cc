@@ -8,7 +8,8 @@ namespace {
 
 struct DnsClusterTest : ::testing::Test {
   DnsClusterTest() {
-    names.hosts = {{"one.example", {"10.0.0.1"}}, {"two.example", {"fd00::2", "10.0.0.2"}}, {"localhost", {"127.0.0.1"}}};
+    names.hosts = {
+        {"one.example", {"10.0.0.1"}}, {"two.example", {"fd00::2", "10.0.0.2"}}, {"localhost", {"127.0.0.1"}}};
   }
   std::string find(const std::string& suffix = "", std::vector<std::string> advertised = {"http://10.0.0.1:2380"}) {
     auto found = initial_cluster_from_dns(names, log, "example", suffix, "me", advertised);
@@ -39,19 +40,21 @@ TEST_F(DnsClusterTest, UsesBothServicesAndAppendsTheSuffix) {
   names.records["_etcd-server-ssl-west._tcp.example"] = {{"one.example.", 2380}};
   names.records["_etcd-server-west._tcp.example"] = {{"two.example.", 2380}};
   EXPECT_EQ(find("west", {"https://one.example:2380"}), "me=https://one.example:2380,0=http://two.example:2380");
-  EXPECT_EQ(find("east"),
-            "error: error querying DNS SRV records for _etcd-server-ssl-east lookup _etcd-server-ssl-east._tcp.example: "
-            "no such host\n"
-            "error querying DNS SRV records for _etcd-server-east lookup _etcd-server-east._tcp.example: no such host");
+  EXPECT_EQ(
+      find("east"),
+      "error: error querying DNS SRV records for _etcd-server-ssl-east lookup _etcd-server-ssl-east._tcp.example: "
+      "no such host\n"
+      "error querying DNS SRV records for _etcd-server-east lookup _etcd-server-east._tcp.example: no such host");
 }
 
 // OPS-04
 TEST_F(DnsClusterTest, SchemeMustMatchTheService) {
   names.records["_etcd-server._tcp.example"] = {{"one.example.", 2380}};
-  EXPECT_NE(find("", {"https://10.0.0.1:2380"})
-                .find("error querying DNS SRV records for _etcd-server bootstrap at http://one.example:2380 from DNS for "
-                      "etcd-server has scheme mismatch with expected peer https://10.0.0.1:2380"),
-            std::string::npos);
+  EXPECT_NE(
+      find("", {"https://10.0.0.1:2380"})
+          .find("error querying DNS SRV records for _etcd-server bootstrap at http://one.example:2380 from DNS for "
+                "etcd-server has scheme mismatch with expected peer https://10.0.0.1:2380"),
+      std::string::npos);
 }
 
 TEST_F(DnsClusterTest, UnlistedMemberCannotBootstrap) {

@@ -41,15 +41,12 @@ class FakeRemote : public RemoteCluster {
 
  private:
   template <class T>
-  void answer(const Request& request, const std::map<std::string, absl::StatusOr<T>>& answers,
-              Done<T> done) {
+  void answer(const Request& request, const std::map<std::string, absl::StatusOr<T>>& answers, Done<T> done) {
     asked.push_back(request.url);
     const auto it = answers.find(request.url);
     absl::StatusOr<T> result = absl::UnavailableError("connection refused");
     if (it != answers.end()) result = it->second;
-    request.reply_on->post([result = std::move(result), done = std::move(done)]() mutable {
-      done(std::move(result));
-    });
+    request.reply_on->post([result = std::move(result), done = std::move(done)]() mutable { done(std::move(result)); });
   }
 };
 

@@ -172,8 +172,8 @@ TEST_F(LogStartTest, ForceNewClusterRemovesMembersAddedInTheLog) {
   entries[0].type = raft::EntryType::conf_change;
   entries[0].data = SharedBytes(raft::encoded(raft::ConfChange{.node_id = MemberId(0x99)}));
   entries[1].type = raft::EntryType::conf_change;
-  entries[1].data = SharedBytes(raft::encoded(
-      raft::ConfChange{.type = raft::ConfChangeType::remove_node, .node_id = others[0]}));
+  entries[1].data =
+      SharedBytes(raft::encoded(raft::ConfChange{.type = raft::ConfChangeType::remove_node, .node_id = others[0]}));
   ASSERT_TRUE(log.wal->save({Term(3), log.member, Index(2)}, entries, wal::Sync::always).ok());
   reopen();
   force(voters, 2);
@@ -205,9 +205,10 @@ TEST_F(LogStartTest, ALogThatEndsBeforeTheBackendIsRefused) {
   EXPECT_TRUE(make_raft_storage(log, voters, Index(5), "/db").ok());
   const auto refused = make_raft_storage(log, voters, Index(6), "/db");
   EXPECT_EQ(refused.status().code(), absl::StatusCode::kDataLoss);
-  EXPECT_EQ(message(refused.status()),
-            "the log ends at index 5, before what the database has applied (index 6); entries that were synced are lost: "
-            "remove this member and add it anew");
+  EXPECT_EQ(
+      message(refused.status()),
+      "the log ends at index 5, before what the database has applied (index 6); entries that were synced are lost: "
+      "remove this member and add it anew");
 }
 
 // MEM-14: what was lost may have been a change of membership.

@@ -107,7 +107,7 @@ TEST_F(V3DiscoveryTest, RegistersAndWaitsForTheOthers) {
   EXPECT_EQ(store.pairs["/_etcd/registry/token/members/a1"].value, "one=http://one:2380,one=http://one:2381");
   EXPECT_EQ(answer(), "waits");
   EXPECT_EQ(store.watched_from, store.revision + 1);
-  write_member("b", "two=http://two:2380");   // a duplicate
+  write_member("b", "two=http://two:2380");  // a duplicate
   write_member("x", "no urls");
   EXPECT_EQ(answer(), "waits");
   write_member("c", " three=http://three:2380\n");

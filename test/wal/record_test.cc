@@ -44,21 +44,21 @@ TEST(RecordWriter, WritesEtcdsBytes) {
   writer.put_crc();
   writer.put(RecordType::metadata, "somedata");
   writer.put(RecordType::snapshot, encode(SnapshotRecord{}));
-  const std::string expected = bytes({0x04, 0, 0, 0, 0, 0, 0, 0x84, 0x08, 0x04, 0x10, 0x00, 0, 0, 0, 0}) +
-      bytes({0x12, 0, 0, 0, 0, 0, 0, 0x86, 0x08, 0x01, 0x10, 0x85, 0xd4, 0xfd, 0xa0, 0x07, 0x1a, 0x08}) +
-      "somedata" + std::string(6, '\0') +
-      bytes({0x0e, 0, 0, 0, 0, 0, 0, 0x82, 0x08, 0x05, 0x10, 0x80, 0xdb, 0x81, 0xc1, 0x01, 0x1a, 0x04, 0x08, 0x00,
-             0x10, 0x00, 0, 0});
+  const std::string expected =
+      bytes({0x04, 0, 0, 0, 0, 0, 0, 0x84, 0x08, 0x04, 0x10, 0x00, 0, 0, 0, 0}) +
+      bytes({0x12, 0, 0, 0, 0, 0, 0, 0x86, 0x08, 0x01, 0x10, 0x85, 0xd4, 0xfd, 0xa0, 0x07, 0x1a, 0x08}) + "somedata" +
+      std::string(6, '\0') + bytes({0x0e, 0,    0,    0,    0,    0,    0,    0x82, 0x08, 0x05, 0x10, 0x80,
+                                    0xdb, 0x81, 0xc1, 0x01, 0x1a, 0x04, 0x08, 0x00, 0x10, 0x00, 0,    0});
   EXPECT_EQ(std::string(writer.buffered()), expected);
   EXPECT_EQ(writer.crc(), crc32c(std::string("somedata") + bytes({0x08, 0x00, 0x10, 0x00})));
 }
 
 TEST(RecordWriter, EntryIsWhatTheCodecWrites) {
-  std::vector<raft::Entry> entries = {entry(1, 1, ""), entry(300, 70'000, std::string(500, 'x')),
+  std::vector<raft::Entry> entries = {entry(1, 1, ""),
+                                      entry(300, 70'000, std::string(500, 'x')),
                                       {Term(3), Index(4), raft::EntryType::normal, false, {}},
                                       {Term(3), Index(5), raft::EntryType::normal, true, {}}};
-  entries.push_back({Term(UINT64_MAX), Index(UINT64_MAX), raft::EntryType::conf_change, false,
-                     SharedBytes("change")});
+  entries.push_back({Term(UINT64_MAX), Index(UINT64_MAX), raft::EntryType::conf_change, false, SharedBytes("change")});
   RecordWriter direct, general;
   for (const raft::Entry& e : entries) {
     direct.put_entry(e);
@@ -135,8 +135,7 @@ TEST(SnapshotRecordCodec, RoundTripWithAndWithoutConfiguration) {
   SnapshotRecord record{Index(10), Term(2), std::nullopt};
   EXPECT_EQ(encode(record), bytes({0x08, 10, 0x10, 2}));  // etcd < 3.5
   EXPECT_EQ(*decode_snapshot(encode(record)), record);
-  record.conf_state = raft::ConfState{.voters = {MemberId(1), MemberId(300)},
-                                      .learners = {MemberId(3)}};
+  record.conf_state = raft::ConfState{.voters = {MemberId(1), MemberId(300)}, .learners = {MemberId(3)}};
   EXPECT_EQ(encode(record), bytes({0x08, 10, 0x10, 2, 0x1a, 9, 0x08, 1, 0x08, 0xac, 0x02, 0x10, 3, 0x28, 0}));
   EXPECT_EQ(*decode_snapshot(encode(record)), record);
   EXPECT_FALSE(decode_snapshot(bytes({0x08, 10})).ok());
@@ -148,9 +147,9 @@ TEST(SegmentName, Text) {
   const SegmentName name{0x1a, Index(0xfed)};
   EXPECT_EQ(name.text(), "000000000000001a-0000000000000fed.wal");
   EXPECT_EQ(parse_segment_name(name.text()), name);
-  for (const char* bad : {"", "0.tmp", "000000000000001a-0000000000000fed.wal.broken",
-                          "00000000000000xa-0000000000000fed.wal", "000000000000001a_0000000000000fed.wal",
-                          "-00000000000001a-0000000000000fed.wal", "1-2.wal"})
+  for (const char* bad :
+       {"", "0.tmp", "000000000000001a-0000000000000fed.wal.broken", "00000000000000xa-0000000000000fed.wal",
+        "000000000000001a_0000000000000fed.wal", "-00000000000001a-0000000000000fed.wal", "1-2.wal"})
     EXPECT_FALSE(parse_segment_name(bad)) << bad;
 }
 

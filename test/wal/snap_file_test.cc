@@ -10,8 +10,7 @@ namespace {
 constexpr char kDir[] = "/data/member/snap";
 
 raft::Snapshot snap(uint64_t index, uint64_t term, std::string_view data = "{}") {
-  return {SharedBytes(data),
-          {raft::ConfState{.voters = {MemberId(1), MemberId(2)}}, Index(index), Term(term)}};
+  return {SharedBytes(data), {raft::ConfState{.voters = {MemberId(1), MemberId(2)}}, Index(index), Term(term)}};
 }
 
 class SnapshotterTest : public ::testing::Test {
@@ -38,8 +37,7 @@ TEST_F(SnapshotterTest, FileNameAndBytes) {
   ASSERT_TRUE(snapshotter_.save_snap(snap(0x1a, 2, "v2")).ok());
   ASSERT_TRUE(has("0000000000000002-000000000000001a.snap"));
   const std::string file = *env::read_file(disk_, path("0000000000000002-000000000000001a.snap"), 1000);
-  const std::string data =
-      std::string("\x0a\x02v2\x12\x0c\x0a\x06\x08\x01\x08\x02\x28\x00\x10\x1a\x18\x02", 18);
+  const std::string data = std::string("\x0a\x02v2\x12\x0c\x0a\x06\x08\x01\x08\x02\x28\x00\x10\x1a\x18\x02", 18);
   EXPECT_EQ(file.substr(file.size() - data.size()), data);
   EXPECT_EQ(*snapshotter_.load(), snap(0x1a, 2, "v2"));
   EXPECT_TRUE(snapshotter_.save_snap({}).ok());
@@ -79,10 +77,8 @@ TEST_F(SnapshotterTest, NewestReadableWinsAndBrokenOnesAreKeptAside) {
 
 TEST_F(SnapshotterTest, NewestAvailableHasARecordInTheLog) {
   for (uint64_t i = 1; i <= 4; ++i) ASSERT_TRUE(snapshotter_.save_snap(snap(i, 1)).ok());
-  EXPECT_EQ(snapshotter_.load_newest_available({snapshot(2, 1), snapshot(3, 1)})->metadata.index,
-            Index(3));
-  EXPECT_EQ(snapshotter_.load_newest_available({snapshot(2, 1), snapshot(3, 9)})->metadata.index,
-            Index(2));
+  EXPECT_EQ(snapshotter_.load_newest_available({snapshot(2, 1), snapshot(3, 1)})->metadata.index, Index(3));
+  EXPECT_EQ(snapshotter_.load_newest_available({snapshot(2, 1), snapshot(3, 9)})->metadata.index, Index(2));
   EXPECT_TRUE(absl::IsNotFound(snapshotter_.load_newest_available({}).status()));
 }
 
@@ -121,8 +117,7 @@ TEST_F(SnapshotterTest, LeftoversAreDeleted) {
 
 // SNP-03
 TEST_F(SnapshotterTest, OlderDatabasesAreReleased) {
-  for (const char* name : {"0000000000000005.snap.db", "0000000000000009.snap.db", "zz.snap.db"})
-    put(name, "x");
+  for (const char* name : {"0000000000000005.snap.db", "0000000000000009.snap.db", "zz.snap.db"}) put(name, "x");
   ASSERT_TRUE(snapshotter_.release_databases(Index(9)).ok());
   EXPECT_EQ(*disk_.list(kDir), (std::vector<std::string>{"0000000000000009.snap.db", "zz.snap.db"}));
   EXPECT_TRUE(test_.logger.has("failed to parse index from filename"));
@@ -139,8 +134,7 @@ TEST_F(SnapshotterTest, PurgeKeepsTheNewest) {
   EXPECT_TRUE(has(snapshot_file_name(Term(1), Index(3))));
   EXPECT_TRUE(has("db"));
   disk_.set_hook([](const sim::DiskOperation& op) {
-    return op.action == sim::DiskAction::remove ? absl::DataLossError("remove: Input/output error")
-                                                : absl::OkStatus();
+    return op.action == sim::DiskAction::remove ? absl::DataLossError("remove: Input/output error") : absl::OkStatus();
   });
   EXPECT_FALSE(purge(disk_, test_.logger, kDir, {.suffix = ".snap", .keep = 1}).ok());
 }

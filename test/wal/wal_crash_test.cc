@@ -111,8 +111,8 @@ class Model {
     EXPECT_EQ(found.metadata, "somedata");
     check_entries(found.entries);
     // The state is the last acknowledged one or a later one.
-    const auto state = std::find(states_.begin() + static_cast<ptrdiff_t>(acknowledged_state_),
-                                 states_.end(), found.hard_state);
+    const auto state =
+        std::find(states_.begin() + static_cast<ptrdiff_t>(acknowledged_state_), states_.end(), found.hard_state);
     EXPECT_NE(state, states_.end()) << "term " << found.hard_state.term;
     for (const SnapshotRecord& s : snapshots_)
       EXPECT_TRUE(std::find(valid->begin(), valid->end(), s) != valid->end())
@@ -154,11 +154,11 @@ class Model {
 
   uint64_t term_ = 1;
   uint64_t commit_ = 0;
-  std::vector<raft::Entry> log_;                  // saved with OK
-  std::vector<raft::Entry> pending_entries_;      // of the save under way
-  std::vector<raft::HardState> states_{{}};       // all since the last recovery
-  size_t acknowledged_state_ = 0;                 // the last one known to be durable
-  std::vector<SnapshotRecord> snapshots_;         // saved with OK
+  std::vector<raft::Entry> log_;              // saved with OK
+  std::vector<raft::Entry> pending_entries_;  // of the save under way
+  std::vector<raft::HardState> states_{{}};   // all since the last recovery
+  size_t acknowledged_state_ = 0;             // the last one known to be durable
+  std::vector<SnapshotRecord> snapshots_;     // saved with OK
   std::optional<SnapshotRecord> pending_snapshot_;
 };
 
@@ -235,8 +235,8 @@ TEST(WalCrash, AtEveryOperation) {
   }
 }
 
-// Wherever the power fails while a received snapshot and entries behind it are noted: either the snapshot counts, and the log
-// goes on from it, or nothing is there that would need it.
+// Wherever the power fails while a received snapshot and entries behind it are noted: either the snapshot counts, and
+// the log goes on from it, or nothing is there that would need it.
 TEST(WalCrash, ReceivedSnapshotLeavesNoHole) {
   const std::vector<raft::Entry> before = {entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c")};
   const std::vector<raft::Entry> behind = {entry(11, 2, std::string(1500, 'x')), entry(12, 2, std::string(1500, 'y'))};
@@ -280,8 +280,8 @@ TEST(WalCrash, ReceivedSnapshotLeavesNoHole) {
   EXPECT_GT(counted, 30) << "not only the last operation makes it count";
 }
 
-// A process that is killed leaves the page cache behind: what it had named but not synced is there for the next one, and
-// must not go, with what that one saves, when the power fails afterwards.
+// A process that is killed leaves the page cache behind: what it had named but not synced is there for the next one,
+// and must not go, with what that one saves, when the power fails afterwards.
 TEST(WalCrash, KilledAtEveryOperationThenPowerLoss) {
   for (uint64_t stop = 1; stop < 60; ++stop) {
     for (uint64_t seed = 0; seed < 10; ++seed) {

@@ -39,8 +39,7 @@ class WalDamageTest : public ::testing::Test {
   }
 
   bool intact(const Contents& c) const {
-    return c.entries == pristine_.entries && c.hard_state == pristine_.hard_state &&
-           c.metadata == pristine_.metadata;
+    return c.entries == pristine_.entries && c.hard_state == pristine_.hard_state && c.metadata == pristine_.metadata;
   }
 
   sim::SimDisk disk_{1};
@@ -172,7 +171,8 @@ TEST_F(WalDamageTest, ReportsDamageAtTheStartOfACutLog) {
   }
   for (uint64_t sector = 0; sector + sim::kSectorBytes <= front; sector += sim::kSectorBytes) {
     auto copy = disk_.clone(1);
-    ASSERT_TRUE((*copy->open(path, env::OpenMode::read_write))->write_at(sector, std::string(sim::kSectorBytes, 0)).ok());
+    ASSERT_TRUE(
+        (*copy->open(path, env::OpenMode::read_write))->write_at(sector, std::string(sim::kSectorBytes, 0)).ok());
     must_name_it(*copy, fmt::format("the sector at {}", sector));
   }
   EXPECT_GT(seen_as_torn, 0u);

@@ -48,8 +48,7 @@ class EtcdLogTest : public ::testing::Test {
     ASSERT_NE(::mkdtemp(pattern.data()), nullptr);
     dir_ = pattern;
     output_ = dir_ + "/output";
-    if (wait_for(start({"etcd", "--version"}, output_)) != 0 ||
-        wait_for(start({"etcdctl", "version"}, output_)) != 0)
+    if (wait_for(start({"etcd", "--version"}, output_)) != 0 || wait_for(start({"etcdctl", "version"}, output_)) != 0)
       GTEST_SKIP() << "etcd or etcdctl is not installed";
   }
   void TearDown() override {
@@ -77,8 +76,7 @@ class EtcdLogTest : public ::testing::Test {
     arguments.insert(arguments.end(), more.begin(), more.end());
     etcd_ = start(arguments, output_);
     for (int attempt = 0; attempt < 60; ++attempt) {
-      if (wait_for(start({"etcdctl", endpoint_, "--dial-timeout=1s", "--command-timeout=1s",
-                          "endpoint", "health"},
+      if (wait_for(start({"etcdctl", endpoint_, "--dial-timeout=1s", "--command-timeout=1s", "endpoint", "health"},
                          output_)) == 0)
         return;
     }
@@ -188,10 +186,8 @@ TEST_F(EtcdLogTest, SnapshotsAreRead) {
   ASSERT_TRUE(snap.ok()) << snap.status();
   EXPECT_EQ(snap->metadata.conf_state.voters.size(), 1u);
   const std::string name = snapshot_file_name(snap->metadata.term, snap->metadata.index);
-  EXPECT_EQ(encode_snapshot_file(*snap),
-            *env::read_file(fs_, data() + "/member/snap/" + name, 1 << 30));
-  const auto opened = Wal::open(test_.world, {}, wal_dir(),
-                                {snap->metadata.index, snap->metadata.term, std::nullopt});
+  EXPECT_EQ(encode_snapshot_file(*snap), *env::read_file(fs_, data() + "/member/snap/" + name, 1 << 30));
+  const auto opened = Wal::open(test_.world, {}, wal_dir(), {snap->metadata.index, snap->metadata.term, std::nullopt});
   ASSERT_TRUE(opened.ok()) << opened.status();
   EXPECT_EQ(opened->contents.entries.front().index, snap->metadata.index + 1);
 }

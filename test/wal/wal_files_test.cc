@@ -1,7 +1,6 @@
 // Tests the log's files: locks, missing and foreign files, errors, a full disk, and torn tails.
-#include "wal/wal.h"
-
 #include "wal/snap_file.h"
+#include "wal/wal.h"
 #include "wal_on_disk.h"
 
 namespace holdfast::wal {
@@ -28,8 +27,7 @@ TEST_F(WalTest, ReleasesLocksUpToAnIndex) {
   EXPECT_EQ(wal->held_segments(), 8u);
   wal->release_lock_to(Index(1000));
   EXPECT_EQ(wal->held_segments(), 1u);
-  auto released = *disk_.open(std::string(kDir) + "/" + SegmentName{0, Index(0)}.text(),
-                              env::OpenMode::read_write);
+  auto released = *disk_.open(std::string(kDir) + "/" + SegmentName{0, Index(0)}.text(), env::OpenMode::read_write);
   EXPECT_TRUE(released->try_lock().ok());
 }
 
@@ -180,9 +178,8 @@ TEST_F(WalTest, ClosedLogIsNotPurged) {
 TEST_F(WalTest, UnreadableDirectory) {
   create();
   disk_.set_hook([](const sim::DiskOperation& op) {
-    return op.action == sim::DiskAction::list
-               ? absl::PermissionDeniedError("list /data/member/wal: Permission denied")
-               : absl::OkStatus();
+    return op.action == sim::DiskAction::list ? absl::PermissionDeniedError("list /data/member/wal: Permission denied")
+                                              : absl::OkStatus();
   });
   EXPECT_TRUE(absl::IsPermissionDenied(open().status()));
 }
@@ -202,10 +199,8 @@ TEST_F(WalTest, MetricsAndSlowSyncWarning) {
   auto wal = *Wal::create(world, options_, kDir, "m");
   const double head = metrics.series["etcd_disk_wal_write_bytes_total"].total;
   EXPECT_EQ(head, wal->tail_offset());
-  EXPECT_EQ(metrics.buckets["etcd_disk_wal_fsync_duration_seconds"],
-            env::exponential_buckets(0.001, 2, 14));
-  EXPECT_EQ(metrics.buckets["etcd_disk_wal_write_duration_seconds"],
-            env::exponential_buckets(0.001, 2, 14));
+  EXPECT_EQ(metrics.buckets["etcd_disk_wal_fsync_duration_seconds"], env::exponential_buckets(0.001, 2, 14));
+  EXPECT_EQ(metrics.buckets["etcd_disk_wal_write_duration_seconds"], env::exponential_buckets(0.001, 2, 14));
   save(*wal, 1, 1);
   EXPECT_FALSE(test_.logger.has("slow fdatasync"));
   disk_.set_hook([&](const sim::DiskOperation& op) {
@@ -269,12 +264,10 @@ TEST_F(WalTest, HoleInAnEarlierSegmentIsCorruption) {
   ASSERT_GT(wal->held_segments(), 1u);
   wal.reset();
   const std::string path = std::string(kDir) + "/" + SegmentName{}.text();
-  ASSERT_TRUE(
-      (*disk_.open(path, env::OpenMode::read_write))->write_at(1024, std::string(512, '\0')).ok());
+  ASSERT_TRUE((*disk_.open(path, env::OpenMode::read_write))->write_at(1024, std::string(512, '\0')).ok());
   const auto opened = Wal::open_repairing(test_.world, options_, kDir, {});
   EXPECT_EQ(fault_of(opened.status()), Fault::corrupt);
-  EXPECT_NE(message(opened.status()).find("in file '" + path + "' at position: "),
-            std::string_view::npos)
+  EXPECT_NE(message(opened.status()).find("in file '" + path + "' at position: "), std::string_view::npos)
       << opened.status();
 }
 

@@ -23,8 +23,7 @@ class FixedClock : public env::Clock {
 
 class LinesLogger : public Logger {
  public:
-  void write(LogLevel level, std::string_view message, const std::vector<LogField>& fields,
-             const char*, int) override {
+  void write(LogLevel level, std::string_view message, const std::vector<LogField>& fields, const char*, int) override {
     std::string line(to_string(level));
     line.append(" ").append(message);
     for (const LogField& f : fields) line.append(" ").append(f.name).append("=").append(f.json);

@@ -24,11 +24,9 @@ class RecordingMetrics : public env::NullMetrics {
     std::vector<double> values;
     double total = 0;
   };
-  env::Gauge& gauge(const std::string& name, const std::string&, const env::Labels&) override {
-    return series[name];
-  }
-  env::Histogram& histogram(const std::string& name, const std::string&,
-                            const std::vector<double>& bounds, const env::Labels&) override {
+  env::Gauge& gauge(const std::string& name, const std::string&, const env::Labels&) override { return series[name]; }
+  env::Histogram& histogram(const std::string& name, const std::string&, const std::vector<double>& bounds,
+                            const env::Labels&) override {
     buckets[name] = bounds;
     return series[name];
   }
@@ -52,9 +50,7 @@ class WalTest : public ::testing::Test {
   absl::StatusOr<Wal::Opened> open(const SnapshotRecord& from = {}) {
     return Wal::open(test_.world, options_, kDir, from);
   }
-  std::string file(const std::string& name) {
-    return *env::read_file(disk_, std::string(kDir) + "/" + name, 1 << 30);
-  }
+  std::string file(const std::string& name) { return *env::read_file(disk_, std::string(kDir) + "/" + name, 1 << 30); }
   void save(Wal& wal, uint64_t first, uint64_t last, uint64_t term = 1, size_t size = 10) {
     for (uint64_t i = first; i <= last; ++i) {
       const raft::Entry e = entry(i, term, std::string(size, 'v'));

@@ -32,9 +32,7 @@ class WalStartTest : public WalTest {
     EXPECT_TRUE(wal->save(state(1, 1, 3), entries).ok());
     return wal;
   }
-  void note(Wal& wal, uint64_t index, uint64_t term) {
-    ASSERT_TRUE(wal.save_snapshot(snapshot(index, term)).ok());
-  }
+  void note(Wal& wal, uint64_t index, uint64_t term) { ASSERT_TRUE(wal.save_snapshot(snapshot(index, term)).ok()); }
   void put(Wal& wal, uint64_t commit, const std::vector<raft::Entry>& entries, uint64_t term = 2) {
     ASSERT_TRUE(wal.save(state(term, 1, commit), entries, Sync::always).ok());
   }
@@ -81,7 +79,8 @@ TEST_F(WalStartTest, SnapshotCommittedLongAfterItWasRecorded) {
 TEST_F(WalStartTest, SnapshotRecordedTwiceReplacesConflictingEntries) {
   auto wal = small_log();
   note(*wal, 8, 3);
-  put(*wal, 3, {entry(4, 2, "x"), entry(5, 2, "x"), entry(6, 2, "x"), entry(7, 2, "x"), entry(8, 2, "x"), entry(9, 2, "x")});
+  put(*wal, 3,
+      {entry(4, 2, "x"), entry(5, 2, "x"), entry(6, 2, "x"), entry(7, 2, "x"), entry(8, 2, "x"), entry(9, 2, "x")});
   ASSERT_TRUE(wal->save_received(snapshot(8, 3), state(3, 1, 8), {}).ok());
   wal.reset();
   EXPECT_TRUE(start()->contents.entries.empty());

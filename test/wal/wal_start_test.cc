@@ -40,7 +40,8 @@ Outcome start(sim::SimDisk& disk, const WalOptions& options, bool once, Index gu
     return absl::OkStatus();
   });
   TestWorld test(disk);
-  outcome.opened = once ? Wal::open_newest(test.world, options, kLogDir, guess) : open_in_two_readings(test.world, options);
+  outcome.opened =
+      once ? Wal::open_newest(test.world, options, kLogDir, guess) : open_in_two_readings(test.world, options);
   disk.set_hook({});
   if (!outcome.opened.ok()) return outcome;
   const Wal& wal = *outcome.opened->wal;

@@ -31,8 +31,7 @@ TEST_F(WalTest, CreateRefusesAnExistingLogAndReplacesLeftovers) {
   ASSERT_TRUE(disk_.create_directories(std::string(kDir) + ".tmp/x").ok());
   ASSERT_TRUE(disk_.create_directories(kDir).ok());
   create();
-  EXPECT_TRUE(absl::IsAlreadyExists(
-      Wal::create(test_.world, options_, std::string(kDir) + "/", "m").status()));
+  EXPECT_TRUE(absl::IsAlreadyExists(Wal::create(test_.world, options_, std::string(kDir) + "/", "m").status()));
 }
 
 TEST_F(WalTest, CreatedLogSurvivesACrashCompletely) {
@@ -49,10 +48,11 @@ TEST_F(WalTest, CreatedLogSurvivesACrashCompletely) {
 
 TEST_F(WalTest, SavedEntriesAndStateAreRecovered) {
   auto wal = create();
-  const std::vector<raft::Entry> entries = {entry(1, 1, "a"), entry(2, 1, ""),
-                                            {Term(2), Index(3), raft::EntryType::normal, false, {}},
-                                            {Term(2), Index(4), raft::EntryType::conf_change, false,
-                                             SharedBytes("cc")}};
+  const std::vector<raft::Entry> entries = {
+      entry(1, 1, "a"),
+      entry(2, 1, ""),
+      {Term(2), Index(3), raft::EntryType::normal, false, {}},
+      {Term(2), Index(4), raft::EntryType::conf_change, false, SharedBytes("cc")}};
   ASSERT_TRUE(wal->save(state(2, 7, 3), entries).ok());
   EXPECT_EQ(wal->last_index(), Index(4));
   wal.reset();
@@ -237,8 +237,8 @@ TEST_F(WalTest, OpensFromASnapshot) {
   EXPECT_EQ(entries->front().index, Index(51));
 }
 
-// A leader replaced the end of the log, and a snapshot was taken of what it sent: of what stood there before, nothing may
-// come back behind the snapshot. (etcd's ReadAll lets it.)
+// A leader replaced the end of the log, and a snapshot was taken of what it sent: of what stood there before, nothing
+// may come back behind the snapshot. (etcd's ReadAll lets it.)
 TEST_F(WalTest, EntriesReplacedBeforeTheSnapshotStayReplaced) {
   auto wal = create();
   save(*wal, 1, 9, 1);
