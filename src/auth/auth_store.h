@@ -1,4 +1,4 @@
-// Store manages users, roles and permissions, and decides what a user may do (AUT-01..20; etcd auth/store.go). It is a
+// AuthStore manages users, roles and permissions, and checks each access (AUT-01..20; etcd auth/store.go). It is a
 // state machine without threads or I/O: the caller stores the records that each change returns.
 //
 // The apply owner alone changes it. All functions of Permissions, and state(), may be called on any thread.

@@ -1,4 +1,4 @@
-// Simulates the traffic between machines other than raft messages. RemoteCalls carries the HTTP calls between members,
+// Simulates the traffic between machines other than raft messages. SimRemoteCalls carries HTTP calls between members,
 // and SnapshotStream transfers a snapshot in pieces. Connections to a process that has ended are refused.
 #pragma once
 
