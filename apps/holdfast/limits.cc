@@ -12,7 +12,7 @@
 #include "base/text.h"
 #include "fmt/format.h"
 #include "net/listener.h"
-#include "os/heap.h"
+#include "os/allocator.h"
 #include "os/prometheus_metrics.h"
 
 // jemalloc reads its options here, and then from the variable MALLOC_CONF. Sampling of allocations is prepared, but off

@@ -4,7 +4,7 @@
 #include "cli/flags.h"
 #include "fmt/format.h"
 #include "net/gzip.h"
-#include "os/heap.h"
+#include "os/allocator.h"
 
 namespace holdfast::app {
 

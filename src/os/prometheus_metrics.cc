@@ -15,7 +15,7 @@
 
 #include "base/check.h"
 #include "fmt/format.h"
-#include "os/heap.h"
+#include "os/allocator.h"
 
 namespace holdfast::os {
 

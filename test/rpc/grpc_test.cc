@@ -223,11 +223,11 @@ TEST_F(GrpcTest, NoClusterVersionIsTooOld) {
     ::grpc::Status status = rpc.call(kPut, put_of("a", "1"), &put);
     EXPECT_TRUE(status.ok()) << version << ": " << status.error_message();
   };
-  rpc.w.member.cluster_now = std::make_shared<mb::Cluster>();
+  rpc.w.member.cluster_now = std::make_shared<mb::RaftCluster>();
   ASSERT_FALSE(rpc.w.member.cluster_now->version());
   served("none");
   for (int minor = 0; minor <= 7; ++minor) {
-    rpc.w.member.cluster_now = std::make_shared<mb::Cluster>();
+    rpc.w.member.cluster_now = std::make_shared<mb::RaftCluster>();
     mb::RecordChanges records;
     rpc.w.member.cluster_now->set_version({3, minor, 0, {}}, records);
     ASSERT_TRUE(rpc.w.member.cluster_now->version());

@@ -1,4 +1,4 @@
-#include "os/heap.h"
+#include "os/allocator.h"
 
 #include <malloc.h>
 #include <sys/mman.h>
