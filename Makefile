@@ -97,8 +97,8 @@ tsan: export TSAN_OPTIONS = suppressions=$(CURDIR)/test/tsan-suppressions.txt
 
 asan tsan:
 	@tools/install-deps build test
-	@tools/build $@ unit_tests
-	@tools/run-tests build/$@ --label unit
+	@tools/build $@ unit_tests holdfast
+	@tools/run-tests build/$@ --label '(unit|sanitized)'
 
 fuzz:
 	@tools/install-deps build fuzz

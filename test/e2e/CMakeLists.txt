@@ -68,5 +68,7 @@ if(TARGET holdfast)
   add_test(NAME e2e_hostile_clients COMMAND ${SYSTEM_PYTHON} ${CMAKE_SOURCE_DIR}/test/hostile/hostile_clients_test.py -v)
   set_tests_properties(e2e_hostile_clients PROPERTIES LABELS system TIMEOUT 480
                        ENVIRONMENT "HOLDFAST_BIN=$<TARGET_FILE:holdfast>")
+  # The order of a shutdown can only be checked with sanitizers.
+  set_property(TEST e2e_stop APPEND PROPERTY LABELS sanitized)
   set_tests_properties(e2e_kubernetes PROPERTIES TIMEOUT 720)  # compiles Kubernetes' API types, once per machine
 endif()
