@@ -504,7 +504,8 @@ TEST(Identification, TokenIsLookedUp) {  // GEN-11
   }
   EXPECT_TRUE(rpc.call(kRange, range, &response).ok()) << "without a token nobody is identified";
   const std::lock_guard lock(tokens.mutex);
-  EXPECT_THAT(tokens.tokens, testing::ElementsAre("t1", "t2", "t3", "", "bad"));
+  // An unknown token is looked up again, in case its login was applied in the meantime.
+  EXPECT_THAT(tokens.tokens, testing::ElementsAre("t1", "t2", "t3", "", "bad", "bad"));
 }
 
 TEST(ToWire, KeepsTheCodesOfEtcdAndGrpc) {  // GEN-12

@@ -80,6 +80,19 @@ TEST(MemberAlone, LeadsAtOnce) {
   }
 }
 
+// The entry is small enough only without these fields.
+TEST_F(MemberRequests, RemovesFieldsThatOlderMembersCannotRead) {
+  config().max_request_bytes = 1000;
+  world_.boot();
+  std::string bytes = "\x0a\x01k\x12\x01v";
+  for (int i = 0; i < 1000; ++i) bytes += "\x08\x01\x7b\x7c";
+  std::unique_ptr<apply::Result> result;
+  world_.member->v3().put(world_.context(), *api::parse_put(bytes),
+                          [&](std::unique_ptr<apply::Result> applied) { result = std::move(applied); });
+  ASSERT_TRUE(world_.run_until([&] { return result != nullptr; }));
+  EXPECT_TRUE(result->status.ok()) << result->status;
+}
+
 // PUT-06, ERR-25
 TEST_F(MemberRequests, TooLarge) {
   config().max_request_bytes = 1000;

@@ -241,14 +241,6 @@ TEST_F(V3ServerTest, PutProposesTheOriginalBytes) {
   EXPECT_EQ(w.proposer.proposals[0].request, bytes);
 }
 
-TEST(V3ServerPut, RemovesFieldsThatOlderMembersCannotRead) {
-  V3World world;
-  const std::string plain = "\x0a\x01k\x12\x01v", odd = plain + "\x08\x01\x7b\x7c";
-  world.v3->put(world.context(), *api::parse_put(odd), [](std::unique_ptr<apply::Result>) {});
-  ASSERT_EQ(world.proposer.seen().size(), 1u);
-  EXPECT_EQ(world.proposer.seen()[0].request, plain);
-}
-
 TEST_F(V3ServerTest, PutChecks) {
   pb::PutRequest request;
   request.set_value("v");
