@@ -60,7 +60,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (auto timeout = holdfast::net::parse_grpc_timeout(bytes); timeout.ok()) {
     CHECK(timeout->count() >= 0);
     auto again = holdfast::net::parse_grpc_timeout(holdfast::net::format_grpc_timeout(*timeout));
-    CHECK(again.ok() && (*again >= *timeout || timeout->count() > 99'999'999LL * 3'600'000'000'000LL));
+    CHECK(again.ok() && *again >= *timeout);
   }
   return 0;
 }
