@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "apply/guarded_lessor.h"
 #include "base/errors.h"
 #include "membership/cluster.h"
 #include "monitor.pb.h"
@@ -88,14 +87,14 @@ void MonitorService::survey(env::Executor& thread, Traffic::Found found) {
           {.watchers = watcher.weight, .slow_watchers = watcher.behind ? watcher.weight : 0});
   });
   if (&thread != &parts_.first_thread) return;
-  parts_.member.lessor().with([&](const lease::Lessor& lessor) {
+  parts_.lessor.with([&](const lease::Lessor& lessor) {
     lessor.sample(kSurveyedMax, [&](std::string_view key, uint32_t weight) { found(key, {}, {.leases = weight}); });
   });
 }
 
 void MonitorService::register_on(net::GrpcServer& server) {
   const Rpc& rpc = parts_.rpc;
-  const auth::Permissions& permissions = parts_.member.permissions();
+  const auth::Permissions& permissions = parts_.permissions;
   const auto permitted = [&rpc](net::UnaryCall& call, const absl::Status& status) {
     if (!status.ok()) rpc.replies.answer(call, status);
     return status.ok();
@@ -136,13 +135,13 @@ void MonitorService::overview(net::UnaryCall& call) {
     to.set_p50_us(whole_us(sample.p50));
     to.set_p99_us(whole_us(sample.p99));
   }
-  response.set_leases(parts_.member.lessor().with([](const lease::Lessor& lessor) { return lessor.size(); }));
+  response.set_leases(parts_.lessor.with([](const lease::Lessor& lessor) { return lessor.size(); }));
   parts_.rpc.replies.answer(call, response);
 }
 
 void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
   using Shown = holdfastpb::OverviewResponse::Member;
-  const consensus::MemberInfo& self = parts_.member.info();
+  const consensus::MemberInfo& self = parts_.member;
   Contacts known = contacts();
   // Each member is compared with an index that was committed before it answered, so that load doesn't look like lag.
   Index newest = self.committed();
@@ -176,7 +175,7 @@ MonitorService::Contacts MonitorService::contacts() {
   const std::lock_guard lock(mutex_);
   const env::Duration age = contacts_ ? parts_.first_thread.now() - contacts_->time : env::Duration::max();
   if (age >= kContactInterval && !std::exchange(asking_, true)) {
-    const consensus::MemberInfo& self = parts_.member.info();
+    const consensus::MemberInfo& self = parts_.member;
     const auto cluster = self.cluster();
     std::vector<membership::MemberRecord> others;
     for (const auto& [id, member] : cluster->members())
@@ -194,7 +193,7 @@ MonitorService::Contacts MonitorService::contacts() {
 void MonitorService::top(net::UnaryCall& call) {
   const Traffic::Report report = parts_.traffic.report();
   holdfastpb::TopResponse response;
-  response.set_member_id(parts_.member.info().member_id().value);
+  response.set_member_id(parts_.member.member_id().value);
   response.set_window_ms(whole_ms(report.window));
   add_rows(report.prefixes, *response.mutable_prefixes());
   add_rows(report.clients, *response.mutable_clients());

@@ -8,11 +8,14 @@
 #include <mutex>
 #include <optional>
 
+#include "apply/guarded_lessor.h"
+#include "auth/permissions.h"
+#include "consensus/member_info.h"
 #include "env/metrics.h"
 #include "rpc/rpc.h"
 #include "rpc/traffic.h"
 #include "rpc/watch_service.h"
-#include "server/member.h"
+#include "startup/remote_cluster.h"
 
 namespace holdfastpb {
 class InspectResponse;
@@ -25,7 +28,9 @@ class MonitorService {
  public:
   struct Parts {
     const Rpc& rpc;
-    server::Member& member;
+    const consensus::MemberInfo& member;
+    const apply::GuardedLessor& lessor;
+    const auth::Permissions& permissions;
     WatchService& watch;
     Traffic& traffic;
     env::Executor& first_thread;  // one of Traffic's
