@@ -106,6 +106,10 @@ class Tidy(unittest.TestCase):
             self.assertEqual(found, [("src/raft/log.h", [(1, "header name", "src/base/log.h has the same name")]),
                                      ("src/base/text.h", [])])
 
+    def test_classes_have_different_names(self):
+        self.assertEqual(self.rules("src/lease/example.h", HEADER + "class Backend {\n};\n"), ["class name"])
+        self.assertEqual(self.rules("src/lease/example.h", HEADER + "class Backend;\n"), [])
+
     def test_links(self):
         with tempfile.TemporaryDirectory() as folder:
             root = pathlib.Path(folder)
