@@ -74,7 +74,7 @@ hostile:
 
 package:
 	@tools/install-deps build package $(cross:%=cross)
-	@tools/build $(PRESET) holdfast holdfastctl holdfastutl holdfast-bench
+	@tools/build $(PRESET) holdfast holdfastctl holdfastutl holdfast-bench holdfast-client
 	@tools/package build/$(PRESET)
 
 docs:
