@@ -247,6 +247,10 @@ void IoThread::run() {
   pthread_setname_np(pthread_self(), name_.substr(0, 15).c_str());
   auto guard = boost::asio::make_work_guard(*context_);
   while (!stopped_.load(std::memory_order_acquire)) turn();
+  // A closed connection releases its calls in a chain of tasks, and calls in process would leak if it were cut off. The
+  // limit is for tasks that post themselves again.
+  constexpr int kLastRounds = 16;
+  for (int i = 0; i < kLastRounds; ++i) run_posted();
   inbox_->close().clear();
   current_thread = nullptr;
 }
