@@ -1,5 +1,6 @@
 // Defines what each request has besides its message: its CallContext, the Requester that waits for the answer, and the
-// callback Done.
+// callback Done. An Answer is a response that may be too large to keep in memory. Long reads poll Cancelled to find out
+// whether they should stop.
 #pragma once
 
 #include <cstdint>

@@ -2,6 +2,8 @@
 // parser. An etcd member crashes on an entry that it can't unmarshal, so such a request must never get into the log.
 // And we must be able to read every entry that etcd can read.
 // Source: google.golang.org/protobuf v1.36, internal/impl/decode.go. Pure; any thread.
+//
+// Other functions remove unknown fields from a message, and check whether members before 3.7 can read it.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,6 @@
 // Reads and writes InternalRaftRequest, the payload of raft entries (etcd raft_internal.proto). ParsedRequest reads a
 // put, the most common command, directly from the bytes. It parses all others with protobuf, on an arena that is reused
-// for the next entry.
+// for the next entry. expected_key() returns the first key that an entry will look up, for prefetching.
 #pragma once
 
 #include <cstdint>

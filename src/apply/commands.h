@@ -1,5 +1,5 @@
 // Declares the functions that apply commands, one for each command, and the table in which StateMachine finds them. A
-// new command needs a function, its declaration and a row.
+// new command needs a function, its declaration and a row. Conf changes are applied by apply_conf_change().
 #pragma once
 
 #include "api/raft_request.h"

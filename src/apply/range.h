@@ -1,5 +1,6 @@
 // Executes a Range request on a snapshot of the store (etcd txn/range.go; KV-02..12). Used by the Range RPC on I/O
-// threads, in txns, and for range entries that older members wrote to the log.
+// threads, in txns, and for range entries that older members wrote to the log. AnswerRoom tracks the room left in an
+// answer. Helper functions interpret a request's limit, filters and sort order, and copy pairs into a response.
 #pragma once
 
 #include <functional>

@@ -2,7 +2,8 @@
 // them. StateMachine loads it, and passes it to the functions in commands.h. All members belong to the apply owner's
 // executor, unless a comment allows other threads.
 //
-// StateObserver is the interface that is notified of changes.
+// StateObserver is the interface that is notified of changes. ApplyMetrics holds the metrics of applied commands and of
+// the cluster's members.
 #pragma once
 
 #include <array>

@@ -4,7 +4,8 @@
 // The apply owner alone changes it. All functions of Permissions, and state(), may be called on any thread.
 //
 // RoleRights and UserRights hold the keys that a role or user may read and write, as sorted ranges (KeyRanges).
-// SharedMap is a copy-on-write map from names to immutable values.
+// SharedMap is a copy-on-write map from names to immutable values. AuthState is an immutable snapshot of all users and
+// roles. The file also defines User, Role and Permission, and encodes and parses their stored records.
 #pragma once
 
 #include <algorithm>

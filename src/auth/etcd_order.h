@@ -1,5 +1,6 @@
 // These algorithms reproduce two decisions of etcd that depend on the order in its data structures. All members of a
-// mixed cluster must decide alike, or their data diverge (docs/decisions/0063).
+// mixed cluster must decide alike, or their data diverge (docs/decisions/0063). insert_like_go() orders permissions as
+// Go's sort does, and IntervalTree decides requests whose range ends at or below its key.
 #pragma once
 
 #include <array>

@@ -1,5 +1,5 @@
 // JsonWebTokens signs and verifies JSON web tokens, as etcd does with --auth-token=jwt (AUT-07; RFC 7519). A token has
-// the claims username, revision (of the auth store) and exp.
+// the claims username, revision (of the auth store) and exp. parse_jwt() parses a token without verifying it.
 //
 // The signature method comes from the settings alone: a token with another "alg" is rejected, and each method takes
 // only keys of its own type. Results of verify() are cached, because a client sends the same token with each request.

@@ -1,5 +1,6 @@
 // TokenProvider creates and verifies the tokens that identify users (etcd auth.TokenProvider). --auth-token selects the
-// implementation: SimpleTokens, JsonWebTokens, or NoTokens.
+// implementation: SimpleTokens, JsonWebTokens (json_web_tokens.h), or NoTokens. parse_token_settings() parses that
+// flag.
 //
 // A login takes three steps. The member that got the call adds new_prefix() to the Authenticate entry of the log. Every
 // member calls assign() when it applies the entry. Then the first member calls complete() and returns its result.

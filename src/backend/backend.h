@@ -14,6 +14,8 @@
 //
 // Lifetime: destroy the Backend on its owner's executor, with no view open. Sealed batches are still committed after
 // that. The pending batch is lost, as in a crash, unless close() was called first.
+//
+// Free functions read and write the stored ConsistentIndex: the index and term of the last applied entry.
 #pragma once
 
 #include <cstdint>

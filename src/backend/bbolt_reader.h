@@ -1,6 +1,7 @@
 // Reads and checks a bbolt file from another program: a member's snapshot, etcd's data directory, a file to restore
 // from. The contents are not trusted: every size and position is checked before use, and a run of pages longer than
-// kBboltRunBytesMax is rejected. BboltFile is the open file, and BboltCursor iterates over one bucket.
+// kBboltRunBytesMax is rejected. BboltFile is the open file, and BboltCursor iterates over one bucket. import_bbolt()
+// copies the file's contents into an engine.
 //
 // The format has no checksums for values. The reader checks that the pages form a tree of ascending keys.
 //

@@ -1,4 +1,5 @@
 // The storage engine of real members: one LMDB file (MDB_NOSUBDIR) with a named database for each bucket.
+// open_lmdb_engine() opens it, and is_in_use() checks whether another process has it open.
 //
 // Files next to <path>: <path>-lock is LMDB's reader table. <path>.guard is locked while the file is open, because LMDB
 // itself would let a second process open it. <path>.defrag exists only during a defragmentation, <path>.successor only

@@ -1,4 +1,6 @@
-// An open LMDB file with its databases, and helpers for LMDB's types and error codes. Private to backend/.
+// An open LMDB file with its databases, and helpers for LMDB's types and error codes. The long_*() functions store
+// entries whose keys are too long for LMDB. check_lmdb_file() looks for missing pages before a file is opened. Private
+// to backend/.
 #pragma once
 
 #include <lmdb.h>

@@ -3,7 +3,7 @@
 // gRPC's.
 //
 // error(EtcdError) returns the error as an absl::Status. is(status, EtcdError) recognises it by its code and text; etcd
-// compares the error objects (FWD-03).
+// compares the error objects (FWD-03). A few helpers create other statuses and read their messages.
 #pragma once
 
 #include <cstdint>

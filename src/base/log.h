@@ -1,5 +1,6 @@
 // The logger interface. Code logs a level, a message and typed fields; the implementation decides on the output: JSON
 // like zap's, console text, nothing, or a vector in tests. There is no global logger: each class gets a reference.
+// NullLogger discards everything, and hex_id() formats an id as etcd prints it.
 //
 //   log.info("purged", {{"path", path}, {"segments", 3}});
 #pragma once

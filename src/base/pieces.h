@@ -1,5 +1,6 @@
 // Pieces is a byte string that is produced piece by piece while it is read, so that it is never in memory as a whole.
-// Large answers have this form on their way from the store to a connection (docs/decisions/0060).
+// Large answers have this form on their way from the store to a connection (docs/decisions/0060). JoinedPieces
+// concatenates strings and other Pieces.
 //
 // Any thread, but one at a time.
 #pragma once

@@ -1,4 +1,5 @@
-// Small functions for text: UTF-8, lower case and readable sizes. Pure functions, safe to call from any thread.
+// Small functions for text: UTF-8, lower case, hex digits, JSON and Go string quoting, and readable sizes and
+// durations. Pure functions, safe to call from any thread.
 #pragma once
 
 #include <chrono>

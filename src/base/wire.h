@@ -1,6 +1,7 @@
 // Writes and reads the protobuf wire format for plain structs (raft, wal, mvcc, backend), without generated code. The
 // writer emits fields in the order of the calls, so that callers can match Go's encoding byte for byte. The reader
-// never reads beyond its input, whatever that contains.
+// never reads beyond its input, whatever that contains. Free functions encode and decode varints, and big-endian and
+// little-endian 64-bit integers.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,7 @@
 // Runs a command-line program with subcommands by the rules of Go's package cobra, which etcdctl and etcdutl use: names
 // may be shortened while they are clear, `help` and --help describe a command, and unknown commands and flags are
-// errors. Help, errors and exit codes have cobra's form. Not thread-safe.
+// errors. Help, errors and exit codes have cobra's form. A command throws Exit to end the program. Shell completion is
+// provided too. Not thread-safe.
 #pragma once
 
 #include <functional>

@@ -1,6 +1,6 @@
 // Parses flags by the rules of Go's package pflag, with its error texts, because etcdctl and etcdutl use it: values as
 // "--flag value", "--flag=value", "-f value", "-f=value" or "-fvalue", and flags after arguments. Also describes flags
-// for the help. Not thread-safe.
+// for the help, and parses integers. Not thread-safe.
 #pragma once
 
 #include <cstdint>

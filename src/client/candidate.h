@@ -1,6 +1,9 @@
 // Acquires locks, wins elections and observes their leaders without blocking (CNC-02..04). Mutex, Election and the
 // server's Lock and Election services are built on these classes. Used on the transport's executor. The client and the
 // watcher must outlive them.
+//
+// Candidate waits for a lock or for leadership, and AsyncObserver reports the leaders. Free functions build the
+// transactions that proclaim and resign, and wait until older keys are gone.
 #pragma once
 
 #include <cstdint>

@@ -6,7 +6,7 @@
 //   if (!put.ok()) std::cerr << put.status() << "\n";
 //
 // A Client and its streams may be used by any number of threads. Requests and responses are etcd's protobuf messages,
-// and errors have the server's gRPC code and text.
+// and errors have the server's gRPC code and text. connection_error() explains why a call could reach no endpoint.
 #pragma once
 
 #include <array>

@@ -1,5 +1,5 @@
-// Holds the parts of a Client that work on the transport's executor, and lets other threads wait for them. For the
-// library's own classes; it isn't installed.
+// Holds the parts of a Client that work on the transport's executor, and lets other threads wait for them. ClientTasks
+// posts tasks to that executor until the client is destroyed. For the library's own classes; it isn't installed.
 #pragma once
 
 #include <map>

@@ -8,7 +8,8 @@
 //   const absl::Status moved = move(client, "a", "b").wait();
 //
 // async() and next() can be awaited in any coroutine type. They resume it on the client's thread, which must never be
-// blocked: no blocking calls of the client there.
+// blocked: no blocking calls of the client there. They return a CallAwaiter for a unary call and a MessageAwaiter for a
+// stream's next message. Coroutine is a coroutine type whose result a thread or another coroutine can wait for.
 #pragma once
 
 #include <condition_variable>

@@ -1,5 +1,5 @@
 // Encodes protobuf messages, as apply/serialize.h does for the server. Protobuf's own functions return an empty string
-// for a message of more than 2 GiB.
+// for a message of more than 2 GiB. Other functions here parse a response, or read only its revision.
 #pragma once
 
 #include <cstddef>

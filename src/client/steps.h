@@ -1,6 +1,8 @@
 // Runs the steps of an asynchronous operation one at a time: a call, a watch or a pause. Starting a step cancels the
 // previous one, and so does the destructor, so callbacks may capture the owner's `this`. A callback may destroy the
 // Steps, but not the client or the watcher. Used on the transport's executor.
+//
+// PrefixFollower reads all keys with a prefix and then follows their changes.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// A stream of messages from the server: events of a watch, renewals of a lease, pieces of a snapshot or of a range.
+// A stream of messages from the server: events of a watch, renewals of a lease, pieces of a snapshot or of a range. A
+// Stream reads them from a MessageSource.
 #pragma once
 
 #include <chrono>

@@ -2,7 +2,10 @@
 //
 //   client.call(Txn().when(version_of("k") == 0).then(op::put("k", "v")).otherwise(op::get("k")).request());
 //
-// This puts "k" if it doesn't exist, and reads it otherwise.
+// This puts "k" if it doesn't exist, and reads it otherwise. Property is the part of a key that a condition compares.
+//
+// Other functions build requests that watch a prefix or find its oldest key, and list the ranges that an operation may
+// change.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
 // Runs a client's watches on one stream, and creates them again after a lost connection (CLI-14, CLI-15). Each watch
-// goes on after its last event. Used on the transport's executor.
+// goes on after its last event. cancel_status() returns why the server ended a watch. Used on the transport's executor.
 #pragma once
 
 #include <cstdint>

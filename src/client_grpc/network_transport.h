@@ -1,4 +1,4 @@
-// Connects a client over the network, with net's gRPC client.
+// Connects a client over the network, with net's gRPC client. parse_endpoint() parses an endpoint as etcd's clients do.
 #pragma once
 
 #include <memory>

@@ -1,6 +1,8 @@
 // Reads the configuration from the arguments, the ETCD_* environment variables and --config-file, as etcd does
 // (FLG-01..FLG-11). It neither prints nor exits; the outcome contains the texts to print and the exit code. The only
 // I/O is through Surroundings::read_file.
+//
+// Other functions generate the output of --version and -h, and the contents of docs/flags.md.
 #pragma once
 
 #include <string>

@@ -1,9 +1,11 @@
-// Configuration of a `holdfast` server: the values of etcd 3.7.4's flags (F-001..F-104) as a plain struct.
-// flag_table.cc alone defines which flag sets which field, with its default, unit and help; default_config() in
+// ServerConfig is the configuration of a `holdfast` server: the values of etcd 3.7.4's flags (F-001..F-104) as a plain
+// struct. flag_table.cc alone defines which flag sets which field, with its default, unit and help; default_config() in
 // flag_table.h returns the defaults. Durations are in nanoseconds (env::Duration) and sizes in bytes, unless a name
 // says otherwise. The flag's help explains what zero or empty means.
 //
 // The libraries don't use this struct: member_settings.h converts it into their own options.
+//
+// find_local_address() chooses the source address of a member's connections to its peers.
 #pragma once
 
 #include <cstdint>

@@ -2,6 +2,8 @@
 // nanoseconds.
 // TLS settings are in the sections client-transport-security and peer-transport-security. Keys aren't case-sensitive,
 // and unknown keys are ignored.
+//
+// parse_log_rotation() parses the JSON value of --log-rotation-config-json.
 #pragma once
 
 #include <string_view>

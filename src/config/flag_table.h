@@ -1,5 +1,9 @@
 // Defines the table of all flags, from which the command line, the ETCD_* environment variables, the configuration
-// file, --help and docs/flags.md are derived.
+// file, --help and docs/flags.md are derived. Each row is a ServerFlag. Functions look up flags, convert their values
+// to and from text, and return the default configuration.
+//
+// Two more lists hold the old flags that etcd ignores, and those that it has removed, with hints on what to use
+// instead.
 #pragma once
 
 #include <span>

@@ -1,5 +1,5 @@
 // Parses values in the formats of Go's flag, strconv and time packages, with their error texts, because etcd's users
-// know these. Pure functions.
+// know these. Pure functions. Overloaded combines lambdas into a visitor for std::visit.
 #pragma once
 
 #include <cstdint>

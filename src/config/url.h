@@ -1,5 +1,6 @@
 // Parses the URLs in etcd's flags: http, https, unix and unixs. Validation and error texts are those of etcd
-// (client/pkg/types/urls.go) and of Go's net/url. Pure functions.
+// (client/pkg/types/urls.go) and of Go's net/url. Also parses "name=url" lists, splits "host:port" and recognises IP
+// addresses. Pure functions.
 #pragma once
 
 #include <string>

@@ -1,5 +1,6 @@
 // Validates the configuration and returns etcd's error texts (FLG-06; etcd embed/config.go Validate,
-// config_logging.go).
+// config_logging.go). Validation also fills in config.resolved. openssl_cipher() maps Go's names of TLS cipher suites
+// to OpenSSL's.
 #pragma once
 
 #include <optional>

@@ -1,4 +1,5 @@
-// Interfaces that receive the output of RaftOwner and ApplyOwner: entries to save, entries to apply, and notifications.
+// Interfaces that receive the output of RaftOwner and ApplyOwner: entries to save (AppendSink), entries to apply
+// (ApplySink), snapshots to send (SnapshotSink), and notifications (ApplyListener, LeadershipListener).
 #pragma once
 
 #include <memory>

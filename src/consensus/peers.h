@@ -6,7 +6,7 @@
 // apply owner calls the rest. Member::start() also adds the members that are known at that time. No call blocks.
 //
 // PeerListener is the interface through which the transport delivers incoming messages. SnapshotBody streams the bytes
-// of an outgoing snapshot.
+// of an outgoing snapshot. NoPeers is the transport of a single-member cluster, and does nothing.
 #pragma once
 
 #include <cstddef>

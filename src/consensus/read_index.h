@@ -1,5 +1,5 @@
 // ReadIndex confirms linearizable reads in batches, called rounds (etcd server/etcdserver/read; RD-01..07). It runs on
-// the raft executor, except for add().
+// the raft executor, except for add(). It sends its requests to raft through a ReadIndexRequester.
 //
 // One round runs at a time. Readers that arrive before it starts share its read index; later ones share the next
 // round's. A round asks raft for the commit index with a new request id. It repeats the request, with another new id,

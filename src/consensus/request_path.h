@@ -2,7 +2,8 @@
 // applied it. LinearizableReader waits until this member may serve a linearizable read. All are thread-safe. Each
 // callback runs exactly once, on the caller's executor, never inside the call.
 //
-// RaftControl transfers leadership and reports a member's replication progress.
+// RaftControl transfers leadership and reports a member's replication progress. The proposers are Proposer for
+// commands, V2Proposer for v2 requests and ConfChangeProposer for membership changes.
 #pragma once
 
 #include <memory>

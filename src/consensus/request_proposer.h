@@ -2,7 +2,8 @@
 // implements the interfaces of request_path.h. For a write, it executes steps 3 to 7 of the Put path (etcd
 // processInternalRaftRequestOnce), up to the hand-over to the raft owner. Thread-safe.
 //
-// ProposalTimeouts fails proposals whose deadline has passed. It runs on the raft executor.
+// ProposalTimeouts fails proposals whose deadline has passed. It runs on the raft executor. TimedProposer proposes like
+// RequestProposer, and also announces each proposal to a ProposalTimer for tracing.
 #pragma once
 
 #include <array>

@@ -1,4 +1,5 @@
-// The file system interface: all file and directory operations that Holdfast uses.
+// The file system interface: all file and directory operations that Holdfast uses. File is an open file, and
+// read_file() reads a whole file.
 //
 // What survives a crash:
 //  - written bytes, only after sync() or sync_data() of the file has returned OK;

@@ -2,7 +2,7 @@
 //
 // Get each metric once and keep the reference; updating it is thread-safe. The same name and labels give the same time
 // series. The registry is os::PrometheusMetrics in production and a map in tests. Names, types and labels must equal
-// etcd's (MET-01..37).
+// etcd's (MET-01..37). NullMetrics discards all values.
 #pragma once
 
 #include <cstdint>

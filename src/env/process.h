@@ -1,5 +1,5 @@
-// The smaller interfaces between a process and the world outside: its end after a fatal error, random numbers, DNS, and
-// fault points.
+// The smaller interfaces between a process and the world outside: its end after a fatal error, ordinary and secret
+// random numbers, DNS, and fault points. NoFaults implements fault points that never trigger.
 #pragma once
 
 #include <cstddef>

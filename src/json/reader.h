@@ -1,4 +1,5 @@
 // Writes and reads the JSON of member and downgrade data, like Go's encoding/json. It supports only what these need.
+// JsonReader parses one value per call, and free functions write strings and lists of strings.
 #pragma once
 
 #include <cstdint>

@@ -1,9 +1,12 @@
-// The membership of the cluster: its members, the removed members, the cluster's version and its downgrade state (etcd
-// membership.RaftCluster; CLU-05, MEM-01..09, VER-01..03). A plain value without I/O or locks. The apply owner changes
-// its own copy and publishes immutable copies for readers (apply::StateMachine::cluster()).
+// RaftCluster is the membership of the cluster: its members, the removed members, the cluster's version and its
+// downgrade state (etcd membership.RaftCluster; CLU-05, MEM-01..09, VER-01..03). A plain value without I/O or locks.
+// The apply owner changes its own copy and publishes immutable copies for readers (apply::StateMachine::cluster()).
 //
 // Functions that change the cluster append the records to store to a list, in etcd's format (BKT-07, MEM-09, VER-02,
 // VER-07). The state machine writes them in the same backend batch as the entry.
+//
+// MemberRecord describes one member. Free functions compute member and cluster ids, and convert members, their
+// attributes, conf change contexts and the downgrade state to and from JSON.
 #pragma once
 
 #include <cstdint>

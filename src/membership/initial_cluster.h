@@ -1,5 +1,6 @@
 // Parses --initial-cluster, the list of members of a new cluster (etcd types.URLsMap, membership.NewClusterFromURLsMap;
-// MEM-01..03, RAL-15, TRP-40).
+// MEM-01..03, RAL-15, TRP-40). Also validates URL lists, and derives the founding members and the peers with which raft
+// is bootstrapped.
 #pragma once
 
 #include <map>

@@ -5,6 +5,8 @@
 // most kIndexStepKeys keys. Longer scans release it after each step and continue after the last key. A reader at a
 // fixed revision still sees a consistent snapshot: later changes have higher revisions, and the store compacts the
 // index only when no reader of older revisions is left.
+//
+// FairSharedMutex is that lock. It lets a waiting writer go before new readers.
 #pragma once
 
 #include <pthread.h>

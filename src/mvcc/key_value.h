@@ -1,5 +1,6 @@
 // KeyValue and KeyValueView are key-value pairs; encode() and decode() convert them to and from stored records.
 // RevisionHash computes the hash of these records, which members compare to detect differences between their stores.
+// KeptRevisions is a sorted list of the revisions that a compaction keeps.
 #pragma once
 
 #include <cstdint>

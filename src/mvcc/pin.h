@@ -4,7 +4,7 @@
 // A compaction above the pinned revision waits with its deletions, but only for a limited time; then it revokes the
 // pin. Closing the store revokes it, too.
 //
-// Thread-safe. TxnRead::pin() creates one.
+// Thread-safe. TxnRead::pin() creates one. Pins tracks all pins of a store.
 #pragma once
 
 #include <atomic>

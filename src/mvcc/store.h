@@ -10,6 +10,9 @@
 //
 // To install a snapshot, open a new Store on the new Backend and destroy the old one when its last reader is done
 // (BKT-16). A store can't be restored in place.
+//
+// ReadTxn and WriteTxn are the transactions, and TxnRead is their common interface. The store also compacts and hashes
+// its history. It attaches keys to leases through a LeaseAttacher; NoLeases is one that does nothing.
 #pragma once
 
 #include <atomic>

@@ -1,5 +1,6 @@
 // StoreCore holds the state that the store's transactions, its compactor and its background tasks share. ReaderGate
-// tracks active readers, so that a compaction can wait for those that started before it. Private to mvcc/.
+// tracks active readers, so that a compaction can wait for those that started before it. StoreMetrics holds the store's
+// metrics. Private to mvcc/.
 #pragma once
 
 #include <array>

@@ -14,6 +14,8 @@
 // Guarantees: a watcher gets its events in order, without gaps or duplicates. All events of one revision are in one
 // response (unless the client asked for fragments). The `created` response comes before all events. A progress response
 // with revision R comes after all events <= R.
+//
+// WatchHub::Stream is the state of one stream, and a WatchSink receives its responses. All hubs share WatchMetrics.
 #pragma once
 
 #include <array>

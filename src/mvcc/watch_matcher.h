@@ -5,6 +5,8 @@
 //
 // An Item is the caller's number for a watcher. The caller must store the Place that add() returns; this makes removal
 // O(1). A removal may move one other item, and returns its new place.
+//
+// WatchRanges is the interval tree, and WatchItems holds the watchers of one key or range.
 #pragma once
 
 #include <cstdint>

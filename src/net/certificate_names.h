@@ -1,5 +1,6 @@
 // Reads the names in a TLS certificate, and writes Go's error text if a wanted name isn't among them (crypto/x509
-// HostnameError). No I/O.
+// HostnameError). Also checks whether a client's address matches the names in its certificate (TLS-05). That check may
+// need DNS look-ups; nothing else does I/O.
 #pragma once
 
 #include <functional>

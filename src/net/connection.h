@@ -1,5 +1,6 @@
 // Runs one TCP or unix socket connection on its I/O thread: reads, writes, TLS, timeouts and closing. A Protocol
-// interprets the bytes.
+// interprets the bytes. TrafficCounters counts the bytes, connections and calls of a listener or client. TlsRefusal
+// describes a failed handshake or certificate check.
 #pragma once
 
 #include <atomic>

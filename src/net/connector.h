@@ -1,5 +1,5 @@
 // Opens a TCP or unix socket connection, with or without TLS, for the clients in this library. ClientLink holds a
-// client's single connection, and reconnects on request.
+// client's single connection, and reconnects on request. shut_on_its_thread() shuts a client down on its I/O thread.
 #pragma once
 
 #include <cstdint>

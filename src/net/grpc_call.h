@@ -1,6 +1,7 @@
 // Represents one gRPC call on the server, as the method's handler sees it. Call is the base class of UnaryCall and
 // StreamCall. A service implements StreamSession to handle a streaming call. A CallCarrier transports the messages,
-// over HTTP/2 or inside the process.
+// over HTTP/2 or inside the process. HeaderFields stores a request's headers, and OutMessage is an outgoing message
+// whose tail several streams may share.
 //
 // Threads: a call belongs to the I/O thread of its connection. Unless stated otherwise, its methods must be called on
 // that thread, for example in a task of call->executor(). The *Ref handles are reference-counted pointers: any thread

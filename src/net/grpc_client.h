@@ -1,5 +1,6 @@
 // A gRPC client with one HTTP/2 connection on one I/O thread, for the benchmark, tests and calls to other members. It
-// has no name-based load balancing and no retries; callers must add them if needed.
+// has no name-based load balancing and no retries; callers must add them if needed. ClientCall is a call in progress,
+// and ClientCallEvents receives its events. is_unsent() tells whether a call ended before the server could see it.
 #pragma once
 
 #include <chrono>

@@ -1,5 +1,6 @@
 // Collects the headers of one HTTP/2 request and decides whether it is a valid gRPC call. No I/O. Memory is limited by
-// the header list's limit and reused for later requests.
+// the header list's limit and reused for later requests. refuse_malformed_grpc() returns the plain-text HTTP error with
+// which etcd rejects a malformed gRPC request under TLS.
 #pragma once
 
 #include <cstddef>

@@ -1,6 +1,6 @@
 // Holds the methods and limits of a gRPC server. It doesn't listen itself: a net::Listener passes the HTTP/2
 // connections of a port to it. Status codes, error texts, keepalive enforcement and GOAWAY follow grpc-go v1.82,
-// because etcd's clients expect them.
+// because etcd's clients expect them. A GrpcObserver is notified of calls, for metrics and logs.
 //
 //   net::GrpcServer grpc({.max_receive_message_bytes = 2 << 20}, observer);
 //   grpc.register_unary("/etcdserverpb.KV/Put", [&](net::UnaryCallRef call) { ... call->finish(bytes); });

@@ -1,5 +1,6 @@
 // Serves HTTP/2 on one connection with nghttp2: streams, keepalive, graceful shutdown (GOAWAY), and limits on what a
-// hostile client can cost.
+// hostile client can cost. RateLimit is a token bucket for such limits, and HeldBytes counts the memory that streams
+// occupy.
 #pragma once
 
 #include <nghttp2/nghttp2.h>

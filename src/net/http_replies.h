@@ -1,4 +1,6 @@
 // Writes HTTP answers in the exact format of Go's net/http, because probes and scripts compare them literally (TRP-62).
+//
+// Free functions parse query strings, decode and clean paths, and redirect a request to its clean path, as Go does.
 #pragma once
 
 #include <optional>

@@ -5,7 +5,8 @@
 // connection once. A hundred answers posted by one apply batch therefore cost one wake-up, and one send() for each
 // connection.
 //
-// SocketPoller uses epoll to tell a thread which of its sockets are ready. IoPool owns a fixed number of I/O threads.
+// SocketPoller uses epoll to tell a thread which of its sockets are ready. IoPool owns a fixed number of I/O threads. A
+// Pollable receives a socket's events, and a Flushable has output to write at the end of a turn.
 #pragma once
 
 #include <atomic>

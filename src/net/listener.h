@@ -1,5 +1,6 @@
 // Listens on one port, accepts connections and serves them. The first bytes of a connection decide the protocol: a TLS
-// ClientHello (if TLS is configured), HTTP/2's preface (gRPC), or else HTTP/1.1 (HTTP-01, TRP-68).
+// ClientHello (if TLS is configured), HTTP/2's preface (gRPC), or else HTTP/1.1 (HTTP-01, TRP-68). TlsServerOptions
+// holds a listener's TLS settings, and ListenerStats its counters.
 #pragma once
 
 #include <chrono>

@@ -1,6 +1,6 @@
 // Calls a method of a GrpcServer in the same process, without a connection. Handlers, observer, the limit on a
 // request's size and cancellation work as in any other call. Used by the JSON gateway, and by services that are clients
-// of other services.
+// of other services. A LocalClient receives the answers.
 //
 // Threads: everything runs on the call's I/O thread. The client's messages are delivered in posted tasks, never inside
 // send(). The service's answers reach the client inside the service's write() or finish().

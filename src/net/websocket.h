@@ -1,5 +1,6 @@
 // Reads and writes websocket frames on the server's side (RFC 6455). No I/O. Supports what gorilla/websocket serves by
-// default: no extensions and no subprotocol.
+// default: no extensions and no subprotocol. Two helpers check the handshake's headers and compute
+// Sec-WebSocket-Accept.
 #pragma once
 
 #include <cstddef>

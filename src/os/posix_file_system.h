@@ -1,6 +1,9 @@
 // Implements env::FileSystem with POSIX system calls. Files are created with mode 0600, directories with 0700. All
 // descriptors are close-on-exec, and interrupted calls are retried. Locks are open-file-description locks on the whole
 // file, as in etcd, so that etcd and Holdfast can't open the same data directory at the same time.
+//
+// errno_status() converts an errno to a Status. explain_file_owner() tells an operator that a directory is unusable
+// because it or a file in it belongs to another user.
 #pragma once
 
 #include <sys/types.h>

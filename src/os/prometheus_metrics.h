@@ -3,6 +3,8 @@
 // numbers in Go's %g), so that tools which read etcd's page can read this one.
 //
 // Own code rather than prometheus-cpp: docs/decisions/0002.
+//
+// Free functions read the process's resource usage and descriptor limit, and add the process metrics to the page.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Implements env::NameResolver with the system's resolver (nsswitch, /etc/hosts, DNS). Calls block.
+// Implements env::NameResolver with the system's resolver (nsswitch, /etc/hosts, DNS). Calls block. parse_srv_answer()
+// parses DNS SRV records. find_default_host() finds the address at which other machines can most likely reach this one.
 #pragma once
 
 #include <string>

@@ -7,7 +7,8 @@
 // logger counts them and logs the count once there is room. Lines of level panic and fatal are flushed before write()
 // returns, which takes at most kFlushTimeout.
 //
-// A LogOutput writes the lines to stderr, stdout or a file, which may be rotated.
+// A LogOutput writes the lines to stderr, stdout or a file, which may be rotated. open_zap_logger() creates a logger
+// with the outputs that the flags name.
 #pragma once
 
 #include <array>

@@ -1,4 +1,6 @@
-// The HTTP headers and answers of the peer port, in the format of etcd's handlers and Go's net/http. No I/O.
+// The HTTP headers and answers of the peer port, in the format of etcd's handlers and Go's net/http. No I/O. The
+// functions build and parse the headers with which a member introduces itself, check a sender's version and cluster id,
+// and write error answers.
 #pragma once
 
 #include <optional>

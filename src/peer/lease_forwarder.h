@@ -1,4 +1,5 @@
 // Lets members without leadership renew and look up leases: LeaseForwarder asks the leader, whose peer port answers.
+// add_lease_endpoints() adds the leader's handlers. Other functions encode and decode the requests and answers.
 #pragma once
 
 #include <cstdint>

@@ -2,7 +2,7 @@
 // opened one, otherwise a post (RAFT-14, RAFT-15; etcd rafthttp/peer.go).
 //
 // Pipeline sends the posts, one HTTP request per message. Remote takes the place of Peer for a member that isn't in the
-// local member list yet, and uses posts only.
+// local member list yet, and uses posts only. check_post_response() checks whether a peer accepted a post.
 #pragma once
 
 #include <array>

@@ -1,6 +1,6 @@
 // Monitors the connection to a peer. PeerStatus records whether it is alive, and since when. Prober periodically
 // measures the peer's health, round-trip time and clock drift. The *Series structs hold the metrics of messages and
-// snapshots.
+// snapshots. Free functions write and parse the JSON answer to a probe.
 #pragma once
 
 #include <atomic>

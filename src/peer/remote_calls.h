@@ -1,5 +1,5 @@
 // Implements startup::RemoteCluster: sends single HTTP/1.1 requests to the peer ports of other members, each on its own
-// connection (RAFT-29; etcd server/etcdserver/cluster_util.go).
+// connection (RAFT-29; etcd server/etcdserver/cluster_util.go). parse_versions() parses a member's answer to /version.
 #pragma once
 
 #include <optional>

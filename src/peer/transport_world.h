@@ -1,4 +1,5 @@
-// The settings and dependencies that all parts of the transport share.
+// The settings and dependencies that all parts of the transport share. rejection() decides whether an incoming message
+// must be rejected because its sender was removed or it is meant for another member.
 #pragma once
 
 #include <optional>

@@ -1,5 +1,8 @@
 // Upstream holds what all services of the gRPC proxy share: the client of the cluster, the namespace, and the log of
 // messages. Everything in this library runs on one I/O thread, which is the client's executor.
+//
+// ClientIdentity is what the cluster learns about a client. Free functions build the options for forwarding a call, and
+// recognise calls that the cluster refused for lack of a user.
 #pragma once
 
 #include <string>

@@ -2,6 +2,8 @@
 //
 // Each new watcher is first created at the cluster, with its own token. So the cluster checks its permission and sends
 // its history. It joins a group of equal watchers as soon as it has all the events that this group has had.
+//
+// EventBatch encodes a response with events once for all watchers of a group.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,6 @@
-// Computes configuration changes: single steps and joint consensus (Raft thesis 4.1, 4.3).
+// Computes configuration changes: single steps and joint consensus (Raft thesis 4.1, 4.3). Changer computes the new
+// configuration. Free functions classify, parse and format changes, restore a configuration from a snapshot, and
+// compare two ConfStates.
 #pragma once
 
 #include <optional>

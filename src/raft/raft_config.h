@@ -1,4 +1,4 @@
-// Settings of one raft node, and the interface to which it writes its log messages.
+// Settings of one raft node, and TextLogger, the interface to which it writes its log messages.
 #pragma once
 
 #include <cstdint>

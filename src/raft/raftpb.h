@@ -1,6 +1,7 @@
 // The data types of the raft protocol, with the names and meanings of etcd-io/raft v3.7.0 (raftpb/raft.proto): entries,
 // hard state, snapshots, configuration changes and messages. encode() and decode_*() convert them to and from etcd's
-// wire format.
+// wire format. Other functions classify message types, measure and limit the size of entries, and convert between
+// configuration changes and entries.
 //
 // Entries is an immutable sequence of log entries that is shared without copying. EntryBlock is an append-only array of
 // entries that other threads may read while it grows.

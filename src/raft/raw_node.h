@@ -6,6 +6,8 @@
 //
 // With Config::async_storage_writes don't call advance(). When a write is done, step the responses in its
 // MsgStorageAppend or MsgStorageApply, or send them if they are addressed to other members. See ready.h.
+//
+// A Founder is an initial member of a new cluster. must_sync() decides whether a write must be synced to disk.
 #pragma once
 
 #include <cstdint>

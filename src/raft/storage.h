@@ -1,5 +1,5 @@
 // The read interface to raft's stable log, and MemoryStorage, an implementation in memory. Raft never writes to it: the
-// caller stores what a Ready or a MsgStorageAppend contains.
+// caller stores what a Ready or a MsgStorageAppend contains. A StorageResult holds a value or a StorageError.
 #pragma once
 
 #include <cstdint>

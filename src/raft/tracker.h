@@ -1,5 +1,6 @@
 // ProgressTracker holds a node's active configuration, the votes of the current election and, on the leader, the
 // replication Progress of each follower (etcd raft/tracker). Inflights limits the unacknowledged appends to a follower.
+// ProgressMap maps member ids to their Progress, and describe() formats progress and configuration as text.
 #pragma once
 
 #include <cstddef>

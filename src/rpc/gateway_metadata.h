@@ -1,5 +1,5 @@
 // Converts HTTP headers to gRPC metadata, and gRPC errors to HTTP, for the gateway (GW-09, GEN-16; grpc-gateway's
-// AnnotateContext).
+// AnnotateContext). Also extracts the token from a websocket's handshake.
 #pragma once
 
 #include <optional>

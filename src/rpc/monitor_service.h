@@ -1,6 +1,8 @@
 // MonitorService serves holdfastpb.Monitor (proto/monitor.proto), from which `holdfastctl top`, `holdfastctl doctor`
 // and the web console get what etcd's API doesn't tell. Thread-safe. The parts must outlive it, and their executors
 // must be stopped before it is destroyed.
+//
+// export_traffic() writes a traffic report as metrics by key prefix and by client.
 #pragma once
 
 #include <atomic>

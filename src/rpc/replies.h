@@ -1,4 +1,5 @@
-// Finishes unary calls: converts errors to etcd's and logs slow requests (GEN-12, GEN-13).
+// Finishes unary calls: converts errors to etcd's and logs slow requests (GEN-12, GEN-13). Also parses requests, and
+// rejects malformed ones as etcd does.
 #pragma once
 
 #include <string>

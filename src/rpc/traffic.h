@@ -4,6 +4,8 @@
 // Each I/O thread counts into small tables of its own, without locks. Once a second, a task visits the threads in turn
 // and adds their tables to the shared ones, from which reports are made. Names that don't fit into a table are counted
 // together as kOtherName.
+//
+// Free functions extract the key from a serialized request, and the prefix from a key.
 #pragma once
 
 #include <array>

@@ -2,6 +2,9 @@
 // server/etcdserver/corrupt.go; OPS-14). A restarted member checks once before it rejoins the cluster. The leader
 // checks periodically: the current data, and the hashes that all members compute at each compaction. If a member's data
 // differ, the leader raises the alarm CORRUPT for it, which stops writes.
+//
+// Free functions compare the hashes. raise_alarm() and clear_alarm() change a member's alarms, including NOSPACE,
+// through raft.
 #pragma once
 
 #include <functional>

@@ -1,7 +1,8 @@
 // Serves keep-alive, time-to-live and list requests for leases (etcd v3_server.go LeaseRenew, LeaseTimeToLive,
 // LeaseLeases; LEA-05..12). Only the leader's lessor knows the remaining time of a lease. Other members forward
 // keep-alive and time-to-live requests to it through a LeaderLessor, with retries until ReqTimeout. On the leader, the
-// peer port passes them to renew_for_peer() and time_to_live_for_peer().
+// peer port passes them to renew_for_peer() and time_to_live_for_peer(). NoLeaderLessor is for a member without peers,
+// and fails every call.
 //
 // Methods must be called on context.reply_on; `done` runs there exactly once, possibly inside the call. Thread-safe:
 // the class has no state, and several I/O threads call it at once.

@@ -5,7 +5,8 @@
 // read.
 //
 // Clients take turns on the reader threads (FairQueue). One thread never runs reads without a budget, so a list of some
-// thousand keys doesn't wait for them.
+// thousand keys doesn't wait for them. FairQueue is built from RoundRobin and FirstInFirstOut queues. ReadBudget
+// enforces a read's budget.
 #pragma once
 
 #include <array>

@@ -5,6 +5,8 @@
 //
 // Call the methods on context.reply_on. `done` runs exactly once there, perhaps inside the call. Thread-safe: the class
 // has no mutable state.
+//
+// ClusterServices bundles MembershipChanges with the services for leader transfer and downgrades.
 #pragma once
 
 #include <string>

@@ -4,7 +4,8 @@
 // A cluster that has no version yet then gets 3.0.0.
 //
 // ClusterAttributes proposes changes of the cluster version and of members' names and client URLs, in the encoding (v2
-// or v3) that the oldest member can read.
+// or v3) that the oldest member can read. Free functions choose that encoding, ask the members for their versions, and
+// compute the next cluster version.
 #pragma once
 
 #include <functional>

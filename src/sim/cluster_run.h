@@ -1,5 +1,7 @@
 // Base class of simulation runs. It creates a cluster from the seed and runs the phases: a short time without faults, a
 // time with faults, healing, convergence, and the report. A subclass adds the clients and the checks.
+//
+// TraceLog is a logger that writes a run's messages to stderr with their virtual time, or discards them.
 #pragma once
 
 #include <memory>

@@ -1,4 +1,5 @@
-// A file or directory of a SimDisk: its current contents, and those that are durable after a power cut.
+// A file or directory of a SimDisk: its current contents, and those that are durable after a power cut. Helper
+// functions create the errors that SimDisk returns.
 #pragma once
 
 #include <cstdint>

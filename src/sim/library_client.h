@@ -1,6 +1,6 @@
 // LibraryClient runs the client library (src/client) in a simulated process, over simulated connections to the
-// machines.
-// serve_call() stands in for the gRPC layer of a member, which needs real sockets.
+// machines. serve_call() stands in for the gRPC layer of a member, which needs real sockets. make_watch_hub() creates a
+// machine's watch hub, and encode() and decode() convert the messages.
 #pragma once
 
 #include <cstdint>

@@ -10,6 +10,8 @@
 // Serializable reads must show the state of the revision that they return, which must have existed when they returned.
 // Reads of a past revision must show that revision. Compactions aren't part of the order. They are checked separately:
 // a read must fail if its revision was compacted before, and only then.
+//
+// search_linearization() is a brute-force search for small histories, with which tests verify the checker.
 #pragma once
 
 #include <cstdint>

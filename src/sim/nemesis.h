@@ -2,7 +2,7 @@
 // all of them. The faults depend only on the seed.
 //
 // Nemesis does this with two helpers: Ambush triggers a fault at a critical moment of an election, and BitRot flips a
-// bit in a stored file.
+// bit in a stored file. Free functions decide whether a member can lose data without breaking raft's safety.
 #pragma once
 
 #include <array>

@@ -1,5 +1,6 @@
 // RightsChanger changes users, roles and permissions while the clients work. RightsChecker verifies that the members
-// decide each request by the rights of its revision (AUT-17, AUT-18).
+// decide each request by the rights of its revision (AUT-17, AUT-18). Rights is the checker's independent model of the
+// rights at one log index.
 #pragma once
 
 #include <array>

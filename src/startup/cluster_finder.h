@@ -2,6 +2,9 @@
 // bootstrapNewClusterNoWAL and bootstrapExistingClusterNoWAL, cluster_util.go, config.go VerifyBootstrap and
 // VerifyJoinExisting; MEM-01..03, MEM-11, MEM-12, OPS-06, VER-09). Runs before Member::open(), because it may send
 // requests to other members. A member that has a log doesn't need it (MEM-13).
+//
+// Discovery is the interface of the discovery service. Free functions check whether the flags allow founding a cluster,
+// and whether this server's version may join one.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,6 @@
 // Imports data in etcd's format: the data directory of an etcd member, and database files that were received as
-// snapshots.
+// snapshots. Also corrects the member list from etcd's v2 store, finishes a snapshot import that a crash interrupted,
+// reads a backend's consistent index and checks its schema version.
 #pragma once
 
 #include <memory>

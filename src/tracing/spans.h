@@ -1,4 +1,5 @@
 // Reads a caller's trace context, and describes etcd's requests in spans, with etcd's names (TLS-15). Pure functions.
+// SpanAttributes adds attributes to a span or a resource.
 #pragma once
 
 #include <cstdint>

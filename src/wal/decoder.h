@@ -9,6 +9,8 @@
 //  - a length field with one flipped bit; flipping it back gives a valid record;
 //  - a zero length followed by other bytes in the same sector;
 //  - a record with one flipped bit, found by the difference of the checksums.
+//
+// cut_tail_off() truncates a segment at its torn record.
 #pragma once
 
 #include <cstdint>

@@ -10,6 +10,8 @@
 //
 // The payloads of state and snapshot records include their zero fields, as in etcd 3.4 to 3.7. Entries omit type 0, as
 // in 3.7.
+//
+// RecordWriter frames records and keeps the running checksum. Fault classifies the errors about a log's contents.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,7 @@
 // Replays a log: reads its records in order and collects the hard state, the snapshots and the entries. The functions
 // that open, verify and search a log share it. Tail collects the entries after a given snapshot. NewestTail finds the
-// newest committed snapshot and collects the entries after it in the same pass.
+// newest committed snapshot and collects the entries after it in the same pass. read_metadata() reads the member and
+// cluster ids, even from a damaged log.
 #pragma once
 
 #include <optional>

@@ -10,6 +10,9 @@
 // (env::Process::die).
 //
 // Threads: only one executor may use a Wal. Its SegmentPreparer may run on another one.
+//
+// Free functions work without an open Wal: they check that a log exists, read its snapshot records and entries, verify
+// it, and repair a torn tail.
 #pragma once
 
 #include <cstdint>
