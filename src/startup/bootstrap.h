@@ -4,6 +4,7 @@
 //
 // find_origins() opens the directory, the log and the backend. force_new_cluster() removes all other members for
 // --force-new-cluster. defragment_at_start() rewrites a backend that has much free space.
+// If necessary, find_origins() first converts etcd's files, or finishes the installation of a received snapshot.
 #pragma once
 
 #include <cstdint>
