@@ -1,4 +1,4 @@
-// `holdfast gateway`: forwards TCP connections to the members of a cluster, with the flags of `etcd gateway` (PRX-01).
+// `holdfast gateway` forwards TCP connections to the members of a cluster, with the flags of `etcd gateway` (PRX-01).
 #pragma once
 
 #include <string>

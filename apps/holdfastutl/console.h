@@ -1,4 +1,4 @@
-// What all commands use: the real files and clock, and the formats in which they print their results.
+// Provides all commands with the real files and clock, and the formats in which they print their results.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// The commands that read a snapshot file: `snapshot status`, `snapshot restore` and `hashkv`.
+// Implements the commands that read a snapshot file: `snapshot status`, `snapshot restore` and `hashkv`.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Functions that check the fields of client requests before the requests are processed (etcd v3rpc/key.go; KV-01,
+// Checks the fields of client requests before the requests are processed (etcd v3rpc/key.go; KV-01,
 // KV-10, KV-23, KV-24, RS-02, TXN-01..04). They return the errors of base/errors.h. Pure functions.
 //
 // A second group of functions checks that the caller has permission for the keys of a write or a lease.

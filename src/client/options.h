@@ -1,4 +1,4 @@
-// Settings of a client, and of a single call.
+// Defines the settings of a client, and of a single call.
 #pragma once
 
 #include <chrono>

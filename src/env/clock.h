@@ -1,5 +1,5 @@
-// The clock interface, and types for durations and points in time. All are nanoseconds. Only os/ and sim/ read the real
-// or the simulated time.
+// Defines the clock interface, and types for durations and points in time. All are nanoseconds. Only os/ and sim/ read
+// the real or the simulated time.
 #pragma once
 
 #include <chrono>
