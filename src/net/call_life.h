@@ -53,6 +53,7 @@ class CallLife {
   UnaryCall* unary() const { return unary_; }
   const StreamCallRef& stream() const { return stream_; }
   StreamSession* session() const { return session_.get(); }
+  size_t session_bytes() const { return session_ != nullptr ? session_->memory_bytes() : 0; }
 
   // Passes a request message to the session.
   void deliver(std::string_view message) {

@@ -359,10 +359,13 @@ void Connection::account_memory() {
   }
 }
 
-// If all connections together hold too much, closes those that hold much and whose peer reads nothing.
+// Closes a connection that holds much and whose peer reads nothing: after a timeout, or at once if all connections
+// together hold too much.
 void Connection::check_memory() {
   memory_timer_ = 0;
-  if (memory_.exhausted() && !wrote_) {
+  const bool stuck = !wrote_ && output_memory_ > memory_.limits().unread_allowed;
+  unread_for_ = stuck ? unread_for_ + kMemoryCheckInterval : env::Duration();
+  if ((memory_.exhausted() && !wrote_) || unread_for_ >= memory_.limits().unread_timeout) {
     memory_.count_closed();
     count_refused();
     close_now();

@@ -244,6 +244,8 @@ class StreamSession {
   // The client reset the stream, the connection was lost, the deadline passed or the server stops. Not called after
   // finish().
   virtual void on_cancel(const absl::Status& reason) {}
+  // Memory that the session keeps because of the client's messages. It counts towards the connection's limit.
+  virtual size_t memory_bytes() const { return 0; }
 };
 
 class StreamCall final : public Call {

@@ -186,7 +186,10 @@ void GrpcStream::deliver_end() {
 void GrpcStream::pause() { paused_ = true; }
 
 void GrpcStream::resume() {
-  if (!std::exchange(paused_, false)) return;
+  if (std::exchange(paused_, false)) deliver_waiting_soon();
+}
+
+void GrpcStream::deliver_waiting_soon() {
   session_.thread().post([call = life_.stream()] {
     if (GrpcStream* stream = of(call)) stream->deliver_waiting();
   });
@@ -194,10 +197,18 @@ void GrpcStream::resume() {
 
 void GrpcStream::deliver_waiting() {
   if (paused_) return;
-  std::string bytes = std::exchange(waiting_, {});
-  size_t size = bytes.size();
-  feed(bytes);
-  session_.give_window(id_, size - waiting_.size());
+  constexpr size_t kSliceBytes = 2048;  // compressed, they may be a message of the largest size
+  const env::Instant end = session_.thread().now() + std::chrono::milliseconds(1);
+  const std::string bytes = std::exchange(waiting_, {});
+  std::string_view rest = bytes;
+  do {
+    const std::string_view slice = rest.substr(0, kSliceBytes);
+    rest.remove_prefix(slice.size());
+    feed(slice);
+  } while (!rest.empty() && !paused_ && session_.thread().now() < end);
+  if (!input_done_) waiting_.append(rest);
+  if (!input_done_ && !paused_ && !waiting_.empty()) deliver_waiting_soon();
+  session_.give_window(id_, bytes.size() - waiting_.size());
   if (half_closed_ && !input_done_ && !holds_window()) deliver_end();
   account();
   session_.flush_soon();

@@ -72,6 +72,7 @@ class GrpcStream final : public CallCarrier {
   void feed(std::string_view bytes);
   void deliver_message();
   void deliver_end();
+  void deliver_waiting_soon();
   void deliver_waiting();
   // Cancels the call from the server's side: notifies the handler and, with Notify::client, sends `status` to the
   // client.

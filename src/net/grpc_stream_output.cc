@@ -220,7 +220,8 @@ void GrpcStream::write_frame(const uint8_t* frame_header, size_t size, std::stri
 void GrpcStream::account() {
   session_.account(accounted_, {.incomplete = reader_.buffered_bytes(),
                                 .complete = waiting_.size() + single_request_.size() + request_bytes_,
-                                .outgoing = outbox_.memory_bytes()});
+                                .outgoing = outbox_.memory_bytes(),
+                                .sessions = life_.session_bytes()});
 }
 
 }  // namespace holdfast::net

@@ -419,8 +419,9 @@ void Http2Session::publish_counters() {
   publish(counters.calls_open, published_calls_, static_cast<int64_t>(streams_.size()));
   publish(counters.request_bytes_held, published_in_, static_cast<int64_t>(held_.incomplete + held_.complete));
   publish(counters.response_bytes_held, published_out_, static_cast<int64_t>(held_.outgoing));
-  connection_.set_protocol_memory(held_.incomplete + held_.complete + head_bytes_ + streams_.size() * kStreamBytes,
-                                  held_.outgoing);
+  connection_.set_protocol_memory(
+      held_.incomplete + held_.complete + held_.sessions + head_bytes_ + streams_.size() * kStreamBytes,
+      held_.outgoing);
 }
 
 void Http2Session::on_closed() {

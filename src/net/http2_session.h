@@ -28,6 +28,7 @@ struct HeldBytes {
   size_t incomplete = 0;  // parts of requests
   size_t complete = 0;    // requests of open calls
   size_t outgoing = 0;    // unread answers
+  size_t sessions = 0;    // see StreamSession::memory_bytes()
 };
 
 // A token bucket that limits how often a client may do something.
@@ -82,6 +83,7 @@ class Http2Session final : public Protocol {
     held_.incomplete += now.incomplete - accounted.incomplete;
     held_.complete += now.complete - accounted.complete;
     held_.outgoing += now.outgoing - accounted.outgoing;
+    held_.sessions += now.sessions - accounted.sessions;
     accounted = now;
     if (held_.outgoing > Http2DelayedCalls::kUnreadMin) delayed_.answer_queued();
   }

@@ -226,7 +226,7 @@ Event HttpRequestParser::finish_head() {
   bool close = false, keep = false;
   for (auto& [name, value] : request_.fields) {
     if (absl::EqualsIgnoreCase(name, "host")) {
-      ++hosts;
+      if (++hosts > 1) return bad_request();
       if (!authority_.empty()) value = authority_;
     } else if (absl::EqualsIgnoreCase(name, "content-length")) {
       if (length && *length != value) return bad_request();
@@ -242,7 +242,6 @@ Event HttpRequestParser::finish_head() {
       expects_continue_ = absl::EqualsIgnoreCase(value, "100-continue");
     }
   }
-  if (hosts > 1) return bad_request();
   const bool old_client = request_.version < 11;
   // Go ignores the field in HTTP/1.0. The connection must then be closed (RFC 9112 6.1).
   if (old_client) chunked_ = false;

@@ -58,7 +58,32 @@ class WhenAllGone {
   Task task_;
 };
 
+// Returns the client's IP address, or nothing for a unix socket.
+std::string host_of(const StreamProtocol::endpoint& client) {
+  tcp::endpoint endpoint;
+  if (client.protocol().family() == AF_UNIX || client.size() > endpoint.capacity()) return {};
+  std::memcpy(endpoint.data(), client.data(), client.size());
+  return endpoint.address().to_string();
+}
+
 }  // namespace
+
+bool ConnectionLimit::acquire(const std::string& host) {
+  const std::lock_guard lock(mutex_);
+  const size_t reserve = max_ / 8;
+  const auto found = by_host_.find(host);
+  const bool has_many = found != by_host_.end() && found->second > reserve / 2;
+  if (open_ >= (has_many ? max_ - reserve : max_)) return false;
+  ++open_;
+  ++by_host_[host];
+  return true;
+}
+
+void ConnectionLimit::release(const std::string& host) {
+  const std::lock_guard lock(mutex_);
+  --open_;
+  if (--by_host_.at(host) == 0) by_host_.erase(host);
+}
 
 // The listener's state, shared with its connections. Each I/O thread has its own list of connections and uses only
 // that.
@@ -106,7 +131,10 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   void accept_soon();
   void accept();
   void pause_accepting(const error_code& error);
-  void serve(size_t thread_index, StreamSocket socket);
+  void serve(size_t thread_index, StreamSocket socket, std::string host);
+  void release(const std::string& host) {
+    if (options_.connections != nullptr) options_.connections->release(host);
+  }
   void log_refusal(const TlsRefusal& refusal);
   void remove(size_t thread_index, Connection& connection);
   std::unique_ptr<Protocol> protocol_for(Connection& connection, std::string_view first_bytes);
@@ -132,6 +160,7 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   // Used on thread 0 only:
   Acceptor acceptor_;
   bool accepting_ = false;
+  bool warned_of_limit_ = false;
   env::TimerId pause_timer_ = 0;
   env::TimerId patience_timer_ = 0;
   Task drained_;
@@ -276,7 +305,8 @@ void Listener::Core::accept() {
     IoThread& thread = pool_.at(index);
     StreamSocket socket(thread.context());
     error_code error;
-    acceptor_.accept(socket, error);
+    StreamProtocol::endpoint client;
+    acceptor_.accept(socket, client, error);
     if (error == boost::asio::error::would_block || error == boost::asio::error::try_again) break;
     if (error == boost::asio::error::connection_aborted || error == boost::asio::error::interrupted) continue;
     if (error) {
@@ -284,8 +314,17 @@ void Listener::Core::accept() {
       return;
     }
     counters_.accepted.fetch_add(1, std::memory_order_relaxed);
-    thread.post(
-        [self = shared_from_this(), index, s = std::move(socket)]() mutable { self->serve(index, std::move(s)); });
+    std::string host = host_of(client);
+    if (options_.connections != nullptr && !options_.connections->acquire(host)) {
+      counters_.refused.fetch_add(1, std::memory_order_relaxed);
+      if (!std::exchange(warned_of_limit_, true))
+        log_.warn("closing new connections, because too many are open; raise the file descriptor limit",
+                  {{"host", host}});
+      continue;
+    }
+    thread.post([self = shared_from_this(), index, s = std::move(socket), host = std::move(host)]() mutable {
+      self->serve(index, std::move(s), std::move(host));
+    });
   }
   accepting_ = true;
   acceptor_.async_wait(Acceptor::wait_read, [self = shared_from_this()](const error_code& e) {
@@ -304,8 +343,8 @@ void Listener::Core::pause_accepting(const error_code& error) {
   });
 }
 
-void Listener::Core::serve(size_t thread_index, StreamSocket socket) {
-  if (state_ != State::open) return;
+void Listener::Core::serve(size_t thread_index, StreamSocket socket, std::string host) {
+  if (state_ != State::open) return release(host);
   error_code ignored;
   if (auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.tcp_keepalive).count(); seconds > 0) {
     using Idle = boost::asio::detail::socket_option::integer<IPPROTO_TCP, TCP_KEEPIDLE>;
@@ -315,12 +354,15 @@ void Listener::Core::serve(size_t thread_index, StreamSocket socket) {
     socket.set_option(Interval(static_cast<int>(seconds)), ignored);
   }
   auto connection = std::make_shared<Connection>(
-      Connection::Wiring{
-          .thread = pool_.at(thread_index),
-          .counters = counters_,
-          .on_gone = [self = shared_from_this(), thread_index](Connection& c) { self->remove(thread_index, c); },
-          .on_refused = [this](const TlsRefusal& refusal) { log_refusal(refusal); },
-          .memory = options_.memory},
+      Connection::Wiring{.thread = pool_.at(thread_index),
+                         .counters = counters_,
+                         .on_gone =
+                             [self = shared_from_this(), thread_index, host = std::move(host)](Connection& c) {
+                               self->release(host);
+                               self->remove(thread_index, c);
+                             },
+                         .on_refused = [this](const TlsRefusal& refusal) { log_refusal(refusal); },
+                         .memory = options_.memory},
       std::move(socket));
   connection->set_write_timeout(options_.write_timeout);
   if (tls_ && options_.plain_text_beside_tls == ListenerOptions::PlainText::served) {

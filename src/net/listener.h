@@ -1,13 +1,15 @@
 // Listens on one port, accepts connections and serves them. The first bytes of a connection decide the protocol: a TLS
 // ClientHello (if TLS is configured), HTTP/2's preface (gRPC), or else HTTP/1.1 (HTTP-01, TRP-68). TlsServerOptions
-// holds a listener's TLS settings, and ListenerStats its counters.
+// holds a listener's TLS settings, and ListenerStats its counters. Several listeners can share a ConnectionLimit.
 #pragma once
 
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
@@ -46,6 +48,23 @@ struct TlsServerOptions {
 // File descriptors that are reserved for the data and for peers: etcd's number (reservedInternalFDNum).
 inline constexpr size_t kReservedFiles = 150;
 
+// Limits the number of connections to several listeners. The last eighth is only for hosts that have few, so that one
+// host can't lock out the others. Thread-safe.
+class ConnectionLimit {
+ public:
+  explicit ConnectionLimit(size_t max) : max_(max) {}
+
+  // Returns false if the connection must be closed. Otherwise, release() must follow.
+  bool acquire(const std::string& host);
+  void release(const std::string& host);
+
+ private:
+  const size_t max_;
+  std::mutex mutex_;  // guards what follows
+  size_t open_ = 0;
+  std::map<std::string, size_t> by_host_;
+};
+
 struct ListenerOptions {
   std::string address = "127.0.0.1";  // IP address; "0.0.0.0", "::"
   uint16_t port = 0;                  // 0 = the system picks one
@@ -72,6 +91,7 @@ struct ListenerOptions {
   env::Duration write_timeout{};
   HttpOptions http;
   MemoryBudget* memory = nullptr;  // shared by listeners, and must outlive them; null: no limit for all connections
+  ConnectionLimit* connections = nullptr;  // likewise
 };
 
 // Counters and gauges over all connections of a listener. They aren't read atomically together.

@@ -61,6 +61,8 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
 
   // Bytes of messages that the service hasn't accepted yet.
   size_t unaccepted_bytes() const { return unaccepted_bytes_; }
+  // The same plus StreamSession::memory_bytes().
+  size_t memory_bytes() const { return unaccepted_bytes_ + life_.session_bytes(); }
   // Sets the service's StreamCall::outbox_bytes(), for a client that queues answers itself.
   void report_outbox(size_t bytes);
   // Response headers that the service has added so far.

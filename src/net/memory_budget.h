@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <string>
 
+#include "env/clock.h"
 #include "env/metrics.h"
 
 namespace holdfast::net {
@@ -19,6 +20,9 @@ struct MemoryLimits {
   size_t total = 1024 * 1024 * 1024;
   // A connection that holds less isn't affected by the others.
   size_t always_allowed = 256 * 1024;
+  // A connection with more unread output than this is closed if it accepts none for this long.
+  size_t unread_allowed = 1024 * 1024;
+  env::Duration unread_timeout = std::chrono::minutes(1);
 };
 
 // Shared by the connections of several ports. Thread-safe.

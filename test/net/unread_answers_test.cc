@@ -77,6 +77,15 @@ TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
   EXPECT_TRUE(eventually([&] { return budget.held() == 0; }));
 }
 
+TEST(UnreadAnswers, ConnectionIsClosedAfterTheTimeout) {
+  env::NullMetrics metrics;
+  MemoryBudget budget({.unread_timeout = std::chrono::seconds(1)}, metrics, "client");
+  EchoServer server(1, {.memory = &budget});
+  RawSocket raw(server.listener->port());
+  raw.send(calls("/test.Echo/LargeRead", 20));
+  EXPECT_TRUE(eventually([&] { return server.listener->stats().connections_refused == 1 && budget.held() == 0; }));
+}
+
 // The answers of pipelined requests, and what a tunnel sends.
 TEST(UnreadAnswers, Http1) {
   EchoServer server;
