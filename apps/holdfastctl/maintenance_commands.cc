@@ -231,7 +231,7 @@ class PartFile {
   PartFile(const PartFile&) = delete;
 
   void write(std::string_view bytes) {
-    expect(file_->write_at(size_, bytes), "could not write snapshot");
+    expect(env::write_gradually(*file_, size_, bytes), "could not write snapshot");
     size_ += bytes.size();
   }
   uint64_t size() const { return size_; }

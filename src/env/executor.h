@@ -23,6 +23,9 @@ class Executor {
   // Queues a task. Thread-safe. Tasks that one thread posts run in this order, and never inside the call. After the
   // executor has stopped, tasks are destroyed without being run.
   virtual void post(Task task) = 0;
+  // Like post(), but if the executor is idle, it may run `task` and a few later tasks inside the call. That saves a
+  // thread switch. The caller must hold no lock, and the executor's tasks must be short.
+  virtual void dispatch(Task task) { post(std::move(task)); }
 
   // Runs `task` on this executor at `when` or later. Thread-safe. Returns an id for cancel(). If cancel() is called on
   // this executor, the task is certain not to run. If it is called on another thread, the task may have begun already.

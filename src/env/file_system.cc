@@ -4,6 +4,12 @@
 
 namespace holdfast::env {
 
+absl::Status write_gradually(File& file, uint64_t offset, std::string_view data) {
+  constexpr uint64_t kSyncBytes = 2 << 20;
+  if (absl::Status status = file.write_at(offset, data); !status.ok()) return status;
+  return offset / kSyncBytes == (offset + data.size()) / kSyncBytes ? absl::OkStatus() : file.sync_data();
+}
+
 absl::StatusOr<std::string> read_file(FileSystem& fs, const std::string& path, uint64_t limit_bytes) {
   auto file = fs.open(path, OpenMode::read);
   if (!file.ok()) return file.status();

@@ -75,6 +75,10 @@ class FileSystem {
   virtual absl::StatusOr<DiskSpace> disk_space(const std::string& path) { return absl::UnimplementedError(path); }
 };
 
+// Like File::write_at(), but syncs after each 2 MiB of the file. For large files: one sync at the end would occupy the
+// disk for seconds, and delay the syncs of the log.
+absl::Status write_gradually(File& file, uint64_t offset, std::string_view data);
+
 // Reads a whole file. Returns ResourceExhausted if it is larger than `limit_bytes`.
 absl::StatusOr<std::string> read_file(FileSystem& fs, const std::string& path, uint64_t limit_bytes);
 

@@ -25,6 +25,7 @@ namespace {
 
 constexpr mode_t kFileMode = 0600;
 constexpr mode_t kDirectoryMode = 0700;
+constexpr off_t kShrinkStepBytes = 2 << 20;
 
 absl::StatusCode code_of(int error) {
   switch (error) {
@@ -60,7 +61,10 @@ auto repeat_interrupted(Call call) {
 class PosixFile final : public env::File {
  public:
   PosixFile(int fd, std::string path) : fd_(fd), path_(std::move(path)) {}
-  ~PosixFile() override { ::close(fd_); }  // never retried: the descriptor is closed even after EINTR
+  ~PosixFile() override {
+    shrink_if_removed();
+    ::close(fd_);  // never retried: the descriptor is closed even after EINTR
+  }
 
   absl::StatusOr<size_t> read_at(uint64_t offset, char* buffer, size_t size) override {
     size_t done = 0;
@@ -131,6 +135,19 @@ class PosixFile final : public env::File {
   }
 
  private:
+  // Frees the space of a removed file in steps. All at once, it can delay the log's syncs for hundreds of milliseconds.
+  void shrink_if_removed() {
+    struct stat info;
+    if (::fstat(fd_, &info) != 0 || info.st_nlink != 0 || info.st_size <= kShrinkStepBytes) return;
+    // The kernel grants a write lease only if nobody else has the file open.
+    if (::fcntl(fd_, F_SETLEASE, F_WRLCK) != 0) return;
+    ::fcntl(fd_, F_SETLEASE, F_UNLCK);
+    // Otherwise, a crash could bring the name back with a part of the data.
+    if (!PosixFileSystem().sync_directory(std::filesystem::path(path_).parent_path() / ".").ok()) return;
+    for (off_t size = info.st_size - kShrinkStepBytes; size > 0; size -= kShrinkStepBytes)
+      if (::ftruncate(fd_, size) != 0) return;
+  }
+
   absl::Status done(int result, std::string_view operation) {
     return result == 0 ? absl::OkStatus() : errno_status(errno, operation, path_);
   }
@@ -179,6 +196,9 @@ absl::Status PosixFileSystem::rename(const std::string& from, const std::string&
 }
 
 absl::Status PosixFileSystem::remove(const std::string& path) {
+  std::error_code ignored;
+  absl::StatusOr<std::unique_ptr<env::File>> file;  // frees the space when it is closed
+  if (std::filesystem::is_regular_file(path, ignored)) file = open(path, env::OpenMode::read_write);
   if (::remove(path.c_str()) != 0) return errno_status(errno, "remove", path);
   return absl::OkStatus();
 }

@@ -3,6 +3,7 @@
 #include <pthread.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 
@@ -14,6 +15,9 @@ thread_local const ThreadExecutor* current_executor = nullptr;
 
 // A batch vector that grew beyond this capacity is freed after use.
 constexpr size_t kKeepCapacity = 16 * 1024;
+
+// dispatch() leaves further batches to the executor's own thread, so that the caller can continue with its own work.
+constexpr int kDispatchedBatchesMax = 4;
 
 // Cancelled deadlines are removed from the heap when it has at least this many entries and half of them are cancelled.
 constexpr size_t kSweepDeadlines = 64;
@@ -42,10 +46,28 @@ void ThreadExecutor::post(Task task) {
     std::lock_guard lock(mutex_);
     if (stopping_.load(std::memory_order_relaxed)) return;  // `task` is destroyed after the lock is released
     queue_.push_back(std::move(task));
-    wake = asleep_;
-    asleep_ = false;
+    wake = !dispatching_ && std::exchange(asleep_, false);
   }
   if (wake) wake_.notify_one();
+}
+
+void ThreadExecutor::dispatch(Task task) {
+  std::unique_lock lock(mutex_);
+  if (stopping_.load(std::memory_order_relaxed)) return;
+  queue_.push_back(std::move(task));
+  if (!asleep_ || dispatching_) return;
+  dispatching_ = true;
+  const ThreadExecutor* const caller = std::exchange(current_executor, this);
+  for (int i = 0; i < kDispatchedBatchesMax && !queue_.empty(); ++i) {
+    queue_.swap(dispatched_);
+    lock.unlock();
+    run_batch(dispatched_);
+    lock.lock();
+  }
+  current_executor = caller;
+  dispatching_ = false;
+  if (!queue_.empty()) asleep_ = false;
+  if (!asleep_) wake_.notify_one();
 }
 
 env::TimerId ThreadExecutor::post_at(env::Instant when, Task task) {
@@ -96,7 +118,7 @@ void ThreadExecutor::run() {
     run_batch(batch);
     run_due_timers();
   }
-  destroy_leftovers(batch);
+  destroy_leftovers();
 }
 
 // Returns false when stopping. Otherwise `batch` holds the queued tasks, or is empty if a timer may be due.
@@ -117,12 +139,13 @@ bool ThreadExecutor::wait_for_work(std::unique_lock<std::mutex>& lock, std::vect
       wake_.wait_for(lock, left);
     }
     asleep_ = false;
+    wake_.wait(lock, [this] { return !dispatching_; });
   }
 }
 
 void ThreadExecutor::run_batch(std::vector<Task>& batch) {
   for (Task& task : batch) {
-    if (stopping_.load(std::memory_order_relaxed)) return;
+    if (stopping_.load(std::memory_order_relaxed)) break;
     task();
     task = Task();
   }
@@ -161,8 +184,7 @@ void ThreadExecutor::run_due_timers() {
 }
 
 // Destroying a task may call post() or cancel(). post() drops tasks by now.
-void ThreadExecutor::destroy_leftovers(std::vector<Task>& batch) {
-  batch.clear();
+void ThreadExecutor::destroy_leftovers() {
   std::vector<Task> queue;
   absl::flat_hash_map<env::TimerId, Task> timers;
   {

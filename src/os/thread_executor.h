@@ -5,6 +5,8 @@
 // batch of tasks the thread runs the timers that are due, ordered by time, then by id. Timers that are set while due
 // timers run wait for the next round, so neither tasks nor timers can starve the other.
 //
+// While the thread sleeps, dispatch() runs the tasks on the caller's thread instead. Tasks never overlap.
+//
 // The queue has no limit, because an executor can't reject a task. Callers that post for clients must limit the number
 // of requests in progress (wait table, in-flight windows, stream buffers).
 #pragma once
@@ -31,11 +33,12 @@ class ThreadExecutor final : public env::Executor {
   ThreadExecutor(const ThreadExecutor&) = delete;
   ThreadExecutor& operator=(const ThreadExecutor&) = delete;
 
-  // Finishes the running task, destroys all other tasks on the executor's thread, and joins the thread. Tasks that are
+  // Finishes the running task, destroys all other tasks, and joins the thread. Tasks that are
   // posted later are dropped. May be called again, but not by a task of this executor, and not by two threads at once.
   void stop();
 
   void post(Task task) override;
+  void dispatch(Task task) override;
   env::TimerId post_at(env::Instant when, Task task) override;
   void cancel(env::TimerId id) override;
   const env::Clock& clock() const override { return clock_; }
@@ -56,7 +59,7 @@ class ThreadExecutor final : public env::Executor {
   void run_batch(std::vector<Task>& batch);
   void run_due_timers();
   void forget_cancelled_deadlines();
-  void destroy_leftovers(std::vector<Task>& batch);
+  void destroy_leftovers();
 
   const env::Clock& clock_;
   const std::string name_;
@@ -64,6 +67,8 @@ class ThreadExecutor final : public env::Executor {
   std::mutex mutex_;
   std::condition_variable wake_;
   bool asleep_ = false;                             // guarded by mutex_
+  bool dispatching_ = false;                        // guarded by mutex_; another thread runs the tasks
+  std::vector<Task> dispatched_;                    // the batch of that thread
   std::atomic<bool> stopping_{false};               // written under mutex_; read without it between tasks
   std::vector<Task> queue_;                         // guarded by mutex_
   std::vector<Deadline> deadlines_;                 // guarded by mutex_; a heap; may contain cancelled ids

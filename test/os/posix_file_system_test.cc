@@ -140,5 +140,16 @@ TEST_F(PosixFileSystemTest, LockExcludesOtherHoldersEvenInThisProcess) {
   EXPECT_TRUE(second->try_lock().ok());
 }
 
+TEST_F(PosixFileSystemTest, RemovingALargeFileLeavesItsDataToReadersAndOtherLinks) {
+  constexpr size_t kBytes = 9 << 20;
+  ASSERT_TRUE(env::write_gradually(**fs_.open(path("f"), OpenMode::create), 0, std::string(kBytes, 'x')).ok());
+  ASSERT_EQ(::link(path("f").c_str(), path("link").c_str()), 0);
+  ASSERT_TRUE(fs_.remove(path("f")).ok());
+  const auto reader = *fs_.open(path("link"), OpenMode::read);
+  ASSERT_TRUE(fs_.remove(path("link")).ok());
+  EXPECT_EQ(*reader->size(), kBytes);
+  EXPECT_TRUE(fs_.list(dir_)->empty());
+}
+
 }  // namespace
 }  // namespace holdfast::os

@@ -208,5 +208,61 @@ TEST(ThreadExecutor, StopBeforeAnythingWasPosted) {
   for (int i = 0; i < 50; ++i) ThreadExecutor executor("a-name-longer-than-fifteen-bytes", clock);
 }
 
+TEST_F(ThreadExecutorTest, DispatchUsesTheCallersThreadWhileIdle) {
+  for (std::thread::id ran_on; ran_on != std::this_thread::get_id(); std::this_thread::yield()) {
+    executor_.dispatch([&] {
+      EXPECT_TRUE(executor_.running_here());
+      ran_on = std::this_thread::get_id();
+    });
+    EXPECT_FALSE(executor_.running_here());
+    drain();
+  }
+}
+
+TEST_F(ThreadExecutorTest, DispatchReturnsAlthoughTasksKeepComing) {
+  std::atomic<bool> returned = false;
+  std::promise<void> done;
+  std::function<void()> again = [&] { returned ? done.set_value() : executor_.post([&] { again(); }); };
+  drain();
+  executor_.dispatch([&] { again(); });
+  returned = true;
+  done.get_future().wait();
+  drain();
+}
+
+TEST_F(ThreadExecutorTest, DispatchedTasksKeepTheirOrderAndNeverOverlap) {
+  constexpr int kTasks = 500;
+  int total = 0;
+  const auto count = [&] {
+    const int before = total;
+    std::this_thread::yield();
+    total = before + 1;
+  };
+  const auto send = [&] {
+    int next = 0;
+    for (int i = 0; i < kTasks; ++i) {
+      Task task = [&, i] {
+        EXPECT_EQ(next++, i);
+        count();
+      };
+      i % 7 == 0 ? executor_.post(std::move(task)) : executor_.dispatch(std::move(task));
+      if (i % 10 == 0) drain();
+    }
+    drain();
+  };
+  std::thread first(send), second(send);
+  for (int i = 0; i < 100; ++i) {
+    std::promise<void> done;
+    executor_.post_after(std::chrono::microseconds(50), [&] {
+      count();
+      done.set_value();
+    });
+    done.get_future().wait();
+  }
+  first.join();
+  second.join();
+  EXPECT_EQ(total, 2 * kTasks + 100);
+}
+
 }  // namespace
 }  // namespace holdfast::os
