@@ -82,6 +82,9 @@ struct Config {
   // steps their responses when a write is done, instead of calling advance(). The caller must execute the messages to
   // one storage thread in order and must not lose any.
   bool async_storage_writes = false;
+  // With asynchronous writes: committed entries are applied even if this node is still writing them, except for conf
+  // changes. The caller must not make their effects durable before the entries. etcd's raft has no such setting.
+  bool apply_unstable_entries = false;
 
   // Maximum bytes of entries in one MsgApp, which contains at least one entry. 0: one entry per message. etcd: 1 MiB
   // (RAL-12).

@@ -99,6 +99,8 @@ using wire::Writer;
 // The responses in a MsgStorageAppend have no responses of their own. Messages between members have none at all.
 constexpr int kMaxResponseDepth = 1;
 constexpr size_t kMaxResponses = 4096;
+// A decoded list is many times larger than its encoding, so lists have limits, too.
+constexpr size_t kMaxMembers = 1024;
 
 size_t nonzero_size(uint64_t v) { return v == 0 ? 0 : 1 + varint_size(v); }
 size_t bytes_size(size_t n) { return 1 + varint_size(n) + n; }
@@ -168,6 +170,7 @@ bool merge(std::string_view bytes, HardState& state) {
 
 // Reads one id, or several packed into one field.
 bool merge_ids(const Field& field, std::vector<MemberId>& ids) {
+  if (ids.size() >= kMaxMembers) return false;
   if (field.type == Type::varint) {
     ids.emplace_back(field.varint);
     return true;
@@ -175,7 +178,7 @@ bool merge_ids(const Field& field, std::vector<MemberId>& ids) {
   if (field.type != Type::bytes) return true;
   for (std::string_view rest = field.bytes; !rest.empty();) {
     uint64_t id;
-    if (!wire::consume_varint(rest, id)) return false;
+    if (!wire::consume_varint(rest, id) || ids.size() >= kMaxMembers) return false;
     ids.emplace_back(id);
   }
   return true;
@@ -341,6 +344,7 @@ class MessageReader {
   bool read_bytes(const Field& field, Message& message) {
     switch (field.number) {
       case 7:
+        if (entries_.size() >= (depth_ == 0 ? kMessageEntriesMax : kMessageEntriesMax / kMaxResponses)) return false;
         return merge(field.bytes, entries_.emplace_back());
       case 9:
         if (!snapshot_) snapshot_.emplace();

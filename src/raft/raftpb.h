@@ -341,4 +341,7 @@ Entry conf_change_entry(const ConfChange& change);
 Entry conf_change_entry(const ConfChangeV2& change);
 Entry leave_joint_entry();
 
+// decode_message() rejects a message with more entries. A MsgApp of 1 MiB has a quarter of this at most.
+inline constexpr size_t kMessageEntriesMax = 1 << 20;
+
 }  // namespace holdfast::raft

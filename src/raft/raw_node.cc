@@ -13,6 +13,7 @@ bool must_sync(const HardState& now, const HardState& previous, size_t entries) 
 RawNode::RawNode(const Config& config)
     : raft_(config),
       async_(config.async_storage_writes),
+      apply_unstable_(config.apply_unstable_entries),
       previous_soft_state_(raft_.soft_state()),
       previous_hard_state_(raft_.hard_state()) {}
 
@@ -107,6 +108,10 @@ void RawNode::report_snapshot(MemberId id, SnapshotStatus status) {
   (void)raft_.step(std::move(message));
 }
 
+AllowUnstable RawNode::apply_unstable() const {
+  return AllowUnstable{!async_ || (apply_unstable_ && last_conf_change_ < raft_.log().unstable().offset())};
+}
+
 bool RawNode::has_ready() const {
   const Log& log = raft_.log();
   const Raft::Outbox& outbox = raft_.outbox();
@@ -122,6 +127,8 @@ Ready RawNode::ready() {
   Raft::Outbox& outbox = raft_.outbox();
   Ready ready;
   ready.entries = log.next_unstable();
+  for (const Entry& entry : ready.entries)
+    if (entry.type != EntryType::normal) last_conf_change_ = entry.index;
   ready.committed_entries = log.next_committed(apply_unstable());
   ready.messages = std::move(outbox.now);
   ready.read_states = std::move(outbox.read_states);

@@ -96,7 +96,7 @@ class RawNode {
   void set_randomized_election_timeout(int ticks) { raft_.set_randomized_election_timeout(ticks); }
 
  private:
-  AllowUnstable apply_unstable() const { return async_ ? AllowUnstable::no : AllowUnstable::yes; }
+  AllowUnstable apply_unstable() const;
   bool needs_append(const Ready& ready) const;
   bool needs_append_response(const Ready& ready) const;
   Message append_response(const Ready& ready) const;
@@ -106,6 +106,8 @@ class RawNode {
 
   Raft raft_;
   const bool async_;
+  const bool apply_unstable_;
+  Index last_conf_change_;  // among the entries that were returned for writing
   SoftState previous_soft_state_;
   HardState previous_hard_state_;
   std::vector<Message> steps_on_advance_;
