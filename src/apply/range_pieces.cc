@@ -170,6 +170,7 @@ bool RangePieces::select(const std::function<bool()>* cancelled, SelectedPairs& 
     return going;
   };
   Pin::Reader reader(*pin_);
+  if (sorted ? by_value : !request_.keys_only) reader.expect_records(taken_max);
   RecordSorter sorter(request_);
   int64_t passed = 0;
   const auto take = [&](const KeyValueView& indexed, RevisionPair record) {

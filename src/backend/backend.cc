@@ -10,18 +10,21 @@ namespace holdfast::backend {
 struct Backend::Pending {
   BackendOptions options;
   std::function<void(Backend&)> hook;
+  CommitBarrier barrier;
   std::shared_ptr<Batch> batch;  // shared with readers through the set, and later with the committer
   std::vector<Task> done;        // to run when `batch` is durable
   env::TimerId timer = 0;        // runs while `batch` has operations
   Task resume;                   // when_uncongested
   // Reasons to seal the batch at the next boundary.
-  bool asked = false;    // commit_at_boundary() was called; seals even if congested
-  bool overdue = false;  // the batch is older than batch_interval
+  bool asked = false;        // commit_at_boundary() was called; seals even if congested
+  bool overdue = false;      // the batch is older than batch_interval
+  bool awaits_room = false;  // in the committer's queue
   bool in_hook = false;
   bool closed = false;
   // Tasks on the owner's executor hold a weak reference to this. It expires with the Backend.
   std::shared_ptr<Backend*> self;
 
+  bool full() const { return batch->operations() >= options.batch_limit || batch->record_bytes() >= kBatchBytesMax; }
   void seal(Backend& backend);
   void watch_age(Backend& backend);
 };
@@ -49,6 +52,7 @@ Backend::~Backend() {
 }
 
 void Backend::set_commit_hook(std::function<void(Backend&)> hook) { pending_->hook = std::move(hook); }
+void Backend::set_commit_barrier(CommitBarrier barrier) { pending_->barrier = std::move(barrier); }
 
 void Backend::put(Bucket bucket, std::string_view key, std::string_view value) {
   CHECK(bucket != Bucket::key && !key.empty() && !pending_->closed);
@@ -83,13 +87,13 @@ void Backend::Pending::watch_age(Backend& backend) {
 
 void Backend::entry_boundary() {
   Pending& pending = *pending_;
-  const bool due = pending.overdue || pending.batch->operations() >= pending.options.batch_limit;
+  const bool due = pending.overdue || pending.full();
   if (pending.asked) {
     pending.seal(*this);
   } else if (due) {
-    if (!congested()) {
+    if (!core_->queue_is_full()) {
       pending.seal(*this);
-    } else if (!pending.resume) {
+    } else if (!pending.awaits_room) {
       when_uncongested({});  // otherwise an idle owner would never seal the batch
     }
   }
@@ -114,7 +118,7 @@ void Backend::Pending::seal(Backend& backend) {
     work.batch = std::exchange(batch, std::make_shared<Batch>());
     backend.core_->add_batch(batch);
   }
-  if (work.batch || !work.done.empty()) backend.core_->submit(std::move(work));
+  if (work.batch || !work.done.empty()) backend.core_->submit(std::move(work), barrier);
 }
 
 void Backend::commit_at_boundary(Task done) {
@@ -134,15 +138,17 @@ void Backend::force_commit(Task done) {
 
 size_t Backend::pending_operations() const { return pending_->batch->operations(); }
 
-bool Backend::congested() const { return core_->sealed_waiting() >= kSealedBatchesMax; }
+bool Backend::congested() const { return core_->queue_is_full() && pending_->full(); }
 
 void Backend::when_uncongested(Task resume) {
   if (resume) pending_->resume = std::move(resume);
+  pending_->awaits_room = true;
   core_->call_when_room([&owner = core_->environment().owner, weak = std::weak_ptr<Backend*>(pending_->self)] {
     owner.post([weak] {
       auto alive = weak.lock();
       if (!alive) return;
       Backend& backend = **alive;
+      backend.pending_->awaits_room = false;
       if (backend.congested()) return backend.when_uncongested({});
       backend.entry_boundary();
       if (Task task = std::exchange(backend.pending_->resume, {})) task();
@@ -191,7 +197,6 @@ int64_t Backend::quota_size() const { return core_->quota_size.load(std::memory_
 bool Backend::disk_full() const { return core_->disk_full.load(std::memory_order_relaxed); }
 bool Backend::waits_for_space() const { return core_->waits_for_space.load(std::memory_order_relaxed); }
 uint64_t Backend::commits() const { return core_->commits.load(std::memory_order_relaxed); }
-void Backend::expect_scan() { core_->engine().expect_scan(); }
 void Backend::release_pages() { core_->engine().release_pages(); }
 
 void put_consistent_index(Backend& backend, const ConsistentIndex& value) {
@@ -238,6 +243,18 @@ std::optional<std::string_view> ReadView::get(RevisionPair revision) {
   std::string_view value;
   if (!engine().get(Bucket::key, RevisionKeyBytes(revision), value)) return std::nullopt;
   return value;
+}
+
+void ReadView::prefetch(size_t count, absl::FunctionRef<RevisionPair(size_t)> revision) {
+  // Asking the kernel about a record costs as much as reading it, so a sample decides for all.
+  constexpr size_t kRecordsPerSample = 32;
+  std::string_view value;
+  const auto find = [&](size_t i) { return engine().get(Bucket::key, RevisionKeyBytes(revision(i)), value); };
+  bool in_memory = true;
+  for (size_t i = kRecordsPerSample / 2; i < count && in_memory; i += kRecordsPerSample)
+    in_memory = !find(i) || engine().is_in_memory(value);
+  for (size_t i = 0; i < count && !in_memory; ++i)
+    if (find(i)) engine().prefetch(value);
 }
 
 void ReadView::scan_revisions(RevisionPair from, RevisionPair to,

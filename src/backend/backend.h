@@ -55,6 +55,9 @@ struct BackendEnvironment {
   Logger& log;
 };
 
+// Delays a commit. It must run `commit` exactly once, on any thread, and in the order of the calls.
+using CommitBarrier = std::function<void(Task commit)>;
+
 class BackendCore;
 class Batch;
 struct BatchSet;
@@ -74,6 +77,8 @@ class ReadView {
 
   // Reads Bucket::key. Returns nullopt for a tombstone and for an unknown revision.
   std::optional<std::string_view> get(RevisionPair revision);
+  // Begins to load these records from the disk, all at once. Cheap if they are in memory already.
+  void prefetch(size_t count, absl::FunctionRef<RevisionPair(size_t)> revision);
   // Visits the records of Bucket::key with from <= revision < to, ascending, tombstones included.
   void scan_revisions(RevisionPair from, RevisionPair to,
                       absl::FunctionRef<bool(const RevisionKey&, std::string_view value)> visit);
@@ -141,6 +146,8 @@ class Backend : public std::enable_shared_from_this<Backend> {
 
   // Sets the function that runs just before a batch is sealed. It adds consistent_index, term and confState with put().
   void set_commit_hook(std::function<void(Backend&)> hook);
+  // Sets the function that runs after a batch is sealed. The batch, and all that is queued after it, waits for it.
+  void set_commit_barrier(CommitBarrier barrier);
 
   // For any bucket but Bucket::key. Keys must not be empty.
   void put(Bucket bucket, std::string_view key, std::string_view value);
@@ -163,8 +170,9 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Number of operations in the pending batch.
   size_t pending_operations() const;
 
-  // Returns true while kSealedBatchesMax batches or more wait for the disk. The owner should then stop applying entries
-  // and continue from when_uncongested(). If it goes on anyway, nothing breaks: the pending batch just grows.
+  // Returns true while kSealedBatchesMax batches wait for the disk and the pending one is full. The owner should then
+  // stop applying entries and continue from when_uncongested(). If it goes on anyway, nothing breaks: the pending batch
+  // just grows.
   bool congested() const;
   // Runs `resume` on the owner's executor once congested() is false. Keeps one callback: a new one replaces the old.
   void when_uncongested(Task resume);
@@ -205,9 +213,7 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // True while even the reserve isn't enough and a commit is tried again and again.
   bool waits_for_space() const;
   uint64_t commits() const;  // since start
-  // Call these around a scan over much of Bucket::key: expect_scan() turns on read-ahead, release_pages() returns the
-  // memory afterwards.
-  void expect_scan();
+  // Returns the memory of a scan over much of Bucket::key.
   void release_pages();
 
  private:
@@ -216,9 +222,11 @@ class Backend : public std::enable_shared_from_this<Backend> {
   std::unique_ptr<Pending> pending_;  // the owner's side
 };
 
-// Maximum number of sealed batches that wait for the disk before congested() returns true. It bounds the memory that a
+// Maximum number of sealed batches that wait for the disk. It bounds the memory that a
 // stuck disk costs. More than one, so that a single slow fsync doesn't stop apply.
 inline constexpr size_t kSealedBatchesMax = 4;
+// A batch is full when its records have this size, or when it has BackendOptions::batch_limit operations.
+inline constexpr size_t kBatchBytesMax = 16 << 20;
 
 // Maximum number of open views. It is above the number of threads and snapshot streams that a server can have. If all
 // are taken, opening a view blocks until another one is closed.

@@ -43,6 +43,7 @@ char* Batch::append(const RevisionKey& key, size_t value_bytes) {
                                                                key.tombstone};
   count_.store(i + 1, std::memory_order_release);
   ++operations_;
+  record_bytes_ += value_bytes;
   return value;
 }
 
@@ -171,24 +172,37 @@ BackendCore::~BackendCore() {
 
 // --- jobs of the committer ---
 
-void BackendCore::submit(Work work) {
+void BackendCore::submit(Work work, const CommitBarrier& barrier) {
   {
     std::lock_guard lock(mutex_);
     if (work.batch) sealed_waiting_.fetch_add(1, std::memory_order_acq_rel);
+    work.held = barrier != nullptr;
     queue_.push_back(std::move(work));
   }
+  if (barrier) return barrier([self = shared_from_this()] { self->release_first_held(); });
   environment_.committer.post([self = shared_from_this()] { self->run_one(); });
+}
+
+void BackendCore::release_first_held() {
+  size_t runs = 1;
+  {
+    std::lock_guard lock(mutex_);
+    // wait_for_space() may have dropped the job.
+    if (const auto first = std::ranges::find_if(queue_, &Work::held); first != queue_.end()) first->held = false;
+    runs += std::exchange(postponed_runs_, 0);
+  }
+  for (; runs > 0; --runs) environment_.committer.post([self = shared_from_this()] { self->run_one(); });
 }
 
 void BackendCore::run_one() {
   Work work;
   {
     std::lock_guard lock(mutex_);
-    if (waits_for_space) {
+    if (queue_.empty()) return;  // see wait_for_space()
+    if (waits_for_space || queue_.front().held) {
       ++postponed_runs_;
       return;
     }
-    if (queue_.empty()) return;  // see wait_for_space()
     work = std::move(queue_.front());
     queue_.pop_front();
   }
@@ -380,7 +394,7 @@ void BackendCore::drop_batch(const std::shared_ptr<const Batch>& batch) {
 void BackendCore::call_when_room(std::function<void()> call) {
   {
     std::lock_guard lock(mutex_);
-    if (sealed_waiting_.load(std::memory_order_acquire) >= kSealedBatchesMax) {
+    if (queue_is_full()) {
       room_call_ = std::move(call);
       return;
     }

@@ -43,6 +43,7 @@ class Batch {
   char* append(const RevisionKey& key, size_t value_bytes);
   void put(Bucket bucket, std::string_view key, std::optional<std::string_view> value);
   size_t operations() const { return operations_; }
+  size_t record_bytes() const { return record_bytes_; }
 
   // --- any thread ---
   // The owner must fill in a value before readers learn its revision. (The store publishes its current revision after
@@ -77,6 +78,7 @@ class Batch {
   char* free_ = nullptr;
   size_t free_bytes_ = 0;
   size_t operations_ = 0;
+  size_t record_bytes_ = 0;
 
   mutable std::mutex mutex_;  // guards changes_
   std::array<Changes, kBucketCount> changes_;
@@ -110,13 +112,14 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
     UniqueFunction<void(absl::Status)> handed_over;
     std::vector<Task> done;
     enum class Close : uint8_t { no, yes } close = Close::no;
+    bool held = false;  // by its barrier
   };
-  void submit(Work work);
+  void submit(Work work, const CommitBarrier& barrier = {});
 
   // Owner only. Puts `pending` in front of the set. This seals the batch that was in front before; the caller must
   // submit that one.
   void add_batch(std::shared_ptr<const Batch> pending);
-  size_t sealed_waiting() const { return sealed_waiting_.load(std::memory_order_acquire); }
+  bool queue_is_full() const { return sealed_waiting_.load(std::memory_order_acquire) >= kSealedBatchesMax; }
   // Runs `call` once fewer than kSealedBatchesMax batches wait: immediately if that is so already, otherwise later on
   // the committer. Keeps one callback.
   void call_when_room(std::function<void()> call);
@@ -141,6 +144,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
 
  private:
   friend class Backend;
+  void release_first_held();
   void run_one();
   static void refuse(Work& work);
   bool execute(Work& work);
@@ -178,7 +182,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
 
   std::mutex mutex_;  // guards the members down to retired_
   std::deque<Work> queue_;
-  size_t postponed_runs_ = 0;  // calls of run_one() while waits_for_space
+  size_t postponed_runs_ = 0;  // calls of run_one() while the first job had to wait
   std::function<void()> room_call_;
   std::unique_ptr<const BatchSet> owned_current_;
   std::vector<std::unique_ptr<const BatchSet>> retired_;  // replaced sets that a slot still pointed to

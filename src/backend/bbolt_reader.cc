@@ -280,7 +280,7 @@ absl::StatusOr<bool> BboltCursor::next() {
 namespace {
 
 // Limits of one commit. The engine needs about twice as many bytes of memory for it.
-constexpr size_t kPieceBytes = 4 << 20;
+constexpr size_t kPieceBytes = 2 << 20;
 constexpr size_t kPieceRecords = 50'000;
 
 absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket, absl::FunctionRef<bool()> cancelled) {
@@ -298,6 +298,8 @@ absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket, absl:
       }
     });
     if (!committed.ok()) return committed;
+    // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
+    if (absl::Status synced = engine.sync(); !synced.ok()) return synced;
   }
   return more.status();
 }

@@ -137,6 +137,8 @@ class Engine {
     virtual void scan_back(Bucket bucket, std::string_view before, Visitor visit) = 0;
     // Begins to load a value that get() or a scan has returned, without waiting for the disk.
     virtual void prefetch(std::string_view value) {}
+    // Returns false if reading such a value would wait for the disk.
+    virtual bool is_in_memory(std::string_view value) { return true; }
   };
   // Thread-safe. The engine must outlive its readers.
   virtual std::unique_ptr<Reader> make_reader() = 0;
@@ -161,8 +163,6 @@ class Engine {
   // Rewrites the file without its free pages, which blocks the committer. Crash-safe; readers continue meanwhile. After
   // an error the old file is still in use. Committer only.
   virtual absl::Status defragment() = 0;
-  // Turns on read-ahead for a scan over much of the file, until release_pages(). Thread-safe.
-  virtual void expect_scan() = 0;
   // Returns the memory that maps the file to the kernel, after a scan over much of it. Thread-safe.
   virtual void release_pages() = 0;
 

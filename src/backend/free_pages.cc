@@ -16,7 +16,9 @@ namespace {
 // allocated again all the time.
 constexpr uint64_t kSparePart = 8;
 constexpr uint64_t kSpareBytesMin = 4 << 20;
-constexpr int kHolesPerCall = 200;  // about a millisecond
+// Limits of one call. A file system that discards freed blocks at once delays the log's syncs meanwhile.
+constexpr int kHolesPerCall = 32;
+constexpr size_t kPagesPerHole = 64;
 
 constexpr MDB_dbi kFreeList = 0;
 
@@ -77,7 +79,9 @@ Engine::Released FreePages::release(const LmdbEnv& env, MDB_txn* txn) {
     while (pages_done_ < count && holes < kHolesPerCall) {
       const size_t end = pages[pages_done_] + 1;
       size_t first = end - 1;
-      for (++pages_done_; pages_done_ < count && pages[pages_done_] == first - 1; ++pages_done_) --first;
+      for (++pages_done_; pages_done_ < count && pages[pages_done_] == first - 1 && end - first < kPagesPerHole;
+           ++pages_done_)
+        --first;
       const auto offset = static_cast<off_t>(first * stat.ms_psize);
       const auto bytes = static_cast<off_t>((end - first) * stat.ms_psize);
       supported_ = supported_ && fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, bytes) == 0;

@@ -88,6 +88,7 @@ class LmdbReader : public Engine::Reader {
   void prefetch(std::string_view value) override {
     load_pages(reinterpret_cast<uintptr_t>(value.data()), value.size());
   }
+  bool is_in_memory(std::string_view value) override;
 
  private:
   void leave_env() {
@@ -145,7 +146,6 @@ class LmdbEngine : public Engine {
   EngineSizes sizes() override;
   Released release_space(FreeSpace which) override;
   absl::Status defragment() override;
-  void expect_scan() override;
   void release_pages() override;
   absl::StatusOr<std::unique_ptr<Engine>> make_successor() override;
   absl::Status sync() override;
@@ -221,6 +221,15 @@ bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& valu
   if (rc == MDB_NOTFOUND) return false;
   require(rc, "read");
   return true;
+}
+
+bool LmdbReader::is_in_memory(std::string_view value) {
+  const auto page_bytes = static_cast<uintptr_t>(getpagesize());
+  if (value.size() < page_bytes / 4) return true;  // it is in the leaf, which was read to find it
+  const auto last = reinterpret_cast<uintptr_t>(&value.back());
+  unsigned char state = 1;
+  mincore(reinterpret_cast<void*>(last - last % page_bytes), 1, &state);
+  return (state & 1) != 0;
 }
 
 void LmdbReader::scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) {
@@ -410,18 +419,16 @@ void LmdbEngine::find_map() {
   }
 }
 
-void LmdbEngine::expect_scan() {
-  std::lock_guard lock(mutex_);
-  if (map_begin_ == nullptr) return;
-  madvise(map_begin_, env_->counted_bytes(), MADV_SEQUENTIAL);
-}
-
+// Unmaps the pages from this process only. They stay in the page cache, and a reader simply maps them again.
 void LmdbEngine::release_pages() {
-  std::lock_guard lock(mutex_);
-  if (map_begin_ == nullptr) return;
-  // This unmaps the pages from this process only. They stay in the page cache, and a reader simply maps them again.
-  madvise(map_begin_, env_->counted_bytes(), MADV_DONTNEED);
-  madvise(map_begin_, env_->counted_bytes(), MADV_RANDOM);  // the mode that MDB_NORDAHEAD has set
+  constexpr uint64_t kStepBytes = 8 << 20;  // other threads can't map memory during a step
+  std::unique_lock lock(mutex_);
+  const std::shared_ptr<LmdbEnv> env = env_;  // shared, because a defragmentation may replace it
+  char* const begin = map_begin_;
+  lock.unlock();
+  const uint64_t bytes = begin == nullptr ? 0 : env->counted_bytes();
+  for (uint64_t at = 0; at < bytes; at += kStepBytes)
+    madvise(begin + at, std::min(kStepBytes, bytes - at), MADV_DONTNEED);
 }
 
 absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEngine::make_compact_copy(const std::string& copy_path) {

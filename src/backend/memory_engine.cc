@@ -83,7 +83,6 @@ class MemoryEngine : public Engine {
   }
   EngineSizes sizes() override { return {image_->state->bytes, image_->state->bytes}; }
   absl::Status defragment() override { return absl::OkStatus(); }
-  void expect_scan() override {}
   void release_pages() override {}
   absl::StatusOr<std::unique_ptr<Engine>> make_successor() override {
     return std::make_unique<MemoryEngine>(std::make_shared<MemoryImage>());

@@ -83,6 +83,7 @@ void Compactor::wait_for_readers() {
     return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
   index_position_.clear();
   kept_list_.clear();
+  kept_list_.reserve(core_.index.size());  // it must not grow while the index is locked
   compact_index();
 }
 

@@ -1,5 +1,7 @@
 #include "mvcc/pin.h"
 
+#include <algorithm>
+
 #include "base/errors.h"
 #include "base/pieces.h"
 #include "mvcc/store_core.h"
@@ -25,10 +27,11 @@ absl::Status Pin::Reader::status() const {
                      "the rest of the answer was compacted or replaced by a snapshot before the client read it");
 }
 
+backend::ReadView& Pin::Reader::view() { return view_ ? *view_ : view_.emplace(core_->backend.view()); }
+
 KeyValueView Pin::Reader::get(RevisionPair record) {
-  if (!view_) view_.emplace(core_->backend.view());
   KeyValueView found;
-  core_->tell(*view_, record, [&](const KeyValueView& pair) { found = pair; });
+  core_->tell(view(), record, [&](const KeyValueView& pair) { found = pair; });
   return found;
 }
 
@@ -38,7 +41,7 @@ std::optional<RevisionPair> Pin::Reader::find(std::string_view key, Revision at)
   return state.modified;
 }
 
-bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit) const {
+bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit) {
   if (end.empty()) {
     KeyVersions::State state;
     return core_->index.get(from, at.value, state) && !visit(indexed_pair(from, state), state.modified);
@@ -51,6 +54,10 @@ bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at
     keys.append(entry.key());
     return keys.size() < kPieceBytesUsual;
   });
+  if (const int64_t count = std::min<int64_t>(expected_, std::ssize(found)); count > 0) {
+    expected_ -= count;
+    view().prefetch(static_cast<size_t>(count), [&](size_t i) { return found[i].first.modified; });
+  }
   std::string_view rest = keys, key;
   for (const auto& [state, key_size] : found) {
     key = rest.substr(0, key_size);

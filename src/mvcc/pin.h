@@ -41,6 +41,8 @@ class Pin {
 
     // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records().
     KeyValueView get(RevisionPair record);
+    // Makes scan_keys() load the records of its next `count` keys ahead of get().
+    void expect_records(int64_t count) { expected_ = count; }
     // Lets the database reuse its pages. A long read should call it often.
     void release_records() { view_.reset(); }
     // Returns the record of a key at revision `at`, if it existed.
@@ -50,14 +52,17 @@ class Pin {
     // RangeKind::keys_only. If `visit` returns false, its key is left for the next call. Returns false at the end of
     // the range; otherwise `from` is where to continue.
     using KeyVisitor = absl::FunctionRef<bool(const KeyValueView& indexed, RevisionPair record)>;
-    bool scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit) const;
+    bool scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit);
     // Visits the changes from `from` to the end of revision `to`, until `visit` returns false.
     absl::Status scan_changes(RevisionPair from, Revision to, absl::FunctionRef<bool(const Change&)> visit) const;
 
    private:
+    backend::ReadView& view();
+
     const std::lock_guard<std::mutex> lock_;
     StoreCore* const core_;
     std::optional<backend::ReadView> view_;
+    int64_t expected_ = 0;
   };
 
  private:

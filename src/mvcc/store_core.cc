@@ -167,6 +167,7 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
       }
     } else if (!found.empty()) {
       backend::ReadView view = backend.view();
+      view.prefetch(found.size(), [&](size_t i) { return found[i].state.modified; });
       size_t bytes = 0;
       for (const Found& one : found) {
         if (given_up(1 + bytes / kBytesPerStep)) return absl::CancelledError();
@@ -177,28 +178,36 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
   return RangeSummary{count, Revision(now)};
 }
 
+namespace {
+
+// Visits the records from `position` to the end of revision `last`. Opens a new view now and then, because an open one
+// prevents the reuse of free pages.
+void scan_records(backend::Backend& backend, RevisionPair position, int64_t last,
+                  absl::FunctionRef<bool(const RevisionKey&, std::string_view value)> visit) {
+  constexpr int kRecordsPerView = 1024;
+  for (int records = kRecordsPerView; records == kRecordsPerView;) {
+    records = 0;
+    backend.view().scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
+      position = {key.revision.main, key.revision.sub + 1};
+      return visit(key, value) && ++records < kRecordsPerView;
+    });
+  }
+}
+
+}  // namespace
+
 absl::Status StoreCore::visit_changes(RevisionPair position, int64_t last,
                                       absl::FunctionRef<bool(const Change&)> visit) {
   absl::Status status;
-  // Short views, as in hash_kv.
-  constexpr int kRecordsPerView = 1024;
-  int records = 0;
-  bool going = true;
-  do {
-    records = 0;
-    backend::ReadView view = backend.view();
-    view.scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view bytes) {
-      Change change{.revision = key.revision, .deleted = key.tombstone};
-      if (!decode(bytes, change.pair)) {
-        status = make_status(absl::StatusCode::kDataLoss, "mvcc: a record is damaged");
-        return going = false;
-      }
-      if (key.tombstone) change.pair.mod_revision = Revision(key.revision.main);
-      position = {key.revision.main, key.revision.sub + 1};
-      going = visit(change);
-      return going && ++records < kRecordsPerView;
-    });
-  } while (going && records == kRecordsPerView);
+  scan_records(backend, position, last, [&](const RevisionKey& key, std::string_view bytes) {
+    Change change{.revision = key.revision, .deleted = key.tombstone};
+    if (!decode(bytes, change.pair)) {
+      status = make_status(absl::StatusCode::kDataLoss, "mvcc: a record is damaged");
+      return false;
+    }
+    if (key.tombstone) change.pair.mod_revision = Revision(key.revision.main);
+    return visit(change);
+  });
   return status;
 }
 
@@ -206,6 +215,7 @@ absl::Status StoreCore::visit_changes(RevisionPair position, int64_t last,
 
 std::vector<RevisionPair> StoreCore::keep_list(int64_t at) {
   std::vector<RevisionPair> kept;
+  kept.reserve(index.size());  // it must not grow while the index is locked
   std::string from;
   while (index.keep(from, at, kept) == KeyIndex::Step::more) {
   }
@@ -233,22 +243,12 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
   if (at == 0) at = now;
 
   std::vector<RevisionPair> kept_list = keep_list(at);
-  backend.expect_scan();
   KeptRevisions kept(kept_list);
   RevisionHash hash(oldest, at);
-  // Open a new view after this many records: an open view prevents the reuse of free pages in the file.
-  constexpr int kRecordsPerView = 4096;
-  RevisionPair position{0, 0};
-  int records = 0;
-  do {
-    records = 0;
-    backend::ReadView view = backend.view();
-    view.scan_revisions(position, {at + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
-      hash.add(key, value, kept.contains(key.revision), kept.empty());
-      position = {key.revision.main, key.revision.sub + 1};
-      return ++records < kRecordsPerView;
-    });
-  } while (records == kRecordsPerView);
+  scan_records(backend, {0, 0}, at, [&](const RevisionKey& key, std::string_view value) {
+    hash.add(key, value, kept.contains(key.revision), kept.empty());
+    return true;
+  });
   backend.release_pages();
   metrics.hash_revision_seconds.observe(
       std::chrono::duration<double>(environment.background.clock().now() - begin).count());

@@ -135,6 +135,7 @@ void WatchHub::create(Stream& stream, const WatchOptions& watch) {
   stream.by_id.insert(watcher);
   if (!from_now && w.min_revision > position_.value) stream.starting_later.insert(watcher);
   ++watcher_count_;
+  stream.key_bytes += watch.key.size() + watch.end.size();
 
   std::string fields;
   wire::Writer(fields).put_bool(watch_field::kCreated, true);
@@ -204,6 +205,8 @@ void WatchHub::put_in(uint32_t watcher, uint8_t group, std::string_view key, std
 
 void WatchHub::take_out(uint32_t watcher) {
   Watcher& w = watchers_[watcher];
+  const WatchMatcher::Range range = groups_[w.group].range_at(w.place);
+  stream_of(w).key_bytes -= range.key.size() + range.end.size();
   const WatchMatcher::Moved moved = groups_[w.group].remove(w.place);
   if (moved.any) watchers_[moved.item].place = moved.place;
   --stream_of(w).in_group[w.group];

@@ -255,7 +255,8 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   int64_t reported_watchers_ = 0, reported_slow_ = 0;
 };
 
-// The state of one watch stream in a hub: its watchers and its progress timer. Private to mvcc/.
+// The state of one watch stream in a hub: its watchers and its progress timer. Private to mvcc/, except for
+// memory_bytes().
 class WatchHub::Stream {
  public:
   // Orders watchers by their ids, which are stored in the hub's `watchers_`.
@@ -273,8 +274,13 @@ class WatchHub::Stream {
   Stream(WatchSink& s, const std::deque<Watcher>& watchers, env::Duration interval)
       : sink(s), by_id(ById{&watchers}), progress_interval(interval) {}
 
+  // An estimate for all watchers of the stream.
+  size_t memory_bytes() const { return by_id.size() * kWatcherBytes + key_bytes; }
+
+  static constexpr size_t kWatcherBytes = 128;
   WatchSink& sink;
-  uint32_t index = 0;  // in streams_
+  size_t key_bytes = 0;  // of the watched keys and range ends
+  uint32_t index = 0;    // in streams_
   absl::btree_set<uint32_t, ById> by_id;
   int64_t next_id = 0;
   // Number of this stream's watchers in each group.

@@ -63,7 +63,6 @@ absl::Status copy_database(env::FileSystem& files, const startup::OpenEngine& op
   }
   const auto engine = open_engine(survivor.paths.backend_path());
   if (!engine.ok()) return engine.status();
-  (*engine)->expect_scan();
   const auto reader = (*engine)->make_reader();
   reader->begin();
   absl::Status status;

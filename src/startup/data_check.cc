@@ -66,7 +66,6 @@ absl::StatusOr<backend::ConsistentIndex> read_backend(backend::Engine& engine, c
   std::string_view found;
   const std::string version =
       reader->get(backend::Bucket::meta, backend::kStorageVersionKey, found) ? std::string(found) : "";
-  engine.expect_scan();
   for (const backend::Bucket bucket : backend::kBucketsByName)
     reader->scan(bucket, {}, {}, [](std::string_view, std::string_view) { return true; });
   reader->end();

@@ -195,6 +195,39 @@ TEST_P(BackendTest, CongestionDefersSealingBatches) {
   EXPECT_EQ(backend->commits(), kSealedBatchesMax + 1);
 }
 
+TEST_P(BackendTest, SlowDiskIsNoCongestionUntilThePendingBatchIsFull) {
+  open();
+  for (size_t i = 0; i < kSealedBatchesMax; ++i) {
+    append(static_cast<int64_t>(2 + i), "v");
+    backend->force_commit({});
+  }
+  append(50, "v");
+  EXPECT_FALSE(backend->congested());
+  append(51, std::string(kBatchBytesMax, 'v'));
+  EXPECT_TRUE(backend->congested());
+}
+
+TEST_P(BackendTest, BarrierHoldsItsBatchAndLaterWork) {
+  open();
+  std::vector<Task> held;
+  backend->set_commit_barrier([&](Task commit) { held.push_back(std::move(commit)); });
+  std::string committed;
+  append(2, "a");
+  backend->force_commit([&] { committed += "first "; });
+  backend->commit_side({}, [&] { committed += "side "; });
+  append(3, "b");
+  backend->force_commit([&] { committed += "second"; });
+  world.run_ready();
+  EXPECT_EQ(backend->commits(), 0u);
+  EXPECT_EQ(all_revisions(), "2=a 3=b ");
+  held.at(0)();
+  world.run_ready();
+  EXPECT_EQ(committed, "first side ");
+  held.at(1)();
+  world.run_ready();
+  EXPECT_EQ(committed, "first side second");
+}
+
 TEST_P(BackendTest, IdleOwnerStillCommitsAfterCongestion) {
   open();
   for (size_t i = 0; i < kSealedBatchesMax; ++i) {

@@ -174,7 +174,8 @@ TEST_F(LmdbEngineTest, FreePagesBecomeHoles) {
 
   ASSERT_TRUE(put(kRevisions + 2, kRevisions + 3).ok());
   release();
-  if (allocated() >= full) GTEST_SKIP() << "the file system can't punch holes";
+  if ((*engine)->release_space(Engine::FreeSpace::excess) == Engine::Released::unsupported)
+    GTEST_SKIP() << "the file system can't punch holes";
   EXPECT_LT(allocated(), full / 2);
   EXPECT_LE((*engine)->sizes().file_bytes, allocated());
   // The pages are used again.

@@ -17,7 +17,6 @@ class SizedEngine : public backend::Engine {
     ++defragmentations;
     return absl::OkStatus();
   }
-  void expect_scan() override {}
   void release_pages() override {}
   absl::StatusOr<std::unique_ptr<Engine>> make_successor() override { return absl::UnimplementedError(""); }
   absl::Status sync() override { return absl::OkStatus(); }
