@@ -4,6 +4,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 
@@ -53,6 +54,11 @@ absl::Status check_descriptor_limit() {
                      fmt::format("file descriptor limit of etcd process is too low; please set higher (limit {}, more "
                                  "than {} are needed)",
                                  limit, net::kReservedFiles));
+}
+
+ConnectionShares connection_shares() {
+  const size_t available = std::max<size_t>(os::descriptor_limit(), net::kReservedFiles) - net::kReservedFiles;
+  return {.clients = available - available / 8, .peers = available / 8 + net::kReservedFiles / 4};
 }
 
 absl::Status lock_memory() {

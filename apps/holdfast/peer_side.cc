@@ -27,6 +27,7 @@ absl::Status PeerSide::bind() {
     auto options = peer_listener_settings(config_, url, tls_);
     if (!options.ok()) return options.status();
     options->memory = &world_.memory;
+    options->connections = &world_.connections;
     if (absl::Status s = remove_socket_file(world_.files, *options); !s.ok()) return s;
     ports_.push_back(*options);
     listeners_.push_back(std::make_unique<net::Listener>(io_, *std::move(options), world_.log, nullptr, &endpoints_));

@@ -29,6 +29,7 @@ class PeerSide {
     env::Metrics& metrics;
     Logger& log;
     net::MemoryBudget& memory;  // of the peer ports
+    net::ConnectionLimit& connections;
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.
   PeerSide(const config::ServerConfig& config, const startup::MemberConfig& member, config::TlsFiles tls,

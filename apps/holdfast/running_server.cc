@@ -102,6 +102,7 @@ struct SpanOutput {
 struct RunningServer::Wiring {
   explicit Wiring(const env::Clock& clock)
       : raft("raft", clock),
+        wal("wal", clock),
         apply("apply", clock),
         backend("backend", clock),
         background("background", clock),
@@ -125,10 +126,11 @@ struct RunningServer::Wiring {
   env::NoFaults faults;
   net::MemoryBudget client_memory{{}, metrics, "client"};
   net::MemoryBudget peer_memory{{}, metrics, "peer"};  // of its own, so that clients can't exhaust it
+  net::ConnectionLimit client_connections{connection_shares().clients};
+  net::ConnectionLimit peer_connections{connection_shares().peers};
 
-  // Raft and the log writer share a thread: on a few cores, passing work between two threads costs more than running
-  // them in parallel gains (docs/decisions/0005).
   os::ThreadExecutor raft;
+  os::ThreadExecutor wal;
   os::ThreadExecutor apply;
   os::ThreadExecutor backend;
   os::ThreadExecutor background;
@@ -268,8 +270,9 @@ absl::Status RunningServer::open_peer_side() {
                                clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
   if (!tls.ok()) return tls.status();
   w.dialling.local_address = config::find_local_address(config_, log_);
-  w.peers = std::make_unique<PeerSide>(config_, w.settings, *std::move(tls), w.dialling,
-                                       PeerSide::World{clock_, w.files, w.metrics, log_, w.peer_memory});
+  w.peers =
+      std::make_unique<PeerSide>(config_, w.settings, *std::move(tls), w.dialling,
+                                 PeerSide::World{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections});
   log_.info("configuring peer listeners", {{"listen-peer-urls", config::url_texts(config_.listen_peer_urls)}});
   absl::Status bound = w.peers->bind();
   if (!bound.ok()) log_.error("creating peer listener failed", {{"error", message(bound)}});
@@ -329,7 +332,7 @@ absl::Status RunningServer::open_member() {
   w.apply.post([&, done = opened.opener()]() mutable {
     auto member = server::Member::open(
         w.settings, {clock_, w.random, w.secrets, w.files, process_, w.faults, w.metrics, log_},
-        {w.raft, w.raft, w.apply, w.backend, w.background, readers, passwords, [&w] { return w.apply.cpu_time(); }},
+        {w.raft, w.wal, w.apply, w.backend, w.background, readers, passwords, [&w] { return w.apply.cpu_time(); }},
         [&](const std::string& path) {
           return backend::open_lmdb_engine(
               {.path = path, .sync = w.settings.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes}, w.files,
@@ -379,6 +382,7 @@ absl::Status RunningServer::bind_client_ports() {
   w.client_ports = *std::move(ports);
   for (Port& port : w.client_ports) {
     port.options.memory = &w.client_memory;
+    port.options.connections = &w.client_connections;
     if (absl::Status s = remove_socket_file(w.files, port.options); !s.ok()) return s;
     w.listeners.push_back(std::make_unique<net::Listener>(w.io, port.options, log_, nullptr, nullptr));
     if (absl::Status s = w.listeners.back()->bind(); !s.ok()) return s;
@@ -424,6 +428,7 @@ absl::Status RunningServer::bind_metrics_ports() {
   if (!ports.ok()) return ports.status();
   for (Port& port : *ports) {
     port.options.memory = &w.client_memory;
+    port.options.connections = &w.client_connections;
     w.metrics_listeners.push_back(
         std::make_unique<net::Listener>(w.io, std::move(port.options), log_, nullptr, nullptr));
     if (absl::Status s = w.metrics_listeners.back()->bind(); !s.ok()) return s;
@@ -568,7 +573,7 @@ void RunningServer::stop() {
   w.listeners.clear();
   w.metrics_listeners.clear();
   w.io.stop();
-  for (os::ThreadExecutor* executor : {&w.background, &w.raft, &w.backend, &w.apply}) executor->stop();
+  for (os::ThreadExecutor* executor : {&w.background, &w.raft, &w.wal, &w.backend, &w.apply}) executor->stop();
   w.http.reset();
   w.metrics_http.reset();
   w.gateway.reset();

@@ -79,6 +79,15 @@ struct Requester {
   std::string_view address() const { return methods != nullptr ? methods->address(call) : std::string_view(); }
 };
 
+// Returns the Requester of an HTTP request.
+template <class Exchange>
+Requester http_client_of(const Exchange& exchange) {
+  static constexpr Requester::Methods kMethods = {
+      [](const void* call) { return static_cast<const Exchange*>(call)->cancelled(); },
+      [](const void* call) -> std::string_view { return static_cast<const Exchange*>(call)->peer().address; }};
+  return {&kMethods, &exchange};
+}
+
 // Returns the address without the port.
 inline std::string_view host_of(std::string_view address) { return address.substr(0, address.rfind(':')); }
 

@@ -122,6 +122,19 @@ absl::Status check_txn_fields(const pb::TxnRequest& request, int max_ops) {
   return absl::OkStatus();
 }
 
+// Returns the number of compares and operations on more than one key, in all branches.
+int64_t count_scans(const pb::TxnRequest& request) {
+  int64_t scans = 0;
+  for (const pb::Compare& compare : request.compare()) scans += !compare.range_end().empty();
+  for (const Operations* branch : {&request.success(), &request.failure()}) {
+    for (const pb::RequestOp& operation : *branch) {
+      scans += !operation.request_range().range_end().empty() || !operation.request_delete_range().range_end().empty();
+      if (operation.has_request_txn()) scans += count_scans(operation.request_txn());
+    }
+  }
+  return scans;
+}
+
 }  // namespace
 
 absl::Status check_range_request(const RangeView& request) {
@@ -152,6 +165,9 @@ absl::Status check_delete_request(const pb::DeleteRangeRequest& request) {
 
 absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops) {
   if (absl::Status status = check_txn_fields(request, max_ops); !status.ok()) return status;
+  // As many as a txn without nested ones can have. etcd allows hundreds of times more, which stop all members for
+  // minutes.
+  if (count_scans(request) > int64_t{3} * max_ops) return error(EtcdError::too_many_ops);
   for (const Operations* branch : {&request.success(), &request.failure()}) {
     Writes writes;
     if (!collect(*branch, writes)) return error(EtcdError::duplicate_key);

@@ -1,5 +1,7 @@
 #include "api/go_protobuf.h"
 
+#include <vector>
+
 #include "base/text.h"
 #include "base/wire.h"
 #include "google/protobuf/descriptor.h"
@@ -113,8 +115,21 @@ size_t plain_size(std::string_view bytes, const Descriptor& type) {
   return size;
 }
 
-void copy_known(std::string_view bytes, const Descriptor& type, std::string& out) {
-  wire::Writer writer(out);
+// A message without the lengths of its nested messages. They are inserted last, so that the number of times that a
+// byte is copied doesn't grow with its depth.
+struct MessageDraft {
+  struct Length {
+    size_t offset, value;
+  };
+  std::string bytes;
+  std::vector<Length> lengths;
+  size_t length_bytes = 0;
+
+  size_t size() const { return bytes.size() + length_bytes; }
+};
+
+void copy_known(std::string_view bytes, const Descriptor& type, MessageDraft& out) {
+  wire::Writer writer(out.bytes);
   wire::Reader reader(bytes);
   Field field;
   while (reader.next(field)) {
@@ -123,9 +138,12 @@ void copy_known(std::string_view bytes, const Descriptor& type, std::string& out
     if (field.type == Type::varint) {
       writer.put_uint64(field.number, field.varint);
     } else if (field.type == Type::bytes && descriptor->type() == FieldDescriptor::TYPE_MESSAGE) {
-      std::string inner;
-      copy_known(field.bytes, *descriptor->message_type(), inner);
-      writer.put_bytes(field.number, inner);
+      writer.tag(field.number, Type::bytes);
+      const size_t length = out.lengths.size(), begin = out.size();
+      out.lengths.push_back({out.bytes.size(), 0});
+      copy_known(field.bytes, *descriptor->message_type(), out);
+      out.lengths[length].value = out.size() - begin;
+      out.length_bytes += wire::varint_size(out.lengths[length].value);
     } else if (field.type == Type::bytes) {
       writer.put_bytes(field.number, field.bytes);
     } else if (field.type == Type::fixed64) {
@@ -142,8 +160,17 @@ WireFault find_wire_fault(std::string_view bytes, const Descriptor& type) { retu
 bool is_plain(std::string_view bytes, const Descriptor& type) { return plain_size(bytes, type) == bytes.size(); }
 
 std::string without_unknown_fields(std::string_view bytes, const Descriptor& type) {
+  MessageDraft draft;
+  copy_known(bytes, type, draft);
   std::string out;
-  copy_known(bytes, type, out);
+  out.reserve(draft.size());
+  size_t copied = 0;
+  for (const auto [offset, value] : draft.lengths) {
+    out.append(draft.bytes, copied, offset - copied);
+    wire::Writer(out).varint(value);
+    copied = offset;
+  }
+  out.append(draft.bytes, copied);
   return out;
 }
 

@@ -91,7 +91,7 @@ class Lease {
   virtual std::optional<absl::StatusOr<std::string>> keep_alive_at_once(const CallContext& context, LeaseId id) = 0;
   virtual void time_to_live(const CallContext& context, const etcdserverpb::LeaseTimeToLiveRequest& request,
                             Done done) = 0;
-  virtual void list(const CallContext& context, Done done) = 0;
+  virtual void list(const CallContext& context, Requester client, Done done) = 0;
 };
 
 // Watchers run in mvcc::WatchHub; this is what they need besides the events.

@@ -110,7 +110,7 @@ std::unique_ptr<Response> answer(bool has_waiter, const mvcc::Store& store) {
 
 void apply_lease_grant(State& state, const Invocation& call, Result& result) {
   const pb::LeaseGrantRequest& grant = call.request.message().lease_grant();
-  const bool has_room = state.quota.has_room(state.backend->size(), api::kLeaseCostBytes);
+  const bool has_room = state.quota.has_room(state.backend->quota_size(), api::kLeaseCostBytes);
   auto record = state.leases.grant(LeaseId(grant.id()), grant.ttl(), state.environment.owner.now());
   result.status = record.status();
   if (!record.ok()) return;

@@ -1,5 +1,6 @@
 #include "apply/entry_faults.h"
 
+#include <algorithm>
 #include <utility>
 #include <vector>
 
@@ -66,17 +67,20 @@ std::string_view find_fault(const raft::Entry& proposed) {
   return {};
 }
 
-bool keep_valid_entries(raft::Message& proposal, Logger& log) {
+bool keep_valid_entries(raft::Message& proposal, uint64_t max_request_bytes, Logger& log) {
+  // The sender's limit may be higher than ours. etcd recommends 10 MiB at most.
+  const uint64_t bytes_max = std::max<uint64_t>(2 * max_request_bytes, 16 << 20);
   std::vector<raft::Entry> valid;
+  bool rejected = false;
   for (const raft::Entry& entry : proposal.entries) {
-    const std::string_view fault = find_fault(entry);
+    const std::string_view fault = entry.data.size() > bytes_max ? "the request is too large" : find_fault(entry);
     if (fault.empty())
       valid.push_back(entry);
-    else
+    else if (!std::exchange(rejected, true))
       log.error("rejected a forwarded proposal that can't be applied",
                 {{"from", proposal.from}, {"size", entry.data.size()}, {"error", fault}});
   }
-  if (valid.size() < proposal.entries.size()) proposal.entries = raft::Entries(std::move(valid));
+  if (rejected) proposal.entries = raft::Entries(std::move(valid));
   return !proposal.entries.empty();
 }
 

@@ -19,8 +19,8 @@ std::string_view find_fault(const api::ParsedRequest& request);
 // The same for an entry that hasn't been proposed yet. Also rejects commands that would end a member of this version.
 std::string_view find_fault(const raft::Entry& proposed);
 
-// Removes such entries from a proposal that another member forwards (MsgProp), and logs an error for each. Returns
-// false if no entry is left.
-bool keep_valid_entries(raft::Message& proposal, Logger& log);
+// Removes such entries, and those far above `max_request_bytes`, from a proposal that another member forwards
+// (MsgProp), and logs the first. Returns false if no entry is left.
+bool keep_valid_entries(raft::Message& proposal, uint64_t max_request_bytes, Logger& log);
 
 }  // namespace holdfast::apply

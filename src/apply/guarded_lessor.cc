@@ -1,5 +1,7 @@
 #include "apply/guarded_lessor.h"
 
+#include <algorithm>
+
 namespace holdfast::apply {
 
 GuardedLessor::GuardedLessor(lease::LessorOptions options, env::Metrics& metrics)
@@ -37,6 +39,12 @@ void GuardedLessor::wait_for_revocation(LeaseId id, env::Executor& reply_on, Uni
     (waits ? waiters_[id] : now).push_back({&reply_on, std::move(done)});
   }
   answer(std::move(now), fate);
+}
+
+std::vector<std::string> GuardedLessor::keys_of(LeaseId id) const {
+  std::vector<std::string> keys = with([id](const lease::Lessor& lessor) { return lessor.unsorted_keys_of(id); });
+  std::sort(keys.begin(), keys.end());
+  return keys;
 }
 
 std::vector<LeaseId> GuardedLessor::list() const {

@@ -44,9 +44,7 @@ class GuardedLessor : public mvcc::LeaseAttacher {
   void wait_for_revocation(LeaseId id, env::Executor& reply_on, UniqueFunction<void(Fate)> done);
 
   // Returns the keys attached to the lease, sorted; none if there is no such lease. Any thread.
-  std::vector<std::string> keys_of(LeaseId id) const {
-    return with([id](const lease::Lessor& lessor) { return lessor.keys_of(id); });
-  }
+  std::vector<std::string> keys_of(LeaseId id) const;
 
   // Returns all leases as Lessor::list() does, but sorts them without holding the lock. Any thread.
   std::vector<LeaseId> list() const;

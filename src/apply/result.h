@@ -41,10 +41,12 @@ struct Result {
   std::shared_ptr<CompactionBarrier> compaction;  // shared by the store and the waiting request; may be null
   LeftOutPairs left_out;                          // of `response`
 
-  // Returns the response, which must be of type T. Only if `status` is OK.
+  // Returns the response, or only its header if it isn't of type T: a peer can propose another command with the ID of
+  // ours. Only if `status` is OK.
   template <class T>
   T& as() {
-    if (response == nullptr) {
+    if (dynamic_cast<T*>(response.get()) == nullptr) {
+      left_out.clear();
       auto header_only = std::make_unique<T>();
       header_only->mutable_header()->set_revision(revision.value);
       response = std::move(header_only);

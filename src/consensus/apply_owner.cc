@@ -4,6 +4,7 @@
 
 #include "base/errors.h"
 #include "base/mutant.h"
+#include "base/wire.h"
 #include "raft/raftpb.h"
 
 namespace holdfast::consensus {
@@ -12,6 +13,13 @@ namespace {
 // Results are sent in groups, because a task and a wake-up for each would cost more than they do. The limit keeps the
 // first result from waiting for more than about 100 us of applying.
 constexpr size_t kAnswersTogether = 128;
+
+bool is_put(const raft::Entry& entry) {
+  constexpr uint32_t kPutField = 4;  // of InternalRaftRequest
+  wire::Field first;
+  return entry.type == raft::EntryType::normal && wire::Reader(entry.data.view()).next(first) &&
+         first.number == kPutField;
+}
 }  // namespace
 
 ApplyOwner::ApplyOwner(Parts parts, MemberId self, Index applied)
@@ -22,16 +30,22 @@ ApplyOwner::ApplyOwner(Parts parts, MemberId self, Index applied)
   parts_.raft_state.set_applied(applied_);
 }
 
-void ApplyOwner::apply(raft::Message order) { enqueue(std::move(order)); }
+void ApplyOwner::apply(raft::Message order) {
+  // One put takes less time than a thread switch. Raft waits meanwhile, so only a member without peers does this.
+  const bool here =
+      order.entries.size() == 1 && is_put(order.entries[0]) && parts_.raft_state.has_applied_all_answered();
+  Task task = [this, order = std::move(order)]() mutable { enqueue(std::move(order)); };
+  here ? parts_.executor.dispatch(std::move(task)) : parts_.executor.post(std::move(task));
+}
 
-void ApplyOwner::install(std::shared_ptr<const raft::Snapshot> snapshot) { enqueue(snapshot->metadata); }
+void ApplyOwner::install(std::shared_ptr<const raft::Snapshot> snapshot) {
+  parts_.executor.post([this, snapshot = std::move(snapshot)] { enqueue(snapshot->metadata); });
+}
 
 void ApplyOwner::enqueue(Order order) {
-  parts_.executor.post([this, order = std::move(order)]() mutable {
-    if (stopped_) return;
-    orders_.push_back(std::move(order));
-    if (!running_) run();
-  });
+  if (stopped_) return;
+  orders_.push_back(std::move(order));
+  if (!running_) run();
 }
 
 void ApplyOwner::removed_by_peers() {
@@ -117,7 +131,7 @@ void ApplyOwner::answer() {
 // Reports that the order is applied, in this sequence: first raft, then waiting reads, then the callers that proposed
 // membership changes (CLU-11: raft must have finished this change before it gets the next one).
 void ApplyOwner::finish(raft::Message order) {
-  parts_.raft.executor().post(
+  parts_.raft.executor().dispatch(
       [this, responses = std::move(order.responses), conf = std::move(conf_results_)]() mutable {
         parts_.raft.on_apply_done(std::move(responses));
         for (ConfResult& c : conf) parts_.waits.trigger(c.id, std::move(c.result));

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/mutant.h"
 #include "startup/bootstrap.h"
 
 namespace holdfast::consensus {
@@ -36,10 +37,14 @@ RaftOwner::Options owner_options(const startup::MemberConfig& config, raft::Conf
   // RAL-17: compacts raft's in-memory log every 100 applied entries, or as often as snapshots are taken if that is more
   // often.
   constexpr uint64_t kCompactEvery = 100;
+  // etcd limits only the number of entries. 5,000 requests of the largest size are 7.5 GB, even if all are refused.
+  constexpr uint64_t kCatchUpEntryBytes = 32 << 10;
+  const uint64_t catchup_bytes =
+      std::clamp<uint64_t>(config.snapshot_catchup_entries, 5000, UINT32_MAX) * kCatchUpEntryBytes;
   return {std::move(raft),
           config.heartbeat_interval,
           {Index(config.snapshot_catchup_entries), config.held_log_bytes_max,
-           std::min<uint64_t>(config.snapshot_count, kCompactEvery - 1) + 1}};
+           std::min<uint64_t>(config.snapshot_count, kCompactEvery - 1) + 1, catchup_bytes}};
 }
 
 }  // namespace
@@ -80,8 +85,8 @@ absl::Status Consensus::open_raft() {
   if (!made.ok()) return made.status();
   storage_ = *std::move(made);
   raft = std::make_unique<RaftOwner>(
-      RaftOwner::Parts{executors.raft, *storage_, shared_.raft_log, world.log, world.metrics, shared_.raft_state,
-                       shared_.waits, shared_.ids, peers},
+      RaftOwner::Parts{executors.raft, executors.log, *storage_, shared_.raft_log, world.log, world.metrics,
+                       shared_.raft_state, shared_.waits, shared_.ids, peers},
       owner_options(config, raft_config(config, log, world.random.next())));
   if (!log.founders.empty())
     if (absl::Status s = raft->bootstrap(log.founders); !s.ok()) return s;
@@ -96,7 +101,7 @@ void Consensus::open_apply() {
   snapshot_installer_ =
       std::make_unique<SnapshotInstaller>(SnapshotInstaller::Parts{executors.apply, executors.background, world.files,
                                                                    world.process, world.log, world.metrics, state_},
-                                          config.snap_dir());
+                                          config.snap_dir(), config.backend_path());
   apply = std::make_unique<ApplyOwner>(
       ApplyOwner::Parts{executors.apply, *state_.machine, *snapshot_installer_, *raft, *reads, shared_.waits,
                         shared_.raft_state, peers, world.log, world.metrics},
@@ -104,6 +109,9 @@ void Consensus::open_apply() {
   writer_ = std::make_unique<LogWriter>(LogWriter::Parts{executors.log, executors.background, *log.wal, snapshotter_,
                                                          *raft, *apply, peers, world.process, world.log},
                                         log.member);
+  // Entries may be applied before they are in the log, but the backend on disk must never be ahead of it.
+  if (!mutant("server.backend_commits_before_the_log"))
+    state_.set_commit_barrier([this](Task commit) { writer_->after_appends(std::move(commit)); });
   snapshots_ =
       std::make_unique<SnapshotSaver>(executors.apply, *state_.machine, *writer_, world.log, log.snapshot.index,
                                       SnapshotSaver::Options{config.snapshot_count, log.member});

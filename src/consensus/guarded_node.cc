@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/mutant.h"
+#include "raft/confchange.h"
 
 namespace holdfast::consensus {
 
@@ -11,6 +12,23 @@ namespace {
 
 // Membership changes are rare, and each member submits one at a time.
 constexpr size_t kDelayedChangesMax = 64;
+
+// No cluster reaches this term or index, and counting on from it can't overflow.
+constexpr uint64_t kCounterMax = uint64_t{1} << 62;
+// In election timeouts. A leader tries to hand leadership over after two (server::StallMonitor).
+constexpr int kUnsavedTimeoutsMax = 3;
+constexpr int kTicksBetweenErrors = 50;
+constexpr std::string_view kEntriesLost =
+    "this member lacks entries that it has acknowledged. If its data directory was deleted or replaced by an older "
+    "copy, remove the member from the cluster and add it again with an empty one";
+
+bool is_valid_snapshot(const raft::Message& message, const raft::ProgressTracker& tracker) {
+  if (!message.snapshot) return false;
+  const raft::SnapshotMetadata& snapshot = message.snapshot->metadata;
+  if (snapshot.index.value > kCounterMax || snapshot.term > message.term) return false;
+  const auto restored = raft::restore_configuration(tracker.emptied(), snapshot.index, snapshot.conf_state);
+  return restored.ok() && raft::equivalent(snapshot.conf_state, raft::conf_state(restored->config));
+}
 
 bool has_conf_change(const raft::Message& message) {
   return std::any_of(message.entries.begin(), message.entries.end(),
@@ -34,10 +52,67 @@ void ask_for_votes_when_saved(std::vector<raft::Message>& messages) {
 }  // namespace
 
 GuardedNode::GuardedNode(const raft::Config& config)
-    : RawNode(config), conf_state_(config.storage->initial_state().conf_state) {}
+    : RawNode(config),
+      logger_(*config.logger),
+      unsaved_ticks_max_(kUnsavedTimeoutsMax * config.election_tick),
+      conf_state_(config.storage->initial_state().conf_state) {}
+
+void GuardedNode::tick() {
+  if (quiet_ticks_ > 0) --quiet_ticks_;
+  const raft::Unstable& unsaved = raft().log().unstable();
+  const bool has_saved = std::exchange(first_unsaved_, unsaved.offset()) != unsaved.offset();
+  unsaved_ticks_ = has_saved || unsaved.empty() ? 0 : unsaved_ticks_ + 1;
+  if (log_state_ == LogState::unknown || log_state_ == LogState::confirmed) RawNode::tick();
+}
+
+// Returns why raft must not process the message, or an empty text.
+std::string_view GuardedNode::objection_to(const raft::Message& m) const {
+  using enum raft::MessageType;
+  if (m.to != id()) return "it is meant for another member";
+  if (m.from == id() || m.from == raft::kNone || raft::is_local_target(m.from)) return "its sender is invalid";
+  if (m.term.value > kCounterMax || m.index.value > kCounterMax) return "its term or index is too large";
+  if (m.term == Term(0) && m.type != prop && m.type != raft::MessageType::read_index) return "it has no term";
+  if (m.type == snap && !is_valid_snapshot(m, raft().tracker())) return "its snapshot is invalid";
+  const Index last = raft().log().last_index();
+  if (m.type == app_resp && !m.reject && state() == raft::StateType::leader && m.term == term() && m.index > last)
+    return "it acknowledges entries that don't exist";
+  if (unsaved_ticks_ > unsaved_ticks_max_) return "this member's disk hangs";
+  if (log_state_ == LogState::recovering && (m.type == vote || m.type == pre_vote || m.type == timeout_now))
+    return "this member doesn't have its lost entries back yet";
+  if (m.type == heartbeat && m.term >= term()) return m.commit > last ? kEntriesLost : "";
+  return log_state_ == LogState::incomplete ? kEntriesLost : "";
+}
+
+void GuardedNode::compare_log_with(const raft::Message& heartbeat) {
+  if (heartbeat.commit > raft().log().last_index()) {
+    missed_entries_ = true;
+    // Entries get lost only between two processes. Later, it is the heartbeat that is wrong.
+    if (log_state_ != LogState::confirmed) log_state_ = LogState::incomplete;
+  } else if (log_state_ == LogState::unknown || raft().log().term_or_zero(heartbeat.commit) == heartbeat.term) {
+    // A log with an entry of the leader's term has all that was committed in earlier terms (Raft paper 5.4).
+    log_state_ = LogState::confirmed;
+  } else if (log_state_ == LogState::incomplete) {
+    log_state_ = LogState::recovering;
+  }
+}
+
+bool GuardedNode::admit(const raft::Message& message) {
+  const std::string_view objection = objection_to(message);
+  if (state() == raft::StateType::leader) log_state_ = LogState::confirmed;
+  const bool is_heartbeat = message.type == raft::MessageType::heartbeat && message.term >= term();
+  if (is_heartbeat && (objection.empty() || objection == kEntriesLost)) compare_log_with(message);
+  if (objection.empty()) return true;
+  if (quiet_ticks_ == 0) {
+    quiet_ticks_ = kTicksBetweenErrors;
+    logger_.error("{:x} [lastindex: {}] dropped {} from {:x} [term: {}, index: {}, commit: {}]: {}", id().value,
+                  raft().log().last_index().value, raft::name(message.type), message.from.value, message.term.value,
+                  message.index.value, message.commit.value, objection);
+  }
+  return false;
+}
 
 void GuardedNode::step_from_peer(raft::Message message) {
-  if (message.from == id()) return;  // raft would accept itself as its leader
+  if (!admit(message)) return;
   // Raft delays early read-index requests itself, except if there is only one voter. Its learners repeat them when they
   // have applied the first entry of its term.
   const bool only_voter = conf_state_.voters.size() <= 1 && conf_state_.voters_outgoing.empty();
@@ -49,6 +124,13 @@ void GuardedNode::step_from_peer(raft::Message message) {
     return;
   }
   (void)step(std::move(message));
+}
+
+void GuardedNode::step_from_storage(raft::Message response) {
+  // All orders that were given during one sync report the same last entry. Raft would log a line for each.
+  if (response.type == raft::MessageType::storage_append_resp && response.index < raft().log().unstable().offset())
+    response.index = Index(0);
+  (void)step(std::move(response));
 }
 
 bool GuardedNode::read_index(SharedBytes context) {
@@ -100,23 +182,40 @@ void LogRetention::hold(bool held) {
 }
 
 void LogRetention::on_appended(const raft::Entries& entries) {
-  if (!held_) return;
-  for (const raft::Entry& entry : entries) held_bytes_ += sizeof(raft::Entry) + entry.data.size();
+  if (entries.empty()) return;
+  const uint64_t bytes = entries.size() * sizeof(raft::Entry) + raft::payload_size(entries);
+  appends_.push_back({entries.back().index, bytes});
+  bytes_ += bytes;
+  if (held_) held_bytes_ += bytes;
+}
+
+// Returns the last index that needn't be kept.
+Index LogRetention::drop_appends(Index applied) {
+  Index last(applied - std::min(applied, options_.catchup_entries));
+  for (; !appends_.empty(); appends_.pop_front()) {
+    const Appended& oldest = appends_.front();
+    if (oldest.last > (bytes_ > options_.catchup_bytes ? applied : last)) break;
+    last = std::max(last, oldest.last);
+    bytes_ -= oldest.bytes;
+  }
+  return last;
 }
 
 void LogRetention::on_applied(const GuardedNode& node) {
-  const Index applied = node.applied();
+  // The storage has only stable entries.
+  const Index applied = std::min(node.applied(), node.raw().raft().log().unstable().offset() - 1);
   if (held_ && held_bytes_ <= options_.held_bytes_max) return;
-  if (applied - compacted_at_ < options_.compact_every) return;
-  if (applied > storage_.last_index()) return;  // applied from memory before its append was acknowledged
+  const bool too_large = bytes_ > options_.catchup_bytes;
+  if (applied < compacted_at_ + (too_large ? 1 : options_.compact_every)) return;
+  if (applied > storage_.last_index()) return;  // a received snapshot is being saved
   // Keep the whole log while it is short. A follower that needs it from the first entry then needs no snapshot.
-  if (applied <= options_.catchup_entries) return;
+  if (applied <= options_.catchup_entries && !too_large) return;
   compacted_at_ = applied;
   if (!storage_.create_snapshot(applied, &node.conf_state(), SharedBytes()).ok()) return;
   if (std::exchange(held_bytes_, 0) > options_.held_bytes_max)
     log_.warn("compacting the log while a snapshot is being sent; its member may need another one",
               {{"local-member-id", node.id()}, {"held-bytes-max", options_.held_bytes_max}});
-  const Index compact_to = Index(applied - options_.catchup_entries);
+  const Index compact_to = drop_appends(applied);
   if (compact_to >= storage_.first_index()) (void)storage_.compact(compact_to);
 }
 

@@ -1,5 +1,8 @@
 // GuardedNode is a raft node with the rules that a server needs in addition to those of etcd's raft library:
-//  - It drops messages that claim to come from this member.
+//  - It drops messages that no correct member sends. Raft would end the process because of them.
+//  - If the first heartbeat shows that this member has lost entries, it takes no part in elections until a new leader
+//    has sent them again (docs/decisions/0081).
+//  - While its disk hangs, it drops all messages, so that clients and the other members see that it has failed.
 //  - A leader confirms no read index before it has committed an entry of its term, even if it is the only voter.
 //  - A candidate asks for votes only when its own vote is on disk.
 //  - A forwarded conf change waits until the previous one is applied.
@@ -8,6 +11,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <string_view>
 #include <vector>
 
 #include "base/log.h"
@@ -22,13 +26,14 @@ class GuardedNode : private raft::RawNode {
   explicit GuardedNode(const raft::Config& config);
 
   using RawNode::applied, RawNode::committed, RawNode::has_leader, RawNode::id, RawNode::state, RawNode::term;
-  using RawNode::bootstrap, RawNode::campaign, RawNode::has_ready, RawNode::propose, RawNode::tick;
+  using RawNode::bootstrap, RawNode::campaign, RawNode::has_ready, RawNode::propose;
   using RawNode::report_snapshot, RawNode::report_unreachable, RawNode::transfer_leader;
   const RawNode& raw() const { return *this; }
 
+  void tick();
   void step_from_peer(raft::Message message);
   // Processes a response of the log writer or of the apply thread.
-  void step_from_storage(raft::Message response) { (void)step(std::move(response)); }
+  void step_from_storage(raft::Message response);
   // Returns false if it is too early. The caller must then ask again after the first commit of the term.
   bool read_index(SharedBytes context);
   raft::Ready ready();
@@ -49,8 +54,24 @@ class GuardedNode : private raft::RawNode {
   // True if this member leads and the cluster has no other member, not even a learner.
   bool leads_alone() const;
   bool is_learner() const;
+  // True once a leader has expected entries that the log doesn't have.
+  bool has_missed_entries() const { return missed_entries_; }
 
  private:
+  // Whether the log has all entries that the leader expects.
+  enum class LogState : uint8_t { unknown, confirmed, incomplete, recovering };
+
+  std::string_view objection_to(const raft::Message& message) const;
+  void compare_log_with(const raft::Message& heartbeat);
+  bool admit(const raft::Message& message);
+
+  raft::TextLogger& logger_;
+  const int64_t unsaved_ticks_max_;
+  int64_t unsaved_ticks_ = 0;  // for which first_unsaved_ has waited for the disk
+  Index first_unsaved_;
+  bool missed_entries_ = false;
+  LogState log_state_ = LogState::unknown;
+  int quiet_ticks_ = 0;  // until a dropped message is logged again
   raft::ConfState conf_state_;
   std::deque<raft::Message> delayed_changes_;
 };
@@ -58,9 +79,10 @@ class GuardedNode : private raft::RawNode {
 class LogRetention {
  public:
   struct Options {
-    Index catchup_entries;    // kept behind the applied index for slow followers
-    uint64_t held_bytes_max;  // see hold()
-    uint64_t compact_every;   // applied entries between two compactions
+    Index catchup_entries;                // kept behind the applied index for slow followers
+    uint64_t held_bytes_max;              // see hold()
+    uint64_t compact_every;               // applied entries between two compactions
+    uint64_t catchup_bytes = UINT64_MAX;  // fewer entries are kept if they are larger together
   };
   LogRetention(raft::MemoryStorage& storage, Logger& log, Options options)
       : storage_(storage), log_(log), options_(options) {}
@@ -74,9 +96,17 @@ class LogRetention {
   void on_applied(const GuardedNode& node);
 
  private:
+  struct Appended {
+    Index last;
+    uint64_t bytes;
+  };
+  Index drop_appends(Index applied);
+
   raft::MemoryStorage& storage_;
   Logger& log_;
   const Options options_;
+  std::deque<Appended> appends_;  // those that are still in the log
+  uint64_t bytes_ = 0;            // of appends_
   bool held_ = false;
   uint64_t held_bytes_ = 0;  // appended since hold() or the last compaction
   Index compacted_at_;       // applied index at the last compaction

@@ -11,6 +11,7 @@ LogWriter::LogWriter(Parts parts, MemberId self) : parts_(parts), self_(self) {}
 void LogWriter::append(raft::Message order) {
   parts_.executor.post([this, order = std::move(order)]() mutable {
     if (stopped_) return;
+    bytes_since_snapshot_.fetch_add(raft::payload_size(order.entries), std::memory_order_relaxed);
     orders_.push_back(std::move(order));
     if (scheduled_) return;
     scheduled_ = true;
@@ -19,6 +20,13 @@ void LogWriter::append(raft::Message order) {
       scheduled_ = false;
       flush();
     });
+  });
+}
+
+void LogWriter::after_appends(Task done) {
+  parts_.executor.post([this, done = std::move(done)]() mutable {
+    flush();
+    done();
   });
 }
 
@@ -134,7 +142,7 @@ void LogWriter::deliver(std::vector<raft::Message> orders) {
   keep_last_acknowledgement(outgoing);
   if (!outgoing.empty()) parts_.peers.send(std::move(outgoing));
   if (!for_raft) return;
-  parts_.raft.executor().post([raft = &parts_.raft, orders = std::move(orders)]() mutable {
+  parts_.raft.executor().dispatch([raft = &parts_.raft, orders = std::move(orders)]() mutable {
     for (raft::Message& order : orders) raft->on_append_done(std::move(order));
   });
 }
@@ -143,6 +151,7 @@ void LogWriter::save_snapshot(raft::Snapshot snapshot, Task done) {
   parts_.executor.post([this, snapshot = std::move(snapshot), done = std::move(done)]() mutable {
     if (stopped_) return;
     flush();
+    bytes_since_snapshot_ = 0;
     const raft::SnapshotMetadata& metadata = snapshot.metadata;
     if (metadata.index <= received_) {
       done();

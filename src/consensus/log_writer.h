@@ -4,6 +4,7 @@
 // a write or a sync fails, the process exits, because it can't know what is on the disk.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <span>
 #include <vector>
@@ -35,12 +36,17 @@ class LogWriter : public AppendSink {
 
   // Thread-safe. Orders are written in the order of the calls.
   void append(raft::Message order) override;
+  // Thread-safe. Runs `done` on the executor when the entries of all earlier orders are durable, also after stop().
+  void after_appends(Task done);
 
   // Thread-safe. Writes the snapshot file and its record in the log durably, then unlocks the log files that only hold
   // older entries, so that they can be deleted. Does nothing if a later snapshot has been received. `done` runs on this
   // owner's executor in both cases, but not after stop(). The backend must already contain everything up to the
   // snapshot's index (DIR-06).
   void save_snapshot(raft::Snapshot snapshot, Task done);
+
+  // Thread-safe. Returns the payload that was written since the last save_snapshot().
+  uint64_t bytes_since_snapshot() const { return bytes_since_snapshot_.load(std::memory_order_relaxed); }
 
   // Thread-safe. Deletes the received database files with a smaller index than `index` (SNP-03).
   void release_databases(Index index);
@@ -59,6 +65,7 @@ class LogWriter : public AppendSink {
   const MemberId self_;
   std::vector<raft::Message> orders_;
   Index received_;  // index of the last received snapshot
+  std::atomic<uint64_t> bytes_since_snapshot_ = 0;
   bool scheduled_ = false;
   bool stopped_ = false;
 };

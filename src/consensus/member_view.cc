@@ -6,7 +6,7 @@
 namespace holdfast::consensus {
 
 void MemberView::show(const apply::StateMachine& machine, std::shared_ptr<const backend::Backend> backend) {
-  machine_ = &machine;
+  if (machine_ == nullptr) machine_ = &machine;  // it stays the same, and other threads read it
   store_.store(machine.store(), std::memory_order_release);
   backend_.store(std::move(backend), std::memory_order_release);
 }

@@ -1,6 +1,7 @@
 #include "consensus/raft_owner.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "base/errors.h"
@@ -14,11 +15,13 @@ raft::Config RaftOwner::with_parts(raft::Config config, Parts& parts) {
   config.storage = &parts.storage;
   config.logger = &parts.raft_log;
   config.async_storage_writes = true;
+  config.apply_unstable_entries = true;
   return config;
 }
 
 RaftOwner::RaftOwner(Parts parts, Options options)
     : executor_(parts.executor),
+      log_executor_(parts.log_executor),
       storage_(parts.storage),
       log_(parts.log),
       raft_state_(parts.raft_state),
@@ -89,16 +92,33 @@ void RaftOwner::tick() {
   last_tick_ = now;
   raft_state_.set_ticked(now);
   node_.tick();
+  take_arrived();
   if (publish_status_) publish_status_(node_.raw().status());
   arm_tick();
   schedule_ready();
 }
 
+// Proposals wait until the log writer is idle, at most until the next tick. All that arrive during one sync therefore
+// share the next one, and one message to each follower.
 void RaftOwner::post(Proposal proposal) {
-  executor_.post([this, proposal = std::move(proposal)]() mutable {
-    proposals_.push_back(std::move(proposal));
-    schedule_ready();
+  {
+    std::lock_guard lock(mutex_);
+    arrived_.push_back(std::move(proposal));
+    if (arrived_.size() > 1) return;
+  }
+  log_executor_.post([this] {
+    executor_.dispatch([this] {
+      take_arrived();
+      schedule_ready();
+    });
   });
+}
+
+void RaftOwner::take_arrived() {
+  std::lock_guard lock(mutex_);
+  if (proposals_.empty()) return proposals_.swap(arrived_);
+  std::move(arrived_.begin(), arrived_.end(), std::back_inserter(proposals_));
+  arrived_.clear();
 }
 
 void RaftOwner::post_proposal(uint64_t id, SharedBytes data, bool only_as_leader) {
@@ -117,7 +137,7 @@ void RaftOwner::post_message(raft::Message message) {
 }
 
 void RaftOwner::post_messages(std::vector<raft::Message> messages, Task taken) {
-  executor_.post([this, messages = std::move(messages), taken = std::move(taken)]() mutable {
+  executor_.dispatch([this, messages = std::move(messages), taken = std::move(taken)]() mutable {
     for (raft::Message& message : messages) node_.step_from_peer(std::move(message));
     schedule_ready();
     taken();
@@ -305,6 +325,7 @@ void RaftOwner::publish(const raft::SoftState& state) {
     if (state.state == raft::StateType::leader) leader_elected_at_ = executor_.now();
     metrics_.leader_changes->increment();
   }
+  take_arrived();  // so that a leader's own proposals don't outlive its term
   if (changed) reads_->on_leader_change();
   for (LeadershipListener* listener : listeners_) listener->on_leadership(state.lead, state.state);
 }

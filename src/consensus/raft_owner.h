@@ -1,9 +1,11 @@
 // RaftOwner runs the raft node. It passes proposals, peer messages, ticks and storage responses to the node, and
-// executes the node's output in run_ready(). Only the raft executor touches the node.
+// executes the node's output in run_ready(). Only the raft executor touches the node. Its tasks never wait for the
+// disk, so other threads may run them (docs/decisions/0080).
 #pragma once
 
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <vector>
 
 #include "base/log.h"
@@ -23,12 +25,13 @@ namespace holdfast::consensus {
 class RaftOwner : public ReadIndexRequester, public RaftControl {
  public:
   struct Options {
-    raft::Config config;  // RaftOwner sets storage, logger and async_storage_writes
+    raft::Config config;  // RaftOwner sets storage, logger, and the settings for asynchronous writes
     env::Duration heartbeat_interval;
     LogRetention::Options retention;
   };
   struct Parts {
     env::Executor& executor;
+    env::Executor& log_executor;
     raft::MemoryStorage& storage;
     raft::TextLogger& raft_log;
     Logger& log;
@@ -60,7 +63,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   // submitted.
   void post_proposal(uint64_t id, SharedBytes data, bool only_as_leader = false);
   void post_message(raft::Message message);
-  // `taken` runs on the raft executor after raft has processed all messages.
+  // `taken` runs on the raft executor after raft has processed all messages, possibly inside the call.
   void post_messages(std::vector<raft::Message> messages, Task taken);
   void post_conf_change(const raft::ConfChange& change);
   void begin_transfer(MemberId to) override;
@@ -78,6 +81,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void hold_compaction(bool hold) { retention_.hold(hold); }
 
   const raft::RawNode& node() const { return node_.raw(); }
+  bool has_missed_entries() const { return node_.has_missed_entries(); }
   env::Executor& executor() { return executor_; }
   // When this member last became leader; for PUT-10.
   env::Instant leader_elected_at() const { return leader_elected_at_; }
@@ -95,6 +99,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void schedule_ready();
   void run_ready();
   void post(Proposal proposal);
+  void take_arrived();
   absl::StatusOr<Match> match_of(MemberId id) const;
   std::vector<Proposal> take_early_changes();
   void submit_proposals();
@@ -104,6 +109,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void dispatch(std::vector<raft::Message> messages);
 
   env::Executor& executor_;
+  env::Executor& log_executor_;
   raft::MemoryStorage& storage_;
   Logger& log_;
   PublishedRaftState& raft_state_;
@@ -120,7 +126,9 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::vector<LeadershipListener*> listeners_;
   std::function<void(raft::Status)> publish_status_;
 
-  Index alone_since_;  // as in PublishedRaftState
+  Index alone_since_;              // as in PublishedRaftState
+  std::mutex mutex_;               // guards arrived_
+  std::vector<Proposal> arrived_;  // not yet moved to proposals_
   std::vector<Proposal> proposals_;
   bool ready_scheduled_ = false;
   bool started_ = false;

@@ -107,8 +107,14 @@ std::string ReplicatedState::take_saved_tokens() {
   return std::move(saved).value_or("");
 }
 
+void ReplicatedState::set_commit_barrier(backend::CommitBarrier barrier) {
+  commit_barrier_ = std::move(barrier);
+  backend->set_commit_barrier(commit_barrier_);
+}
+
 void ReplicatedState::show(std::shared_ptr<backend::Backend> now) {
   backend = std::move(now);
+  backend->set_commit_barrier(commit_barrier_);
   shared_.operations.use(backend);
   shared_.view.show(*machine, backend);
 }

@@ -148,6 +148,8 @@ class ReplicatedState {
   std::shared_ptr<backend::Backend> make_backend(std::unique_ptr<backend::Engine> engine) const;
   // Makes `now` the current backend, shared with MemberInfo and MemberOperations.
   void show(std::shared_ptr<backend::Backend> now);
+  // Sets the barrier of the current backend and of later ones. Call it before entries are applied.
+  void set_commit_barrier(backend::CommitBarrier barrier);
   // Sets the function to call when the cluster version goes down. Call it before entries are applied.
   void on_cluster_version_lowered(std::function<void()> told) { version_lowered_ = std::move(told); }
 
@@ -162,6 +164,7 @@ class ReplicatedState {
   const MemberDependencies& dependencies_;
   MemberShared& shared_;
   std::function<void()> version_lowered_;
+  backend::CommitBarrier commit_barrier_;
   std::unique_ptr<StorageVersion> storage_version_;
   StateObservers observers_;
 };

@@ -180,7 +180,7 @@ void SnapshotDownload::write(env::FileSystem& files, std::string_view piece) {
     if (!status.ok()) return;
     file = *std::move(opened);
   }
-  status = file->write_at(size, piece);
+  status = env::write_gradually(*file, size, piece);
   size += piece.size();
 }
 
@@ -237,7 +237,9 @@ void SnapshotSaver::on_installed(Index index) {
 }
 
 void SnapshotSaver::on_applied(Index index, Term term) {
-  if (busy_ || index == last_ || (!forced_ && index - last_ <= options_.count)) return;
+  constexpr uint64_t kLogBytesMax = 256 << 20;  // a start reads the log since the last snapshot into memory
+  const bool due = forced_ || index - last_ > options_.count || log_.bytes_since_snapshot() > kLogBytesMax;
+  if (busy_ || index == last_ || !due) return;
   busy_ = true;
   logger_.info("triggering snapshot", {{"local-member-id", options_.self},
                                        {"local-member-applied-index", index},
@@ -320,20 +322,22 @@ void SnapshotSender::on_report(MemberId to, raft::SnapshotStatus status) {
   if (stopped_ || found == under_way_.end()) return;
   if (--found->second == 0) under_way_.erase(found);
   if (status == raft::SnapshotStatus::failed) return release();
-  recheck_later(to, kLooksMax);
+  recheck_later(to, kLooksMax, Index(UINT64_MAX));
 }
 
-void SnapshotSender::recheck_later(MemberId to, int looks_left) {
+void SnapshotSender::recheck_later(MemberId to, int looks_left, Index due) {
   if (looks_left == 0) return release();
   // The timer's id is known only after its task was created.
   auto id = std::make_shared<env::TimerId>();  // shared with the timer's task
-  *id = parts_.apply.post_after(kLookInterval, [this, id, to, looks_left] {
+  *id = parts_.apply.post_after(kLookInterval, [this, id, to, looks_left, due] {
     timers_.erase(*id);
-    parts_.raft.ask_match(to, parts_.apply, [this, to, looks_left](absl::StatusOr<RaftControl::Match> match) {
+    parts_.raft.ask_match(to, parts_.apply, [this, to, looks_left, due](absl::StatusOr<RaftControl::Match> match) {
       if (stopped_) return;
-      // The follower needs only entries that are kept anyway, or there is no follower any more.
-      if (!match.ok() || match->leader <= match->member + parts_.catchup_entries.value / 2) return release();
-      recheck_later(to, looks_left - 1);
+      if (!match.ok()) return release();  // there is no follower any more
+      // The follower must need only entries that are kept anyway. Of large ones, only the most recent are.
+      const bool keeps_up = match->member >= std::min(due, match->leader);
+      if (keeps_up && match->leader <= match->member + parts_.catchup_entries.value / 2) return release();
+      recheck_later(to, looks_left - 1, match->leader);
     });
   });
   timers_.insert(*id);
@@ -355,11 +359,13 @@ struct SnapshotInstaller::Job {
   std::string path;
   Task done;
   std::unique_ptr<backend::Engine> successor;
+  std::unique_ptr<env::File> old_file;  // of `current`; may be null
 };
 
-SnapshotInstaller::SnapshotInstaller(Parts parts, std::string snap_dir)
+SnapshotInstaller::SnapshotInstaller(Parts parts, std::string snap_dir, std::string backend_path)
     : parts_(std::move(parts)),
       snap_dir_(std::move(snap_dir)),
+      backend_path_(std::move(backend_path)),
       in_progress_(parts_.metrics.gauge("etcd_server_snapshot_apply_in_progress_total",
                                         "1 if the server is applying the incoming snapshot. 0 if none.")) {}
 
@@ -390,6 +396,8 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
   const absl::Status imported = startup::import_snapshot(parts_.files, job->path, job->snapshot, *job->successor,
                                                          [this] { return stopped_.load(std::memory_order_relaxed); });
   if (failed(imported, *job)) return;
+  job->current->release_pages();
+  job->old_file = parts_.files.open(backend_path_, env::OpenMode::read_write).value_or(nullptr);
   hand_over(std::move(job));
 }
 
@@ -415,6 +423,9 @@ void SnapshotInstaller::go_over(std::shared_ptr<Job> job) {
     if (absl::Status s = files.remove(path); !s.ok())
       log.warn("failed to remove an installed snapshot", {{"path", path}, {"error", message(s)}});
   });
+  // The thread that closes the old database last has to free its space, which can take seconds.
+  constexpr env::Duration kReadersGone = std::chrono::seconds(5);
+  parts_.background.post_after(kReadersGone, [file = std::move(job->old_file)] {});
   job->done();
 }
 

@@ -202,7 +202,8 @@ class SnapshotSender : public SnapshotSink {
   void send(raft::Message message);
   void fail(MemberId to);
   void on_report(MemberId to, raft::SnapshotStatus status);
-  void recheck_later(MemberId to, int looks_left);
+  // `due` is the leader's last index at the previous check.
+  void recheck_later(MemberId to, int looks_left, Index due);
   void release();
 
   Parts parts_;
@@ -230,7 +231,7 @@ class SnapshotInstaller {
     env::Metrics& metrics;
     ReplicatedState& state;
   };
-  SnapshotInstaller(Parts parts, std::string snap_dir);
+  SnapshotInstaller(Parts parts, std::string snap_dir, std::string backend_path);
 
   // Call it on the apply executor, between two entries, and for one snapshot at a time. `done` runs there. An error
   // ends the process, because the log already contains the snapshot.
@@ -247,6 +248,7 @@ class SnapshotInstaller {
 
   Parts parts_;
   const std::string snap_dir_;
+  const std::string backend_path_;
   env::Gauge& in_progress_;
   std::atomic<bool> stopped_ = false;
 };

@@ -224,13 +224,12 @@ std::optional<LeaseStatus> Lessor::status(LeaseId id, env::Instant now) const {
                      .remaining = primary_ ? lease->expiry - now : env::Duration::max()};
 }
 
-std::vector<std::string> Lessor::keys_of(LeaseId id) const {
+std::vector<std::string> Lessor::unsorted_keys_of(LeaseId id) const {
   std::vector<std::string> keys;
   const Lease* lease = find(id);
   if (lease == nullptr) return keys;
   keys.reserve(lease->item_count);
   for (const Item* item = lease->items; item != nullptr; item = item->next) keys.emplace_back(item->key());
-  std::sort(keys.begin(), keys.end());
   return keys;
 }
 

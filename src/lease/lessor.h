@@ -88,7 +88,7 @@ class Lessor {
   // Errors: lease_not_found (id 0), lease_ttl_too_large, lease_exist.
   absl::StatusOr<LeaseRecord> grant(LeaseId id, int64_t ttl, env::Instant now);
 
-  // Removes the lease. The caller must first delete its keys from the store, in the order of keys_of() (LEA-04); this
+  // Removes the lease. The caller must first delete its keys from the store, in ascending order (LEA-04); this
   // also detaches them. Returns false if there is no such lease.
   bool revoke(LeaseId id);
 
@@ -144,8 +144,8 @@ class Lessor {
   bool contains(LeaseId id) const { return leases_.contains(id.value); }
   size_t size() const { return leases_.size(); }
   std::optional<LeaseStatus> status(LeaseId id, env::Instant now) const;
-  // Returns the lease's keys, sorted; empty if there is no such lease.
-  std::vector<std::string> keys_of(LeaseId id) const;
+  // Returns the lease's keys; empty if there is no such lease.
+  std::vector<std::string> unsorted_keys_of(LeaseId id) const;
   size_t key_count(LeaseId id) const;
   // For statistics: looks at up to `limit` arbitrary leases, and visits the newest key of each. `weight` is the number
   // of leases that it stands for.

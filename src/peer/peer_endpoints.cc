@@ -180,8 +180,10 @@ void PeerEndpoints::serve_hash_kv(net::HttpExchangeRef exchange) {
     return reply_plain_error(*exchange, 412, kClusterIdMismatch);
   const auto revision = parse_hash_request(exchange->request().body);
   if (!revision) return reply_plain_error(*exchange, 400, "error unmarshalling request");
-  parts_->operations.hash_kv(
-      exchange->executor(), *revision, [this, exchange, revision](const absl::StatusOr<mvcc::HashResult>& hash) {
+  hashes_.join(
+      revision->value, {.reply_on = &exchange->executor()}, api::http_client_of(*exchange),
+      [this, exchange, revision](const absl::StatusOr<mvcc::HashResult>& hash) {
+        if (exchange->cancelled()) return;
         if (!hash.ok()) {
           log_.warn("failed to get hashKV", {{"requested-revision", *revision}, {"error", message(hash.status())}});
           return reply_plain_error(*exchange, 400, message(hash.status()));

@@ -22,6 +22,7 @@
 #include "net/http.h"
 #include "peer/headers.h"
 #include "peer/raft_endpoints.h"
+#include "server/client_limits.h"
 #include "server/membership_changes.h"
 
 namespace holdfast::peer {
@@ -69,6 +70,10 @@ class PeerEndpoints final : public net::HttpHandler {
   RaftEndpoints raft_;
   std::map<std::string, Handler, std::less<>> handlers_;
   std::optional<Parts> parts_;
+  server::SharedRuns<absl::StatusOr<mvcc::HashResult>> hashes_{
+      [this](int64_t revision, env::Executor& reply_on, auto done) {
+        parts_->operations.hash_kv(reply_on, Revision(revision), std::move(done));
+      }};
 };
 
 // Serves POST /members/promote/{decimal id} on the peer port: other members forward promotions to the leader here

@@ -156,7 +156,7 @@ absl::Status MsgAppDecoder::step_entries(std::string_view input, size_t& used, s
     used = 8;
     return absl::OkStatus();
   }
-  // Each entry has a prefix of 8 bytes at least, so a large count alone doesn't make the decoder buffer much.
+  if (entries_.size() >= raft::kMessageEntriesMax) return too_long();
   if (number > kMessageBytesMax || frame_bytes_ + 8 + number > kMessageBytesMax) return too_long();
   if (input.size() - 8 < number) return absl::OkStatus();
   auto entry = raft::decode_entry(input.substr(8, number));

@@ -98,22 +98,16 @@ void fail_exchange(net::HttpExchange& exchange, net::HttpFields common, const ab
 // Converting more JSON or protobuf than this would delay the thread's other connections.
 constexpr size_t kLargeBytes = 64 * 1024;
 
-api::Requester http_client_of(const net::HttpExchange& exchange) {
-  static constexpr api::Requester::Methods kMethods = {
-      [](const void* whom) { return static_cast<const net::HttpExchange*>(whom)->cancelled(); },
-      [](const void* whom) -> std::string_view { return static_cast<const net::HttpExchange*>(whom)->peer().address; }};
-  return {&kMethods, &exchange};
-}
-
 // Runs `convert()` and then `use(result)`, which runs on the exchange's thread. A large conversion runs on a reader
 // thread. The exchange must live until then.
 template <class Convert, class Use>
 void convert(server::LongReads* readers, const net::HttpExchange& exchange, size_t bytes, Convert convert, Use use) {
   if (readers == nullptr || bytes <= kLargeBytes) return use(convert());
-  readers->post(http_client_of(exchange),
-                [thread = &exchange.executor(), convert = std::move(convert), use = std::move(use)]() mutable {
-                  thread->post([result = convert(), use = std::move(use)]() mutable { use(std::move(result)); });
-                });
+  readers->post(api::http_client_of(exchange), [&exchange, convert = std::move(convert),
+                                                use = std::move(use)]() mutable {
+    absl::StatusOr<std::string> result = exchange.cancelled() ? absl::CancelledError() : convert();
+    exchange.executor().post([result = std::move(result), use = std::move(use)]() mutable { use(std::move(result)); });
+  });
 }
 
 // Writes the body of a large answer, as fast as the client reads it. The exchange's hook and posted tasks share it.
@@ -286,6 +280,10 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
 
   void feed(std::string_view bytes) override {
     while (!input_over_) {
+      if (parsing_) {
+        unscanned_.append(bytes);
+        return wait_if_full();
+      }
       switch (scanner_.consume(bytes)) {
         case json::Scanner::Event::need_more:
           if (scanner_.buffered_bytes() > max_json_bytes_) refuse_input("message too large");
@@ -298,10 +296,11 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
     }
   }
   void end_of_input() override {
-    if (input_over_) return;
+    input_ended_ = true;
+    if (input_over_ || parsing_) return;
     const json::Scanner::Event event = scanner_.finish();
     if (event == json::Scanner::Event::failed) return refuse_input(scanner_.error());
-    if (event == json::Scanner::Event::value) take_value();
+    if (event == json::Scanner::Event::value) send(to_wire_bytes(route_, scanner_.value()));
     if (input_over_) return;
     // A method with one request gets an empty message for an empty body.
     if (route_.kind != net::MethodKind::bidi_stream) call_->send({});
@@ -335,12 +334,27 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
     }
   }
   void on_accepting() override {
-    if (std::exchange(input_paused_, false)) out_->resume_input();
+    if (!is_full() && std::exchange(input_paused_, false)) out_->resume_input();
   }
 
  private:
   void take_value() {
-    auto bytes = to_wire_bytes(route_, scanner_.value());
+    const size_t size = scanner_.value().size();
+    if (readers_ == nullptr || size <= kLargeBytes) return send(to_wire_bytes(route_, scanner_.value()));
+    parsing_ = true;
+    convert(
+        readers_, out_->exchange(), size, [this] { return to_wire_bytes(route_, scanner_.value()); },
+        [self = shared_from_this()](absl::StatusOr<std::string> bytes) { self->on_parsed(std::move(bytes)); });
+  }
+  void on_parsed(absl::StatusOr<std::string> bytes) {
+    parsing_ = false;
+    if (input_over_) return;
+    send(std::move(bytes));
+    feed(std::exchange(unscanned_, {}));
+    if (input_ended_) end_of_input();
+    on_accepting();
+  }
+  void send(absl::StatusOr<std::string> bytes) {
     if (!bytes.ok()) return refuse_input(message(bytes.status()));
     call_->send(*std::move(bytes));
     if (route_.kind != net::MethodKind::bidi_stream) end_input();
@@ -358,10 +372,13 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
     input_over_ = true;
     call_->half_close();
   }
+  bool is_full() const {
+    constexpr size_t kUnacceptedMax = 64 * 1024;  // above it, LocalCall calls on_accepting()
+    return parsing_ || call_->unaccepted_bytes() > kUnacceptedMax;
+  }
   void wait_if_full() {
     report_held();
-    constexpr size_t kUnacceptedMax = 64 * 1024;  // above it, LocalCall calls on_accepting()
-    if (input_over_ || input_paused_ || call_->unaccepted_bytes() <= kUnacceptedMax) return;
+    if (input_over_ || input_paused_ || !is_full()) return;
     input_paused_ = true;
     out_->pause_input();
   }
@@ -392,7 +409,7 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
       });
     };
     if (readers_ == nullptr) return task();
-    readers_->post(http_client_of(out_->exchange()), std::move(task));
+    readers_->post(api::http_client_of(out_->exchange()), std::move(task));
   }
   void write_piece_soon() {
     if (!large_ || out_->outbox_bytes() > net::kHttpOutboxLowWater || std::exchange(piece_posted_, true)) return;
@@ -428,6 +445,7 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
     if (!json.ok()) return end_with(json.status());
     start_answer();
     out_->write(fmt::format("{{\"result\":{}}}", *json));
+    report_held();
     report_outbox();
   }
   void finish(const absl::Status& status) {
@@ -441,7 +459,8 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
     release();
   }
   void report_held() {
-    out_->report_held(scanner_.buffered_bytes() + call_->unaccepted_bytes() + (large_ ? large_->memory_bytes() : 0));
+    const size_t json = parsing_ ? scanner_.value().size() + unscanned_.size() : scanner_.buffered_bytes();
+    out_->report_held(json + call_->memory_bytes() + (large_ ? large_->memory_bytes() : 0));
   }
   void report_outbox() { call_->report_outbox(out_->outbox_bytes() + unconverted_bytes_); }
   void start_answer() {
@@ -461,6 +480,9 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
   net::IoThread* thread_ = nullptr;
   std::shared_ptr<net::LocalCall> call_;  // shared with its own tasks
   json::Scanner scanner_;
+  bool parsing_ = false;   // a reader thread converts the scanner's value
+  std::string unscanned_;  // input that arrived meanwhile
+  bool input_ended_ = false;
   bool started_ = false;
   bool input_over_ = false;
   bool input_paused_ = false;

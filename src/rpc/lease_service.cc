@@ -116,7 +116,9 @@ void register_lease(net::GrpcServer& server, const Rpc& rpc) {
       });
   register_unary<pb::LeaseLeasesRequest>(server, rpc, "/etcdserverpb.Lease/LeaseLeases", OnLearner::refused,
                                          [&rpc](net::UnaryCallRef call, auto, const api::CallContext& context) {
-                                           rpc.services.lease.list(context, rpc.replies.of_bytes(std::move(call)));
+                                           const api::Requester client = client_of(*call);
+                                           rpc.services.lease.list(context, client,
+                                                                   rpc.replies.of_bytes(std::move(call)));
                                          });
 }
 

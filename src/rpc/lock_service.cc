@@ -188,12 +188,17 @@ class ObserverSession final : public net::StreamSession {
     epb::LeaderRequest request;
     if (const std::string_view why = parse_request(message, request); !why.empty())
       return call_->finish(malformed_stream_message(why));
+    name_bytes_ = request.name().size();
     observer_.emplace(local_.client, local_.watcher, request.name());
     read_next();
   }
   void on_half_close() override {}
   void on_drained() override {
     if (std::exchange(paused_, false)) read_next();
+  }
+  size_t memory_bytes() const override {
+    constexpr size_t kCopies = 6;  // the observer, its requests and its watcher each have both ends of the range
+    return kCopies * name_bytes_;
   }
 
  private:
@@ -213,6 +218,7 @@ class ObserverSession final : public net::StreamSession {
   CallersClient local_;
   pb::RangeResponse leader_;
   std::optional<client::AsyncObserver> observer_;
+  size_t name_bytes_ = 0;
   bool paused_ = false;
   LeaderMonitor::Ticket ticket_;
 };

@@ -18,7 +18,8 @@ constexpr size_t kBlobBytes = 32 * 1024;  // etcd's snapshotSendBufferSize
 // Size of each piece that is read in the background, and the limit of bytes that are queued for the client.
 constexpr size_t kPieceBytes = 8 * kBlobBytes;
 
-// A client that reads nothing for so long loses its snapshot, because an open snapshot keeps old pages in the database.
+// A client must read this much in this time, because an open snapshot keeps old pages in the database.
+constexpr uint64_t kProgressBytesMin = 1 << 20;
 constexpr env::Duration kPatience = std::chrono::minutes(1);
 constexpr env::Duration kCheckInterval = std::chrono::seconds(10);
 
@@ -52,18 +53,18 @@ struct Transfer : std::enable_shared_from_this<Transfer> {
       self->pump();
     });
   }
-  // Ends the call if the client has read only `read_before` bytes since `last_read`.
+  // Ends the call if the client is too slow. It had read `read_before` bytes at `last_read`.
   void watch(uint64_t read_before, env::Instant last_read) {
     timer = call->executor().post_after(kCheckInterval, [self = shared_from_this(), read_before, last_read] {
       self->timer = 0;
       if (self->call->done() || !self->snapshot) return;
       const uint64_t read = self->sent - std::min<uint64_t>(self->sent, self->call->outbox_bytes());
       const env::Instant now = self->call->executor().now();
-      if (read != read_before || self->waiting) return self->watch(read, now);
-      if (now - last_read < kPatience) return self->watch(read, last_read);
+      if (read >= read_before + kProgressBytesMin || self->waiting) return self->watch(read, now);
+      if (now - last_read < kPatience) return self->watch(read_before, last_read);
       self->close();
       self->call->finish(make_status(absl::StatusCode::kDeadlineExceeded,
-                                     "the snapshot was closed, because the client didn't read for a minute"));
+                                     "the snapshot was closed, because the client read less than 1 MiB in a minute"));
     });
   }
   void write(std::string_view piece) {

@@ -133,6 +133,7 @@ class WatchSession : public net::StreamSession, public mvcc::WatchSink {
     count_failure(reason);
     requests_->close();
   }
+  size_t memory_bytes() const override { return requests_->memory_bytes(); }
 
   void send(std::string head, SharedBytes tail) override {
     call_->write(net::OutMessage{std::move(head), std::move(tail)});

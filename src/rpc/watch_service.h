@@ -48,6 +48,7 @@ class WatchRequests {
   void on_drained();
   // Removes all watchers. Nothing is sent afterwards.
   void close();
+  size_t memory_bytes() const { return stream_ != nullptr ? stream_->memory_bytes() : 0; }
 
  private:
   absl::Status create(const etcdserverpb::WatchCreateRequest& request);

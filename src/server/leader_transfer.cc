@@ -121,11 +121,23 @@ bool StallMonitor::is_stalled() {
   return unchanged && !busy;
 }
 
+bool StallMonitor::disk_hangs() {
+  const env::Instant now = parts_.executor.now();
+  if (unanswered_ > 0 && now - probed_ < options_.patience) return false;
+  probed_ = now;
+  if (unanswered_ > 0) return true;
+  unanswered_ = parts_.disk_writers.size();
+  for (env::Executor* writer : parts_.disk_writers) writer->post([this] { --unanswered_; });
+  return false;
+}
+
 void StallMonitor::check() {
   if (stopped_) return;
   timer_ = parts_.executor.post_after(options_.interval, [this] { check(); });
-  if (!is_stalled() || parts_.member.cluster()->voters().size() <= 1) return;
-  parts_.log.warn("committed entries aren't applied, likely because a disk hangs; handing leadership over",
+  const bool stalled = is_stalled();
+  if (parts_.member.leader() != parts_.member.member_id() || parts_.member.cluster()->voters().size() <= 1) return;
+  if (!disk_hangs() && !stalled) return;
+  parts_.log.warn("entries aren't saved or applied, likely because a disk hangs; handing leadership over",
                   {{"local-member-id", parts_.member.member_id()},
                    {"applied-index", applied_},
                    {"committed-index", parts_.member.committed()},

@@ -2,10 +2,12 @@
 // TryTransferLeadershipOnShutdown; MNT-09, OPS-11). Raft doesn't report the end of a transfer, so the current leader is
 // checked once per heartbeat interval. Has no state, so several threads may call at once.
 //
-// StallMonitor is a background job that transfers leadership if this member leads but has stopped applying entries.
+// StallMonitor is a background job that transfers leadership if this member leads but its threads or disks hang.
 #pragma once
 
+#include <atomic>
 #include <functional>
+#include <vector>
 
 #include "auth/permissions.h"
 #include "base/log.h"
@@ -53,12 +55,9 @@ class LeaderTransfer {
   const Options options_;
 };
 
-// StallMonitor hands leadership over if this member leads but no longer applies committed entries, because a thread or
-// a disk hangs. Clients would wait for this leader, while another member could serve them. A long entry is no reason:
-// the apply thread is busy then, and it would be as busy on any other member.
-//
-// If the log's disk hangs, no such check is needed. The raft thread is blocked then, so the other members miss its
-// heartbeats and elect a new leader.
+// StallMonitor hands leadership over if this member leads while a disk hangs, or while committed entries aren't
+// applied. Clients would wait for this leader, while another member could serve them. A long entry is no reason: the
+// apply thread is busy then, and it would be as busy on any other member.
 class StallMonitor : public BackgroundJob {
  public:
   struct Parts {
@@ -67,6 +66,7 @@ class StallMonitor : public BackgroundJob {
     std::function<env::Duration()> apply_cpu_time;  // CPU time that the apply thread has used
     std::function<void(LeaderTransfer::Done)> hand_over;
     Logger& log;
+    std::vector<env::Executor*> disk_writers = {};  // a disk hangs if one of them runs no tasks
   };
   struct Options {
     env::Duration interval;
@@ -82,12 +82,15 @@ class StallMonitor : public BackgroundJob {
  private:
   void check();
   bool is_stalled();
+  bool disk_hangs();
 
   const Parts parts_;
   const Options options_;
   Index applied_;
-  env::Instant since_;        // applied_ hasn't changed since then
-  env::Duration cpu_time_{};  // at that time
+  env::Instant since_;                  // applied_ hasn't changed since then
+  env::Duration cpu_time_{};            // at that time
+  std::atomic<size_t> unanswered_ = 0;  // probes of the disk writers
+  env::Instant probed_;
   bool stopped_ = false;
   env::TimerId timer_ = 0;
 };

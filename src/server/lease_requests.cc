@@ -6,6 +6,7 @@
 #include "api/checks.h"
 #include "base/wire.h"
 #include "server/leader_call.h"
+#include "server/long_reads.h"
 
 namespace holdfast::server {
 
@@ -172,10 +173,10 @@ void LeaseRequests::forward(RenewalRef renewal) {
 
 absl::StatusOr<LeaseInfo> LeaseRequests::info(env::Instant now, LeaseId id, LeaseKeys keys) const {
   LeaseInfo info;
+  if (keys == LeaseKeys::included) info.keys = parts_.lessor.keys_of(id);
   bool primary = false;
   const auto status = parts_.lessor.with([&](const lease::Lessor& lessor) {
     primary = lessor.is_primary();
-    if (keys == LeaseKeys::included) info.keys = lessor.keys_of(id);
     return lessor.status(id, now);
   });
   if (!status) return error(EtcdError::lease_not_found);
@@ -208,7 +209,16 @@ void LeaseRequests::look_up_here(LookupRef lookup) {
   env::Executor& reply_on = *lookup->context.reply_on;
   parts_.applied.wait(reply_on, [this, lookup = std::move(lookup)](absl::Status status) mutable {
     if (!status.ok()) return lookup->done(std::move(status));
-    lookup->done(info(lookup->context.reply_on->now(), lookup->id, lookup->keys));
+    env::Executor& executor = *lookup->context.reply_on;
+    if (lookup->keys == LeaseKeys::left_out || parts_.readers == nullptr)
+      return lookup->done(info(executor.now(), lookup->id, lookup->keys));
+    const env::Instant deadline = std::min(executor.now() + options_.request_timeout, lookup->context.deadline);
+    parts_.readers->post({}, [this, &executor, deadline, lookup = std::move(lookup)]() mutable {
+      auto found =
+          executor.now() < deadline ? info(executor.now(), lookup->id, lookup->keys) : error(EtcdError::timeout);
+      executor.post(
+          [lookup = std::move(lookup), found = std::move(found)]() mutable { lookup->done(std::move(found)); });
+    });
   });
 }
 
@@ -252,10 +262,10 @@ void LeaseRequests::forward(LookupRef lookup) {
 
 absl::StatusOr<std::vector<LeaseId>> LeaseRequests::list(const consensus::CallContext& context) const {
   const auth::Caller& who = context.caller;
-  std::vector<LeaseId> ids = parts_.lessor.list();
-  if (parts_.permissions.require_admin(who).ok()) return ids;
+  if (parts_.permissions.require_admin(who).ok()) return parts_.lessor.list();
   const uint64_t revision = parts_.permissions.revision();
   if (absl::Status status = parts_.permissions.require_user(who); !status.ok()) return status;
+  std::vector<LeaseId> ids = parts_.lessor.list();
   for (const LeaseId id : ids)
     if (absl::Status status = check_keys_readable(who, id); !status.ok()) return status;
   if (absl::Status status = parts_.permissions.check_revision(revision); !status.ok()) return status;

@@ -69,6 +69,8 @@ class NoLeaderLessor : public LeaderLessor {
   }
 };
 
+class LongReads;
+
 class LeaseRequests {
  public:
   struct Options {
@@ -84,6 +86,7 @@ class LeaseRequests {
     consensus::Proposer& proposer;
     const auth::Permissions& permissions;
     LeaderLessor& leader;
+    LongReads* readers = nullptr;  // list the keys of leases; null: the caller's thread does
   };
   LeaseRequests(Parts parts, Options options) : parts_(parts), options_(options) {}
 

@@ -118,8 +118,9 @@ void Member::receive(raft::Message message) {
 
 void Member::receive(std::vector<raft::Message> messages, Task taken) {
   Logger& log = parts_->dependencies.world.log;
-  std::erase_if(messages, [&log](raft::Message& m) {
-    if (m.type == raft::MessageType::prop) return !apply::keep_valid_entries(m, log);
+  std::erase_if(messages, [&](raft::Message& m) {
+    if (m.type == raft::MessageType::prop)
+      return !apply::keep_valid_entries(m, parts_->dependencies.config.max_request_bytes, log);
     return m.type == raft::MessageType::snap;
   });
   parts_->consensus.raft->post_messages(std::move(messages), std::move(taken));
@@ -158,5 +159,6 @@ void Member::report_snapshot(MemberId id, raft::SnapshotStatus status) {
 }
 
 const raft::RawNode& Member::node() const { return parts_->consensus.raft->node(); }
+bool Member::has_missed_entries() const { return parts_->consensus.raft->has_missed_entries(); }
 
 }  // namespace holdfast::server

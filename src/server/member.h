@@ -100,6 +100,7 @@ class Member final : public consensus::PeerListener {
   void removed_by_peers() override;
   // For tests and simulations: the raft node. Read it on the raft executor only.
   const raft::RawNode& node() const;
+  bool has_missed_entries() const;  // likewise; see consensus::GuardedNode
 
  private:
   struct Parts;

@@ -224,13 +224,21 @@ void MemberApi::time_to_live(const api::CallContext& context, const pb::LeaseTim
                              });
 }
 
-void MemberApi::list(const api::CallContext& context, api::Done done) {
-  const absl::StatusOr<std::vector<LeaseId>> leases = parts_.leases.list(context);
-  if (!leases.ok()) return done(leases.status());
-  pb::LeaseLeasesResponse response;
-  fill_header(*response.mutable_header(), member());
-  for (const LeaseId lease : *leases) response.add_leases()->set_id(lease.value);
-  done(apply::serialize(response));
+void MemberApi::list(const api::CallContext& context, api::Requester client, api::Done done) {
+  const auto read = [this, context, client]() -> absl::StatusOr<std::string> {
+    if (client.gone()) return error(EtcdError::canceled);
+    const absl::StatusOr<std::vector<LeaseId>> leases = parts_.leases.list(context);
+    if (!leases.ok()) return leases.status();
+    pb::LeaseLeasesResponse response;
+    fill_header(*response.mutable_header(), member());
+    for (const LeaseId lease : *leases) response.add_leases()->set_id(lease.value);
+    return apply::serialize(response);
+  };
+  LongReads* const readers = parts_.v3.long_reads();
+  if (readers == nullptr) return done(read());
+  readers->post(client, [read, reply_on = context.reply_on, done = std::move(done)]() mutable {
+    reply_on->post([answer = read(), done = std::move(done)]() mutable { done(std::move(answer)); });
+  });
 }
 
 // --- Watch ---

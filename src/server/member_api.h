@@ -60,7 +60,7 @@ class MemberApi final : public api::Kv,
   std::optional<absl::StatusOr<std::string>> keep_alive_at_once(const api::CallContext& context, LeaseId id) override;
   void time_to_live(const api::CallContext& context, const etcdserverpb::LeaseTimeToLiveRequest& request,
                     api::Done done) override;
-  void list(const api::CallContext& context, api::Done done) override;
+  void list(const api::CallContext& context, api::Requester client, api::Done done) override;
 
   // Watch
   absl::Status may_watch(const auth::Caller& who, std::string_view key, std::string_view end) const override;

@@ -238,8 +238,12 @@ void MemberJobs::listen(Member::Events events) {
                               {config.snap_dir(), config.wal_path()}}));
   if (executors.apply_cpu_time)
     add(std::make_unique<StallMonitor>(
-        StallMonitor::Parts{executors.raft, shared_.view, executors.apply_cpu_time, hand_over(executors.raft),
-                            world.log},
+        StallMonitor::Parts{executors.raft,
+                            shared_.view,
+                            executors.apply_cpu_time,
+                            hand_over(executors.raft),
+                            world.log,
+                            {&executors.log, &executors.backend}},
         StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
   add(std::make_unique<LeaseCheckpointer>(LeaseCheckpointer::Parts{
       executors.apply, state_.machine->leases(), services_.leadership, services_.proposer, world.log}));

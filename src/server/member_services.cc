@@ -48,7 +48,8 @@ MemberServices::MemberServices(const Member::Links& links, const consensus::Memb
       leadership(shared.raft_state, proposer, dependencies.world.log, dependencies.log.member,
                  dependencies.config.heartbeat_interval),
       leases(LeaseRequests::Parts{state.machine->leases(), shared.view, leadership, *consensus.applied, proposer,
-                                  state.auth, links.leader_lessor != nullptr ? *links.leader_lessor : no_leader_lessor},
+                                  state.auth, links.leader_lessor != nullptr ? *links.leader_lessor : no_leader_lessor,
+                                  v3.long_reads()},
              LeaseRequests::Options{dependencies.config.fast_lease_keep_alive, dependencies.config.request_timeout(),
                                     dependencies.config.election_timeout()}),
       membership(

@@ -226,12 +226,21 @@ TEST_F(Commands, OnlyValidEntriesAreProposedForOthers) {
   const raft::Entry garbage{.data = SharedBytes(std::string("\xff\xff"))};
   const raft::Entry conf_change{.type = raft::EntryType::conf_change, .data = SharedBytes(std::string("\xff"))};
   const raft::Entry conf_change_v2{.type = raft::EntryType::conf_change_v2};
-  raft::Message mixed = proposal({garbage, put, newer, conf_change});
-  EXPECT_TRUE(keep_valid_entries(mixed, lines));
+  auto request = parse("put { key: 'a' }");
+  request.mutable_put()->set_value(std::string(17 << 20, 'v'));
+  const raft::Entry huge = append(request);
+  raft::Message mixed = proposal({newer, put, garbage, conf_change});
+  EXPECT_TRUE(keep_valid_entries(mixed, 1 << 20, lines));
   EXPECT_EQ(mixed.entries, raft::Entries{put});
-  raft::Message bad = proposal({garbage, conf_change_v2, {}});
-  EXPECT_FALSE(keep_valid_entries(bad, lines));
+  raft::Message bad = proposal({garbage, conf_change_v2, {}, huge});
+  EXPECT_FALSE(keep_valid_entries(bad, 1 << 20, lines));
   EXPECT_NE(lines.lines.find("the cluster version is newer than this member"), std::string::npos);
+}
+
+TEST(Result, ResponseOfAnotherCommandIsDropped) {
+  Result result;
+  result.as<etcdserverpb::LeaseGrantResponse>().set_id(0x41414141);
+  EXPECT_EQ(result.as<etcdserverpb::AuthenticateResponse>().token(), "");
 }
 
 // As deep as Go's parser accepts.

@@ -13,9 +13,7 @@ class Leases : public ApplyTest, protected StateObserver {
       changes_ += std::string(change.pair.key) + (change.deleted ? "-" : "+") + std::to_string(change.revision.main) +
                   "." + std::to_string(change.revision.sub) + " ";
   }
-  std::vector<std::string> keys_of(int64_t id) {
-    return machine->leases().with([&](const lease::Lessor& lessor) { return lessor.keys_of(LeaseId(id)); });
-  }
+  std::vector<std::string> keys_of(int64_t id) { return machine->leases().keys_of(LeaseId(id)); }
   std::vector<int64_t> revoked_;
   std::string changes_;
 };

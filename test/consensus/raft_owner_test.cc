@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/random.h"
 #include "consensus/member_dependencies.h"
 #include "gtest/gtest.h"
 #include "raft/raftpb.h"
@@ -12,7 +13,7 @@ namespace holdfast::consensus {
 namespace {
 
 constexpr Index kFounded{3};  // what founded the cluster is a snapshot here
-constexpr uint64_t kCatchUp = 30, kEvery = 100, kHeldBytes = 100'000;
+constexpr uint64_t kCatchUp = 30, kEvery = 100, kHeldBytes = 100'000, kCatchUpBytes = 1'000'000;
 
 raft::Snapshot founded_by(std::vector<MemberId> voters) {
   raft::Snapshot founded;
@@ -31,11 +32,12 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
   void make_owner() {
     RaftOwner::Options options{.config = {},
                                .heartbeat_interval = std::chrono::milliseconds(100),
-                               .retention = {Index(kCatchUp), kHeldBytes, kEvery}};
+                               .retention = {Index(kCatchUp), kHeldBytes, kEvery, kCatchUpBytes}};
     options.config.id = MemberId(1);
     options.config.applied = kFounded;
     owner_ = std::make_unique<RaftOwner>(
-        RaftOwner::Parts{executor_, storage_, raft_log_, log_, metrics_, raft_state_, waits_, ids_, *this}, options);
+        RaftOwner::Parts{executor_, executor_, storage_, raft_log_, log_, metrics_, raft_state_, waits_, ids_, *this},
+        options);
     reads_ = std::make_unique<ReadIndex>(executor_, ids_, raft_state_, *owner_, log_, metrics_, ReadIndex::Options{});
     owner_->connect(*this, *this, *this, *reads_);
   }
@@ -98,7 +100,7 @@ class GuardedNodeTest : public OwnerTest {
     config.applied = kFounded;
     config.storage = &storage_;
     config.logger = &raft_log_;
-    config.async_storage_writes = true;
+    config.async_storage_writes = config.apply_unstable_entries = true;
     config.pre_vote = false;
     return GuardedNode(config);
   }
@@ -131,6 +133,98 @@ TEST_F(GuardedNodeTest, OnlyVoterConfirmsNoReadBeforeItsFirstCommit) {
   const std::vector<raft::ReadState> reads = node.ready().read_states;
   ASSERT_EQ(reads.size(), 1u);
   EXPECT_EQ(reads[0].index, kFounded + 1);
+}
+
+TEST_F(GuardedNodeTest, AppliesUnsavedEntriesExceptForConfChanges) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  const auto is_applied_at_once = [&](raft::EntryType type) {
+    const Index last = node.committed();
+    node.step_from_peer({.type = raft::MessageType::app,
+                         .to = MemberId(1),
+                         .from = MemberId(2),
+                         .term = Term(1),
+                         .log_term = Term(1),
+                         .index = last,
+                         .commit = last + 1,
+                         .entries = {raft::Entry{.term = Term(1), .index = last + 1, .type = type}}});
+    EXPECT_EQ(node.committed(), last + 1);
+    return !node.ready().committed_entries.empty();
+  };
+  EXPECT_TRUE(is_applied_at_once(raft::EntryType::normal));
+  EXPECT_FALSE(is_applied_at_once(raft::EntryType::conf_change));
+}
+
+TEST_F(GuardedNodeTest, VotesAgainOnlyWhenItHasItsLostEntriesBack) {
+  using enum raft::MessageType;
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  const auto receive = [&](raft::Message message) {
+    message.to = MemberId(1);
+    message.from = MemberId(2);
+    node.step_from_peer(std::move(message));
+  };
+  const auto considers_a_candidate = [&] {
+    receive({.type = vote, .term = Term(9)});
+    return node.term() == Term(9);
+  };
+  receive({.type = heartbeat, .term = Term(1), .commit = kFounded + 1});
+  EXPECT_FALSE(considers_a_candidate());
+  receive({.type = heartbeat, .term = Term(2)});
+  EXPECT_FALSE(considers_a_candidate());
+  receive({.type = app,
+           .term = Term(2),
+           .log_term = Term(1),
+           .index = kFounded,
+           .entries = {raft::Entry{.term = Term(1), .index = kFounded + 1},
+                       raft::Entry{.term = Term(2), .index = kFounded + 2}}});
+  receive({.type = heartbeat, .term = Term(2), .commit = kFounded + 2});
+  EXPECT_TRUE(considers_a_candidate());
+}
+
+// Returns a message whose numbers are near those of the node, or extreme.
+raft::Message forged_message(Random& random, const raft::RawNode& node) {
+  const auto near = [&](uint64_t value) -> uint64_t {
+    if (random.chance(1, 20)) return random.chance(1, 2) ? 0 : UINT64_MAX;
+    return random.chance(2, 3) ? value : value + random.below(5) - 2;
+  };
+  const raft::EntryId last = node.raft().log().last_id();
+  raft::Message m{.type = static_cast<raft::MessageType>(random.below(24)),
+                  .reject = random.chance(1, 4),
+                  .to = MemberId(1),
+                  .from = MemberId(near(2)),
+                  .term = Term(near(node.term().value)),
+                  .log_term = Term(near(last.term.value)),
+                  .index = Index(near(last.index.value)),
+                  .commit = Index(near(node.committed().value)),
+                  .reject_hint = Index(near(last.index.value))};
+  if (random.chance(1, 2))
+    m.entries = {raft::Entry{.term = Term(near(m.term.value)), .index = Index(near(m.index.value + 1))}};
+  if (m.type == raft::MessageType::snap) {
+    raft::Snapshot snapshot;
+    snapshot.metadata = {
+        {.voters = {MemberId(1), MemberId(near(2))}, .learners = {MemberId(near(3))}}, m.index, m.log_term};
+    m.snapshot = std::make_shared<raft::Snapshot>(snapshot);
+  }
+  return m;
+}
+
+TEST_F(OwnerTest, ForgedMessagesDoNotEndTheProcess) {
+  start({MemberId(1), MemberId(2), MemberId(3)});
+  Random random(1);
+  int as_leader = 0;
+  for (int i = 0; i < 50'000; ++i) {
+    owner_->post_message(forged_message(random, owner_->node()));
+    if (random.chance(1, 2)) executor_.run();
+    if (random.chance(1, 3)) owner_->advance_ticks(1);
+    as_leader += raft_state_.is_leader();
+    sent_.clear();
+  }
+  EXPECT_GT(as_leader, 500);
+  EXPECT_GT(owner_->node().committed(), Index(100));
+}
+
+TEST_F(RaftOwnerTest, KeepsFewerEntriesIfTheyAreLarge) {
+  apply_up_to(25, kCatchUpBytes / 5);
+  EXPECT_EQ(storage_.first_index(), Index(22));
 }
 
 // RAL-17
@@ -182,6 +276,7 @@ TEST_F(RaftOwnerTest, ConfChangesWaitForTheLastOneToBeApplied) {
     raft::Message proposal;
     proposal.type = raft::MessageType::prop;
     proposal.from = MemberId(9);
+    proposal.to = MemberId(1);
     proposal.entries = raft::Entries(std::vector<raft::Entry>{
         {.type = raft::EntryType::conf_change, .data = SharedBytes(raft::encoded(add_learner(id)))}});
     owner_->post_message(std::move(proposal));

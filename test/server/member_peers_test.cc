@@ -232,7 +232,9 @@ TEST_F(MemberPeers, RaftIsSetUpAsInEtcd) {
     const auto appends = std::count_if(phantoms->sent.begin(), phantoms->sent.end(), [&](const Message& m) {
       return m.type == MessageType::app && m.to == id && !m.entries.empty();
     });
-    if (id != world->member->info().member_id()) EXPECT_EQ(appends, 512);
+    if (id != world->member->info().member_id()) {
+      EXPECT_EQ(appends, 512);
+    }
   }
   phantoms->silent = true;
   EXPECT_TRUE(world->run_until([this] { return world->member->info().leader() == raft::kNone; }));
@@ -265,7 +267,9 @@ TEST_F(MemberPeers, SoleVoterGivesLearnerAnUpToDateReadIndex) {
   world->run_for(milliseconds(500));
   ASSERT_GE(phantoms->count(MessageType::read_index_resp), 1u);
   for (const Message& m : phantoms->sent)
-    if (m.type == MessageType::read_index_resp) EXPECT_GE(m.index, acknowledged);
+    if (m.type == MessageType::read_index_resp) {
+      EXPECT_GE(m.index, acknowledged);
+    }
 }
 
 // VD-18: older members find the membership in the .snap file; we start from the backend without it.

@@ -243,6 +243,7 @@ TEST_F(MemberRequests, RejectedMembershipChangeExtendsNoLease) {
   raft::Message proposal;
   proposal.type = raft::MessageType::prop;
   proposal.from = MemberId(9);
+  proposal.to = self;
   proposal.entries = raft::Entries(std::move(changes));
   world_.member->receive(std::move(proposal));
   world_.run_for(seconds(15));

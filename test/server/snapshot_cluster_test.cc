@@ -362,7 +362,10 @@ TEST(SnapshotCluster, SurvivesPowerLossAtAnyPoint) {
     late.crash_at_operation(nth);
     for (int i = 0; i < 100 && late.died.empty() && !cluster.converged(); ++i) cluster.run(milliseconds(100));
     cluster.run(milliseconds(100));
-    if (late.died.empty() && late.member() != nullptr) break;  // beyond the last operation
+    if (late.died.empty() && late.member() != nullptr) {  // beyond the last operation
+      late.crash_at_operation(UINT64_MAX);
+      break;
+    }
     ++cuts;
     ASSERT_EQ(late.died, "power cut") << nth;
     late.start();

@@ -53,5 +53,21 @@ TEST_F(StallMonitorTest, FollowersWait) {
   EXPECT_EQ(transfers_, 0);
 }
 
+TEST_F(StallMonitorTest, HandsOverIfADiskHangs) {
+  cpu_time_ = [this] { return w_.world.clock.now() - env::Instant{}; };
+  ManualExecutor writer(w_.world.clock);
+  StallMonitor::Parts with_writer = parts();
+  with_writer.disk_writers = {&writer};
+  StallMonitor monitor(with_writer, {milliseconds(100), seconds(2)});
+  monitor.start();
+  for (int i = 0; i < 5; ++i) {
+    w_.world.pass(milliseconds(1500));
+    writer.run();
+  }
+  EXPECT_EQ(transfers_, 0);
+  w_.world.pass(milliseconds(2500));
+  EXPECT_EQ(transfers_, 1);
+}
+
 }  // namespace
 }  // namespace holdfast::server

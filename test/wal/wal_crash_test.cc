@@ -273,7 +273,9 @@ TEST(WalCrash, ReceivedSnapshotLeavesNoHole) {
       ++counted;
       EXPECT_EQ(newest->index, Index(10));
       EXPECT_LE(contents.entries.size(), behind.size());
-      if (finished) EXPECT_EQ(contents.entries.size(), behind.size());
+      if (finished) {
+        EXPECT_EQ(contents.entries.size(), behind.size());
+      }
       EXPECT_LE(contents.hard_state.commit, newest->index + contents.entries.size());
     }
   }
