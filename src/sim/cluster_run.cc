@@ -45,7 +45,8 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
                              [this](Machine& m) {
                                if (knobs_.refused_dials) refuse_dials(scheduler_, network_, m, machines_);
                              },
-                             [this](const raft::Raft& raft) { on_step(raft); }};
+                             [this](const raft::Raft& raft) { on_step(raft); },
+                             /*ends_after_loss=*/true};
   for (int i = 0; i < knobs_.machines; ++i)
     machines_.push_back(std::make_unique<Machine>(world, Address{static_cast<uint32_t>(i)},
                                                   i < knobs_.members ? Machine::Role::founder : Machine::Role::spare,

@@ -1,7 +1,6 @@
 #include "sim/machine.h"
 
 #include <algorithm>
-#include <set>
 #include <utility>
 
 #include "base/check.h"
@@ -42,14 +41,20 @@ class Machine::Link : public consensus::Peers {
  public:
   Link(Machine& machine, SimProcess& process) : machine_(machine), process_(process) {}
   void send(std::vector<raft::Message> messages) override {
-    for (raft::Message& m : messages)
-      if (known_.contains(m.to)) machine_.world_.network.send(machine_.address_, std::move(m), process_.effect_time());
+    for (raft::Message& m : messages) {
+      if (!known_.contains(m.to)) continue;
+      if (Machine* other = wrong_machine_for(m.to); other != nullptr && !has_stream_from(m.to)) {
+        misdeliver(*other, std::move(m));
+      } else {
+        machine_.world_.network.send(machine_.address_, std::move(m), process_.effect_time());
+      }
+    }
   }
   void send_snapshot(consensus::OutgoingSnapshot snapshot) override {
     ++machine_.snapshots_sent_;
     const MemberId to = snapshot.message.to;
     Machine* target = known_.contains(to) ? machine_.world_.find(to) : nullptr;
-    if (target == nullptr) {
+    if (target == nullptr || wrong_machine_for(to) != nullptr) {
       machine_.member_->report_unreachable(to);
       return machine_.member_->report_snapshot(to, raft::SnapshotStatus::failed);
     }
@@ -65,14 +70,16 @@ class Machine::Link : public consensus::Peers {
     for (const auto& stream : streams_) stream->give_up();
   }
   // The network could reach every machine, but messages go only to members that were added.
-  void add(MemberId id, const std::vector<std::string>&) override { known_.insert(id); }
-  void add_remote(MemberId id, const std::vector<std::string>&) override { known_.insert(id); }
+  void add(MemberId id, const std::vector<std::string>& urls) override {
+    known_[id] = urls.empty() ? nullptr : machine_.world_.find_url(urls.front());
+  }
+  void add_remote(MemberId id, const std::vector<std::string>&) override { known_.try_emplace(id); }
   void remove(MemberId id) override {
     known_.erase(id);
     for (const auto& stream : streams_)
       if (stream->to_member() == id) stream->cut();
   }
-  void update(MemberId, const std::vector<std::string>&) override {}
+  void update(MemberId id, const std::vector<std::string>& urls) override { add(id, urls); }
   void remove_all() override {
     known_.clear();
     for (const auto& stream : streams_) stream->cut();
@@ -89,9 +96,32 @@ class Machine::Link : public consensus::Peers {
   }
 
  private:
+  // Returns the machine at the member's URL if it runs another member.
+  Machine* wrong_machine_for(MemberId id) const {
+    const auto found = known_.find(id);
+    Machine* const machine = found == known_.end() ? nullptr : found->second;
+    return machine != nullptr && machine->id() != id ? machine : nullptr;
+  }
+  // A member receives messages over a stream that it has opened itself, even if its own URL is wrong.
+  bool has_stream_from(MemberId id) const {
+    const Machine* const other = machine_.world_.find(id);
+    return other != nullptr && other->link_ != nullptr && other->link_->wrong_machine_for(machine_.id()) == nullptr;
+  }
+  void misdeliver(Machine& other, raft::Message message) {
+    machine_.member_->report_unreachable(message.to);
+    machine_.world_.network.carry(
+        machine_.address_, other.address_, 64, process_.effect_time(),
+        [&other, message = std::move(message)]() mutable {
+          if (!other.serving()) return;
+          ++other.misdelivered_;
+          other.receive(std::move(message));
+        },
+        [] {});
+  }
+
   Machine& machine_;
   SimProcess& process_;
-  std::set<MemberId> known_;
+  std::map<MemberId, Machine*> known_;                    // with the machine at the member's URL, or null
   std::vector<std::shared_ptr<SnapshotStream>> streams_;  // shared with their pending tasks
 };
 
@@ -116,7 +146,6 @@ void Machine::join(MemberId id) {
   id_ = id;
   ++lives_;
   invariants_ = {};
-  told_ = false;
   config_.initial_cluster_state = startup::ClusterState::existing;
 }
 
@@ -130,27 +159,38 @@ void Machine::leave() {
   image_ = std::make_shared<backend::MemoryImage>();
 }
 
+Machine::Backup Machine::back_up() {
+  CHECK(down());
+  Backup backup{.database = *image_->state};
+  for (const std::string& path : disk_.files_under(config_.data_dir))
+    backup.files[path] = *env::read_file(disk_, path, UINT32_MAX);
+  return backup;
+}
+
+void Machine::restore(const Backup& backup) {
+  CHECK(down());
+  disk_.wipe();
+  for (const auto& [path, bytes] : backup.files) {
+    CHECK(disk_.create_directories(path.substr(0, path.rfind('/'))).ok());
+    CHECK((*disk_.open(path, env::OpenMode::create))->write_at(0, bytes).ok());
+  }
+  *image_->state = backup.database;
+  invariants_ = {};
+}
+
 void Machine::start() {
   CHECK(process_ == nullptr && in_cluster_);
   ++starts_;
   started_at_ = world_.scheduler.now();
   metrics_.clear();
   died_joining_ = false;
-  started_ = stopping_ = false;
+  started_ = stopping_ = told_ = false;
   process_ =
       std::make_unique<SimProcess>(world_.scheduler, clock_, SimProcess::Options{world_.scheduler.random().next()});
   disk_.set_return_time([this] { return process_ != nullptr ? process_->effect_time() : world_.scheduler.now(); });
   process_->set_busy_time([this] { return disk_.take_busy_time(); });
   process_->set_after_task([this](SimExecutor& e) { inspect(e); });
-  process_->on_death([this](std::string message) {
-    // Must not run here: the executor of the fatal task is still on the stack.
-    world_.scheduler.after(env::Duration(0), [this, start = starts_, message = std::move(message)] {
-      if (start != starts_ || process_ == nullptr) return;
-      died_joining_ = member_ == nullptr && finder_ != nullptr;
-      end(message == kPowerCut ? Loss::power : Loss::process);
-      world_.ended(*this, message);
-    });
-  });
+  process_->on_death([this](std::string message) { end_soon(std::move(message)); });
   raft_ = &process_->add_executor("raft");
   const auto executor = [&](const char* name, bool shares) -> SimExecutor& {
     return shares ? *raft_ : process_->add_executor(name);
@@ -248,6 +288,7 @@ void Machine::told_of_removal() {
 
 void Machine::inspect(const SimExecutor& executor) {
   if (member_ == nullptr) return;
+  if (world_.ends_after_loss && member_->has_missed_entries()) return end_soon(std::string(kLostEntries));
   const raft::Raft& raft = member_->node().raft();
   // Skips the check if raft's state hasn't changed.
   if (&executor == raft_ && raft_changes_ != raft.changes()) {
@@ -290,6 +331,16 @@ void Machine::crash(Loss loss) {
 
 size_t Machine::deepest_queue() const {
   return process_ == nullptr ? deepest_queue_ : std::max(deepest_queue_, process_->deepest_queue());
+}
+
+// The process can't be destroyed at once, because one of its executors is on the stack.
+void Machine::end_soon(std::string message) {
+  world_.scheduler.after(env::Duration(0), [this, start = starts_, message = std::move(message)] {
+    if (start != starts_ || process_ == nullptr) return;
+    died_joining_ = member_ == nullptr && finder_ != nullptr;
+    end(message == kPowerCut ? Loss::power : Loss::process);
+    world_.ended(*this, message);
+  });
 }
 
 void Machine::end(Loss loss) {

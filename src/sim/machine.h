@@ -56,8 +56,10 @@ class SimMetrics final : public env::NullMetrics {
 
 class SimRemoteCalls;
 
-// Which parts of the member share a thread (docs/decisions/0005). All variants must work.
+// Which parts of the member share a thread (docs/decisions/0080). All variants must work.
 enum class Wiring : uint8_t { five_executors, raft_and_log_share, all_share };
+
+inline constexpr std::string_view kLostEntries = "it lacks entries that it has acknowledged";
 
 class Machine {
  public:
@@ -84,6 +86,8 @@ class Machine {
     std::function<void(Machine&)> refuses;
     // Called after each task that has changed the state of raft. May be empty.
     std::function<void(const raft::Raft&)> stepped = {};
+    // If set, a member that lacks entries that it has acknowledged is ended and reported to `ended`, with kLostEntries.
+    bool ends_after_loss = false;
   };
   // What a crash loses. power: some unsynced data. process: nothing that was written. cache: all unsynced data, and
   // data whose sync returned OK but was lost (DiskFaults::lost_sync_ppm).
@@ -107,7 +111,15 @@ class Machine {
   uint64_t lives() const { return lives_; }
   const std::string& peer_url() const { return config_.advertise_peer_urls.front(); }
   // A second URL for the same address, as localhost is for 127.0.0.1.
-  std::string alias_url() const { return peer_url() + "/alias"; }
+  std::string alias_url() const { return "http://" + name() + ":2380"; }
+
+  // Copy the data directory, and replace it with a copy or an empty one. The machine must be down, and keeps its id.
+  struct Backup {
+    std::map<std::string, std::string> files;
+    backend::MemoryImage::State database;
+  };
+  Backup back_up();
+  void restore(const Backup& backup);
 
   // Starts the process. The machine must be down and belong to the cluster.
   void start();
@@ -146,6 +158,7 @@ class Machine {
   // Totals of all processes of this machine.
   uint64_t snapshots_sent() const { return snapshots_sent_; }
   uint64_t snapshots_installed() const { return installed_before_ + image_->successions; }
+  uint64_t misdelivered() const { return misdelivered_; }  // received messages that were meant for another member
   size_t deepest_queue() const;
   // Proposals of this process that are still pending.
   uint64_t proposals_pending() const { return static_cast<uint64_t>(metrics_.value("etcd_server_proposals_pending")); }
@@ -159,6 +172,7 @@ class Machine {
   void take_part();
   void told_of_removal();
   void inspect(const SimExecutor& executor);
+  void end_soon(std::string message);
   void end(Loss loss);
   absl::StatusOr<std::unique_ptr<backend::Engine>> open_engine(const std::string& path);
 
@@ -181,6 +195,7 @@ class Machine {
   uint64_t installed_before_ = 0;  // snapshots installed before the last wipe
   uint64_t starts_ = 0;
   uint64_t snapshots_sent_ = 0;
+  uint64_t misdelivered_ = 0;
   size_t deepest_queue_ = 0;
   SimMetrics metrics_;  // outlives the process: its watchers may still decrement gauges
   std::unique_ptr<SimProcess> process_;

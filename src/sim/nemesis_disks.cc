@@ -191,7 +191,7 @@ void Nemesis::rot_snapshot(Machine& machine, BitRot& rot) {
 // has such a disk, and its power is cut only while a majority of the others has all its data (nemesis.h): raft
 // survives that. The member must not continue as if nothing was missing. There are three correct results:
 //  - It refuses to start, because its log is damaged or ends before its database.
-//  - Raft finds that the leader counts on missing entries, and ends the process, as etcd does.
+//  - It finds that the leader counts on missing entries. The simulator then ends the process.
 //  - A new leader probes its log and sends the missing entries.
 //
 // A member whose process has ended is removed from the run, and the others continue without it.
@@ -244,8 +244,7 @@ void Nemesis::forget(Machine& machine, Lie lie) {
 
 bool Nemesis::noticed_loss(Machine& machine, std::string_view message) {
   if (!patient(machine).forgot) return false;
-  return message.starts_with("does not start: ") ||
-         message.find("Was the raft log corrupted, truncated, or lost?") != std::string_view::npos;
+  return message.starts_with("does not start: ") || message == kLostEntries;
 }
 
 void Nemesis::replace(Machine& machine) {

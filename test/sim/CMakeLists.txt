@@ -3,7 +3,7 @@ holdfast_test(sim_kv_model_test SOURCES kv_model_test.cc DEPENDS sim_world)
 holdfast_test(sim_linearizability_test SOURCES linearizability_test.cc DEPENDS sim_world)
 holdfast_test(sim_checkers_test SOURCES checkers_test.cc DEPENDS sim_world)
 holdfast_test(sim_world_test SOURCES world_test.cc DEPENDS sim_world)
-holdfast_test(sim_cluster_parts_test SOURCES cluster_parts_test.cc DEPENDS sim)
+holdfast_test(sim_cluster_parts_test SOURCES cluster_parts_test.cc mistakes_test.cc DEPENDS sim)
 # Not a unit test, because its 100 simulations take minutes with sanitizers.
 holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery LABELS system)
 holdfast_test(sim_history_file_test SOURCES history_file_test.cc DEPENDS sim)

@@ -30,7 +30,7 @@ std::optional<KeySpace> keys_at(mvcc::Store& store, Revision revision) {
 struct Wreck {
   struct Directory {
     startup::MemberConfig paths;
-    Revision served;  // the newest revision that the member had shown to clients; 0 if it was down
+    Revision served;  // the newest revision that the member had shown to clients; 0 if it was down or still writing
   };
   void add(Machine& machine, Revision served, Random& random) {
     const startup::MemberConfig paths{.data_dir = "/" + machine.name()};
@@ -99,7 +99,10 @@ class WreckRun final : public ClusterRun {
     const size_t first = random.below(members.size());
     for (size_t i = 0; i < members.size() / 2; ++i) {
       Machine& machine = *machines_[members[(first + i) % members.size()]];
-      const Revision served = machine.serving() ? machine.member().info().store()->current_revision() : Revision(0);
+      // A member may apply entries that only the others have saved.
+      const bool saved = machine.serving() &&
+                         machine.member().info().applied() < machine.member().node().raft().log().unstable().offset();
+      const Revision served = saved ? machine.member().info().store()->current_revision() : Revision(0);
       machine.crash(Machine::Loss::power);
       machine.disk().set_faults({});
       machine.disk().set_hook(nullptr);

@@ -36,7 +36,9 @@ class SimCluster {
         },
         [](Machine&) {},
         [this](MemberId id) { return find([id](Machine& m) { return m.in_cluster() && m.id() == id; }); },
-        [this](const std::string& url) { return find([&url](Machine& m) { return m.peer_url() == url; }); },
+        [this](const std::string& url) {
+          return find([&url](Machine& m) { return m.peer_url() == url || m.alias_url() == url; });
+        },
         [this] { return initial_cluster(); },
         [this](Machine& m) {
           if (knobs.refused_dials) refuse_dials(scheduler, network, m, machines);
