@@ -24,6 +24,7 @@ set(e2e_tests
     doctor
     faults
     gateway
+    hanging_disk
     hostile
     image
     kubernetes
@@ -31,6 +32,7 @@ set(e2e_tests
     large_answers
     lease
     lease_scale
+    limits
     load_generator
     membership
     metrics
@@ -48,6 +50,7 @@ set(e2e_tests
     restore
     rolling
     snapshot
+    space
     stop
     takeover
     tcp_gateway

@@ -104,13 +104,27 @@ class Mistakes:
                       "--initial-cluster", self.cluster.initial_cluster(),
                       "--initial-advertise-peer-urls", third.peer_url)
         third.start()
-        harness_wait(lambda: third.has_said("elected leader") or not third.running(), 20, third.log)
+        harness_wait(lambda: third.has_said("elected leader") or third.has_said("lacks entries") or not third.running(),
+                     20, third.log)
         self.assert_serving(first, second)
 
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
 class Holdfast(Mistakes, unittest.TestCase):
     binaries = [harness.HOLDFAST] * 3
+
+    def test_an_old_copy_of_the_data_directory(self):
+        leader, (victim, other) = self.cluster.leader(), self.cluster.followers()
+        victim.stop()
+        shutil.copytree(victim.data_dir, victim.data_dir + ".copy")
+        victim.start().wait_ready().put("after", "the copy")
+        victim.stop()
+        shutil.rmtree(victim.data_dir)
+        shutil.move(victim.data_dir + ".copy", victim.data_dir)
+        victim.start()
+        harness_wait(lambda: victim.has_said("lacks entries that it has acknowledged"), 20, victim.log, victim)
+        leader.etcdctl("move-leader", other.hex_id())
+        self.assertEqual(victim.wait_ready().get("after"), "the copy")
 
     # Not beside etcd 3.4: the cluster's version is what the members' addresses say, also with etcd as the leader. Between the two
     # updates nobody says 3.4, and a cluster of 3.7 ends that member.

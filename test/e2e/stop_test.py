@@ -1,5 +1,6 @@
 """Stops a member with signals, also while calls of each kind and background jobs are in progress. OPS-17"""
 import concurrent.futures
+import contextlib
 import http.client
 import itertools
 import random
@@ -10,6 +11,7 @@ import unittest
 
 import harness
 import rpc
+from cluster_harness import Cluster, harness_wait
 
 # Go's runtime catches these, so etcd survives them. Those from 34 on are real-time signals.
 SURVIVED = ("USR1", "USR2", "ALRM", "PIPE", "XCPU", "XFSZ", "VTALRM", "PROF", "IO", "PWR", "URG", "WINCH", "CHLD", "CONT")
@@ -44,10 +46,10 @@ class WhileWorking(unittest.TestCase):
             call = own.channel.unary_stream(path, lambda m: m.SerializeToString(), response.FromString)
             return lambda: list(call(request, timeout=20))
 
-        def watch():
+        def post(path, body):
             connection = http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=10)
             try:
-                connection.request("POST", "/v3/watch", '{"create_request":{"key":"AA==","range_end":"AA=="}}')
+                connection.request("POST", path, body)
                 connection.getresponse().readline()
             finally:
                 connection.close()
@@ -58,6 +60,13 @@ class WhileWorking(unittest.TestCase):
         def lease():
             granted = client.LeaseGrant(TTL=1)
             client.Put(key=b"leased", value=b"v", lease=granted.ID)
+            post("/v3/lease/keepalive", '{"ID":"%d"}' % granted.ID)
+            client.LeaseTimeToLive(ID=granted.ID, keys=True)
+
+        def locks():
+            body = '{"name":"%016d","lease":"%d"}' % (random.getrandbits(48), client.LeaseGrant(TTL=60).ID)
+            for path in "/v3/lock/lock", "/v3/election/campaign", "/v3/election/observe":
+                post(path, body)
 
         def ask_as_peer():
             connection = http.client.HTTPConnection("127.0.0.1", server.peer_port, timeout=10)
@@ -76,7 +85,10 @@ class WhileWorking(unittest.TestCase):
             lambda: client.Range(key=b"\0", range_end=b"\0", serializable=True),
             lambda: client.Txn(success=[{"request_range": {"key": b"\0", "range_end": b"\0"}}] * 10),  # in pieces
             stream("/etcdserverpb.KV/RangeStream", pb.RangeRequest(key=b"\0", range_end=b"\0"), pb.RangeStreamResponse),
-            watch,
+            lambda: post("/v3/watch", '{"create_request":{"key":"AA==","range_end":"AA=="}}'),
+            lambda: post("/v3/watch", '{"create_request":{"key":"%s"}}' % ("A" * 100_000)),
+            locks,
+            lambda: client.LeaseLeases(),
             compact,
             lambda: client.Defragment(),
             lambda: client.Hash(),
@@ -103,7 +115,7 @@ class WhileWorking(unittest.TestCase):
                     except (rpc.grpc.RpcError, OSError, http.client.HTTPException):
                         stopped.wait(0.01)
 
-            with concurrent.futures.ThreadPoolExecutor(max_workers=16) as threads:
+            with concurrent.futures.ThreadPoolExecutor(max_workers=32) as threads:
                 try:
                     running = [threads.submit(repeat, call) for call in self.calls(server)]
                     time.sleep(moments.uniform(0, 0.3))
@@ -113,8 +125,45 @@ class WhileWorking(unittest.TestCase):
                     stopped.set()
                 for call in running:
                     call.result()
+        self.assertNotIn("Sanitizer", server.log())
         for level in ("fatal", "panic", "error"):
             self.assertNotIn(f'"level":"{level}"', server.log())
+
+    def test_replication_and_snapshots_between_members(self):
+        cluster = Cluster(*[harness.HOLDFAST] * 3,
+                          flags=["--snapshot-count=20", "--snapshot-catchup-entries=5", "--election-timeout=2000"])
+        self.addCleanup(cluster.close)
+        cluster.start()
+        stopped = threading.Event()
+
+        def work(member):
+            client = rpc.Client(member.url.removeprefix("http://"), **{"grpc.max_reconnect_backoff_ms": 100})
+            while not stopped.wait(0.005):
+                with contextlib.suppress(rpc.grpc.RpcError):
+                    client.call("Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 1000), timeout=1)
+                    client.call("Range", rpc.pb.RangeRequest(key=b"k"), timeout=1)
+            client.close()
+
+        def stop(member):
+            member.stop()
+            self.assertEqual(member.process.returncode, -signal.SIGTERM, member.log())
+
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            try:
+                threads.map(work, cluster.members)
+                for member, other in itertools.pairwise(cluster.members + cluster.members[:1]):
+                    stop(member)
+                    for n in range(30):
+                        other.etcdctl("put", "n", str(n), check=False)
+                    member.start()
+                    harness_wait(lambda: member.has_said("receiving database snapshot"), 60, member.log, member)
+                    stop(member)
+                    member.start().wait_ready(60)
+            finally:
+                stopped.set()
+        cluster.assert_equal_hashes(self)
+        for member in cluster.members:
+            self.assertFalse(member.has_said("Sanitizer"), member.log())
 
 
 if __name__ == "__main__":

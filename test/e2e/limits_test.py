@@ -1,0 +1,128 @@
+"""Sends requests that would cost a member many times their size, and checks the limit that stops each of them."""
+import base64
+import contextlib
+import http.client
+import json
+import re
+import socket
+import unittest
+import urllib.request
+
+import harness
+import rpc
+from cluster_harness import harness_wait
+from hostile_test import varint
+
+MEGABYTE = 1 << 20
+
+
+def field(number, payload):
+    return varint(number << 3 | 2) + varint(len(payload)) + payload
+
+
+@unittest.skipUnless(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or python3-grpcio is not installed")
+class Limits(unittest.TestCase):
+    def setUp(self):
+        self.server = harness.Server(harness.HOLDFAST)
+        self.server.prefix = ["prlimit", "--nofile=400"]
+        self.addCleanup(self.server.close)
+        self.server.start()
+        self.client = rpc.Client(self.server.url.removeprefix("http://"))
+        self.addCleanup(self.client.close)
+
+    def tearDown(self):
+        self.server.etcdctl("put", "still", "serving")
+
+    def assert_peak_below(self, megabytes):
+        with open(f"/proc/{self.server.process.pid}/status") as status:
+            self.assertLess(int(re.search(r"VmHWM:\s+(\d+)", status.read())[1]) >> 10, megabytes)
+
+    def metric(self, name):
+        with urllib.request.urlopen(self.server.url + "/metrics", timeout=20) as answer:
+            return float(re.search(rf"^{re.escape(name)} (\S+)", answer.read().decode(), re.MULTILINE)[1])
+
+    def connect(self, port):
+        return self.enterContext(socket.create_connection(("127.0.0.1", port), 20, ("127.0.0.2", 0)))
+
+    def request(self, port, *arguments):
+        connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=20)))
+        connection.request(*arguments)
+        return connection.getresponse()
+
+    def post_to_raft(self, fields):
+        """Posts a raftpb.Message from an unknown member, and returns the HTTP status."""
+        header = self.client.Status().header
+        return self.request(self.server.peer_port, "POST", "/raft", b"\x10" + varint(header.member_id) + b"\x18\x07" + fields,
+                            {"X-Server-Version": "3.7.4", "X-Etcd-Cluster-ID": f"{header.cluster_id:x}"}).status
+
+    def test_many_host_fields_and_a_long_target(self):
+        s = self.connect(self.server.client_port)
+        s.sendall(b"GET http://" + b"a" * 500_000 + b"/ HTTP/1.1\r\n" + b"Host:\n" * 2000 + b"\r\n")
+        self.assertIn(b" 400 ", s.recv(100))
+        self.assert_peak_below(200)
+
+    def test_one_host_leaves_connections_for_the_others(self):
+        for port in self.server.client_port, self.server.peer_port:
+            sockets = [self.connect(port) for _ in range(300)]
+            self.assertEqual(sockets[-1].recv(1), b"")
+            self.assertEqual(self.request(port, "GET", "/version").status, 200)
+        self.assertNotIn("failed to accept", self.server.log())
+
+    def test_watchers_count_towards_the_connections_memory(self):
+        def watch(requests):
+            call = self.client.channel.stream_stream("/etcdserverpb.Watch/Watch")
+            return call((rpc.pb.WatchRequest(**request).SerializeToString() for request in requests), timeout=120)
+
+        def create(n):
+            return {"create_request": {"key": b"%d" % n + b"k" * MEGABYTE}}
+        answers = watch(request for n in range(300) for request in (create(n), {"cancel_request": {"watch_id": n}}))
+        self.assertEqual(len(list(zip(range(600), answers))), 600)
+        with self.assertRaises(rpc.grpc.RpcError):
+            list(zip(range(300), watch(map(create, range(300)))))
+        self.assertEqual(self.metric('holdfast_connections_closed_for_memory_total{port="client"}'), 1)
+
+    def test_large_json_watchers_keep_their_order_and_are_counted(self):
+        sizes = [MEGABYTE, 1, 1, MEGABYTE, MEGABYTE, 1, MEGABYTE]
+        body = "".join(json.dumps({"create_request": {"key": base64.b64encode(b"k" * size).decode(), "watch_id": n}})
+                       for n, size in enumerate(sizes, 1))
+        answer = self.request(self.server.client_port, "POST", "/v3/watch", body)
+        self.assertEqual([json.loads(answer.readline())["result"]["watch_id"] for _ in sizes], list("1234567"))
+        harness_wait(lambda: self.metric('holdfast_connections_memory_bytes{port="client"}') > sum(sizes), 20, self.server.log)
+
+    def test_refused_writes_do_not_fill_the_log_in_memory(self):
+        for _ in range(500):
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "lease not found"):
+                self.client.Put(key=b"k", value=b"v" * MEGABYTE, lease=1)
+        self.assert_peak_below(400)
+        self.assertIn("saved snapshot to disk", self.server.log())
+
+    def test_scans_in_nested_transactions(self):
+        nested = {"request_txn": {"compare": [{"key": b"%d" % n, "range_end": b"z"} for n in range(64)]}}
+        self.client.Txn(success=[nested] * 6)
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
+            self.client.Txn(success=[nested] * 7)
+
+    def test_raft_messages_with_long_lists(self):
+        self.assertEqual(self.post_to_raft(b"\x08\x02" + field(7, b"") * 10_000_000), 400)
+        self.assertEqual(self.post_to_raft(field(9, field(2, field(1, field(1, b"\1" * 20_000_000))))), 400)
+        self.assert_peak_below(300)
+
+    def test_forged_raft_messages(self):
+        vote_without_term, heartbeat = b"\x08\x05\x28\x7f", b"\x08\x08"
+        for fields in vote_without_term, heartbeat + b"\x20\x7f\x40\x7f", heartbeat + b"\x20" + varint(2**64 - 1):
+            self.assertEqual(self.post_to_raft(fields), 204)
+        self.assertEqual(self.client.Status().raftTerm, 2)
+
+    def test_hashes_for_peers_share_their_runs(self):
+        for n in range(100):
+            self.client.Put(key=b"%d" % n, value=b"v" * MEGABYTE)
+        sockets = [self.connect(self.server.peer_port) for _ in range(50)]
+        for s in sockets:
+            s.sendall(b"GET /members/hashkv HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")
+        for s in sockets:
+            self.assertIn(b" 200 ", s.recv(100))
+        self.assertLess(self.metric("etcd_mvcc_hash_rev_duration_seconds_count"), len(sockets))
+
+
+if __name__ == "__main__":
+    unittest.main()
