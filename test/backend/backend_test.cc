@@ -39,6 +39,13 @@ class BackendTest : public testing::TestWithParam<Kind> {
   void append(int64_t main, std::string_view value, bool tombstone = false) {
     std::memcpy(backend->append({{main, 0}, tombstone}, value.size()), value.data(), value.size());
   }
+  // Seals as many batches as may wait for the committer.
+  void fill_commit_queue() {
+    for (size_t i = 0; i < kSealedBatchesMax; ++i) {
+      append(static_cast<int64_t>(2 + i), "v");
+      backend->force_commit({});
+    }
+  }
   std::optional<std::string> read(int64_t main) {
     ReadView view = backend->view();
     auto value = view.get(RevisionPair{main, 0});
@@ -197,10 +204,7 @@ TEST_P(BackendTest, CongestionDefersSealingBatches) {
 
 TEST_P(BackendTest, SlowDiskIsNoCongestionUntilThePendingBatchIsFull) {
   open();
-  for (size_t i = 0; i < kSealedBatchesMax; ++i) {
-    append(static_cast<int64_t>(2 + i), "v");
-    backend->force_commit({});
-  }
+  fill_commit_queue();
   append(50, "v");
   EXPECT_FALSE(backend->congested());
   append(51, std::string(kBatchBytesMax, 'v'));
@@ -230,10 +234,7 @@ TEST_P(BackendTest, BarrierHoldsItsBatchAndLaterWork) {
 
 TEST_P(BackendTest, IdleOwnerStillCommitsAfterCongestion) {
   open();
-  for (size_t i = 0; i < kSealedBatchesMax; ++i) {
-    append(static_cast<int64_t>(2 + i), "v");
-    backend->force_commit({});
-  }
+  fill_commit_queue();
   append(50, "late");
   world.clock.advance(std::chrono::milliseconds(200));
   while (world.owner.run_one()) {
