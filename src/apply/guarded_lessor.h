@@ -1,4 +1,4 @@
-// A thread-safe wrapper of the Lessor with a lock, metrics, and waiting for revocations. The apply owner changes leases
+// GuardedLessor locks the Lessor, updates its metrics and reports finished revocations. The apply owner changes leases
 // and attaches keys (as mvcc's LeaseAttacher). Background jobs and RPCs renew and read leases on any thread.
 // lease_of(), which every put calls, needs no lock (see lease/lessor.h).
 #pragma once

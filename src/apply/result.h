@@ -1,4 +1,4 @@
-// The result of an applied command, for the client that proposed it to this member. LeftOut refers to large pairs that
+// Result carries the outcome of an applied command to the request that proposed it. LeftOut refers to large pairs that
 // belong in the response but were left in the store. CompactionBarrier lets a request wait until a compaction has
 // finished its deletions.
 #pragma once

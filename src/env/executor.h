@@ -1,4 +1,4 @@
-// The interface to an executor: it runs tasks one after the other, and can run them at a given time.
+// An Executor runs tasks one after the other, as soon as possible or at a given time.
 //
 // An object that belongs to an executor needs no locks, because all its methods are called there. Other threads call it
 // with executor.post([object, message] { object->handle(message); }).

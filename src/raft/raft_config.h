@@ -1,4 +1,4 @@
-// Settings of one raft node, and TextLogger, the interface to which it writes its log messages.
+// Defines the settings of one raft node. TextLogger receives the node's log messages.
 #pragma once
 
 #include <cstdint>

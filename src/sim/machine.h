@@ -1,4 +1,4 @@
-// Simulated machine with a disk, a clock and at most one server process. The process runs a complete server::Member
+// Simulates a machine with a disk, a clock and at most one server process. The process runs a complete server::Member
 // with simulated network, disk and time. Its backend is the memory engine, whose image survives restarts as the disk
 // does.
 //

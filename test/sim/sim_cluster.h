@@ -1,4 +1,4 @@
-// Test fixture with a few simulated machines, for tests of the simulator's parts.
+// Runs a few simulated machines for tests of the simulator's parts.
 #pragma once
 
 #include <functional>
