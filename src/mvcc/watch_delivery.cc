@@ -40,6 +40,7 @@ void WatchHub::unsubscribe() {
   inbox_ = nullptr;
   batch_ = nullptr;
   scan_next_ = {};
+  fanouts_ = {};
 }
 
 void WatchHub::post_live() {
@@ -53,7 +54,15 @@ void WatchHub::post_live() {
 }
 
 void WatchHub::run_live() {
+  if (fanouts_[synced_] != nullptr) {
+    continue_fanout(synced_);
+    answer_progress();
+    report_metrics();
+    return post_live();
+  }
+  if (scan_is_finishing()) return post_live();
   turn_bytes_ = 0;
+  matches_left_ = static_cast<int64_t>(options_.turn_matches_max);
   WatchInbox::Next next;
   while (inbox_ != nullptr) {
     if (batch_ == nullptr) {
@@ -67,11 +76,11 @@ void WatchHub::run_live() {
       batch_ = nullptr;
       continue;
     }
-    if (turn_bytes_ >= kTurnBytesMax) {
+    tell_next();
+    if (turn_bytes_ >= kTurnBytesMax || has_too_many_matches()) {
       post_live();
       break;
     }
-    tell_next();
   }
   report_metrics();
 }
@@ -82,7 +91,7 @@ void WatchHub::tell_next() {
   const WatchEvents& events = *batch_;
   const std::vector<WatchEvents::OfRevision>& revisions = events.revisions();
   const size_t stop = std::min(revisions.size(), batch_at_ + kRevisionsTogether);
-  const size_t first = revisions[batch_at_].first;
+  size_t first = revisions[batch_at_].first;
   size_t end = first;
   size_t bytes = turn_bytes_;
   Revision reached = position_;
@@ -90,16 +99,21 @@ void WatchHub::tell_next() {
   while (batch_at_ < stop && bytes < kTurnBytesMax) {
     const WatchEvents::OfRevision& of = revisions[batch_at_++];
     end = of.first + of.count;
-    if (of.revision <= position_) continue;
+    if (of.revision <= position_) {
+      first = end;
+      continue;
+    }
     reached = of.revision;
     if (groups_[synced_].size() == 0) continue;
     for (size_t i = of.first; i < end; ++i) {
       const size_t before = hits_.size();
       collect(groups_[synced_], events.key(events[i]), events[i].deleted, of.revision, static_cast<uint32_t>(i));
-      bytes += (hits_.size() - before) * events[i].body_size;
+      bytes += (has_too_many_matches() ? 1 : hits_.size() - before) * events[i].body_size;
     }
   }
-  if (!hits_.empty()) {
+  if (has_too_many_matches()) {
+    fanouts_[synced_] = std::make_unique<Fanout>(*this, batch_, first, end - first);
+  } else if (!hits_.empty()) {
     if (end - first > 1) std::sort(hits_.begin(), hits_.end());
     tell_hits(events, first, end - first, [&](std::string& out, std::span<const uint32_t> list) {
       options_.append_header(out, events.revision_of(list.back()));
@@ -109,18 +123,23 @@ void WatchHub::tell_next() {
   answer_progress();
 }
 
-// Adds the watchers that want this event to hits_. Returns false if there are none.
+// Adds the watchers that want this event to hits_. Returns false if there are none. After too many matches, it adds
+// nothing and returns true.
 bool WatchHub::collect(const WatchMatcher& matcher, std::string_view key, bool deleted, Revision revision,
                        uint32_t event) {
+  if (has_too_many_matches()) return true;
   const size_t before = hits_.size();
   const uint16_t unwanted = deleted ? kNoDelete : kNoPut;
   matcher.match(key, [&](const WatchMatcher::Item* items, size_t count) {
+    matches_left_ -= static_cast<int64_t>(count);
+    if (has_too_many_matches()) return false;
     for (size_t i = 0; i < count; ++i) {
       const Watcher& w = watchers_[items[i]];
       if (w.min_revision <= revision.value && (w.flags & unwanted) == 0) hits_.push_back({items[i], event});
     }
+    return true;
   });
-  return hits_.size() != before;
+  return hits_.size() != before || has_too_many_matches();
 }
 
 // Sends the events in hits_, which must be ordered by watcher. A watcher gets all its events in one response. If its
@@ -205,6 +224,59 @@ void WatchHub::fall_behind(Revision to) {
   answer_progress();
 }
 
+// The fan-outs of a WatchHub. A list of all matches could have billions of entries, so each watcher looks up its own
+// events instead.
+
+WatchHub::Fanout::Fanout(WatchHub& hub, std::shared_ptr<const WatchEvents> batch, size_t first, size_t count)
+    : events(std::move(batch)),
+      from(events->revision_of(first)),
+      to(events->revision_of(first + count - 1)),
+      by_key(*events, first, count),
+      header([&hub](std::string& out, std::span<const uint32_t>) { hub.options_.append_header(out, hub.position_); }),
+      responses(*events, first, count, header,
+                [&hub](std::string_view key, Revision at) { return hub.find_pair(key, at); }) {}
+
+// Returns true while a scan's fan-out ends at position_. Live events wait for it, or the scan might never catch up.
+bool WatchHub::scan_is_finishing() const {
+  for (uint8_t group = 0; group < kIdle; ++group)
+    if (fanouts_[group] != nullptr && scan_next_[group] > position_.value) return true;
+  return false;
+}
+
+// Serves the group's next watchers, and ends the fan-out after the last.
+void WatchHub::continue_fanout(uint8_t group) {
+  constexpr size_t kLookupCost = 8;  // in matches
+  Fanout& fanout = *fanouts_[group];
+  turn_bytes_ = 0;
+  for (size_t cost = 0; fanout.next_watcher < watchers_.size(); ++fanout.next_watcher, ++cost) {
+    if (cost >= options_.turn_matches_max || turn_bytes_ >= kTurnBytesMax) return;
+    if (watchers_[fanout.next_watcher].group == group) cost += kLookupCost + fan_out_to(fanout.next_watcher, fanout);
+  }
+  fanouts_[group] = nullptr;
+}
+
+// Returns the number of events that it has looked at.
+size_t WatchHub::fan_out_to(uint32_t watcher, Fanout& fanout) {
+  const Watcher& w = watchers_[watcher];
+  const Revision from = std::max(fanout.from, Revision(w.min_revision));
+  if (from > fanout.to) return 0;
+  const auto [key, end] = groups_[w.group].range_at(w.place);
+  std::span<const uint32_t> puts, deletes;
+  if ((w.flags & kNoPut) == 0) puts = fanout.by_key.puts(key, end);
+  if ((w.flags & kNoDelete) == 0) deletes = fanout.by_key.deletes(key, end);
+  if (puts.empty() && deletes.empty()) return 0;
+  if (is_busy(stream_of(w))) {
+    park(watcher, from);
+    return 0;
+  }
+  list_.assign(puts.begin(), puts.end());
+  list_.insert(list_.end(), deletes.begin(), deletes.end());
+  std::erase_if(list_, [&](uint32_t event) { return fanout.events->revision_of(event) < from; });
+  if (!std::ranges::is_sorted(list_)) std::ranges::sort(list_);
+  if (!list_.empty()) tell(watcher, list_, fanout.responses);
+  return puts.size() + deletes.size();
+}
+
 // The scans of a WatchHub: they send past changes from the store to watchers that are behind.
 
 namespace {
@@ -218,6 +290,9 @@ constexpr int64_t kSliceRevisions = 1000;
 constexpr size_t kSliceBytesMax = 256 * 1024;
 // If a revision makes a slice larger than this, watchers with many events leave the scan and get them in pieces.
 constexpr size_t kLargeSliceBytes = 1024 * 1024;
+// This many matches of each event don't count towards Options::turn_matches_max. A fan-out holds a whole revision in
+// memory, so a few watchers should get a large one in pieces instead.
+constexpr int64_t kFewWatchers = 4;
 // A watcher that is at most this many revisions behind needs only a short scan, of some 10 ms.
 constexpr int64_t kNear = 20'000;
 
@@ -238,15 +313,17 @@ void WatchHub::run_scans() {
   const std::shared_ptr<Store> store = feed_->store();  // shared with its other readers
   if (store == nullptr) return;
   if (!large_.empty()) continue_large_response();
+  unpark_some();
   while (start_scan()) {
   }
   bool any = false;
+  const bool live_waits = scan_is_finishing();  // new slices could keep it waiting
   for (uint8_t group = 0; group < kIdle; ++group) {
     if (scan_next_[group] == 0) continue;
-    run_slice(group, *store);
+    if (!live_waits || fanouts_[group] != nullptr) run_slice(group, *store);
     any = true;
   }
-  if (any || !large_.empty()) post_scans();
+  if (any || !large_.empty() || !drained_.empty()) post_scans();
   report_metrics();
 }
 
@@ -276,21 +353,29 @@ bool WatchHub::start_scan() {
   return true;
 }
 
-// Adds the waiting watchers that start between the scan's next revision and `last` to the scan.
-void WatchHub::admit(uint8_t group, int64_t last) {
+// Adds the waiting watchers that start between the scan's next revision and `last` to the scan. Returns false if some
+// are left for the next turn.
+bool WatchHub::admit(uint8_t group, int64_t last) {
   auto at = waiting_.lower_bound({scan_next_[group], 0});
-  while (at != waiting_.end() && at->first <= last) {
+  for (int moves = 0; at != waiting_.end() && at->first <= last; ++moves) {
+    if (moves == kTurnMovesMax) return false;
     const uint32_t watcher = at->second;
     at = waiting_.erase(at);
     watchers_[watcher].flags &= ~kWaiting;
     move(watcher, group);
   }
+  return true;
 }
 
 void WatchHub::run_slice(uint8_t group, Store& store) {
+  if (fanouts_[group] != nullptr) {
+    continue_fanout(group);
+    if (fanouts_[group] == nullptr && scan_next_[group] > position_.value) finish_scan(group);
+    return;
+  }
   const int64_t from = scan_next_[group];
   const int64_t to = std::min(from + kSliceRevisions - 1, position_.value);
-  admit(group, to);
+  if (!admit(group, to)) return;
   if (groups_[group].size() == 0) {
     scan_next_[group] = 0;
     return;
@@ -299,6 +384,7 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
 
   WatchEvents events;
   hits_.clear();
+  matches_left_ = static_cast<int64_t>(options_.turn_matches_max);
   int64_t reached = to;
   int records = 0;
   Revision last;
@@ -310,15 +396,17 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
       reached = revision.value - 1;
       return false;
     }
-    if (events.memory_bytes() >= large_bytes) {
+    if (events.memory_bytes() >= large_bytes && !has_too_many_matches()) {
       large = find_large_responses(events);
       if (!large.empty()) return false;
       large_bytes *= 2;
     }
     last = revision;
     ++records;
+    const int64_t matches_before = matches_left_;
     if (collect(groups_[group], change.pair.key, change.deleted, revision, static_cast<uint32_t>(events.size())))
       events.add(change);
+    if (!has_too_many_matches()) matches_left_ += std::min<int64_t>(kFewWatchers, matches_before - matches_left_);
     return true;
   });
   if (is(status, EtcdError::compacted)) return cancel_compacted(group, store.compacted_revision());
@@ -326,6 +414,11 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
   for (const Hit& first : large) start_large_response(first.watcher, events.revision_of(first.event), last);
   if (!large.empty()) return;  // the slice is repeated for the other watchers
   scan_next_[group] = reached + (mutant("mvcc.watch_reads_a_revision_twice") ? 0 : 1);
+  if (has_too_many_matches()) {
+    const size_t count = events.size();
+    fanouts_[group] = std::make_unique<Fanout>(*this, std::make_shared<WatchEvents>(std::move(events)), 0, count);
+    return;
+  }
   if (!hits_.empty()) {
     std::sort(hits_.begin(), hits_.end());
     tell_hits(events, 0, events.size(),
@@ -337,6 +430,7 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
 // Ends a scan: its watchers have received everything up to position_, so they are synced. Merges the two groups by
 // moving the smaller one.
 void WatchHub::finish_scan(uint8_t group) {
+  if (fanouts_[synced_] != nullptr) return;  // the next slice tries again
   scan_next_[group] = 0;
   uint8_t smaller = group;
   if (groups_[group].size() > groups_[synced_].size()) {
@@ -392,7 +486,7 @@ std::vector<WatchHub::Hit> WatchHub::find_large_responses(const WatchEvents& eve
 void WatchHub::start_large_response(uint32_t watcher, Revision from, Revision to) {
   Watcher& w = watchers_[watcher];
   const std::shared_ptr<Store> store = feed_->store();  // shared with its other readers
-  if (store == nullptr || is_full(stream_of(w))) return park(watcher, from);
+  if (store == nullptr || is_busy(stream_of(w))) return park(watcher, from);
   ReadTxn txn = store->read();
   if (from < txn.compacted_revision()) return cancel_compacted(watcher, txn.compacted_revision());
   move(watcher, kIdle);
@@ -412,7 +506,13 @@ void WatchHub::start_large_response(uint32_t watcher, Revision from, Revision to
   wire::Writer(head).put_nonzero_int64(watch_field::kWatchId, w.id);
   const size_t fragment_bytes_max = (w.flags & kFragment) != 0 ? options_.fragment_bytes_max : SIZE_MAX;
   large_[watcher] = std::make_unique<LargeWatchResponse>(std::move(selection), std::move(head), fragment_bytes_max);
+  stream_of(w).measuring = true;
   post_scans();
+}
+
+void WatchHub::end_measuring(Stream& stream) {
+  stream.measuring = false;
+  on_drained(stream);
 }
 
 void WatchHub::continue_large_response() {
@@ -423,6 +523,7 @@ void WatchHub::continue_large_response() {
   if (measured.ok() && !*measured) return;
   const std::unique_ptr<LargeWatchResponse> response = std::move(turn->second);
   large_.erase(turn);
+  end_measuring(stream_of(watchers_[watcher]));
   if (!measured.ok()) return wait_for_scan(watcher);  // the scan finds out whether the events still exist
 
   Watcher& w = watchers_[watcher];

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/wire.h"
+#include "mvcc/key_index.h"
 
 namespace holdfast::mvcc {
 
@@ -112,6 +113,25 @@ void WatchEvents::append_to(std::string& out, size_t i, std::string_view previou
   writer.varint(events_[i].body_size + bytes_field_size(previous.size()));
   out.append(body(events_[i]));
   writer.put_bytes(kPrevKv, previous);
+}
+
+// --- index ---
+
+EventsByKey::EventsByKey(const WatchEvents& events, size_t first, size_t count) : events_(events) {
+  for (size_t i = first; i < first + count; ++i)
+    (events[i].deleted ? deletes_ : puts_).push_back(static_cast<uint32_t>(i));
+  const auto by_key = [this](uint32_t a, uint32_t b) { return key_of(a) < key_of(b); };
+  // The largest revisions delete a range or a lease, and are sorted already.
+  for (std::vector<uint32_t>* list : {&puts_, &deletes_})
+    if (!std::ranges::is_sorted(*list, by_key)) std::ranges::stable_sort(*list, by_key);
+}
+
+std::span<const uint32_t> EventsByKey::find(std::span<const uint32_t> sorted, std::string_view key,
+                                            std::string_view end) const {
+  const auto first = std::ranges::partition_point(sorted, [&](uint32_t event) { return key_of(event) < key; });
+  return {first, std::partition_point(first, sorted.end(), [&](uint32_t event) {
+            return end.empty() ? key_of(event) == key : before_end(key_of(event), end);
+          })};
 }
 
 // --- pool ---

@@ -1,6 +1,6 @@
 // Encodes watch events and the responses that carry them, once for all watchers that receive the same events.
-// WatchEvents is a batch of encoded events, WatchEventsPool recycles the batches, and WatchResponses builds the
-// responses.
+// WatchEvents is a batch of encoded events, EventsByKey is an index of one, WatchEventsPool recycles the batches, and
+// WatchResponses builds the responses.
 #pragma once
 
 #include <cstdint>
@@ -74,6 +74,25 @@ class WatchEvents {
   size_t capacity_ = 0;
   std::vector<Event> events_;
   std::vector<OfRevision> revisions_;
+};
+
+// Finds the events of a key range in a part of a batch, by binary search. `events` must outlive it.
+class EventsByKey {
+ public:
+  EventsByKey(const WatchEvents& events, size_t first, size_t count);
+
+  // Return the indices of the events, ordered by key. `end` is as in RangeOptions.
+  std::span<const uint32_t> puts(std::string_view key, std::string_view end) const { return find(puts_, key, end); }
+  std::span<const uint32_t> deletes(std::string_view key, std::string_view end) const {
+    return find(deletes_, key, end);
+  }
+
+ private:
+  std::string_view key_of(uint32_t event) const { return events_.key(events_[event]); }
+  std::span<const uint32_t> find(std::span<const uint32_t> sorted, std::string_view key, std::string_view end) const;
+
+  const WatchEvents& events_;
+  std::vector<uint32_t> puts_, deletes_;
 };
 
 // Recycles batches of events. A batch returns to the pool when its last reader releases it. The writer then gets memory

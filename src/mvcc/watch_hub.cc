@@ -67,6 +67,7 @@ void WatchHub::close(Stream* stream) {
   executor_.cancel(stream->progress_timer);
   while (!stream->by_id.empty()) forget(*stream->by_id.begin());
   std::erase(progress_wanted_, stream->index);
+  if (stream->in_drained) std::erase(drained_, stream->index);
   free_streams_.push_back(stream->index);
   streams_[stream->index] = nullptr;
   metrics_.streams.add(-1);
@@ -76,13 +77,11 @@ void WatchHub::close(Stream* stream) {
 
 bool WatchHub::is_full(const Stream& stream) const { return stream.sink.waiting_bytes() >= kWatchOutboxBytesMax; }
 
+bool WatchHub::is_busy(const Stream& stream) const { return stream.measuring || is_full(stream); }
+
 void WatchHub::on_drained(Stream& stream) {
-  if (is_full(stream) || stream.parked.empty()) return;
-  while (!stream.parked.empty()) {
-    const uint32_t watcher = *stream.parked.begin();
-    stream.parked.erase(stream.parked.begin());
-    wait_for_scan(watcher);
-  }
+  if (is_busy(stream) || stream.parked.empty() || std::exchange(stream.in_drained, true)) return;
+  drained_.push_back(stream.index);
   post_scans();
 }
 
@@ -236,7 +235,21 @@ void WatchHub::park(uint32_t watcher, Revision resume) {
   move(watcher, kIdle);
   Watcher& w = watchers_[watcher];
   w.min_revision = resume.value;
-  stream_of(w).parked.insert(watcher);
+  stream_of(w).parked.insert({w.min_revision, watcher});
+}
+
+// Lets parked watchers of drained streams wait for a scan. The streams take turns.
+void WatchHub::unpark_some() {
+  for (int moves = 0; moves < kTurnMovesMax && !drained_.empty(); drained_.pop_front()) {
+    Stream& stream = *streams_[drained_.front()];
+    stream.in_drained = false;
+    if (is_busy(stream)) continue;
+    for (; moves < kTurnMovesMax && !stream.parked.empty(); ++moves) {
+      wait_for_scan(stream.parked.begin()->second);
+      stream.parked.erase(stream.parked.begin());
+    }
+    on_drained(stream);
+  }
 }
 
 // Removes the watcher from the queue that it waits in, but not from its group.
@@ -246,8 +259,8 @@ void WatchHub::leave_queues(uint32_t watcher) {
     waiting_.erase({w.min_revision, watcher});
     w.flags &= ~kWaiting;
   } else if (w.group == kIdle) {
-    stream_of(w).parked.erase(watcher);
-    large_.erase(watcher);
+    stream_of(w).parked.erase({w.min_revision, watcher});
+    if (large_.erase(watcher) != 0) end_measuring(stream_of(w));
   }
 }
 
@@ -307,21 +320,31 @@ bool WatchHub::starts_later(Stream& stream) const {
   return false;
 }
 
+// Returns the revision up to which a synced watcher has received everything.
+Revision WatchHub::position_of(uint32_t watcher) const {
+  const Fanout* fanout = fanouts_[synced_].get();
+  const bool waits =
+      fanout != nullptr && watcher >= fanout->next_watcher && watchers_[watcher].min_revision <= position_.value;
+  return waits ? fanout->from - 1 : position_;
+}
+
 void WatchHub::tick(Stream& stream) {
   const env::Instant began = executor_.now();
   for (const uint32_t watcher : stream.by_id) {
     Watcher& w = watchers_[watcher];
     if ((w.flags & kProgressNotify) == 0) continue;
-    if ((w.flags & kProgressDue) != 0 && may_report(w, position_) && !is_full(stream)) send_progress(stream, w.id);
+    const Revision reached = position_of(watcher);
+    if ((w.flags & kProgressDue) != 0 && may_report(w, reached) && !is_full(stream))
+      send_progress(stream, w.id, reached);
     w.flags |= kProgressDue;
   }
   arm_progress(stream);
   metrics_.progress_seconds.observe(std::chrono::duration<double>(executor_.now() - began).count());
 }
 
-void WatchHub::send_progress(Stream& stream, int64_t id) {
+void WatchHub::send_progress(Stream& stream, int64_t id, Revision revision) {
   std::string response;
-  options_.append_header(response, position_ + (mutant("mvcc.watch_progress_before_events") ? 1 : 0));
+  options_.append_header(response, revision + (mutant("mvcc.watch_progress_before_events") ? 1 : 0));
   wire::Writer(response).put_nonzero_int64(watch_field::kWatchId, id);
   stream.sink.send(std::move(response), {});
 }
@@ -338,13 +361,13 @@ void WatchHub::request_progress(Stream& stream) {
 
 // Answers the progress requests whose revision was reached (WAT-17).
 void WatchHub::answer_progress() {
-  if (progress_wanted_.empty()) return;
+  if (progress_wanted_.empty() || fanouts_[synced_] != nullptr) return;
   std::erase_if(progress_wanted_, [&](uint32_t index) {
     Stream& stream = *streams_[index];
     if (stream.progress_at > position_.value && !mutant("mvcc.watch_progress_before_events")) return false;
     stream.progress_at = 0;
     if (stream.by_id.size() != stream.in_group[synced_] + stream.compacted || is_full(stream)) return true;
-    if (stream.in_group[synced_] != 0 && !starts_later(stream)) send_progress(stream, kInvalidWatchId);
+    if (stream.in_group[synced_] != 0 && !starts_later(stream)) send_progress(stream, kInvalidWatchId, position_);
     return true;
   });
 }

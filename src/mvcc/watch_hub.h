@@ -10,6 +10,7 @@
 // A stream's outbox is limited to kWatchOutboxBytesMax plus one response. Events that don't fit aren't stored: their
 // watcher falls behind and reads them later. So a slow client neither delays other clients nor uses more memory.
 // A response of megabytes is encoded while the client reads it. Its watcher is behind until its size is known.
+// If events match too many watchers for one turn of the event loop, the hub serves those one by one in later turns.
 //
 // Guarantees: a watcher gets its events in order, without gaps or duplicates. All events of one revision are in one
 // response (unless the client asked for fragments). The `created` response comes before all events. A progress response
@@ -100,6 +101,8 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
     // Responses of at least this size are split if the client asked for fragments (WAT-15).
     size_t fragment_bytes_max = 0;
     env::Duration progress_interval = std::chrono::minutes(10);
+    // Matches of a watcher and an event in one turn of the event loop; they take a few milliseconds at most.
+    size_t turn_matches_max = 16'384;
   };
   // The feed is shared with the publisher. `metrics` must outlive the hub. Must be owned by a shared_ptr, because tasks
   // and timers keep weak references.
@@ -123,7 +126,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   // Call this when the stream's outbox has drained; see WatchSink::waiting_bytes.
   void on_drained(Stream& stream);
 
-  // Synced watchers have received all events up to this revision.
+  // Synced watchers have received all events up to this revision, or are receiving them.
   Revision position() const { return position_; }
   size_t watchers() const { return watcher_count_; }
   size_t synced_watchers() const { return groups_[synced_].size(); }
@@ -138,6 +141,8 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
 
  private:
   static constexpr int kScansMax = 4;
+  // Watchers that may leave a queue in one turn of the event loop.
+  static constexpr int kTurnMovesMax = 2048;
   // The matchers: one for the synced watchers, one for each scan, and one (kIdle) for the watchers in neither.
   static constexpr uint8_t kIdle = kScansMax + 1;
   static constexpr uint8_t kGroups = kScansMax + 2;
@@ -171,8 +176,22 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
     auto operator<=>(const Hit&) const = default;
   };
 
+  // Events that a group's watchers receive over several turns. No watcher may join the group meanwhile, unless it
+  // starts after these events.
+  struct Fanout {
+    Fanout(WatchHub& hub, std::shared_ptr<const WatchEvents> batch, size_t first, size_t count);
+
+    const std::shared_ptr<const WatchEvents> events;  // shared with other hubs
+    const Revision from, to;                          // both included
+    const EventsByKey by_key;
+    const std::function<void(std::string&, std::span<const uint32_t>)> header;
+    WatchResponses responses;
+    uint32_t next_watcher = 0;
+  };
+
   Stream& stream_of(const Watcher& w) { return *streams_[w.stream]; }
   bool is_full(const Stream& stream) const;
+  bool is_busy(const Stream& stream) const;  // full, or about to get a large response
 
   // --- groups ---
   void put_in(uint32_t watcher, uint8_t group, std::string_view key, std::string_view end);
@@ -180,6 +199,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void move(uint32_t watcher, uint8_t group);
   void wait_for_scan(uint32_t watcher);
   void park(uint32_t watcher, Revision resume);
+  void unpark_some();
   void leave_queues(uint32_t watcher);
   void forget(uint32_t watcher);
 
@@ -195,12 +215,18 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   bool tell(uint32_t watcher, std::span<const uint32_t> list, WatchResponses& responses);
   std::string find_pair(std::string_view key, Revision at);
 
+  // --- events that match many watchers ---
+  bool has_too_many_matches() const { return matches_left_ < 0; }
+  bool scan_is_finishing() const;
+  void continue_fanout(uint8_t group);
+  size_t fan_out_to(uint32_t watcher, Fanout& fanout);
+
   // --- scans for watchers that are behind ---
   void run_scans();
   void post_scans();
   bool start_scan();
   void run_slice(uint8_t group, Store& store);
-  void admit(uint8_t group, int64_t last);
+  bool admit(uint8_t group, int64_t last);
   void finish_scan(uint8_t group);
   void cancel_compacted(uint8_t group, Revision compacted);
   void cancel_compacted(uint32_t watcher, Revision compacted);
@@ -210,6 +236,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   std::vector<Hit> find_large_responses(const WatchEvents& events);
   void start_large_response(uint32_t watcher, Revision from, Revision to);
   void continue_large_response();
+  void end_measuring(Stream& stream);
 
   // --- progress notifications ---
   void arm_progress(Stream& stream);
@@ -217,7 +244,8 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void answer_progress();
   bool may_report(const Watcher& w, Revision revision) const;
   bool starts_later(Stream& stream) const;
-  void send_progress(Stream& stream, int64_t id);
+  void send_progress(Stream& stream, int64_t id, Revision revision);
+  Revision position_of(uint32_t watcher) const;
 
   void send_control(Stream& stream, Revision revision, int64_t id, std::string_view fields);
   void report_metrics();
@@ -239,6 +267,8 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   std::array<int64_t, kGroups> scan_next_{};  // each scan's first revision not yet read; 0: no scan
   absl::btree_set<std::pair<int64_t, uint32_t>> waiting_;  // watchers that wait for a scan, by min_revision
   bool scans_posted_ = false;
+  std::array<std::unique_ptr<Fanout>, kGroups> fanouts_;                  // null for most groups
+  std::deque<uint32_t> drained_;                                          // streams whose parked watchers may continue
   absl::btree_map<uint32_t, std::unique_ptr<LargeWatchResponse>> large_;  // being measured, by watcher
   uint32_t large_turn_ = 0;                                               // the watcher that had the last turn
 
@@ -250,6 +280,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   size_t turn_bytes_ = 0;  // bytes sent in this turn of the event loop
   size_t events_sent_ = 0;
   std::vector<Hit> hits_;
+  int64_t matches_left_ = 0;  // in this turn; below 0, hits_ is incomplete
   std::vector<uint32_t> list_;
   std::vector<uint32_t> progress_wanted_;  // streams with a progress request that waits for position_
   int64_t reported_watchers_ = 0, reported_slow_ = 0;
@@ -288,8 +319,10 @@ class WatchHub::Stream {
   uint32_t compacted = 0;
   // Watchers whose start revision lies ahead, or did at the last progress request.
   absl::btree_set<uint32_t> starting_later;
-  // Watchers that wait for the outbox to drain.
-  absl::btree_set<uint32_t> parked;
+  // Watchers that wait for the outbox to drain, by min_revision.
+  absl::btree_set<std::pair<int64_t, uint32_t>> parked;
+  bool in_drained = false;
+  bool measuring = false;  // one of its watchers is in large_
 
   // Time of the next progress notification. The timer runs only while a watcher wants notifications.
   env::Instant next_tick{};

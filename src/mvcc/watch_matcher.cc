@@ -172,7 +172,7 @@ void WatchRanges::erase(uint32_t node) {
   free_.push_back(node);
 }
 
-void WatchRanges::stab(std::string_view key, absl::FunctionRef<void(uint32_t)> visit) const {
+void WatchRanges::stab(std::string_view key, absl::FunctionRef<bool(uint32_t)> visit) const {
   // Not a fixed array: the tree is almost certainly less than 60 levels high, but there is no strict limit.
   std::vector<uint32_t> above;
   uint32_t at = root_;
@@ -185,7 +185,7 @@ void WatchRanges::stab(std::string_view key, absl::FunctionRef<void(uint32_t)> v
     at = above.back();
     above.pop_back();
     if (nodes_[at].begin > key) return;  // the following ranges begin even later
-    if (ends_after(at, key)) visit(at);
+    if (ends_after(at, key) && !visit(at)) return;
     at = nodes_[at].right;
   }
 }
@@ -296,14 +296,14 @@ WatchMatcher::Moved WatchMatcher::remove(Place place) {
   return {};
 }
 
-void WatchMatcher::match(std::string_view key, absl::FunctionRef<void(const Item*, size_t)> visit) const {
+void WatchMatcher::match(std::string_view key, absl::FunctionRef<bool(const Item*, size_t)> visit) const {
   if (const auto found = by_key_.find(key); found != by_key_.end()) {
     const WatchItems& items = keys_[*found].items;
-    visit(items.data(), items.size());
+    if (!visit(items.data(), items.size())) return;
   }
   ranges_.stab(key, [&](uint32_t node) {
     const WatchItems& items = ranges_.items(node);
-    visit(items.data(), items.size());
+    return visit(items.data(), items.size());
   });
 }
 

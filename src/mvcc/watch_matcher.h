@@ -62,8 +62,8 @@ class WatchRanges {
   std::string_view begin(uint32_t node) const { return nodes_[node].begin; }
   std::string_view end(uint32_t node) const { return nodes_[node].end; }
 
-  // Visits the nodes whose range contains `key`, in order.
-  void stab(std::string_view key, absl::FunctionRef<void(uint32_t node)> visit) const;
+  // Visits the nodes whose range contains `key`, in order, until `visit` returns false.
+  void stab(std::string_view key, absl::FunctionRef<bool(uint32_t node)> visit) const;
   // Visits all nodes in order.
   void for_each(absl::FunctionRef<void(uint32_t node)> visit) const;
   void clear();
@@ -119,8 +119,8 @@ class WatchMatcher {
   Moved remove(Place place);
 
   // Calls `visit` with arrays of the items that watch `key`, each item once: single keys first, then ranges ordered by
-  // their start. `visit` must not change the matcher.
-  void match(std::string_view key, absl::FunctionRef<void(const Item*, size_t)> visit) const;
+  // their start. Stops when `visit` returns false. `visit` must not change the matcher.
+  void match(std::string_view key, absl::FunctionRef<bool(const Item*, size_t)> visit) const;
 
   // Calls `visit` for each item with its range. `visit` must not change the matcher.
   void for_each(absl::FunctionRef<void(std::string_view key, std::string_view end, Item)> visit) const;

@@ -96,6 +96,18 @@ def unread_lists(target):
 
 
 @hostile
+def watchers_of_everything(target):
+    "20,000 watchers of all keys, and one request that deletes 5,000 keys."
+    fill(target)
+    everything = field(1, EVERYTHING[0]) + field(2, EVERYTHING[1])
+    s = target.connect(OPEN)
+    for stream in range(1, 80, 2):
+        target.send(s, frame(HEADERS, END_HEADERS, stream, request(b"/etcdserverpb.Watch/Watch")) +
+                    frame(DATA, 0, stream, message(field(1, everything)) * 500))
+    target.send(s, calls(b"/etcdserverpb.KV/DeleteRange", everything, [81]))
+
+
+@hostile
 def deep_transactions(target):
     "Transactions that are nested 4,990 times around a value of 900 KB."
     value = txn(field(2, field(1, b"k") + field(2, b"v" * 900_000)))

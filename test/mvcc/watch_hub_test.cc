@@ -388,5 +388,64 @@ TEST_F(LargeWatchResponses, EndWithTheirWatcher) {
   EXPECT_EQ(client.in_pieces, 0u);
 }
 
+// Counts the bytes of its responses, and always has room for more.
+struct CountingSink : WatchSink {
+  void send(std::string, SharedBytes tail) override {
+    bytes += tail.size();
+    responses += !tail.empty();
+  }
+  size_t waiting_bytes() const override { return 0; }
+  size_t bytes = 0, responses = 0;
+};
+
+TEST_F(WatchHubTest, ManyWatchersOfManyEventsAreServedInTurns) {
+  constexpr size_t kWatchers = 3000;
+  for (const bool past : {false, true}) {
+    CountingSink sink;
+    WatchHub::Stream* stream = hub->open(sink, {});
+    const WatchOptions all{.key = "k", .end = "l", .start = store->current_revision() + 1};
+    for (size_t i = 0; i < kWatchers && !past; ++i) hub->create(*stream, all);
+    apply([](WriteTxn& txn) {
+      for (int i = 100; i < 300; ++i) txn.put("k" + std::to_string(i), "v", LeaseId(0));
+    });
+    feed->flush();
+    for (size_t i = 0; i < kWatchers && past; ++i) hub->create(*stream, all);
+    while (io.run_one()) EXPECT_LT(std::exchange(sink.bytes, 0), size_t{1} << 20);
+    EXPECT_EQ(sink.responses, kWatchers);
+    EXPECT_EQ(hub->synced_watchers(), kWatchers);
+    hub->close(stream);
+  }
+}
+
+TEST_F(LargeWatchResponses, ComeOneAtATimeOnAStream) {
+  WatchClient client(*this);
+  for (int i = 0; i < 4; ++i) client.watch({}, "k", "l");
+  put_megabytes();
+  feed->flush();
+  ASSERT_TRUE(io.run_one());
+  hub->cancel(*client.stream, 0);  // the others wait for it
+  for (size_t sent = 1; sent <= 3; ++sent) {
+    settle();
+    EXPECT_EQ(client.in_pieces, sent);
+    client.drain();
+  }
+  client.expect_complete();
+}
+
+TEST_F(WatchHubTest, ManyWatchersCatchUpWhileWritesContinue) {
+  hub = make_hub({.turn_matches_max = 10});
+  put("a", "first");
+  WatchClient client(*this);
+  for (int i = 0; i < 20; ++i) client.watch(at(1), "a");
+  for (int turn = 0; turn < 200; ++turn) {
+    put("a", "next");
+    feed->flush();
+    io.run_one();
+  }
+  EXPECT_EQ(hub->synced_watchers(), 20u);
+  settle();
+  client.expect_complete();
+}
+
 }  // namespace
 }  // namespace holdfast::mvcc

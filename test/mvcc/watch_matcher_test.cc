@@ -34,7 +34,10 @@ class Oracle {
 
 std::vector<uint32_t> match(const WatchMatcher& matcher, const std::string& key) {
   std::vector<uint32_t> items;
-  matcher.match(key, [&](const uint32_t* some, size_t count) { items.insert(items.end(), some, some + count); });
+  matcher.match(key, [&](const uint32_t* some, size_t count) {
+    items.insert(items.end(), some, some + count);
+    return true;
+  });
   std::sort(items.begin(), items.end());
   return items;
 }

@@ -10,7 +10,9 @@ namespace {
 
 class Model {
  public:
-  explicit Model(uint64_t seed) : random_(seed) {}
+  explicit Model(uint64_t seed) : random_(seed) {
+    if (seed % 2 == 1) world_.hub = world_.make_hub({.turn_matches_max = seed % 20});  // most events need several turns
+  }
 
   void run(int steps) {
     for (int i = 0; i < steps && !testing::Test::HasFatalFailure(); ++i) step();

@@ -41,8 +41,7 @@ struct WatchWorld : StoreWorld {
     feed->close();
   }
 
-  std::shared_ptr<WatchHub> make_hub() {
-    WatchHub::Options hub_options;
+  std::shared_ptr<WatchHub> make_hub(WatchHub::Options hub_options = {}) {
     hub_options.append_header = [](std::string& out, Revision revision) {
       std::string header;
       wire::Writer writer(header);
@@ -205,6 +204,7 @@ struct WatchClient : WatchSink {
     if (w.canceled) return;
     const auto left = expected(w);
     EXPECT_TRUE(left.empty() || left[0]->revision > revision) << "not told " << left[0]->revision;
+    EXPECT_TRUE(w.events == 0 || revision >= w.next - 1) << "a client that resumes there would get events twice";
     EXPECT_TRUE(w.options.start.value <= revision);  // VD-09
   }
   // WAT-09: must be the next changes, with complete revisions.
