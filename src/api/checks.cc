@@ -179,13 +179,13 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-absl::Status check_operation(const auth::Permissions& permissions, const KeysOfLease& keys_of,
+absl::Status check_operation(const auth::Permissions& permissions, const FirstLeaseKey& first_key,
                              const auth::Caller& caller, const pb::RequestOp& operation) {
   switch (operation.request_case()) {
     case pb::RequestOp::kRequestRange:
       return permissions.may_range(caller, operation.request_range().key(), operation.request_range().range_end());
     case pb::RequestOp::kRequestPut:
-      return check_put(permissions, keys_of, caller, view_of(operation.request_put()));
+      return check_put(permissions, first_key, caller, view_of(operation.request_put()));
     case pb::RequestOp::kRequestDeleteRange: {
       // Not in the order of check_delete(): clients can see which error comes first.
       const pb::DeleteRangeRequest& request = operation.request_delete_range();
@@ -195,7 +195,7 @@ absl::Status check_operation(const auth::Permissions& permissions, const KeysOfL
       return permissions.may_delete(caller, request.key(), request.range_end());
     }
     case pb::RequestOp::kRequestTxn:
-      return check_txn(permissions, keys_of, caller, operation.request_txn());
+      return check_txn(permissions, first_key, caller, operation.request_txn());
     case pb::RequestOp::REQUEST_NOT_SET:
       break;
   }
@@ -204,12 +204,12 @@ absl::Status check_operation(const auth::Permissions& permissions, const KeysOfL
 
 }  // namespace
 
-absl::Status check_put(const auth::Permissions& permissions, const KeysOfLease& keys_of, const auth::Caller& caller,
+absl::Status check_put(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const PutView& put) {
   if (absl::Status status = permissions.may_put(caller, put.key); !status.ok()) return status;
   // Attaching a key requires the permission to revoke the lease, that is, to write all its keys.
   if (put.lease)
-    if (absl::Status status = check_lease_keys(permissions, keys_of, caller, put.lease); !status.ok()) return status;
+    if (absl::Status status = check_lease_keys(permissions, first_key, caller, put.lease); !status.ok()) return status;
   return put.prev_kv ? permissions.may_range(caller, put.key, {}) : absl::OkStatus();
 }
 
@@ -220,22 +220,28 @@ absl::Status check_delete(const auth::Permissions& permissions, const auth::Call
   return request.prev_kv() ? permissions.may_range(caller, request.key(), request.range_end()) : absl::OkStatus();
 }
 
-absl::Status check_txn(const auth::Permissions& permissions, const KeysOfLease& keys_of, const auth::Caller& caller,
+absl::Status check_txn(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const pb::TxnRequest& txn) {
   for (const pb::Compare& compare : txn.compare())
     if (absl::Status status = permissions.may_range(caller, compare.key(), compare.range_end()); !status.ok())
       return status;
   for (const auto* branch : {&txn.success(), &txn.failure()})
     for (const pb::RequestOp& operation : *branch)
-      if (absl::Status status = check_operation(permissions, keys_of, caller, operation); !status.ok()) return status;
+      if (absl::Status status = check_operation(permissions, first_key, caller, operation); !status.ok()) return status;
   return absl::OkStatus();
 }
 
-absl::Status check_lease_keys(const auth::Permissions& permissions, const KeysOfLease& keys_of,
-                              const auth::Caller& caller, LeaseId lease) {
+absl::Status check_lease_keys(const auth::Permissions& permissions, const FirstLeaseKey& first_key,
+                              const auth::Caller& caller, LeaseId lease, auth::Access access) {
   if (permissions.require_admin(caller).ok()) return absl::OkStatus();
-  for (const std::string& key : keys_of(lease))
-    if (absl::Status status = permissions.may_put(caller, key); !status.ok()) return status;
+  std::string from;
+  while (const std::optional<std::string> key = first_key(lease, from)) {
+    absl::Status status =
+        access == auth::Access::write ? permissions.may_put(caller, *key) : permissions.may_range(caller, *key, {});
+    if (!status.ok()) return status;
+    from = permissions.permitted_until(access, caller, *key);
+    if (from.empty()) break;
+  }
   return absl::OkStatus();
 }
 

@@ -4,19 +4,14 @@
 // A second group of functions checks that the caller has permission for the keys of a write or a lease.
 #pragma once
 
+#include <optional>
 #include <string>
-#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "api/request_views.h"
 #include "auth/permissions.h"
 #include "base/types.h"
-
-namespace etcdserverpb {
-class DeleteRangeRequest;
-class TxnRequest;
-}  // namespace etcdserverpb
 
 namespace etcdserverpb {
 class DeleteRangeRequest;
@@ -36,19 +31,20 @@ absl::Status check_txn_request(const etcdserverpb::TxnRequest& request, int max_
 // Functions that check all permissions that one request needs, in etcd's order (etcd apply/apply_auth.go). The order
 // decides which error the client gets.
 
-// Returns the keys attached to a lease; none if there is no such lease.
-using KeysOfLease = absl::FunctionRef<std::vector<std::string>(LeaseId)>;
+// Returns a lease's first key at or after `from`; nothing if there is no such key or lease.
+using FirstLeaseKey = absl::FunctionRef<std::optional<std::string>(LeaseId, std::string_view from)>;
 
 // KV-22, KV-25.
-absl::Status check_put(const auth::Permissions& permissions, const KeysOfLease& keys_of, const auth::Caller& caller,
+absl::Status check_put(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const PutView& put);
 absl::Status check_delete(const auth::Permissions& permissions, const auth::Caller& caller,
                           const etcdserverpb::DeleteRangeRequest& request);
 // Checks both branches (TXN-14).
-absl::Status check_txn(const auth::Permissions& permissions, const KeysOfLease& keys_of, const auth::Caller& caller,
+absl::Status check_txn(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const etcdserverpb::TxnRequest& txn);
-// Requires the permission to write all keys of the lease (LEA-04). Always OK for an admin.
-absl::Status check_lease_keys(const auth::Permissions& permissions, const KeysOfLease& keys_of,
-                              const auth::Caller& caller, LeaseId lease);
+// Requires the permission for all keys of the lease (LEA-04). Always OK for an admin. Looks at one key in each of the
+// caller's ranges, however many the lease has.
+absl::Status check_lease_keys(const auth::Permissions& permissions, const FirstLeaseKey& first_key,
+                              const auth::Caller& caller, LeaseId lease, auth::Access access = auth::Access::write);
 
 }  // namespace holdfast::api

@@ -126,8 +126,7 @@ void apply_lease_grant(State& state, const Invocation& call, Result& result) {
 
 void apply_lease_revoke(State& state, const Invocation& call, Result& result) {
   const LeaseId id(call.request.message().lease_revoke().id());
-  const auto keys_of = [&state](LeaseId id) { return state.leases.keys_of(id); };
-  result.status = api::check_lease_keys(state.environment.auth, keys_of, call.request.caller(), id);
+  result.status = api::check_lease_keys(state.environment.auth, state.leases.key_finder(), call.request.caller(), id);
   if (!result.status.ok()) return;
   if (!state.leases.contains(id)) {
     result.status = error(EtcdError::lease_not_found);

@@ -1,7 +1,5 @@
 #include "apply/guarded_lessor.h"
 
-#include <algorithm>
-
 namespace holdfast::apply {
 
 GuardedLessor::GuardedLessor(lease::LessorOptions options, env::Metrics& metrics)
@@ -42,9 +40,7 @@ void GuardedLessor::wait_for_revocation(LeaseId id, env::Executor& reply_on, Uni
 }
 
 std::vector<std::string> GuardedLessor::keys_of(LeaseId id) const {
-  std::vector<std::string> keys = with([id](const lease::Lessor& lessor) { return lessor.unsorted_keys_of(id); });
-  std::sort(keys.begin(), keys.end());
-  return keys;
+  return with([id](const lease::Lessor& lessor) { return lessor.keys_of(id); });
 }
 
 std::vector<LeaseId> GuardedLessor::list() const {

@@ -45,6 +45,12 @@ class GuardedLessor : public mvcc::LeaseAttacher {
 
   // Returns the keys attached to the lease, sorted; none if there is no such lease. Any thread.
   std::vector<std::string> keys_of(LeaseId id) const;
+  // Returns an api::FirstLeaseKey for permission checks. Any thread.
+  auto key_finder() const {
+    return [this](LeaseId id, std::string_view from) {
+      return with([&](const lease::Lessor& lessor) { return lessor.first_key(id, from); });
+    };
+  }
 
   // Returns all leases as Lessor::list() does, but sorts them without holding the lock. Any thread.
   std::vector<LeaseId> list() const;

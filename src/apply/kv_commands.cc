@@ -27,8 +27,7 @@ void apply_range(State& state, const Invocation& call, Result& result) {
 
 void apply_put(State& state, const Invocation& call, Result& result) {
   const api::PutView& put = call.request.put();
-  const auto keys_of = [&state](LeaseId id) { return state.leases.keys_of(id); };
-  result.status = api::check_put(state.environment.auth, keys_of, call.request.caller(), put);
+  result.status = api::check_put(state.environment.auth, state.leases.key_finder(), call.request.caller(), put);
   if (!result.status.ok()) return;
   const bool has_room = state.quota.has_room(state.backend->quota_size(), api::put_cost(put.key, put.value));
   mvcc::WriteTxn txn = state.store->write();
@@ -63,8 +62,7 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
     result.status = error(EtcdError::no_space);
     return;
   }
-  const auto keys_of = [&state](LeaseId id) { return state.leases.keys_of(id); };
-  result.status = api::check_txn(state.environment.auth, keys_of, call.request.caller(), txn);
+  result.status = api::check_txn(state.environment.auth, state.leases.key_finder(), call.request.caller(), txn);
   if (!result.status.ok()) return;
   const bool has_room = state.quota.has_room(state.backend->quota_size(), cost);
   if (is_txn_read_only(txn)) {

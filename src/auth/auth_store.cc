@@ -285,6 +285,13 @@ absl::Status AuthStore::may_delete(const Caller& caller, std::string_view key, s
   return enabled() ? state()->may(Access::write, caller, key, end) : absl::OkStatus();
 }
 
+std::string AuthStore::permitted_until(Access access, const Caller& caller, std::string_view key) const {
+  const auto stored = state();
+  const auto& user = stored->users.find(caller.username);
+  const KeyRange* range = user != nullptr ? user->ranges(access).find(key) : nullptr;
+  return range != nullptr ? std::string(range->end) : Permissions::permitted_until(access, caller, key);
+}
+
 // --- changes ---
 
 AuthStore::AuthStore() { publish(); }

@@ -172,19 +172,16 @@ class KeyRanges {
   // or below `key`, only `key` is checked.
   bool contains(std::string_view key, std::string_view end) const;
 
+  // Returns the range that contains `key`, or null.
+  const KeyRange* find(std::string_view key) const;
   const std::vector<KeyRange>& ranges() const { return ranges_; }
 
  private:
-  // Returns the range that contains `key`, or null.
-  const KeyRange* find(std::string_view key) const;
-
   std::vector<KeyRange> ranges_;
   std::vector<uint64_t> heads_;  // the first eight bytes of each range's begin, which decide most comparisons
 };
 
 inline constexpr std::string_view kRoot = "root";  // the name of the user and of the role
-
-enum class Access : uint8_t { read, write };
 
 // RoleRights and UserRights are a role and a user with the keys that they may read and write, ready for fast checks
 // (etcd auth/range_perm_cache.go; AUT-17, AUT-20). Immutable; any thread.
@@ -292,6 +289,7 @@ class AuthStore : public Permissions {
   absl::Status may_range(const Caller& caller, std::string_view key, std::string_view end) const override;
   absl::Status may_put(const Caller& caller, std::string_view key) const override;
   absl::Status may_delete(const Caller& caller, std::string_view key, std::string_view end) const override;
+  std::string permitted_until(Access access, const Caller& caller, std::string_view key) const override;
   uint64_t revision() const override { return revision_.load(); }
 
  private:

@@ -18,6 +18,8 @@ struct Caller {
   uint64_t revision = 0;
 };
 
+enum class Access : uint8_t { read, write };
+
 // Thread-safe. The functions that return a status return OK or one of these errors: auth_old_revision,
 // permission_denied, user_empty.
 class Permissions {
@@ -31,6 +33,11 @@ class Permissions {
   virtual absl::Status may_range(const Caller& caller, std::string_view key, std::string_view end) const = 0;
   virtual absl::Status may_put(const Caller& caller, std::string_view key) const = 0;
   virtual absl::Status may_delete(const Caller& caller, std::string_view key, std::string_view end) const = 0;
+  // For a permitted `key`, returns a greater key such that all keys in between are permitted too; "" if all greater
+  // ones are. By default, that is the next possible key.
+  virtual std::string permitted_until(Access access, const Caller& caller, std::string_view key) const {
+    return std::string(key) + '\0';
+  }
 
   // Current revision of the auth store. Each change of a user, role or permission increases it.
   virtual uint64_t revision() const = 0;

@@ -6,6 +6,7 @@
 #include <limits>
 #include <new>
 
+#include "absl/container/btree_set.h"
 #include "absl/hash/hash.h"
 #include "base/check.h"
 #include "base/errors.h"
@@ -48,11 +49,9 @@ std::optional<LeaseRecord> parse_record(std::string_view value) {
 inline constexpr env::Instant kForever{std::numeric_limits<int64_t>::max()};
 inline constexpr uint32_t kNotQueued = std::numeric_limits<uint32_t>::max();
 
-// A key that is attached to a lease. One allocation holds the key's bytes and its links. The item is in its lease's
-// list and in the table of all keys.
+// A key that is attached to a lease. One allocation holds the item and the key's bytes. The item is in its lease's
+// set and in the table of all keys.
 struct Lessor::Item {
-  Item* previous = nullptr;
-  Item* next = nullptr;
   Lease* lease = nullptr;
   uint32_t size = 0;
 
@@ -69,6 +68,13 @@ struct Lessor::Item {
 };
 
 struct Lessor::Lease {
+  struct ByKey {
+    using is_transparent = void;
+    static std::string_view key(std::string_view given) { return given; }
+    static std::string_view key(const Item* item) { return item->key(); }
+    bool operator()(auto a, auto b) const { return key(a) < key(b); }
+  };
+
   LeaseId id;
   int64_t ttl = 0;
   int64_t remaining_ttl = 0;  // 0: unset
@@ -78,8 +84,7 @@ struct Lessor::Lease {
   // are much more frequent than expiries.
   env::Instant due = kForever;
   uint32_t place = kNotQueued;
-  uint32_t item_count = 0;
-  Item* items = nullptr;
+  absl::btree_set<Item*, ByKey> items;
 
   int64_t ttl_left() const { return remaining_ttl > 0 ? remaining_ttl : ttl; }
 };
@@ -141,10 +146,8 @@ absl::StatusOr<LeaseRecord> Lessor::grant(LeaseId id, int64_t ttl, env::Instant 
 bool Lessor::revoke(LeaseId id) {
   Lease* lease = find(id);
   if (lease == nullptr) return false;
-  while (lease->items != nullptr) {
-    Item* item = lease->items;
+  for (Item* item : lease->items) {
     items_.erase(item);
-    unlink(item);
     Item::destroy(item);
   }
   queue_erase(*lease);
@@ -168,25 +171,14 @@ bool Lessor::attach(LeaseId id, std::string_view key) {
   if (auto it = items_.find(key); it != items_.end()) {
     item = *it;
     if (item->lease == lease) return true;
-    unlink(item);
+    item->lease->items.erase(item);
   } else {
     item = Item::make(key);
     items_.insert(item);
   }
   item->lease = lease;
-  item->previous = nullptr;
-  item->next = lease->items;
-  if (lease->items != nullptr) lease->items->previous = item;
-  lease->items = item;
-  ++lease->item_count;
+  lease->items.insert(item);
   return true;
-}
-
-void Lessor::unlink(Item* item) {
-  Lease& lease = *item->lease;
-  (item->previous != nullptr ? item->previous->next : lease.items) = item->next;
-  if (item->next != nullptr) item->next->previous = item->previous;
-  --lease.item_count;
 }
 
 void Lessor::detach(std::string_view key) {
@@ -194,7 +186,7 @@ void Lessor::detach(std::string_view key) {
   if (it == items_.end()) return;
   Item* item = *it;
   items_.erase(it);
-  unlink(item);
+  item->lease->items.erase(item);
   Item::destroy(item);
 }
 
@@ -224,12 +216,12 @@ std::optional<LeaseStatus> Lessor::status(LeaseId id, env::Instant now) const {
                      .remaining = primary_ ? lease->expiry - now : env::Duration::max()};
 }
 
-std::vector<std::string> Lessor::unsorted_keys_of(LeaseId id) const {
+std::vector<std::string> Lessor::keys_of(LeaseId id) const {
   std::vector<std::string> keys;
   const Lease* lease = find(id);
   if (lease == nullptr) return keys;
-  keys.reserve(lease->item_count);
-  for (const Item* item = lease->items; item != nullptr; item = item->next) keys.emplace_back(item->key());
+  keys.reserve(lease->items.size());
+  for (const Item* item : lease->items) keys.emplace_back(item->key());
   return keys;
 }
 
@@ -237,13 +229,16 @@ void Lessor::sample(size_t limit, absl::FunctionRef<void(std::string_view key, u
   const size_t count = std::min(limit, size());
   auto lease = leases_.begin();  // the order of a hash table is as good as random
   for (size_t i = 0; i < count; ++i, ++lease)
-    if (const Item* item = lease->second->items)
-      visit(item->key(), static_cast<uint32_t>((i + 1) * size() / count - i * size() / count));
+    if (const auto& items = lease->second->items; !items.empty())
+      visit((*items.begin())->key(), static_cast<uint32_t>((i + 1) * size() / count - i * size() / count));
 }
 
-size_t Lessor::key_count(LeaseId id) const {
+std::optional<std::string> Lessor::first_key(LeaseId id, std::string_view from) const {
   const Lease* lease = find(id);
-  return lease == nullptr ? 0 : lease->item_count;
+  if (lease == nullptr) return std::nullopt;
+  const auto first = lease->items.lower_bound(from);
+  if (first == lease->items.end()) return std::nullopt;
+  return std::string((*first)->key());
 }
 
 Lessor::Expiries Lessor::expiries() const {
@@ -265,17 +260,12 @@ bool Lessor::is_consistent() const {
   size_t listed = 0;
   for (const auto& [id, lease] : leases_) {
     if (lease->id.value != id) return false;
-    size_t count = 0;
-    const Item* previous = nullptr;
-    for (const Item* item = lease->items; item != nullptr; item = item->next) {
-      if (item->lease != lease.get() || item->previous != previous) return false;
+    for (const Item* item : lease->items) {
+      if (item->lease != lease.get()) return false;
       auto it = items_.find(item->key());
       if (it == items_.end() || *it != item) return false;
-      previous = item;
-      ++count;
     }
-    if (count != lease->item_count) return false;
-    listed += count;
+    listed += lease->items.size();
     if (!primary_ && lease->place != kNotQueued) return false;
     if (primary_ && (lease->place >= queue_.size() || queue_[lease->place] != lease.get())) return false;
   }

@@ -144,10 +144,11 @@ class Lessor {
   bool contains(LeaseId id) const { return leases_.contains(id.value); }
   size_t size() const { return leases_.size(); }
   std::optional<LeaseStatus> status(LeaseId id, env::Instant now) const;
-  // Returns the lease's keys; empty if there is no such lease.
-  std::vector<std::string> unsorted_keys_of(LeaseId id) const;
-  size_t key_count(LeaseId id) const;
-  // For statistics: looks at up to `limit` arbitrary leases, and visits the newest key of each. `weight` is the number
+  // Returns the lease's keys in ascending order; empty if there is no such lease.
+  std::vector<std::string> keys_of(LeaseId id) const;
+  // Returns the lease's first key at or after `from`, if there is one.
+  std::optional<std::string> first_key(LeaseId id, std::string_view from) const;
+  // For statistics: looks at up to `limit` arbitrary leases, and visits the first key of each. `weight` is the number
   // of leases that it stands for.
   void sample(size_t limit, absl::FunctionRef<void(std::string_view key, uint32_t weight)> visit) const;
   // All leases, ordered by expiry and then by id (LEA-12). This is done in two steps: only expiries() needs the lessor,
@@ -180,7 +181,6 @@ class Lessor {
   };
 
   Lease* find(LeaseId id) const;
-  void unlink(Item* item);
   void refresh(Lease& lease, env::Duration extend, env::Instant now);
   void schedule_checkpoint(const Lease& lease, env::Instant now);
   void spread_expiries(env::Duration extend, env::Instant now);

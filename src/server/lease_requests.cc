@@ -24,16 +24,14 @@ absl::Status LeaseRequests::check_renew(const auth::Caller& who, LeaseId id) con
   if (parts_.permissions.require_admin(who).ok()) return absl::OkStatus();  // also while auth is off
   const uint64_t revision = parts_.permissions.revision();
   if (absl::Status status = parts_.permissions.require_user(who); !status.ok()) return status;
-  const auto keys_of = [this](LeaseId id) { return parts_.lessor.keys_of(id); };
-  if (absl::Status status = api::check_lease_keys(parts_.permissions, keys_of, who, id); !status.ok()) return status;
+  if (absl::Status status = api::check_lease_keys(parts_.permissions, parts_.lessor.key_finder(), who, id);
+      !status.ok())
+    return status;
   return parts_.permissions.check_revision(revision);
 }
 
 absl::Status LeaseRequests::check_keys_readable(const auth::Caller& who, LeaseId id) const {
-  if (parts_.permissions.require_admin(who).ok()) return absl::OkStatus();
-  for (const std::string& key : parts_.lessor.keys_of(id))
-    if (absl::Status status = parts_.permissions.may_range(who, key, {}); !status.ok()) return status;
-  return absl::OkStatus();
+  return api::check_lease_keys(parts_.permissions, parts_.lessor.key_finder(), who, id, auth::Access::read);
 }
 
 // --- keep-alive ---
@@ -173,10 +171,10 @@ void LeaseRequests::forward(RenewalRef renewal) {
 
 absl::StatusOr<LeaseInfo> LeaseRequests::info(env::Instant now, LeaseId id, LeaseKeys keys) const {
   LeaseInfo info;
-  if (keys == LeaseKeys::included) info.keys = parts_.lessor.keys_of(id);
   bool primary = false;
   const auto status = parts_.lessor.with([&](const lease::Lessor& lessor) {
     primary = lessor.is_primary();
+    if (keys == LeaseKeys::included) info.keys = lessor.keys_of(id);
     return lessor.status(id, now);
   });
   if (!status) return error(EtcdError::lease_not_found);
@@ -213,12 +211,10 @@ void LeaseRequests::look_up_here(LookupRef lookup) {
     if (lookup->keys == LeaseKeys::left_out || parts_.readers == nullptr)
       return lookup->done(info(executor.now(), lookup->id, lookup->keys));
     const env::Instant deadline = std::min(executor.now() + options_.request_timeout, lookup->context.deadline);
-    parts_.readers->post({}, [this, &executor, deadline, lookup = std::move(lookup)]() mutable {
-      auto found =
-          executor.now() < deadline ? info(executor.now(), lookup->id, lookup->keys) : error(EtcdError::timeout);
-      executor.post(
-          [lookup = std::move(lookup), found = std::move(found)]() mutable { lookup->done(std::move(found)); });
-    });
+    const auto read = [this, &executor, deadline, id = lookup->id] {
+      return executor.now() < deadline ? info(executor.now(), id, LeaseKeys::included) : error(EtcdError::timeout);
+    };
+    parts_.readers->run({}, read, executor, std::move(lookup->done));
   });
 }
 

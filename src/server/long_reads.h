@@ -134,6 +134,12 @@ class LongReads {
   }
   // Runs `task` on a reader thread when it is the client's turn. Only if has_threads().
   void post(const api::Requester& client, Task task) { post(Length::medium, client, std::move(task)); }
+  // The same for `read`; then runs `done` with its result on `reply_on`.
+  void run(const api::Requester& client, auto read, env::Executor& reply_on, auto done) {
+    post(client, [read = std::move(read), &reply_on, done = std::move(done)]() mutable {
+      reply_on.post([result = read(), done = std::move(done)]() mutable { done(std::move(result)); });
+    });
+  }
   bool has_threads() const { return shared_ != nullptr; }
 
  private:

@@ -28,9 +28,8 @@ class ChunkStream final : public api::ResponseStream {
 
   void next(api::Done done) override {
     if (readers_ == nullptr) return done(chunks_->next());
-    readers_->post(client_, [this, done = std::move(done)]() mutable {
-      executor_.post([done = std::move(done), chunk = chunks_->next()]() mutable { done(std::move(chunk)); });
-    });
+    readers_->run(
+        client_, [this] { return chunks_->next(); }, executor_, std::move(done));
   }
   bool is_done() const override { return chunks_->is_done(); }
   absl::Status final_status() const override { return chunks_->final_status(); }
@@ -236,9 +235,7 @@ void MemberApi::list(const api::CallContext& context, api::Requester client, api
   };
   LongReads* const readers = parts_.v3.long_reads();
   if (readers == nullptr) return done(read());
-  readers->post(client, [read, reply_on = context.reply_on, done = std::move(done)]() mutable {
-    reply_on->post([answer = read(), done = std::move(done)]() mutable { done(std::move(answer)); });
-  });
+  readers->run(client, read, *context.reply_on, std::move(done));
 }
 
 // --- Watch ---

@@ -258,7 +258,7 @@ void V3Server::execute(std::unique_ptr<WaitingTxn> waiting) {
 std::unique_ptr<apply::Result> V3Server::read_txn(const consensus::CallContext& context, const pb::TxnRequest& request,
                                                   api::Cancelled cancelled) const {
   auto result = std::make_unique<apply::Result>();
-  const auto no_keys = [](LeaseId) { return std::vector<std::string>(); };  // a read-only txn attaches none
+  const auto no_keys = [](LeaseId, std::string_view) { return std::nullopt; };  // a read-only txn attaches none
   result->status = api::check_txn(parts_.permissions, no_keys, context.caller, request);
   if (!result->status.ok()) return result;
   const std::function<bool()> ask = cancelled.as_function();

@@ -1,4 +1,5 @@
 // Tests how commands of the Auth service are applied. test/auth tests the rules of auth themselves.
+#include "api/checks.h"
 #include "auth/password.h"
 #include "test/apply/apply_world.h"
 
@@ -17,7 +18,8 @@ class AuthCommands : public ApplyTest {
   void enable() {
     say("auth_user_add { name: 'root' hashedPassword: 'aGFzaA==' }");
     say("auth_user_grant_role { user: 'root' role: 'root' }");
-    ASSERT_EQ(say("auth_enable {}"), kOk);
+    say("auth_enable {}");
+    ASSERT_TRUE(users.enabled());
   }
   static constexpr char kOk[] = "header { revision: 1 }";
 };
@@ -100,6 +102,31 @@ TEST_F(AuthCommands, AuthenticateGivesATokenUntilThePasswordChanges) {  // AUT-0
 TEST_F(AuthCommands, MembersBeforeVersion35LogThePassword) {
   EXPECT_EQ(say("auth_user_add { name: 'u' password: 'secret' }"), kOk);
   EXPECT_TRUE(auth::check_password("secret", users.state()->users.find("u")->user().password));
+}
+
+TEST_F(AuthCommands, LeaseCheckSkipsPermittedRanges) {  // LEA-04
+  say("auth_user_add { name: 'u' hashedPassword: 'aGFzaA==' }");
+  say("auth_role_add { name: 'r' }");
+  say("auth_user_grant_role { user: 'u' role: 'r' }");
+  for (const std::string range : {"key: 'a' range_end: 'b'", "key: 'c'", R"(key: 'x' range_end: '\0')"})
+    say("auth_role_grant_permission { name: 'r' perm { permType: WRITE " + range + " } }");
+  say("lease_grant { ID: 5 TTL: 100 }");
+  for (const std::string key : {"a", "a1", "a2", "a3", "c", "x", "y", "z"}) say("put { key: '" + key + "' lease: 5 }");
+  enable();
+  int lookups = 0;
+  const auto counted = [&](LeaseId id, std::string_view from) {
+    ++lookups;
+    return machine->leases().key_finder()(id, from);
+  };
+  const auth::Caller user{"u", users.revision()};
+  EXPECT_TRUE(api::check_lease_keys(users, counted, user, LeaseId(5)).ok());
+  EXPECT_EQ(lookups, 3);
+  EXPECT_FALSE(api::check_lease_keys(users, counted, user, LeaseId(5), auth::Access::read).ok());
+  for (const std::string key : {"A", "b", R"(c\0)", "w"}) {
+    say_as("root", "put { key: '" + key + "' lease: 5 }");
+    EXPECT_FALSE(api::check_lease_keys(users, counted, user, LeaseId(5)).ok()) << key;
+    say_as("root", "put { key: '" + key + "' }");
+  }
 }
 
 }  // namespace

@@ -35,7 +35,7 @@ class Model : public testing::TestWithParam<uint64_t>, protected ApplyWorld {
       EXPECT_TRUE(lessor.is_consistent());
       EXPECT_EQ(lessor.size(), oracle_.leases.size());
       for (int64_t id : oracle_.leases) {
-        const auto keys = lessor.unsorted_keys_of(LeaseId(id));
+        const auto keys = lessor.keys_of(LeaseId(id));
         EXPECT_EQ(std::set<std::string>(keys.begin(), keys.end()), oracle_.keys_of(id)) << id;
       }
     });

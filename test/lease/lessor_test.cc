@@ -60,9 +60,9 @@ TEST(Lessor, KeysAreAttachedToOneLease) {  // LEA-04, KV-21
   ASSERT_TRUE(lessor.grant(LeaseId(2), 10, kStart).ok());
   EXPECT_FALSE(lessor.attach(LeaseId(3), "a"));
   for (const char* key : {"b", "a", "c", "a"}) EXPECT_TRUE(lessor.attach(LeaseId(1), key));
-  EXPECT_THAT(lessor.unsorted_keys_of(LeaseId(1)), testing::UnorderedElementsAre("a", "b", "c"));
+  EXPECT_THAT(lessor.keys_of(LeaseId(1)), testing::ElementsAre("a", "b", "c"));
   EXPECT_TRUE(lessor.attach(LeaseId(2), "b"));
-  EXPECT_THAT(lessor.unsorted_keys_of(LeaseId(1)), testing::UnorderedElementsAre("a", "c"));
+  EXPECT_THAT(lessor.keys_of(LeaseId(1)), testing::ElementsAre("a", "c"));
   EXPECT_EQ(lessor.lease_of("b"), LeaseId(2));
   lessor.detach("a");
   lessor.detach("unknown");

@@ -128,7 +128,7 @@ void run(uint64_t seed) {
         }
     }
     ASSERT_TRUE(lessor.is_consistent()) << "seed " << seed << " step " << step;
-    ASSERT_TRUE(std::ranges::is_permutation(lessor.unsorted_keys_of(LeaseId(id)), oracle.keys_of(id)));
+    ASSERT_TRUE(std::ranges::equal(lessor.keys_of(LeaseId(id)), oracle.keys_of(id)));
     auto owner = oracle.keys.find(key);
     ASSERT_EQ(lessor.lease_of(key).value, owner == oracle.keys.end() ? 0 : owner->second);
     ASSERT_EQ(lessor.size(), oracle.leases.size());
