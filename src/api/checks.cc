@@ -163,11 +163,24 @@ absl::Status check_delete_request(const pb::DeleteRangeRequest& request) {
   return request.key().empty() ? error(EtcdError::empty_key) : absl::OkStatus();
 }
 
+int count_value_copies(const pb::TxnRequest& request) {
+  int most = 0;
+  for (const Operations* branch : {&request.success(), &request.failure()}) {
+    int copies = 0;
+    for (const pb::RequestOp& operation : *branch)
+      copies += operation.has_request_txn() ? count_value_copies(operation.request_txn())
+                                            : operation.request_put().ignore_value();
+    most = std::max(most, copies);
+  }
+  return most;
+}
+
 absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops) {
   if (absl::Status status = check_txn_fields(request, max_ops); !status.ok()) return status;
   // As many as a txn without nested ones can have. etcd allows hundreds of times more, which stop all members for
   // minutes.
-  if (count_scans(request) > int64_t{3} * max_ops) return error(EtcdError::too_many_ops);
+  if (count_scans(request) > int64_t{3} * max_ops || count_value_copies(request) > max_ops)
+    return error(EtcdError::too_many_ops);
   for (const Operations* branch : {&request.success(), &request.failure()}) {
     Writes writes;
     if (!collect(*branch, writes)) return error(EtcdError::duplicate_key);

@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "api/checks.h"
 #include "api/raft_request.h"
 #include "membership/cluster.h"
 #include "membership/version.h"
@@ -22,6 +23,7 @@ const membership::Version& own_version() {
 std::string_view find_fault(const raft::ConfChange& change) {
   if (!change.node_id || raft::is_local_target(change.node_id)) return "the member id of a conf change is reserved";
   if (change.type == raft::ConfChangeType::remove_node) return {};
+  if (change.context.size() > membership::kMemberChangeBytesMax) return "the context of a conf change is too large";
   const auto context = membership::parse_conf_change_context(change.context.view());
   if (!context) return "the context of a conf change can't be read";
   if (context->member.id != change.node_id) return "the context of a conf change is another member's";
@@ -50,7 +52,11 @@ std::string_view find_fault(const api::ParsedRequest& request) {
   }
 }
 
-std::string_view find_fault(const raft::Entry& proposed) {
+std::string_view find_fault(const raft::Entry& proposed, const RequestLimits& limits) {
+  // The sender's limits may be higher than ours. etcd recommends requests of 10 MiB at most.
+  const uint64_t bytes_max = std::max<uint64_t>(2 * limits.max_request_bytes, 16 << 20);
+  const int ops_max = std::max(limits.max_txn_ops, 1024);
+  if (proposed.data.size() > bytes_max) return "the request is too large";
   if (proposed.type == raft::EntryType::conf_change_v2) return "conf changes of version 2 aren't used";
   if (proposed.type == raft::EntryType::conf_change) {
     const auto change = raft::decode_conf_change(proposed.data.view());
@@ -59,6 +65,11 @@ std::string_view find_fault(const raft::Entry& proposed) {
   api::ParsedRequest request;
   if (proposed.data.empty() || !request.parse(proposed.data.view())) return "the request can't be read";
   if (const std::string_view fault = find_fault(request); !fault.empty()) return fault;
+  if (request.command() == api::Command::txn && !api::check_txn_request(request.message().txn(), ops_max).ok())
+    return "the transaction is invalid or has too many operations";
+  if (request.command() == api::Command::cluster_member_attr_set &&
+      proposed.data.size() > membership::kMemberChangeBytesMax)
+    return "the member's attributes are too large";
   if (request.command() == api::Command::cluster_version_set &&
       !membership::check_not_older(own_version(),
                                    *membership::parse_version(request.message().cluster_version_set().ver()))
@@ -67,13 +78,11 @@ std::string_view find_fault(const raft::Entry& proposed) {
   return {};
 }
 
-bool keep_valid_entries(raft::Message& proposal, uint64_t max_request_bytes, Logger& log) {
-  // The sender's limit may be higher than ours. etcd recommends 10 MiB at most.
-  const uint64_t bytes_max = std::max<uint64_t>(2 * max_request_bytes, 16 << 20);
+bool keep_valid_entries(raft::Message& proposal, const RequestLimits& limits, Logger& log) {
   std::vector<raft::Entry> valid;
   bool rejected = false;
   for (const raft::Entry& entry : proposal.entries) {
-    const std::string_view fault = entry.data.size() > bytes_max ? "the request is too large" : find_fault(entry);
+    const std::string_view fault = find_fault(entry, limits);
     if (fault.empty())
       valid.push_back(entry);
     else if (!std::exchange(rejected, true))

@@ -174,10 +174,24 @@ std::vector<KeyRange> ranges_of(const Role& role, int32_t type) {
 RoleRights::RoleRights(Role role)
     : role_(std::move(role)), readable_(ranges_of(role_, kRead)), writable_(ranges_of(role_, kWrite)) {}
 
+size_t RoleRights::memory_bytes() const {
+  size_t bytes = sizeof *this + role_.name.size();
+  for (const Permission& permission : role_.permissions)
+    bytes += sizeof permission + 2 * sizeof(KeyRange) + permission.key.size() + permission.range_end.size();
+  return bytes;
+}
+
 UserRights::UserRights(User user, std::vector<std::shared_ptr<const RoleRights>> roles)
     : user_(std::move(user)), roles_(std::move(roles)), has_root_role_(has_role(kRoot)) {}
 
 UserRights::~UserRights() = default;
+
+size_t UserRights::memory_bytes() const {
+  size_t bytes = sizeof *this + user_.name.size() + user_.password.size();
+  // The store also keeps the user's name for each role.
+  for (const std::string& role : user_.roles) bytes += 2 * sizeof role + role.size() + user_.name.size();
+  return bytes;
+}
 
 bool UserRights::has_role(std::string_view role) const {
   return std::binary_search(user_.roles.begin(), user_.roles.end(), role);
@@ -290,6 +304,11 @@ std::string AuthStore::permitted_until(Access access, const Caller& caller, std:
   const auto& user = stored->users.find(caller.username);
   const KeyRange* range = user != nullptr ? user->ranges(access).find(key) : nullptr;
   return range != nullptr ? std::string(range->end) : Permissions::permitted_until(access, caller, key);
+}
+
+size_t AuthStore::memory_bytes() const {
+  const auto stored = state();
+  return stored->users.memory_bytes() + stored->roles.memory_bytes();
 }
 
 // --- changes ---

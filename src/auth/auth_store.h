@@ -90,7 +90,7 @@ struct AuthRecords {
 };
 
 // SharedMap is a map from names to immutable values. Copies are cheap, because they share their parts: a change copies
-// only the part that contains the name, which is 1/256 of the map. T must have a function name().
+// only the part that contains the name, which is 1/256 of the map. T must have the functions name() and memory_bytes().
 template <class T>
 class SharedMap {
  public:
@@ -110,6 +110,8 @@ class SharedMap {
   // Adds the value, or replaces the one of the same name.
   void set(Value value) {
     const size_t hash = hash_of(value->name());
+    if (const Value& old = find(value->name())) memory_bytes_ -= old->memory_bytes();
+    memory_bytes_ += value->memory_bytes();
     Part part = part_without(hash, value->name());
     part.insert(place_of(part, hash), {hash, std::move(value)});
     parts_[hash % kParts] = std::make_shared<const Part>(std::move(part));
@@ -117,8 +119,11 @@ class SharedMap {
 
   void erase(std::string_view name) {
     const size_t hash = hash_of(name);
+    if (const Value& old = find(name)) memory_bytes_ -= old->memory_bytes();
     parts_[hash % kParts] = std::make_shared<const Part>(part_without(hash, name));
   }
+
+  size_t memory_bytes() const { return memory_bytes_; }  // of all values
 
   // Returns all values, sorted by name.
   std::vector<Value> sorted() const {
@@ -149,6 +154,7 @@ class SharedMap {
   }
 
   std::array<std::shared_ptr<const Part>, kParts> parts_;
+  size_t memory_bytes_ = 0;
 };
 
 // The keys in [begin, end). An empty `end` means that the range has no end. An empty `begin` is above all keys, as in
@@ -193,6 +199,7 @@ class RoleRights {
 
   const std::string& name() const { return role_.name; }
   const Role& role() const { return role_; }
+  size_t memory_bytes() const;
   const KeyRanges& ranges(Access access) const { return access == Access::read ? readable_ : writable_; }
 
  private:
@@ -213,6 +220,7 @@ class UserRights {
 
   const std::string& name() const { return user_.name; }
   const User& user() const { return user_; }
+  size_t memory_bytes() const;  // without the ranges
   bool has_root_role() const { return has_root_role_; }
   bool has_role(std::string_view role) const;
   // The union of the roles' ranges. It is computed at the first call, because most changes concern users who send no
@@ -291,6 +299,7 @@ class AuthStore : public Permissions {
   absl::Status may_delete(const Caller& caller, std::string_view key, std::string_view end) const override;
   std::string permitted_until(Access access, const Caller& caller, std::string_view key) const override;
   uint64_t revision() const override { return revision_.load(); }
+  size_t memory_bytes() const override;
 
  private:
   void publish();

@@ -6,6 +6,7 @@
 #include <openssl/hmac.h>
 
 #include <algorithm>
+#include <charconv>
 #include <memory>
 #include <utility>
 
@@ -78,6 +79,14 @@ Passwords::Passwords(std::vector<env::Executor*> workers, env::SecretRandom& ran
 Passwords::~Passwords() {
   for (Job& job : jobs_) wipe(job.password);
   OPENSSL_cleanse(key_.data(), key_.size());
+}
+
+bool Passwords::is_too_costly(std::string_view hash) const {
+  constexpr int kCostAccepted = 15;
+  constexpr size_t kCostAt = 4;  // "$2a$10$"
+  int cost = 0;
+  if (hash.size() == kHashBytes) std::from_chars(&hash[kCostAt], &hash[kCostAt + 2], cost);
+  return cost > std::max(cost_, kCostAccepted);
 }
 
 void Passwords::hash(std::string password, env::Executor& reply_on, Hashed done) {

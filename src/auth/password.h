@@ -69,6 +69,10 @@ class Passwords {
   using Checked = UniqueFunction<void(absl::StatusOr<bool>)>;
   void check(std::string user, std::string hash, std::string password, env::Executor& reply_on, Checked done);
 
+  // Returns true for a hash from a client whose cost is above both 15 and this object's. A check can't be interrupted,
+  // and takes seconds with cost 15, but days with 31.
+  bool is_too_costly(std::string_view hash) const;
+
   // Returns whether check() would succeed without bcrypt.
   bool remembers(const std::string& user, std::string_view hash, std::string_view password) const;
   // Frees the memory for a deleted user.

@@ -41,6 +41,8 @@ class Permissions {
 
   // Current revision of the auth store. Each change of a user, role or permission increases it.
   virtual uint64_t revision() const = 0;
+  // An estimate for all users and roles.
+  virtual size_t memory_bytes() const { return 0; }
 
   // Returns auth_old_revision if revision() is no longer `expected`. A read calls it when it has finished, because the
   // permissions may have changed meanwhile (KV-14).

@@ -54,6 +54,7 @@ void Batch::put(Bucket bucket, std::string_view key, std::optional<std::string_v
   if (it == changes.end() || it->first != key) it = changes.emplace_hint(it, key, std::nullopt);
   if (value) {
     it->second.emplace(*value);
+    record_bytes_ += value->size();
   } else {
     it->second.reset();
   }

@@ -15,10 +15,9 @@ namespace {
 constexpr size_t kAnswersTogether = 128;
 
 bool is_put(const raft::Entry& entry) {
-  constexpr uint32_t kPutField = 4;  // of InternalRaftRequest
   wire::Field first;
   return entry.type == raft::EntryType::normal && wire::Reader(entry.data.view()).next(first) &&
-         first.number == kPutField;
+         first.number == static_cast<uint32_t>(api::Command::put);
 }
 }  // namespace
 
@@ -75,8 +74,11 @@ void ApplyOwner::run() {
     orders_.pop_front();
     if (const auto* snapshot = std::get_if<raft::SnapshotMetadata>(&order)) return begin_install(*snapshot);
     auto& entries = std::get<raft::Message>(order);
-    execute(entries);
-    finish(std::move(entries));
+    if (execute(entries)) {
+      finish(std::move(entries));
+    } else {
+      orders_.push_front(std::move(order));
+    }
   }
 }
 
@@ -101,7 +103,9 @@ void ApplyOwner::finish_install(const raft::SnapshotMetadata& snapshot) {
   run();
 }
 
-void ApplyOwner::execute(raft::Message& order) {
+// Returns false if it stops early because the backend is congested: small entries can write much.
+bool ApplyOwner::execute(raft::Message& order) {
+  bool congested = false;
   const raft::Entry* expected = order.entries.begin();  // the first entry not passed to expect() yet
   for (const raft::Entry& entry : order.entries) {
     if (&entry == expected) {
@@ -111,6 +115,8 @@ void ApplyOwner::execute(raft::Message& order) {
       expected += count;
     }
     if (entry.index <= applied_) continue;
+    congested = parts_.machine.backend().congested();
+    if (congested) break;
     CHECK(entry.index == applied_ + 1, "entry {} committed after {} applied", entry.index.value, applied_.value);
     apply_entry(entry);
     parts_.machine.backend().entry_boundary();
@@ -121,6 +127,7 @@ void ApplyOwner::execute(raft::Message& order) {
   answer();
   parts_.raft_state.set_applied(applied_);
   applied_total_.set(static_cast<double>(applied_.value));
+  return !congested;
 }
 
 void ApplyOwner::answer() {

@@ -67,7 +67,7 @@ class ApplyOwner : public ApplySink {
   void run();
   void begin_install(const raft::SnapshotMetadata& snapshot);
   void finish_install(const raft::SnapshotMetadata& snapshot);
-  void execute(raft::Message& order);
+  bool execute(raft::Message& order);
   void apply_entry(const raft::Entry& entry);
   void apply_normal(const raft::Entry& entry);
   void apply_conf_change(const raft::Entry& entry);

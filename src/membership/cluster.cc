@@ -297,6 +297,9 @@ absl::Status RaftCluster::validate(const raft::ConfChange& change, int max_learn
     case ConfChangeType::add_learner_node: {
       const auto context = parse_conf_change_context(change.context.view());
       if (!context || context->member.id != id) return invalid_context();
+      // Raft goes by the type, and the records by the context. Both must have the same voters.
+      const bool is_learner = context->member.is_learner && !context->is_promote;
+      if (is_learner != (change.type == ConfChangeType::add_learner_node)) return invalid_context();
       if (context->is_promote) {
         if (!is_known(id)) return error(EtcdError::member_not_found);
         if (!members_.at(id).is_learner) return error(EtcdError::member_not_learner);
@@ -304,7 +307,7 @@ absl::Status RaftCluster::validate(const raft::ConfChange& change, int max_learn
       }
       if (is_known(id)) return error(EtcdError::member_exist);
       if (url_is_taken(context->member.peer_urls, MemberId(0))) return error(EtcdError::peer_url_exist);
-      if (context->member.is_learner && change.type == ConfChangeType::add_learner_node) {
+      if (is_learner) {
         int learners = 1;
         for (const auto& [other, member] : members_)
           if (member.is_learner && !provisional_.contains(other)) ++learners;

@@ -71,6 +71,9 @@ std::optional<MemberRecord> parse_member(std::string_view json);
 std::optional<std::vector<MemberRecord>> parse_members(std::string_view json);
 std::optional<ConfChangeContext> parse_conf_change_context(std::string_view json);
 
+// Limit for a proposed change of a member's record.
+inline constexpr size_t kMemberChangeBytesMax = 32 << 10;
+
 // Computes a member's id (MEM-01): SHA-1 over the sorted URLs and the cluster's token. For a member that is added to a
 // running cluster, `unix_seconds` is hashed too and the token is empty. The result may be 0, which isn't a valid id:
 // the caller must reject it (MEM-03).

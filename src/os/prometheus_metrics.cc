@@ -145,7 +145,10 @@ T& PrometheusMetrics::series(const std::string& name, const std::string& help, c
   Family& family = found->second;
   CHECK(family.type == kType, "metric {} is asked for with two types", name);
   CHECK(family.buckets == buckets, "metric {} is asked for with two lists of buckets", name);
-  auto [place, is_new] = family.by_labels.try_emplace(label_text(labels));
+  std::string text = label_text(labels);
+  if (family.by_labels.size() >= kSeriesMax && !family.by_labels.contains(text))
+    text = label_text({{"overflow", "true"}});
+  auto [place, is_new] = family.by_labels.try_emplace(std::move(text));
   if (is_new) place->second = std::make_unique<T>(buckets);
   return *std::get<std::unique_ptr<T>>(place->second);
 }

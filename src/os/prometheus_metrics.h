@@ -27,6 +27,9 @@ namespace holdfast::os {
 class PrometheusMetrics final : public env::Metrics {
  public:
   static constexpr std::string_view kContentType = "text/plain; version=0.0.4; charset=utf-8";
+  // Clients choose some labels, such as the member of an alarm. Further series of a name are merged into one with the
+  // label overflow="true".
+  static constexpr size_t kSeriesMax = 4096;
 
   PrometheusMetrics();
   ~PrometheusMetrics() override;

@@ -118,9 +118,10 @@ void Member::receive(raft::Message message) {
 
 void Member::receive(std::vector<raft::Message> messages, Task taken) {
   Logger& log = parts_->dependencies.world.log;
+  const startup::MemberConfig& config = parts_->dependencies.config;
   std::erase_if(messages, [&](raft::Message& m) {
     if (m.type == raft::MessageType::prop)
-      return !apply::keep_valid_entries(m, parts_->dependencies.config.max_request_bytes, log);
+      return !apply::keep_valid_entries(m, {config.max_request_bytes, config.max_txn_ops}, log);
     return m.type == raft::MessageType::snap;
   });
   parts_->consensus.raft->post_messages(std::move(messages), std::move(taken));

@@ -17,6 +17,13 @@ constexpr env::Duration kHealthInterval = std::chrono::seconds(5);
 // How much of the leader's log a learner must have to be promoted (CLU-09).
 constexpr double kReadyShare = 0.9;
 
+// Conservative, because JSON needs up to six bytes for a character.
+bool are_too_long(const std::vector<std::string>& urls) {
+  size_t bytes = 0;
+  for (const std::string& url : urls) bytes += url.size() + 1;
+  return bytes > membership::kMemberChangeBytesMax / 8;
+}
+
 size_t quorum(size_t members) { return members / 2 + 1; }
 
 std::string_view type_name(raft::ConfChangeType type) {
@@ -92,6 +99,7 @@ absl::Status MembershipChanges::may_add(const membership::MemberRecord& member) 
 
 void MembershipChanges::add(const consensus::CallContext& context, const std::vector<std::string>& peer_urls, Role role,
                             UniqueFunction<void(absl::StatusOr<Added>)> done) {
+  if (are_too_long(peer_urls)) return done(error(EtcdError::member_bad_urls));
   auto urls = membership::parse_urls(peer_urls);
   if (!urls.ok()) return done(error(EtcdError::member_bad_urls));
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
@@ -157,7 +165,7 @@ void MembershipChanges::update(const consensus::CallContext& context, MemberId i
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
   // etcd accepts any text, and its members then end when they apply the change.
-  if (peer_urls.empty()) return done(error(EtcdError::member_bad_urls));
+  if (peer_urls.empty() || are_too_long(peer_urls)) return done(error(EtcdError::member_bad_urls));
   std::vector<std::string> urls;  // in the given order
   for (const std::string& url : peer_urls) {
     const auto parsed = membership::parse_urls({url});

@@ -56,11 +56,29 @@ void V3Server::refuse_for_room(const consensus::CallContext& context, consensus:
                           });
 }
 
+// A put with ignore_value is small, but stores a value of any size. The NOSPACE alarm stops only later requests, so
+// without a limit, those that are proposed already could fill the disks.
+void V3Server::propose_copies(consensus::CallContext context, api::Command command, std::string_view bytes, int copies,
+                              consensus::ProposalDone done) {
+  constexpr int kValueCopiesMax = 2048;
+  if (value_copies_.fetch_add(copies) >= kValueCopiesMax) {
+    value_copies_ -= copies;
+    return fail(done, error(EtcdError::too_many_requests));
+  }
+  context.deadline = api::kNoDeadline;  // the copies are made even if the client gives up
+  parts_.proposer.propose(context, command, bytes,
+                          [this, copies, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
+                            value_copies_ -= copies;
+                            done(std::move(result));
+                          });
+}
+
 // --- writes ---
 
 void V3Server::put(const consensus::CallContext& context, const api::PutView& request, consensus::ProposalDone done) {
   if (!has_room(api::put_cost(request.key, request.value))) return refuse_for_room(context, std::move(done));
   if (absl::Status status = api::check_put_request(request); !status.ok()) return fail(done, std::move(status));
+  if (request.ignore_value) return propose_copies(context, api::Command::put, request.bytes, 1, std::move(done));
   parts_.proposer.propose_put(context, request, std::move(done));
 }
 

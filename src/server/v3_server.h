@@ -12,6 +12,7 @@
 // Thread-safe: several I/O threads call it at once, and it has no mutable state except counters.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <string>
@@ -193,6 +194,10 @@ class V3Server {
   void propose_hashed(const consensus::CallContext& context, api::Command command, std::unique_ptr<Request> request,
                       consensus::ProposalDone done);
 
+  void propose_copies(consensus::CallContext context, api::Command command, std::string_view bytes, int copies,
+                      consensus::ProposalDone done);
+  absl::Status check_auth_size(api::Command command, size_t request_bytes) const;
+
   bool has_room(int64_t cost_bytes) const { return quota_.has_room(parts_.member.quota_size(), cost_bytes); }
   void start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done);
   void refuse_for_room(const consensus::CallContext& context, consensus::ProposalDone done);
@@ -202,6 +207,7 @@ class V3Server {
   const api::Quota quota_;
   std::unique_ptr<Metrics> metrics_;
   LongReads long_reads_;
+  std::atomic<int64_t> value_copies_ = 0;  // puts with ignore_value that are proposed, but not answered
   ClientLimits snapshots_;
   SharedRuns<absl::StatusOr<consensus::MemberOperations::BackendHash>> hashes_;
   SharedRuns<absl::StatusOr<mvcc::HashResult>> kv_hashes_;

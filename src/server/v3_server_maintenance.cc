@@ -19,8 +19,22 @@ namespace holdfast::server {
 
 namespace pb = etcdserverpb;
 
+// Users and roles stay in memory, and the quota doesn't apply to them. Removing them must always be possible.
+absl::Status V3Server::check_auth_size(api::Command command, size_t request_bytes) const {
+  constexpr size_t kRequestBytesMax = 32 << 10;  // names become keys, and bbolt stores no longer ones
+  constexpr size_t kMemoryBytesMax = 128 << 20;
+  using enum api::Command;
+  const bool adds = command == auth_user_add || command == auth_role_add || command == auth_user_grant_role ||
+                    command == auth_role_grant_permission;
+  if (!adds) return absl::OkStatus();
+  if (request_bytes > kRequestBytesMax) return error(EtcdError::request_too_large);
+  if (parts_.permissions.memory_bytes() < kMemoryBytesMax) return absl::OkStatus();
+  return absl::ResourceExhaustedError("etcdserver: too many users, roles and permissions");
+}
+
 void V3Server::propose_auth(const consensus::CallContext& context, api::Command command, std::string_view bytes,
                             consensus::ProposalDone done) {
+  if (absl::Status status = check_auth_size(command, bytes.size()); !status.ok()) return fail(done, std::move(status));
   parts_.proposer.propose(context, command, bytes, std::move(done));
 }
 
@@ -38,7 +52,7 @@ void V3Server::propose_hashed(const consensus::CallContext& context, api::Comman
                          done = std::move(done)](absl::StatusOr<std::string> hash) mutable {
                           if (!hash.ok()) return fail(done, hash.status());
                           request->set_hashedpassword(absl::Base64Escape({hash->data(), hash->size()}));
-                          parts_.proposer.propose(context, command, apply::serialize_small(*request), std::move(done));
+                          propose_auth(context, command, apply::serialize_small(*request), std::move(done));
                         });
 }
 
@@ -55,6 +69,10 @@ void V3Server::user_change_password(const consensus::CallContext& context,
                                     consensus::ProposalDone done) {
   if (!request->password().empty())
     return propose_hashed(context, api::Command::auth_user_change_password, std::move(request), std::move(done));
+  constexpr size_t kHashTextBytesMax = 256;  // bcrypt's has 80
+  if (request->hashedpassword().size() > kHashTextBytesMax) return fail(done, error(EtcdError::request_too_large));
+  if (std::string hash; absl::Base64Unescape(request->hashedpassword(), &hash) && parts_.passwords.is_too_costly(hash))
+    return fail(done, invalid_argument("etcdserver: the bcrypt cost of the hashed password is too high"));
   propose_auth(context, api::Command::auth_user_change_password, apply::serialize_small(*request), std::move(done));
 }
 
@@ -79,6 +97,9 @@ void V3Server::alarm(const consensus::CallContext& context, const pb::AlarmReque
   absl::Status status = request.action() == pb::AlarmRequest::GET ? parts_.permissions.require_user(context.caller)
                                                                   : parts_.permissions.require_admin(context.caller);
   if (!status.ok()) return fail(done, std::move(status));
+  constexpr size_t kAlarmsMax = 256;  // a client can name any member and type
+  if (request.action() == pb::AlarmRequest::ACTIVATE && parts_.member.alarms().size() >= kAlarmsMax)
+    return fail(done, absl::ResourceExhaustedError("etcdserver: too many alarms"));
   parts_.proposer.propose(context, api::Command::alarm, bytes, std::move(done));
 }
 

@@ -229,11 +229,15 @@ TEST_F(Commands, OnlyValidEntriesAreProposedForOthers) {
   auto request = parse("put { key: 'a' }");
   request.mutable_put()->set_value(std::string(17 << 20, 'v'));
   const raft::Entry huge = append(request);
+  auto long_txn = parse("txn {}");
+  for (int i = 0; i < 2000; ++i) long_txn.mutable_txn()->add_compare()->set_key("a");
+  const auto long_name =
+      parse("cluster_member_attr_set { member_attributes { name: '" + std::string(40'000, 'n') + "' } }");
   raft::Message mixed = proposal({newer, put, garbage, conf_change});
-  EXPECT_TRUE(keep_valid_entries(mixed, 1 << 20, lines));
+  EXPECT_TRUE(keep_valid_entries(mixed, {}, lines));
   EXPECT_EQ(mixed.entries, raft::Entries{put});
-  raft::Message bad = proposal({garbage, conf_change_v2, {}, huge});
-  EXPECT_FALSE(keep_valid_entries(bad, 1 << 20, lines));
+  raft::Message bad = proposal({garbage, conf_change_v2, {}, huge, append(long_txn), append(long_name)});
+  EXPECT_FALSE(keep_valid_entries(bad, {}, lines));
   EXPECT_NE(lines.lines.find("the cluster version is newer than this member"), std::string::npos);
 }
 

@@ -102,6 +102,39 @@ class Limits(unittest.TestCase):
         with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
             self.client.Txn(success=[nested] * 7)
 
+    def test_copies_of_stored_values(self):
+        puts = [{"request_put": {"key": b"%d" % n, "ignore_value": True}} for n in range(129)]
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
+            self.client.Txn(success=[{"request_txn": {"success": puts[n::3]}} for n in range(3)])
+
+    def test_users_and_roles(self):
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "request is too large"):
+            self.client.RoleAdd(name="r" * 40_000)
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "too many users, roles"):
+            for n in range(5000):
+                self.client.RoleAdd(name=f"{n:32000}")
+        self.client.RoleDelete(role=f"{0:32000}")
+        self.client.UserAdd(name="u", password="p")
+
+    def test_cost_of_a_hashed_password(self):
+        self.client.UserAdd(name="u", password="p")
+        self.client.UserChangePassword(name="u", hashedPassword=base64.b64encode(b"$2a$15$" + b"a" * 53))
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "bcrypt cost"):
+            self.client.UserChangePassword(name="u", hashedPassword=base64.encodebytes(b"$2a$31$" + b"a" * 53))
+
+    def test_alarms(self):
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "too many alarms"):
+            for member in range(300):
+                self.client.Alarm(action="ACTIVATE", memberID=member, alarm="NOSPACE")
+        self.server.etcdctl("alarm", "disarm")
+
+    def test_peer_urls(self):
+        urls = [f"http://127.0.0.1:{port}" for port in range(1, 1000)]
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "URLs are invalid"):
+            self.client.MemberAdd(peerURLs=urls, isLearner=True)
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "URLs are invalid"):
+            self.client.MemberUpdate(ID=self.client.Status().header.member_id, peerURLs=urls)
+
     def test_raft_messages_with_long_lists(self):
         self.assertEqual(self.post_to_raft(b"\x08\x02" + field(7, b"") * 10_000_000), 400)
         self.assertEqual(self.post_to_raft(field(9, field(2, field(1, field(1, b"\1" * 20_000_000))))), 400)

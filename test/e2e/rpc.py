@@ -39,6 +39,8 @@ REQUESTS = {"Range": "RangeRequest", "Put": "PutRequest", "DeleteRange": "Delete
 SERVICES = {"LeaseGrant": "Lease", "LeaseRevoke": "Lease", "HashKV": "Maintenance", "Status": "Maintenance",
             "Alarm": "Maintenance", "Hash": "Maintenance", "Defragment": "Maintenance", "MemberList": "Cluster",
             "LeaseTimeToLive": "Lease", "LeaseLeases": "Lease", "Authenticate": "Auth"}
+for name in ("MemberAdd", "MemberUpdate", "MemberRemove"):
+    REQUESTS[name], SERVICES[name] = name + "Request", "Cluster"
 for name in ("AuthEnable", "AuthDisable", "AuthStatus"):
     REQUESTS[name], SERVICES[name] = name + "Request", "Auth"
 for name in ("UserAdd", "UserGet", "UserList", "UserDelete", "UserChangePassword", "UserGrantRole", "UserRevokeRole",

@@ -47,6 +47,14 @@ TEST(Validate, Additions) {  // CLU-05
   EXPECT_EQ(cluster.validate(change(ConfChangeType::add_node, 4, "{"), 1).code(), absl::StatusCode::kInvalidArgument);
 }
 
+TEST(Validate, TypeAndContextMustAgree) {
+  const RaftCluster cluster = cluster_of({member(1), member(2, "", true)});
+  for (ConfChange c : {add(member(3)), add(member(3, "", true)), promote(2)}) {
+    c.type = c.type == ConfChangeType::add_node ? ConfChangeType::add_learner_node : ConfChangeType::add_node;
+    EXPECT_EQ(cluster.validate(c, 2).code(), absl::StatusCode::kInvalidArgument);
+  }
+}
+
 TEST(Validate, Learners) {  // CLU-05, CLU-09
   RaftCluster cluster = cluster_of({member(1), member(2, "", true)});
   EXPECT_TRUE(is(cluster.validate(add(member(3, "", true)), 1), EtcdError::too_many_learners));

@@ -23,6 +23,15 @@ TEST(GoNumber, LikeGo) {
   EXPECT_EQ(go_number(std::numeric_limits<double>::quiet_NaN()), "NaN");
 }
 
+TEST(PrometheusMetrics, SeriesAboveTheLimitAreMerged) {
+  PrometheusMetrics metrics;
+  for (size_t i = 0; i < PrometheusMetrics::kSeriesMax + 3; ++i)
+    metrics.counter("a", "", {{"id", std::to_string(i)}}).increment();
+  metrics.counter("a", "", {{"id", "0"}}).increment();
+  EXPECT_NE(metrics.render().find("a{id=\"0\"} 2\n"), std::string::npos);
+  EXPECT_TRUE(metrics.render().ends_with("a{overflow=\"true\"} 3\n"));
+}
+
 TEST(PrometheusMetrics, Page) {
   PrometheusMetrics metrics;
   metrics.gauge("b_gauge", "A \\ line\nbreak.").set(-2.5);
