@@ -112,8 +112,7 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> copy_etcd_database(Console& con
   const std::string path = dir.etcd_database() + ".tmp-lmdb";
   if (absl::Status s = console.files.remove_all(path); !s.ok()) return s;
   auto engine = open_lmdb(console, {.path = path, .sync = backend::Sync::no});
-  const absl::Status status =
-      engine.ok() ? backend::import_bbolt(**source, **engine, [] { return false; }) : engine.status();
+  const absl::Status status = engine.ok() ? backend::import_bbolt(**source, **engine) : engine.status();
   console.files.remove_all(path).IgnoreError();
   remove_lock_files(console, path);
   if (!status.ok()) return status;

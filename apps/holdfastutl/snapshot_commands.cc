@@ -296,7 +296,7 @@ absl::Status write_member(Console& console, const startup::MemberConfig& config,
   auto engine = backend::open_lmdb_engine({.path = config.backend_path(), .sync = backend::Sync::no}, console.files,
                                           console.process, console.log);
   if (!engine.ok()) return engine.status();
-  if (absl::Status s = backend::import_bbolt(**source, **engine, [] { return false; }); !s.ok()) return s;
+  if (absl::Status s = backend::import_bbolt(**source, **engine); !s.ok()) return s;
   const auto bump = static_cast<int64_t>(options.bump_revision);
   return recovery::create_cluster(console.wal_world(), config, **engine,
                                   bump > 0 ? last_stored_revision(**engine) + bump : Revision(0));

@@ -173,7 +173,7 @@ absl::StatusOr<std::optional<std::string>> BboltFile::get(Bucket bucket, std::st
   }
 }
 
-absl::Status BboltFile::check() {
+absl::Status BboltFile::check(absl::FunctionRef<bool(Bucket, std::string_view, std::string_view)> is_valid) {
   for (const Bucket bucket : kBucketsByName) {
     auto at = cursor(bucket);
     if (!at.ok()) return at.status();
@@ -181,6 +181,8 @@ absl::Status BboltFile::check() {
       auto more = at->next();
       if (!more.ok()) return more.status();
       if (!*more) break;
+      if (!is_valid(bucket, at->key(), at->value()))
+        return damaged(at->frames_.back().page, fmt::format("a record of the bucket \"{}\" is damaged", name(bucket)));
     }
   }
   return absl::OkStatus();
@@ -283,12 +285,12 @@ namespace {
 constexpr size_t kPieceBytes = 2 << 20;
 constexpr size_t kPieceRecords = 50'000;
 
-absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket, absl::FunctionRef<bool()> cancelled) {
+absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket,
+                           absl::FunctionRef<absl::Status()> after_commit) {
   auto cursor = file.cursor(bucket);
   if (!cursor.ok()) return cursor.status();
   absl::StatusOr<bool> more = cursor->next();
   while (more.ok() && *more) {
-    if (cancelled()) return absl::CancelledError("the import was cancelled");
     absl::Status committed = engine.commit([&](Engine::Writer& writer) {
       size_t bytes = 0;
       for (size_t n = 0; n < kPieceRecords && bytes < kPieceBytes && more.ok() && *more; ++n) {
@@ -298,17 +300,16 @@ absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket, absl:
       }
     });
     if (!committed.ok()) return committed;
-    // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
-    if (absl::Status synced = engine.sync(); !synced.ok()) return synced;
+    if (absl::Status s = after_commit(); !s.ok()) return s;
   }
   return more.status();
 }
 
 }  // namespace
 
-absl::Status import_bbolt(BboltFile& file, Engine& engine, absl::FunctionRef<bool()> cancelled) {
+absl::Status import_bbolt(BboltFile& file, Engine& engine, absl::FunctionRef<absl::Status()> after_commit) {
   for (const Bucket bucket : kBucketsByName)
-    if (absl::Status s = import_bucket(file, engine, bucket, cancelled); !s.ok()) return s;
+    if (absl::Status s = import_bucket(file, engine, bucket, after_commit); !s.ok()) return s;
   return absl::OkStatus();
 }
 

@@ -43,8 +43,8 @@ class BboltFile {
   absl::StatusOr<BboltCursor> cursor(Bucket bucket);
   // Finds one key by scanning the bucket from its beginning. Meant for small buckets.
   absl::StatusOr<std::optional<std::string>> get(Bucket bucket, std::string_view key);
-  // Reads all buckets once and returns the first error that a cursor finds.
-  absl::Status check();
+  // Reads all records once. Returns the first error that a cursor finds, or DataLoss if `is_valid` rejects a record.
+  absl::Status check(absl::FunctionRef<bool(Bucket, std::string_view key, std::string_view value)> is_valid);
 
  private:
   friend class BboltCursor;
@@ -111,9 +111,10 @@ class BboltCursor {
   uint32_t holds_ = 0;  // the flags that every element must have: 0 for values, kBucketElement in the root
 };
 
-// Copies the contents of a bbolt file into an engine. Copies all buckets into `engine`, which must be empty, in commits
-// of a few MiB. Calls `cancelled` before each commit and returns Cancelled if it returns true. Other errors come from
+// Copies all buckets of a bbolt file into `engine`, which must be empty, in commits
+// of a few MiB. Calls `after_commit` after each, and stops if that returns an error. Other errors come from
 // the file or the engine.
-absl::Status import_bbolt(BboltFile& file, Engine& engine, absl::FunctionRef<bool()> cancelled);
+absl::Status import_bbolt(BboltFile& file, Engine& engine,
+                          absl::FunctionRef<absl::Status()> after_commit = absl::OkStatus);
 
 }  // namespace holdfast::backend

@@ -5,6 +5,7 @@
 #include <optional>
 #include <utility>
 
+#include "apply/database_check.h"
 #include "apply/state_machine.h"
 #include "backend/backend.h"
 #include "backend/bbolt_reader.h"
@@ -207,7 +208,7 @@ absl::Status place(env::FileSystem& files, const std::string& snap_dir, const st
     if (!file.ok()) return file.status();
     auto database = backend::BboltFile::open(*std::move(file), received_path);
     if (!database.ok()) return database.status();
-    if (absl::Status s = (*database)->check(); !s.ok()) return s;
+    if (absl::Status s = apply::check_database(**database); !s.ok()) return s;
   }
   const std::string target = snap_dir + "/" + wal::database_file_name(index);
   auto present = files.exists(target);

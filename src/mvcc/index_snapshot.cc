@@ -95,11 +95,7 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
   state.scan(Bucket::key, from, to, [&](std::string_view key, std::string_view value) {
     RevisionKey id;
     KeyValueView pair;
-    // An empty record only raises the revision (UTL-06). As in etcd, it is in the index under the empty key, and
-    // therefore in the hashes. Clients can't put the empty key, but a log entry from elsewhere can.
-    const bool is_whole = backend::parse_revision_key(key, id) && id.revision.sub <= UINT32_MAX &&
-                          decode(value, pair) && (!pair.key.empty() || value.empty() || pair.version > 0);
-    if (!is_whole) {
+    if (!decode_record(key, value, id, pair)) {
       bytes = make_status(absl::StatusCode::kDataLoss, fmt::format("mvcc: the record of revision {}.{} is damaged",
                                                                    id.revision.main, id.revision.sub));
       return false;

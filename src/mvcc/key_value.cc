@@ -105,4 +105,11 @@ KeptRevisions::KeptRevisions(std::vector<RevisionPair>& revisions) : revisions_(
   std::sort(revisions.begin(), revisions.end());
 }
 
+bool decode_record(std::string_view key, std::string_view value, RevisionKey& id, KeyValueView& pair) {
+  // An empty record only raises the revision (UTL-06). As in etcd, it is in the index under the empty key, and
+  // therefore in the hashes. Clients can't put the empty key, but a log entry from elsewhere can.
+  return backend::parse_revision_key(key, id) && id.revision.sub <= UINT32_MAX && decode(value, pair) &&
+         (!pair.key.empty() || value.empty() || pair.version > 0);
+}
+
 }  // namespace holdfast::mvcc

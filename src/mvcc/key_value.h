@@ -56,8 +56,8 @@ std::string encode(const KeyValueView& kv);
 // The views in `kv` point into `bytes`. Returns false if the message is malformed. Skips unknown fields.
 bool decode(std::string_view bytes, KeyValueView& kv);
 
-using backend::RevisionKey;
-using backend::RevisionPair;
+// Decodes a record of Bucket::key. Returns false if it is damaged.
+bool decode_record(std::string_view key, std::string_view value, RevisionKey& id, KeyValueView& pair);
 
 // A sorted list of revisions. Calls of contains() must have ascending arguments.
 class KeptRevisions {

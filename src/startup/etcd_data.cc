@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "apply/database_check.h"
 #include "backend/backend.h"
 #include "backend/bbolt_reader.h"
 #include "base/errors.h"
@@ -173,7 +174,9 @@ absl::Status import_snapshot(env::FileSystem& files, const std::string& path, co
   if (!file.ok()) return file.status();
   auto opened = backend::BboltFile::open(*std::move(file), path);
   if (!opened.ok()) return opened.status();
-  if (absl::Status s = backend::import_bbolt(**opened, successor, cancelled); !s.ok()) return s;
+  // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
+  const auto sync = [&] { return cancelled() ? absl::CancelledError("the import was cancelled") : successor.sync(); };
+  if (absl::Status s = backend::import_bbolt(**opened, successor, sync); !s.ok()) return s;
   if (mutant("server.snapshot_received_without_last_entries"))
     if (absl::Status s = without_last_key(successor); !s.ok()) return s;
   if (absl::Status s = complete(snapshot, successor); !s.ok()) return s;
@@ -350,7 +353,7 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::World& world, const Member
   data.snapshot = read_snap_file(world, config, last);
   if (absl::Status s = check_v2_keys(world, config, data); !s.ok()) return s;
   // Checks the whole database before anything is written.
-  if (absl::Status s = (*database)->check(); !s.ok()) return s;
+  if (absl::Status s = apply::check_database(**database); !s.ok()) return s;
   return data;
 }
 

@@ -13,9 +13,9 @@ class ReceivedDatabase : public ::testing::Test {
     EXPECT_TRUE(disk.create_directories("/snap").ok());
     EXPECT_TRUE(disk.sync_directory("/").ok());
   }
-  absl::Status receive() {
+  absl::Status receive(const backend::Contents& contents = {{{"meta", "k"}, "v"}}) {
     SnapshotDownload download{.path = "/snap/tmp1"};
-    download.write(disk, backend::write_bbolt({{{"key", "k"}, "v"}}));
+    download.write(disk, backend::write_bbolt(contents));
     if (absl::Status s = download.complete(disk); !s.ok()) return s;
     return place_received_database(disk, "/snap", "/snap/tmp1", Index(0x2a));
   }
@@ -43,6 +43,34 @@ TEST_F(ReceivedDatabase, RenameByEarlierAttemptIsMadeDurable) {
   disk.set_hook(nullptr);
   ASSERT_TRUE(receive().ok());
   EXPECT_EQ(files_after_power_cut(), placed);
+}
+
+TEST_F(ReceivedDatabase, IsRejectedIfARecordCannotBeLoaded) {
+  const std::string revision(backend::RevisionKeyBytes(backend::RevisionPair{2, 0}));
+  const std::string last_revision(backend::RevisionKeyBytes(backend::RevisionPair{INT64_MAX, 0}));
+  const backend::Contents valid = {{{"key", revision}, "\x0a\x01k"}, {{"authUsers", "u"}, "\x0a\x01u"}};
+  const backend::Contents faults = {{{"key", "k"}, "\x0a\x01k"},
+                                    {{"key", revision}, "\xff"},
+                                    {{"key", revision + "t"}, "\x0a\x01k"},
+                                    {{"key", last_revision}, "\x0a\x01k"},
+                                    {{"meta", "finishedCompactRev"}, "1"},
+                                    {{"meta", "scheduledCompactRev"}, last_revision},
+                                    {{"lease", "1"}, "\xff"},
+                                    {{"alarm", "\xff"}, ""},
+                                    {{"cluster", "clusterVersion"}, "3.99.0"},
+                                    {{"cluster", "downgrade"}, "{"},
+                                    {{"members", "1"}, "{"},
+                                    {{"members_removed", "x"}, "removed"},
+                                    {{"auth", "authRevision"}, "1"},
+                                    {{"authUsers", "v"}, "\x0a\x01u"},
+                                    {{"authRoles", "r"}, "\xff"}};
+  for (const auto& [at, value] : faults) {
+    backend::Contents contents = valid;
+    contents[at] = value;
+    EXPECT_FALSE(receive(contents).ok()) << at.first << " " << at.second;
+    EXPECT_TRUE(disk.files_under("/snap").empty());
+  }
+  EXPECT_TRUE(receive(valid).ok());
 }
 
 }  // namespace

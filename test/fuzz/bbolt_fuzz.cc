@@ -12,7 +12,7 @@ using namespace holdfast::backend;
 
 void try_file(std::string_view bytes) {
   auto file = open_bbolt(bytes);
-  if (file.ok()) (*file)->check().IgnoreError();
+  if (file.ok()) (*file)->check([](auto, auto, auto) { return true; }).IgnoreError();
 }
 
 std::string sound_file() {

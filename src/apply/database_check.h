@@ -1,0 +1,13 @@
+// Checks that a StateMachine can load a database from elsewhere, before it replaces the member's own.
+#pragma once
+
+#include "absl/status/status.h"
+#include "backend/bbolt_reader.h"
+
+namespace holdfast::apply {
+
+// Reads the whole file and parses each record, so it may block for minutes. Returns DataLoss for a damaged page or
+// record, FailedPrecondition if the cluster's version is newer than this server's, or the file system's error.
+absl::Status check_database(backend::BboltFile& database);
+
+}  // namespace holdfast::apply
