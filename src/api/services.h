@@ -146,9 +146,8 @@ class Maintenance {
 class Auth {
  public:
   virtual ~Auth() = default;
-  // `client_address`: "10.0.0.1:40312".
   virtual void authenticate(const CallContext& context, std::unique_ptr<etcdserverpb::AuthenticateRequest> request,
-                            std::string client_address, Done done) = 0;
+                            Requester client, Done done) = 0;
   virtual void user_add(const CallContext& context, std::unique_ptr<etcdserverpb::AuthUserAddRequest> request,
                         Done done) = 0;
   virtual void user_change_password(const CallContext& context,

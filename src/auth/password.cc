@@ -77,7 +77,8 @@ Passwords::Passwords(std::vector<env::Executor*> workers, env::SecretRandom& ran
 }
 
 Passwords::~Passwords() {
-  for (Job& job : jobs_) wipe(job.password);
+  for (auto& [host, jobs] : jobs_)
+    for (Job& job : jobs) wipe(job.password);
   OPENSSL_cleanse(key_.data(), key_.size());
 }
 
@@ -96,18 +97,21 @@ void Passwords::hash(std::string password, env::Executor& reply_on, Hashed done)
     reply_on.post([done = std::move(done)]() mutable { done(error(EtcdError::too_many_requests)); });
     return;
   }
-  add({.password = std::move(password),
-       .user = {},
-       .hash = {},
-       .digest = {},
-       .reply_on = &reply_on,
-       .hashed = std::move(done)});
+  add("", {.password = std::move(password),
+           .user = {},
+           .hash = {},
+           .digest = {},
+           .reply_on = &reply_on,
+           .hashed = std::move(done)});
 }
 
-void Passwords::check(std::string user, std::string hash, std::string password, env::Executor& reply_on, Checked done) {
+void Passwords::check(std::string user, std::string hash, std::string password, Client client, env::Executor& reply_on,
+                      Checked done) {
   const Digest wanted = digest(hash, password);
   std::lock_guard lock(mutex_);
-  if (remembered(user, wanted) || waiting_ >= limits_.waiting) {
+  const auto of_host = waiting_by_host_.find(client.host);
+  const bool has_many = of_host != waiting_by_host_.end() && of_host->second >= limits_.waiting_of_host;
+  if (remembered(user, wanted) || waiting_ >= limits_.waiting || has_many) {
     const bool correct = remembered(user, wanted);
     wipe(password);
     reply_on.post([done = std::move(done), correct]() mutable {
@@ -116,14 +120,15 @@ void Passwords::check(std::string user, std::string hash, std::string password, 
     return;
   }
   const auto [check, is_first] = checks_.try_emplace(wanted);
-  check->second.push_back({&reply_on, std::move(done)});
+  check->second.push_back({client, &reply_on, std::move(done)});
+  ++waiting_by_host_[client.host];
   if (is_first) {
-    add({.password = std::move(password),
-         .user = std::move(user),
-         .hash = std::move(hash),
-         .digest = wanted,
-         .reply_on = nullptr,
-         .hashed = {}});
+    add(client.host, {.password = std::move(password),
+                      .user = std::move(user),
+                      .hash = std::move(hash),
+                      .digest = wanted,
+                      .reply_on = nullptr,
+                      .hashed = {}});
   } else {
     ++waiting_;
     wipe(password);
@@ -159,8 +164,8 @@ bool Passwords::remembered(const std::string& user, const Digest& digest) const 
   return found != remembered_.end() && CRYPTO_memcmp(found->second.data(), digest.data(), digest.size()) == 0;
 }
 
-void Passwords::add(Job job) {
-  jobs_.push_back(std::move(job));
+void Passwords::add(const std::string& host, Job job) {
+  jobs_[host].push_back(std::move(job));
   ++waiting_;
   if (idle_.empty()) return;
   const size_t worker = idle_.back();
@@ -168,47 +173,57 @@ void Passwords::add(Job job) {
   workers_[worker]->post([this, worker] { work(worker); });
 }
 
+// Returns the next host's oldest job. Cancels checks that nobody waits for.
+std::optional<Passwords::Job> Passwords::take_job() {
+  const auto is_gone = [](const CheckWaiter& waiter) { return waiter.client.gone && waiter.client.gone(); };
+  while (!jobs_.empty()) {
+    auto turn = jobs_.upper_bound(last_host_);
+    if (turn == jobs_.end()) turn = jobs_.begin();
+    last_host_ = turn->first;
+    Job job = std::move(turn->second.front());
+    turn->second.pop_front();
+    if (turn->second.empty()) jobs_.erase(turn);
+    if (job.hashed || !std::ranges::all_of(checks_.at(job.digest), is_gone)) return job;
+    wipe(job.password);
+    finish_check(job, error(EtcdError::canceled));
+  }
+  return std::nullopt;
+}
+
 // Does one job. The next one is a task of its own, so that the worker can be stopped between them.
 void Passwords::work(size_t worker) {
-  Job job;
-  {
-    std::lock_guard lock(mutex_);
-    if (jobs_.empty()) {  // another worker was faster
-      idle_.push_back(worker);
-      return;
-    }
-    job = std::move(jobs_.front());
-    jobs_.pop_front();
-  }
-  if (job.hashed) {
-    auto hash = hash_password(job.password, cost_, random_);
-    job.reply_on->post([done = std::move(job.hashed), hash = std::move(hash)]() mutable { done(std::move(hash)); });
-    std::lock_guard lock(mutex_);
+  std::unique_lock lock(mutex_);
+  std::optional<Job> job = take_job();
+  if (!job) return idle_.push_back(worker);
+  lock.unlock();
+  if (job->hashed) {
+    auto hash = hash_password(job->password, cost_, random_);
+    job->reply_on->post([done = std::move(job->hashed), hash = std::move(hash)]() mutable { done(std::move(hash)); });
+    lock.lock();
     --waiting_;
   } else {
-    finish_check(job, check_password(job.password, job.hash));
+    const bool correct = check_password(job->password, job->hash);
+    lock.lock();
+    finish_check(*job, correct);
   }
-  wipe(job.password);
-  std::lock_guard lock(mutex_);
+  wipe(job->password);
   if (jobs_.empty())
     idle_.push_back(worker);
   else
     workers_[worker]->post([this, worker] { work(worker); });
 }
 
-void Passwords::finish_check(const Job& job, bool correct) {
-  std::vector<CheckWaiter> waiters;
-  {
-    std::lock_guard lock(mutex_);
-    waiters = std::move(checks_.extract(job.digest).mapped());
-    waiting_ -= waiters.size();
-    if (correct) {
-      if (remembered_.size() >= limits_.remembered) remembered_.erase(remembered_.begin());  // any will do
-      remembered_[job.user] = job.digest;
-    }
+void Passwords::finish_check(const Job& job, const absl::StatusOr<bool>& correct) {
+  std::vector<CheckWaiter> waiters = std::move(checks_.extract(job.digest).mapped());
+  waiting_ -= waiters.size();
+  if (correct.value_or(false)) {
+    if (remembered_.size() >= limits_.remembered) remembered_.erase(remembered_.begin());  // any will do
+    remembered_[job.user] = job.digest;
   }
-  for (CheckWaiter& waiter : waiters)
+  for (CheckWaiter& waiter : waiters) {
+    if (--waiting_by_host_.at(waiter.client.host) == 0) waiting_by_host_.erase(waiter.client.host);
     waiter.reply_on->post([done = std::move(waiter.done), correct]() mutable { done(correct); });
+  }
 }
 
 namespace {

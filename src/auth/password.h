@@ -11,6 +11,8 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <functional>
+#include <map>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -40,8 +42,9 @@ absl::StatusOr<std::string> hash_password(std::string_view password, int cost, e
 // uses only the first 72 bytes of the password.
 bool check_password(std::string_view password, std::string_view hash);
 
-// Runs bcrypt on worker executors, one job on each at a time. Thread-safe. Each callback runs exactly once, on
-// `reply_on`, never inside the call. After the workers have stopped, callbacks are destroyed without being run.
+// Runs bcrypt on worker executors, one job on each at a time. The clients' hosts take turns. Thread-safe. Each callback
+// runs exactly once, on `reply_on`, never inside the call. After the workers have stopped, callbacks are destroyed
+// without being run.
 //
 // After a successful check, Passwords remembers a keyed hash (HMAC-SHA256) of the stored hash and the password. The key
 // is random and exists only in this process. Later checks of the same password cost microseconds. If the user's stored
@@ -50,8 +53,9 @@ bool check_password(std::string_view password, std::string_view hash);
 class Passwords {
  public:
   struct Limits {
-    size_t waiting = 10'000;      // callbacks of unfinished jobs; more are rejected with too_many_requests
-    size_t remembered = 100'000;  // users, about 100 bytes each
+    size_t waiting = 10'000;         // callbacks of unfinished jobs; more are rejected with too_many_requests
+    size_t waiting_of_host = 2'500;  // the same for the checks of one host
+    size_t remembered = 100'000;     // users, about 100 bytes each
   };
   // `workers` must not be empty. They must outlive this object, and be stopped before it is destroyed.
   Passwords(std::vector<env::Executor*> workers, env::SecretRandom& random, int bcrypt_cost, Limits limits);
@@ -65,9 +69,15 @@ class Passwords {
   using Hashed = UniqueFunction<void(absl::StatusOr<std::string>)>;
   void hash(std::string password, env::Executor& reply_on, Hashed done);
 
-  // Returns whether `password` belongs to `hash`, the user's stored hash. Errors: too_many_requests.
+  struct Client {
+    std::string host;
+    std::function<bool()> gone;  // called on a worker; may be empty
+  };
+  // Returns whether `password` belongs to `hash`, the user's stored hash. Errors: too_many_requests, and canceled if
+  // the client has gone before its turn.
   using Checked = UniqueFunction<void(absl::StatusOr<bool>)>;
-  void check(std::string user, std::string hash, std::string password, env::Executor& reply_on, Checked done);
+  void check(std::string user, std::string hash, std::string password, Client client, env::Executor& reply_on,
+             Checked done);
 
   // Returns true for a hash from a client whose cost is above both 15 and this object's. A check can't be interrupted,
   // and takes seconds with cost 15, but days with 31.
@@ -81,6 +91,7 @@ class Passwords {
  private:
   using Digest = std::array<uint8_t, 32>;
   struct CheckWaiter {
+    Client client;
     env::Executor* reply_on;
     Checked done;
   };
@@ -95,9 +106,10 @@ class Passwords {
 
   Digest digest(std::string_view hash, std::string_view password) const;
   bool remembered(const std::string& user, const Digest& digest) const;  // needs mutex_
-  void add(Job job);                                                     // needs mutex_
+  void add(const std::string& host, Job job);                            // needs mutex_
+  std::optional<Job> take_job();                                         // needs mutex_
   void work(size_t worker);
-  void finish_check(const Job& job, bool correct);
+  void finish_check(const Job& job, const absl::StatusOr<bool>& correct);  // needs mutex_
 
   const std::vector<env::Executor*> workers_;
   env::SecretRandom& random_;
@@ -107,7 +119,9 @@ class Passwords {
 
   mutable std::mutex mutex_;
   // All guarded by mutex_.
-  std::deque<Job> jobs_;
+  std::map<std::string, std::deque<Job>> jobs_;                   // by host; none is empty
+  std::string last_host_;                                         // that had a turn
+  absl::flat_hash_map<std::string, size_t> waiting_by_host_;      // callbacks of checks; has no zeros
   std::vector<size_t> idle_;                                      // indices in workers_
   size_t waiting_ = 0;                                            // callbacks
   absl::flat_hash_map<Digest, std::vector<CheckWaiter>> checks_;  // unfinished, by digest

@@ -28,9 +28,8 @@ void register_auth(net::GrpcServer& server, const Rpc& rpc) {
   register_unary<pb::AuthenticateRequest>(
       server, rpc, "/etcdserverpb.Auth/Authenticate", OnLearner::refused,
       [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
-        std::string address = call->peer().address;
-        rpc.services.auth.authenticate(context, std::move(request), std::move(address),
-                                       rpc.replies.of_bytes(std::move(call)));
+        const api::Requester client = client_of(*call);
+        rpc.services.auth.authenticate(context, std::move(request), client, rpc.replies.of_bytes(std::move(call)));
       },
       User::anonymous);
   register_unary<pb::AuthUserAddRequest>(server, rpc, "/etcdserverpb.Auth/UserAdd", OnLearner::refused,

@@ -52,7 +52,8 @@ void Authenticator::check(AttemptPtr attempt) {
   if (user->user().no_password) return refuse(std::move(attempt), error(EtcdError::no_password_user));
   attempt->revision = state->revision;
   std::string name = login.user, password = login.password;  // `attempt` moves into the callback
-  parts_.passwords.check(std::move(name), hash, std::move(password), executor,
+  auth::Passwords::Client client{std::string(api::host_of(login.client_address)), login.gone};
+  parts_.passwords.check(std::move(name), hash, std::move(password), std::move(client), executor,
                          [this, attempt = std::move(attempt)](absl::StatusOr<bool> correct) mutable {
                            if (!correct.ok()) return attempt->done(correct.status());
                            if (!*correct) return refuse(std::move(attempt), error(EtcdError::auth_failed));

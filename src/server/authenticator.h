@@ -4,6 +4,7 @@
 // Failed logins are counted, logged with the client's address, and slowed down (auth::LoginDelays).
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -40,7 +41,8 @@ class Authenticator {
   struct Login {
     std::string user;
     std::string password;
-    std::string client_address;  // "10.0.0.1:40312"
+    std::string client_address;       // "10.0.0.1:40312"
+    std::function<bool()> gone = {};  // returns true if the client no longer waits
   };
   // Checks the password and returns a token that is valid on all members. `done` runs on context.reply_on. Errors:
   // auth_not_enabled, auth_failed, no_password_user, verify_only_key, too_many_requests, and those of a proposal.

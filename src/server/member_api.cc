@@ -354,18 +354,18 @@ void MemberApi::downgrade(const api::CallContext& context, const pb::DowngradeRe
 // --- Auth ---
 
 void MemberApi::authenticate(const api::CallContext& context, std::unique_ptr<pb::AuthenticateRequest> request,
-                             std::string client_address, api::Done done) {
+                             api::Requester client, api::Done done) {
   if (parts_.authenticator == nullptr) return done(error(EtcdError::auth_not_enabled));
-  parts_.authenticator->log_in(
-      context,
-      {std::move(*request->mutable_name()), std::move(*request->mutable_password()), std::move(client_address)},
-      [this, done = std::move(done)](absl::StatusOr<std::string> token) mutable {
-        if (!token.ok()) return done(token.status());
-        pb::AuthenticateResponse response;
-        fill_header(*response.mutable_header(), member());
-        response.set_token(*std::move(token));
-        done(apply::serialize(response));
-      });
+  parts_.authenticator->log_in(context,
+                               {std::move(*request->mutable_name()), std::move(*request->mutable_password()),
+                                std::string(client.address()), [client] { return client.gone(); }},
+                               [this, done = std::move(done)](absl::StatusOr<std::string> token) mutable {
+                                 if (!token.ok()) return done(token.status());
+                                 pb::AuthenticateResponse response;
+                                 fill_header(*response.mutable_header(), member());
+                                 response.set_token(*std::move(token));
+                                 done(apply::serialize(response));
+                               });
 }
 
 void MemberApi::user_add(const api::CallContext& context, std::unique_ptr<pb::AuthUserAddRequest> request,

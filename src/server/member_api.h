@@ -89,7 +89,7 @@ class MemberApi final : public api::Kv,
 
   // Auth
   void authenticate(const api::CallContext& context, std::unique_ptr<etcdserverpb::AuthenticateRequest> request,
-                    std::string client_address, api::Done done) override;
+                    api::Requester client, api::Done done) override;
   void user_add(const api::CallContext& context, std::unique_ptr<etcdserverpb::AuthUserAddRequest> request,
                 api::Done done) override;
   void user_change_password(const api::CallContext& context,

@@ -66,7 +66,7 @@ struct PasswordsTest : testing::Test {
   std::string hash_of(std::string_view password) { return *hash_password(password, 4, random); }
   void start(const std::string& user, const std::string& hash, const std::string& password,
              std::optional<absl::StatusOr<bool>>& answer) {
-    passwords.check(user, hash, password, caller, [&answer](absl::StatusOr<bool> correct) { answer = correct; });
+    passwords.check(user, hash, password, {}, caller, [&answer](absl::StatusOr<bool> correct) { answer = correct; });
   }
   bool check(const std::string& user, const std::string& hash, const std::string& password) {
     std::optional<absl::StatusOr<bool>> answer;
@@ -114,6 +114,18 @@ TEST_F(PasswordsTest, PasswordChangeTakesEffectImmediately) {
   EXPECT_FALSE(passwords.remembers("ann", before, "before"));
   passwords.forget("ann");
   EXPECT_FALSE(passwords.remembers("ann", after, "after"));
+}
+
+TEST_F(PasswordsTest, OneHostCannotOccupyTheWorkers) {
+  Passwords limited({&first}, random, 4, {.waiting_of_host = 3});
+  const std::string hash = hash_of("secret");
+  std::string answers;
+  for (const std::string guess : {"a1", "a2", "a3", "a4", "b1"})
+    limited.check("ann", hash, guess, {guess.substr(0, 1), [guess] { return guess == "a2"; }}, caller,
+                  [&, guess](absl::StatusOr<bool> correct) { answers += guess + (correct.ok() ? " " : "-dropped "); });
+  first.run();
+  caller.run();
+  EXPECT_EQ(answers, "a4-dropped a1 b1 a2-dropped a3 ");
 }
 
 TEST_F(PasswordsTest, EqualChecksShareOneRun) {
