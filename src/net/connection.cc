@@ -73,7 +73,7 @@ Connection::Connection(Wiring wiring, StreamSocket socket)
       on_gone_(std::move(wiring.on_gone)),
       on_refused_(std::move(wiring.on_refused)),
       socket_(released(socket)),
-      memory_(wiring.memory) {
+      memory_(wiring.memory, remote_address()) {
   auto peer = std::make_shared<PeerInfo>();
   peer->address = text_of(tcp_end(socket_, ::getpeername));
   peer_ = std::move(peer);
@@ -363,7 +363,7 @@ void Connection::account_memory() {
 // together hold too much.
 void Connection::check_memory() {
   memory_timer_ = 0;
-  const bool stuck = !wrote_ && output_memory_ > memory_.limits().unread_allowed;
+  const bool stuck = !(protocol_->take_progress() && wrote_) && output_memory_ > memory_.limits().unread_allowed;
   unread_for_ = stuck ? unread_for_ + kMemoryCheckInterval : env::Duration();
   if ((memory_.exhausted() && !wrote_) || unread_for_ >= memory_.limits().unread_timeout) {
     memory_.count_closed();

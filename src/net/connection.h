@@ -41,6 +41,8 @@ class Protocol {
   // Called when the peer has ended its output and all of ours is written, and again after each flush. Return true to
   // keep the connection for later output.
   virtual bool on_end_of_input() { return false; }
+  // Returns false if the output since the last call had no payload, but at most acknowledgements and the like.
+  virtual bool take_progress() { return true; }
   // Graceful stop: accept no new work, and become finished() when the current work is done.
   virtual void drain() = 0;
   // The connection is closed. Called once, as the last method, and never from inside another one.

@@ -59,6 +59,7 @@ class Http2Session final : public Protocol {
   void on_input(std::string_view bytes) override;
   bool produce(std::string& out, size_t limit) override;
   bool finished() const override;
+  bool take_progress() override { return std::exchange(sent_data_, false); }
   void drain() override;
   void on_closed() override;
 
@@ -149,6 +150,7 @@ class Http2Session final : public Protocol {
   bool ping_seen_ = false;
   int ping_strikes_ = 0;
   bool strikes_reset_ = false;
+  bool sent_data_ = false;
   bool keepalive_ping_out_ = false;
   env::TimerId idle_timer_ = 0;
 

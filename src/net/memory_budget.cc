@@ -14,12 +14,27 @@ MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, co
   const auto publish_limit = [&](const char* scope, size_t bytes) {
     metrics
         .gauge("holdfast_connections_memory_limit_bytes",
-               "Limit for the memory of one connection, and of all connections together.",
+               "Limit for the memory of one connection, of one host, and of all together.",
                {{"port", ports}, {"scope", scope}})
         .set(static_cast<double>(bytes));
   };
   publish_limit("connection", limits.connection);
+  publish_limit("host", limits.host);
   publish_limit("all", limits.total);
+}
+
+MemoryShare::MemoryShare(MemoryBudget* budget, const std::string& host) : budget_(budget) {
+  if (budget_ == nullptr) return;
+  std::lock_guard lock(budget_->mutex_);
+  host_ = budget_->hosts_.try_emplace(host).first;
+  ++host_->second.connections;
+}
+
+MemoryShare::~MemoryShare() {
+  if (budget_ == nullptr) return;
+  report(0);
+  std::lock_guard lock(budget_->mutex_);
+  if (--host_->second.connections == 0) budget_->hosts_.erase(host_);
 }
 
 const MemoryLimits& MemoryShare::limits() const {
@@ -34,6 +49,7 @@ void MemoryShare::count_closed() {
 void MemoryShare::report(int64_t bytes) {
   const int64_t growth = bytes - std::exchange(reported_, bytes);
   if (budget_ == nullptr || growth == 0) return;
+  host_->second.held.fetch_add(growth, std::memory_order_relaxed);
   const int64_t held = budget_->held_.fetch_add(growth, std::memory_order_relaxed) + growth;
   // Two threads may overwrite each other's value here. Both are close to the highest one.
   if (held > budget_->highest_.load(std::memory_order_relaxed))

@@ -1,11 +1,13 @@
 // Limits the memory that connections make the process hold: input that isn't processed yet, and output that the peer
-// hasn't read. Each connection has a limit, and all connections together have one. MemoryShare accounts for one
+// hasn't read. There are limits for each connection, for each host, and for all together. MemoryShare accounts for one
 // connection, and MemoryBudget for the total.
 #pragma once
 
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <map>
+#include <mutex>
 #include <string>
 
 #include "env/clock.h"
@@ -17,6 +19,7 @@ struct MemoryLimits {
   // Enough for a hundred of the largest requests. It limits requests and unread answers separately; a single answer may
   // exceed it.
   size_t connection = 256 * 1024 * 1024;
+  size_t host = 768 * 1024 * 1024;
   size_t total = 1024 * 1024 * 1024;
   // A connection that holds less isn't affected by the others.
   size_t always_allowed = 256 * 1024;
@@ -41,21 +44,28 @@ class MemoryBudget {
 
  private:
   friend class MemoryShare;
+  struct Host {
+    std::atomic<int64_t> held{0};
+    size_t connections = 0;
+  };
+  using Hosts = std::map<std::string, Host>;
 
   const MemoryLimits limits_;
   std::atomic<int64_t> held_{0};
   std::atomic<int64_t> highest_{0};  // since the last take_released()
   env::Gauge& held_metric_;
   env::Counter& closed_metric_;
+  std::mutex mutex_;  // guards hosts_, except for `held`
+  Hosts hosts_;
 };
 
 // One connection's share of the budget. Belongs to the connection's I/O thread.
 class MemoryShare {
  public:
-  explicit MemoryShare(MemoryBudget* budget) : budget_(budget) {}  // null: only the limit for a connection applies
+  MemoryShare(MemoryBudget* budget, const std::string& host);  // null: only the limit for a connection applies
   MemoryShare(const MemoryShare&) = delete;
   MemoryShare& operator=(const MemoryShare&) = delete;
-  ~MemoryShare() { report(0); }
+  ~MemoryShare();
 
   void set(size_t bytes) {
     held_ = static_cast<int64_t>(bytes);
@@ -65,9 +75,11 @@ class MemoryShare {
   // True if all connections together hold half of the total. They should then begin no further work whose result the
   // client may not read.
   bool scarce() const { return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total / 2); }
-  // True if the total is exceeded and this connection isn't small.
+  // True if the total or the host's limit is exceeded and this connection isn't small.
   bool exhausted() const {
-    return is_large() && budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total);
+    if (!is_large() || budget_ == nullptr) return false;
+    return budget_->held() > static_cast<int64_t>(limits().total) ||
+           host_->second.held.load(std::memory_order_relaxed) > static_cast<int64_t>(limits().host);
   }
   const MemoryLimits& limits() const;
   void count_closed();
@@ -79,6 +91,7 @@ class MemoryShare {
   void report(int64_t bytes);
 
   MemoryBudget* const budget_;
+  MemoryBudget::Hosts::iterator host_;  // only with a budget
   int64_t held_ = 0;
   int64_t reported_ = 0;
 };

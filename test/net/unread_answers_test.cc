@@ -83,7 +83,23 @@ TEST(UnreadAnswers, ConnectionIsClosedAfterTheTimeout) {
   EchoServer server(1, {.memory = &budget});
   RawSocket raw(server.listener->port());
   raw.send(calls("/test.Echo/LargeRead", 20));
-  EXPECT_TRUE(eventually([&] { return server.listener->stats().connections_refused == 1 && budget.held() == 0; }));
+  EXPECT_TRUE(eventually([&] {
+    raw.send(h2_settings());  // the acknowledgement is no progress
+    return server.listener->stats().connections_refused == 1 && budget.held() == 0;
+  }));
+}
+
+TEST(UnreadAnswers, OneHostLeavesMemoryForTheOthers) {
+  env::NullMetrics metrics;
+  MemoryBudget budget({.host = 5 * kMegabyte}, metrics, "client");
+  MemoryShare first(&budget, "a"), other(&budget, "b");
+  {
+    MemoryShare second(&budget, "a");
+    for (MemoryShare* share : {&first, &second, &other}) share->set(3 * kMegabyte);
+    EXPECT_TRUE(first.exhausted());
+    EXPECT_FALSE(other.exhausted());
+  }
+  EXPECT_FALSE(first.exhausted());
 }
 
 // The answers of pipelined requests, and what a tunnel sends.
