@@ -114,6 +114,7 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
       if (value.empty()) continue;
       const auto ttl = config::parse_go_duration(value);
       if (!ttl.ok()) return invalid(ttl.status());
+      if (*ttl < env::Duration::zero()) return invalid(invalid_argument("ttl must not be negative"));
       member.jwt.ttl = *ttl;
     } else if (name == "pub-key" || name == "priv-key") {
       if (value.empty()) continue;

@@ -161,7 +161,11 @@ absl::Status Flag::set(const std::string& text) {
           [&](bool* to) { return store(with_go_error(config::parse_go_bool(text), "ParseBool", text), to); },
           [&](int64_t* to) { return store(with_go_error(config::parse_go_int(text), "ParseInt", text), to); },
           [&](uint64_t* to) { return store(with_go_error(config::parse_go_uint(text, 64), "ParseUint", text), to); },
-          [&](env::Duration* to) { return store(config::parse_go_duration(text), to); },
+          [&](env::Duration* to) {
+            const auto duration = config::parse_go_duration(text);
+            if (duration.ok() && *duration < env::Duration::zero()) return invalid_argument("must not be negative");
+            return store(duration, to);
+          },
           [&](std::vector<std::string>* to) {
             if (!changed) to->clear();
             if (text.empty()) return absl::OkStatus();

@@ -80,6 +80,8 @@ TEST_F(FlagsTest, HaveTheErrorsOfGo) {
           R"(invalid argument "maybe" for "--prefix" flag: strconv.ParseBool: parsing "maybe": invalid syntax)"));
   EXPECT_THAT(parse({"--timeout=5"}),
               ElementsAre(R"(invalid argument "5" for "--timeout" flag: time: missing unit in duration "5")"));
+  EXPECT_THAT(parse({"--timeout=-5s"}),
+              ElementsAre(R"(invalid argument "-5s" for "--timeout" flag: must not be negative)"));
 }
 
 TEST_F(FlagsTest, AreDescribedInAlignedColumns) {
