@@ -14,6 +14,9 @@ if(TARGET holdfast-bench AND TARGET holdfast)
   set_tests_properties(bench_smoke bench_auth_smoke PROPERTIES LABELS system TIMEOUT 600)
   add_test(NAME big_database COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tools/big --gigabytes=1 --seconds=0.5
            --bin $<TARGET_FILE_DIR:holdfast>)
+  add_test(NAME big_cluster COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tools/big --gigabytes=0.05 --members=3
+           --seconds=0.5 --bin $<TARGET_FILE_DIR:holdfast>)
+  set_tests_properties(big_cluster PROPERTIES LABELS system TIMEOUT 900 SKIP_RETURN_CODE 77)
   # Runs serially, because it keeps the disk busy.
   set_tests_properties(big_database PROPERTIES LABELS system TIMEOUT 900 RUN_SERIAL ON SKIP_RETURN_CODE 77)
 endif()

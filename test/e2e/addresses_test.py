@@ -10,8 +10,8 @@ from cluster_harness import Cluster, Member, harness_wait
 DEBIAN_ETCD = "/usr/bin/etcd"
 
 
-class Mistakes:
-    """The tests. Each subclass chooses the three members."""
+class ThreeMembers:
+    """Starts the members that a subclass chooses."""
     binaries = ()
 
     def setUp(self):
@@ -43,6 +43,8 @@ class Mistakes:
             self.etcdctl_when_healthy(member, "put", "still", str(number))
         self.cluster.assert_equal_hashes(self, members)
 
+
+class Mistakes(ThreeMembers):
     def test_a_new_member_with_the_address_of_another(self):
         first, second, third = self.cluster.members
         alias = self.add(first, "alias", f"http://localhost:{second.peer_port}")
@@ -109,8 +111,22 @@ class Mistakes:
         self.assert_serving(first, second)
 
 
+class SwappedAddresses(ThreeMembers):
+    """Not beside etcd 3.4: between the two updates no address reports that version, and a cluster of 3.7 ends the member."""
+
+    def test_swapped_addresses(self):
+        first, second, third = self.cluster.members
+        for member, other in ((second, third), (third, second)):
+            self.etcdctl_when_healthy(first, "member", "update", member.hex_id(),
+                                      f"--peer-urls=http://localhost:{other.peer_port}")
+        self.assert_serving(first, second, third)
+        for member in (second, third):
+            self.etcdctl_when_healthy(first, "member", "update", member.hex_id(), f"--peer-urls={member.peer_url}")
+        self.assert_serving(first, second, third)
+
+
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
-class Holdfast(Mistakes, unittest.TestCase):
+class Holdfast(Mistakes, SwappedAddresses, unittest.TestCase):
     binaries = [harness.HOLDFAST] * 3
 
     def test_an_old_copy_of_the_data_directory(self):
@@ -126,17 +142,10 @@ class Holdfast(Mistakes, unittest.TestCase):
         leader.etcdctl("move-leader", other.hex_id())
         self.assertEqual(victim.wait_ready().get("after"), "the copy")
 
-    # Not beside etcd 3.4: the cluster's version is what the members' addresses say, also with etcd as the leader. Between the two
-    # updates nobody says 3.4, and a cluster of 3.7 ends that member.
-    def test_swapped_addresses(self):
-        first, second, third = self.cluster.members
-        for member, other in ((second, third), (third, second)):
-            self.etcdctl_when_healthy(first, "member", "update", member.hex_id(),
-                                      f"--peer-urls=http://localhost:{other.peer_port}")
-        self.assert_serving(first, second, third)
-        for member in (second, third):
-            self.etcdctl_when_healthy(first, "member", "update", member.hex_id(), f"--peer-urls={member.peer_url}")
-        self.assert_serving(first, second, third)
+
+@unittest.skipUnless(harness.have("etcdctl") and harness.ETCD_37, "etcdctl or etcd 3.7 is not installed")
+class WithCurrentEtcd(SwappedAddresses, unittest.TestCase):
+    binaries = [harness.HOLDFAST, harness.ETCD_37, harness.HOLDFAST]
 
 
 @unittest.skipUnless(harness.have("etcdctl", DEBIAN_ETCD), "etcd is not installed")

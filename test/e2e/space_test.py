@@ -1,5 +1,5 @@
 """Deletes and compacts 90 % of the keys. The space must return to the file system and to the quota without Defragment.
-HOLDFAST_KEYS=N changes the size. With HOLDFAST_E2E_NIGHTLY=1, a client reads a list slowly meanwhile, which takes
+HOLDFAST_KEYS=N changes the size. With HOLDFAST_E2E_NIGHTLY=1, clients read slowly meanwhile, which takes
 minutes. BKT-15"""
 import http.client
 import os
@@ -16,8 +16,8 @@ KEYS = int(os.environ.get("HOLDFAST_KEYS", "60000"))
 
 @unittest.skipUnless(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or python3-grpcio is not installed")
 class Space(unittest.TestCase):
-    def start(self, quota):
-        self.server = harness.Server(harness.HOLDFAST, f"--quota-backend-bytes={quota}").start()
+    def start(self, quota, *flags):
+        self.server = harness.Server(harness.HOLDFAST, f"--quota-backend-bytes={quota}", *flags).start()
         self.addCleanup(self.server.close)
         self.client = rpc.Client(self.server.url.removeprefix("http://"))
         self.addCleanup(self.client.close)
@@ -66,14 +66,31 @@ class Space(unittest.TestCase):
         answer = self.open_answer("/v3/kv/range", '{"key":"AA==","range_end":"AA=="}')
         self.shrinks(lambda: answer.fp and answer.fp.read(20_000))
 
-    def test_compaction_makes_room_while_a_backup_keeps_the_file_large(self):
-        quota = 64 << 20
-        self.start(quota)
+    @unittest.skipUnless(os.environ.get("HOLDFAST_E2E_NIGHTLY"), "HOLDFAST_E2E_NIGHTLY is not set")
+    def test_space_returns_when_nobody_reads_a_backup(self):
+        self.start(16 << 30)
+        self.fill(KEYS)
+        self.open_answer("/v3/maintenance/snapshot", "{}").read(1)
+        self.shrinks(lambda: self.client.Put(key=b"k"))
+
+    def compact_full_database_during_backup(self, quota, *flags):
+        self.start(quota, *flags)
         with self.assertRaisesRegex(rpc.grpc.RpcError, "database space exceeded"):
             self.fill(1_000_000)
-        backup = self.open_answer("/v3/maintenance/snapshot", "{}")
-        backup.read(1)
+        self.open_answer("/v3/maintenance/snapshot", "{}").read(1)
         self.delete_and_compact()
+
+    def test_free_pages_count_like_in_etcd(self):
+        quota = 64 << 20
+        self.compact_full_database_during_backup(quota, "--quota-like-etcd")
+        harness_wait(lambda: self.client.Status().dbSizeInUse < quota / 2, 50, self.server.log)
+        self.server.etcdctl("alarm", "disarm")
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "database space exceeded"):
+            self.client.Put(key=b"k", value=b"v")
+
+    def test_compaction_makes_room_while_a_backup_keeps_the_file_large(self):
+        quota = 64 << 20
+        self.compact_full_database_during_backup(quota)
         harness_wait(lambda: not self.client.Alarm().alarms, 50, self.server.log)
         self.assertGreater(self.client.Status().dbSize, quota)
         self.client.Put(key=b"k", value=b"v", lease=self.client.LeaseGrant(TTL=60).ID)

@@ -5,6 +5,7 @@ import http.client
 import itertools
 import random
 import signal
+import socket
 import threading
 import time
 import unittest
@@ -68,6 +69,22 @@ class WhileWorking(unittest.TestCase):
             for path in "/v3/lock/lock", "/v3/election/campaign", "/v3/election/observe":
                 post(path, body)
 
+        def change_members():
+            for member in client.MemberList().members:
+                if member.isLearner:
+                    client.MemberRemove(ID=member.ID)
+            client.MemberAdd(peerURLs=["http://127.%d.%d.%d:1" % tuple(random.randbytes(3))], isLearner=True)
+
+        def websocket():
+            with socket.create_connection(("127.0.0.1", server.client_port), 10) as s:
+                s.sendall(b"GET /v3/watch HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
+                          b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
+                s.recv(1000)
+                request = b'{"create_request":{"key":"AA==","range_end":"AA=="}}'
+                s.sendall(bytes([0x81, 0x80 | len(request), 0, 0, 0, 0]) + request)
+                while s.recv(1 << 16):
+                    pass
+
         def ask_as_peer():
             connection = http.client.HTTPConnection("127.0.0.1", server.peer_port, timeout=10)
             try:
@@ -97,14 +114,18 @@ class WhileWorking(unittest.TestCase):
             lease,
             lambda: client.UserAdd(name="u%d" % next(numbers), password="p"),
             ask_as_peer,
+            websocket,
+            change_members,
         ]
 
     def test_calls_and_jobs(self):
         server = harness.Server(harness.HOLDFAST, "--compaction-batch-limit=10", "--compaction-sleep-interval=100us",
-                                "--snapshot-count=50", "--auto-compaction-mode=revision", "--auto-compaction-retention=1")
+                                "--snapshot-count=50", "--auto-compaction-mode=revision", "--auto-compaction-retention=1",
+                                "--corrupt-check-time=20ms", "--feature-gates=CompactHashCheck=true",
+                                "--compact-hash-check-time=20ms")
         self.addCleanup(server.close)
         moments = random.Random(1)
-        for _ in range(8):
+        for seconds in [*(moments.uniform(0, 0.3) for _ in range(7)), 2.6]:  # in the last round, leases expire
             server.start()
             stopped = threading.Event()
 
@@ -118,7 +139,7 @@ class WhileWorking(unittest.TestCase):
             with concurrent.futures.ThreadPoolExecutor(max_workers=32) as threads:
                 try:
                     running = [threads.submit(repeat, call) for call in self.calls(server)]
-                    time.sleep(moments.uniform(0, 0.3))
+                    time.sleep(seconds)
                     server.process.terminate()
                     self.assertEqual(server.process.wait(20), -signal.SIGTERM, server.log()[-3000:])
                 finally:
@@ -128,6 +149,22 @@ class WhileWorking(unittest.TestCase):
         self.assertNotIn("Sanitizer", server.log())
         for level in ("fatal", "panic", "error"):
             self.assertNotIn(f'"level":"{level}"', server.log())
+
+    def test_logins(self):
+        server = harness.Server(harness.HOLDFAST).start()
+        self.addCleanup(server.close)
+        server.etcdctl("user", "add", "root:secret")
+        server.etcdctl("auth", "enable")
+        client = rpc.Client(server.url.removeprefix("http://"))
+        self.addCleanup(client.close)
+        log_in = client.channel.unary_unary("/etcdserverpb.Auth/Authenticate", lambda m: m.SerializeToString())
+        calls = [log_in.future(rpc.pb.AuthenticateRequest(name="root", password=str(n))) for n in range(30)]
+        calls[0].exception()
+        for call in calls[::2]:
+            call.cancel()
+        server.process.terminate()
+        self.assertEqual(server.process.wait(60), -signal.SIGTERM, server.log()[-3000:])
+        self.assertNotIn("Sanitizer", server.log())
 
     def test_replication_and_snapshots_between_members(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3,

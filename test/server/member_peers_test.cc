@@ -323,5 +323,19 @@ TEST_F(MemberPeers, DataOfANewerSchemaIsRefused) {
   world->boot();
 }
 
+TEST_F(MemberPeers, LongApplyDelaysNoHeartbeatAndNoSerializableRead) {
+  lead();
+  world->block_apply(std::chrono::seconds(2));
+  put(1);
+  phantoms->sent.clear();
+  world->run_for(std::chrono::seconds(1));
+  ASSERT_LT(world->member->info().applied(), world->member->info().committed());
+  EXPECT_GE(phantoms->count(MessageType::heartbeat), 2 * 9u);
+  bool read = false;
+  world->member->v3().range(world->context(), {.key = "k", .serializable = true}, {},
+                            [&](absl::StatusOr<std::string> answer) { read = answer.ok(); });
+  EXPECT_TRUE(read);
+}
+
 }  // namespace
 }  // namespace holdfast::server

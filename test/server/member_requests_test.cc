@@ -255,5 +255,41 @@ TEST_F(MemberRequests, RejectedMembershipChangeExtendsNoLease) {
   EXPECT_LE(*left, 5);
 }
 
+TEST_F(MemberRequests, ApplyPausesInsideABatchWhileTheBackendIsBehind) {
+  config().backend_batch_limit = 10;
+  world_.boot();
+  world_.commit_time = milliseconds(200);
+  std::vector<std::shared_ptr<Answer>> answers;
+  for (int i = 0; i < 150; ++i) answers.push_back(put());
+  world_.run_for(milliseconds(100));
+  EXPECT_EQ(answers.front()->text, "ok");
+  EXPECT_EQ(answers.back()->text, "");
+  wait_for(*answers.back());
+  EXPECT_EQ(world_.member->info().store()->current_revision(), Revision(151));
+}
+
+TEST_F(MemberRequests, PutsThatCopyValuesAreLimited) {
+  world_.boot();
+  wait_for(*put());
+  etcdserverpb::PutRequest request;
+  request.set_key("k");
+  request.set_ignore_value(true);
+  const std::string bytes = request.SerializeAsString();
+  for (int round = 0; round < 2; ++round) {
+    int rejected = 0;
+    world_.block_apply(seconds(3));
+    for (int i = 0; i < 2100; ++i) {
+      consensus::CallContext context = world_.context();
+      context.deadline = world_.clock.now() + milliseconds(1);  // giving up makes no room
+      world_.member->v3().put(context, *api::parse_put(bytes), [&](std::unique_ptr<apply::Result> result) {
+        rejected += is(result->status, EtcdError::too_many_requests);
+      });
+      world_.run_for(milliseconds(1));
+    }
+    world_.run_for(seconds(2));
+    EXPECT_EQ(rejected, 2100 - 2048);
+  }
+}
+
 }  // namespace
 }  // namespace holdfast::server

@@ -47,17 +47,17 @@ struct MemberWorld {
   void start() {
     refused = absl::OkStatus();
     process = std::make_unique<sim::SimProcess>(scheduler, clock, sim::SimProcess::Options{.seed = next_seed()});
-    process->set_busy_time([this] { return disk.take_busy_time() + std::exchange(commits_took_, {}); });
+    process->set_busy_time([this] { return disk.take_busy_time() + std::exchange(busy_time_, {}); });
     image->before_commit = [this] {
-      commits_took_ = commit_time;
+      busy_time_ = commit_time;
       return absl::OkStatus();
     };
     process->on_death([](const std::string& message) { ADD_FAILURE() << "the member died: " << message; });
     io = &process->add_executor("io");
-    sim::SimExecutor& apply = process->add_executor("apply");
-    const Member::Executors executors{process->add_executor("raft"), process->add_executor("log"), apply,
+    apply_ = &process->add_executor("apply");
+    const Member::Executors executors{process->add_executor("raft"), process->add_executor("log"), *apply_,
                                       process->add_executor("backend"), process->add_executor("background")};
-    apply.post([this, executors] {
+    apply_->post([this, executors] {
       auto opened = Member::open(
           config, {clock, process->random(), process->secrets(), disk, *process, process->faults(), metrics, log},
           executors, [this](const std::string& path) { return open_engine(path); }, {*peers, nullptr});
@@ -92,6 +92,10 @@ struct MemberWorld {
     return true;
   }
   void run_for(env::Duration time) { scheduler.run_until(scheduler.now() + time); }
+  // Keeps the apply executor busy, as a long entry does.
+  void block_apply(env::Duration time) {
+    apply_->post([this, time] { busy_time_ = time; });
+  }
   consensus::CallContext context() {
     consensus::CallContext context;
     context.reply_on = io;
@@ -115,7 +119,8 @@ struct MemberWorld {
   bool ready = false;
 
  private:
-  env::Duration commits_took_{};
+  env::Duration busy_time_{};
+  sim::SimExecutor* apply_ = nullptr;
   uint64_t next_seed() { return scheduler.random().next(); }
   // The image contains the data. The bootstrap only checks that the file exists.
   absl::StatusOr<std::unique_ptr<backend::Engine>> open_engine(const std::string& path) {
