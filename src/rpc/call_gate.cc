@@ -153,6 +153,7 @@ class CallGate::WaitingSession final : public net::StreamSession {
   void on_cancel(const absl::Status& reason) override {
     if (session_ != nullptr) session_->on_cancel(reason);
   }
+  size_t memory_bytes() const override { return session_ != nullptr ? session_->memory_bytes() : 0; }
 
  private:
   void open_after(env::Duration delay) {
