@@ -148,16 +148,15 @@ void LogWriter::deliver(std::vector<raft::Message> orders) {
 }
 
 void LogWriter::save_snapshot(raft::Snapshot snapshot, Task done) {
-  parts_.executor.post([this, snapshot = std::move(snapshot), done = std::move(done)]() mutable {
+  const absl::Status saved = parts_.snapshotter.save_snap(snapshot);
+  parts_.executor.post([this, saved, metadata = std::move(snapshot.metadata), done = std::move(done)]() mutable {
     if (stopped_) return;
     flush();
     bytes_since_snapshot_ = 0;
-    const raft::SnapshotMetadata& metadata = snapshot.metadata;
     if (metadata.index <= received_) {
       done();
       return;
     }
-    const absl::Status saved = parts_.snapshotter.save_snap(snapshot);
     // If the disk is full, the log stays longer, and the next snapshot comes after as many entries as usual.
     if (saved.code() == absl::StatusCode::kResourceExhausted) return done();
     require(saved);

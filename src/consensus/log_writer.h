@@ -39,10 +39,10 @@ class LogWriter : public AppendSink {
   // Thread-safe. Runs `done` on the executor when the entries of all earlier orders are durable, also after stop().
   void after_appends(Task done);
 
-  // Thread-safe. Writes the snapshot file and its record in the log durably, then unlocks the log files that only hold
-  // older entries, so that they can be deleted. Does nothing if a later snapshot has been received. `done` runs on this
-  // owner's executor in both cases, but not after stop(). The backend must already contain everything up to the
-  // snapshot's index (DIR-06).
+  // Thread-safe. Writes the snapshot file on the caller's thread, so that appends don't wait for it. Then records the
+  // snapshot in the log, unless a later one has been received, and unlocks the log files that only hold older entries.
+  // `done` runs on this owner's executor in both cases, but not after stop(). The backend must already contain
+  // everything up to the snapshot's index (DIR-06).
   void save_snapshot(raft::Snapshot snapshot, Task done);
 
   // Thread-safe. Returns the payload that was written since the last save_snapshot().
