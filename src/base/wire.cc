@@ -22,6 +22,7 @@ bool consume_long_varint(std::string_view& input, uint64_t& v) {
   const auto* const bytes = reinterpret_cast<const uint8_t*>(input.data());
   const size_t size = std::min(input.size(), kVarintBytesMax);
   uint64_t value = 0;
+#pragma GCC unroll 10
   for (size_t i = 0; i < size; ++i) {
     value |= static_cast<uint64_t>(bytes[i] & 0x7f) << (7 * i);
     if (bytes[i] >= 0x80) continue;
@@ -35,7 +36,7 @@ bool consume_long_varint(std::string_view& input, uint64_t& v) {
 
 bool Reader::read_varint(uint64_t& v) { return consume_varint(rest_, v) || fail(); }
 
-bool Reader::next_of_any_form(Field& field) {
+[[gnu::flatten]] bool Reader::next_of_any_form(Field& field) {
   while (ok_ && !rest_.empty()) {
     uint64_t key;
     if (!read_varint(key)) return false;
@@ -80,7 +81,7 @@ bool Reader::read_value(Field& field) {
   }
 }
 
-bool Reader::skip_group(uint32_t number) {
+[[gnu::noinline]] bool Reader::skip_group(uint32_t number) {
   std::vector<uint32_t> open{number};
   while (!open.empty()) {
     uint64_t key;

@@ -44,7 +44,7 @@ void HeaderFields::add(std::string_view name, std::string_view value) {
 
 std::optional<std::string_view> HeaderFields::find(std::string_view wanted) const {
   for (size_t i = 0; i < fields.size(); ++i)
-    if (name(i) == wanted) return value(i);
+    if (fields[i].name_size == wanted.size() && name(i) == wanted) return value(i);
   return std::nullopt;
 }
 
@@ -54,8 +54,9 @@ bool Call::is_reserved(std::string_view key) {
 }
 
 std::optional<std::string_view> Call::metadata(std::string_view key) const {
-  if (is_reserved(key) && key != ":authority" && key != "content-type") return std::nullopt;
-  return fields_.find(key);
+  const auto value = fields_.find(key);
+  if (value && is_reserved(key) && key != ":authority" && key != "content-type") return std::nullopt;
+  return value;
 }
 
 bool Call::try_retain() {

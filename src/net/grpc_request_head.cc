@@ -51,6 +51,7 @@ void GrpcRequestHead::add(std::string_view name, std::string_view value) {
     add_pseudo(name, value);
     return;
   }
+  if (name == "te") return;  // only for proxies
   if (name == "content-type") content_type_ = value;
   if (name == "grpc-timeout") timeout_ = value;
   if (name == "grpc-encoding") encoding_ = value;
