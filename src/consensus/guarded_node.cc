@@ -61,7 +61,7 @@ void GuardedNode::tick() {
   if (quiet_ticks_ > 0) --quiet_ticks_;
   const raft::Unstable& unsaved = raft().log().unstable();
   const bool has_saved = std::exchange(first_unsaved_, unsaved.offset()) != unsaved.offset();
-  unsaved_ticks_ = has_saved || unsaved.empty() ? 0 : unsaved_ticks_ + 1;
+  unsaved_ticks_ = has_saved || (unsaved.empty() && unsaved.snapshot() == nullptr) ? 0 : unsaved_ticks_ + 1;
   if (log_state_ == LogState::unknown || log_state_ == LogState::confirmed) RawNode::tick();
 }
 

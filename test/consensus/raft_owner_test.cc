@@ -154,6 +154,24 @@ TEST_F(GuardedNodeTest, AppliesUnsavedEntriesExceptForConfChanges) {
   EXPECT_FALSE(is_applied_at_once(raft::EntryType::conf_change));
 }
 
+TEST_F(GuardedNodeTest, StopsFollowingWhileItCannotSaveASnapshot) {
+  const std::vector<MemberId> voters = {MemberId(1), MemberId(2), MemberId(3)};
+  GuardedNode node = make_node(voters);
+  raft::Message message{.type = raft::MessageType::snap, .to = MemberId(1), .from = MemberId(2), .term = Term(1)};
+  message.snapshot =
+      std::make_shared<raft::Snapshot>(raft::Snapshot{.metadata = {{.voters = voters}, Index(99), Term(1)}});
+  node.step_from_peer(message);
+  (void)node.ready();
+  const auto answers_heartbeat = [&] {
+    node.step_from_peer(
+        {.type = raft::MessageType::heartbeat, .to = MemberId(1), .from = MemberId(2), .term = Term(1)});
+    return !node.ready().messages.empty();
+  };
+  EXPECT_TRUE(answers_heartbeat());
+  for (int i = 0; i < 50; ++i) node.tick();
+  EXPECT_FALSE(answers_heartbeat());
+}
+
 TEST_F(GuardedNodeTest, VotesAgainOnlyWhenItHasItsLostEntriesBack) {
   using enum raft::MessageType;
   GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
