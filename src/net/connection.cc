@@ -21,6 +21,8 @@ constexpr int kReadsPerEvent = 4;
 // read with thousands of small requests, chunks or TLS key updates.
 constexpr size_t kPieceBytes = 8 * 1024;
 constexpr env::Duration kInputTime = std::chrono::milliseconds(1);
+// Input that is left from an earlier turn comes in smaller pieces. Compressed requests may grow a thousandfold.
+constexpr size_t kCostlyPieceBytes = 1024;
 // While this much output is waiting in the TLS filter, no further input is read. Only records that need no request,
 // such as answers to key updates, collect there.
 constexpr size_t kTlsOutputMax = 64 * 1024;
@@ -158,7 +160,7 @@ void Connection::on_readable() {
   flush_soon();
   turn_end_ = {};
   if (!unprocessed_.empty()) {
-    process(std::exchange(unprocessed_, {}));
+    process(std::exchange(unprocessed_, {}), kCostlyPieceBytes);
     if (closed_ || failed_ || !readable_ || !unprocessed_.empty() || !may_read()) return;
   }
   for (int i = 0; i < kReadsPerEvent; ++i) {
@@ -182,15 +184,15 @@ void Connection::on_readable() {
     const bool all = static_cast<size_t>(size) < IoThread::Scratch::kBytes;
     readable_ = !all || peer_ended_;
     counters_.bytes_in.fetch_add(static_cast<uint64_t>(size), std::memory_order_relaxed);
-    process(std::string_view(buffer, static_cast<size_t>(size)));
+    process(std::string_view(buffer, static_cast<size_t>(size)), kPieceBytes);
     if (closed_ || failed_ || !readable_ || !unprocessed_.empty() || !may_read()) return;
   }
 }
 
-void Connection::process(std::string_view bytes) {
-  if (bytes.size() > kPieceBytes && turn_end_ == env::Instant()) turn_end_ = thread_.now() + kInputTime;
+void Connection::process(std::string_view bytes, size_t piece_bytes) {
+  if (bytes.size() > piece_bytes && turn_end_ == env::Instant()) turn_end_ = thread_.now() + kInputTime;
   while (true) {
-    const std::string_view piece = bytes.substr(0, kPieceBytes);
+    const std::string_view piece = bytes.substr(0, piece_bytes);
     bytes.remove_prefix(piece.size());
     receive(piece);
     if (bytes.empty() || closed_ || failed_) return;

@@ -129,7 +129,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   bool may_read() const;
   void on_readable();
   // Processes input until the time of this turn is over, and keeps the rest for the next one.
-  void process(std::string_view bytes);
+  void process(std::string_view bytes, size_t piece_bytes);
   void account_memory();
   void check_memory();
   void on_writable();
