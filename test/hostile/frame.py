@@ -167,13 +167,9 @@ def attack(server, client, seconds, number=itertools.count(2)):
     return max(samples)
 
 
-# What the threads of an idle member keep for reuse after a burst: call objects, small blocks, buffers.
-KEPT = 20 << 20
-
-
 def allowed(before):
     """How much memory a member may have after an attack."""
-    return before * 1.2 + KEPT
+    return before * 1.2
 
 
 def settled(server, before, patience=20):
