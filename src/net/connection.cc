@@ -79,7 +79,7 @@ Connection::Connection(Wiring wiring, StreamSocket socket)
   auto peer = std::make_shared<PeerInfo>();
   peer->address = text_of(tcp_end(socket_, ::getpeername));
   peer_ = std::move(peer);
-  failed_ = !thread_.sockets().add(socket_, *this);
+  failed_ = !thread_.sockets().add(socket_, *this, remote_address());
   thread_.count_connection(1);
   counters_.open.fetch_add(1, std::memory_order_relaxed);
 }

@@ -10,7 +10,6 @@
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
-#include <iterator>
 #include <mutex>
 #include <optional>
 #include <thread>
@@ -22,13 +21,14 @@
 
 namespace holdfast::net {
 
-SocketPoller::SocketPoller() : descriptor_(::epoll_create1(EPOLL_CLOEXEC)) {
+SocketPoller::SocketPoller(const env::Clock& clock) : clock_(clock), descriptor_(::epoll_create1(EPOLL_CLOEXEC)) {
   CHECK(descriptor_ >= 0, "no file descriptor left for an I/O thread");
 }
 
 SocketPoller::~SocketPoller() { ::close(descriptor_); }
 
-bool SocketPoller::add(int socket, Pollable& who) {
+bool SocketPoller::add(int socket, Pollable& who, std::string_view host) {
+  who.queue_ = std::hash<std::string_view>()(host) % queues_.size();
   epoll_event event{};
   event.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
   event.data.ptr = &who;
@@ -37,27 +37,45 @@ bool SocketPoller::add(int socket, Pollable& who) {
 
 void SocketPoller::remove(int socket, Pollable& who) {
   ::epoll_ctl(descriptor_, EPOLL_CTL_DEL, socket, nullptr);
-  std::erase(again_, &who);
-  std::replace(repeating_.begin(), repeating_.end(), &who, static_cast<Pollable*>(nullptr));
-  std::replace(std::begin(told_), std::end(told_), &who, static_cast<Pollable*>(nullptr));
+  if (std::exchange(who.pending_, std::nullopt)) *std::ranges::find(queues_[who.queue_], &who) = nullptr;
 }
 
-void SocketPoller::poll() {
-  repeating_.swap(again_);
-  for (size_t i = 0; i < repeating_.size(); ++i)
-    if (Pollable* who = std::exchange(repeating_[i], nullptr)) who->on_ready({.readable = true});
-  repeating_.clear();
+void SocketPoller::enqueue(Pollable& who, SocketEvents events) {
+  if (!who.pending_) {
+    who.pending_ = SocketEvents();
+    if (queues_[who.queue_].empty()) turns_.push_back(who.queue_);
+    queues_[who.queue_].push_back(&who);
+  }
+  who.pending_->readable |= events.readable;
+  who.pending_->writable |= events.writable;
+  who.pending_->ended |= events.ended;
+}
 
-  epoll_event events[kEventsPerPoll];
-  const int count = ::epoll_wait(descriptor_, events, kEventsPerPoll, 0);
-  more_ = count == kEventsPerPoll;
-  for (int i = 0; i < count; ++i) told_[i] = static_cast<Pollable*>(events[i].data.ptr);
+void SocketPoller::read_events() {
+  constexpr int kEventsMax = 256;
+  epoll_event events[kEventsMax];
+  const int count = ::epoll_wait(descriptor_, events, kEventsMax, 0);
+  more_ = count == kEventsMax;
   for (int i = 0; i < count; ++i) {
     const uint32_t e = events[i].events;
     const bool ended = (e & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
-    if (Pollable* who = std::exchange(told_[i], nullptr))
-      who->on_ready(
-          {.readable = ended || (e & EPOLLIN) != 0, .writable = ended || (e & EPOLLOUT) != 0, .ended = ended});
+    enqueue(*static_cast<Pollable*>(events[i].data.ptr),
+            {.readable = ended || (e & EPOLLIN) != 0, .writable = ended || (e & EPOLLOUT) != 0, .ended = ended});
+  }
+}
+
+void SocketPoller::poll() {
+  // Few, so that busy sockets don't delay answers, and so that other threads get work while this one continues to read.
+  constexpr int kSocketsMax = 16;
+  read_events();
+  const env::Instant end = clock_.now() + std::chrono::milliseconds(1);
+  for (int i = 0; i < kSocketsMax && !turns_.empty() && (i == 0 || clock_.now() < end); ++i) {
+    const size_t turn = turns_.front();
+    turns_.pop_front();
+    Pollable* const who = queues_[turn].front();
+    queues_[turn].pop_front();
+    if (!queues_[turn].empty()) turns_.push_back(turn);
+    if (who != nullptr) who->on_ready(*std::exchange(who->pending_, std::nullopt));
   }
 }
 

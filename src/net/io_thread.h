@@ -9,11 +9,15 @@
 // Pollable receives a socket's events, and a Flushable has output to write at the end of a turn.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <memory>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/task.h"
@@ -40,43 +44,49 @@ class Pollable {
   // SocketPoller::again(). The socket is empty after EAGAIN, or after a read that returned fewer bytes than requested,
   // unless `ended` was reported.
   virtual void on_ready(SocketEvents events) = 0;
+
+ private:
+  friend class SocketPoller;
+  size_t queue_ = 0;
+  std::optional<SocketEvents> pending_;  // set while it is in its queue
 };
 
 // Reports which sockets of an I/O thread are readable or writable, with edge-triggered epoll. Each socket is registered
 // once, for both directions. Waiting for the next request then needs no system call. Boost.Asio needs one for each
 // request, which is a tenth of the cost of a small request.
 //
+// The peers' hosts take turns, so that one with hundreds of busy connections delays the others no more than one does.
+//
 // Used on the I/O thread, or before it runs.
 class SocketPoller {
  public:
-  SocketPoller();
+  explicit SocketPoller(const env::Clock& clock);
   ~SocketPoller();
   SocketPoller(const SocketPoller&) = delete;
   SocketPoller& operator=(const SocketPoller&) = delete;
 
   // `socket` must be non-blocking and stay open until remove(). Returns false and sets errno if the kernel refuses.
-  bool add(int socket, Pollable& who);
+  bool add(int socket, Pollable& who, std::string_view host = {});
   void remove(int socket, Pollable& who);
-  // Calls on_ready({.readable}) at the next poll(), even without new input.
-  void again(Pollable& who) { again_.push_back(&who); }
+  // Calls on_ready({.readable}) at the socket's next turn, even without new input.
+  void again(Pollable& who) { enqueue(who, {.readable = true}); }
 
-  // Calls on_ready() for up to kEventsPerPoll sockets. Never blocks.
+  // Calls on_ready() for some sockets, for about a millisecond at most. Never blocks.
   void poll();
-  bool has_work() const { return more_ || !again_.empty(); }
+  bool has_work() const { return more_ || !turns_.empty(); }
   // A descriptor that is readable when poll() has events, for the loop to wait on.
   int descriptor() const { return descriptor_; }
 
  private:
-  // Small, so that busy sockets don't delay answers, and so that other threads get work while this one continues to
-  // read.
-  static constexpr int kEventsPerPoll = 16;
+  void read_events();
+  void enqueue(Pollable& who, SocketEvents events);
 
+  const env::Clock& clock_;
   const int descriptor_;
-  bool more_ = false;  // the last poll() may have left events
-  std::vector<Pollable*> again_;
-  // Sockets that the running poll() still has to call; null if removed meanwhile.
-  std::vector<Pollable*> repeating_;
-  Pollable* told_[kEventsPerPoll] = {};
+  bool more_ = false;  // the kernel may have further events
+  // Ready sockets, by the hash of their host (stochastic fair queuing). Null for one that was removed meanwhile.
+  std::array<std::deque<Pollable*>, 128> queues_;
+  std::deque<size_t> turns_;  // the queues that aren't empty, the next one first
 };
 
 // An object (a connection) whose output is written at the end of the loop's turn.
@@ -144,7 +154,7 @@ class IoThread final : public env::Executor {
 
   const env::Clock& clock_;
   const std::string name_;
-  SocketPoller sockets_;
+  SocketPoller sockets_{clock_};
   std::unique_ptr<boost::asio::io_context> context_;
   std::unique_ptr<SocketsAwaited> sockets_awaited_;
   std::unique_ptr<Inbox> inbox_;

@@ -9,18 +9,19 @@
 #include <vector>
 
 #include "net/io_thread.h"
+#include "test/manual_executor.h"
 
 namespace holdfast::net {
 namespace {
 
 // One end of a pair of sockets, registered; the test holds the other.
 struct Watched : Pollable {
-  explicit Watched(SocketPoller& poller) : poller(poller) {
+  explicit Watched(SocketPoller& poller, std::string_view host = {}) : poller(poller) {
     int ends[2];
     EXPECT_EQ(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends), 0);
     here = ends[0];
     there = ends[1];
-    EXPECT_TRUE(poller.add(here, *this));
+    EXPECT_TRUE(poller.add(here, *this, host));
   }
   ~Watched() override {
     if (!gone) leave();
@@ -52,13 +53,17 @@ struct Watched : Pollable {
   std::function<void()> then;
 };
 
+struct SocketPollerTest : testing::Test {
+  ManualClock clock;
+  SocketPoller poller{clock};
+};
+
 bool sleeps(const SocketPoller& poller) {
   pollfd descriptor{poller.descriptor(), POLLIN, 0};
   return ::poll(&descriptor, 1, 0) == 0;
 }
 
-TEST(SocketPoller, ReportsChangesOnce) {
-  SocketPoller poller;
+TEST_F(SocketPollerTest, ReportsChangesOnce) {
   Watched socket(poller);
   poller.poll();  // that it can be written to
   socket.told.clear();
@@ -80,8 +85,7 @@ TEST(SocketPoller, ReportsChangesOnce) {
   EXPECT_EQ(socket.receive(100), "hellomore");
 }
 
-TEST(SocketPoller, PartlyReadSocketIsReportedAgain) {
-  SocketPoller poller;
+TEST_F(SocketPollerTest, PartlyReadSocketIsReportedAgain) {
   Watched socket(poller);
   socket.send("hello");
   poller.poll();
@@ -95,8 +99,7 @@ TEST(SocketPoller, PartlyReadSocketIsReportedAgain) {
   EXPECT_FALSE(poller.has_work());
 }
 
-TEST(SocketPoller, ReportsWritability) {
-  SocketPoller poller;
+TEST_F(SocketPollerTest, ReportsWritability) {
   Watched socket(poller);
   poller.poll();
   const std::string block(64 * 1024, 'x');
@@ -117,8 +120,7 @@ TEST(SocketPoller, ReportsWritability) {
 }
 
 // The end may come with the last bytes, and then nothing more is told: whoever reads must know that it is there.
-TEST(SocketPoller, ReportsEofWithTheLastBytes) {
-  SocketPoller poller;
+TEST_F(SocketPollerTest, ReportsEofWithTheLastBytes) {
   Watched socket(poller);
   poller.poll();
   socket.told.clear();
@@ -130,8 +132,7 @@ TEST(SocketPoller, ReportsEofWithTheLastBytes) {
   EXPECT_TRUE(socket.told[0].ended);
 }
 
-TEST(SocketPoller, RemovedSocketGetsNoEvents) {
-  SocketPoller poller;
+TEST_F(SocketPollerTest, RemovedSocketGetsNoEvents) {
   Watched first(poller), second(poller);
   poller.poll();
   first.told.clear();
@@ -156,8 +157,7 @@ TEST(SocketPoller, RemovedSocketGetsNoEvents) {
   EXPECT_TRUE(fourth.told.empty());
 }
 
-TEST(SocketPoller, ManySocketsTakeSeveralTurns) {
-  SocketPoller poller;
+TEST_F(SocketPollerTest, ManySocketsTakeSeveralTurns) {
   std::vector<std::unique_ptr<Watched>> sockets;
   for (int i = 0; i < 100; ++i) sockets.push_back(std::make_unique<Watched>(poller));
   int turns = 0;
@@ -169,10 +169,24 @@ TEST(SocketPoller, ManySocketsTakeSeveralTurns) {
   for (const auto& socket : sockets) EXPECT_EQ(socket->told.size(), 1u);
 }
 
-TEST(SocketPoller, RefusedSocketIsReported) {
-  SocketPoller poller;
+TEST_F(SocketPollerTest, RefusedSocketIsReported) {
   Watched socket(poller);
   EXPECT_FALSE(poller.add(-1, socket));
+}
+
+TEST_F(SocketPollerTest, HostsTakeTurns) {
+  std::vector<std::unique_ptr<Watched>> busy;
+  int calls = 0;
+  for (int i = 0; i < 100; ++i)
+    busy.emplace_back(std::make_unique<Watched>(poller, "10.0.0.1"))->then = [&] {
+      ++calls;
+      clock.advance(std::chrono::milliseconds(2));
+    };
+  Watched other(poller, "10.0.0.2");
+  poller.poll();
+  EXPECT_EQ(calls, 1);
+  poller.poll();
+  EXPECT_EQ(other.told.size(), 1u);
 }
 
 }  // namespace
