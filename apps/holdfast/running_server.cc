@@ -6,7 +6,6 @@
 #include <condition_variable>
 #include <deque>
 #include <mutex>
-#include <thread>
 
 #include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/inspection.h"
@@ -24,6 +23,7 @@
 #include "membership/version.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
+#include "os/cpus.h"
 #include "os/prometheus_metrics.h"
 #include "os/system.h"
 #include "os/system_name_resolver.h"
@@ -41,10 +41,9 @@ namespace holdfast::app {
 
 namespace {
 
-// Number of I/O threads: half of the cores. The member's own threads need the others.
-size_t io_threads() {
-  const unsigned cores = std::thread::hardware_concurrency();
-  return std::clamp<size_t>(cores / 2, 1, 8);
+// By default half of the CPUs serve clients. The member's own threads need the others.
+size_t io_threads(const config::ServerConfig& config, size_t cpus) {
+  return config.io_threads != 0 ? config.io_threads : std::clamp<size_t>(cpus / 2, 1, 8);
 }
 
 // Blocks until a callback on another thread has run.
@@ -100,25 +99,26 @@ struct SpanOutput {
 // All parts of the server. Members are destroyed in reverse order: ports, then the member, then its threads. See
 // stop().
 struct RunningServer::Wiring {
-  explicit Wiring(const env::Clock& clock)
+  Wiring(const config::ServerConfig& config, const env::Clock& clock)
       : raft("raft", clock),
         wal("wal", clock),
         apply("apply", clock),
         backend("backend", clock),
         background("background", clock),
         inspector("inspector", clock),
-        io(clock, io_threads()) {
+        io(clock, io_threads(config, cpus)) {
     // One reader thread never takes the longest reads (LongReads).
     constexpr size_t kReadersMin = 2;
-    for (size_t i = 0; i < std::max(kReadersMin, io_threads()); ++i)
+    for (size_t i = 0; i < std::max(kReadersMin, io.size()); ++i)
       readers.push_back(std::make_unique<os::ThreadExecutor>("reader-" + std::to_string(i), clock));
-    for (size_t i = 0; i < io_threads(); ++i) {
+    for (size_t i = 0; i < io.size(); ++i) {
       passwords.push_back(std::make_unique<os::ThreadExecutor>("password-" + std::to_string(i), clock));
       // bcrypt gets the CPU time that requests leave. Linux applies this to the calling thread.
       passwords.back()->post([] { setpriority(PRIO_PROCESS, 0, 10); });
     }
   }
 
+  const size_t cpus = os::available_cpus();
   os::PrometheusMetrics metrics;
   os::SystemRandom random;
   os::SystemSecretRandom secrets;
@@ -181,7 +181,7 @@ RunningServer::RunningServer(const config::ServerConfig& config, const env::Cloc
       log_(log),
       process_(process),
       request_stop_(std::move(request_stop)),
-      wiring_(std::make_unique<Wiring>(clock)) {
+      wiring_(std::make_unique<Wiring>(config, clock)) {
   if (config.enable_pprof || config.resolved.log_level == LogLevel::debug)
     wiring_->profiles = std::make_unique<ProfileEndpoints>(clock);
   std::vector<env::Executor*> threads;
@@ -285,7 +285,8 @@ void RunningServer::report_settings() {
                            .local_address = w.dialling.local_address,
                            .member_dir = w.settings.member_dir(),
                            .quota_backend_bytes = api::Quota(config_.quota_backend_bytes).limit_bytes(),
-                           .cores = std::thread::hardware_concurrency()};
+                           .cpus = w.cpus,
+                           .io_threads = w.io.size()};
   if (!w.has_log) {
     facts.initial_cluster = membership::to_string(w.settings.initial_cluster);
     facts.initial_cluster_token = w.settings.initial_cluster_token;

@@ -105,6 +105,7 @@ struct ServerConfig {
   uint64_t max_txn_ops = 0;
   uint64_t max_request_bytes = 0;
   uint32_t max_concurrent_streams = 0;
+  uint32_t io_threads = 0;  // 0: by the number of CPUs
   env::Duration grpc_keepalive_min_time{};
   env::Duration grpc_keepalive_interval{};  // 0: no server pings
   env::Duration grpc_keepalive_timeout{};

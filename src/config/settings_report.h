@@ -33,7 +33,8 @@ struct StartFacts {
   std::string local_address;
   std::string member_dir;
   int64_t quota_backend_bytes = 0;
-  unsigned cores = 0;
+  size_t cpus = 0;  // that the process may use
+  size_t io_threads = 0;
 };
 
 // Returns the fields of "starting an etcd server". They contain Holdfast's version and the compiler instead of Go's

@@ -298,6 +298,10 @@ absl::Status validate(ServerConfig& config, Notices& notices) {
   if (auto status = check_timing(config); !status.ok()) return status;
   if (!config.listen_client_urls.empty() && config.advertise_client_urls.empty())
     return refuse("--advertise-client-urls is required when --listen-client-urls is set explicitly");
+  // Each thread has a stack and two more threads beside it, so a typo could exhaust the machine.
+  constexpr uint32_t kIoThreadsMax = 64;
+  if (config.io_threads > kIoThreadsMax)
+    return refuse(fmt::format("--io-threads must be at most {} (set to {})", kIoThreadsMax, config.io_threads));
   if (auto status = check_compaction(config); !status.ok()) return status;
   if (auto status = check_features(config, notices); !status.ok()) return status;
   if (auto status = validate_tls(config); !status.ok()) return status;

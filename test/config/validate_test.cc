@@ -75,6 +75,11 @@ TEST(Validate, Timing) {
   EXPECT_NE(error({{"heartbeat-interval", "18446744073709551615"}}), "");
 }
 
+TEST(Validate, IoThreads) {
+  EXPECT_EQ(error({{"io-threads", "64"}}), "");
+  EXPECT_EQ(error({{"io-threads", "65"}}), "--io-threads must be at most 64 (set to 65)");
+}
+
 // F-052, F-053
 TEST(Validate, Compaction) {
   const auto resolve = [](std::string_view mode, std::string_view retention) {

@@ -1,0 +1,98 @@
+#include "os/cpus.h"
+
+#include <sched.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <cstdlib>
+#include <fstream>
+#include <vector>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_split.h"
+
+namespace holdfast::os {
+
+namespace {
+
+size_t cpus_in_affinity_mask() {
+  std::vector<cpu_set_t> mask(8);  // 8,192 CPUs, the most that Linux supports
+  const size_t bytes = mask.size() * sizeof(cpu_set_t);
+  return sched_getaffinity(0, bytes, mask.data()) == 0 ? CPU_COUNT_S(bytes, mask.data()) : 1;
+}
+
+bool names_cpu_controller(const std::string& list) { return ("," + list + ",").find(",cpu,") != std::string::npos; }
+
+struct Cgroup {
+  bool version_1 = false;
+  std::string path;  // from the root of the hierarchy, without a final slash
+};
+
+// Lines of /proc/self/cgroup are "ID:CONTROLLERS:PATH". Version 2 has the ID 0, and has the CPU controller only if no
+// hierarchy of version 1 does.
+std::optional<Cgroup> cpu_cgroup(const std::string& root) {
+  std::optional<Cgroup> found;
+  std::ifstream file(root + "/proc/self/cgroup");
+  for (std::string line; std::getline(file, line);) {
+    const std::vector<std::string> fields = absl::StrSplit(line, absl::MaxSplits(':', 2));
+    if (fields.size() != 3) continue;
+    const std::string path = fields[2] == "/" ? "" : fields[2];
+    if (names_cpu_controller(fields[1])) return Cgroup{true, path};
+    if (fields[0] == "0") found = Cgroup{false, path};
+  }
+  return found;
+}
+
+// Returns the folders of the cgroup and of its ancestors, as far as they are mounted. Lines of /proc/self/mountinfo are
+// "ID PARENT DEVICE SUBTREE MOUNT_POINT ... - TYPE SOURCE OPTIONS", with octal escapes in the paths.
+std::vector<std::string> cgroup_folders(const std::string& root, const Cgroup& cgroup) {
+  std::vector<std::string> folders;
+  std::ifstream file(root + "/proc/self/mountinfo");
+  for (std::string line; std::getline(file, line);) {
+    const std::vector<std::string> fields = absl::StrSplit(line, ' ');
+    if (fields.size() < 10) continue;
+    const std::string& type = fields[fields.size() - 3];
+    if (cgroup.version_1 ? type != "cgroup" || !names_cpu_controller(fields.back()) : type != "cgroup2") continue;
+    std::string subtree, mount_point;
+    if (!absl::CUnescape(fields[3], &subtree) || !absl::CUnescape(fields[4], &mount_point)) continue;
+    if (subtree == "/") subtree.clear();
+    if (!(cgroup.path + "/").starts_with(subtree + "/")) continue;
+    folders.push_back(root + mount_point);
+    for (const auto name : absl::StrSplit(cgroup.path.substr(subtree.size()), '/', absl::SkipEmpty()))
+      folders.push_back(folders.back() + "/" + std::string(name));
+  }
+  return folders;
+}
+
+// A quota of "max" (version 2) or -1 (version 1) means none.
+std::optional<size_t> quota_in(const std::string& folder, bool version_1) {
+  int64_t quota = 0, period = 0;
+  if (version_1) {
+    std::ifstream(folder + "/cpu.cfs_quota_us") >> quota;
+    std::ifstream(folder + "/cpu.cfs_period_us") >> period;
+  } else {
+    std::ifstream(folder + "/cpu.max") >> quota >> period;
+  }
+  if (quota <= 0 || period <= 0) return std::nullopt;
+  return (quota - 1) / period + 1;
+}
+
+}  // namespace
+
+std::optional<size_t> cgroup_cpu_quota(const std::string& root) {
+  const std::optional<Cgroup> cgroup = cpu_cgroup(root);
+  if (!cgroup) return std::nullopt;
+  std::optional<size_t> lowest;
+  for (const std::string& folder : cgroup_folders(root, *cgroup))
+    if (const auto quota = quota_in(folder, cgroup->version_1)) lowest = std::min(*quota, lowest.value_or(*quota));
+  return lowest;
+}
+
+size_t available_cpus() {
+  const char* setting = std::getenv("GOMAXPROCS");
+  if (int32_t cpus = 0; setting != nullptr && absl::SimpleAtoi(setting, &cpus) && cpus > 0) return cpus;
+  return std::min(cpus_in_affinity_mask(), cgroup_cpu_quota().value_or(SIZE_MAX));
+}
+
+}  // namespace holdfast::os

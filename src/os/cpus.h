@@ -1,0 +1,19 @@
+// Counts the CPUs that the process may use, which in a container are often far fewer than the host has.
+#pragma once
+
+#include <cstddef>
+#include <optional>
+#include <string>
+
+namespace holdfast::os {
+
+// Returns $GOMAXPROCS if it is a positive number, because deployments of etcd set it for this purpose. Otherwise
+// returns the number of CPUs in the affinity mask or cgroup_cpu_quota(), whichever is lower. The result is at least 1.
+size_t available_cpus();
+
+// Returns the lowest CPU quota of the process's cgroup (version 1 or 2) and of its visible ancestors, rounded up to
+// whole CPUs. Returns nullopt if there is no quota or if it can't be read. All paths, such as /proc/self/cgroup, are
+// looked up below `root`.
+std::optional<size_t> cgroup_cpu_quota(const std::string& root = "");
+
+}  // namespace holdfast::os
