@@ -1,5 +1,3 @@
-find_package(Protobuf REQUIRED)
-
 set(names kv version membership auth rpc raft_internal lease v3lock v3election health otlp monitor)
 set(sources)
 foreach(name IN LISTS names)
@@ -13,8 +11,12 @@ foreach(name IN LISTS names)
   list(APPEND sources ${CMAKE_CURRENT_BINARY_DIR}/gen/${name}.pb.cc)
 endforeach()
 
+add_custom_target(proto_sources DEPENDS ${sources})
+add_dependencies(generated_sources proto_sources)
+
 # Included as "rpc.pb.h", "kv.pb.h", ...
 add_library(holdfast_proto STATIC ${sources})
+add_dependencies(holdfast_proto proto_sources)
 target_include_directories(holdfast_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR}/gen)
 target_link_libraries(holdfast_proto PUBLIC protobuf::libprotobuf)
 # Generated files define the same names.

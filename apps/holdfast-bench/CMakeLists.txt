@@ -1,8 +1,4 @@
 # holdfast_bench: the load generator and its statistics, without main(), so that tests can use them.
-if(NOT TARGET holdfast_net OR NOT TARGET holdfast_os OR NOT TARGET holdfast_proto)
-  message(STATUS "app holdfast-bench left out: net, os or proto is missing")
-  return()
-endif()
 add_library(holdfast_bench STATIC bench_options.cc kubernetes_load.cc load.cc report.cc unary_pipe.cc watch.cc)
 target_include_directories(holdfast_bench PUBLIC ${CMAKE_SOURCE_DIR})
 target_link_libraries(holdfast_bench PUBLIC holdfast_flags holdfast_net holdfast_os holdfast_config

@@ -1,4 +1,2 @@
 holdfast_app(holdfast-sim SOURCES main.cc small_memory.cc DEPENDS sim)
-if(TARGET holdfast-sim)
-  target_include_directories(holdfast-sim PRIVATE ${CMAKE_SOURCE_DIR})
-endif()
+target_include_directories(holdfast-sim PRIVATE ${CMAKE_SOURCE_DIR})

@@ -16,5 +16,7 @@ add_custom_command(OUTPUT console_files.inc
   COMMAND ${CMAKE_COMMAND} -DFOLDER=${CMAKE_CURRENT_SOURCE_DIR}/console -DOUTPUT=console_files.inc
           -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
   DEPENDS ${console_files} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
-target_sources(holdfast PRIVATE console_files.inc)
+add_custom_target(console_files DEPENDS console_files.inc)
+add_dependencies(holdfast console_files)
+add_dependencies(generated_sources console_files)
 target_include_directories(holdfast PRIVATE ${CMAKE_CURRENT_BINARY_DIR})

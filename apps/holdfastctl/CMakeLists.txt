@@ -1,4 +1,3 @@
-find_package(OpenSSL REQUIRED)
 holdfast_app(holdfastctl
              SOURCES main.cc auth_commands.cc check_command.cc cluster_report.cc concurrency_commands.cc diagnosis.cc
                      doctor_command.cc endpoint_command.cc http_page.cc kv_commands.cc

@@ -1,4 +1,3 @@
-find_package(OpenSSL REQUIRED)
 holdfast_app(holdfastutl SOURCES console.cc data_dir.cc main.cc recover_command.cc snapshot_commands.cc
              DEPENDS backend cli wal membership mvcc recovery startup os)
 target_include_directories(holdfastutl PRIVATE ${CMAKE_SOURCE_DIR})

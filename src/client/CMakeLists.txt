@@ -1,5 +1,3 @@
-find_package(Protobuf REQUIRED)
-
 holdfast_library(client
   SOURCES async_client.cc async_naming.cc async_session.cc balancer.cc candidate.cc client.cc encoding.cc key_prefix.cc
           lease_keeper.cc leasing.cc steps.cc txn.cc watcher.cc

@@ -8,10 +8,10 @@ add_custom_target(holdfast_git_sha
 if(CMAKE_CROSSCOMPILING)
   # Debian installs libyaml-cpp-dev for one architecture only. Its headers suit every architecture, and the linker gets the
   # runtime library.
-  set(yaml_cpp -l:libyaml-cpp.so.0.7)
+  file(GLOB yaml_cpp /usr/lib/${CMAKE_LIBRARY_ARCHITECTURE}/libyaml-cpp.so.0.?)
 else()
-  find_package(yaml-cpp REQUIRED)
-  set(yaml_cpp yaml-cpp)
+  pkg_check_modules(YAML_CPP REQUIRED IMPORTED_TARGET yaml-cpp)
+  set(yaml_cpp PkgConfig::YAML_CPP)
 endif()
 holdfast_library(config
   SOURCES command_line.cc config.cc config_file.cc feature_gates.cc flag_table.cc go_values.cc help.cc
@@ -19,6 +19,7 @@ holdfast_library(config
   DEPENDS base env membership
   PACKAGES ${yaml_cpp})
 add_dependencies(holdfast_config holdfast_git_sha)
+add_dependencies(generated_sources holdfast_git_sha)
 target_include_directories(holdfast_config PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/generated)
 # Programs that need only these files shouldn't load yaml-cpp.
 set_source_files_properties(go_values.cc url.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -4,4 +4,4 @@ holdfast_library(server
           membership_changes.cc publisher.cc purger.cc range_stream.cc response_header.cc space_monitor.cc
           v3_server.cc v3_server_maintenance.cc v3_server_reads.cc version_monitor.cc
   DEPENDS base env raft wal backend mvcc lease auth membership api apply startup consensus proto
-  PACKAGES absl::flat_hash_map absl::flat_hash_set absl::strings crypto)
+  PACKAGES absl::flat_hash_map absl::flat_hash_set absl::strings OpenSSL::Crypto)

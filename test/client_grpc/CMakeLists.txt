@@ -1,6 +1,9 @@
 holdfast_test(client_grpc_test SOURCES caching_test.cc client_test.cc concurrency_test.cc endpoint_test.cc
-              DEPENDS client_grpc client_recipes LABELS system TIMEOUT 400)
-if(TARGET client_grpc_test)
-  set_tests_properties(client_grpc_test PROPERTIES
-                       ENVIRONMENT "HOLDFAST_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}/holdfast")
-endif()
+              DEPENDS client_grpc client_recipes NEEDS holdfast PARTS core
+              ENVIRONMENT HOLDFAST_ETCD=${reference_etcd})
+foreach(release IN LISTS etcd_releases)
+  holdfast_etcd_path(etcd ${release})
+  set(name client_grpc_test_${release})
+  holdfast_command_test(${name} COMMAND client_grpc_test --gtest_filter=*/Etcd --gtest_output=xml:${reports}/${name}.xml
+                        NEEDS client_grpc_test PARTS etcd-releases ENVIRONMENT HOLDFAST_ETCD=${etcd})
+endforeach()

@@ -1,77 +1,41 @@
-find_program(SYSTEM_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH)  # can import Debian's packages
-if(NOT SYSTEM_PYTHON)
-  find_program(SYSTEM_PYTHON python3 REQUIRED)
-endif()
-# One test per NAME_test.py file.
-set(e2e_tests
-    addresses
-    auth
-    auth_tokens
-    beside_etcd
-    bootstrap
-    catch_up
-    changes
-    check
-    cluster
-    cluster_metrics
-    console
-    corruption
-    ctl
-    data_dir
-    diagnoses
-    discovery
-    docs
-    doctor
-    faults
-    gateway
-    hanging_disk
-    hostile
-    image
-    kubernetes
-    kv
-    large_answers
-    lease
-    lease_scale
-    limits
-    load_generator
-    membership
-    metrics
-    mixed
-    monitoring
-    network
-    not_grpc
-    peer_refusals
-    peer_tls
-    ports
-    profiles
-    proxy
-    proxy_watch
-    recover
-    restore
-    rolling
-    snapshot
-    space
-    stop
-    takeover
-    tcp_gateway
-    tls
-    top
-    tracing
-    watch
-    watch_scale
-)
-foreach(name IN LISTS e2e_tests)
-  if(TARGET holdfast)
-    add_test(NAME e2e_${name} COMMAND ${SYSTEM_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py -v)
-    set_tests_properties(e2e_${name} PROPERTIES LABELS system TIMEOUT 480
-                         ENVIRONMENT "HOLDFAST_BIN=$<TARGET_FILE:holdfast>;HOLDFAST_SIM=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}/holdfast-sim")
-  endif()
+# holdfast_e2e_tests(name... OPTIONS ...): the test e2e_NAME for each NAME_test.py, with the options of holdfast_python_test.
+function(holdfast_e2e_tests)
+  cmake_parse_arguments(ARG "" "" "OPTIONS" ${ARGN})
+  foreach(name IN LISTS ARG_UNPARSED_ARGUMENTS)
+    holdfast_python_test(e2e_${name} ${name}_test.py NEEDS programs ${ARG_OPTIONS})
+  endforeach()
+endfunction()
+
+# `make test`. The part `threads` runs once more with a server under TSan.
+holdfast_e2e_tests(cluster hanging_disk snapshot stop watch OPTIONS PARTS core threads)
+holdfast_e2e_tests(auth auth_tokens beside_etcd bootstrap catch_up check corruption ctl data_dir gateway kv lease limits
+                   membership metrics mixed not_grpc peer_refusals peer_tls ports restore takeover tls
+                   OPTIONS PARTS core)
+holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
+
+# `make test-long`.
+holdfast_e2e_tests(addresses changes cluster_metrics diagnoses discovery docs doctor large_answers lease_scale load_generator
+                   network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
+                   OPTIONS PARTS e2e)
+holdfast_e2e_tests(space OPTIONS PARTS e2e SELECT "not reads_")
+holdfast_e2e_tests(console monitoring OPTIONS PARTS console)
+holdfast_e2e_tests(hostile OPTIONS PARTS hostile)
+holdfast_e2e_tests(image kubernetes OPTIONS PARTS packages TIMEOUT 900)
+holdfast_python_test(e2e_faults_five_members faults_test.py SELECT five_members NEEDS programs PARTS endurance TIMEOUT 900)
+holdfast_python_test(e2e_space_slow_readers space_test.py SELECT reads_ NEEDS programs PARTS endurance TIMEOUT 1200)
+
+foreach(release IN LISTS etcd_releases)
+  holdfast_etcd_path(etcd ${release})
+  foreach(name mixed rolling takeover)
+    holdfast_python_test(e2e_${name}_${release} ${name}_test.py NEEDS programs PARTS etcd-releases
+                         ENVIRONMENT HOLDFAST_ETCD=${etcd})
+  endforeach()
 endforeach()
-if(TARGET holdfast)
-  add_test(NAME e2e_hostile_clients COMMAND ${SYSTEM_PYTHON} ${CMAKE_SOURCE_DIR}/test/hostile/hostile_clients_test.py -v)
-  set_tests_properties(e2e_hostile_clients PROPERTIES LABELS system TIMEOUT 480
-                       ENVIRONMENT "HOLDFAST_BIN=$<TARGET_FILE:holdfast>")
-  # The order of a shutdown can only be checked with sanitizers.
-  set_property(TEST e2e_stop APPEND PROPERTY LABELS sanitized)
-  set_tests_properties(e2e_kubernetes PROPERTIES TIMEOUT 720)  # compiles Kubernetes' API types, once per machine
-endif()
+
+# The harness gives servers four I/O threads. These run with the fewest, and with more than the default ever has.
+foreach(threads 1 16)
+  foreach(name kv stop watch)
+    holdfast_python_test(e2e_${name}_${threads}_io_threads ${name}_test.py NEEDS programs PARTS core
+                         ENVIRONMENT HOLDFAST_E2E_IO_THREADS=${threads})
+  endforeach()
+endforeach()

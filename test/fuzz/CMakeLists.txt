@@ -1,3 +1,25 @@
+# holdfast_fuzz(name SOURCES ... DEPENDS library...): a libFuzzer program with HOLDFAST_FUZZ. Otherwise a unit test that
+# runs the corpus and mutations of it from a fixed seed.
+function(holdfast_fuzz name)
+  holdfast_app(${name} ${ARGN})
+  target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
+  if(HOLDFAST_FUZZ)
+    target_link_options(${name} PRIVATE -fsanitize=fuzzer)
+    add_dependencies(fuzz_targets ${name})
+  else()
+    set_property(TARGET ${name} PROPERTY HOLDFAST_IS_TEST ON)
+    target_link_libraries(${name} PRIVATE replay_driver)
+    holdfast_command_test(${name} COMMAND ${name} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name} PARTS unit)
+  endif()
+endfunction()
+
+if(HOLDFAST_FUZZ)
+  add_custom_target(fuzz_targets)
+else()
+  add_library(replay_driver OBJECT replay_driver.cc)
+  target_link_libraries(replay_driver PUBLIC holdfast_base)
+endif()
+
 holdfast_fuzz(bbolt_fuzz SOURCES bbolt_fuzz.cc DEPENDS backend)
 holdfast_fuzz(config_fuzz SOURCES config_fuzz.cc DEPENDS config)
 holdfast_fuzz(grpc_frame_fuzz SOURCES grpc_frame_fuzz.cc DEPENDS net)

@@ -11,10 +11,6 @@ holdfast_test(net_abuse_test SOURCES abuse_test.cc unread_answers_test.cc DEPEND
 holdfast_test(net_http_test SOURCES http_request_parser_test.cc http_test.cc websocket_test.cc DEPENDS net)
 holdfast_test(net_tcp_proxy_test SOURCES tcp_proxy_test.cc DEPENDS net)
 holdfast_test(net_http_client_test SOURCES http_client_test.cc DEPENDS net)
-holdfast_test(net_clients_test SOURCES clients_test.cc DEPENDS net LABELS system)
-holdfast_test(net_tls_test SOURCES tls_test.cc DEPENDS net LABELS system)
-pkg_check_modules(GRPCPP IMPORTED_TARGET grpc++)
-if(GRPCPP_FOUND)
-  holdfast_test(net_grpcpp_test SOURCES grpcpp_test.cc DEPENDS net PACKAGES PkgConfig::GRPCPP
-                LABELS system)
-endif()
+holdfast_test(net_clients_test SOURCES clients_test.cc DEPENDS net PARTS core)
+holdfast_test(net_tls_test SOURCES tls_test.cc DEPENDS net PARTS core)
+holdfast_test(net_grpcpp_test SOURCES grpcpp_test.cc DEPENDS net PACKAGES PkgConfig::GRPCPP PARTS core)

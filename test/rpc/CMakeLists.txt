@@ -2,11 +2,6 @@ holdfast_test(rpc_json_test SOURCES json_test.cc traffic_test.cc DEPENDS rpc bac
 holdfast_test(rpc_gateway_test SOURCES gateway_test.cc DEPENDS rpc os backend membership)
 holdfast_test(rpc_http_test SOURCES http_test.cc DEPENDS rpc os backend membership)
 
-pkg_check_modules(GRPCPP IMPORTED_TARGET grpc++)
-if(GRPCPP_FOUND)
-  # Not a unit test: grpc++ doesn't work under sanitizers.
-  holdfast_test(rpc_grpc_test SOURCES grpc_test.cc DEPENDS rpc os backend membership
-                PACKAGES PkgConfig::GRPCPP crypto LABELS system)
-  holdfast_test(rpc_watch_test SOURCES watch_test.cc DEPENDS rpc os backend membership
-                PACKAGES PkgConfig::GRPCPP LABELS system)
-endif()
+# Not unit tests: grpc++ doesn't work under sanitizers.
+holdfast_test(rpc_grpc_test SOURCES grpc_test.cc DEPENDS rpc os backend membership PACKAGES PkgConfig::GRPCPP PARTS core)
+holdfast_test(rpc_watch_test SOURCES watch_test.cc DEPENDS rpc os backend membership PACKAGES PkgConfig::GRPCPP PARTS core)
