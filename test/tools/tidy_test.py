@@ -1,22 +1,12 @@
 """tools/tidy finds what it should, and nothing else."""
-import importlib.machinery
-import importlib.util
 import pathlib
 import tempfile
 import unittest
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+import script
 
-
-def load(name):
-    loader = importlib.machinery.SourceFileLoader(name.replace("-", "_"), str(ROOT / "tools" / name))
-    spec = importlib.util.spec_from_loader(loader.name, loader)
-    module = importlib.util.module_from_spec(spec)
-    loader.exec_module(module)
-    return module
-
-
-tidy = load("tidy")
+ROOT = script.TOOLS.parent
+tidy = script.load("tidy")
 HEADER = "// What it promises.\n#pragma once\n"
 
 
@@ -154,29 +144,3 @@ class Tidy(unittest.TestCase):
         for path, rule, _ in tidy.EXCEPTIONS:
             found = {r for _, r, _ in tidy.check_cpp(path, (ROOT / path).read_text())}
             self.assertIn(rule, found, path)
-
-
-run_tests = load("run-tests")
-
-
-class RunTests(unittest.TestCase):
-    def test_counts_cases_and_programs(self):
-        tests = {"gtest": "passed", "plain": "passed", "crash": "failed", "leak": "failed", "none": "skipped"}
-        reports = {"gtest": (10, 0, 2), "leak": (5, 0, 0)}
-        self.assertEqual(run_tests.count(tests, reports), (16, 2, 3))
-
-    def test_reads_gtest_reports(self):
-        with tempfile.NamedTemporaryFile("w", suffix=".xml") as file:
-            file.write("""<testsuites><testsuite>
-                <testcase name="a" status="run" result="completed"/>
-                <testcase name="b" status="run" result="completed"><failure/></testcase>
-                <testcase name="c" status="run" result="skipped"><skipped message="a.cc:1&#10;no Go"/></testcase>
-                <testcase name="d" status="notrun" result="suppressed"/>
-                </testsuite></testsuites>""")
-            file.flush()
-            self.assertEqual(run_tests.cases_of_gtest(file.name), ((1, 1, 1), ["no Go"]))
-        self.assertIsNone(run_tests.cases_of_gtest("/none"))
-
-
-if __name__ == "__main__":
-    unittest.main()

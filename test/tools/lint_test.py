@@ -1,0 +1,51 @@
+"""tools/lint finds the changed lines, and fails on a finding and when its time runs out."""
+import json
+import pathlib
+import subprocess
+import tempfile
+import unittest
+
+import script
+
+FAULTY = "int divide(int a) { return a / 0; }\n"
+
+
+class Lint(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.lint, self.root = script.load("lint"), pathlib.Path(folder.name)
+        self.write(".clang-tidy", (self.lint.ROOT / ".clang-tidy").read_text())
+        self.lint.ROOT, self.lint.BUILD = self.root, self.root / "build"
+        self.write("build/compile_commands.json",
+                   json.dumps([{"directory": folder.name, "file": "src/a.cc", "command": "c++ -c src/a.cc"}]))
+        self.write("src/a.h", "#pragma once\n")
+        self.write("src/b.h", '#include "a.h"\n')
+        self.write("src/a.cc", '#include "b.h"\n' + FAULTY)
+        subprocess.run("git init -q && git add . && git -c user.name=t -c user.email=t@t -c commit.gpgsign=false commit -qm a",
+                       shell=True, cwd=self.root, check=True)
+
+    def write(self, path, text):
+        (self.root / path).parent.mkdir(exist_ok=True)
+        with open(self.root / path, "a") as file:
+            file.write(text)
+
+    def passes(self, seconds=600):
+        texts = {path: (self.root / path).read_text() for path in self.lint.cpp_files("src")}
+        return self.lint.check_with_clang_tidy(self.lint.plan(self.lint.changed_lines("HEAD"), texts), seconds)
+
+    def test_only_changed_lines_count(self):
+        self.write("src/a.cc", "int one() { return 1; }\n")
+        self.assertTrue(self.passes())
+        self.write("src/a.cc", FAULTY.replace("divide", "again"))
+        self.assertFalse(self.passes())
+
+    def test_a_header_is_checked_through_a_source_file(self):
+        self.write("src/a.h", "int defined_in_a_header = 1;\n")
+        self.assertFalse(self.passes())
+
+    def test_it_fails_when_the_time_runs_out(self):
+        self.write("src/a.cc", "int one() { return 1; }\n")
+        self.assertFalse(self.passes(seconds=0))
+        self.assertTrue(self.passes())
+        self.assertTrue(self.passes(seconds=0), "the result is kept")
