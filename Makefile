@@ -2,50 +2,66 @@
 # JOBS limits the number of parallel compiler and test processes.
 JOBS ?= $(shell nproc)
 export JOBS
+# The system's programs come before those in /usr/local/bin, pyenv or conda.
+export PATH := /usr/bin:/usr/sbin:$(PATH)
+
+# The words after `test-long` are names of parts, not targets.
+ifeq ($(firstword $(MAKECMDGOALS)),test-long)
+parts := $(wordlist 2,$(words $(MAKECMDGOALS)),$(MAKECMDGOALS))
+.PHONY: test-long $(parts)
+test-long:
+	@tools/install-deps python
+	@tools/run-tests $(parts) $(PART) $(if $(RECORD),--record)
+$(parts):
+	@:
+else
 
 # Debian architecture for `make package` and `make image`: the host's, or arm64 to cross-compile.
 ARCH ?= $(machine)
 machine = $(shell dpkg --print-architecture)
 cross = $(filter-out $(machine),$(ARCH))
-PRESET = $(or $(cross),release)
+preset = $(or $(cross),release)
+programs = holdfast holdfastctl holdfastutl
 
-.PHONY: help build image cross-test demo run cluster test hostile package docs bench lint tidy asan tsan fuzz deps clean
+.PHONY: help deps build image cross-test demo run cluster check test coverage hostile package docs bench lint tidy fuzz clean
 
 help:
-	@echo 'make build   release build in build/release'
-	@echo 'make image   OCI archive for docker load, podman load; ARCH=arm64 cross-compiles'
-	@echo 'make demo    a member, from the first put to kill -9 and back'
-	@echo 'make run     a member in ./default.etcd; ARGS="--name=..." for flags'
-	@echo 'make cluster three members on this machine until Ctrl-C; ARGS="--snapshot-count=..." for flags'
-	@echo 'make test    all tests, and the unit tests once more under ASan and UBSan'
-	@echo 'make hostile honest clients beside hostile ones: latencies and memory, beside etcd; ARGS="--seconds=2 NAME"'
-	@echo 'make package Debian packages in build/release/packages; ARCH=arm64 cross-compiles, in build/arm64'
-	@echo 'make docs    the documentation site in build/site'
-	@echo 'make bench   figures beside etcd (docs/benchmarks.md)'
-	@echo 'make lint    clang-format and clang-tidy on changed files; ALL=1 for all'
-	@echo 'make tidy    the house rules'
-	@echo 'make asan    unit tests under ASan and UBSan;  make tsan  under TSan'
-	@echo 'make fuzz    every fuzz target for SECONDS_EACH (default 60)'
-	@echo 'make deps    install the Debian packages that are missing'
+	@echo 'make demo      a member, from the first put to kill -9 and back'
+	@echo 'make run       a member in ./default.etcd; ARGS="--name=..." for flags'
+	@echo 'make cluster   three members on this machine until Ctrl-C; ARGS="--snapshot-count=..." for flags'
+	@echo 'make build     holdfast, holdfastctl and holdfastutl in build/release/bin'
+	@echo 'make package   Debian packages in build/release/packages; ARCH=arm64 cross-compiles, in build/arm64'
+	@echo 'make image     OCI archive for docker load, podman load; ARCH=arm64 cross-compiles'
+	@echo 'make check     T=NAME builds and runs one test; PRESET=test, asan or tsan instead of debug'
+	@echo 'make test      unit tests, simulator, core end-to-end tests, clusters under TSan, clang-tidy'
+	@echo 'make test-long [PART...]  all other tests; tools/run-tests --help lists the parts'
+	@echo 'make coverage  the lines that the tests reach, for each library and in build/coverage/html'
+	@echo 'make hostile   honest clients beside hostile ones: latencies and memory, beside etcd; ARGS="--seconds=2 NAME"'
+	@echo 'make bench     figures beside etcd (docs/benchmarks.md)'
+	@echo 'make docs      the documentation site in build/site'
+	@echo 'make lint      clang-format, and clang-tidy on changed lines; ARGS=--all for all'
+	@echo 'make tidy      the house rules'
+	@echo 'make fuzz      every fuzz target for SECONDS_EACH (default 60)'
+	@echo 'make deps      install the Debian packages that `make test` needs'
 
 deps:
 	@tools/install-deps build test lint
 
 build:
 	@tools/install-deps build
-	@tools/build release
+	@tools/build release $(programs)
 
 image:
 	@tools/install-deps build image $(cross:%=cross)
-	@tools/build $(PRESET) holdfast holdfastctl holdfastutl
-	@tools/image --build build/$(PRESET)
+	@tools/build $(preset) $(programs)
+	@tools/image --build build/$(preset)
 
 # Adds arm64 to the machine's architectures. `tools/clean-root make cross-test` leaves the machine as it is.
 cross-test:
-	@tools/install-deps test
+	@tools/install-deps test package-test
 	@$(MAKE) --no-print-directory package image ARCH=arm64
-	python3 test/packages/cross_test.py
-	HOLDFAST_BIN=build/arm64/bin/holdfast python3 test/e2e/image_test.py
+	python3 -m pytest test/packages/cross_test.py
+	HOLDFAST_TOOLS=build/arm64/bin python3 -m pytest test/e2e/image_test.py
 
 demo:
 	@tools/install-deps build demo
@@ -62,20 +78,24 @@ cluster:
 	@tools/build release holdfast
 	@tools/cluster $(ARGS)
 
-test:
-	@tools/install-deps build test
-	@tools/test-all
+check:
+	@tools/install-deps python
+	@tools/run-tests --check='$(T)' $(PRESET:%=--preset=%)
+
+test coverage:
+	@tools/install-deps python
+	@tools/run-tests $@ $(if $(RECORD),--record)
 
 hostile:
 	@tools/install-deps build test
 	@tools/build release holdfast
-	@tools/reference_etcd.py || true
-	@/usr/bin/python3 test/hostile/report.py $(ARGS)
+	@tools/reference_etcd.py
+	@python3 test/hostile/report.py $(ARGS)
 
 package:
 	@tools/install-deps build package $(cross:%=cross)
-	@tools/build $(PRESET) holdfast holdfastctl holdfastutl holdfast-bench holdfast-client
-	@tools/package build/$(PRESET)
+	@tools/build $(preset) $(programs) holdfast-bench holdfast-client
+	@tools/package build/$(preset)
 
 docs:
 	@tools/install-deps docs
@@ -83,22 +103,16 @@ docs:
 
 bench:
 	@tools/install-deps build bench
-	@tools/build release
+	@tools/build bench
 	@tools/bench $(ARGS)
 
 lint:
-	@tools/install-deps build lint
-	@tools/lint
+	@tools/install-deps build test lint
+	@tools/lint $(ARGS)
 
 tidy:
+	@tools/install-deps python
 	@tools/tidy
-
-tsan: export TSAN_OPTIONS = suppressions=$(CURDIR)/test/tsan-suppressions.txt
-
-asan tsan:
-	@tools/install-deps build test
-	@tools/build $@ unit_tests holdfast
-	@tools/run-tests build/$@ --label '(unit|sanitized)'
 
 fuzz:
 	@tools/install-deps build fuzz
@@ -107,3 +121,5 @@ fuzz:
 
 clean:
 	rm -rf build
+
+endif

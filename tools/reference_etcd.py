@@ -5,10 +5,14 @@
                                        random-raft-transcripts, which runs etcd's raft, and clientv3-bench
     tools/reference_etcd.py 3.6.14     any other release since 3.5: the server alone
 
-The sources are etcd's published Go modules. The exit code is 77 if Go or the modules are not available, 1 if a build fails.
+The sources are etcd's published Go modules. If the machine's Go is too old for them, as Debian's is, it downloads a
+newer one, which is published as a module too.
 """
+import functools
+import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -17,64 +21,59 @@ import tempfile
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 MODULE = ROOT / "test" / "etcd-programs"
 SERVER = "go.etcd.io/etcd/server/v3"
-UNAVAILABLE = 77  # usual exit code for a skipped test in CTest and Automake
-DOWNLOAD_SECONDS_MAX = 300
+REFERENCE = re.search(rf"{SERVER} v(\S+)", (MODULE / "go.mod").read_text())[1]
+GO_RELEASE = (1, 26, 8)  # downloaded if the machine's Go is from an older series
 
 
-def find(minor):
-    """Returns the path of an etcd 3.MINOR server: $HOLDFAST_ETCD_3MINOR, or the newest in build/. Returns "" if
-    there is none."""
-    named = os.environ.get(f"HOLDFAST_ETCD_3{minor}")
-    return named or find_program("etcd", minor)
+def other_releases():
+    return re.findall(r"(?m)^\d\S*", (MODULE / "releases.txt").read_text())
 
 
-def find_program(name, minor=7):
-    """Returns the path of a program that this tool has built, from the newest release 3.MINOR, or ""."""
-    def patch(path):
-        return int(path.parent.name.rsplit(".", 1)[1])
-    built = ROOT.glob(f"build/etcd-3.{minor}.*/{name}")
-    return str(max(built, key=patch, default=""))
+def find_program(name):
+    """Returns the path of a program of the reference release, or "" if it isn't built."""
+    path = ROOT / "build" / f"etcd-{REFERENCE}" / name
+    return str(path) if path.exists() else ""
 
 
-def go(module, *arguments, seconds=None):
-    """Runs a go command and returns whether it succeeded. Its output goes to standard error."""
-    environment = {**os.environ, "CGO_ENABLED": "0"}
-    try:
-        return subprocess.run(["go", *arguments], cwd=module, env=environment, stdout=sys.stderr, timeout=seconds).returncode == 0
-    except subprocess.TimeoutExpired:
-        return False
+def go(program, folder, *arguments):
+    """Runs a go command and returns its output. Ends this program if it fails."""
+    environment = {**os.environ, "CGO_ENABLED": "0", "GOTOOLCHAIN": "local", "GOWORK": "off", "GO111MODULE": "on"}
+    environment.pop("GOROOT", None)
+    result = subprocess.run([program, *arguments], cwd=folder, env=environment, stdout=subprocess.PIPE, text=True)
+    if result.returncode != 0:
+        sys.exit(f"{result.stdout}reference_etcd.py: `go {' '.join(arguments)}` failed. It needs access to Go's modules.")
+    return result.stdout
 
 
-def build(module, version, *packages):
-    """Builds the packages and returns the exit code for the shell."""
+@functools.cache
+def find_go():
+    """Returns the path of a `go` that can build etcd."""
+    installed = shutil.which("go") or sys.exit("reference_etcd.py: Go is not installed (tools/install-deps test)")
+    version, system, architecture = go(installed, "/", "env", "GOVERSION", "GOHOSTOS", "GOHOSTARCH").splitlines()
+    if tuple(map(int, re.findall(r"\d+", version)[:2])) >= GO_RELEASE[:2]:
+        return installed
+    toolchain = f"golang.org/toolchain@v0.0.1-go{'.'.join(map(str, GO_RELEASE))}.{system}-{architecture}"
+    folder = pathlib.Path(json.loads(go(installed, "/", "mod", "download", "-json", toolchain))["Dir"])
+    for program in [*folder.glob("bin/*"), *folder.glob("pkg/tool/*/*")]:
+        program.chmod(0o555)  # modules have no executable files
+    return str(folder / "bin" / "go")
+
+
+def build(version):
     folder = ROOT / "build" / f"etcd-{version}"
-    folder.mkdir(parents=True, exist_ok=True)
-    if not go(module, "build", "-trimpath", "-ldflags=-s -w", "-o", f"{folder}/", *packages):
-        return 1
-    print(folder)
-    return 0
-
-
-def main(arguments):
-    if len(arguments) > 1 or arguments and not arguments[0][:1].isdigit():
-        print(__doc__, file=sys.stderr)
-        return 2
-    if not shutil.which("go"):
-        print("reference_etcd.py: Go is not installed", file=sys.stderr)
-        return UNAVAILABLE
-    required = next(line.split()[1].removeprefix("v") for line in (MODULE / "go.mod").read_text().splitlines()
-                    if line.strip().startswith(SERVER + " "))
-    if arguments and arguments[0] != required:
-        with tempfile.TemporaryDirectory() as folder:
-            shutil.copytree(MODULE / "etcd", f"{folder}/etcd")
-            if not (go(folder, "mod", "init", "etcd") and
-                    go(folder, "get", f"{SERVER}@v{arguments[0]}", seconds=DOWNLOAD_SECONDS_MAX)):
-                return UNAVAILABLE
-            return build(folder, arguments[0], "./etcd")
-    if not go(MODULE, "mod", "download", seconds=DOWNLOAD_SECONDS_MAX):
-        return UNAVAILABLE
-    return build(MODULE, required, "./...")
+    flags = ["-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", f"{folder}/"]
+    if version == REFERENCE:
+        go(find_go(), MODULE, "build", *flags, "./...")
+    elif not (folder / "etcd").exists():
+        with tempfile.TemporaryDirectory() as module:
+            shutil.copytree(MODULE / "etcd", f"{module}/etcd")
+            go(find_go(), module, "mod", "init", "etcd")
+            go(find_go(), module, "get", f"{SERVER}@v{version}")
+            go(find_go(), module, "build", *flags, "./etcd")
+    return folder
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    if len(sys.argv) > 2 or not re.fullmatch(r"3\.\d+\.\d+", release := (sys.argv[1:] or [REFERENCE])[0]):
+        sys.exit(__doc__)
+    print(build(release))

@@ -1,49 +1,90 @@
-"""tools/run-tests counts the cases of unittest files and GoogleTest programs, and names why some were skipped."""
-import importlib.machinery
-import importlib.util
+"""tools/run-tests counts the cases that ctest, GoogleTest and pytest report, and lets no failure or skip pass unseen."""
 import pathlib
+import re
+import sys
 import tempfile
 import unittest
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-loader = importlib.machinery.SourceFileLoader("run_tests", str(ROOT / "tools/run-tests"))
-run_tests = importlib.util.module_from_spec(importlib.util.spec_from_loader("run_tests", loader))
-loader.exec_module(run_tests)
+import script
 
-UNITTEST = """\
-test_a (__main__.A.test_a) ... ok
-test_b (__main__.A.test_b) ... skipped "there's no etcd"
-test_c (__main__.A.test_c) ... FAIL
+run_tests = script.load("run-tests")
 
-----------------------------------------------------------------------
-Ran 3 tests in 0.100s
-
-FAILED (failures=1, skipped=1)
-"""
+PYTEST = f"{sys.executable} -m pytest -c {run_tests.ROOT}/test/pytest.ini cases_test.py --junitxml=reports/t.xml"
 GTEST = """<testsuites><testsuite>
-<testcase name="A" status="run" result="completed"/>
-<testcase name="B" status="run" result="completed"><failure message=""/></testcase>
-<testcase name="C" status="run" result="skipped"><skipped message="a_test.cc:7&#x0A;no transcripts&#x0A;"/></testcase>
-<testcase name="D" status="notrun" result="suppressed"/>
+<testcase name="A" classname="S" status="run" result="completed"/>
+<testcase name="B" classname="S" status="run" result="skipped"><skipped message="a_test.cc:7&#x0A;no curl&#x0A;"/></testcase>
+<testcase name="C" classname="S" status="notrun" result="suppressed"/>
 </testsuite></testsuites>"""
 
 
-class Cases(unittest.TestCase):
-    def test_of_unittest(self):
-        self.assertEqual(run_tests.cases_of_unittest(UNITTEST), ((1, 1, 1), ["there's no etcd"]))
-        self.assertEqual(run_tests.cases_of_unittest("Ran 2 tests in 1s\n\nOK\n"), ((2, 0, 0), []))
-        self.assertIsNone(run_tests.cases_of_unittest("something else\n"))
+class Results(unittest.TestCase):
+    def run_ctest(self, command, cases=""):
+        """Returns the results of a ctest with one test: a shell command. `cases` is the body of a TestCase."""
+        with tempfile.TemporaryDirectory() as name:
+            folder = pathlib.Path(name)
+            (folder / "gtest.xml").write_text(GTEST)
+            (folder / "cases_test.py").write_text("import threading, unittest\nclass C(unittest.TestCase):\n" + cases)
+            (folder / "CTestTestfile.cmake").write_text(
+                f"add_test(t {command})\nset_tests_properties(t PROPERTIES SKIP_RETURN_CODE 77)" if command else "")
+            run_tests.folder_of = lambda preset: folder
+            run = run_tests.Run()
+            run.ctest("test")
+            return run.results
 
-    def test_of_gtest(self):
-        with tempfile.NamedTemporaryFile("w") as report:
-            report.write(GTEST)
-            report.flush()
-            self.assertEqual(run_tests.cases_of_gtest(report.name), ((1, 1, 1), ["no transcripts"]))
-        self.assertIsNone(run_tests.cases_of_gtest("/nowhere"))
+    def run_pytest(self, cases):
+        return self.run_ctest(PYTEST, cases)
 
-    def test_a_program_that_fails_with_good_cases(self):
-        self.assertEqual(run_tests.count({"a": "failed", "b": "passed"}, {"a": (3, 0, 1)}), (4, 1, 1))
+    def test_commands(self):
+        self.assertEqual(self.run_ctest("true").line(), "1 passed, 0 failed")
+        for failing in "false", "/no/such/program", "":
+            self.assertEqual(self.run_ctest(failing).line(), "0 passed, 1 failed", failing)
+        self.assertEqual(self.run_ctest('sh -c "echo a; echo needs root; exit 77"').skipped, [("t", "needs root")])
+
+    def test_gtest(self):
+        results = self.run_ctest("cp gtest.xml reports/t.xml")
+        self.assertEqual(results.line(), "1 passed, 0 failed, 2 skipped")
+        self.assertEqual(results.skipped, [("t: S.B", "no curl"), ("t: S.C", "the case is disabled")])
+
+    def test_a_program_that_fails_after_its_cases_passed(self):
+        self.assertEqual(self.run_ctest('sh -c "cp gtest.xml reports/t.xml; exit 1"').failed, ["t"])
+
+    def test_a_report_of_a_sanitizer(self):
+        self.assertEqual(self.run_ctest("touch reports/sanitizer.1").line(), "1 passed, 1 failed")
+
+    def test_pytest(self):
+        results = self.run_pytest("""
+            def test_passes(self): pass
+            def test_fails(self): self.fail()
+            def test_thread_fails(self): t = threading.Thread(target=self.fail); t.start(); t.join()""")
+        self.assertEqual((results.passed, results.failed), (1, ["t: C.test_fails", "t: C.test_thread_fails"]))
+
+    def test_a_failed_subtest(self):
+        self.assertTrue(self.run_pytest("""
+            def test_all(self):
+                for n in 1, 0, 1:
+                    with self.subTest(n): self.assertTrue(n)""").failed)
+
+    def test_a_file_without_cases(self):
+        self.assertEqual(self.run_pytest(" pass").failed, ["t reported no case"])
+
+    def test_only_listed_skips_are_allowed(self):
+        results = self.run_pytest("""
+            @unittest.skip("not for this release of etcd: why")
+            def test_listed(self): pass
+            def test_other(self): self.skipTest("etcd is not installed")""")
+        results.fail_unexpected_skips()
+        self.assertEqual(results.skipped, [("t: C.test_listed", "not for this release of etcd: why")])
+        self.assertEqual(results.failed, ["t: C.test_other may not be skipped in CI: etcd is not installed"])
 
 
-if __name__ == "__main__":
-    unittest.main()
+class Parts(unittest.TestCase):
+    def test_conformance_has_a_row_for_each(self):
+        for name, part in run_tests.PARTS.items():
+            self.assertIn(f"| `{name}` | {part.function.__doc__} |", run_tests.CONFORMANCE.read_text())
+
+    def test_each_part_in_cmake_is_run(self):
+        source = (script.TOOLS / "run-tests").read_text()
+        for path in run_tests.ROOT.glob("test/*/CMakeLists.txt"):
+            for parts in re.findall(r"PARTS ((?:[a-z0-9-]+ ?)+)", path.read_text()):
+                for name in parts.split():
+                    self.assertRegex(source, rf'run\.test\(.*"{name}"', path)
