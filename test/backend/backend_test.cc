@@ -426,7 +426,7 @@ TEST_P(BackendTest, LongKeys) {
 }
 
 TEST_P(BackendTest, FailedCommitEndsTheProcess) {
-  if (GetParam() == Kind::lmdb) GTEST_SKIP() << "see DiskFull of the LMDB engine's test";
+  if (GetParam() == Kind::lmdb) GTEST_SKIP() << "only for one engine: LMDB has the test DiskFull";
   open();
   image->before_commit = [] { return absl::DataLossError("input/output error"); };
   append(2, "a");
@@ -440,7 +440,7 @@ TEST_P(BackendTest, FailedCommitEndsTheProcess) {
 
 // The changes wait in memory until the disk has space again.
 TEST_P(BackendTest, AFullDiskDelaysCommits) {
-  if (GetParam() == Kind::lmdb) GTEST_SKIP() << "the memory engine pretends to be full";
+  if (GetParam() == Kind::lmdb) GTEST_SKIP() << "only for one engine: the one in memory pretends to be full";
   open();
   image->before_commit = [] { return absl::ResourceExhaustedError("no space left on device"); };
   int committed = 0;

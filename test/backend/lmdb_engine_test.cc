@@ -1,6 +1,7 @@
 // Tests which files the LMDB engine rejects, and that it doesn't damage them.
 #include "backend/lmdb_engine.h"
 
+#include <sys/fsuid.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -125,9 +126,10 @@ TEST_F(LmdbEngineTest, AcceptsFileShorterThanItsPageCount) {
 }
 
 TEST_F(LmdbEngineTest, UnwritableFolder) {
-  if (geteuid() == 0) GTEST_SKIP() << "root may write everywhere";
   std::filesystem::permissions(folder.path(), std::filesystem::perms::owner_read | std::filesystem::perms::owner_exec);
+  const uid_t user = setfsuid(65'534);  // root may write everywhere; for other users this changes nothing
   EXPECT_EQ(open().status().code(), absl::StatusCode::kPermissionDenied);
+  setfsuid(user);
 }
 
 // Free pages go back to the file system, but not those that a reader still sees.

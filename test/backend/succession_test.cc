@@ -108,7 +108,7 @@ TEST_P(Succession, OneAfterTheOther) {
 }
 
 TEST_P(Succession, FileStaysLocked) {
-  if (GetParam() == Kind::memory) GTEST_SKIP();
+  if (GetParam() == Kind::memory) GTEST_SKIP() << "only for one engine: it has no file";
   auto old = open();
   auto next = old->make_successor();
   ASSERT_TRUE(next.ok());

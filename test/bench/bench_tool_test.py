@@ -101,7 +101,3 @@ class Table(unittest.TestCase):
 
     def test_nothing_measured_nothing_shown(self):
         self.assertEqual(self.rows({("put", "rate", "etcd"): [5]}), {})
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -227,7 +227,6 @@ TEST_P(WithServer, KubernetesWritesOptimistically) {
 
 // CLI-04, CLI-14
 TEST(Client, ContinuesWithoutOneOfThreeMembers) {
-  if (holdfast_program().empty()) GTEST_SKIP() << "the server isn't built";
   const std::vector<std::string> steady = {"--heartbeat-interval=50", "--election-timeout=500"};
   ServerProcess a(holdfast_program(), steady), b(holdfast_program(), steady), c(holdfast_program(), steady);
   const std::vector<ServerProcess*> members = {&a, &b, &c};
@@ -258,7 +257,6 @@ TEST(Client, ContinuesWithoutOneOfThreeMembers) {
 }
 
 TEST(Client, VerifiesTheServersCertificate) {
-  if (holdfast_program().empty()) GTEST_SKIP() << "the server isn't built";
   ServerProcess server(holdfast_program(), {"--auto-tls"}, "https");
   server.start();
   Client careless({.endpoints = {server.url()}, .tls = TlsOptions{.verify_server = false}});
@@ -270,7 +268,6 @@ TEST(Client, VerifiesTheServersCertificate) {
 }
 
 TEST(Client, ReadsItsTlsFilesAgain) {
-  if (holdfast_program().empty()) GTEST_SKIP() << "the server isn't built";
   ServerProcess a(holdfast_program(), {"--auto-tls"}, "https"), b(holdfast_program(), {"--auto-tls"}, "https");
   const std::string trusted = a.folder() + "/trusted.pem";
   const auto trust = [&](ServerProcess& server) {
@@ -290,7 +287,6 @@ TEST(Client, ReadsItsTlsFilesAgain) {
 
 // The connection to a stopped process stays open. Without health checks, it would get every second call.
 TEST_P(WithServer, HealthChecksAvoidAServerThatHangs) {
-  if (holdfast_program().empty()) GTEST_SKIP() << "the server isn't built";
   ServerProcess hanging(holdfast_program());
   hanging.start();
   ASSERT_TRUE(connect().put("k", "v", kPatient).ok());

@@ -62,6 +62,7 @@ class ServerProcess {
                                       "--initial-cluster=" + (cluster_.empty() ? name_ + "=" + peer : cluster_),
                                       "--heartbeat-interval=10",  // a short election after each start
                                       "--election-timeout=100"};
+    if (program_.ends_with("/holdfast")) words.push_back("--io-threads=4");
     words.insert(words.end(), flags_.begin(), flags_.end());
     std::vector<char*> arguments;
     for (std::string& word : words) arguments.push_back(word.data());
@@ -111,39 +112,26 @@ class ServerProcess {
   pid_t process_ = 0;
 };
 
-// Path of the program that this build has made, or "".
+// Returns the server that this build has made.
 inline std::string holdfast_program() {
-  const char* path = std::getenv("HOLDFAST_BIN");
-  return path != nullptr && std::filesystem::exists(path) ? path : "";
+  const char* folder = std::getenv("HOLDFAST_TOOLS");
+  return fmt::format("{}/holdfast", folder != nullptr ? folder : "build/release/bin");
 }
 
-// Path of etcd 3.MINOR, or "". 3.4 is Debian's; the others are found like tools/reference_etcd.py does.
-inline std::string etcd_program(char minor) {
-  if (minor == '4') return std::filesystem::exists("/usr/bin/etcd") ? "/usr/bin/etcd" : "";
-  if (const char* path = std::getenv(fmt::format("HOLDFAST_ETCD_3{}", minor).c_str())) return path;
-  std::error_code missing;
-  for (const auto& folder : std::filesystem::directory_iterator("build", missing))
-    if (folder.path().filename().string().starts_with(fmt::format("etcd-3.{}.", minor)) &&
-        exists(folder.path() / "etcd"))
-      return folder.path() / "etcd";
-  return "";
+inline std::string etcd_program() {
+  const char* path = std::getenv("HOLDFAST_ETCD");
+  return path != nullptr ? path : "/usr/bin/etcd";
 }
 
-// Holdfast and the oldest and newest etcd, and those between if they are installed.
-inline std::vector<std::string> server_names() {
-  std::vector<std::string> names = {"Holdfast", "Etcd34", "Etcd37"};
-  for (const char minor : {'5', '6'})
-    if (!etcd_program(minor).empty()) names.push_back(fmt::format("Etcd3{}", minor));
-  return names;
-}
+inline std::vector<std::string> server_names() { return {"Holdfast", "Etcd"}; }
 
 inline const CallOptions kPatient{.timeout = std::chrono::seconds(30)};  // the machine may be busy
 
 // Runs a test with each of server_names().
 struct WithServer : testing::TestWithParam<std::string> {
   void SetUp() override {
-    const std::string program = GetParam() == "Holdfast" ? holdfast_program() : etcd_program(GetParam().back());
-    if (program.empty()) GTEST_SKIP() << GetParam() << " isn't installed";
+    const std::string program = GetParam() == "Holdfast" ? holdfast_program() : etcd_program();
+    ASSERT_TRUE(std::filesystem::exists(program)) << program;
     server.emplace(program);
     server->start();
   }

@@ -10,7 +10,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import harness  # noqa: E402
 
 EXAMPLES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "examples")
-BUILD = os.path.dirname(os.path.dirname(os.path.abspath(harness.HOLDFAST)))
+BUILD = os.path.dirname(harness.PROGRAMS)
 
 
 class Examples(unittest.TestCase):
@@ -46,7 +46,3 @@ class Examples(unittest.TestCase):
             watch.kill()
         got = subprocess.run(self.command("get", "greeting"), capture_output=True, text=True)
         self.assertEqual(got.stdout, f"hello {i}\n")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -36,7 +36,3 @@ class GoClient(unittest.TestCase):
         ran = go("test", "-count=1", "-timeout=100s", "./...", seconds=600, HOLDFAST_ENDPOINT=server.url,
                  HOLDFAST_ENDPOINT_WITH_USERS=with_users.url, HOLDFAST_ENDPOINT_WITH_JWT=with_jwt.url)
         self.assertEqual(ran.returncode, 0, ran.stdout[-5000:] + ran.stderr[-2000:])
-
-
-if __name__ == "__main__":
-    unittest.main()

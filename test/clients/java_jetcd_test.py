@@ -15,7 +15,7 @@ import over_a_restart  # noqa: E402
 
 SOURCES = os.path.join(HERE, "java")
 FOLDER = os.environ.get("HOLDFAST_JETCD_FOLDER") or \
-    os.path.join(os.path.dirname(os.path.abspath(harness.HOLDFAST)), "jetcd")
+    os.path.join(harness.PROGRAMS, "jetcd")
 
 
 def fetch():
@@ -73,7 +73,3 @@ class JavaJetcd(unittest.TestCase):
         java = subprocess.Popen(self.java(server, "restart"), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                 stderr=subprocess.DEVNULL, text=True)
         self.assertEqual(over_a_restart.drive(self, server, java), "[w/0, w/1, w/2, w/3, w/4, w/5]\n")
-
-
-if __name__ == "__main__":
-    unittest.main()

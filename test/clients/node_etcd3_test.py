@@ -11,7 +11,7 @@ import harness  # noqa: E402
 import over_a_restart  # noqa: E402
 
 PACKAGE = "etcd3@1.1.2"
-FOLDER = os.environ.get("HOLDFAST_NPM_FOLDER") or os.path.join(os.path.dirname(os.path.abspath(harness.HOLDFAST)), "npm")
+FOLDER = os.environ.get("HOLDFAST_NPM_FOLDER") or os.path.join(harness.PROGRAMS, "npm")
 
 
 def fetch():
@@ -64,7 +64,3 @@ class NodeEtcd3(unittest.TestCase):
         node = subprocess.Popen(["node", os.path.join(HERE, "node_etcd3_restart.js"), FOLDER, server.url],
                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.assertEqual(over_a_restart.drive(self, server, node), '["w/0=v","w/1=v","w/2=v","w/3=v","w/4=v","w/5=v"]\n')
-
-
-if __name__ == "__main__":
-    unittest.main()

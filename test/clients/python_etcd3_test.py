@@ -212,7 +212,3 @@ class Restart(unittest.TestCase):
         self.assertEqual(other.get("leased")[1].lease_id, lease.id)
         self.assertEqual(list(other.refresh_lease(lease.id))[0].TTL, 60)
         self.assertEqual(client.get("leased")[0], b"1")  # the old connection came back by itself
-
-
-if __name__ == "__main__":
-    unittest.main()

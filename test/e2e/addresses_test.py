@@ -156,7 +156,3 @@ class WithOneEtcd(Mistakes, unittest.TestCase):
 @unittest.skipUnless(harness.have("etcdctl", DEBIAN_ETCD), "etcd is not installed")
 class WithTwoEtcds(Mistakes, unittest.TestCase):
     binaries = [DEBIAN_ETCD, harness.HOLDFAST, DEBIAN_ETCD]
-
-
-if __name__ == "__main__":
-    unittest.main()

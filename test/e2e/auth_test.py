@@ -11,7 +11,7 @@ import rpc
 from beside_etcd_test import KEYS, OPEN_END, Requests
 from cluster_harness import Cluster, harness_wait
 
-UTL = os.path.join(os.path.dirname(harness.HOLDFAST), "holdfastutl")
+UTL = harness.UTL
 USERS = ["root", "ann", "bob", "eve"]
 ROLES = ["root", "r1", "r2", "r3"]
 
@@ -325,7 +325,3 @@ class AuthInMixedCluster(unittest.TestCase):
                                 ("RoleGet", pb.AuthRoleGetRequest(role="r")), ("HashKV", pb.HashKVRequest())):
             answers = {c.answer(method, request, root) for c in clients}
             self.assertEqual(len(answers), 1, answers)
-
-
-if __name__ == "__main__":
-    unittest.main()

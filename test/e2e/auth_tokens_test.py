@@ -216,7 +216,3 @@ class Tokens(unittest.TestCase):
         for secret in ("-secret", token, token.split(".")[0], "$2a$"):
             for where, content in (("log", log), ("audit log", text), ("metrics", metrics)):
                 self.assertNotIn(secret, content, where)
-
-
-if __name__ == "__main__":
-    unittest.main()

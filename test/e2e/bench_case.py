@@ -1,12 +1,11 @@
 """Base class of tests that use holdfast-bench to create many clients."""
 import json
-import os
 import subprocess
 import unittest
 
 import harness
 
-BENCH = os.path.join(os.path.dirname(os.path.abspath(harness.HOLDFAST)), "holdfast-bench")
+BENCH = harness.BENCH
 
 
 class BenchCase(unittest.TestCase):

@@ -176,7 +176,3 @@ class BesideEtcd(unittest.TestCase):
                 ("Txn", pb.TxnRequest(success=[nested(success=[get] * 128), get])),
                 ("Txn", pb.TxnRequest()), ("Compact", pb.CompactionRequest())):
             self.both(method, request)
-
-
-if __name__ == "__main__":
-    unittest.main()

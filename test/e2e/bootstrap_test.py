@@ -203,7 +203,3 @@ class Readiness(unittest.TestCase):
 def lost_id(cluster, member):
     listed = next(m for m in cluster.members if m is not member and m.running()).json("member", "list")["members"]
     return next(f"{m['ID']:x}" for m in listed if m["name"] == member.name)
-
-
-if __name__ == "__main__":
-    unittest.main()

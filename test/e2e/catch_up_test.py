@@ -2,7 +2,6 @@
 few pieces of it in memory. (For 2 GB: tools/bench --only catch-up-large.) RAFT-17 RAFT-18 RAFT-21"""
 import contextlib
 import re
-import sys
 import threading
 import unittest
 
@@ -12,6 +11,10 @@ from cluster_harness import Cluster, harness_wait
 
 VALUE_BYTES, KEYS = 1_000_000, 150
 BESIDES_BYTES_MAX = 64 << 20
+
+
+def setUpModule():
+    harness.require(rpc.available, "protoc or python3-grpcio is not installed")
 
 
 def anonymous_bytes(member):
@@ -72,10 +75,3 @@ class CatchUp(unittest.TestCase):
         for member in others:
             self.assertLess(peak.bytes[member.name] - before[member.name], BESIDES_BYTES_MAX)
         cluster.assert_equal_hashes(self)
-
-
-if __name__ == "__main__":
-    if rpc.available:
-        unittest.main()
-    else:
-        print("skipped: protoc or python3-grpcio is not installed", file=sys.stderr)

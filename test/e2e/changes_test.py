@@ -2,7 +2,6 @@
 history is checked as in faults_test.py. MEM-12 MEM-14 CLU-01 CLU-03 CLU-05 CLU-07 OPS-11"""
 import os
 import shutil
-import sys
 import unittest
 
 import harness
@@ -11,9 +10,13 @@ import rpc
 from cluster_harness import Cluster, Member, harness_wait
 
 
+def setUpModule():
+    harness.require(rpc.available, "protoc or python3-grpcio is not installed")
+    network.enter()
+
+
 class Changes(unittest.TestCase):
     def setUp(self):
-        network.sh("ip link set lo up")
         self.cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--snapshot-count=500", "--snapshot-catchup-entries=100"])
         self.addCleanup(self.cluster.close)
         for member in self.cluster.members:
@@ -143,10 +146,3 @@ class Changes(unittest.TestCase):
         self.clients_use(self.cluster.members)
         self.load.end()
         self.cluster.assert_equal_hashes(self)
-
-
-if __name__ == "__main__":
-    if rpc.available:
-        network.main()
-    else:
-        print("skipped: protoc or python3-grpcio is not installed", file=sys.stderr)

@@ -80,7 +80,3 @@ class Check(unittest.TestCase):
         self.check(1, "PROBLEM +cluster: .*member count is unequal", member=new, state="existing")
         added = self.member.json("member", "add", "new", "--learner", f"--peer-urls={new.peer_url}")["member"]["ID"]
         self.check(0, f"would join cluster .* as member {added:x}", member=new, state="existing")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -46,7 +46,8 @@ class Member:
                 "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
                 *(self.bootstrap or ["--initial-cluster", self.cluster.initial_cluster()]),
                 "--initial-cluster-state", state,
-                "--heartbeat-interval=50", "--election-timeout=500", *self.cluster.flags, *self.flags, *flags]
+                "--heartbeat-interval=50", "--election-timeout=500", *harness.own_flags(self.binary),
+                *self.cluster.flags, *self.flags, *flags]
 
     def start(self, *flags, state="new"):
         with open(self.log_path, "ab") as log:

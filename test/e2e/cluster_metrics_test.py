@@ -96,7 +96,3 @@ class ClusterMetrics(unittest.TestCase):
         for name, what in theirs.items():
             self.assertEqual(ours.get(name), what, name)
         self.assertGreaterEqual(len(theirs), 4)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -160,7 +160,3 @@ class PeerPort(unittest.TestCase):
         self.assertEqual((answer.status, body), (400, "wrong raft message type\n"))
         answer, body = self.ask("POST", "/raft/snapshot", self.introduction(), b"\x7f" + bytes(20))
         self.assertEqual(answer.status, 400)
-
-
-if __name__ == "__main__":
-    unittest.main()

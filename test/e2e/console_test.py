@@ -239,7 +239,3 @@ class InBrowser(MonitorCase):
         self.open(member, "traffic", "/private/")
         self.open(member, "access", "Authentication is on", "alice app", "root root", "/alice/… read, write")
         self.check_layout("access")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -66,7 +66,3 @@ class Corruption(unittest.TestCase):
         leader.put("key-1", "1")
         leader.etcdctl("compaction", str(leader.status()["header"]["revision"]))
         self.wait_for_alarm(leader, victim_id)
-
-
-if __name__ == "__main__":
-    unittest.main()

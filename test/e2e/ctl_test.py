@@ -2,7 +2,7 @@
 """Runs the commands in ctl_commands.txt with holdfastctl, and compares output and exit code with those of etcdctl 3.7.4,
 which are in the same file.
 
-    test/e2e/ctl_test.py --record    # writes the file again, with the answers of etcdctl and etcd in build/etcd-3.7.*
+    test/e2e/ctl_test.py    # writes the file again, with the answers of etcdctl and etcd in build/etcd-3.7.*
 
 The file looks like a terminal. A command begins with "$ "; after "$~ ", all numbers count as equal. "< " precedes the
 command's input, "! " the first error on standard error, "= " the exit code unless it is 0."""
@@ -12,13 +12,12 @@ import re
 import shlex
 import signal
 import subprocess
-import sys
 import tempfile
 import unittest
 
 import harness
 
-PROGRAM = os.path.join(os.path.dirname(harness.HOLDFAST), "holdfastctl")
+PROGRAM = harness.CTL
 COMMANDS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "ctl_commands.txt")
 
 
@@ -251,7 +250,4 @@ def record():
 
 
 if __name__ == "__main__":
-    if sys.argv[1:] == ["--record"]:
-        record()
-    else:
-        unittest.main()
+    record()

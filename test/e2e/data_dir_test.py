@@ -299,7 +299,3 @@ class Flags(unittest.TestCase):
             server.start()
             self.assertIn(text, server.log())
             server.close()
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -195,7 +195,3 @@ class Diagnoses(MonitorCase):
         files = self.bundle(member, "alice")
         self.assertFalse({"log.txt", "settings.txt", "top.json"} & set(files))
         self.assertNotIn("/private/", str(files))
-
-
-if __name__ == "__main__":
-    unittest.main()

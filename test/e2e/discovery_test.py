@@ -54,7 +54,7 @@ class Discovery(unittest.TestCase):
     def test_through_etcd_34(self):
         self.form(ETCD_34)
 
-    @unittest.skipUnless(ETCD_37, harness.NO_ETCD.format("3.7"))
+    @unittest.skipUnless(ETCD_37, harness.NO_ETCD)
     def test_through_etcd_37_with_one_of_its_members(self):
         service, cluster = self.meet(ETCD_37, 2)
         ours, theirs, _ = cluster.members
@@ -114,7 +114,3 @@ class Discovery(unittest.TestCase):
         cluster.members[0].start().wait_ready()
         nobody.start()
         harness_wait(lambda: "etcdserver: user name is empty" in nobody.log(), 20, nobody.log, nobody)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -134,7 +134,7 @@ class Guides(unittest.TestCase):
         harness.require(os.geteuid() == 0 and harness.have("ip", "curl", "etcd"), "needs root, ip, curl and etcd")
         before, after = AROUND.get(page, (MEMBER, []))
         script = "\n".join(['. "$SOURCE/test/e2e/docs_machine.sh"', *before, *blocks(page), *after])
-        environment = {**os.environ, "SOURCE": str(ROOT), "PROGRAMS": os.path.dirname(os.path.abspath(harness.HOLDFAST))}
+        environment = {**os.environ, "SOURCE": str(ROOT), "PROGRAMS": harness.PROGRAMS}
         # All processes of the namespace end with the shell.
         result = subprocess.run(
             ["timeout", "--signal=KILL", "200", "unshare", "--net", "--pid", "--mount-proc", "--kill-child", "bash", "-c", script],
@@ -145,6 +145,3 @@ class Guides(unittest.TestCase):
 for guide in DOCS.glob("*.md"):
     if guide.name not in NO_GUIDES and blocks(guide.name):
         setattr(Guides, "test_" + guide.stem.replace("-", "_"), lambda self, page=guide.name: self.run_page(page))
-
-if __name__ == "__main__":
-    unittest.main()

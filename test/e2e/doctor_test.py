@@ -9,7 +9,7 @@ import unittest
 import harness
 from cluster_harness import Cluster, Member, harness_wait
 
-PROGRAM = os.path.join(os.path.dirname(harness.HOLDFAST), "holdfastctl")
+PROGRAM = harness.CTL
 
 
 class DoctorTest(unittest.TestCase):
@@ -99,7 +99,3 @@ class DoctorTest(unittest.TestCase):
         names = ["new", *(member.name for member in cluster.members[:2])]
         self.assertEqual(sorted(member["name"] for member in members), sorted(names))
         self.assertFalse(any(member.get("isLearner") for member in members))
-
-
-if __name__ == "__main__":
-    unittest.main()

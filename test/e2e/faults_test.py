@@ -1,11 +1,10 @@
 """Runs recorded clients while faults hit real member processes, and checks the history: it must be linearizable, no
 acknowledged write may be lost, watches must be complete and in order, and all members equal. Uses three members, or
-five for five minutes with HOLDFAST_E2E_NIGHTLY=1. HOLDFAST_E2E_SEED=N changes the order of faults. KV-05 RAFT-12..15
+five for five minutes in `make test-long endurance`. HOLDFAST_E2E_SEED=N changes the order of faults. KV-05 RAFT-12..15
 RAFT-22 RAL-04 WAT-13 TRP-44"""
 import contextlib
 import os
 import random
-import sys
 import time
 import unittest
 
@@ -14,8 +13,12 @@ import network
 import rpc
 from cluster_harness import Cluster
 
-NIGHTLY = bool(os.environ.get("HOLDFAST_E2E_NIGHTLY"))
 SEED = int(os.environ.get("HOLDFAST_E2E_SEED", "1"))
+
+
+def setUpModule():
+    harness.require(rpc.available, "protoc or python3-grpcio is not installed")
+    network.enter()
 
 
 class Faults(unittest.TestCase):
@@ -132,19 +135,10 @@ class Faults(unittest.TestCase):
             member.wait_ready()
         self.load.finish(self, self.cluster)
 
-    @unittest.skipIf(NIGHTLY, "five members instead")
     def test_three_members(self):
         self.start(3)
         self.under_faults(22)
 
-    @unittest.skipUnless(NIGHTLY, "HOLDFAST_E2E_NIGHTLY is not set")
     def test_five_members(self):
         self.start(5)
         self.under_faults(float(os.environ.get("HOLDFAST_E2E_SECONDS", "300")))
-
-
-if __name__ == "__main__":
-    if rpc.available:
-        network.main()
-    else:
-        print("skipped: protoc or python3-grpcio is not installed", file=sys.stderr)

@@ -390,7 +390,3 @@ class Access(unittest.TestCase):
         self.assertEqual((status, fields["Access-Control-Allow-Origin"]), (400, "http://a.example:80"))
         _, _, fields = gateway.request("/v3/kv/range", Host="good.example", Origin="http://b.example")
         self.assertNotIn("Access-Control-Allow-Origin", fields)
-
-
-if __name__ == "__main__":
-    unittest.main()

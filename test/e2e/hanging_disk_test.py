@@ -60,7 +60,3 @@ class HangingDisk(unittest.TestCase):
         harness_wait(lambda: leader.etcdctl("endpoint", "health", check=False, timeout="1s").returncode, 30, leader.log)
         leader.hangs.unlink()
         leader.wait_ready()
-
-
-if __name__ == "__main__":
-    unittest.main()

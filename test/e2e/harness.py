@@ -17,11 +17,22 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import reference_etcd  # noqa: E402
 from free_ports import free_ports  # noqa: E402
 
-HOLDFAST = os.environ.get("HOLDFAST_BIN", "build/release/bin/holdfast")
-# Paths of etcd's servers for comparison, or "".
-ETCD_35, ETCD_36, ETCD_37 = (reference_etcd.find(minor) for minor in (5, 6, 7))
-ETCDCTL_37, ETCDUTL_37 = (reference_etcd.find_program(name) for name in ("etcdctl", "etcdutl"))
-NO_ETCD = "no etcd {}: tools/reference_etcd.py builds one (needs Go)"
+# The folder of the programs. $HOLDFAST_BIN names another server, such as one with a sanitizer.
+PROGRAMS = os.path.abspath(os.environ.get("HOLDFAST_TOOLS", reference_etcd.ROOT / "build/release/bin"))
+HOLDFAST = os.path.abspath(os.environ.get("HOLDFAST_BIN", f"{PROGRAMS}/holdfast"))
+CTL, UTL, BENCH, SIM = (f"{PROGRAMS}/holdfast{name}" for name in ("ctl", "utl", "-bench", "-sim"))
+# As on a machine with eight cores, whatever this one has.
+IO_THREADS = int(os.environ.get("HOLDFAST_E2E_IO_THREADS", "4"))
+# The programs of the release that Holdfast matches, or "" if they aren't built.
+ETCD_37, ETCDCTL_37, ETCDUTL_37 = (reference_etcd.find_program(name) for name in ("etcd", "etcdctl", "etcdutl"))
+NO_ETCD = "no etcd 3.7: tools/reference_etcd.py builds it"
+# The server for the tests that run with several releases of etcd.
+ETCD = os.environ.get("HOLDFAST_ETCD", ETCD_37)
+
+
+def own_flags(binary):
+    """Returns the flags that tests give to holdfast, but not to etcd. Later flags override them."""
+    return [f"--io-threads={IO_THREADS}"] if binary == HOLDFAST else []
 
 
 class Server:
@@ -46,7 +57,7 @@ class Server:
                 [*self.prefix, self.binary, "--name", "m", "--data-dir", os.path.join(self.folder, "data"),
                  "--listen-client-urls", self.listen_urls or self.url, "--advertise-client-urls", self.url,
                  "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-                 "--initial-cluster", f"m={peer}", *self.flags],
+                 "--initial-cluster", f"m={peer}", *own_flags(self.binary), *self.flags],
                 stdout=log, stderr=log, env=self.environment, pass_fds=self.inherited)
 
     def start(self, patience=30):
@@ -135,9 +146,9 @@ def listens(port):
 
 
 def require(condition, reason):
-    """Skips the test case unless the machine can run it. In CI, whose machine can, the case fails."""
+    """Skips the test unless the condition holds. In CI that is a failure: see test/allowed-skips.txt."""
     if not condition:
-        raise RuntimeError(reason) if os.environ.get("CI") == "true" else unittest.SkipTest(reason)
+        raise unittest.SkipTest(reason)
 
 
 def have(*programs):

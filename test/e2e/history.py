@@ -11,7 +11,7 @@ import harness
 from cluster_harness import harness_wait
 from rpc import Client, grpc, pb
 
-SIM = os.environ.get("HOLDFAST_SIM", os.path.join(os.path.dirname(harness.HOLDFAST), "holdfast-sim"))
+SIM = harness.SIM
 KEYS = [f"k{i}".encode() for i in range(5)]
 OPERATION_SECONDS_MAX = 1.5
 QUICK = {"grpc.initial_reconnect_backoff_ms": 100, "grpc.max_reconnect_backoff_ms": 300,

@@ -266,7 +266,3 @@ class Oversized(unittest.TestCase):
         self.assertIn("received message larger than max", far_above.stderr)
         self.assertEqual(len(server.etcdctl("get", "k", "--print-value-only").stdout), 99_001)
         self.assertEqual(os.path.exists(f"/proc/{server.process.pid}"), True)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -11,7 +11,7 @@ import harness
 from cluster_harness import harness_wait
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
-BUILD = os.path.dirname(os.path.dirname(os.path.abspath(harness.HOLDFAST)))
+BUILD = os.path.dirname(harness.PROGRAMS)
 MEGABYTE = 1_000_000
 
 
@@ -78,7 +78,3 @@ class ImageTest(unittest.TestCase):
 
         member.start("etcdutl", "version")
         self.assertEqual(member.process.wait(30), 0, member.log()[-3000:])
-
-
-if __name__ == "__main__":
-    unittest.main()

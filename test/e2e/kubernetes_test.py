@@ -5,7 +5,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import unittest
 import urllib.error
@@ -24,18 +23,12 @@ CHECKER = os.path.join(image_test.BUILD, "check-manifests")
 NODE = "10.0.0.1"  # in the static pod
 
 
-def build_checker():
-    """Compiles manifests/main.go. Without Go or its modules, CHECKER doesn't exist and the tests are skipped."""
-    def go(*arguments, seconds):
-        return subprocess.run(["go", *arguments], cwd=os.path.join(HERE, "manifests"), capture_output=True, text=True,
-                              timeout=seconds, env={**os.environ, "GOFLAGS": "-mod=readonly"})
-
-    if os.path.exists(CHECKER):
-        os.remove(CHECKER)
-    if harness.have("go") and go("mod", "download", seconds=100).returncode == 0:
-        built = go("build", "-o", CHECKER, ".", seconds=600)
-        if built.returncode != 0:
-            sys.exit(built.stderr)
+def setUpModule():
+    harness.require(harness.have("go"), "Go is not installed")
+    # Before the network namespace, because Go may download modules.
+    subprocess.run(["go", "build", "-mod=readonly", "-buildvcs=false", "-o", CHECKER, "."], cwd=os.path.join(HERE, "manifests"),
+                   check=True)
+    network.enter()
 
 
 def etcdctl(url, *arguments):
@@ -98,8 +91,6 @@ class Pod:
 class Manifests(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        if not os.path.exists(CHECKER):
-            raise unittest.SkipTest("go is not installed, or its modules can't be had")
         harness.require(container.why_not() is None, container.why_not())
         folder = tempfile.TemporaryDirectory(prefix="holdfast-archive-")
         cls.addClassCleanup(folder.cleanup)
@@ -214,9 +205,3 @@ class Manifests(unittest.TestCase):
             pod.mount("peer-tls", secret.name)
 
         self.put_and_stop(self.start_members(self.objects("cluster-peer-tls"), mount_secret))
-
-
-if __name__ == "__main__":
-    if not os.environ.get(network.INSIDE):
-        build_checker()  # before the network namespace, because Go may download modules
-    network.main()

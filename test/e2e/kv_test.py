@@ -70,7 +70,3 @@ class BesideEtcd(unittest.TestCase):
             answers = [s.etcdctl(*arguments, check=False) for s in (self.ours, self.theirs)]
             self.assertNotEqual(answers[0].returncode, 0, arguments)
             self.assertEqual(*[a.stderr.strip().splitlines()[-1] for a in answers])
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -156,7 +156,3 @@ class LargeAnswers(unittest.TestCase):
             size = sum(len(answer.blob) for answer in self.stream(
                 "/etcdserverpb.Maintenance/Snapshot", rpc.pb.SnapshotRequest(), rpc.pb.SnapshotResponse))
         self.assertGreater(size, sum(len(value) for _, value in PAIRS))
-
-
-if __name__ == "__main__":
-    unittest.main()

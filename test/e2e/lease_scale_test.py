@@ -8,7 +8,6 @@ import os
 import subprocess
 import threading
 import time
-import unittest
 import urllib.request
 
 from bench_case import BenchCase
@@ -71,7 +70,3 @@ class Scale(BenchCase):
         self.assertEqual(self.count(), 100)
         self.assertEqual(self.server.etcdctl("get", "kept").stdout, "kept\nx\n")
         self.assertEqual(self.server.etcdctl("lease", "list").stdout.split(), ["found", "1", "leases", kept])
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -144,7 +144,3 @@ class Cluster(unittest.TestCase):
             self.assertEqual(answer, "k\nv\n")
             time.sleep(0.2)
         harness_wait(lambda: not others[1].etcdctl("get", "k").stdout)
-
-
-if __name__ == "__main__":
-    unittest.main()

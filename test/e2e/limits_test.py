@@ -155,7 +155,3 @@ class Limits(unittest.TestCase):
         for s in sockets:
             self.assertIn(b" 200 ", s.recv(100))
         self.assertLess(self.metric("etcd_mvcc_hash_rev_duration_seconds_count"), len(sockets))
-
-
-if __name__ == "__main__":
-    unittest.main()

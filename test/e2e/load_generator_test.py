@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 import time
-import unittest
 import xml.etree.ElementTree as ET
 
 from bench_case import BenchCase
@@ -39,7 +38,3 @@ class LoadGenerator(BenchCase):
             self.bench("kubernetes", "--connections=4", "--streams=1", "--key-space=200", "--requests=3000")
             self.assertGreater(self.server.json("get", "x")["header"]["revision"] - before, 900)
         self.assertTrue(any("lease" in pair for pair in self.server.everything()))
-
-
-if __name__ == "__main__":
-    unittest.main()

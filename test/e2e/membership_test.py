@@ -239,7 +239,3 @@ class Membership(unittest.TestCase):
         member.stop()
         member.start().wait_ready()
         self.assertEqual(member.get("key7"), "value")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -263,7 +263,3 @@ class Metrics(unittest.TestCase):
         both = set(theirs.types) & set(self.last.types)
         self.assertGreater(len(both), 60)
         self.assertEqual({n: self.last.types[n] for n in both}, {n: theirs.types[n] for n in both})
-
-
-if __name__ == "__main__":
-    unittest.main()

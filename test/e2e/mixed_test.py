@@ -1,5 +1,4 @@
-"""Tests clusters with members of both etcd and Holdfast: Debian's etcd 3.4, and each of 3.5, 3.6 and 3.7 that
-tools/reference_etcd.py has built or that a variable such as HOLDFAST_ETCD_35 names. Whoever leads, all members must
+"""Tests clusters with members of both Holdfast and the release of etcd that $HOLDFAST_ETCD names. Whoever leads, all members must
 return the same responses and have the same data. RAFT-03..16 RAL-01 RAL-15 MEM-01..04 MEM-08 VER-01 MNT-07 TRP-40
 TRP-41 TRP-44 TRP-45"""
 import random
@@ -10,12 +9,13 @@ import harness
 import rpc
 from cluster_harness import Cluster, harness_wait
 
+VERSION = harness.version_of(harness.ETCD)
 
-class Mixed:
-    """The tests. Each subclass chooses the etcd."""
-    etcd = ""
-    cluster_version = ""
-    has_short_log = True  # --snapshot-catchup-entries
+
+@unittest.skipUnless(harness.have("etcdctl") and VERSION, "etcd or etcdctl is not installed")
+class Mixed(unittest.TestCase):
+    etcd = harness.ETCD
+    has_short_log = VERSION >= (3, 6)  # --snapshot-catchup-entries
 
     def start(self, *binaries):
         self.cluster = Cluster(*binaries)
@@ -63,7 +63,8 @@ class Mixed:
         self.write_by_all(1)
         self.make_lead([ours, also_ours])
         self.write_by_all(2)
-        harness_wait(lambda: all(self.cluster_version in m.version_json() for m in self.cluster.members), 30,
+        version = f'"etcdcluster":"3.{VERSION[1]}.0"'
+        harness_wait(lambda: all(version in m.version_json() for m in self.cluster.members), 30,
                      lambda: str([m.version_json() for m in self.cluster.members]))
         self.assertEqual(len({m.json("member", "list")["header"]["cluster_id"] for m in self.cluster.members}), 1)
 
@@ -155,33 +156,3 @@ class Mixed:
         member.kill()
         member.start().wait_ready()
         self.assertEqual(len(member.get(f"{prefix}-5-59")), 1000)
-
-
-@unittest.skipUnless(harness.have("etcdctl", "etcd"), "etcd or etcdctl is not installed")
-class With34(Mixed, unittest.TestCase):
-    etcd = "etcd"
-    has_short_log = False
-    cluster_version = '"etcdcluster":"3.4.0"'
-
-
-@unittest.skipUnless(harness.have("etcdctl") and harness.ETCD_35, harness.NO_ETCD.format("3.5"))
-class With35(Mixed, unittest.TestCase):
-    etcd = harness.ETCD_35
-    has_short_log = False
-    cluster_version = '"etcdcluster":"3.5.0"'
-
-
-@unittest.skipUnless(harness.have("etcdctl") and harness.ETCD_36, harness.NO_ETCD.format("3.6"))
-class With36(Mixed, unittest.TestCase):
-    etcd = harness.ETCD_36
-    cluster_version = '"etcdcluster":"3.6.0"'
-
-
-@unittest.skipUnless(harness.have("etcdctl") and harness.ETCD_37, harness.NO_ETCD.format("3.7"))
-class With37(Mixed, unittest.TestCase):
-    etcd = harness.ETCD_37
-    cluster_version = '"etcdcluster":"3.7.0"'
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -3,14 +3,13 @@ import base64
 import contextlib
 import http.client
 import json
-import os
 import subprocess
 import unittest
 
 import harness
 from cluster_harness import Cluster, harness_wait
 
-CTL = os.path.join(os.path.dirname(harness.HOLDFAST), "holdfastctl")
+CTL = harness.CTL
 PATIENCE = 90  # seconds; only a limit
 
 

@@ -83,7 +83,3 @@ class MonitoringTest(unittest.TestCase):
                 self.assertNotEqual(rule["state"], "firing", rule)
                 for metric in set(re.findall(r"\b(?:etcd|grpc_server|process|holdfast)_\w+", rule["query"])) - ONLY_WITH_ALARM:
                     self.assertTrue(has_data(metric), metric)
-
-
-if __name__ == "__main__":
-    unittest.main()

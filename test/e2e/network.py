@@ -1,13 +1,10 @@
 """Gives each member its own network namespace, with a router between them that can drop packets. Needs the right to
 create network namespaces."""
+import ctypes
 import os
 import subprocess
-import sys
-import unittest
 
 import harness
-
-INSIDE = "HOLDFAST_E2E_INSIDE"
 
 
 def sh(command, check=True):
@@ -25,7 +22,7 @@ class Router:
 
     def __init__(self, members):
         self.members = len(members)
-        sh("ip link set lo up; echo 1 > /proc/sys/net/ipv4/ip_forward")
+        sh("echo 1 > /proc/sys/net/ipv4/ip_forward")
         for number, member in enumerate(members, 1):
             ns = f"m{number}"
             member.host = f"10.9.{number}.2"
@@ -66,13 +63,14 @@ class Router:
         sh(f"tc qdisc del dev r{number} root; tc -n {ns} qdisc del dev eth0 root", check=False)
 
 
-def main():
-    """Runs unittest.main() in its own network namespace."""
-    if os.environ.get(INSIDE):
-        unittest.main()
-    elif not may_make_networks():
-        print("skipped: network namespaces can't be made here", file=sys.stderr)
-    else:
-        os.execvpe("unshare", ["unshare", "--net", "--mount", "sh", "-c",
-                               'mount -t tmpfs none /run && exec "$@"', "sh", sys.executable, *sys.argv],
-                   {**os.environ, INSIDE: "1"})
+def enter():
+    """Moves this process into its own network and mount namespaces, or skips the tests. Call it in setUpModule(), before
+    there are other threads."""
+    harness.require(may_make_networks(), "network namespaces can't be made here")
+    clone_newnet, clone_newns = 0x40000000, 0x20000
+    if ctypes.CDLL(None, use_errno=True).unshare(clone_newnet | clone_newns) != 0:
+        raise OSError(ctypes.get_errno(), "unshare")
+    sh("mount --make-rprivate / && mount -t tmpfs none /run && ip link set lo up")
+    for name in list(os.environ):
+        if name.lower().endswith("_proxy"):
+            del os.environ[name]

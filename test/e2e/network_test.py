@@ -8,6 +8,10 @@ import network
 from cluster_harness import Cluster, harness_wait
 
 
+def setUpModule():
+    network.enter()
+
+
 class Partition(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -76,7 +80,3 @@ class Partition(unittest.TestCase):
         self.assertEqual(alive.get("big3")[-3:], "149")
         self.settled()
         self.assertEqual(dead.get("big3")[-3:], "149")
-
-
-if __name__ == "__main__":
-    network.main()

@@ -99,7 +99,3 @@ class NotGrpc(unittest.TestCase):
 
     def test_tls(self):
         self.hold(SECURE, lambda server: server.url.replace("http", "https"), "--http2")
-
-
-if __name__ == "__main__":
-    unittest.main()

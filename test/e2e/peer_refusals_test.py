@@ -68,7 +68,7 @@ def is_whole(answer):
 
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
-@unittest.skipUnless(harness.ETCD_37, harness.NO_ETCD.format("3.7"))
+@unittest.skipUnless(harness.ETCD_37, harness.NO_ETCD)
 class PeerRefusals(unittest.TestCase):
     def answers(self, binary):
         server = harness.Server(binary)
@@ -93,7 +93,3 @@ class PeerRefusals(unittest.TestCase):
         for request, answer in theirs.items():
             with self.subTest(request):
                 self.assertEqual(ours[request], answer)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -147,11 +147,7 @@ class PeerTls(unittest.TestCase):
         self.check_by_socket_files(
             self.start_by_socket_files("unixs", *[harness.HOLDFAST] * 3, flags=self.flags))
 
-    @unittest.skipUnless(harness.ETCD_37, harness.NO_ETCD.format("3.7"))
+    @unittest.skipUnless(harness.ETCD_37, harness.NO_ETCD)
     def test_by_socket_files_with_etcd(self):
         self.check_by_socket_files(
             self.start_by_socket_files("unix", harness.HOLDFAST, harness.HOLDFAST, harness.ETCD_37))
-
-
-if __name__ == "__main__":
-    unittest.main()

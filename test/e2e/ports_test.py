@@ -148,7 +148,3 @@ class PeerPort(unittest.TestCase):
                 while piece := s.recv(4096):
                     answer += piece
             self.assertTrue(answer == b"" or answer.startswith(b"HTTP/1.1 400 "), answer)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -102,7 +102,3 @@ class Profiles(unittest.TestCase):
             status, body = self.request("/debug/pprof/heap", Authorization=token)
             self.assertEqual(status, expected, body)
         self.assertIn(b"inuse_space", gzip.decompress(body))
-
-
-if __name__ == "__main__":
-    unittest.main()

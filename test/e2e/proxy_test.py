@@ -6,7 +6,6 @@ import socket
 import ssl
 import subprocess
 import tempfile
-import unittest
 import urllib.request
 
 import harness
@@ -265,7 +264,3 @@ class ProxyTest(ProxyCase):
         self.expect_refusal("isn't host:port", "--endpoints=nothing")
         self.expect_refusal("missing.pem", "--cacert=missing.pem")
         self.expect_refusal("missing port", "--listen-addr=nothing")
-
-
-if __name__ == "__main__":
-    unittest.main()

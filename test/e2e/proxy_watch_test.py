@@ -1,7 +1,6 @@
 """Tests watches through `holdfast grpc-proxy`. PRX-06 MET-36"""
 import concurrent.futures
 import random
-import unittest
 
 import harness
 import rpc
@@ -150,7 +149,3 @@ class ProxyWatchTest(ProxyCase):
             strict.create(key=b"unused")
             members[0].kill()
             strict.next()
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -98,7 +98,3 @@ class Recover(unittest.TestCase):
                 self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
                 member.binary = harness.HOLDFAST
                 self.assertEqual(member.start().wait_ready().get("key"), "5")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -11,7 +11,7 @@ import unittest
 import harness
 from cluster_harness import Cluster
 
-UTL = os.path.join(os.path.dirname(harness.HOLDFAST), "holdfastutl")
+UTL = harness.UTL
 ETCD, ETCDUTL = harness.ETCD_37, harness.ETCDUTL_37
 
 
@@ -92,7 +92,7 @@ class Restore(unittest.TestCase):
     # UTL-04 UTL-05
     def test_three_members_from_an_etcd_snapshot(self):
         if not ETCD:
-            self.skipTest(harness.NO_ETCD.format("3.7"))
+            self.skipTest(harness.NO_ETCD)
         path, facts = self.snapshot(ETCD)
         self.check_cluster(self.restored_cluster(path, UTL), facts)
 
@@ -112,7 +112,7 @@ class Restore(unittest.TestCase):
         self.assertEqual(cluster.members[2].get("while"), "away")
 
     # UTL-05: creates the same ids and log as etcdutl, so members restored by both tools form one cluster.
-    @unittest.skipUnless(ETCD and ETCDUTL, harness.NO_ETCD.format("3.7"))
+    @unittest.skipUnless(ETCD and ETCDUTL, harness.NO_ETCD)
     def test_members_restored_by_either_tool_form_one_cluster(self):
         path, facts = self.snapshot(ETCD)
         cluster = self.restored_cluster(path, UTL)
@@ -126,7 +126,7 @@ class Restore(unittest.TestCase):
         self.check_cluster(cluster, facts)
 
     # UTL-06
-    @unittest.skipUnless(ETCD and ETCDUTL, harness.NO_ETCD.format("3.7"))
+    @unittest.skipUnless(ETCD and ETCDUTL, harness.NO_ETCD)
     def test_revisions_raised_as_etcdutl_raises_them(self):
         path, facts = self.snapshot(ETCD)
         bump = ["--bump-revision", "1000", "--mark-compacted"]
@@ -153,7 +153,7 @@ class Restore(unittest.TestCase):
         self.assertEqual(found[UTL], found[ETCDUTL])
 
     # UTL-01 UTL-03 UTL-07
-    @unittest.skipUnless(ETCD and ETCDUTL, harness.NO_ETCD.format("3.7"))
+    @unittest.skipUnless(ETCD and ETCDUTL, harness.NO_ETCD)
     def test_status_and_hash_as_etcdutl_prints_them(self):
         path, facts = self.snapshot(harness.HOLDFAST)
         before = content_of(path)
@@ -182,7 +182,7 @@ class Restore(unittest.TestCase):
         return server, os.path.join(server.folder, "data"), server.json("endpoint", "hashkv")[0]["HashKV"]["hash"]
 
     # UTL-01 UTL-02 UTL-08
-    @unittest.skipUnless(ETCD, harness.NO_ETCD.format("3.7"))
+    @unittest.skipUnless(ETCD, harness.NO_ETCD)
     def test_defrag_and_migrate_in_a_directory_of_etcd(self):
         server, data, hashed = self.filled(ETCD)
         database = os.path.join(data, "member", "snap", "db")
@@ -280,7 +280,3 @@ class Restore(unittest.TestCase):
         self.assertIn("snapshot missing hash but --skip-hash-check=false", refusal(file=bare)[1])
         self.assertFalse(os.path.exists(target))
         self.assertEqual(run(UTL, "snapshot", "restore", bare, "--data-dir", target, "--skip-hash-check").returncode, 0)
-
-
-if __name__ == "__main__":
-    unittest.main()

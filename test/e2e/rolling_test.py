@@ -1,23 +1,21 @@
 """Replaces the members of a cluster one by one, from etcd to Holdfast and back, while recorded clients work. No
 acknowledged write may be lost (checked as in faults_test.py), and HashKV must be equal on all members after each
 step. Members keep their data directory (converted at the start, and back by `holdfastutl migrate`) or join with an
-empty one. Uses Debian's etcd 3.4, and each of 3.5, 3.6 and 3.7 that tools/reference_etcd.py has built or that a
-variable such as HOLDFAST_ETCD_35 names. The way back to 3.6 needs a downgrade. VD-31 VER-07 VER-08 TRP-46 TRP-58
+empty one. Uses the release of etcd that $HOLDFAST_ETCD names. The way back to 3.6 needs a downgrade. VD-31 VER-07 VER-08 TRP-46 TRP-58
 MNT-07"""
-import os
 import shutil
 import subprocess
-import sys
 import unittest
 
 import harness
 import rpc
 from cluster_harness import Cluster, harness_wait
-from harness import ETCD_35, ETCD_36, ETCD_37, HOLDFAST, NO_ETCD
+from harness import ETCD, HOLDFAST, UTL
 
-UTL = os.path.join(os.path.dirname(HOLDFAST), "holdfastutl")
+SERIES = harness.version_of(ETCD)[:2]
 
 
+@unittest.skipUnless(SERIES and rpc.available and harness.have("etcdctl"), "etcd, etcdctl or python3-grpcio is not installed")
 class Rolling(unittest.TestCase):
     def start(self, binary):
         from history import Load
@@ -64,37 +62,28 @@ class Rolling(unittest.TestCase):
         harness_wait(lambda: all(f'"etcdcluster":"{version}"' in m.version_json() for m in self.cluster.members), 30,
                      lambda: str([m.version_json() for m in self.cluster.members]))
 
-    def from_an_older_one_and_back_and_for_good(self, etcd, version):
-        first, second, third = self.start(etcd)
+    def from_an_older_one_and_back_and_for_good(self):
+        first, second, third = self.start(ETCD)
         self.change(first, HOLDFAST)
         self.replace(second, HOLDFAST)
-        self.version_becomes(version)
+        self.version_becomes(f"3.{SERIES[1]}.0")
         # While one etcd member remains, the cluster version allows other etcd members to join.
-        self.change(first, etcd)
-        self.replace(second, etcd)
+        self.change(first, ETCD)
+        self.replace(second, ETCD)
         for member in (third, second, first):
             self.change(member, HOLDFAST)
         self.version_becomes("3.7.0")
         self.load.finish(self, self.cluster)
 
-    @unittest.skipUnless(harness.have("etcd"), "etcd is not installed")
-    def test_from_34(self):
-        self.from_an_older_one_and_back_and_for_good("etcd", "3.4.0")
-
-    @unittest.skipUnless(ETCD_35, NO_ETCD.format("3.5"))
-    def test_from_35(self):
-        self.from_an_older_one_and_back_and_for_good(ETCD_35, "3.5.0")
-
-    @unittest.skipUnless(ETCD_37, NO_ETCD.format("3.7"))
-    def test_from_37_and_back(self):
-        members = self.start(ETCD_37)
-        for binary in (HOLDFAST, ETCD_37):
+    def from_37_and_back(self):
+        members = self.start(ETCD)
+        for binary in (HOLDFAST, ETCD):
             self.change(members[0], binary)
             self.change(members[1], binary)
             self.replace(members[2], binary)
         self.load.finish(self, self.cluster)
 
-    @unittest.skipUnless(ETCD_36, NO_ETCD.format("3.6"))
+    @unittest.skipUnless(SERIES == (3, 6), "not for this release of etcd: a downgrade goes to 3.6")
     def test_to_36_and_back(self):
         members = self.start(HOLDFAST)
         self.version_becomes("3.7.0")
@@ -105,16 +94,15 @@ class Rolling(unittest.TestCase):
         channel.channel.unary_unary("/etcdserverpb.Maintenance/Downgrade", same, same)(b"\x08\x01\x12\x033.6", timeout=10)
         self.version_becomes("3.6.0")
         for member in members:
-            self.change(member, ETCD_36)
+            self.change(member, ETCD)
         harness_wait(lambda: any(m.has_said("the cluster has been downgraded") for m in members), 30, members[0].log)
         for member in members:
             self.change(member, HOLDFAST)
         self.version_becomes("3.7.0")
         self.load.finish(self, self.cluster)
 
-
-if __name__ == "__main__":
-    if rpc.available and harness.have("etcdctl"):
-        unittest.main()
-    else:
-        print("skipped: etcdctl, protoc or python3-grpcio is not installed", file=sys.stderr)
+    def test_upgrade(self):
+        if SERIES == (3, 7):
+            self.from_37_and_back()
+        else:
+            self.from_an_older_one_and_back_and_for_good()

@@ -9,8 +9,8 @@ import urllib.request
 import harness
 from cluster_harness import Cluster, harness_wait
 
-BENCH = os.path.join(os.path.dirname(harness.HOLDFAST), "holdfast-bench")
-ETCD = os.environ.get("ETCD_BIN", "/usr/bin/etcd")
+BENCH = harness.BENCH
+ETCD = harness.ETCD
 
 
 # Errors while there is no leader. On a busy machine a leader may lose its role, and the test repeats the request.
@@ -109,7 +109,3 @@ class AmongEtcd(CatchUp):
     def test_to_etcd(self):
         late = self.catch_up([harness.HOLDFAST, harness.HOLDFAST, ETCD], 600)
         self.assertGreaterEqual(metric(late, "etcd_network_snapshot_receive_success"), 1)
-
-
-if __name__ == "__main__":
-    unittest.main()

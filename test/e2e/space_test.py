@@ -1,5 +1,5 @@
 """Deletes and compacts 90 % of the keys. The space must return to the file system and to the quota without Defragment.
-HOLDFAST_KEYS=N changes the size. With HOLDFAST_E2E_NIGHTLY=1, clients read slowly meanwhile, which takes
+HOLDFAST_KEYS=N changes the size. In `make test-long endurance`, clients read slowly meanwhile, which takes
 minutes. BKT-15"""
 import http.client
 import os
@@ -59,14 +59,12 @@ class Space(unittest.TestCase):
         self.fill(KEYS)
         self.shrinks(lambda: None)
 
-    @unittest.skipUnless(os.environ.get("HOLDFAST_E2E_NIGHTLY"), "HOLDFAST_E2E_NIGHTLY is not set")
     def test_space_returns_while_a_client_reads_slowly(self):
         self.start(16 << 30)
         self.fill(KEYS)
         answer = self.open_answer("/v3/kv/range", '{"key":"AA==","range_end":"AA=="}')
         self.shrinks(lambda: answer.fp and answer.fp.read(20_000))
 
-    @unittest.skipUnless(os.environ.get("HOLDFAST_E2E_NIGHTLY"), "HOLDFAST_E2E_NIGHTLY is not set")
     def test_space_returns_when_nobody_reads_a_backup(self):
         self.start(16 << 30)
         self.fill(KEYS)
@@ -94,7 +92,3 @@ class Space(unittest.TestCase):
         harness_wait(lambda: not self.client.Alarm().alarms, 50, self.server.log)
         self.assertGreater(self.client.Status().dbSize, quota)
         self.client.Put(key=b"k", value=b"v", lease=self.client.LeaseGrant(TTL=60).ID)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -201,7 +201,3 @@ class WhileWorking(unittest.TestCase):
         cluster.assert_equal_hashes(self)
         for member in cluster.members:
             self.assertFalse(member.has_said("Sanitizer"), member.log())
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -4,16 +4,14 @@ restore our snapshots. (TRP-58, DIR-06, SNP-05, MNT-08, UTL-03, UTL-04)"""
 import json
 import os
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.dirname(__file__))
 import harness
 from cluster_harness import Cluster
 from harness import HOLDFAST, Server
 
-UTL = os.path.join(os.path.dirname(HOLDFAST), "holdfastutl")
-ETCD = os.environ.get("ETCD_BIN", "/usr/bin/etcd")
+UTL = harness.UTL
+ETCD = harness.ETCD
 
 
 def restore_tool():
@@ -145,7 +143,7 @@ class TakeOver(unittest.TestCase):
         self.assertIn("is in use by another process", wait_for_end(other))
         self.assertEqual(etcd.pairs(), {"a": "b"})
 
-    @unittest.skipIf(harness.version_of(ETCD) >= (3, 6), "etcd has no v2 API any more")
+    @unittest.skipIf(harness.version_of(ETCD) >= (3, 6), "not for this release of etcd: it has no v2 API")
     def test_refused_for_keys_of_the_v2_api(self):
         def v2(etcd, *command):
             subprocess.run(["etcdctl", "--endpoints", etcd.url, *command], check=True, capture_output=True,
@@ -334,7 +332,3 @@ class Snapshots(unittest.TestCase):
         self.assertFalse(strangers & {m["ID"] for m in members})
         first.put("k", "w")
         cluster.assert_equal_hashes(self)
-
-
-if __name__ == "__main__":
-    unittest.main()

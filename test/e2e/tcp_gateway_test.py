@@ -41,7 +41,3 @@ class TcpGatewayTest(unittest.TestCase):
                       self.fail_to_start("--listen-addr=127.0.0.1:2379", "--endpoints=localhost:2379"))
         self.assertIn("error parsing endpoint", self.fail_to_start("--endpoints=nothing"))
         self.assertIn("unknown flag: --endpoint", self.fail_to_start("--endpoint=127.0.0.1:1"))
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -231,7 +231,3 @@ class Tls(unittest.TestCase):
                 server.start()
             self.assertIn(text, str(caught.exception).replace("\\", ""))
             self.assertNotEqual(server.process.returncode, 0)
-
-
-if __name__ == "__main__":
-    unittest.main()

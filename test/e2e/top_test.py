@@ -6,7 +6,6 @@ import pty
 import struct
 import subprocess
 import termios
-import unittest
 import urllib.request
 
 import harness
@@ -119,7 +118,3 @@ class Top(MonitorCase):
         self.expect_metrics(always.url, 'holdfast_prefix_watchers{prefix="/a/"} 1')
         self.eventually(lambda: self.rows(never), lambda rows: "/a/" in rows)
         self.assertNotIn("holdfast_prefix", metrics(never.url))
-
-
-if __name__ == "__main__":
-    unittest.main()

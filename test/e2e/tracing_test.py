@@ -180,7 +180,3 @@ class TracingTest(unittest.TestCase):
             self.assertEqual(str(theirs), str(otlp_pb2.ExportTraceServiceRequest.FromString(request)))
             self.assertEqual(attributes(theirs.resource_spans[0].resource),
                              {"service.name": "store", "service.instance.id": "one"})
-
-
-if __name__ == "__main__":
-    unittest.main()

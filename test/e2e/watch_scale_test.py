@@ -7,7 +7,6 @@ import os
 import signal
 import subprocess
 import time
-import unittest
 
 from bench_case import BenchCase
 
@@ -62,7 +61,3 @@ class Scale(BenchCase):
         out, err = watch.communicate(timeout=120)
         self.assertEqual(watch.returncode, 0, err)
         self.assertEqual(json.loads(out)["calls"], (written + keys) * 10)
-
-
-if __name__ == "__main__":
-    unittest.main()

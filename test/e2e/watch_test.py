@@ -188,7 +188,3 @@ class ProgressNotify(unittest.TestCase):
         self.addCleanup(server.close)
         with open(os.path.join(server.folder, "log")) as log:
             self.assertIn("adjusting watch progress notify interval to minimum period", log.read())
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -27,7 +27,3 @@ class HostileClients(unittest.TestCase):
         self.assertEqual(honest.report["errors"], [])
         for name, latencies in honest.report["latencies"].items():
             self.assertGreater(len(latencies), 0, name)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -27,7 +27,3 @@ class CrossTest(unittest.TestCase):
         server.start(patience=60)
         server.etcdctl("put", "greeting", "hello")
         self.assertEqual(server.pairs(), {"greeting": "hello"})
-
-
-if __name__ == "__main__":
-    unittest.main()

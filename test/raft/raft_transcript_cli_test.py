@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 import unittest
 
-TOOL = os.environ["RAFT_TRANSCRIPT"]
+TOOL = os.environ["HOLDFAST_TOOLS"] + "/raft-transcript"
 GOOD = """\
 # one node
 
@@ -83,7 +83,3 @@ class RaftTranscript(unittest.TestCase):
             self.assertEqual(result.returncode, 2)
             self.assertIn("usage: raft-transcript [--check] FILE...", result.stderr)
         self.assertEqual(run("--help").returncode, 0)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -15,7 +15,7 @@ import harness  # noqa: E402
 import reference_etcd  # noqa: E402
 
 GENERATOR = reference_etcd.find_program("random-raft-transcripts")
-TOOL = os.environ["RAFT_TRANSCRIPT"]
+TOOL = harness.PROGRAMS + "/raft-transcript"
 SEEDS = os.environ.get("HOLDFAST_RAFT_SEEDS", "1..300")
 
 
@@ -30,7 +30,3 @@ class RandomTranscripts(unittest.TestCase):
             for first in range(0, len(transcripts), 1000):
                 checked = subprocess.run([TOOL, "--check", *transcripts[first:first + 1000]], capture_output=True, text=True)
                 self.assertEqual(checked.returncode, 0, (checked.stdout + checked.stderr)[:5000])
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -5,7 +5,7 @@ import re
 import subprocess
 import unittest
 
-SIM = os.environ["HOLDFAST_SIM"]
+SIM = os.environ["HOLDFAST_TOOLS"] + "/holdfast-sim"
 LINE = re.compile(r"^seed (\d+) members (\d) virtual ([\d.]+) s events (\d+) operations (\d+) acknowledged (\d+) "
                   r"unknown (\d+) faults (\d+) snapshots (\d+)/(\d+) members \+(\d+)/-(\d+) digest ([0-9a-f]{16})$")
 
@@ -75,7 +75,3 @@ class HoldfastSim(unittest.TestCase):
     def test_largest_seeds(self):
         result = run(f"--seeds={2**64 - 2}..{2**64 - 1}", "--until=1")
         self.assertEqual((result.returncode, len(result.stdout.splitlines())), (0, 2))
-
-
-if __name__ == "__main__":
-    unittest.main()
