@@ -59,6 +59,12 @@ std::string text_of(const std::optional<boost::asio::ip::tcp::endpoint>& endpoin
   return fmt::format("{}:{}", endpoint->address().to_string(), endpoint->port());
 }
 
+// Returns the peer's IP address; nothing for a unix socket.
+std::string remote_address_of(int socket) {
+  const auto remote = tcp_end(socket, ::getpeername);
+  return remote ? remote->address().to_string() : "";
+}
+
 // Takes the socket from Boost.Asio, which would otherwise also wait for its events.
 int released(StreamSocket& socket) {
   boost::system::error_code error;
@@ -75,11 +81,12 @@ Connection::Connection(Wiring wiring, StreamSocket socket)
       on_gone_(std::move(wiring.on_gone)),
       on_refused_(std::move(wiring.on_refused)),
       socket_(released(socket)),
-      memory_(wiring.memory, remote_address()) {
+      remote_address_(remote_address_of(socket_)),
+      memory_(wiring.memory, remote_address_) {
   auto peer = std::make_shared<PeerInfo>();
   peer->address = text_of(tcp_end(socket_, ::getpeername));
   peer_ = std::move(peer);
-  failed_ = !thread_.sockets().add(socket_, *this, remote_address());
+  failed_ = !thread_.sockets().add(socket_, *this, remote_address_);
   thread_.count_connection(1);
   counters_.open.fetch_add(1, std::memory_order_relaxed);
 }
@@ -280,21 +287,15 @@ std::string Connection::read_error(std::string_view why) const {
   return fmt::format("read tcp {}->{}: {}", text_of(tcp_end(socket_, ::getsockname)), peer_->address, why);
 }
 
-std::string Connection::remote_address() const {
-  const auto remote = tcp_end(socket_, ::getpeername);
-  return remote ? remote->address().to_string() : "";
-}
-
 std::string Connection::address_error() const {
   const AlternativeNames names = tls_->peer_names().value_or(AlternativeNames());
-  if (names.hosts.empty()) return names_do_not_fit(names, remote_address());
-  return fmt::format("tls: \"{}\" does not match any of DNSNames [\"{}\"]", remote_address(),
+  if (names.hosts.empty()) return names_do_not_fit(names, remote_address_);
+  return fmt::format("tls: \"{}\" does not match any of DNSNames [\"{}\"]", remote_address_,
                      fmt::join(names.hosts, "\" \""));
 }
 
 void Connection::check_address() {
-  const std::string address = remote_address();
-  auto names = tls_->names_to_check(address);
+  auto names = tls_->names_to_check(remote_address_);
   if (!names) return;
   if (const auto fits = fits_at_once(*names)) {
     if (!*fits) address_checked(false);
@@ -302,7 +303,7 @@ void Connection::check_address() {
   }
   checking_address_ = true;
   arm_handshake_timer();
-  look_up_client(thread_, address, std::move(names->hosts), [weak = weak_from_this()](bool fits) {
+  look_up_client(thread_, remote_address_, std::move(names->hosts), [weak = weak_from_this()](bool fits) {
     if (auto self = weak.lock(); self && !self->closed_) self->address_checked(fits);
   });
 }

@@ -138,7 +138,6 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   // Checks that the client's address matches its certificate. Input is buffered meanwhile.
   void check_address();
   std::string read_error(std::string_view why) const;
-  std::string remote_address() const;
   std::string address_error() const;
   void address_checked(bool fits);
   void receive_plain(std::string_view bytes);
@@ -158,6 +157,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   std::function<void(Connection&)> on_gone_;
   std::function<void(const TlsRefusal&)> on_refused_;
   const int socket_;                      // closed once closed_ is true
+  const std::string remote_address_;      // kept, because getpeername() fails once the peer has reset the connection
   std::shared_ptr<const PeerInfo> peer_;  // shared with the calls, which may outlive the connection
   std::unique_ptr<Protocol> protocol_;
   std::unique_ptr<Protocol> replaced_;

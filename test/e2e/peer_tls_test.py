@@ -3,6 +3,7 @@ import os
 import shutil
 import socket
 import ssl
+import struct
 import unittest
 import urllib.request
 
@@ -75,6 +76,7 @@ class PeerTls(unittest.TestCase):
         shutil.copy(others.certificate, trusted)
         self.assertTrue(self.may_ask(member, (others.file("friend.pem"), others.file("friend.key"))))
         self.assertFalse(self.may_ask(member, (authority.file("friend.pem"), authority.file("friend.key"))))
+        member.stop()  # completes the log
         for error in ("tls: client didn't provide a certificate",
                       "tls: failed to verify certificate: x509: certificate signed by unknown authority",
                       "client certificate authentication failed", "revoked",
@@ -107,10 +109,33 @@ class PeerTls(unittest.TestCase):
         cluster.start()
         first.put("k", "v")
         self.assertEqual([m.get("k") for m in cluster.members], ["v"] * 3)
-        self.assertFalse(first.has_said("rejected connection on peer endpoint"), first.log())
         # `first` has no local address. The others see it at their own address, for which its certificate isn't valid.
         for member in others:
             harness_wait(lambda: member.has_said(f"x509: certificate is valid for 127.0.0.1, not {here}"), 20, member.log)
+        # Other rejections are possible: on a busy machine, a member may give up a handshake after its dial timeout.
+        first.stop()  # completes the log
+        self.assertFalse(first.has_said("x509: "), first.log())
+
+    # A peer gives up just after its part of the handshake. The kernel then no longer tells its address.
+    def test_a_reset_connection_keeps_its_address(self):
+        member = self.start(harness.HOLDFAST).members[0]
+        context = ssl.create_default_context(cafile=self.authority.certificate)
+        context.load_cert_chain(*self.authority.issue("elsewhere", "IP:10.1.2.3"))
+        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        tls = context.wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
+        with socket.create_connection(("127.0.0.1", member.peer_port), 20) as s:
+            while not tls.version():
+                try:
+                    tls.do_handshake()
+                except ssl.SSLWantReadError:
+                    s.sendall(outgoing.read())
+                    incoming.write(s.recv(65536) or self.fail("closed"))
+            member.pause()
+            os.waitpid(member.process.pid, os.WUNTRACED)
+            s.sendall(outgoing.read())
+            s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # close() resets it
+        member.resume()
+        harness_wait(lambda: member.has_said("x509: certificate is valid for 10.1.2.3, not 127.0.0.1"), 20, member.log)
 
     # TLS-06
     def test_peer_auto_tls(self):
