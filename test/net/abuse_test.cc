@@ -7,13 +7,33 @@
 namespace holdfast::net {
 namespace {
 
-using namespace std::chrono_literals;
+using namespace std::literals;
 
 std::string hello() { return std::string(kPrefaceText) + h2_settings(); }
 
+// Reads until the server closes the connection. Returns the error and the debug data of its GOAWAY.
+std::string goaway(RawSocket& raw) {
+  const std::string got = raw.read_all();
+  for (std::string_view rest = got; rest.size() >= 17;) {
+    const auto byte = [&](size_t i) { return static_cast<uint32_t>(static_cast<unsigned char>(rest[i])); };
+    const size_t size = byte(0) << 16 | byte(1) << 8 | byte(2);
+    if (byte(3) == NGHTTP2_GOAWAY && !got.ends_with("<timeout>"))
+      return nghttp2_http2_strerror(byte(16)) + " "s.append(rest.substr(17, size - 8));
+    rest.remove_prefix(std::min(rest.size(), 9 + size));
+  }
+  return "not closed with a GOAWAY";
+}
+
+// Adds a field of 3840 bytes to the compression table. Each byte 0xbe then stands for it.
+std::string large_field() {
+  return "\x40\x01x\x7f\x81\x1d" + std::string(3840, 'v');  // 127 + 1 + 29 * 128 = 3840
+}
+
 class AbuseTest : public ::testing::Test {
  protected:
-  EchoServer server{1, {.http = {.read_header_timeout = 300ms, .read_body_timeout = 300ms}}};
+  explicit AbuseTest(HttpOptions http = {}) : server(1, {.http = http}) {}
+
+  EchoServer server;
   BlockingGrpc neighbour{server.listener->port()};
 
   void expect_neighbour_served() { EXPECT_EQ(neighbour.unary("/test.Echo/Unary", "fine").message, "fine"); }
@@ -51,7 +71,7 @@ TEST_F(AbuseTest, EveryByteOfTheFramesChanged) {
     RawSocket raw(server.listener->port());
     std::string changed = whole;
     changed[at] = static_cast<char>(changed[at] ^ 0xff);
-    raw.send(std::string(kPrefaceText) + changed);
+    ASSERT_TRUE(raw.send(std::string(kPrefaceText) + changed));
     raw.half_close();
     EXPECT_EQ(raw.read_all().find("<timeout>"), std::string::npos) << at;
   }
@@ -60,32 +80,28 @@ TEST_F(AbuseTest, EveryByteOfTheFramesChanged) {
 }
 
 TEST_F(AbuseTest, MalformedPreface) {
-  for (std::string text :
-       {"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n", "PRI / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x02\x00\x01", "\0\0\0\0"}) {
+  for (const auto& [text, status] : {std::pair("PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n"s, "HTTP/1.1 505"),
+                                     {"PRI / HTTP/1.1\r\n\r\n"s, "HTTP/1.1 400"},
+                                     {"\x16\x03\x01\x02\x00\x01"s, "HTTP/1.1 400"},
+                                     {"\0\0\0\0"s, "HTTP/1.1 400"}}) {
     RawSocket raw(server.listener->port());
     raw.send(text + std::string(100, '\n'));
-    raw.half_close();
-    EXPECT_EQ(raw.read_all().find("<timeout>"), std::string::npos);
+    EXPECT_TRUE(raw.read_all().starts_with(status)) << text;
   }
   // After the preface there must be SETTINGS.
   RawSocket raw(server.listener->port());
   raw.send(std::string(kPrefaceText) + h2_headers(1, "/test.Echo/Unary"));
-  EXPECT_EQ(raw.read_all().find("<timeout>"), std::string::npos);
+  EXPECT_EQ(goaway(raw), "PROTOCOL_ERROR SETTINGS expected");
   expect_neighbour_served();
 }
 
 // One large field in the compression table, named a byte at a time: 4 KiB of memory for each.
 TEST_F(AbuseTest, HpackBomb) {
   RawSocket raw(server.listener->port());
-  std::string large(1, '\x40');
-  large += "\x01x";
-  large += "\x7f";
-  large += std::string("\x81\x1d", 2);  // 127 + 1 + 29 * 128 = 3840
-  large += std::string(3840, 'v');
-  std::string block = h2_request_block("/test.Echo/Unary") + large + std::string(8000, '\xbe');
-  raw.send(hello() + h2_frame(1, 4, 1, block));
-  EXPECT_EQ(raw.read_until(std::string_view("\0\0\4\3\0\0\0\0\1\0\0\0\6", 13)).find("<timeout>"),
-            std::string::npos);  // RST_STREAM, FRAME_SIZE_ERROR
+  raw.send(hello() +
+           h2_frame(1, 4, 1, h2_request_block("/test.Echo/Unary") + large_field() + std::string(8000, '\xbe')));
+  const std::string reset = h2_frame(3, 0, 1, "\0\0\0\6"sv);  // FRAME_SIZE_ERROR
+  EXPECT_NE(raw.read_until(reset).find(reset), std::string::npos);
   EXPECT_LT(stats().request_bytes_held, 100'000u);
   expect_neighbour_served();
 }
@@ -94,54 +110,58 @@ TEST_F(AbuseTest, EndlessContinuation) {
   RawSocket raw(server.listener->port());
   raw.send(hello() + h2_frame(1, 0, 1, h2_request_block("/test.Echo/Unary")));
   std::string more = h2_frame(9, 0, 1, h2_literal("a", "b"));
-  for (int i = 0; i < 100000 && raw.send(more); ++i) {
+  for (int i = 0; i < 1000 && raw.send(more); ++i) {
   }
-  EXPECT_TRUE(eventually([&] { return stats().connections_refused == 1; }));
-  EXPECT_EQ(raw.read_all().find("<timeout>"), std::string::npos);
+  EXPECT_EQ(goaway(raw), "PROTOCOL_ERROR "s + nghttp2_strerror(NGHTTP2_ERR_TOO_MANY_CONTINUATIONS));
   expect_neighbour_served();
 }
 
 // CVE-2023-44487
 TEST_F(AbuseTest, RapidReset) {
   RawSocket raw(server.listener->port());
-  raw.send(hello());
-  bool closed = false;
-  for (uint32_t id = 1; id < 400000 && !closed; id += 2) {
-    closed = !raw.send(h2_headers(id, "/test.Echo/Hang") + h2_frame(3, 0, id, std::string("\0\0\0\x8", 4)));
-    if (id % 1001 == 0) raw.skim();
-  }
-  EXPECT_TRUE(closed);
+  bool open = raw.send(hello());
+  for (uint32_t id = 1; id < 40000 && open; id += 2)
+    open = raw.send(h2_headers(id, "/test.Echo/Hang") + h2_frame(3, 0, id, "\0\0\0\x8"sv));
+  EXPECT_EQ(goaway(raw), "INTERNAL_ERROR ");  // of nghttp2's rate limit
   EXPECT_TRUE(eventually([&] { return stats().connections_refused == 1; }));
   expect_neighbour_served();
   expect_nothing_left();
 }
 
-// CVE-2025-8671: frames that make the server do the resetting.
+// CVE-2025-8671: requests that make the server do the resetting. Their header lists are too long.
 TEST_F(AbuseTest, ProvokedServerResets) {
   RawSocket raw(server.listener->port());
-  raw.send(hello());
-  bool closed = false;
-  for (uint32_t id = 1; id < 400000 && !closed; id += 2) {
-    closed = !raw.send(h2_headers(id, "/test.Echo/Bidi") + h2_frame(8, 0, id, std::string(4, '\0')));
-    if (id % 1001 == 0) raw.skim();
-  }
-  EXPECT_TRUE(closed);
+  const std::string block = h2_request_block("/test.Echo/Bidi");
+  bool open = raw.send(hello() + h2_frame(1, 4, 1, block + large_field()));
+  for (uint32_t id = 3; id < 40000 && open; id += 2)
+    open = raw.send(h2_frame(1, 4, id, block + std::string(20, '\xbe')));
+  EXPECT_EQ(goaway(raw), "ENHANCE_YOUR_CALM too_many_stream_errors");
   expect_neighbour_served();
   expect_nothing_left();
 }
 
 TEST_F(AbuseTest, FloodsOfSmallFrames) {
-  for (std::string frame : {h2_settings(), h2_frame(6, 0, 0, "12345678"), h2_frame(0, 0, 1, "")}) {
+  for (const auto& [frame, reason] :
+       {std::pair(h2_frame(6, 0, 0, "12345678"), "too_many_pings"), {h2_frame(0, 0, 1, ""), "too_many_empty_frames"}}) {
     RawSocket raw(server.listener->port());
-    raw.send(hello() + h2_headers(1, "/test.Echo/Bidi"));
-    std::string many;
-    for (int i = 0; i < 1000; ++i) many += frame;
-    bool closed = false;
-    for (int i = 0; i < 5000 && !closed; ++i) closed = !raw.send(many);  // never reads
-    EXPECT_TRUE(closed) << static_cast<int>(frame[3]);
+    bool open = raw.send(hello() + h2_headers(1, "/test.Echo/Bidi"));
+    for (int i = 0; i < 20000 && open; ++i) open = raw.send(frame);
+    EXPECT_EQ(goaway(raw), "ENHANCE_YOUR_CALM "s + reason);
     expect_neighbour_served();
   }
   expect_nothing_left();
+}
+
+// The GOAWAY may be lost behind the acknowledgements that the client doesn't read.
+TEST_F(AbuseTest, FloodOfSettings) {
+  RawSocket raw(server.listener->port());
+  std::string many;
+  for (int i = 0; i < 1000; ++i) many += h2_settings();
+  bool open = raw.send(hello());
+  for (int i = 0; i < 5000 && open; ++i) open = raw.send(many);
+  EXPECT_TRUE(eventually([&] { return stats().connections_refused == 1; }));
+  EXPECT_GT(stats().bytes_in, many.size());
+  expect_neighbour_served();
 }
 
 TEST_F(AbuseTest, FourGibibyteMessage) {
@@ -159,8 +179,9 @@ TEST_F(AbuseTest, UnfinishedMessages) {
   raw.send(hello());
   // The server's windows of 1 MiB a stream hold once its SETTINGS are acknowledged, which come before the
   // acknowledgement of ours. A client that ignores flow control is reset for that and proves nothing here.
-  ASSERT_EQ(raw.read_until(std::string_view("\0\0\0\4\1\0\0\0\0", 9)).find("<timeout>"), std::string::npos);
-  ASSERT_TRUE(raw.send(h2_frame(4, 1, 0, "")));
+  const std::string acknowledgement = h2_frame(4, 1, 0, "");
+  ASSERT_NE(raw.read_until(acknowledgement).find(acknowledgement), std::string::npos);
+  ASSERT_TRUE(raw.send(acknowledgement));
   std::string prefix(5, '\0');
   write_message_prefix(prefix.data(), 2'000'000);
   std::string part = std::string(16000, 'x');
@@ -169,12 +190,12 @@ TEST_F(AbuseTest, UnfinishedMessages) {
     const uint64_t before = stats().bytes_in;
     bool open = raw.send(h2_headers(id, "/test.Echo/Unary") + h2_frame(0, 0, id, prefix));
     for (int i = 0; i < 60 && open; ++i) open = raw.send(h2_frame(0, 0, id, part));
-    if (!open) break;
+    ASSERT_TRUE(open);
     // One stream's worth, below all windows, is taken in before the next is sent.
     ASSERT_TRUE(eventually([&] { return stats().bytes_in - before >= 60 * part.size(); }));
-    raw.skim();
     most = std::max<size_t>(most, stats().request_bytes_held);
   }
+  EXPECT_NE(h2_answer(raw).find("grpc: too many unfinished messages on one connection"), std::string::npos);
   EXPECT_GT(most, 10'000'000u);
   EXPECT_LT(most, 70'000'000u);
   expect_neighbour_served();
@@ -182,7 +203,13 @@ TEST_F(AbuseTest, UnfinishedMessages) {
   expect_nothing_left();
 }
 
-TEST_F(AbuseTest, SlowLoris) {
+// Only this test has short timeouts. In the others, they would close connections in place of the tested limit.
+class AbuseTimeouts : public AbuseTest {
+ protected:
+  AbuseTimeouts() : AbuseTest({.read_header_timeout = 300ms, .read_body_timeout = 300ms}) {}
+};
+
+TEST_F(AbuseTimeouts, SlowLoris) {
   std::vector<std::unique_ptr<RawSocket>> sockets;
   for (std::string begin :
        {std::string(), std::string("G"), std::string("GET / HTTP/1.1\r\nHost: x\r\nX: "),
@@ -230,6 +257,7 @@ TEST_F(AbuseTest, PipeliningIsBounded) {
   bool taken = true;
   for (int i = 0; i < 200 && taken; ++i) taken = raw.send(many, 500);
   EXPECT_FALSE(taken);
+  EXPECT_TRUE(eventually([&] { return stats().calls_open == 1; }));  // the connection is still open
   EXPECT_LT(stats().request_bytes_held, 1'000'000u);
   expect_neighbour_served();
 }
