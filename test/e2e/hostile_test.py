@@ -1,5 +1,6 @@
 """Malicious clients of the real server. Each must be rejected or wait, memory must stay bounded, and other clients
 must be served. GEN-02 GEN-03 HTTP-03 TRP-39"""
+import contextlib
 import http.client
 import os
 import socket
@@ -8,10 +9,11 @@ import unittest
 import urllib.request
 
 import harness
+from http2_events import Http2Events
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, CONTINUATION = 0, 1, 3, 4, 6, 9
-END_STREAM, END_HEADERS = 1, 4
+ACK, END_STREAM, END_HEADERS = 1, 1, 4
 
 
 def frame(kind, flags, stream, payload=b""):
@@ -50,16 +52,18 @@ class Hostile(unittest.TestCase):
         cls.server.close()
 
     def setUp(self):
-        self.before = self.memory()
+        with open(f"/proc/{self.server.process.pid}/clear_refs", "w") as f:
+            f.write("5")  # resets the peak
+        self.before = self.peak_memory()
 
     def tearDown(self):
         self.served()
-        self.assertLess(self.memory() - self.before, 64 << 20)
+        self.assertLess(self.peak_memory() - self.before, 64 << 20)
         self.assertIsNone(self.server.process.poll())
 
-    def memory(self):
+    def peak_memory(self):
         with open(f"/proc/{self.server.process.pid}/status") as f:
-            return next(int(line.split()[1]) << 10 for line in f if line.startswith("VmRSS"))
+            return next(int(line.split()[1]) << 10 for line in f if line.startswith("VmHWM"))
 
     def served(self):
         self.assertEqual(self.server.etcdctl("get", "k", "--print-value-only").stdout, "v\n")
@@ -79,7 +83,7 @@ class Hostile(unittest.TestCase):
         try:
             s.sendall(data)
             return True
-        except OSError:
+        except ConnectionError:
             return False
 
     def rest(self, s):
@@ -92,115 +96,117 @@ class Hostile(unittest.TestCase):
             pass
         return said
 
-    def frames(self, said):
-        while len(said) >= 9:
-            size = int.from_bytes(said[:3], "big")
-            yield said[3], said[9:9 + size]
-            said = said[9 + size:]
+    def expect(self, s, event):
+        """Reads until the server has sent this event of Http2Events."""
+        events, seen = Http2Events(), []
+        with contextlib.suppress(ConnectionError, TimeoutError):
+            while event not in seen and (part := s.recv(65536)):
+                seen += events.feed(part)
+        self.assertIn(event, seen)
 
-    # Small frames that decompress to gigabytes of headers.
+    def flood(self, s, data):
+        """Sends the same bytes until the server closes the connection, which it must do."""
+        for _ in range((256 << 20) // len(data)):
+            if not self.send(s, data):
+                return
+        self.fail("the server takes everything")
+
+    def assert_open(self, s):
+        s.setblocking(False)
+        with self.assertRaises(BlockingIOError):
+            while s.recv(65536):
+                pass
+
+    # Small frames that decompress to 450 MB of headers.
     def test_hpack_bomb(self):
         big = b"\x40" + text(b"x") + text(b"v" * 4000)  # becomes entry 62 of the dynamic table
-        s = self.http2(frame(HEADERS, 0, 1, request() + big))
-        for _ in range(200):
-            if not self.send(s, frame(CONTINUATION, 0, 1, b"\xbe" * 16000)):
-                break
-        self.rest(s)
+        s = self.http2(frame(HEADERS, 0, 1, request() + big), frame(CONTINUATION, 0, 1, b"\xbe" * 16000) * 6,
+                       frame(CONTINUATION, END_HEADERS, 1, b"\xbe" * 16000))
+        self.expect(s, "RST_STREAM FRAME_SIZE_ERROR")
 
     def test_endless_continuation(self):
         s = self.http2(frame(HEADERS, 0, 1, request()))
-        sent = 0
-        while sent < 64 << 20 and self.send(s, frame(CONTINUATION, 0, 1, literal(b"x", b"y" * 100) * 100) * 10):
-            sent += 100_000
-        self.assertLess(sent, 64 << 20)
+        self.flood(s, frame(CONTINUATION, 0, 1, literal(b"x", b"y" * 100) * 100) * 10)
+        self.expect(s, "GOAWAY PROTOCOL_ERROR")
 
     def test_rapid_reset(self):
         s = self.http2()
-        for first in range(1, 200_001, 200):
-            burst = b"".join(frame(HEADERS, END_HEADERS, i, request()) + frame(RST_STREAM, 0, i, b"\0\0\0\x08")
-                             for i in range(first, first + 200, 2))
-            if not self.send(s, burst):
-                break
-        s.close()
+        self.send(s, b"".join(frame(HEADERS, END_HEADERS, i, request()) + frame(RST_STREAM, 0, i, b"\0\0\0\x08")
+                              for i in range(1, 40_000, 2)))
+        self.expect(s, "GOAWAY INTERNAL_ERROR")
 
-    def test_ping_and_settings_flood(self):
+    def test_ping_flood(self):
         s = self.http2()
-        for _ in range(500):
-            if not self.send(s, frame(PING, 0, 0, b"12345678") * 100 + frame(SETTINGS, 0, 0) * 100):
-                break
-        s.close()
+        self.flood(s, frame(PING, 0, 0, b"12345678") * 100)
+        self.expect(s, "GOAWAY ENHANCE_YOUR_CALM")
+
+    def test_settings_flood(self):
+        s = self.http2()
+        self.send(s, frame(SETTINGS, 0, 0) * 3_000_000)
+        # The server closes the connection. Its GOAWAY may be lost behind the unread acknowledgements.
+        self.assertGreater(self.rest(s).count(frame(SETTINGS, ACK, 0)), 500)
 
     # A message with a declared length of 4 GiB.
     def test_message_of_4_gib(self):
         s = self.http2(frame(HEADERS, END_HEADERS, 1, request()),
                        frame(DATA, 0, 1, b"\0\xff\xff\xff\xff" + b"x" * 1000))
-        s.settimeout(20)
-        said = b""
-        while b"grpc-status" not in said and not any(kind == HEADERS for kind, _ in self.frames(said)):
-            said += s.recv(65536)
-        # grpc-status 8 (RESOURCE_EXHAUSTED) in any HPACK encoding.
-        self.assertTrue(any(kind == HEADERS for kind, _ in self.frames(said)))
+        self.expect(s, "gRPC grpc: received message larger than max (4294967295 vs. 2097152)")
 
+    # They declare 400 MiB. The server may allocate only what has arrived.
     def test_open_messages_that_never_end(self):
-        sockets = []
         for _ in range(20):
-            s = self.http2()
-            for stream in range(1, 41, 2):
-                self.send(s, frame(HEADERS, END_HEADERS, stream, request()) +
-                          frame(DATA, 0, stream, b"\0\0\x10\0\0" + b"x" * 3000))
-            sockets.append(s)
-        self.served()
+            s = self.http2(*(frame(HEADERS, END_HEADERS, stream, request()) +
+                             frame(DATA, 0, stream, b"\0\0\x10\0\0" + b"x" * 3000) for stream in range(1, 41, 2)),
+                           frame(HEADERS, END_HEADERS, 41, request(b"/etcdserverpb.KV/Range")),
+                           frame(DATA, END_STREAM, 41, b"\0\0\0\0\3\x0a\1k"))
+            self.expect(s, "gRPC OK")  # so the server has read the others
 
+    # Others are served while these connections wait. test/net/abuse_test.cc tests their timeout.
     def test_slow_loris(self):
         sockets = [self.connect(PREFACE[:i % 24]) for i in range(60)]
-        sockets += [self.connect(b"GET /health HTTP/1.1\r\nHost: a\r\n") for _ in range(60)]
-        sockets += [self.http2(frame(HEADERS, 0, 1, request())) for _ in range(60)]
-        for s in sockets:
-            self.send(s, b"x")
+        sockets += [self.connect(b"GET /health HTTP/1.1\r\nHost: a\r\nx") for _ in range(60)]
+        sockets += [self.http2(frame(HEADERS, 0, 1, request()), b"\0") for _ in range(60)]
         self.served()
+        for s in sockets:
+            self.assert_open(s)
 
     def test_noise(self):
         for seed in range(40):
-            noise = bytes((seed * 7919 + i * i * 31 + (i >> 3) * seed) & 255 for i in range(4000))
-            for first in (b"", PREFACE, PREFACE + frame(SETTINGS, 0, 0), b"\x16\x03\x01\x02\0"):
-                s = self.connect()
-                self.send(s, first + noise)
-                s.close()
+            noise = bytes((seed * 7919 + i * i * 31 + (i >> 3) * seed) & 255 for i in range(20_000))
+            for first in b"", b"\x16\x03\x01\x02\0":
+                self.assertRegex(self.rest(self.connect(first, noise, b"\n")), b"^HTTP/1.1 400 ")
+            for s in self.connect(PREFACE, noise), self.http2(noise):
+                self.assertRegex("".join(Http2Events().feed(self.rest(s))), "^GOAWAY (PROTOCOL|FRAME_SIZE)_ERROR$")
 
-    # The server closes each connection, with or without a GOAWAY.
     def test_malformed_frames(self):
-        for bad in (frame(DATA, 0, 0, b"x"), frame(HEADERS, END_HEADERS, 2, request()), frame(CONTINUATION, 0, 1),
-                    frame(SETTINGS, 0, 0, b"12345"), frame(PING, 0, 0, b"1"), frame(SETTINGS, 0, 7),
-                    frame(HEADERS, END_HEADERS, 1, b"\xff\xff\xff\xff\xff\xff"), frame(RST_STREAM, 0, 99, b"\0\0\0\0"),
-                    b"\xff\xff\xff" + bytes([DATA, 0]) + b"\0\0\0\x01"):
-            s = self.http2(bad)
-            s.settimeout(20)
-            self.rest(s)
+        for bad, error in ((frame(DATA, 0, 0, b"x"), "PROTOCOL_ERROR"),
+                           (frame(HEADERS, END_HEADERS, 2, request()), "PROTOCOL_ERROR"),
+                           (frame(CONTINUATION, 0, 1), "PROTOCOL_ERROR"),
+                           (frame(SETTINGS, 0, 0, b"12345"), "FRAME_SIZE_ERROR"),
+                           (frame(PING, 0, 0, b"1"), "FRAME_SIZE_ERROR"),
+                           (frame(SETTINGS, 0, 7), "PROTOCOL_ERROR"),
+                           (frame(HEADERS, END_HEADERS, 1, b"\xff\xff\xff\xff\xff\xff"), "COMPRESSION_ERROR"),
+                           (frame(RST_STREAM, 0, 99, b"\0\0\0\0"), "PROTOCOL_ERROR"),
+                           (b"\xff\xff\xff" + bytes([DATA, 0]) + b"\0\0\0\x01", "FRAME_SIZE_ERROR")):
+            self.assertEqual(Http2Events().feed(self.rest(self.http2(bad))), ["GOAWAY " + error], bad)
 
     def test_huge_http1_header(self):
         s = self.connect(b"GET /health HTTP/1.1\r\nHost: a\r\n")
-        sent = 0
-        while sent < 64 << 20 and self.send(s, b"x-y: " + b"z" * 100_000 + b"\r\n"):
-            sent += 100_000
-        self.assertLess(sent, 64 << 20)
+        self.flood(s, b"x-y: " + b"z" * 100_000 + b"\r\n")
+        self.assertRegex(self.rest(s), b"^HTTP/1.1 431 ")
 
     def test_huge_http1_body(self):
         s = self.connect(b"POST /v3/kv/put HTTP/1.1\r\nHost: a\r\nContent-Length: 99999999999\r\n\r\n")
-        sent = 0
-        while sent < 256 << 20 and self.send(s, b"z" * 1_000_000):
-            sent += 1_000_000
-        self.assertLess(sent, 256 << 20)
+        self.flood(s, b"z" * 1_000_000)
+        self.assertRegex(self.rest(s), b"^HTTP/1.1 413 ")
 
-    # The peer port accepts snapshots of any size, but only from members. Other bodies are limited.
+    # The peer port accepts messages and snapshots only from its own cluster. Other bodies are limited.
     def test_huge_bodies_to_the_peer_port(self):
         for target in (b"/raft", b"/raft/snapshot", b"/leases", b"/leases/internal", b"/members/promote/1", b"/x"):
             s = self.connect(b"POST " + target + b" HTTP/1.1\r\nHost: a\r\nContent-Length: 500000000\r\n\r\n",
                              port=self.server.peer_port)
-            sent = 0
-            while sent < 128 << 20 and self.send(s, b"z" * 1_000_000):
-                sent += 1_000_000
-            s.close()
-            self.assertLess(self.memory() - self.before, 64 << 20, target)
+            self.flood(s, b"z" * 1_000_000)
+            self.assertRegex(self.rest(s), b"^HTTP/1.1 412 " if target.startswith(b"/raft") else b"^HTTP/1.1 413 ")
 
     # Messages with ever new sender ids must not create a metric each.
     def test_messages_from_many_strangers(self):
@@ -224,9 +230,7 @@ class Hostile(unittest.TestCase):
         self.assertEqual(peer.recv(1), b"")
         self.assertGreater(self.keepalive(client), 0)
         self.assertLessEqual(self.keepalive(client), 30)
-        with self.assertRaises(BlockingIOError):
-            client.setblocking(False)
-            client.recv(1)
+        self.assert_open(client)
 
     def keepalive(self, s):
         """Returns the seconds until the server's next TCP keep-alive probe on this connection."""

@@ -66,6 +66,7 @@ class Limits(unittest.TestCase):
             sockets = [self.connect(port) for _ in range(300)]
             self.assertEqual(sockets[-1].recv(1), b"")
             self.assertEqual(self.request(port, "GET", "/version").status, 200)
+        harness_wait(lambda: self.server.log().count("closing new connections") == 2, 20, self.server.log)
         self.assertNotIn("failed to accept", self.server.log())
 
     def test_watchers_count_towards_the_connections_memory(self):
@@ -94,7 +95,7 @@ class Limits(unittest.TestCase):
             with self.assertRaisesRegex(rpc.grpc.RpcError, "lease not found"):
                 self.client.Put(key=b"k", value=b"v" * MEGABYTE, lease=1)
         self.assert_peak_below(400)
-        self.assertIn("saved snapshot to disk", self.server.log())
+        harness_wait(lambda: "saved snapshot to disk" in self.server.log(), 20, self.server.log)
 
     def test_scans_in_nested_transactions(self):
         nested = {"request_txn": {"compare": [{"key": b"%d" % n, "range_end": b"z"} for n in range(64)]}}
@@ -144,6 +145,7 @@ class Limits(unittest.TestCase):
         vote_without_term, heartbeat = b"\x08\x05\x28\x7f", b"\x08\x08"
         for fields in vote_without_term, heartbeat + b"\x20\x7f\x40\x7f", heartbeat + b"\x20" + varint(2**64 - 1):
             self.assertEqual(self.post_to_raft(fields), 204)
+        harness_wait(lambda: "dropped MsgVote from 7 " in self.server.log(), 20, self.server.log)
         self.assertEqual(self.client.Status().raftTerm, 2)
 
     def test_hashes_for_peers_share_their_runs(self):

@@ -2,6 +2,7 @@
 import base64
 import json
 
+from defences import closes_for_memory, sees
 from frame import hostile
 
 POST = b"POST /v3/kv/range HTTP/1.1\r\nHost: x\r\n"
@@ -9,48 +10,50 @@ CHUNKED = POST + b"Transfer-Encoding: chunked\r\n\r\n"
 HEADERS = b"X-Y: zzzzzzzzzzzzzzzz\r\n" * 5000
 
 
-@hostile
+@hostile(sees("HTTP 400"))
 def chunk_extension(target):
     "A chunk extension that never ends."
-    target.flood(target.connect(CHUNKED + b"2;"), b"x" * 100_000)
+    target.connect(CHUNKED + b"2;").flood(b"x" * 100_000)
 
 
-@hostile
+@hostile(sees("HTTP 400"))
 def chunk_size_zeros(target):
     "A chunk size with ever more leading zeros."
-    target.flood(target.connect(CHUNKED), b"0" * 100_000)
+    target.connect(CHUNKED).flood(b"0" * 100_000)
 
 
-@hostile
+@hostile(sees("HTTP 400"))
 def trailers(target):
     "Trailers without end."
-    target.flood(target.connect(CHUNKED + b"2\r\n{}\r\n0\r\n"), HEADERS)
+    target.connect(CHUNKED + b"2\r\n{}\r\n0\r\n").flood(HEADERS)
 
 
-@hostile
+@hostile(sees("HTTP 431"))
 def headers(target):
     "Header sections without end, on many connections."
     while not target.over():
-        target.flood(target.connect(POST), HEADERS)
+        target.connect(POST).flood(HEADERS)
 
 
-@hostile
+@hostile(closes_for_memory("client"), megabytes=1200)
 def unfinished_headers(target):
-    "A hundred header sections of 1 MB that aren't finished."
-    for _ in range(100):
-        target.send(target.connect(POST), HEADERS * 9)
+    "Up to 300 header sections of 1 MB that aren't finished."
+    for _ in range(300):
+        if target.over():
+            return
+        target.connect(POST).send(HEADERS * 9)
 
 
-@hostile
+@hostile(sees("HTTP 413"))
 def one_byte_chunks(target):
     "Bodies in chunks of one byte."
     while not target.over():
-        target.flood(target.connect(CHUNKED), b"1\r\n \r\n" * 20_000)
+        target.connect(CHUNKED).flood(b"1\r\n \r\n" * 20_000)
 
 
-@hostile
+@hostile(sees("HTTP 200"), sees("blocked"))
 def pipelined_requests(target):
     "Requests whose answers, of 1.4 MB each, nobody reads."
     body = json.dumps({"key": base64.b64encode(b"grpc-large").decode()}).encode()
     request = POST + b"Content-Length: %d\r\n\r\n" % len(body) + body
-    target.flood(target.connect(), request * 1000)
+    target.connect().flood(request * 1000)

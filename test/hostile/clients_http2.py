@@ -1,7 +1,10 @@
 """Hostile clients over HTTP/2, with and without gRPC."""
 import gzip
+import itertools
 import struct
+import time
 
+from defences import counts, sees
 from frame import hostile
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -41,34 +44,35 @@ def message(payload, compressed=False):
 
 RANGE = request(b"/etcdserverpb.KV/Range")
 OPEN = PREFACE + frame(SETTINGS, 0, 0) + frame(SETTINGS, ACK, 0)  # the server's settings allow larger windows
-OPEN_AND_READ = OPEN + frame(WINDOW_UPDATE, 0, 0, b"\x40\0\0\0")
+# With windows of 1 GiB for the connection and for each stream.
+OPEN_AND_READ = OPEN + frame(WINDOW_UPDATE, 0, 0, b"\x40\0\0\0") + frame(SETTINGS, 0, 0, b"\0\4\x40\0\0\0")
+WATCH_REQUESTS = 'grpc_server_msg_received_total{grpc_method="Watch"'
 
 
-@hostile
+@hostile(sees("HTTP 200", 20), sees("GOAWAY PROTOCOL_ERROR"), megabytes=300)
 def unread_answers(target):
-    "Range calls whose answers, of 1.4 MB each, nobody reads."
+    "Range calls whose answers, of 1.4 MB each, nobody reads; more than the 65,536 streams that a connection may have."
     s = target.connect(OPEN)
     for stream in range(1, 1 << 20, 2):
-        if target.over() or not target.send(
-                s, frame(HEADERS, END_HEADERS, stream, RANGE) +
-                frame(DATA, END_STREAM, stream, message(b"\x0a\x0agrpc-large"))):
+        if target.over() or not s.send(frame(HEADERS, END_HEADERS, stream, RANGE) +
+                                       frame(DATA, END_STREAM, stream, message(b"\x0a\x0agrpc-large"))):
             return
 
 
-@hostile
+@hostile(sees("gRPC OK", 4000))
 def thousands_of_calls(target):
     "Range calls, thousands in each packet, whose answers are read."
     while not target.over():
         s = target.connect(OPEN_AND_READ)
         for first in range(1, 1 << 20, 4000):
-            if target.over() or not target.send(s, b"".join(
+            if target.over() or not s.send(b"".join(
                     frame(HEADERS, END_HEADERS, i, RANGE) + frame(DATA, END_STREAM, i, message(b"\x0a\x04grpc\x38\x01"))
                     for i in range(first, first + 4000, 2))):
                 break
-            target.skim(s)
+            s.skim()
 
 
-@hostile
+@hostile(sees("gRPC OK", 200))
 def gzip_bombs(target):
     "Calls of 2 KB that become 1.5 MB."
     bomb = message(gzip.compress(b"\x0a\xc0\xc6\x5b" + b"x" * 1_500_000), compressed=True)
@@ -76,81 +80,85 @@ def gzip_bombs(target):
     while not target.over():
         s = target.connect(OPEN_AND_READ)
         for stream in range(1, 1 << 20, 2):
-            if target.over() or not target.send(
-                    s, frame(HEADERS, END_HEADERS, stream, head) + frame(DATA, END_STREAM, stream, bomb)):
+            if target.over() or not s.send(frame(HEADERS, END_HEADERS, stream, head) +
+                                           frame(DATA, END_STREAM, stream, bomb)):
                 break
-            target.skim(s)
+            s.skim()
 
 
-@hostile
+@hostile(counts("etcd_debugging_mvcc_watcher_total", 20_000), counts(WATCH_REQUESTS, 25_000))
 def progress_requests(target):
     "Requests for the progress of a stream with 20,000 watchers."
-    create = message(b"\x0a\x03\x0a\x01k")
+    create, progress = message(b"\x0a\x03\x0a\x01k") * 1000, message(b"\x1a\x00") * 1000
     s = target.connect(OPEN_AND_READ, frame(HEADERS, END_HEADERS, 1, request(b"/etcdserverpb.Watch/Watch")))
-    for _ in range(20):
-        target.send(s, frame(DATA, 0, 1, create * 1000))
-        target.skim(s)
-    while not target.over() and target.send(s, frame(DATA, 0, 1, message(b"\x1a\x00") * 1000)):
-        target.skim(s)
+    sent = 0
+    for requests in itertools.chain([create] * 20, itertools.repeat(progress)):
+        sent += len(requests)
+        while sent > s.events.window(1) and not target.over():  # the member resets a stream that exceeds its window
+            time.sleep(0.005)
+            s.decode()
+        if target.over() or not s.send(frame(DATA, 0, 1, requests)):
+            return
+        s.skim()
 
 
-@hostile
+@hostile(sees("gRPC grpc: too many unfinished messages on one connection"), megabytes=1200)
 def unfinished_messages(target):
     "Many messages of 1 MB whose last byte is missing."
     while not target.over():
         s = target.connect(OPEN)
-        for stream in range(1, 80, 2):
-            if not target.send(s, frame(HEADERS, END_HEADERS, stream, RANGE) +
-                               frame(DATA, 0, stream, b"\0\0\x10\0\0" + b"x" * 16000) +
-                               frame(DATA, 0, stream, b"x" * 16000) * 64):
+        for stream in range(1, 160, 2):
+            if not s.send(frame(HEADERS, END_HEADERS, stream, RANGE) +
+                          frame(DATA, 0, stream, b"\0\0\x10\0\0" + b"x" * 16000) +
+                          frame(DATA, 0, stream, b"x" * 16000) * 64):
                 break
 
 
-@hostile
+@hostile(sees("RST_STREAM REFUSED_STREAM"), megabytes=150)
 def header_lists(target):
     "Header lists of 60 KB that take a few bytes on the wire, on streams that stay open."
     big = literal(b"x", b"v" * 3900, first=b"\x40")  # entry 62 of the dynamic table
     s = target.connect(OPEN, frame(HEADERS, END_HEADERS, 1, request(b"/etcdserverpb.Watch/Watch") + big))
     for stream in range(3, 1 << 17, 2):
-        if target.over() or not target.send(
-                s, frame(HEADERS, END_HEADERS, stream, request(b"/etcdserverpb.Watch/Watch") + b"\xbe" * 14)):
+        if target.over() or not s.send(
+                frame(HEADERS, END_HEADERS, stream, request(b"/etcdserverpb.Watch/Watch") + b"\xbe" * 14)):
             return
 
 
-@hostile
+@hostile(sees("bytes sent", 20 << 20))
 def small_frames(target):
     "Frames of one byte of data."
     while not target.over():
         s = target.connect(OPEN, frame(HEADERS, END_HEADERS, 1, RANGE), frame(DATA, 0, 1, b"\0\0\x10\0\0"))
-        target.flood(s, frame(DATA, 0, 1, b"x") * 10_000)
+        s.flood(frame(DATA, 0, 1, b"x") * 10_000)
 
 
-@hostile
+@hostile(sees("bytes sent", 20 << 20))
 def window_updates(target):
     "Frames that need no answer."
     while not target.over():
-        target.flood(target.connect(OPEN), frame(WINDOW_UPDATE, 0, 0, b"\0\0\0\1") * 10_000)
+        target.connect(OPEN).flood(frame(WINDOW_UPDATE, 0, 0, b"\0\0\0\1") * 10_000)
 
 
-@hostile
+@hostile(sees("GOAWAY INTERNAL_ERROR"))
 def resets(target):
     "Calls that are cancelled at once."
     while not target.over():
         s = target.connect(OPEN)
         for first in range(1, 100_000, 200):
-            if target.over() or not target.send(s, b"".join(
+            if target.over() or not s.send(b"".join(
                     frame(HEADERS, END_HEADERS, i, RANGE) + frame(RST_STREAM, 0, i, b"\0\0\0\x08")
                     for i in range(first, first + 200, 2))):
                 break
 
 
-@hostile
+@hostile(sees("HTTP 503"), megabytes=1200)
 def json_bodies(target):
     "JSON bodies over HTTP/2 that never end, on many streams."
     head = request(b"/v3/kv/put", b"application/json")
     while not target.over():
         s = target.connect(OPEN, tls="h2")
         for stream in range(1, 200, 2):
-            if target.over() or not target.send(s, frame(HEADERS, END_HEADERS, stream, head) +
-                                                frame(DATA, 0, stream, b" " * 16000) * 60):
+            if target.over() or not s.send(frame(HEADERS, END_HEADERS, stream, head) +
+                                           frame(DATA, 0, stream, b" " * 16000) * 60):
                 break

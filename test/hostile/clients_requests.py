@@ -1,11 +1,16 @@
 """Hostile clients whose requests are small and valid, but cost the member much."""
+import base64
+import json
 import time
+import urllib.request
 
 from clients_http2 import DATA, END_HEADERS, END_STREAM, HEADERS, OPEN, frame, message, request
-from frame import hostile
+from defences import Condition, counts, sees
+from frame import PATIENCE, hostile
 
 EVERYTHING = b"d/", b"d0"  # begin and end of the keys that fill() puts
 NOT_EQUAL, VALUE, DESCEND = 3, 3, 2
+UNPARSED = "grpc: error unmarshalling request: proto: cannot parse invalid wire-format data"
 
 
 def varint(value):
@@ -35,34 +40,45 @@ def txn(*operations):
 
 def fill(target):
     """Puts 5,000 keys, 100 in each transaction."""
-    puts = (txn(*(field(2, field(1, b"d/%06d" % key) + field(2, b"v" * 100)) for key in range(first, first + 100)))
-            for first in range(0, 5000, 100))
-    s = target.connect(OPEN)
-    for stream, payload in enumerate(puts):
-        target.send(s, calls(b"/etcdserverpb.KV/Txn", payload, [1 + 2 * stream]))
-    time.sleep(0.1)
+    def text(data):
+        return base64.b64encode(data).decode()
+    for first in range(0, 5000, 100):
+        puts = [{"request_put": {"key": text(b"d/%06d" % key), "value": text(b"v" * 100)}}
+                for key in range(first, first + 100)]
+        body = json.dumps({"success": puts}).encode()
+        urllib.request.urlopen(target.server.url + "/v3/kv/txn", body, PATIENCE).close()
 
 
-@hostile
+def small_read(stream):
+    """A call that overtakes the costly ones before it, if they leave the I/O thread."""
+    return calls(b"/etcdserverpb.KV/Range", field(1, b"x"), [stream])
+
+
+def hashes_are_shared(target):
+    started = target.growth('grpc_server_started_total{grpc_method="Hash",')
+    return started >= 300 and target.growth("etcd_mvcc_hash_duration_seconds_count") < started / 2
+
+
+@hostile(sees("gRPC etcdserver: too many requests", 600 - 16))
 def unread_snapshots(target):
     "600 snapshots that nobody reads."
     for _ in range(6):
         s = target.connect(OPEN)
-        target.send(s, calls(b"/etcdserverpb.Maintenance/Snapshot", b"", range(1, 200, 2)))
+        s.send(calls(b"/etcdserverpb.Maintenance/Snapshot", b"", range(1, 200, 2)))
 
 
-@hostile
+@hostile(Condition("calls share their runs", hashes_are_shared))
 def abandoned_maintenance(target):
     "Hundreds of maintenance calls, by clients that leave at once."
     while not target.over():
         for method in b"Defragment", b"Hash", b"HashKV":
             s = target.connect(OPEN)
-            target.send(s, calls(b"/etcdserverpb.Maintenance/" + method, b"", range(1, 200, 2)))
+            s.send(calls(b"/etcdserverpb.Maintenance/" + method, b"", range(1, 200, 2)))
             time.sleep(0.05)
             s.close()
 
 
-@hostile
+@hostile(sees("overtaken"))
 def compares_of_everything(target):
     "Read-only transactions of 2.4 KB that compare the value of every key 128 times."
     fill(target)
@@ -71,11 +87,11 @@ def compares_of_everything(target):
     payload = field(1, compare) * 128 + txn(field(1, field(1, b"x") + field(7, 1)))
     while not target.over():
         s = target.connect(OPEN)
-        target.send(s, calls(b"/etcdserverpb.KV/Txn", payload, range(1, 40, 2)))
+        s.send(calls(b"/etcdserverpb.KV/Txn", payload, range(1, 40, 2)) + small_read(41))
         time.sleep(0.2)
 
 
-@hostile
+@hostile(sees("overtaken"))
 def sorted_reads(target):
     "Ranges over everything, sorted by value, that return one key."
     fill(target)
@@ -83,31 +99,31 @@ def sorted_reads(target):
     payload = field(1, begin) + field(2, end) + field(3, 1) + field(5, DESCEND) + field(6, 4)
     for _ in range(10):
         s = target.connect(OPEN)
-        target.send(s, calls(b"/etcdserverpb.KV/Range", payload, range(1, 400, 2)))
+        s.send(calls(b"/etcdserverpb.KV/Range", payload, range(1, 400, 2)) + small_read(401))
 
 
-@hostile
+@hostile(sees("HTTP 200", 4), sees("bytes received", 65535))
 def unread_lists(target):
     "Transactions that read everything 128 times, 80 MB each, and whose answers nobody reads."
     fill(target)
     begin, end = EVERYTHING
     payload = txn(field(1, field(1, begin) + field(2, end))) * 128
-    target.send(target.connect(OPEN), calls(b"/etcdserverpb.KV/Txn", payload, range(1, 8, 2)))
+    target.connect(OPEN).send(calls(b"/etcdserverpb.KV/Txn", payload, range(1, 8, 2)))
 
 
-@hostile
+@hostile(counts("etcd_debugging_mvcc_slow_watcher_total", 10_000))
 def watchers_of_everything(target):
     "20,000 watchers of all keys, and one request that deletes 5,000 keys."
     fill(target)
     everything = field(1, EVERYTHING[0]) + field(2, EVERYTHING[1])
     s = target.connect(OPEN)
     for stream in range(1, 80, 2):
-        target.send(s, frame(HEADERS, END_HEADERS, stream, request(b"/etcdserverpb.Watch/Watch")) +
-                    frame(DATA, 0, stream, message(field(1, everything)) * 500))
-    target.send(s, calls(b"/etcdserverpb.KV/DeleteRange", everything, [81]))
+        s.send(frame(HEADERS, END_HEADERS, stream, request(b"/etcdserverpb.Watch/Watch")) +
+               frame(DATA, 0, stream, message(field(1, everything)) * 500))
+    s.send(calls(b"/etcdserverpb.KV/DeleteRange", everything, [81]))
 
 
-@hostile
+@hostile(sees("gRPC " + UNPARSED), megabytes=1200)
 def deep_transactions(target):
     "Transactions that are nested 4,990 times around a value of 900 KB."
     value = txn(field(2, field(1, b"k") + field(2, b"v" * 900_000)))

@@ -1,15 +1,16 @@
 """Hostile clients over TLS."""
+from defences import logs, sees
 from frame import hostile
 
 
-@hostile
+@hostile(sees("connections", 200))
 def handshakes(target):
     "TLS handshakes, as many as possible."
     while not target.over():
         target.connect(tls=True).close()
 
 
-@hostile
+@hostile(logs("i/o timeout"))
 def unfinished_handshakes(target):
     "Connections that send the begin of a ClientHello."
     for _ in range(300):

@@ -1,136 +1,210 @@
-"""Runs honest clients beside hostile ones and compares memory and latencies.
+"""Runs honest clients beside hostile ones, and checks the member's defences and its memory.
 
 A hostile client is a function with the decorator @hostile, in one of the modules that clients.py imports. It gets a
-Target, attacks until target.over() is true, and may leave connections open: the frame closes them. Example:
+Target, attacks until target.over() is true, and may leave connections open: the frame closes them. The decorator names
+the conditions (defences.py) that show that the attack has reached its defence. Example:
 
-    @hostile
-    def silent_connections(target):
-        "Connections that send nothing."
+    @hostile(sees("HTTP 400"))
+    def nonsense(target):
+        "Requests that aren't HTTP."
         while not target.over():
-            target.connect()
+            target.connect(b"nonsense\\r\\n")
 
 Hostile clients use other loopback addresses than the honest ones, which are a process of their own (honest.py)."""
+import collections
 import itertools
 import json
 import os
+import resource
 import socket
 import ssl
 import subprocess
 import sys
-import tempfile
 import threading
 import time
+import urllib.request
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e"))
 import harness  # noqa: E402
 from free_ports import free_ports  # noqa: E402
+from http2_events import Http2Events  # noqa: E402
 
+PATIENCE = 120  # seconds for anything that must happen: the machine may be busy
+MEMORY_MAX = 2 << 30  # an attack doesn't wait for its defence while the member has more
 HOSTILE = []  # all hostile clients, in the order of their definition
 
+# Some attacks keep thousands of connections open.
+resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 
-def hostile(function):
-    HOSTILE.append(function)
-    return function
+
+def hostile(*defence, megabytes=64):
+    """Registers a hostile client. It must not add more than `megabytes` to the member's memory at any time."""
+    def register(function):
+        function.defence, function.peak_bytes = defence, megabytes << 20
+        HOSTILE.append(function)
+        return function
+    return register
+
+
+class Connection:
+    """A hostile client's connection. It counts these events in target.seen:
+
+    "connections", "bytes sent", "bytes received"
+    "blocked"     the member has taken no input for a second
+    "HTTP 400"    the status of the first answer over HTTP/1.1
+    and those of Http2Events."""
+    KEPT_BYTES = 32 << 20  # if more arrives between two calls of decode(), the rest is never decoded
+
+    def __init__(self, target, s, http2):
+        self.target, self.socket = target, s
+        self.events = Http2Events() if http2 else None
+        self.received, self.decoded = bytearray(), False
+
+    def send(self, data):
+        """Returns False if the member has closed the connection, or if the attack ends while it takes no input."""
+        rest = memoryview(data)
+        while rest:
+            self.socket.settimeout(1)
+            try:
+                sent = self.socket.send(rest)
+            except TimeoutError:
+                self.target.seen["blocked"] += 1
+                if self.target.over():
+                    return False
+            except (ConnectionError, ssl.SSLEOFError):
+                return False
+            else:
+                self.target.seen["bytes sent"] += sent
+                rest = rest[sent:]
+        return True
+
+    def flood(self, data):
+        """Sends the same bytes again and again, until the member closes the connection or the attack is over."""
+        while self.send(data) and not self.target.over():
+            pass
+
+    def skim(self, most=KEPT_BYTES):
+        """Reads what has arrived."""
+        self.socket.setblocking(False)
+        try:
+            while most > 0 and (data := self.socket.recv(min(most, 1 << 20))):
+                most -= len(data)
+                self.target.seen["bytes received"] += len(data)
+                if len(self.received) < self.KEPT_BYTES:
+                    self.received += data
+        except (BlockingIOError, ConnectionError, ssl.SSLWantReadError, ssl.SSLEOFError):
+            pass
+
+    def decode(self):
+        """Counts the member's answers. Unread answers stay with the member: over HTTP/2 no window is returned, and over
+        HTTP/1.1 only the first status is read."""
+        if self.decoded or self.socket.fileno() < 0:
+            return
+        if self.events:
+            self.skim()
+            self.target.seen.update(self.events.feed(self.received))
+            self.decoded = len(self.received) >= self.KEPT_BYTES
+            self.received.clear()
+            return
+        size = len("HTTP/1.1 200")
+        self.skim(size - len(self.received))
+        self.decoded = len(self.received) >= size
+        if self.decoded and self.received.startswith(b"HTTP/"):
+            self.target.seen["HTTP " + self.received[size - 3:size].decode()] += 1
+
+    def close(self):
+        self.socket.close()
 
 
 class Target:
     """The attacked member, as a hostile client sees it."""
+    numbers = itertools.count()
 
-    def __init__(self, server, address, seconds):
-        self.server, self.address = server, address
-        self.end = time.monotonic() + seconds
-        self.sockets = []
-        self.closed = False
+    def __init__(self, server, defence, seconds, patience):
+        self.server, self.address = server, f"127.0.0.{next(self.numbers) % 250 + 2}"
+        self.connections, self.seen = [], collections.Counter()
+        self.missing = list(defence)  # the conditions that haven't held yet
+        self.first_metrics, self.log_start = self.metrics(), len(server.log())
+        self.next_look = time.monotonic() + seconds
+        self.end = self.next_look + patience
+        self.ended = False
 
     def over(self):
-        return time.monotonic() >= self.end
+        """An attack lasts for its seconds, and then until all conditions have held or the patience is used up."""
+        if not self.ended and time.monotonic() >= self.next_look:
+            for connection in self.connections:
+                connection.decode()
+            alive = self.server.process.poll() is None
+            self.missing = [condition for condition in self.missing if not (alive and condition.holds(self))]
+            self.ended = (not self.missing or not alive or time.monotonic() >= self.end or
+                          self.server.memory() > MEMORY_MAX)
+            self.next_look = time.monotonic() + 0.2
+        return self.ended
 
     def connect(self, *first, peer=False, tls=False):
         """Opens a connection to the client port (the peer port, the TLS client port) and sends the given bytes."""
         port = self.server.peer_port if peer else self.server.tls_port if tls else self.server.client_port
-        s = socket.create_connection(("127.0.0.1", port), timeout=1, source_address=(self.address, 0))
+        s = socket.create_connection(("127.0.0.1", port), PATIENCE, source_address=(self.address, 0))
         if tls and tls != "raw":
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
             if tls == "h2":
                 context.set_alpn_protocols(["h2"])
             s = context.wrap_socket(s)
-        self.sockets.append(s)
-        if first:
-            self.send(s, b"".join(first))
-        return s
+        self.seen["connections"] += 1
+        data = b"".join(first)
+        connection = Connection(self, s, http2=data.startswith(b"PRI "))
+        self.connections.append(connection)
+        connection.send(data)
+        return connection
 
-    def send(self, s, data):
-        """Returns False if the server closed the connection or doesn't read any more."""
-        try:
-            s.sendall(data)
-            return True
-        except OSError:
-            return False
+    def metrics(self):
+        with urllib.request.urlopen(self.server.url + "/metrics", timeout=PATIENCE) as answer:
+            return answer.read().decode().splitlines()
 
-    def skim(self, s):
-        """Reads and drops what has arrived."""
-        patience = s.gettimeout()
-        s.setblocking(False)
-        try:
-            while s.recv(1 << 20):
-                pass
-        except OSError:
-            pass
-        s.settimeout(patience)
-
-    def flood(self, s, data):
-        """Sends the same bytes again and again. Returns when the server has closed the connection or the time is over;
-        while the server doesn't read, it waits."""
-        rest = memoryview(data)
-        while not self.over():
-            try:
-                rest = rest[s.send(rest):] or memoryview(data)
-            except (TimeoutError, ssl.SSLWantWriteError):
-                continue
-            except OSError:
-                return
+    def growth(self, series):
+        """Returns by how much the series that begin with this text have grown during the attack."""
+        before, now = (sum(float(line.split()[-1]) for line in lines if line.startswith(series))
+                       for lines in (self.first_metrics, self.metrics()))
+        return now - before
 
     def wait(self):
-        """Keeps the connections open until the time is over."""
+        """Keeps the connections open until the attack is over."""
         while not self.over():
             time.sleep(0.05)
-
-    def close(self):
-        self.closed = True
-        for s in self.sockets:
-            s.close()
 
 
 def start(binary, *flags):
     """Starts a member with few entries in memory, so that only clients change what it occupies. It also serves TLS, with
-    a certificate that it creates."""
-    server = harness.Server(binary, "--auto-tls", "--snapshot-count", "100", "--snapshot-catchup-entries", "10", *flags)
+    a certificate that it creates. The peer port's timeout is long, so that slow attackers reach its limits."""
+    server = harness.Server(binary, "--auto-tls", "--snapshot-count", "100", "--snapshot-catchup-entries", "10",
+                            "--raft-read-timeout", "10m", *flags)
     server.tls_port, = free_ports(1)
     server.listen_urls = f"{server.url},https://127.0.0.1:{server.tls_port}"
     return server.start()
 
 
 class Honest:
-    """The honest clients of a server. Use as a context; `report` has their errors and latencies afterwards."""
+    """The honest clients of a server. Use as a context, which begins when each has made a call. `report` has their
+    errors and latencies afterwards."""
 
     def __init__(self, server):
         self.server = server
         self.report = {}
 
     def __enter__(self):
-        self.out = tempfile.TemporaryFile("w+")
         self.process = subprocess.Popen(
             [sys.executable, os.path.join(os.path.dirname(os.path.abspath(__file__)), "honest.py"),
-             str(self.server.client_port)], stdin=subprocess.PIPE, stdout=self.out)
+             str(self.server.client_port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        if self.process.stdout.readline() != "ready\n":
+            raise RuntimeError("the honest clients did not start")
         return self
 
     def __exit__(self, *_):
-        self.process.stdin.close()  # ends it
-        self.process.wait(120)
-        self.out.seek(0)
-        self.report = json.loads(self.out.read() or '{"errors": ["the honest clients have failed"]}')
-        self.out.close()
+        out = self.process.communicate(timeout=2 * PATIENCE)[0]  # closes stdin, which ends it
+        if self.process.returncode != 0:
+            raise RuntimeError(f"the honest clients ended with status {self.process.returncode}")
+        self.report = json.loads(out)
 
 
 def steady(server, patience=20):
@@ -144,27 +218,30 @@ def steady(server, patience=20):
     return most
 
 
-def attack(server, client, seconds, number=itertools.count(2)):
-    """Runs one hostile client for some seconds. Returns the largest amount of memory meanwhile."""
-    target = Target(server, f"127.0.0.{next(number) % 250 + 2}", seconds)
-    samples = [server.memory()]
+# `seen`: see Connection. `missing`: the texts of the conditions that never held. `peak`: the member's most memory.
+Outcome = collections.namedtuple("Outcome", "seen missing peak")
+
+
+def attack(server, client, seconds, patience=PATIENCE):
+    """Runs one hostile client, as long as Target.over() says. Returns an Outcome, or raises the client's exception."""
+    target = Target(server, client.defence, seconds, patience)
+    samples, ended = [server.memory()], threading.Event()
 
     def watch():
-        while not target.closed and server.process.poll() is None:
+        while not ended.wait(0.02) and server.process.poll() is None:
             samples.append(server.memory())
-            time.sleep(0.05)
 
     watcher = threading.Thread(target=watch)
     watcher.start()
     try:
         client(target)
         target.wait()
-    except OSError:
-        pass  # the server refuses connections
     finally:
-        target.close()
+        ended.set()
         watcher.join()
-    return max(samples)
+        for connection in target.connections:
+            connection.close()
+    return Outcome(dict(target.seen), [condition.text for condition in target.missing], max(samples))
 
 
 def allowed(before):
@@ -172,7 +249,7 @@ def allowed(before):
     return before * 1.2
 
 
-def settled(server, before, patience=20):
+def settled(server, before, patience=PATIENCE):
     """Waits until the member has no more memory than it may have. Returns the last measurement."""
     end = time.monotonic() + patience
     while (now := server.memory()) > allowed(before) and time.monotonic() < end:

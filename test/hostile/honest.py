@@ -1,5 +1,6 @@
 """Honest clients of the member on a port of 127.0.0.1, until stdin is closed: small and large requests over gRPC and over
-the JSON gateway. Prints {"errors": [...], "latencies": {name: [seconds]}}."""
+the JSON gateway. Prints "ready" when each has made a call, and at the end
+{"errors": [...], "latencies": {name: [seconds]}}."""
 import base64
 import http.client
 import json
@@ -82,6 +83,9 @@ if rpc.available:
     clients += [grpc_put, grpc_range, grpc_large_put_and_range]
 
 threads = [client(function) for function in clients]
+while not all(report["latencies"].values()):
+    time.sleep(0.05)
+print("ready", flush=True)
 sys.stdin.read()
 over.set()
 for thread in threads:

@@ -1,5 +1,5 @@
 """`make hostile`: runs each hostile client for some seconds beside honest ones, and prints the honest clients' latencies
-and the member's memory; for Holdfast, and for etcd 3.7 if it is there.
+and the member's memory, and how much the hostile client sent; for Holdfast, and for etcd 3.7 if it is there.
 
     report.py [--seconds N] [NAME...]"""
 import argparse
@@ -19,14 +19,19 @@ def run(binary, client, seconds):
     try:
         with frame.Honest(server) as honest:
             before = frame.steady(server)
-            most = frame.attack(server, client, seconds)
+            try:
+                seen, missing, most = frame.attack(server, client, seconds, patience=0)
+            except OSError as error:
+                return f"the attacker failed: {error!r}; the member's exit status: {server.process.poll()}"
             if server.process.poll() is not None:
                 return f"ended with status {server.process.returncode}"
             after = frame.settled(server, before, patience=5)
-        small = [s for name, all_of_it in honest.report.get("latencies", {}).items() if "large" not in name
+        small = [s for name, all_of_it in honest.report["latencies"].items() if "large" not in name
                  for s in all_of_it]
         return (f"{milliseconds(small, 0.5):7.1f} {milliseconds(small, 0.99):7.1f} {milliseconds(small, 1):7.0f} ms"
-                f"{before >> 20:6} {most >> 20:6} {after >> 20:6} MB{len(honest.report['errors']):5}")
+                f"{before >> 20:6} {most >> 20:6} {after >> 20:6} MB{len(honest.report['errors']):5}"
+                f"{seen.get('bytes sent', 0) / 2**20:8.1f} MB"
+                f"{'  defence not reached' if missing and binary == frame.harness.HOLDFAST else ''}")
     finally:
         server.close()
 
@@ -37,7 +42,8 @@ def main():
     parser.add_argument("names", nargs="*", metavar="NAME")
     options = parser.parse_args()
     programs = {"holdfast": frame.harness.HOLDFAST, "etcd": frame.harness.ETCD_37}
-    print(f"{'':24}{'':9} {'median':>7} {'99 %':>7} {'longest':>10}{'before':>6} {'during':>6} {'after':>9}{'errors':>7}")
+    print(f"{'':24}{'':9} {'median':>7} {'99 %':>7} {'longest':>10}{'before':>6} {'during':>6} {'after':>9}{'errors':>7}"
+          f"{'sent':>8}")
     for client in HOSTILE:
         if options.names and client.__name__ not in options.names:
             continue
