@@ -18,6 +18,9 @@ class Crash(unittest.TestCase):
             server.start()
             self.assertEqual({k: v for k, v in server.pairs().items() if k in acknowledged}, acknowledged)
             self.assertLessEqual(set(server.pairs()), attempted)
+            server.etcdctl("put", f"k{round_number}", "first")  # on a busy machine, the kill may precede all others
+            attempted.add(f"k{round_number}")
+            acknowledged[f"k{round_number}"] = "first"
             stop = threading.Timer(0.2 + 0.1 * round_number, server.kill)
             stop.start()
             for i in range(200):

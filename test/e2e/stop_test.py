@@ -34,7 +34,7 @@ class Signals(unittest.TestCase):
 class WhileWorking(unittest.TestCase):
     """Each call runs in a thread that repeats it until the member has stopped."""
 
-    def calls(self, server):
+    def calls(self, server, worked):
         address = server.url.removeprefix("http://")
         client = rpc.Client(address, **{"grpc.use_local_subchannel_pool": 1})
         self.addCleanup(client.close)
@@ -51,7 +51,10 @@ class WhileWorking(unittest.TestCase):
             connection = http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=10)
             try:
                 connection.request("POST", path, body)
-                connection.getresponse().readline()
+                answer = connection.getresponse()
+                if answer.status != 200:
+                    raise http.client.HTTPException(answer.status)
+                answer.readline()
             finally:
                 connection.close()
 
@@ -83,7 +86,7 @@ class WhileWorking(unittest.TestCase):
                 request = b'{"create_request":{"key":"AA==","range_end":"AA=="}}'
                 s.sendall(bytes([0x81, 0x80 | len(request), 0, 0, 0, 0]) + request)
                 while s.recv(1 << 16):
-                    pass
+                    worked.add(websocket)  # it returns only when the member stops
 
         def ask_as_peer():
             connection = http.client.HTTPConnection("127.0.0.1", server.peer_port, timeout=10)
@@ -127,19 +130,24 @@ class WhileWorking(unittest.TestCase):
         moments = random.Random(1)
         for seconds in [*(moments.uniform(0, 0.3) for _ in range(7)), 2.6]:  # in the last round, leases expire
             server.start()
-            stopped = threading.Event()
+            stopped, worked = threading.Event(), set()
+            calls = self.calls(server, worked)
 
             def repeat(call):
                 while not stopped.is_set():
                     try:
                         call()
+                        worked.add(call)
                     except (rpc.grpc.RpcError, OSError, http.client.HTTPException):
                         stopped.wait(0.01)
 
             with concurrent.futures.ThreadPoolExecutor(max_workers=32) as threads:
                 try:
-                    running = [threads.submit(repeat, call) for call in self.calls(server)]
+                    running = [threads.submit(repeat, call) for call in calls]
                     time.sleep(seconds)
+                    if seconds > 1:
+                        harness_wait(lambda: worked == set(calls), 120,
+                                     lambda: f"these calls only fail: {[c.__code__ for c in set(calls) - worked]}")
                     server.process.terminate()
                     self.assertEqual(server.process.wait(20), -signal.SIGTERM, server.log()[-3000:])
                 finally:
@@ -159,7 +167,7 @@ class WhileWorking(unittest.TestCase):
         self.addCleanup(client.close)
         log_in = client.channel.unary_unary("/etcdserverpb.Auth/Authenticate", lambda m: m.SerializeToString())
         calls = [log_in.future(rpc.pb.AuthenticateRequest(name="root", password=str(n))) for n in range(30)]
-        calls[0].exception()
+        self.assertIn("invalid user ID or password", calls[0].exception().details())
         for call in calls[::2]:
             call.cancel()
         server.process.terminate()
@@ -175,11 +183,14 @@ class WhileWorking(unittest.TestCase):
 
         def work(member):
             client = rpc.Client(member.url.removeprefix("http://"), **{"grpc.max_reconnect_backoff_ms": 100})
+            rounds = 0
             while not stopped.wait(0.005):
                 with contextlib.suppress(rpc.grpc.RpcError):
                     client.call("Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 1000), timeout=1)
                     client.call("Range", rpc.pb.RangeRequest(key=b"k"), timeout=1)
+                    rounds += 1
             client.close()
+            return rounds
 
         def stop(member):
             member.stop()
@@ -187,7 +198,7 @@ class WhileWorking(unittest.TestCase):
 
         with concurrent.futures.ThreadPoolExecutor() as threads:
             try:
-                threads.map(work, cluster.members)
+                rounds = threads.map(work, cluster.members)
                 for member, other in itertools.pairwise(cluster.members + cluster.members[:1]):
                     stop(member)
                     for n in range(30):
@@ -198,6 +209,7 @@ class WhileWorking(unittest.TestCase):
                     member.start().wait_ready(60)
             finally:
                 stopped.set()
+        self.assertGreater(sum(rounds), 0)
         cluster.assert_equal_hashes(self)
         for member in cluster.members:
             self.assertFalse(member.has_said("Sanitizer"), member.log())
