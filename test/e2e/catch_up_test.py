@@ -62,8 +62,7 @@ class CatchUp(unittest.TestCase):
         with Peak(*cluster.members) as peak:
             behind.start().wait_ready()
             harness_wait(lambda: behind.get("last") == "here", 30, behind.log, behind)
-        with open(behind.log_path) as log:
-            self.assertIn("applied snapshot", log.read())
+        harness_wait(lambda: behind.has_said("applied snapshot"), 20, behind.log)
         settled = anonymous_bytes(behind)
         print({m.name: (peak.bytes[m.name] - before[m.name]) >> 20 for m in others}, (peak.bytes[behind.name] - settled) >> 20,
               settled >> 20)

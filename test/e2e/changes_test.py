@@ -107,11 +107,9 @@ class Changes(unittest.TestCase):
         self.etcdctl(by, "member", "remove", number)
         self.etcdctl(by, "member", "add", lost.name, f"--peer-urls={lost.peer_url}")
         lost.start(state="existing").wait_ready()
-        with open(lost.log_path) as log:
-            text = log.read()
-        self.assertIn("applied snapshot", text)
+        harness_wait(lambda: lost.has_said("applied snapshot") and lost.has_said("ready to serve"), 20, lost.log)
         # Its name may also have come with the snapshot.
-        self.assertNotIn("failed to publish", text)
+        self.assertFalse(lost.has_said("failed to publish"), lost.log())
         self.clients_use(self.cluster.members)
         self.load.finish(self, self.cluster)
 

@@ -70,6 +70,7 @@ class ThreeMembers(unittest.TestCase):
         leader.kill()
         self.cluster.leader([dead, other])
         for member in (dead, other):
+            harness_wait(lambda: words in member.log(), 20, member.log)
             self.assertEqual(member.log().count(words), 1, member.log())
 
     # OPS-17

@@ -58,9 +58,8 @@ class Corruption(unittest.TestCase):
         victim_id = victim.id()
         victim.stop()
         victim.start().wait_ready()
-        with open(victim.log_path) as log:
-            self.assertIn("initial corruption checking passed", log.read())
         victim.stop()
+        self.assertTrue(victim.has_said("initial corruption checking passed"), victim.log())
         alter(victim)
         victim.start("--feature-gates=InitialCorruptCheck=false").wait_ready()
         leader.put("key-1", "1")

@@ -81,6 +81,7 @@ class DataDir(unittest.TestCase):
             server.kill()
             before = self.log_of(server)
             server.start()
+            harness_wait(lambda: "ready to serve" in self.log_of(server)[len(before):], 20, server.log)
             return self.log_of(server)[len(before):]
 
         server = self.server().start()
@@ -297,7 +298,7 @@ class Flags(unittest.TestCase):
             server = harness.Server(harness.HOLDFAST, f"--quota-backend-bytes={quota}")
             self.addCleanup(server.close)
             server.start()
-            self.assertIn(text, server.log())
+            harness_wait(lambda: text in server.log(), 20, server.log)
             server.close()
 
 

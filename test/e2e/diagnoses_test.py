@@ -13,7 +13,7 @@ import unittest
 import harness
 from authority import Authority
 from bench_case import BENCH
-from cluster_harness import Member
+from cluster_harness import Member, harness_wait
 from corruption_test import WRITTEN, alter
 from monitor_case import PATIENCE, MonitorCase, ctl, enable_auth, post, put
 
@@ -180,6 +180,7 @@ class Diagnoses(MonitorCase):
         self.expect_health(member, "--user=root:pw")
 
         member.etcdctl("put", "/private/key", "hush5", "--user=root:pw")
+        harness_wait(lambda: member.has_said("holdfastpb.Monitor/Top"), 20, member.log)
         files = self.bundle(member, "root")
         self.assertRegex(files["versions.txt"], r"m1: Holdfast \d")
         self.assertIn("--max-txn-ops=77\n", files["settings.txt"])

@@ -44,7 +44,7 @@ class Discovery(unittest.TestCase):
         service.kill()
         first.kill()
         first.start().wait_ready()
-        self.assertTrue(first.has_said("discovery token is ignored since cluster already initialized"))
+        harness_wait(lambda: first.has_said("discovery token is ignored since cluster already initialized"), 20, first.log)
         self.assertEqual(first.get("k"), "v")
 
     def test_through_holdfast(self):

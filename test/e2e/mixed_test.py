@@ -3,6 +3,7 @@ tools/reference_etcd.py has built or that a variable such as HOLDFAST_ETCD_35 na
 return the same responses and have the same data. RAFT-03..16 RAL-01 RAL-15 MEM-01..04 MEM-08 VER-01 MNT-07 TRP-40
 TRP-41 TRP-44 TRP-45"""
 import random
+import pathlib
 import threading
 import unittest
 
@@ -150,8 +151,8 @@ class Mixed:
         member.start().wait_ready()
         self.assertEqual(len(member.get(f"{prefix}-5-59")), 1000)
         self.cluster.assert_equal_hashes(self)
-        with open(member.log_path, errors="replace") as log:
-            self.assertRegex(log.read(), "received and saved database snapshot")
+        log = pathlib.Path(member.log_path)
+        harness_wait(lambda: b"received and saved database snapshot" in log.read_bytes(), 20, member.log)
         member.kill()
         member.start().wait_ready()
         self.assertEqual(len(member.get(f"{prefix}-5-59")), 1000)

@@ -11,6 +11,7 @@ import time
 import unittest
 
 import harness
+from cluster_harness import harness_wait
 
 
 class WhileStarting(unittest.TestCase):
@@ -109,7 +110,7 @@ class Taken(unittest.TestCase):
             with self.assertRaisesRegex(RuntimeError, "bind: address already in use"):
                 server.start()
         server.start()
-        self.assertIn('"member-initialized":false', server.log())
+        harness_wait(lambda: '"member-initialized":false' in server.log(), 20, server.log)
 
 
 class PeerPort(unittest.TestCase):

@@ -3,12 +3,14 @@ ciphers, revocation, and replacement of certificates at run time. HTTP-01 HTTP-0
 TLS-07 TLS-09 F-055 F-057 F-058 F-059 F-060 F-061 F-072 F-073"""
 import json
 import os
+import re
 import shutil
 import subprocess
 import unittest
 
 import harness
 from authority import Authority
+from cluster_harness import harness_wait
 
 
 def run(*arguments, **more):
@@ -79,10 +81,14 @@ class Tls(unittest.TestCase):
         shown = run("openssl", "s_client", "-connect", server.url[8:], stdin=subprocess.DEVNULL).stdout
         return run("openssl", "x509", "-noout", "-serial", input=shown).stdout
 
-    def refusals(self, server):
-        with open(os.path.join(server.folder, "log")) as f:
-            lines = [json.loads(line) for line in f if line.startswith("{")]
-        return [line for line in lines if line["msg"] == "rejected connection on client endpoint"]
+    def refusal(self, server, error):
+        """Waits for a log line about a rejected connection whose error matches the pattern, and returns it."""
+        def found():
+            lines = [json.loads(line) for line in server.log().split("\n")[:-1] if line.startswith("{")]
+            return [line for line in lines
+                    if line["msg"] == "rejected connection on client endpoint" and re.fullmatch(error, line["error"])]
+        harness_wait(found, 20, server.log)
+        return found()[-1]
 
     # F-057, F-058, F-060, TLS-03, TLS-04; TRP-67: the address in a client's certificate isn't checked here.
     def test_client_certificates(self):
@@ -90,8 +96,7 @@ class Tls(unittest.TestCase):
         ca = ["--trusted-ca-file", shutil.copy(self.ca.certificate, trusted)]
         server = self.start(*self.pair, *ca, client=self.as_client("client"))
         self.assertTrue(self.refuses(server, self.trust))
-        refusal = self.refusals(server)[-1]
-        self.assertEqual(refusal["error"], "tls: client didn't provide a certificate")
+        refusal = self.refusal(server, "tls: client didn't provide a certificate")
         self.assertRegex(refusal["remote-addr"], r"^127\.0\.0\.1:\d+$")
         self.assertEqual(refusal["server-name"], "")
         # TRP-67: a certificate for another address, with which a peer would be rejected (peer_tls_test.py).
@@ -99,17 +104,15 @@ class Tls(unittest.TestCase):
         # The CA file is reloaded, unlike in etcd.
         shutil.copy(self.ca.file("server.pem"), trusted)
         self.assertTrue(self.refuses(server, self.as_client("client")))
-        self.assertEqual(self.refusals(server)[-1]["error"],
-                         "tls: failed to verify certificate: x509: certificate signed by unknown authority")
+        self.refusal(server, "tls: failed to verify certificate: x509: certificate signed by unknown authority")
         shutil.copy(self.ca.certificate, trusted)
         self.assertTrue(self.works(server, self.as_client("client")))
         server.close()
         server = self.start(*self.pair, *ca, "--client-cert-auth", "--client-cert-allowed-hostname",
                             "a.example,good.example", client=self.as_client("client"))
         self.assertTrue(self.refuses(server, self.as_client("other")))
-        refusal = self.refusals(server)[-1]
-        self.assertEqual((refusal["error"], refusal["dns-names"], refusal["ip-addresses"]),
-                         ("client certificate authentication failed", ["other.example"], ["10.1.2.3"]))
+        refusal = self.refusal(server, "client certificate authentication failed")
+        self.assertEqual((refusal["dns-names"], refusal["ip-addresses"]), (["other.example"], ["10.1.2.3"]))
         self.assertTrue(self.works(server, self.as_client("client")))
         server.close()
         # Without a CA file the system's CAs apply, and ours isn't one of them.
@@ -126,7 +129,7 @@ class Tls(unittest.TestCase):
         server = self.start(*self.pair, "--trusted-ca-file", self.ca.certificate, "--client-crl-file",
                             self.ca.file("crl.der"), client=self.as_client("client"))
         self.assertTrue(self.refuses(server, self.as_client("other")))
-        self.assertRegex(self.refusals(server)[-1]["error"], "^transport: certificate serial [0-9a-f]+ revoked$")
+        self.refusal(server, "transport: certificate serial [0-9a-f]+ revoked")
         self.ca.revoke("client")
         self.assertTrue(self.refuses(server, self.as_client("client")))
         self.assertTrue(self.works(server, self.as_client("other")))

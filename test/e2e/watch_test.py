@@ -11,6 +11,7 @@ import time
 import unittest
 
 import harness
+from cluster_harness import harness_wait
 
 
 class Watcher:
@@ -186,8 +187,7 @@ class ProgressNotify(unittest.TestCase):
     def test_interval_reaches_the_service(self):
         server = harness.Server(harness.HOLDFAST, "--watch-progress-notify-interval", "10ms").start()
         self.addCleanup(server.close)
-        with open(os.path.join(server.folder, "log")) as log:
-            self.assertIn("adjusting watch progress notify interval to minimum period", log.read())
+        harness_wait(lambda: "adjusting watch progress notify interval to minimum period" in server.log(), 20, server.log)
 
 
 if __name__ == "__main__":
