@@ -47,6 +47,7 @@ def fill(target):
                 for key in range(first, first + 100)]
         body = json.dumps({"success": puts}).encode()
         urllib.request.urlopen(target.server.url + "/v3/kv/txn", body, PATIENCE).close()
+    target.start_clock()
 
 
 def small_read(stream):

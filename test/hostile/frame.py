@@ -125,9 +125,13 @@ class Target:
         self.connections, self.seen = [], collections.Counter()
         self.missing = list(defence)  # the conditions that haven't held yet
         self.first_metrics, self.log_start = self.metrics(), len(server.log())
-        self.next_look = time.monotonic() + seconds
-        self.end = self.next_look + patience
-        self.ended = False
+        self.seconds, self.patience, self.ended = seconds, patience, False
+        self.start_clock()
+
+    def start_clock(self):
+        """A client calls this after long preparations."""
+        self.next_look = time.monotonic() + self.seconds
+        self.end = self.next_look + self.patience
 
     def over(self):
         """An attack lasts for its seconds, and then until all conditions have held or the patience is used up."""

@@ -31,7 +31,7 @@ def run(binary, client, seconds):
         return (f"{milliseconds(small, 0.5):7.1f} {milliseconds(small, 0.99):7.1f} {milliseconds(small, 1):7.0f} ms"
                 f"{before >> 20:6} {most >> 20:6} {after >> 20:6} MB{len(honest.report['errors']):5}"
                 f"{seen.get('bytes sent', 0) / 2**20:8.1f} MB"
-                f"{'  defence not reached' if missing and binary == frame.harness.HOLDFAST else ''}")
+                f"{'  defence not reached yet' if missing and binary == frame.harness.HOLDFAST else ''}")
     finally:
         server.close()
 
