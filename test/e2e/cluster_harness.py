@@ -180,6 +180,7 @@ class Cluster:
                     member.process.wait(20)
                 except subprocess.TimeoutExpired:
                     member.kill()
+            harness.note_crash(member.process, member.log)
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def leader(self, among=None):

@@ -94,6 +94,7 @@ class Server:
                 self.process.wait(20)
             except subprocess.TimeoutExpired:
                 self.kill()
+        note_crash(self.process, self.log)
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def etcdctl(self, *arguments, check=True, stdin=None):
@@ -129,6 +130,16 @@ class Server:
     def pairs(self):
         return {base64.b64decode(kv["key"]).decode(): base64.b64decode(kv.get("value", "")).decode()
                 for kv in self.everything()}
+
+
+CRASHES = []  # test/conftest.py reports them
+
+
+def note_crash(process, read_log):
+    """Records it if the process is a Holdfast that has crashed. A test may otherwise never look at it again."""
+    if process and HOLDFAST in process.args and -process.returncode in (signal.SIGABRT, signal.SIGBUS, signal.SIGFPE,
+                                                                        signal.SIGILL, signal.SIGSEGV):
+        CRASHES.append(f"{signal.Signals(-process.returncode).name}: {read_log()[-3000:]}")
 
 
 def etcdctl_patience(must_succeed):

@@ -19,10 +19,15 @@ class Attacked(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.server = cls.enterClassContext(contextlib.closing(frame.start(frame.harness.HOLDFAST)))
-        honest = frame.Honest(cls.server)
-        cls.addClassCleanup(lambda: cls().assertEqual(honest.report["errors"], []))
-        cls.enterClassContext(honest)
+        cls.running = cls.enterClassContext(contextlib.ExitStack())
+        cls.honest = cls.running.enter_context(frame.Honest(cls.server))
         cls.before = frame.steady(cls.server)
+
+    # Not a class cleanup, because pytest 7 ignores their errors.
+    @classmethod
+    def tearDownClass(cls):
+        cls.running.close()
+        assert cls.honest.report["errors"] == []
 
     def check(self, client, patience=frame.PATIENCE):
         seen, missing, peak = frame.attack(self.server, client, SECONDS, patience)
