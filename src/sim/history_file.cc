@@ -102,6 +102,10 @@ HistoryEntry read_operation(Fields& fields) {
     read_call<pb::DeleteRangeRequest, pb::DeleteRangeResponse>(fields, entry);
   } else if (method == "Txn") {
     read_call<pb::TxnRequest, pb::TxnResponse>(fields, entry);
+  } else if (method == "Compact") {
+    entry.op.kind = KvKind::compact;
+    entry.op.revision = fields.message<pb::CompactionRequest>().revision();
+    fields.message<pb::CompactionResponse>();
   } else {
     fields.fail();
   }

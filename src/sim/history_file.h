@@ -4,12 +4,12 @@
 //   operation CLIENT MEMBER INVOKED RETURNED OUTCOME METHOD REQUEST RESPONSE
 //   watch ID KEY END START COMPLETE_TO         a watch
 //   told ID WATCH_RESPONSE                     a response of that watch, in order of arrival
-//   change WATCH_RESPONSE                      all changes: a watch of everything from revision 1, made at the end
+//   change WATCH_RESPONSE                      all changes: a watch of everything from revision 1
 //   store MEMBER RANGE_RESPONSE                all pairs of a member at the end
 //
 // INVOKED and RETURNED are logical times from one counter. OUTCOME is ok, unknown, refused, compacted or
-// future_revision (checkers.h). METHOD is Range, Put, DeleteRange or Txn. An operation of unknown outcome has "-" as
-// RETURNED.
+// future_revision (checkers.h). METHOD is Range, Put, DeleteRange, Txn or Compact. An operation of unknown outcome has
+// "-" as RETURNED.
 #pragma once
 
 #include <string>

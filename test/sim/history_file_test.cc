@@ -102,6 +102,18 @@ TEST(HistoryFile, DetectsViolations) {
   EXPECT_TRUE(judge(put("1 2", "ok", "a", 2)).violated()) << "no store";
 }
 
+TEST(HistoryFile, ChecksReadsAgainstCompactions) {
+  pb::CompactionRequest compaction;
+  compaction.set_revision(3);
+  pb::RangeRequest past;
+  past.set_key("k");
+  past.set_revision(2);
+  const std::string compact = fmt::format("operation 1 1 8 9 ok Compact {} -\n", hex(compaction));
+  const std::string refused_read = fmt::format("operation 2 1 10 11 compacted Range {} -\n", hex(past));
+  EXPECT_TRUE(judge(good() + compact + refused_read).holds());
+  EXPECT_TRUE(judge(good() + refused_read).violated());
+}
+
 TEST(HistoryFile, RejectsMalformedInput) {
   for (const char* line :
        {"", "other", "operation", "operation 1 1 1 2 ok Put - - more", "operation 1 1 1 2 ok Put zz -",
