@@ -18,6 +18,9 @@ QUICK = {"grpc.initial_reconnect_backoff_ms": 100, "grpc.max_reconnect_backoff_m
          "grpc.min_reconnect_backoff_ms": 300, "grpc.use_local_subchannel_pool": 1}
 # Errors that are returned before anything was proposed.
 CERTAIN = ("etcdserver: too many requests", "etcdserver: request is too large", "etcdserver: mvcc: database space exceeded")
+# Errors that the checker compares with the compactions and writes.
+CHECKED = {"etcdserver: mvcc: required revision has been compacted": "compacted",
+           "etcdserver: mvcc: required revision is a future revision": "future_revision"}
 
 
 def text(data):
@@ -49,6 +52,7 @@ class Recorder:
         except grpc.RpcError as error:
             response = None
             outcome = "unknown" if writes and error.details() not in CERTAIN else "refused"
+            outcome = CHECKED.get(error.details(), outcome)
         returned = "-" if outcome == "unknown" else self.next_step()
         answer = text(response.SerializeToString()) if response is not None else "-"
         self.add("operation", client_id, number, invoked, returned, outcome, method,

@@ -1,0 +1,280 @@
+"""Injects faults in rounds. A round starts an activity on a member (compaction, Defragment, backup or Raft snapshot),
+stops the member with SIGSTOP in the middle of it, injects a fault, and lets the member go on. So the fault hits the
+activity, however slow the machine is. Then the fault is healed, and the cluster must recover.
+
+The seed determines the activity, the fault and the other choices of each round, but not the timing."""
+import collections
+import concurrent.futures
+import itertools
+import random
+import signal
+import threading
+import time
+
+from members import PATIENCE_SECONDS
+from rpc import pb
+
+SNAPSHOT_COUNT, CATCH_UP_ENTRIES = 40, 10
+# Their numbers have no common divisor, so that going through both lists side by side gives every pair.
+FAULTS = ("kill", "kill_all", "pause", "freeze_disk", "fill_disk", "cut_power", "cut_all_power", "partition", "swap")
+ACTIVITIES = ("compaction", "defragment", "backup", "raft_snapshot")
+# What a run must have seen. The activities count only if a fault hit them.
+REQUIRED = (*(fault for fault in FAULTS if fault != "swap"), "swap_to_etcd", "swap_to_holdfast", *ACTIVITIES)
+# How long to wait for something that a round only hopes for.
+HOPE_SECONDS = 10
+DISK_IS_FULL = ("the disk is nearly full", "the disk of the database is full")
+
+
+def schedule(seed):
+    """Yields (fault, activity) without end."""
+    chooser = random.Random(seed)
+    while True:
+        faults, activities = chooser.sample(FAULTS, len(FAULTS)), chooser.sample(ACTIVITIES, len(ACTIVITIES))
+        yield from zip(faults * len(activities), activities * len(faults))
+
+
+class Nemesis:
+    def __init__(self, cluster, load, seed):
+        self.cluster, self.load, self.seed = cluster, load, seed
+        self.rounds = enumerate(schedule(seed), 1)
+        self.seen = collections.Counter()  # faults that took effect, and activities that they hit
+        self.background = concurrent.futures.ThreadPoolExecutor(1)
+        self.begin_round(0)
+
+    def begin_round(self, number):
+        self.random = random.Random(f"{self.seed}/{number}")
+        self.injected = threading.Event()  # tells the activity's client that the fault is there
+        self.client_call = None  # future of the activity's client; its result is a backup or None
+        self.lagging = None  # the member that needs a Raft snapshot
+
+    def missing(self):
+        return [name for name in REQUIRED if not self.seen[name]]
+
+    def run_round(self):
+        number, (fault, activity) = next(self.rounds)
+        self.begin_round(number)
+        victim = self.choose_victim(fault)
+        print(f"{time.strftime('%T', time.gmtime())} round {number}: {fault} during {activity}", flush=True)
+        victim, caught = getattr(self, activity)(victim, fault)
+        print(f"  victim: {victim.name}; {activity} is {'under way' if caught else 'over'}", flush=True)
+        if fault == "swap":
+            fault = "swap_to_holdfast" if victim.is_etcd else "swap_to_etcd"
+        if getattr(self, fault)(victim):
+            self.seen.update([fault, activity] if caught else [fault])
+        else:
+            print(f"  {fault} had no visible effect", flush=True)
+        self.recover()
+
+    def choose_victim(self, fault):
+        """Prefers the leader. The test isn't about etcd, so a member of etcd is only chosen to be swapped back."""
+        members = self.random.sample(self.cluster.members, len(self.cluster.members))
+        if self.random.random() < 0.4:
+            members.insert(0, self.cluster.leader())
+        wants_etcd = fault == "swap" and any(member.is_etcd for member in members)
+        return next(member for member in members if member.is_etcd == wants_etcd)
+
+    def recover(self):
+        self.go_on()
+        self.cluster.wait_until_all_serve()
+        if any(member.is_etcd for member in self.cluster.members):
+            self.disarm_space_alarms()
+        self.load.wait_for_writes(10, self.cluster.members)
+        if self.client_call and (backup := self.client_call.result()):
+            self.load.record_backup(backup)
+        self.cluster.check_hashes()
+        self.load.check_clients()
+        for member in self.cluster.members:
+            member.had_full_disk = False
+
+    def disarm_space_alarms(self):
+        """Beside etcd, members don't clear NOSPACE by themselves (docs/alarms.md)."""
+        member = self.cluster.members[0]
+        for alarm in self.cluster.wait_until("the alarms are listed", lambda: member.ask("Alarm")).alarms:
+            self.cluster.wait_until("the alarm is disarmed", lambda: member.ask(
+                "Alarm", action=pb.AlarmRequest.DEACTIVATE, memberID=alarm.memberID, alarm=pb.NOSPACE))
+
+    # Activities. Each leaves a member stopped, and returns the victim and whether the activity is still under way.
+
+    def stop_member(self, member):
+        member.pause()
+        return self.cluster.happens(lambda: set(member.thread_states()) == {"T"}, HOPE_SECONDS, pause=0.001)
+
+    def compaction(self, victim, _):
+        offset = victim.log_size()
+
+        def compact():
+            revision = self.load.next_compaction()
+            return revision if self.load.call(victim, "Compact", pb.CompactionRequest(revision=revision)) else None
+        revision = self.cluster.wait_until("a compaction begins", compact)
+        time.sleep(self.random.uniform(0, 0.2))
+        self.stop_member(victim)
+        return victim, not any("finished scheduled compaction" in line and f'"compact-revision":{revision},' in line
+                               for line in victim.log_since(offset).splitlines())
+
+    def defragment(self, victim, _):
+        """Defragment takes only milliseconds here, so it is repeated until the member is stopped during one."""
+        offset = victim.log_size()
+
+        def repeat():
+            while not self.injected.is_set():
+                if not victim.ask("Defragment"):
+                    time.sleep(0.05)
+
+        def catch():
+            victim.resume()
+            time.sleep(0.01)
+            return self.stop_member(victim) and victim.is_between(
+                offset, ['"starting defragment"'], ['"finished defragment"', '"failed to defragment"'])
+        self.client_call = self.background.submit(repeat)
+        return victim, self.cluster.happens(catch, HOPE_SECONDS, pause=0)
+
+    def backup(self, victim, _):
+        begun = threading.Event()
+
+        def wait_for_fault():
+            begun.set()
+            self.injected.wait(PATIENCE_SECONDS)
+        self.client_call = self.background.submit(self.load.back_up, victim, wait_for_fault)
+        caught = begun.wait(HOPE_SECONDS)
+        self.stop_member(victim)
+        return victim, caught
+
+    def raft_snapshot(self, victim, fault):
+        """The fault hits the receiver or the sender."""
+        hits_sender = self.random.random() < 0.35 and fault != "swap"
+        receiver = self.lagging = self.random.choice(self.cluster.members) if hits_sender else victim
+        offset = self.let_fall_behind(receiver)
+        step = self.random.choice(('"receiving database snapshot"', '"applying snapshot"'))
+        # It may catch up without one: etcd keeps its whole log for 30 seconds after it has sent a snapshot.
+        self.cluster.happens(lambda: receiver.has_logged(offset, step, '"triggering snapshot"'), HOPE_SECONDS, pause=0.002)
+        self.stop_member(receiver)
+        caught = receiver.has_logged(offset, step) and not receiver.has_logged(offset, '"applied snapshot"')
+        if hits_sender:
+            senders = [m for m in self.cluster.others(receiver) if not m.is_etcd and m.leads()]
+            return (senders[0], caught) if senders else (victim, caught and victim is receiver)
+        return victim, caught
+
+    def let_fall_behind(self, member):
+        """Keeps the member away until the others have dropped the entries that it needs. Returns the size of its log
+        before its return."""
+        others = self.cluster.others(member)
+        keeps_running = self.random.random() < 0.25  # then its watchers live through the snapshot
+        if keeps_running:
+            offset = member.log_size()
+            self.cluster.router.cut(member, others)
+            # While the connections last, TCP would deliver the entries later.
+            self.cluster.happens(lambda: member.log_since(offset).count("peer became inactive") >= 2, HOPE_SECONDS)
+        else:
+            member.kill()
+        self.load.wait_for_writes(SNAPSHOT_COUNT + 2 * CATCH_UP_ENTRIES, others)
+        offset = member.log_size()
+        if keeps_running:
+            self.cluster.router.heal()
+        else:
+            member.start()
+        return offset
+
+    # Faults. Each heals itself, and returns whether it took effect.
+
+    def go_on(self, but=None):
+        self.injected.set()
+        for member in self.cluster.members:
+            if member is not but:
+                member.resume()
+
+    def endure(self, victim):
+        """Lets the fault last for a while. The other two members must go on serving, if both are up to date."""
+        self.go_on(but=victim)
+        time.sleep(self.random.uniform(0.2, 1.5))
+        if self.lagging in (None, victim):
+            self.load.wait_for_writes(5, self.cluster.others(victim))
+
+    def kill(self, victim):
+        victim.kill()
+        self.endure(victim)
+        victim.start()
+        return True  # kill() has checked the exit status
+
+    def kill_all(self, _):
+        for member in self.cluster.members:
+            member.send(signal.SIGKILL)
+        for member in self.cluster.members:
+            member.wait_for_exit(-signal.SIGKILL)
+            member.start()
+        return True
+
+    def pause(self, victim):
+        stopped = self.stop_member(victim)
+        self.endure(victim)
+        return stopped
+
+    def freeze_disk(self, victim):
+        victim.disk.freeze()
+        self.go_on()
+        blocked = self.cluster.happens(lambda: "D" in victim.thread_states(), HOPE_SECONDS)
+        self.endure(victim)
+        victim.disk.thaw()
+        return blocked
+
+    def fill_disk(self, victim):
+        """The others needn't accept writes meanwhile, because the victim may raise NOSPACE."""
+        offset = victim.log_size()
+        victim.had_full_disk = True
+        victim.disk.fill()
+        self.go_on()
+
+        def has_noticed():
+            if victim.running():
+                victim.disk.fill()  # takes what the member has freed
+            return victim.has_logged(offset, "space left", *DISK_IS_FULL)
+        noticed = self.cluster.happens(has_noticed, HOPE_SECONDS)
+        time.sleep(self.random.uniform(0.2, 2.5))
+        victim.disk.free()
+        self.cluster.wait_until(f"{victim.name} sees free space", lambda: not victim.is_between(
+            victim.log_begin, DISK_IS_FULL, ["the disk has space again"]))
+        return noticed
+
+    def without_power(self, members, meanwhile):
+        """The processes get their signal first. Otherwise they could act on errors of a disk that has lost its power."""
+        for member in members:
+            member.send(signal.SIGKILL)
+        for member in members:
+            member.disk.cut_power()
+        for member in members:
+            member.wait_for_exit(-signal.SIGKILL)
+        meanwhile()
+        lost = [member.disk.restore_power() for member in members]
+        for member in members:
+            member.start()
+        return all(lost)
+
+    def cut_power(self, victim):
+        return self.without_power([victim], lambda: self.endure(victim))
+
+    def cut_all_power(self, _):
+        return self.without_power(self.cluster.members, self.go_on)
+
+    def partition(self, victim):
+        """Drops the packets to the victim, those from it, or both. Clients still reach it."""
+        directions = self.random.choice((["to"], ["from"], ["to", "from"]))
+        for other, direction in itertools.product(self.cluster.others(victim), directions):
+            self.cluster.router.drop(*((other, victim) if direction == "to" else (victim, other)))
+        self.go_on()
+        self.endure(victim)
+        isolated = not victim.serves()
+        self.cluster.router.heal()
+        return isolated
+
+    def swap(self, victim, proof):
+        self.random.choice((victim.stop, victim.kill))()
+        self.go_on()
+        victim.change_program()
+        victim.start()
+        self.cluster.wait_until(f"{victim.name} serves", victim.serves)
+        return victim.has_logged(victim.log_begin, proof)
+
+    def swap_to_etcd(self, victim):
+        return self.swap(victim, '"caller":"etcdserver/')
+
+    def swap_to_holdfast(self, victim):
+        return self.swap(victim, "took over a data directory of etcd")

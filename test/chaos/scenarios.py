@@ -1,0 +1,85 @@
+"""Runs one scenario of chaos_test.py inside the sandbox:
+
+    scenarios.py faults|no_fsync FOLDER SEED SECONDS
+
+It writes the members' logs, the history and report.json to FOLDER. It exits with an error if a member misbehaves or the
+cluster doesn't recover. The caller judges the report."""
+import json
+import os
+import sys
+import time
+import traceback
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e"))
+import clients  # noqa: E402
+from members import Cluster  # noqa: E402
+from nemesis import CATCH_UP_ENTRIES, SNAPSHOT_COUNT, Nemesis  # noqa: E402
+
+# Makes rare work frequent, and a compaction long.
+SMALL_LIMITS = [f"--snapshot-count={SNAPSHOT_COUNT}", f"--snapshot-catchup-entries={CATCH_UP_ENTRIES}", "--max-wals=2",
+                "--compaction-batch-limit=20", "--backend-batch-limit=20", "--watch-progress-notify-interval=200ms"]
+# The database is never committed and the log never cut, so the power cut leaves files from which a member can start.
+NO_FSYNC = ["--unsafe-no-fsync", "--backend-batch-interval=1h"]
+# Twice through all pairs of faults and activities.
+EXTRA_ROUNDS_MAX = 72
+
+
+def faults(nemesis, seconds):
+    """Runs rounds until the time is up and each fault and activity has had its turn. A slow machine needs longer."""
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        nemesis.run_round()
+    for _ in range(EXTRA_ROUNDS_MAX):
+        if nemesis.missing():
+            nemesis.run_round()
+    load, cluster = nemesis.load, nemesis.cluster
+    load.record_backup(cluster.wait_until("a backup succeeds", lambda: load.back_up(cluster.members[0])))
+
+
+def no_fsync(nemesis, _):
+    """Cuts the power of all members after some writes. The clients end there, so that they don't hide the loss."""
+    load, cluster = nemesis.load, nemesis.cluster
+    for member in cluster.members:
+        member.disk.sync()
+    load.wait_for_writes(50, cluster.members)
+    nemesis.without_power(cluster.members, load.end)
+    cluster.wait_until_all_serve()
+
+
+def main(name, folder, seed, seconds):
+    scenario, flags = {"faults": (faults, SMALL_LIMITS), "no_fsync": (no_fsync, NO_FSYNC)}[name]
+    history_path = os.path.join(folder, "history")
+    cluster, load = Cluster(folder, flags), None
+    try:
+        for member in cluster.members:
+            member.start()
+        cluster.wait_until_all_serve()
+        load = clients.Load(cluster, seed)
+        nemesis = Nemesis(cluster, load, seed)
+        scenario(nemesis, seconds)
+        load.check_clients()
+        load.finish()
+        cluster.check_hashes()
+        for member in cluster.members:
+            member.stop()
+    finally:
+        cluster.keep_data()
+        if load:
+            load.save(history_path)
+        cluster.check_sanitizers()
+    report = {"verdict": clients.check_history(history_path), "outcomes": load.recorder.counts, "seen": nemesis.seen,
+              "missing": nemesis.missing()}
+    with open(os.path.join(folder, "report.json"), "w") as file:
+        json.dump(report, file)
+    print(report)
+
+
+if __name__ == "__main__":
+    status = 0
+    try:
+        main(sys.argv[1], sys.argv[2], int(sys.argv[3]), float(sys.argv[4]))
+    except Exception:
+        traceback.print_exc()
+        status = 1
+    sys.stdout.flush()
+    os._exit(status)  # after a failure, threads may still wait for members
