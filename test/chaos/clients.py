@@ -154,11 +154,15 @@ class Load(history.Load):
             watcher.complete_to = stores[0].header.revision
         # The checker names the event that a watcher is still waiting for.
         self.cluster.happens(lambda: all(watcher.done() for watcher in self.watchers), PATIENCE_SECONDS)
+        self.check_watchers()
+
+    def check_watchers(self):
+        """The checker accepts a watch that a compaction ends, but next_compaction() gives the long ones no reason."""
+        for watcher in self.watchers:
+            assert not any(response.compact_revision for response in watcher.told), f"watch {watcher.id} was cancelled"
 
     def check_clients(self):
-        for watcher in self.watchers:
-            assert not any(response.compact_revision for response in watcher.told), (
-                f"watch {watcher.id} was cancelled for a compaction of revisions that it had received")
+        self.check_watchers()
         assert all(client.thread.is_alive() for client in self.watchers + self.workers), "a client has crashed"
 
     def save(self, path):

@@ -131,6 +131,24 @@ class Member(cluster_harness.Member):
         self.binary = harness.HOLDFAST if self.is_etcd else harness.ETCD_37
 
 
+def power_off(members):
+    """The processes get their signal first. Otherwise they could act on errors of a disk that has lost its power."""
+    for member in members:
+        member.send(signal.SIGKILL)
+    for member in members:
+        member.disk.cut_power()
+    for member in members:
+        member.wait_for_exit(-signal.SIGKILL)
+
+
+def power_on(members):
+    """Starts the members again. Returns whether each disk has lost unsynced data."""
+    lost = [member.disk.restore_power() for member in members]
+    for member in members:
+        member.start()
+    return all(lost)
+
+
 class Cluster(cluster_harness.Cluster):
     def __init__(self, folder, flags):
         """The members write their logs to `folder`."""

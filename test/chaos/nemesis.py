@@ -11,7 +11,7 @@ import signal
 import threading
 import time
 
-from members import PATIENCE_SECONDS
+from members import PATIENCE_SECONDS, power_off, power_on
 from rpc import pb
 
 SNAPSHOT_COUNT, CATCH_UP_ENTRIES = 40, 10
@@ -234,25 +234,14 @@ class Nemesis:
             victim.log_begin, DISK_IS_FULL, ["the disk has space again"]))
         return noticed
 
-    def without_power(self, members, meanwhile):
-        """The processes get their signal first. Otherwise they could act on errors of a disk that has lost its power."""
-        for member in members:
-            member.send(signal.SIGKILL)
-        for member in members:
-            member.disk.cut_power()
-        for member in members:
-            member.wait_for_exit(-signal.SIGKILL)
-        meanwhile()
-        lost = [member.disk.restore_power() for member in members]
-        for member in members:
-            member.start()
-        return all(lost)
-
     def cut_power(self, victim):
-        return self.without_power([victim], lambda: self.endure(victim))
+        power_off([victim])
+        self.endure(victim)
+        return power_on([victim])
 
     def cut_all_power(self, _):
-        return self.without_power(self.cluster.members, self.go_on)
+        power_off(self.cluster.members)
+        return power_on(self.cluster.members)
 
     def partition(self, victim):
         """Drops the packets to the victim, those from it, or both. Clients still reach it."""

@@ -12,7 +12,7 @@ import traceback
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e"))
 import clients  # noqa: E402
-from members import Cluster  # noqa: E402
+from members import Cluster, power_off, power_on  # noqa: E402
 from nemesis import CATCH_UP_ENTRIES, SNAPSHOT_COUNT, Nemesis  # noqa: E402
 
 # Makes rare work frequent, and a compaction long.
@@ -42,7 +42,12 @@ def no_fsync(nemesis, _):
     for member in cluster.members:
         member.disk.sync()
     load.wait_for_writes(50, cluster.members)
-    nemesis.without_power(cluster.members, load.end)
+    power_off(cluster.members)
+    load.end()
+    # Only a majority returns, which would have every acknowledged write if it had synced. The third member might have
+    # lost less than these two, and could then never follow them.
+    del cluster.members[2], load.members[2]
+    power_on(cluster.members)
     cluster.wait_until_all_serve()
 
 
@@ -57,7 +62,6 @@ def main(name, folder, seed, seconds):
         load = clients.Load(cluster, seed)
         nemesis = Nemesis(cluster, load, seed)
         scenario(nemesis, seconds)
-        load.check_clients()
         load.finish()
         cluster.check_hashes()
         for member in cluster.members:
@@ -71,7 +75,7 @@ def main(name, folder, seed, seconds):
               "missing": nemesis.missing()}
     with open(os.path.join(folder, "report.json"), "w") as file:
         json.dump(report, file)
-    print(report)
+    print(json.dumps(report))
 
 
 if __name__ == "__main__":
