@@ -145,8 +145,13 @@ class Nemesis:
         receiver = self.lagging = self.random.choice(self.cluster.members) if hits_sender else victim
         offset = self.let_fall_behind(receiver)
         step = self.random.choice(('"receiving database snapshot"', '"applying snapshot"'))
-        # It may catch up without one: etcd keeps its whole log for 30 seconds after it has sent a snapshot.
-        self.cluster.happens(lambda: receiver.has_logged(offset, step, '"triggering snapshot"'), HOPE_SECONDS, pause=0.002)
+
+        def has_begun_or_caught_up():
+            # It may need none: etcd keeps its whole log for 30 seconds after it has sent a snapshot. Then it goes on to
+            # make its own snapshots. The first one may still be of entries that it had before.
+            log = receiver.log_since(offset)
+            return step in log or log.count('"triggering snapshot"') >= 2
+        self.cluster.happens(has_begun_or_caught_up, PATIENCE_SECONDS, pause=0.002)
         self.stop_member(receiver)
         caught = receiver.has_logged(offset, step) and not receiver.has_logged(offset, '"applied snapshot"')
         if hits_sender:
