@@ -6,13 +6,13 @@ compaction goes beyond what that watcher has received. The checker doesn't trust
 agree with all answers, and lead to the members' final data."""
 import itertools
 import os
-import subprocess
+import random
 
 import harness
 import history
 from cluster_harness import harness_wait
 from history import KEYS, text
-from members import PATIENCE_SECONDS, TOOLS, UTL, connect, run_tool
+from members import PATIENCE_SECONDS, connect, run_tool
 from rpc import grpc, pb
 
 # Keys that are seldom written. They give compactions, Defragment and snapshots 2 MB to work on.
@@ -66,8 +66,9 @@ class Load(history.Load):
         """Writes the ballast and starts the clients, which make about 70 calls a second."""
         super().__init__(cluster.members, workers=0, seed=seed, think_seconds=0.1)
         self.cluster, self.compacted = cluster, 1
+        sizes = random.Random(seed)
         for first in range(0, len(BALLAST), 50):
-            self.write({key: key.ljust(int(key[1:]) * 997 % VALUE_BYTES_MAX, b".") for key in BALLAST[first:first + 50]})
+            self.write({key: b"." * sizes.randrange(VALUE_BYTES_MAX) for key in BALLAST[first:first + 50]})
         self.ballast_end = self.write({KEYS[0]: b"first"})
         cluster.wait_until("the watcher has the ballast", lambda: self.revision() >= self.ballast_end)
         self.workers = [Worker(self, number, seed * 10 + number) for number in (1, 2, 3, 4)]
@@ -81,17 +82,18 @@ class Load(history.Load):
     def write(self, pairs):
         """Puts the pairs in one transaction, and repeats that until it is acknowledged. Returns the revision."""
         request = pb.TxnRequest(success=[{"request_put": {"key": k, "value": v}} for k, v in pairs.items()])
-        return self.cluster.wait_until("a write succeeds", lambda: self.call(self.members[0], "Txn", request)).header.revision
+        response = self.cluster.wait_until("a write succeeds", lambda: self.call(self.members[0], "Txn", request))
+        return response.header.revision
 
     def revision(self):
         """Returns the last revision that the watcher of all keys has received."""
         return self.watchers[0].next_revision - 1
 
-    def past_revision(self, random):
+    def past_revision(self, chooser):
         """Returns a recent revision. Often it is the one of the last compaction, or the one before."""
         compacted, latest = self.compacted, self.revision()  # in this order, because both grow meanwhile
         oldest = max(compacted - 1, latest - PAST_REVISIONS_MAX, self.ballast_end)
-        return min(latest, random.choice((oldest, oldest + 1, random.randint(oldest, latest))))
+        return min(latest, chooser.choice((oldest, oldest + 1, chooser.randint(oldest, latest))))
 
     def next_compaction(self):
         """Returns the highest revision whose compaction takes nothing from the long watches."""
@@ -111,7 +113,8 @@ class Load(history.Load):
         """Takes a backup. Returns its bytes, or None if the call failed."""
         # With a small window, the member can't finish while the client doesn't read.
         with connect(member, **{"grpc.http2.bdp_probe": 0, "grpc.http2.lookahead_bytes": 65536}) as client:
-            call = client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot", None, pb.SnapshotResponse.FromString)
+            call = client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot",
+                                               response_deserializer=pb.SnapshotResponse.FromString)
             try:
                 pieces = call(b"", timeout=PATIENCE_SECONDS)
                 first = next(pieces)
@@ -123,13 +126,13 @@ class Load(history.Load):
     def record_backup(self, backup):
         """Restores the backup, and records a read of the keys that change most as a serializable one. The checker then
         compares it with the model at the backup's revision."""
-        server = harness.Server(os.path.join(TOOLS, "holdfast"))
+        server = harness.Server(f"{harness.PROGRAMS}/holdfast")  # without a sanitizer, which starts slowly
         server.number = 0
         try:
             path, peer = os.path.join(server.folder, "backup"), f"http://127.0.0.1:{server.peer_port}"
             with open(path, "wb") as file:
                 file.write(backup)
-            run_tool(UTL, "snapshot", "restore", path, "--data-dir", os.path.join(server.folder, "data"), "--name", "m",
+            run_tool(harness.UTL, "snapshot", "restore", path, "--data-dir", f"{server.folder}/data", "--name", "m",
                      "--initial-cluster", f"m={peer}", "--initial-advertise-peer-urls", peer)
             server.launch()
             request = pb.RangeRequest(key=BALLAST[-20], range_end=b"\0", serializable=True)
@@ -176,5 +179,5 @@ class Load(history.Load):
 
 def check_history(path):
     """Returns the checker's verdict, which begins with "good" if the history is correct."""
-    result = subprocess.run([os.path.join(TOOLS, "holdfast-sim"), f"--check-history={path}"], capture_output=True, text=True)
+    result = history.check(path)
     return (result.stdout + result.stderr).strip()

@@ -15,8 +15,6 @@ from disk import Disk, thaw_all
 from history import QUICK
 from rpc import REQUESTS, Client, grpc, pb
 
-TOOLS = os.environ.get("HOLDFAST_TOOLS", "build/release/bin")
-UTL = os.path.join(TOOLS, "holdfastutl")
 # Limit of every wait for something that must happen. The machine may be very busy, and the server built with TSan.
 PATIENCE_SECONDS = 120
 SANITIZER_REPORT = re.compile(r"\w+Sanitizer|: runtime error: ")
@@ -31,7 +29,7 @@ def run_tool(*command):
 
 
 def connect(member, **options):
-    """Returns a new client for a `with` statement. gRPC may never reconnect a channel on which all calls fail at once."""
+    """Returns a new client, for `with`. gRPC may never reconnect a channel on which all calls fail at once."""
     return contextlib.closing(Client(member.url.removeprefix("http://"), **QUICK, **options))
 
 
@@ -127,7 +125,7 @@ class Member(cluster_harness.Member):
             for kept in pathlib.Path(self.data_dir, "member/snap").glob(pattern):
                 kept.unlink()
         if not self.is_etcd:
-            run_tool(UTL, "migrate", "--data-dir", self.data_dir)
+            run_tool(harness.UTL, "migrate", "--data-dir", self.data_dir)
         self.binary = harness.HOLDFAST if self.is_etcd else harness.ETCD_37
 
 

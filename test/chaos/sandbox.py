@@ -33,7 +33,8 @@ def guard(command):
     subprocess.run(["mount", "--make-rshared", "/run"], check=True)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
-    child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env={**environment, "TMPDIR": "/run"})
+    environment["TMPDIR"] = "/run"
+    child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=environment)
     try:
         select.select([sys.stdin, os.pidfd_open(child.pid)], [], [])
     finally:

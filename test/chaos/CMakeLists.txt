@@ -1,0 +1,2 @@
+holdfast_python_test(chaos chaos_test.py SELECT lose_nothing NEEDS programs PARTS chaos TIMEOUT 1500)
+holdfast_python_test(chaos_control chaos_test.py SELECT "not lose_nothing" NEEDS programs PARTS chaos-control TIMEOUT 600)
