@@ -4,6 +4,7 @@ and loop devices disappear when it ends, or when its caller ends, even by SIGKIL
 The kernel does most of that when the namespaces' first process exits. But it never thaws a frozen disk, so that
 process must survive the caller. It is neither in the caller's session nor among its descendants, and learns of the
 caller's end from a pipe (docs/decisions/0085)."""
+import contextlib
 import os
 import select
 import subprocess
@@ -42,7 +43,8 @@ def guard(command):
         disk.thaw_all()  # the child may be waiting for a frozen disk
         child.wait()
         disk.thaw_all()  # or it may have been freezing one
-    os.write(sys.stdout.fileno(), b"%d" % child.returncode)
+    with contextlib.suppress(BrokenPipeError):  # the caller has ended
+        os.write(sys.stdout.fileno(), b"%d" % child.returncode)
 
 
 if __name__ == "__main__":
