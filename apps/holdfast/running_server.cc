@@ -463,7 +463,8 @@ void RunningServer::open_services() {
       std::make_unique<net::GrpcServer>(grpc_settings(config_), w.tracer ? w.tracer.get() : &w.services->observer());
   w.watch = std::make_unique<rpc::WatchService>(
       w.services->rpc(), w.member->watch_feed(), w.metrics, log_,
-      rpc::WatchService::Options{config_.max_request_bytes, config_.watch_progress_notify_interval, w.random.next()});
+      rpc::WatchService::Options{config_.max_request_bytes, config_.watch_progress_notify_interval, w.random.next(),
+                                 w.settings.thresholds});
   w.watch->register_on(*w.grpc);
   open_monitor();
   w.services->register_all(*w.grpc);

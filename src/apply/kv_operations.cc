@@ -45,7 +45,7 @@ bool add_previous_pairs(mvcc::WriteTxn& txn, const api::RangeView& range, const 
   bool copying = true;
   const std::function<bool()> stop = [&] { return !copying; };
   const auto summary = txn.visit(range.key, range.range_end, {.cancelled = &stop}, [&](const mvcc::KeyValueView& pair) {
-    copying = room.may_copy(pair);
+    copying = room.may_copy(pair, txn.thresholds());
     if (copying) copy(pair);
   });
   CHECK(summary.ok() || !copying, "reading what is about to be changed failed");

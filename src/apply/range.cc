@@ -102,9 +102,9 @@ absl::Status execute_large_range(mvcc::TxnRead& txn, const api::RangeView& reque
 
 }  // namespace
 
-bool AnswerRoom::may_copy(const mvcc::KeyValueView& pair) {
+bool AnswerRoom::may_copy(const mvcc::KeyValueView& pair, const Thresholds& thresholds) {
   copied += sizeof(mvccpb::KeyValue) + 2 * sizeof(std::string) + pair.key.size() + pair.value.size();
-  return left_out == nullptr || copied <= kCopiedBytesMax;
+  return left_out == nullptr || copied <= thresholds.answer_copied_bytes;
 }
 
 void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to) {
@@ -135,10 +135,11 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, co
   const bool filtered = request.has_revision_filters();
   const int64_t limit = request.limit;
   Pairs& pairs = *response.mutable_kvs();
+  const Thresholds& thresholds = txn.thresholds();
   // A sorted range reads all its pairs. It keeps no more than twice its limit, but sorts rarely.
-  constexpr int64_t kUnsortedMin = 1000;
+  const auto surplus = static_cast<int64_t>(thresholds.sort_surplus_pairs);
   const int64_t pairs_max =
-      sorted && limit > 0 && limit < std::numeric_limits<int>::max() / 4 ? 2 * limit + kUnsortedMin : 0;
+      sorted && limit > 0 && limit < std::numeric_limits<int>::max() / 4 ? 2 * limit + surplus : 0;
   AnswerRoom own_room;
   AnswerRoom& answer = room_left != nullptr ? *room_left : own_room;
   size_t room = answer.bytes;
@@ -160,7 +161,7 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, co
       too_large = kMessageBytesMax - std::min(room, kMessageBytesMax) + size;
       return;
     }
-    copying = answer.may_copy(pair);
+    copying = answer.may_copy(pair, thresholds);
     if (!copying) return;
     room -= size;
     copy_pair(pair, *pairs.Add());

@@ -28,7 +28,7 @@ struct AnswerRoom {
   size_t copied = 0;                 // memory of the pairs that were copied
 
   // Counts the pair and returns true if it should be copied into the response.
-  bool may_copy(const mvcc::KeyValueView& pair);
+  bool may_copy(const mvcc::KeyValueView& pair, const Thresholds& thresholds);
 };
 
 // Fills `response`, which must be empty: pairs, more, count, and a header with only the revision. `request` must have

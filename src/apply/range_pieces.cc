@@ -54,7 +54,8 @@ RevisionPair consume_record(std::string_view& list) {
 // Sorts records as a request says, and keeps the first `limit`. Equal ones stay in the order of add().
 class RecordSorter {
  public:
-  explicit RecordSorter(const api::RangeView& request) : request_(request) {}
+  RecordSorter(const api::RangeView& request, size_t surplus)
+      : request_(request), surplus_(static_cast<int64_t>(surplus)) {}
 
   // If the target is the value, its bytes must stay valid.
   void add(const KeyValueView& pair, RevisionPair record) {
@@ -64,8 +65,7 @@ class RecordSorter {
     entries_.push_back(entry);
     append_record(list_, record);
     ++added_;
-    constexpr int64_t kSurplusMin = 1000;  // so that it sorts rarely
-    if (request_.limit > 0 && (std::ssize(entries_) - kSurplusMin) / 2 > request_.limit) sort_and_limit();
+    if (request_.limit > 0 && (std::ssize(entries_) - surplus_) / 2 > request_.limit) sort_and_limit();
   }
   std::string take_list() {
     sort_and_limit();
@@ -110,6 +110,7 @@ class RecordSorter {
   }
 
   const api::RangeView& request_;
+  const int64_t surplus_;
   std::deque<Entry> entries_;  // a vector would need twice the memory to grow
   std::string list_;
   int64_t added_ = 0;
@@ -171,7 +172,7 @@ bool RangePieces::select(const std::function<bool()>* cancelled, SelectedPairs& 
   };
   Pin::Reader reader(*pin_);
   if (sorted ? by_value : !request_.keys_only) reader.expect_records(taken_max);
-  RecordSorter sorter(request_);
+  RecordSorter sorter(request_, reader.thresholds().sort_surplus_pairs);
   int64_t passed = 0;
   const auto take = [&](const KeyValueView& indexed, RevisionPair record) {
     ++selected.count;
@@ -202,9 +203,9 @@ absl::Status RangePieces::read(std::string& out) {
   Pin::Reader reader(*pin_);
   if (absl::Status status = reader.status(); !status.ok()) return status;
   const size_t end = out.size() + left_;
-  const size_t full = std::min(end, out.size() + kPieceBytesUsual);
+  const size_t full = std::min(end, out.size() + reader.thresholds().piece_bytes);
   if (listed_) {
-    for (int i = 0; i < mvcc::kIndexStepKeys && out.size() < full; ++i)
+    for (size_t i = 0; i < reader.thresholds().index_step_keys && out.size() < full; ++i)
       append_pair(out, field_, answered(reader, consume_record(unread_list_)));
   } else {
     const bool more = reader.scan_keys(from_, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {

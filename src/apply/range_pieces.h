@@ -16,9 +16,6 @@
 
 namespace holdfast::apply {
 
-// Pairs are copied into an answer until it takes this much memory. Below it, reading them twice isn't worth the time.
-inline constexpr size_t kCopiedBytesMax = 512 * 1024;
-
 // Appends the pair as a field of type mvccpb.KeyValue.
 void append_pair(std::string& out, uint32_t field, const mvcc::KeyValueView& pair);
 

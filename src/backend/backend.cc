@@ -24,13 +24,15 @@ struct Backend::Pending {
   // Tasks on the owner's executor hold a weak reference to this. It expires with the Backend.
   std::shared_ptr<Backend*> self;
 
-  bool full() const { return batch->operations() >= options.batch_limit || batch->record_bytes() >= kBatchBytesMax; }
+  bool full() const {
+    return batch->operations() >= options.batch_limit || batch->record_bytes() >= options.thresholds.batch_bytes;
+  }
   void seal(Backend& backend);
   void watch_age(Backend& backend);
 };
 
 Backend::Backend(std::unique_ptr<Engine> engine, const BackendOptions& options, const BackendEnvironment& environment)
-    : core_(std::make_shared<BackendCore>(std::move(engine), options.quota_size, environment)),
+    : core_(std::make_shared<BackendCore>(std::move(engine), options, environment)),
       pending_(std::make_unique<Pending>()) {
   pending_->options = options;
   pending_->self = std::make_shared<Backend*>(this);

@@ -31,6 +31,7 @@
 #include "backend/engine.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "base/thresholds.h"
 #include "env/clock.h"
 #include "env/executor.h"
 #include "env/metrics.h"
@@ -45,6 +46,7 @@ struct BackendOptions {
   env::Duration batch_interval = std::chrono::milliseconds(100);  // --backend-batch-interval
   size_t batch_limit = 10'000;                                    // --backend-batch-limit, operations
   QuotaSize quota_size = QuotaSize::in_use;
+  Thresholds thresholds = {};
 };
 
 struct BackendEnvironment {
@@ -170,7 +172,7 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Number of operations in the pending batch.
   size_t pending_operations() const;
 
-  // Returns true while kSealedBatchesMax batches wait for the disk and the pending one is full. The owner should then
+  // Returns true while Thresholds::sealed_batches wait for the disk and the pending one is full. The owner should then
   // stop applying entries and continue from when_uncongested(). If it goes on anyway, nothing breaks: the pending batch
   // just grows.
   bool congested() const;
@@ -221,12 +223,6 @@ class Backend : public std::enable_shared_from_this<Backend> {
   struct Pending;
   std::unique_ptr<Pending> pending_;  // the owner's side
 };
-
-// Maximum number of sealed batches that wait for the disk. It bounds the memory that a
-// stuck disk costs. More than one, so that a single slow fsync doesn't stop apply.
-inline constexpr size_t kSealedBatchesMax = 4;
-// A batch is full when its records have this size, or when it has BackendOptions::batch_limit operations.
-inline constexpr size_t kBatchBytesMax = 16 << 20;
 
 // Maximum number of open views. It is above the number of threads and snapshot streams that a server can have. If all
 // are taken, opening a view blocks until another one is closed.

@@ -129,9 +129,11 @@ size_t thread_spread() {
 
 }  // namespace
 
-BackendCore::BackendCore(std::unique_ptr<Engine> engine, QuotaSize counted, const BackendEnvironment& environment)
+BackendCore::BackendCore(std::unique_ptr<Engine> engine, const BackendOptions& options,
+                         const BackendEnvironment& environment)
     : environment_(environment),
-      counted_(counted),
+      counted_(options.quota_size),
+      sealed_max_(options.thresholds.sealed_batches),
       engine_(std::move(engine)),
       commit_seconds_(environment.metrics.histogram("etcd_disk_backend_commit_duration_seconds",
                                                     "The latency distributions of commit called by backend.",
@@ -386,7 +388,7 @@ void BackendCore::drop_batch(const std::shared_ptr<const Batch>& batch) {
     for (const auto& other : owned_current_->batches)
       if (other != batch) next->batches.push_back(other);
     replace_set(std::move(next));
-    if (sealed_waiting_.fetch_sub(1, std::memory_order_acq_rel) - 1 < kSealedBatchesMax)
+    if (sealed_waiting_.fetch_sub(1, std::memory_order_acq_rel) - 1 < sealed_max_)
       room_call = std::exchange(room_call_, nullptr);
   }
   if (room_call) room_call();

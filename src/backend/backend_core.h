@@ -100,7 +100,7 @@ struct alignas(64) ReaderSlot {
 
 class BackendCore : public std::enable_shared_from_this<BackendCore> {
  public:
-  BackendCore(std::unique_ptr<Engine> engine, QuotaSize counted, const BackendEnvironment& environment);
+  BackendCore(std::unique_ptr<Engine> engine, const BackendOptions& options, const BackendEnvironment& environment);
   ~BackendCore();
 
   // One job for the committer. Jobs run in the order of submission.
@@ -119,8 +119,8 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   // Owner only. Puts `pending` in front of the set. This seals the batch that was in front before; the caller must
   // submit that one.
   void add_batch(std::shared_ptr<const Batch> pending);
-  bool queue_is_full() const { return sealed_waiting_.load(std::memory_order_acquire) >= kSealedBatchesMax; }
-  // Runs `call` once fewer than kSealedBatchesMax batches wait: immediately if that is so already, otherwise later on
+  bool queue_is_full() const { return sealed_waiting_.load(std::memory_order_acquire) >= sealed_max_; }
+  // Runs `call` once the queue isn't full: immediately if that is so already, otherwise later on
   // the committer. Keeps one callback.
   void call_when_room(std::function<void()> call);
 
@@ -164,6 +164,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
 
   const BackendEnvironment environment_;
   const QuotaSize counted_;
+  const size_t sealed_max_;
   const std::unique_ptr<Engine> engine_;
   bool checks_disk_ = false;     // used by the committer only
   bool releases_space_ = false;  // used by the committer only

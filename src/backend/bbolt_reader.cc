@@ -281,19 +281,18 @@ absl::StatusOr<bool> BboltCursor::next() {
 
 namespace {
 
-// Limits of one commit. The engine needs about twice as many bytes of memory for it.
-constexpr size_t kPieceBytes = 2 << 20;
+// Limits the memory of a commit whose records are tiny.
 constexpr size_t kPieceRecords = 50'000;
 
 absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket,
-                           absl::FunctionRef<absl::Status()> after_commit) {
+                           absl::FunctionRef<absl::Status()> after_commit, size_t commit_bytes) {
   auto cursor = file.cursor(bucket);
   if (!cursor.ok()) return cursor.status();
   absl::StatusOr<bool> more = cursor->next();
   while (more.ok() && *more) {
     absl::Status committed = engine.commit([&](Engine::Writer& writer) {
       size_t bytes = 0;
-      for (size_t n = 0; n < kPieceRecords && bytes < kPieceBytes && more.ok() && *more; ++n) {
+      for (size_t n = 0; n < kPieceRecords && bytes < commit_bytes && more.ok() && *more; ++n) {
         writer.put(bucket, cursor->key(), cursor->value());
         bytes += cursor->key().size() + cursor->value().size();
         more = cursor->next();
@@ -307,9 +306,10 @@ absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket,
 
 }  // namespace
 
-absl::Status import_bbolt(BboltFile& file, Engine& engine, absl::FunctionRef<absl::Status()> after_commit) {
+absl::Status import_bbolt(BboltFile& file, Engine& engine, absl::FunctionRef<absl::Status()> after_commit,
+                          size_t commit_bytes) {
   for (const Bucket bucket : kBucketsByName)
-    if (absl::Status s = import_bucket(file, engine, bucket, after_commit); !s.ok()) return s;
+    if (absl::Status s = import_bucket(file, engine, bucket, after_commit, commit_bytes); !s.ok()) return s;
   return absl::OkStatus();
 }
 

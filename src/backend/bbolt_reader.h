@@ -21,6 +21,7 @@
 #include "absl/status/statusor.h"
 #include "backend/bbolt_format.h"
 #include "backend/engine.h"
+#include "base/thresholds.h"
 #include "env/file_system.h"
 
 namespace holdfast::backend {
@@ -112,9 +113,10 @@ class BboltCursor {
 };
 
 // Copies all buckets of a bbolt file into `engine`, which must be empty, in commits
-// of a few MiB. Calls `after_commit` after each, and stops if that returns an error. Other errors come from
+// of `commit_bytes`. Calls `after_commit` after each, and stops if that returns an error. Other errors come from
 // the file or the engine.
 absl::Status import_bbolt(BboltFile& file, Engine& engine,
-                          absl::FunctionRef<absl::Status()> after_commit = absl::OkStatus);
+                          absl::FunctionRef<absl::Status()> after_commit = absl::OkStatus,
+                          size_t commit_bytes = Thresholds().import_commit_bytes);
 
 }  // namespace holdfast::backend

@@ -12,11 +12,12 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "base/thresholds.h"
 
 namespace holdfast {
 
 // The usual size of a piece. One that ends with a large value is larger.
-inline constexpr size_t kPieceBytesUsual = 64 * 1024;
+inline constexpr size_t kPieceBytesUsual = Thresholds().piece_bytes;
 // What a reader should count for its current piece: more than a piece with the largest default value.
 inline constexpr size_t kPieceBytesCounted = 2 * 1024 * 1024;
 

@@ -10,10 +10,6 @@
 namespace holdfast::consensus {
 
 namespace {
-// Results are sent in groups, because a task and a wake-up for each would cost more than they do. The limit keeps the
-// first result from waiting for more than about 100 us of applying.
-constexpr size_t kAnswersTogether = 128;
-
 bool is_put(const raft::Entry& entry) {
   wire::Field first;
   return entry.type == raft::EntryType::normal && wire::Reader(entry.data.view()).next(first) &&
@@ -122,7 +118,7 @@ bool ApplyOwner::execute(raft::Message& order) {
     parts_.machine.backend().entry_boundary();
     applied_ = entry.index;
     applied_term_ = entry.term;
-    if (answers_.size() >= kAnswersTogether) answer();
+    if (answers_.size() >= parts_.thresholds.answers_together) answer();
   }
   answer();
   parts_.raft_state.set_applied(applied_);

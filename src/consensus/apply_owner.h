@@ -36,6 +36,7 @@ class ApplyOwner : public ApplySink {
     Peers& peers;
     Logger& log;
     env::Metrics& metrics;
+    const Thresholds& thresholds;
   };
   // `applied` is the index of the snapshot that the raft log starts from. After a restart, the entries after it are
   // applied again; those up to the backend's consistent index change nothing (PUT-16).

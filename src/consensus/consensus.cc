@@ -37,10 +37,8 @@ RaftOwner::Options owner_options(const startup::MemberConfig& config, raft::Conf
   // RAL-17: compacts raft's in-memory log every 100 applied entries, or as often as snapshots are taken if that is more
   // often.
   constexpr uint64_t kCompactEvery = 100;
-  // etcd limits only the number of entries. 5,000 requests of the largest size are 7.5 GB, even if all are refused.
-  constexpr uint64_t kCatchUpEntryBytes = 32 << 10;
   const uint64_t catchup_bytes =
-      std::clamp<uint64_t>(config.snapshot_catchup_entries, 5000, UINT32_MAX) * kCatchUpEntryBytes;
+      std::clamp<uint64_t>(config.snapshot_catchup_entries, 5000, UINT32_MAX) * config.thresholds.catchup_entry_bytes;
   return {std::move(raft),
           config.heartbeat_interval,
           {Index(config.snapshot_catchup_entries), config.held_log_bytes_max,
@@ -98,13 +96,13 @@ absl::Status Consensus::open_raft() {
 
 void Consensus::open_apply() {
   const auto& [config, world, executors, peers, log] = dependencies_;
-  snapshot_installer_ =
-      std::make_unique<SnapshotInstaller>(SnapshotInstaller::Parts{executors.apply, executors.background, world.files,
-                                                                   world.process, world.log, world.metrics, state_},
-                                          config.snap_dir(), config.backend_path());
+  snapshot_installer_ = std::make_unique<SnapshotInstaller>(
+      SnapshotInstaller::Parts{executors.apply, executors.background, world.files, world.process, world.log,
+                               world.metrics, state_, config.thresholds},
+      config.snap_dir(), config.backend_path());
   apply = std::make_unique<ApplyOwner>(
       ApplyOwner::Parts{executors.apply, *state_.machine, *snapshot_installer_, *raft, *reads, shared_.waits,
-                        shared_.raft_state, peers, world.log, world.metrics},
+                        shared_.raft_state, peers, world.log, world.metrics, config.thresholds},
       log.member, log.snapshot.index);
   writer_ = std::make_unique<LogWriter>(LogWriter::Parts{executors.log, executors.background, *log.wal, snapshotter_,
                                                          *raft, *apply, peers, world.process, world.log},
@@ -112,9 +110,9 @@ void Consensus::open_apply() {
   // Entries may be applied before they are in the log, but the backend on disk must never be ahead of it.
   if (!mutant("server.backend_commits_before_the_log"))
     state_.set_commit_barrier([this](Task commit) { writer_->after_appends(std::move(commit)); });
-  snapshots_ =
-      std::make_unique<SnapshotSaver>(executors.apply, *state_.machine, *writer_, world.log, log.snapshot.index,
-                                      SnapshotSaver::Options{config.snapshot_count, log.member});
+  snapshots_ = std::make_unique<SnapshotSaver>(
+      executors.apply, *state_.machine, *writer_, world.log, log.snapshot.index,
+      SnapshotSaver::Options{config.snapshot_count, config.thresholds.snapshot_log_bytes, log.member});
   state_.on_cluster_version_lowered([this] { snapshots_->force(); });
   apply->add_listener(*state_.watch_publisher);
   apply->add_listener(*snapshots_);

@@ -23,7 +23,7 @@ apply::StateMachine::Options machine_options(const startup::MemberConfig& config
   options.lease.expired_retry_interval = config.request_timeout();
   options.lease.checkpoints = config.lease_checkpoints;
   options.lease_checkpoint_persist = config.lease_checkpoint_persist;
-  options.store = {config.compaction_batch_limit, config.compaction_sleep_interval};
+  options.store = {config.compaction_batch_limit, config.compaction_sleep_interval, config.thresholds};
   return options;
 }
 
@@ -48,7 +48,8 @@ std::shared_ptr<backend::Backend> ReplicatedState::make_backend(std::unique_ptr<
       std::move(engine),
       backend::BackendOptions{
           dependencies_.config.backend_batch_interval, dependencies_.config.backend_batch_limit,
-          dependencies_.config.quota_like_etcd ? backend::QuotaSize::allocated : backend::QuotaSize::in_use},
+          dependencies_.config.quota_like_etcd ? backend::QuotaSize::allocated : backend::QuotaSize::in_use,
+          dependencies_.config.thresholds},
       backend::BackendEnvironment{dependencies_.executors.apply, dependencies_.executors.backend,
                                   dependencies_.world.process, dependencies_.world.metrics, dependencies_.world.log});
 }

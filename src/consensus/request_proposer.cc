@@ -7,13 +7,6 @@
 
 namespace holdfast::consensus {
 
-namespace {
-// How many committed entries may wait to be applied. Above that, new requests are rejected (PUT-02). With the gate
-// PriorityRequest, lease revokes have the higher limit (PUT-03).
-constexpr uint64_t kMaxApplyGap = 5000;
-constexpr uint64_t kMaxApplyGapPriority = 10000;
-}  // namespace
-
 RequestProposer::RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, RequestIdGenerator& ids,
                                  const PublishedRaftState& raft_state, const env::Clock& clock, RequestMetrics& metrics,
                                  Options options)
@@ -26,11 +19,12 @@ RequestProposer::RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& w
       metrics_(metrics),
       options_(options) {}
 
+// With the gate PriorityRequest, lease revokes have twice the limit (PUT-03).
 bool RequestProposer::too_far_behind(api::Command command) const {
   const Index applied = raft_state_.applied();
   const Index committed = raft_state_.committed();
   const bool priority = options_.priority_requests && command == api::Command::lease_revoke;
-  return committed > applied + (priority ? kMaxApplyGapPriority : kMaxApplyGap);
+  return committed > applied + (priority ? 2 : 1) * options_.apply_gap_max;
 }
 
 // Inlined, so that a proposal without tracing needs no further call.

@@ -11,6 +11,7 @@
 #include <functional>
 #include <vector>
 
+#include "base/thresholds.h"
 #include "consensus/peers.h"
 #include "consensus/proposal_timer.h"
 #include "consensus/published_raft_state.h"
@@ -28,6 +29,7 @@ class RequestProposer : public Proposer, public V2Proposer, public ConfChangePro
     uint64_t max_request_bytes = 1'572'864;
     env::Duration request_timeout;   // ReqTimeout (PUT-07)
     bool priority_requests = false;  // gate PriorityRequest (PUT-03)
+    uint64_t apply_gap_max = Thresholds().apply_gap_entries;
   };
   RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, RequestIdGenerator& ids,
                   const PublishedRaftState& raft_state, const env::Clock& clock, RequestMetrics& metrics,

@@ -238,8 +238,7 @@ void SnapshotSaver::on_installed(Index index) {
 }
 
 void SnapshotSaver::on_applied(Index index, Term term) {
-  constexpr uint64_t kLogBytesMax = 256 << 20;  // a start reads the log since the last snapshot into memory
-  const bool due = forced_ || index - last_ > options_.count || log_.bytes_since_snapshot() > kLogBytesMax;
+  const bool due = forced_ || index - last_ > options_.count || log_.bytes_since_snapshot() > options_.bytes;
   if (busy_ || index == last_ || !due) return;
   busy_ = true;
   logger_.info("triggering snapshot", {{"local-member-id", options_.self},
@@ -394,8 +393,9 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
   auto successor = job->current->make_successor();
   if (failed(successor.status(), *job)) return;
   job->successor = *std::move(successor);
-  const absl::Status imported = startup::import_snapshot(parts_.files, job->path, job->snapshot, *job->successor,
-                                                         [this] { return stopped_.load(std::memory_order_relaxed); });
+  const absl::Status imported = startup::import_snapshot(
+      parts_.files, job->path, job->snapshot, *job->successor,
+      [this] { return stopped_.load(std::memory_order_relaxed); }, parts_.thresholds);
   if (failed(imported, *job)) return;
   job->current->release_pages();
   job->old_file = parts_.files.open(backend_path_, env::OpenMode::read_write).value_or(nullptr);

@@ -147,6 +147,7 @@ class SnapshotSaver : public ApplyListener {
  public:
   struct Options {
     uint64_t count;  // entries between two snapshots
+    uint64_t bytes;  // the same in bytes
     MemberId self;
   };
   SnapshotSaver(env::Executor& apply, apply::StateMachine& machine, LogWriter& log, Logger& logger, Index last,
@@ -230,6 +231,7 @@ class SnapshotInstaller {
     Logger& log;
     env::Metrics& metrics;
     ReplicatedState& state;
+    const Thresholds& thresholds;
   };
   SnapshotInstaller(Parts parts, std::string snap_dir, std::string backend_path);
 

@@ -58,7 +58,7 @@ void Compactor::extend_snapshot() {
   running_ = true;
   backend::SideBatch side;
   snapshot_requested_ = extend_index_snapshot(core_.backend.committed_view().reader(),
-                                              core_.options.index_snapshot_bytes / kSteps + 1, side);
+                                              core_.options.thresholds.index_snapshot_bytes / kSteps + 1, side);
   core_.backend.commit_side(std::move(side),
                             [self = core_.shared_from_this()] { self->post_step(&Compactor::on_snapshot_extended); });
 }
@@ -79,7 +79,8 @@ void Compactor::turn_gate() {
 void Compactor::wait_for_readers() {
   if (!core_.gate.old_side_is_empty()) return core_.post_step_after(kReaderPoll, &Compactor::wait_for_readers);
   const CompactionJob& job = *jobs_.front();
-  if (!core_.pins.clear_below(Revision(job.at), job.requested, core_.environment.background.now()))
+  if (!core_.pins.clear_below(Revision(job.at), job.requested, core_.environment.background.now(),
+                              core_.options.thresholds))
     return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
   index_position_.clear();
   kept_list_.clear();

@@ -4,7 +4,6 @@
 #include <shared_mutex>
 
 #include "base/check.h"
-#include "mvcc/store.h"
 
 namespace holdfast::mvcc {
 
@@ -23,10 +22,8 @@ bool KeyIndex::get(std::string_view key, int64_t at, KeyVersions::State& state) 
 }
 
 void KeyIndex::prefetch(const std::string_view* keys, size_t count) const {
-  // A smaller index is in the cache anyway.
-  constexpr size_t kManyKeys = 20'000;
   std::shared_lock lock(mutex_);
-  if (tree_.size() >= kManyKeys) tree_.prefetch(keys, count);
+  if (tree_.size() >= prefetch_keys_) tree_.prefetch(keys, count);
 }
 
 KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision) {
@@ -61,13 +58,13 @@ void continue_behind(std::string& from, std::string_view key) {
 
 KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t at, Found found) const {
   Step step = Step::end;
-  int visited = 0;
+  size_t visited = 0;
   std::shared_lock lock(mutex_);
   tree_.visit(from, [&](KeyVersions& entry) {
     if (!before_end(entry.key(), end)) return false;
     KeyVersions::State state;
     if (entry.get(at, state) && !found(entry, state)) return false;
-    if (++visited < kIndexStepKeys) return true;
+    if (++visited < step_keys_) return true;
     continue_behind(from, entry.key());
     step = Step::more;
     return false;
@@ -77,14 +74,14 @@ KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t 
 
 KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<RevisionPair>& kept) {
   Step step = Step::end;
-  int visited = 0;
+  size_t visited = 0;
   std::vector<std::string> dead;
   std::lock_guard lock(mutex_);
   tree_.visit(from, [&](KeyVersions& entry) {
     std::optional<RevisionPair> stays;
     if (entry.compact(at, stays) == KeyVersions::Left::nothing) dead.emplace_back(entry.key());
     if (stays) kept.push_back(*stays);
-    if (++visited < kIndexStepKeys) return true;
+    if (++visited < step_keys_) return true;
     continue_behind(from, entry.key());
     step = Step::more;
     return false;
@@ -95,11 +92,11 @@ KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<Revi
 
 KeyIndex::Step KeyIndex::keep(std::string& from, int64_t at, std::vector<RevisionPair>& kept) const {
   Step step = Step::end;
-  int visited = 0;
+  size_t visited = 0;
   std::shared_lock lock(mutex_);
   tree_.visit(from, [&](KeyVersions& entry) {
     if (auto stays = entry.keep(at)) kept.push_back(*stays);
-    if (++visited < kIndexStepKeys) return true;
+    if (++visited < step_keys_) return true;
     continue_behind(from, entry.key());
     step = Step::more;
     return false;

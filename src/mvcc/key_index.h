@@ -2,7 +2,7 @@
 // server/storage/mvcc/index.go).
 //
 // Any thread reads, the apply owner writes, and compaction runs on a third thread. Every method holds the lock for at
-// most kIndexStepKeys keys. Longer scans release it after each step and continue after the last key. A reader at a
+// most one step of keys. Longer scans release it after each step and continue after the last key. A reader at a
 // fixed revision still sees a consistent snapshot: later changes have higher revisions, and the store compacts the
 // index only when no reader of older revisions is left.
 //
@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "base/thresholds.h"
 #include "mvcc/key_tree.h"
 #include "mvcc/key_versions.h"
 
@@ -43,6 +44,9 @@ class FairSharedMutex {
 
 class KeyIndex {
  public:
+  explicit KeyIndex(const Thresholds& thresholds)
+      : step_keys_(thresholds.index_step_keys), prefetch_keys_(thresholds.index_prefetch_keys) {}
+
   // Finds the key's state at main revision `at`. Returns false if the key didn't exist then.
   bool get(std::string_view key, int64_t at, KeyVersions::State& state) const;
   // See KeyTree::prefetch.
@@ -60,7 +64,7 @@ class KeyIndex {
   bool tombstone(std::string_view key, RevisionPair revision);
 
   enum class Step : uint8_t { more, end };
-  // Visits up to kIndexStepKeys keys from `from` (inclusive) to `end` (see before_end) and calls `found` for those
+  // Visits one step of keys from `from` (inclusive) to `end` (see before_end) and calls `found` for those
   // alive at `at`. `found` runs under the lock and must be short; it returns false to end the scan. If the result is
   // Step::more, `from` is set to where the next step must start.
   using Found = absl::FunctionRef<bool(const KeyVersions&, const KeyVersions::State&)>;
@@ -95,6 +99,8 @@ class KeyIndex {
  private:
   bool restore_one(std::string_view key, const Record& record);
 
+  const size_t step_keys_;
+  const size_t prefetch_keys_;
   mutable FairSharedMutex mutex_;
   KeyTree tree_;  // guarded by mutex_
   std::atomic<int64_t> alive_ = 0;

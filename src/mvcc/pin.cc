@@ -1,9 +1,9 @@
 #include "mvcc/pin.h"
 
 #include <algorithm>
+#include <chrono>
 
 #include "base/errors.h"
-#include "base/pieces.h"
 #include "mvcc/store_core.h"
 
 namespace holdfast::mvcc {
@@ -26,6 +26,8 @@ absl::Status Pin::Reader::status() const {
   return make_status(absl::StatusCode::kUnavailable,
                      "the rest of the answer was compacted or replaced by a snapshot before the client read it");
 }
+
+const Thresholds& Pin::Reader::thresholds() const { return core_->options.thresholds; }
 
 backend::ReadView& Pin::Reader::view() { return view_ ? *view_ : view_.emplace(core_->backend.view()); }
 
@@ -52,7 +54,7 @@ bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at
   const auto step = core_->index.visit(from, end, at.value, [&](const KeyVersions& entry, const auto& state) {
     found.emplace_back(state, entry.key().size());
     keys.append(entry.key());
-    return keys.size() < kPieceBytesUsual;
+    return keys.size() < thresholds().piece_bytes;
   });
   if (const int64_t count = std::min<int64_t>(expected_, std::ssize(found)); count > 0) {
     expected_ -= count;
@@ -66,7 +68,7 @@ bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at
     from.assign(key);
     return true;
   }
-  if (keys.size() < kPieceBytesUsual) return step == KeyIndex::Step::more;
+  if (keys.size() < thresholds().piece_bytes) return step == KeyIndex::Step::more;
   from.assign(key).push_back('\0');
   return true;
 }
@@ -87,13 +89,14 @@ std::shared_ptr<Pin> Pins::add(StoreCore& core, Revision revision) {
   return pin;
 }
 
-bool Pins::clear_below(Revision at, env::Instant requested, env::Instant now) {
+bool Pins::clear_below(Revision at, env::Instant requested, env::Instant now, const Thresholds& thresholds) {
+  const std::chrono::milliseconds delay_max(thresholds.compaction_delay_ms), idle_max(thresholds.pin_idle_ms);
   const std::lock_guard lock(mutex_);
   bool clear = true;
   for (std::weak_ptr<Pin>& weak : pins_) {
     const auto pin = weak.lock();
     if (pin == nullptr || pin->revision() >= at) continue;
-    if (now - requested < kCompactionDelayMax && now - pin->last_read_.load() < kPinIdleMax) {
+    if (now - requested < delay_max && now - pin->last_read_.load() < idle_max) {
       clear = false;
     } else {
       pin->revoke();

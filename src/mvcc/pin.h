@@ -8,7 +8,6 @@
 #pragma once
 
 #include <atomic>
-#include <chrono>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -19,11 +18,6 @@
 #include "mvcc/store.h"
 
 namespace holdfast::mvcc {
-
-// A compaction doesn't wait for a pin that hasn't been read for this long.
-inline constexpr env::Duration kPinIdleMax = std::chrono::minutes(1);
-// Nor does it wait longer than this, so that a slow client can't keep the database from shrinking.
-inline constexpr env::Duration kCompactionDelayMax = std::chrono::minutes(3);
 
 class Pin {
  public:
@@ -38,6 +32,7 @@ class Pin {
     explicit Reader(Pin& pin);
     // UNAVAILABLE if the pin was revoked. No other method may be called then.
     absl::Status status() const;
+    const Thresholds& thresholds() const;
 
     // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records().
     KeyValueView get(RevisionPair record);
@@ -48,7 +43,7 @@ class Pin {
     // Returns the record of a key at revision `at`, if it existed.
     std::optional<RevisionPair> find(std::string_view key, Revision at) const;
 
-    // Visits up to kIndexStepKeys keys of [from, end) at revision `at`; see RangeOptions. The pairs are those of
+    // Visits one index step of keys of [from, end) at revision `at`; see RangeOptions. The pairs are those of
     // RangeKind::keys_only. If `visit` returns false, its key is left for the next call. Returns false at the end of
     // the range; otherwise `from` is where to continue.
     using KeyVisitor = absl::FunctionRef<bool(const KeyValueView& indexed, RevisionPair record)>;
@@ -82,7 +77,7 @@ class Pins {
   std::shared_ptr<Pin> add(StoreCore& core, Revision revision);
   // For a compaction at `at` that has waited since `requested`: revokes the pins for which it waits no longer. Returns
   // true if it may start to delete.
-  bool clear_below(Revision at, env::Instant requested, env::Instant now);
+  bool clear_below(Revision at, env::Instant requested, env::Instant now, const Thresholds& thresholds);
   void revoke_all();
 
  private:

@@ -37,6 +37,7 @@ absl::StatusOr<RangeSummary> ReadTxn::visit(std::string_view key, std::string_vi
 }
 
 std::shared_ptr<Pin> ReadTxn::pin(Revision oldest) { return core_.pins.add(core_, oldest); }
+const Thresholds& ReadTxn::thresholds() const { return core_.options.thresholds; }
 
 // --- writing ---
 
@@ -53,6 +54,7 @@ absl::StatusOr<RangeSummary> WriteTxn::visit(std::string_view key, std::string_v
 }
 
 std::shared_ptr<Pin> WriteTxn::pin(Revision oldest) { return core_.pins.add(core_, oldest); }
+const Thresholds& WriteTxn::thresholds() const { return core_.options.thresholds; }
 
 Revision WriteTxn::put(std::string_view key, std::string_view value, LeaseId lease) {
   ++puts_;

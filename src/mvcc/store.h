@@ -3,7 +3,7 @@
 //
 // There is one writer (the apply owner); any thread may read. A read transaction is a snapshot: it sees the store at
 // its revision, whatever is written or compacted meanwhile. Readers and the writer block each other only for short,
-// bounded steps (kIndexStepKeys).
+// bounded steps (Thresholds::index_step_keys).
 //
 // Errors that clients see are those of base/errors.h: `compacted`, `future_rev`. A read that RangeOptions::cancelled
 // ended returns absl::StatusCode::kCancelled.
@@ -30,6 +30,7 @@
 #include "backend/backend.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "base/thresholds.h"
 #include "base/types.h"
 #include "env/executor.h"
 #include "env/metrics.h"
@@ -116,6 +117,7 @@ class TxnRead {
   // Keeps `oldest` and all later revisions readable after the transaction. compacted_revision() <= oldest <=
   // revision().
   virtual std::shared_ptr<Pin> pin(Revision oldest) = 0;
+  virtual const Thresholds& thresholds() const = 0;
   absl::StatusOr<RangeResult> range(std::string_view key, std::string_view end, const RangeOptions& options);
   // Returns the pair as this transaction sees it. A write transaction sees its own changes.
   std::optional<KeyValue> get(std::string_view key);
@@ -133,6 +135,7 @@ class ReadTxn final : public TxnRead {
   absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                      PairVisitor visit) override;
   std::shared_ptr<Pin> pin(Revision oldest) override;
+  const Thresholds& thresholds() const override;
 
  private:
   friend class Store;
@@ -168,6 +171,7 @@ class WriteTxn final : public TxnRead {
   absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                      PairVisitor visit) override;
   std::shared_ptr<Pin> pin(Revision oldest) override;
+  const Thresholds& thresholds() const override;
 
   // Stores the pair. This always creates a new revision, even if the value is the same (KV-20, TRP-14). `key` must not
   // be empty. The lease must exist or be 0; the key is detached from its old lease and attached to this one (KV-21).
@@ -215,8 +219,7 @@ struct CompactionHash {
 struct StoreOptions {
   int compaction_batch_limit = 1000;  // --compaction-batch-limit: records scanned between two sleeps
   env::Duration compaction_sleep_interval = std::chrono::milliseconds(10);  // --compaction-sleep-interval
-  // The index snapshot is extended after this many bytes of puts. A start reads about as much of the database.
-  uint64_t index_snapshot_bytes = 64 << 20;
+  Thresholds thresholds = {};
 };
 
 struct StoreEnvironment {
@@ -275,9 +278,6 @@ class Store {
   std::shared_ptr<StoreCore> core_;  // shared with tasks on the background executor
 };
 
-// Number of index keys that are visited while the lock is held once. This takes some 100 us; a writer may be blocked
-// for 1-2 ms at most.
-inline constexpr int kIndexStepKeys = 512;
 // etcd hashStorageMaxSize.
 inline constexpr size_t kCompactionHashesMax = 10;
 

@@ -84,7 +84,7 @@ absl::Status StoreCore::compact(Revision revision, Task physically_done) {
 
 void StoreCore::add_uncovered_bytes(uint64_t bytes) {
   uncovered_bytes_ += bytes;
-  if (uncovered_bytes_ < options.index_snapshot_bytes) return;
+  if (uncovered_bytes_ < options.thresholds.index_snapshot_bytes) return;
   uncovered_bytes_ = 0;
   post_step(&Compactor::request_index_snapshot);
 }
@@ -180,16 +180,15 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
 
 namespace {
 
-// Visits the records from `position` to the end of revision `last`. Opens a new view now and then, because an open one
-// prevents the reuse of free pages.
-void scan_records(backend::Backend& backend, RevisionPair position, int64_t last,
+// Visits the records from `position` to the end of revision `last`.
+void scan_records(StoreCore& core, RevisionPair position, int64_t last,
                   absl::FunctionRef<bool(const RevisionKey&, std::string_view value)> visit) {
-  constexpr int kRecordsPerView = 1024;
-  for (int records = kRecordsPerView; records == kRecordsPerView;) {
+  const size_t per_view = core.options.thresholds.view_records;
+  for (size_t records = per_view; records == per_view;) {
     records = 0;
-    backend.view().scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
+    core.backend.view().scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
       position = {key.revision.main, key.revision.sub + 1};
-      return visit(key, value) && ++records < kRecordsPerView;
+      return visit(key, value) && ++records < per_view;
     });
   }
 }
@@ -199,7 +198,7 @@ void scan_records(backend::Backend& backend, RevisionPair position, int64_t last
 absl::Status StoreCore::visit_changes(RevisionPair position, int64_t last,
                                       absl::FunctionRef<bool(const Change&)> visit) {
   absl::Status status;
-  scan_records(backend, position, last, [&](const RevisionKey& key, std::string_view bytes) {
+  scan_records(*this, position, last, [&](const RevisionKey& key, std::string_view bytes) {
     Change change{.revision = key.revision, .deleted = key.tombstone};
     if (!decode(bytes, change.pair)) {
       status = make_status(absl::StatusCode::kDataLoss, "mvcc: a record is damaged");
@@ -245,7 +244,7 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
   std::vector<RevisionPair> kept_list = keep_list(at);
   KeptRevisions kept(kept_list);
   RevisionHash hash(oldest, at);
-  scan_records(backend, {0, 0}, at, [&](const RevisionKey& key, std::string_view value) {
+  scan_records(*this, {0, 0}, at, [&](const RevisionKey& key, std::string_view value) {
     hash.add(key, value, kept.contains(key.revision), kept.empty());
     return true;
   });

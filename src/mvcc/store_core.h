@@ -98,6 +98,7 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
         options(options),
         environment(environment),
         metrics(environment.metrics),
+        index(options.thresholds),
         compactor(*this) {}
 
   // Builds the index from the backend and resumes an interrupted compaction.

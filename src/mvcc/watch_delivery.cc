@@ -13,18 +13,9 @@ namespace holdfast::mvcc {
 
 // The live events of a WatchHub: changes from the feed go to the synced watchers.
 
-namespace {
-
-// Bytes to send in one turn of the event loop, before the connections can write them out. This is less than an outbox
-// may hold, so that a client that keeps up is never treated as slow.
-constexpr size_t kTurnBytesMax = 256 * 1024;
-// Maximum number of revisions in one response (WAT-10). Revisions that wait together are sent together, as in a scan.
-constexpr size_t kRevisionsTogether = 1000;
-
-}  // namespace
-
 void WatchHub::subscribe() {
   inbox_ = std::make_shared<WatchInbox>(  // shared with the feed
+      thresholds().watch_inbox_bytes,
       [weak = weak_from_this(), &executor = executor_] {
         executor.post([weak] {
           if (auto hub = weak.lock()) hub->run_live();
@@ -62,7 +53,7 @@ void WatchHub::run_live() {
   }
   if (scan_is_finishing()) return post_live();
   turn_bytes_ = 0;
-  matches_left_ = static_cast<int64_t>(options_.turn_matches_max);
+  matches_left_ = static_cast<int64_t>(thresholds().watch_turn_matches);
   WatchInbox::Next next;
   while (inbox_ != nullptr) {
     if (batch_ == nullptr) {
@@ -77,7 +68,7 @@ void WatchHub::run_live() {
       continue;
     }
     tell_next();
-    if (turn_bytes_ >= kTurnBytesMax || has_too_many_matches()) {
+    if (turn_bytes_ >= thresholds().watch_turn_bytes || has_too_many_matches()) {
       post_live();
       break;
     }
@@ -90,13 +81,13 @@ void WatchHub::run_live() {
 void WatchHub::tell_next() {
   const WatchEvents& events = *batch_;
   const std::vector<WatchEvents::OfRevision>& revisions = events.revisions();
-  const size_t stop = std::min(revisions.size(), batch_at_ + kRevisionsTogether);
+  const size_t stop = std::min(revisions.size(), batch_at_ + thresholds().watch_response_revisions);
   size_t first = revisions[batch_at_].first;
   size_t end = first;
   size_t bytes = turn_bytes_;
   Revision reached = position_;
   hits_.clear();
-  while (batch_at_ < stop && bytes < kTurnBytesMax) {
+  while (batch_at_ < stop && bytes < thresholds().watch_turn_bytes) {
     const WatchEvents::OfRevision& of = revisions[batch_at_++];
     end = of.first + of.count;
     if (of.revision <= position_) {
@@ -147,8 +138,9 @@ bool WatchHub::collect(const WatchMatcher& matcher, std::string_view key, bool d
 void WatchHub::tell_hits(const WatchEvents& events, size_t first, size_t count, WatchResponses::Header header) {
   const env::Instant began = executor_.now();
   const size_t sent_before = events_sent_;
-  WatchResponses responses(events, first, count, header,
-                           [this](std::string_view key, Revision at) { return find_pair(key, at); });
+  WatchResponses responses(
+      events, first, count, header, [this](std::string_view key, Revision at) { return find_pair(key, at); },
+      thresholds());
   for (size_t i = 0; i < hits_.size();) {
     const uint32_t watcher = hits_[i].watcher;
     list_.clear();
@@ -233,8 +225,9 @@ WatchHub::Fanout::Fanout(WatchHub& hub, std::shared_ptr<const WatchEvents> batch
       to(events->revision_of(first + count - 1)),
       by_key(*events, first, count),
       header([&hub](std::string& out, std::span<const uint32_t>) { hub.options_.append_header(out, hub.position_); }),
-      responses(*events, first, count, header,
-                [&hub](std::string_view key, Revision at) { return hub.find_pair(key, at); }) {}
+      responses(
+          *events, first, count, header, [&hub](std::string_view key, Revision at) { return hub.find_pair(key, at); },
+          hub.thresholds()) {}
 
 // Returns true while a scan's fan-out ends at position_. Live events wait for it, or the scan might never catch up.
 bool WatchHub::scan_is_finishing() const {
@@ -249,7 +242,7 @@ void WatchHub::continue_fanout(uint8_t group) {
   Fanout& fanout = *fanouts_[group];
   turn_bytes_ = 0;
   for (size_t cost = 0; fanout.next_watcher < watchers_.size(); ++fanout.next_watcher, ++cost) {
-    if (cost >= options_.turn_matches_max || turn_bytes_ >= kTurnBytesMax) return;
+    if (cost >= thresholds().watch_turn_matches || turn_bytes_ >= thresholds().watch_turn_bytes) return;
     if (watchers_[fanout.next_watcher].group == group) cost += kLookupCost + fan_out_to(fanout.next_watcher, fanout);
   }
   fanouts_[group] = nullptr;
@@ -281,20 +274,9 @@ size_t WatchHub::fan_out_to(uint32_t watcher, Fanout& fanout) {
 
 namespace {
 
-// Records that a scan reads in one slice, before other tasks of the event loop can run: about a millisecond.
-constexpr int kSliceRecords = 2000;
-// Maximum number of revisions in one response (etcd watchBatchMaxRevs; WAT-10).
-constexpr int64_t kSliceRevisions = 1000;
-// Maximum size of the events that a slice collects, and so of a response. The events of one revision stay together,
-// however many they are.
-constexpr size_t kSliceBytesMax = 256 * 1024;
-// If a revision makes a slice larger than this, watchers with many events leave the scan and get them in pieces.
-constexpr size_t kLargeSliceBytes = 1024 * 1024;
-// This many matches of each event don't count towards Options::turn_matches_max. A fan-out holds a whole revision in
+// This many matches of each event don't count towards the matches of a turn. A fan-out holds a whole revision in
 // memory, so a few watchers should get a large one in pieces instead.
 constexpr int64_t kFewWatchers = 4;
-// A watcher that is at most this many revisions behind needs only a short scan, of some 10 ms.
-constexpr int64_t kNear = 20'000;
 
 }  // namespace
 
@@ -340,7 +322,7 @@ bool WatchHub::start_scan() {
       if (next != 0 && next >= from && next <= revision) return true;
     return false;
   };
-  const int64_t nearly_there = position_.value - kNear;
+  const int64_t nearly_there = position_.value - static_cast<int64_t>(thresholds().watch_near_revisions);
   int64_t start = 0;
   if (const int64_t last = waiting_.rbegin()->first; last >= nearly_there && !is_coming(last, nearly_there)) {
     start = waiting_.lower_bound({nearly_there, 0})->first;
@@ -357,8 +339,8 @@ bool WatchHub::start_scan() {
 // are left for the next turn.
 bool WatchHub::admit(uint8_t group, int64_t last) {
   auto at = waiting_.lower_bound({scan_next_[group], 0});
-  for (int moves = 0; at != waiting_.end() && at->first <= last; ++moves) {
-    if (moves == kTurnMovesMax) return false;
+  for (size_t moves = 0; at != waiting_.end() && at->first <= last; ++moves) {
+    if (moves == thresholds().watch_turn_moves) return false;
     const uint32_t watcher = at->second;
     at = waiting_.erase(at);
     watchers_[watcher].flags &= ~kWaiting;
@@ -374,7 +356,7 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
     return;
   }
   const int64_t from = scan_next_[group];
-  const int64_t to = std::min(from + kSliceRevisions - 1, position_.value);
+  const int64_t to = std::min(from + static_cast<int64_t>(thresholds().watch_response_revisions) - 1, position_.value);
   if (!admit(group, to)) return;
   if (groups_[group].size() == 0) {
     scan_next_[group] = 0;
@@ -384,15 +366,16 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
 
   WatchEvents events;
   hits_.clear();
-  matches_left_ = static_cast<int64_t>(options_.turn_matches_max);
+  matches_left_ = static_cast<int64_t>(thresholds().watch_turn_matches);
   int64_t reached = to;
-  int records = 0;
+  size_t records = 0;
   Revision last;
-  size_t large_bytes = kLargeSliceBytes;
+  size_t large_bytes = 4 * thresholds().watch_slice_bytes;
   std::vector<Hit> large;
   const absl::Status status = store.visit_changes(Revision(from), Revision(to), [&](const Change& change) {
     const Revision revision(change.revision.main);
-    if (revision != last && (records >= kSliceRecords || events.memory_bytes() >= kSliceBytesMax)) {
+    if (revision != last &&
+        (records >= thresholds().watch_slice_records || events.memory_bytes() >= thresholds().watch_slice_bytes)) {
       reached = revision.value - 1;
       return false;
     }
@@ -477,7 +460,8 @@ std::vector<WatchHub::Hit> WatchHub::find_large_responses(const WatchEvents& eve
     size_t bytes = 0;
     for (; i < hits_.size() && hits_[i].watcher == first.watcher; ++i)
       bytes += sizeof(WatchEvents::Event) + events[hits_[i].event].body_size;
-    if (bytes >= kSliceBytesMax && stream_of(watchers_[first.watcher]).sink.takes_pieces()) large.push_back(first);
+    if (bytes >= thresholds().watch_slice_bytes && stream_of(watchers_[first.watcher]).sink.takes_pieces())
+      large.push_back(first);
   }
   return large;
 }

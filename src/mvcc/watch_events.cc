@@ -158,15 +158,14 @@ void WatchEventsPool::give_back(std::unique_ptr<WatchEvents> events) {
   if (free_.size() < kSpares) free_.push_back(std::move(events));
 }
 
-namespace {
-
-// Maximum number of event lists whose response is cached. More different lists are rare in one batch.
-constexpr size_t kListsMax = 64;
-
-}  // namespace
-
-WatchResponses::WatchResponses(const WatchEvents& events, size_t first, size_t count, Header header, FindPair find_pair)
-    : events_(events), first_(first), count_(count), header_(header), find_pair_(std::move(find_pair)) {}
+WatchResponses::WatchResponses(const WatchEvents& events, size_t first, size_t count, Header header, FindPair find_pair,
+                               const Thresholds& thresholds)
+    : events_(events),
+      first_(first),
+      count_(count),
+      header_(header),
+      find_pair_(std::move(find_pair)),
+      thresholds_(thresholds) {}
 
 const std::string& WatchResponses::previous_of(uint32_t event) {
   if (previous_.empty()) previous_.resize(count_);
@@ -187,8 +186,7 @@ size_t WatchResponses::framed_size(uint32_t event, PreviousPairs previous) {
 }
 
 bool WatchResponses::is_large(std::span<const uint32_t> list, PreviousPairs previous) {
-  // Previous pairs are copied several times on their way into a response, events only once.
-  const size_t bytes_max = previous == PreviousPairs::yes ? 1 << 20 : 3 << 20;
+  const size_t bytes_max = thresholds_.watch_response_bytes * (previous == PreviousPairs::yes ? 1 : 3);
   if (list.size() == 1 || (previous == PreviousPairs::no && events_.memory_bytes() <= bytes_max)) return false;
   size_t bytes = 0;
   for (const uint32_t event : list) {
@@ -222,7 +220,7 @@ SharedBytes WatchResponses::body(std::span<const uint32_t> list, PreviousPairs p
   std::vector<uint32_t> key(list.begin(), list.end());
   if (const auto found = bodies.of_many.find(key); found != bodies.of_many.end()) return found->second;
   SharedBytes made = build(list, previous);
-  if (bodies.of_many.size() < kListsMax) bodies.of_many.emplace(std::move(key), made);
+  if (bodies.of_many.size() < thresholds_.watch_cached_lists) bodies.of_many.emplace(std::move(key), made);
   return made;
 }
 

@@ -130,8 +130,9 @@ class WatchResponses {
   using FindPair = std::function<std::string(std::string_view key, Revision at)>;
   // Appends the response header (field 1) for these events. Must outlive this object.
   using Header = absl::FunctionRef<void(std::string& out, std::span<const uint32_t> list)>;
-  // For `count` events from index `first` on. `events` must outlive this object.
-  WatchResponses(const WatchEvents& events, size_t first, size_t count, Header header, FindPair find_pair);
+  // For `count` events from index `first` on. `events` and `thresholds` must outlive this object.
+  WatchResponses(const WatchEvents& events, size_t first, size_t count, Header header, FindPair find_pair,
+                 const Thresholds& thresholds);
 
   const WatchEvents& events() const { return events_; }
   // True if a response with these events would take too much memory; see LargeWatchResponse.
@@ -158,6 +159,7 @@ class WatchResponses {
   const size_t count_;
   const Header header_;
   const FindPair find_pair_;
+  const Thresholds& thresholds_;
   Bodies bodies_[2];   // without and with previous pairs
   std::string built_;  // buffer for build(), kept to reuse its memory
   struct Previous {

@@ -34,7 +34,7 @@ void WatchInbox::push(const std::shared_ptr<const WatchEvents>& events, Revision
   {
     std::lock_guard lock(mutex_);
     bytes_ += events->memory_bytes();
-    if (bytes_ > kWatchInboxBytesMax) {
+    if (bytes_ > bytes_max_) {
       drop_queue();
       missed_to_ = to;
     } else {

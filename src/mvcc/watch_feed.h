@@ -19,16 +19,12 @@
 
 namespace holdfast::mvcc {
 
-// Maximum size of one hub's queue in bytes: some 50,000 puts of a few hundred bytes, the changes of at least a second.
-// Beyond that, reading them from the store is cheaper.
-inline constexpr size_t kWatchInboxBytesMax = 16 << 20;
-
 // A hub's queue of event batches. Thread-safe.
 class WatchInbox {
  public:
   // `wake` is called on any thread when the queue is no longer empty. It must not call take().
-  WatchInbox(std::function<void()> wake, env::Gauge& pending_events)
-      : wake_(std::move(wake)), pending_events_(pending_events) {}
+  WatchInbox(size_t bytes_max, std::function<void()> wake, env::Gauge& pending_events)
+      : bytes_max_(bytes_max), wake_(std::move(wake)), pending_events_(pending_events) {}
   ~WatchInbox();
 
   struct Next {
@@ -45,6 +41,7 @@ class WatchInbox {
   void skip_to(Revision to);
   void drop_queue();
 
+  const size_t bytes_max_;
   const std::function<void()> wake_;
   env::Gauge& pending_events_;
   std::mutex mutex_;                                      // guards the members below

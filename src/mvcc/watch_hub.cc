@@ -75,7 +75,9 @@ void WatchHub::close(Stream* stream) {
   report_metrics();
 }
 
-bool WatchHub::is_full(const Stream& stream) const { return stream.sink.waiting_bytes() >= kWatchOutboxBytesMax; }
+bool WatchHub::is_full(const Stream& stream) const {
+  return stream.sink.waiting_bytes() >= thresholds().watch_outbox_bytes;
+}
 
 bool WatchHub::is_busy(const Stream& stream) const { return stream.measuring || is_full(stream); }
 
@@ -240,11 +242,11 @@ void WatchHub::park(uint32_t watcher, Revision resume) {
 
 // Lets parked watchers of drained streams wait for a scan. The streams take turns.
 void WatchHub::unpark_some() {
-  for (int moves = 0; moves < kTurnMovesMax && !drained_.empty(); drained_.pop_front()) {
+  for (size_t moves = 0; moves < thresholds().watch_turn_moves && !drained_.empty(); drained_.pop_front()) {
     Stream& stream = *streams_[drained_.front()];
     stream.in_drained = false;
     if (is_busy(stream)) continue;
-    for (; moves < kTurnMovesMax && !stream.parked.empty(); ++moves) {
+    for (; moves < thresholds().watch_turn_moves && !stream.parked.empty(); ++moves) {
       wait_for_scan(stream.parked.begin()->second);
       stream.parked.erase(stream.parked.begin());
     }

@@ -7,8 +7,8 @@
 //   behind     It starts in the past, or its stream's outbox was full. The hub reads the missed changes from the store.
 //              The watcher waits for a scan, is parked until its stream has drained, or takes part in a scan. Up to
 //              kScansMax scans run at the same time, in small slices. One scan serves many watchers.
-// A stream's outbox is limited to kWatchOutboxBytesMax plus one response. Events that don't fit aren't stored: their
-// watcher falls behind and reads them later. So a slow client neither delays other clients nor uses more memory.
+// A stream's outbox is limited to Thresholds::watch_outbox_bytes plus one response. Events that don't fit aren't
+// stored: their watcher falls behind and reads them later. So a slow client neither delays others nor uses more memory.
 // A response of megabytes is encoded while the client reads it. Its watcher is behind until its size is known.
 // If events match too many watchers for one turn of the event loop, the hub serves those one by one in later turns.
 //
@@ -59,11 +59,6 @@ struct WatchMetrics {
   env::Histogram& progress_seconds;
 };
 
-// Limit in bytes for the data that waits for a stream's client. At or above it, no new response is started. It is
-// enough for a few round trips on a fast network, and 10,000 stuck clients need less memory than with etcd's limit of
-// 128 responses for each stream.
-inline constexpr size_t kWatchOutboxBytesMax = 512 * 1024;
-
 // Receives the responses of one stream. `head` and `tail` together are one serialized WatchResponse; the tail is shared
 // with other streams.
 class WatchSink {
@@ -101,8 +96,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
     // Responses of at least this size are split if the client asked for fragments (WAT-15).
     size_t fragment_bytes_max = 0;
     env::Duration progress_interval = std::chrono::minutes(10);
-    // Matches of a watcher and an event in one turn of the event loop; they take a few milliseconds at most.
-    size_t turn_matches_max = 16'384;
+    Thresholds thresholds = {};
   };
   // The feed is shared with the publisher. `metrics` must outlive the hub. Must be owned by a shared_ptr, because tasks
   // and timers keep weak references.
@@ -141,8 +135,6 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
 
  private:
   static constexpr int kScansMax = 4;
-  // Watchers that may leave a queue in one turn of the event loop.
-  static constexpr int kTurnMovesMax = 2048;
   // The matchers: one for the synced watchers, one for each scan, and one (kIdle) for the watchers in neither.
   static constexpr uint8_t kIdle = kScansMax + 1;
   static constexpr uint8_t kGroups = kScansMax + 2;
@@ -189,6 +181,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
     uint32_t next_watcher = 0;
   };
 
+  const Thresholds& thresholds() const { return options_.thresholds; }
   Stream& stream_of(const Watcher& w) { return *streams_[w.stream]; }
   bool is_full(const Stream& stream) const;
   bool is_busy(const Stream& stream) const;  // full, or about to get a large response

@@ -10,9 +10,6 @@ namespace {
 
 using Selection = LargeWatchResponse::Selection;
 
-// Reading this many records and their previous pairs takes about a millisecond.
-constexpr int kRecordsPerPiece = 1000;
-
 bool selects(const Selection& selection, const Change& change) {
   if (change.deleted ? selection.no_delete : selection.no_put) return false;
   const std::string_view key = change.pair.key;
@@ -34,9 +31,10 @@ absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& posit
                                  absl::FunctionRef<bool(RevisionPair event, size_t bytes)> appended) {
   Pin::Reader reader(*selection.pin);
   if (absl::Status status = reader.status(); !status.ok()) return status;
-  const size_t full = out.size() + kPieceBytesUsual;
+  const Thresholds& thresholds = reader.thresholds();
+  const size_t full = out.size() + thresholds.piece_bytes;
   WatchEvents one;
-  int records = 0;
+  size_t records = 0;
   bool going = true;
   const absl::Status status = reader.scan_changes(position, selection.to, [&](const Change& change) {
     position = {change.revision.main, change.revision.sub + 1};
@@ -47,7 +45,7 @@ absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& posit
       one.append_to(out, 0, previous_pair(selection, reader, change));
       going = appended(change.revision, out.size() - before);
     }
-    going = going && ++records < kRecordsPerPiece && out.size() < full;
+    going = going && ++records < thresholds.piece_records && out.size() < full;
     return going;
   });
   CHECK(status.ok(), "{}", status.ToString());

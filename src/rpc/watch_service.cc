@@ -170,7 +170,8 @@ WatchService::WatchService(const Rpc& rpc, std::shared_ptr<mvcc::WatchFeed> feed
     : rpc_(rpc),
       feed_(std::move(feed)),
       log_(log),
-      options_{options.max_request_bytes, checked_interval(options.progress_interval, log), options.random_seed},
+      options_{options.max_request_bytes, checked_interval(options.progress_interval, log), options.random_seed,
+               options.thresholds},
       metrics_(metrics),
       random_(options.random_seed) {}
 
@@ -222,6 +223,7 @@ std::shared_ptr<mvcc::WatchHub> WatchService::hub(env::Executor& executor) {
     };
     options.fragment_bytes_max = options_.max_request_bytes + kOverheadBytes;
     options.progress_interval = options_.progress_interval;
+    options.thresholds = options_.thresholds;
     hub = std::make_shared<mvcc::WatchHub>(feed_, executor, metrics_, std::move(options));  // shared by its streams
   }
   return hub;

@@ -64,6 +64,8 @@ class WatchService {
     uint64_t max_request_bytes = 1'572'864;  // --max-request-bytes
     env::Duration progress_interval{};       // --watch-progress-notify-interval; 0: 10 minutes
     uint64_t random_seed = 0;
+    // watch_outbox_bytes must be above the transports' low water marks, because they report no draining below them.
+    Thresholds thresholds = {};
   };
   // `feed` belongs to the member, which shares it. `rpc`, `metrics` and `log` must outlive the service and its streams.
   WatchService(const Rpc& rpc, std::shared_ptr<mvcc::WatchFeed> feed, env::Metrics& metrics, Logger& log,

@@ -56,15 +56,11 @@ void LeaseCheckpointer::propose(const std::vector<lease::Checkpoint>& checkpoint
 
 namespace {
 constexpr env::Duration kExpiryInterval = std::chrono::milliseconds(500);
-constexpr size_t kExpiredPerPass = 500;
-// The maximum number of revokes in progress. Without it, hundreds of thousands of expired leases would delay clients'
-// writes.
-constexpr int kRevokesUnderWay = 16;
 }  // namespace
 
 LeaseExpirer::LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::AuthStore& auth,
                            const consensus::Leadership& leadership, consensus::Proposer& proposer, Logger& log,
-                           env::Metrics& metrics, env::Duration election_timeout)
+                           env::Metrics& metrics, env::Duration election_timeout, const Thresholds& thresholds)
     : executor_(executor),
       leases_(leases),
       auth_(auth),
@@ -72,7 +68,9 @@ LeaseExpirer::LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases
       proposer_(proposer),
       log_(log),
       expired_(metrics.counter("etcd_debugging_server_lease_expired_total", "Expired leases.")),
-      election_timeout_(election_timeout) {}
+      election_timeout_(election_timeout),
+      due_max_(thresholds.expired_leases),
+      under_way_max_(thresholds.lease_revokes) {}
 
 LeaseExpirer::~LeaseExpirer() { executor_.cancel(timer_); }
 
@@ -106,7 +104,7 @@ void LeaseExpirer::check() {
   timer_ = executor_.post_after(kExpiryInterval, [this] { check(); });
   if (!due_.empty()) return;
   const std::vector<LeaseId> expired = leases_.with([this](lease::Lessor& lessor) {
-    return lessor.is_primary() ? lessor.expired(executor_.now(), kExpiredPerPass) : std::vector<LeaseId>();
+    return lessor.is_primary() ? lessor.expired(executor_.now(), due_max_) : std::vector<LeaseId>();
   });
   if (expired.empty()) return;
   due_.assign(expired.begin(), expired.end());
@@ -118,7 +116,7 @@ void LeaseExpirer::check() {
 }
 
 void LeaseExpirer::revoke_next() {
-  while (!due_.empty() && under_way_ < kRevokesUnderWay) {
+  while (!due_.empty() && under_way_ < under_way_max_) {
     const LeaseId id = due_.front();
     due_.pop_front();
     revoke(id);

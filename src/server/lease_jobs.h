@@ -7,6 +7,7 @@
 #include "apply/guarded_lessor.h"
 #include "auth/auth_store.h"
 #include "base/log.h"
+#include "base/thresholds.h"
 #include "consensus/listeners.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/request_path.h"
@@ -53,7 +54,7 @@ class LeaseExpirer : public BackgroundJob, public consensus::ApplyListener, publ
  public:
   LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::AuthStore& auth,
                const consensus::Leadership& leadership, consensus::Proposer& proposer, Logger& log,
-               env::Metrics& metrics, env::Duration election_timeout);
+               env::Metrics& metrics, env::Duration election_timeout, const Thresholds& thresholds = {});
   ~LeaseExpirer() override;
 
   std::string_view name() const override { return "lease-expiry"; }
@@ -76,8 +77,9 @@ class LeaseExpirer : public BackgroundJob, public consensus::ApplyListener, publ
   Logger& log_;
   env::Counter& expired_;
   const env::Duration election_timeout_;
+  const size_t due_max_, under_way_max_;
   std::deque<LeaseId> due_;
-  int under_way_ = 0;
+  size_t under_way_ = 0;
   env::TimerId timer_ = 0;
   bool stopped_ = false;
 };

@@ -64,7 +64,10 @@ class LongReads::Turn {
   const size_t worker_;
 };
 
-LongReads::LongReads(const std::vector<env::Executor*>& executors) {
+LongReads::LongReads(const std::vector<env::Executor*>& executors, const Thresholds& thresholds)
+    : short_steps_(static_cast<int>(thresholds.short_read_steps)),
+      medium_steps_(static_cast<int>(thresholds.medium_read_steps)),
+      many_waiting_(thresholds.waiting_reads) {
   if (executors.empty()) return;
   shared_ = std::make_shared<Shared>();
   for (env::Executor* executor : executors) shared_->workers.push_back({executor});
@@ -73,11 +76,11 @@ LongReads::LongReads(const std::vector<env::Executor*>& executors) {
 LongReads::~LongReads() = default;
 
 bool LongReads::has_many_waiting(const api::Requester& client) const {
-  constexpr size_t kMany = 5;
-  if (shared_->waiting.load(std::memory_order_relaxed) < kMany) return false;
+  if (shared_->waiting.load(std::memory_order_relaxed) < many_waiting_) return false;
   const std::string_view address = client.address();
   std::lock_guard lock(shared_->mutex);
-  return shared_->queue(Length::medium).count(address) + shared_->queue(Length::longest).count(address) >= kMany;
+  return shared_->queue(Length::medium).count(address) + shared_->queue(Length::longest).count(address) >=
+         many_waiting_;
 }
 
 void LongReads::post(Length length, const api::Requester& client, Task task) {

@@ -21,6 +21,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "api/call.h"
 #include "base/task.h"
+#include "base/thresholds.h"
 #include "env/executor.h"
 
 namespace holdfast::server {
@@ -87,8 +88,6 @@ using FairQueue = RoundRobin<RoundRobin<FirstInFirstOut, whole_address>, api::ho
 class ReadBudget {
  public:
   // A step is a call of mvcc::RangeOptions::cancelled.
-  static constexpr int kFirst = 1000;     // about 1 ms
-  static constexpr int kSecond = 50'000;  // about 50 ms: a page of keys, and a count of 400,000
   static constexpr int kNoLimit = -1;
 
   ReadBudget(api::Cancelled cancelled, int steps) : cancelled_(cancelled), left_(steps) {}
@@ -116,7 +115,7 @@ class LongReads {
  public:
   // If `executors` is empty, all reads run on the calling thread. The executors must outlive this object, and must be
   // stopped before the store is closed. Reads that wait then are dropped.
-  explicit LongReads(const std::vector<env::Executor*>& executors);
+  explicit LongReads(const std::vector<env::Executor*>& executors, const Thresholds& thresholds = {});
   ~LongReads();
 
   // Runs `finish(*waiting, read(*waiting, cancelled))`. `read` runs on the calling thread and, while it exceeds the
@@ -127,7 +126,7 @@ class LongReads {
     if (!has_threads()) return finish(*waiting, read(*waiting, waiting->client.cancelled()));
     // A client may send hundreds of long reads at once. Only the first few get time on its I/O thread.
     if (has_many_waiting(waiting->client)) return carry_on(Length::medium, std::move(waiting), read, finish);
-    ReadBudget budget(waiting->client.cancelled(), ReadBudget::kFirst);
+    ReadBudget budget(waiting->client.cancelled(), short_steps_);
     auto answer = read(*waiting, budget.cancelled());
     if (!budget.spent()) return finish(*waiting, std::move(answer));
     carry_on(Length::medium, std::move(waiting), read, finish);
@@ -151,8 +150,7 @@ class LongReads {
   void carry_on(Length length, std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
     const api::Requester client = waiting->client;
     post(length, client, [this, length, read, finish, waiting = std::move(waiting)]() mutable {
-      ReadBudget budget(waiting->client.cancelled(),
-                        length == Length::medium ? ReadBudget::kSecond : ReadBudget::kNoLimit);
+      ReadBudget budget(waiting->client.cancelled(), length == Length::medium ? medium_steps_ : ReadBudget::kNoLimit);
       auto answer = read(*waiting, budget.cancelled());
       if (budget.spent()) return carry_on(Length::longest, std::move(waiting), read, finish);
       env::Executor& asked_on = *waiting->context.reply_on;
@@ -164,6 +162,8 @@ class LongReads {
   void post(Length length, const api::Requester& client, Task task);
   bool has_many_waiting(const api::Requester& client) const;
 
+  const int short_steps_, medium_steps_;
+  const size_t many_waiting_;
   std::shared_ptr<Shared> shared_;  // shared with tasks on the executors; null if there are none
 };
 

@@ -198,9 +198,9 @@ void MemberJobs::listen(Member::Events events) {
       VersionMonitor::Parts{executors.background, services_.cluster_attributes, shared_.view, peers,
                             ask_versions(config.request_timeout()), world.log},
       config.request_timeout()));
-  auto& leases =
-      add(std::make_unique<LeaseExpirer>(executors.apply, state_.machine->leases(), state_.auth, services_.leadership,
-                                         services_.proposer, world.log, world.metrics, config.election_timeout()));
+  auto& leases = add(std::make_unique<LeaseExpirer>(executors.apply, state_.machine->leases(), state_.auth,
+                                                    services_.leadership, services_.proposer, world.log, world.metrics,
+                                                    config.election_timeout(), config.thresholds));
   consensus_.apply->add_listener(leases);
   consensus_.raft->add_listener(leases);
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));

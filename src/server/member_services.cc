@@ -28,9 +28,9 @@ MemberServices::MemberServices(const Member::Links& links, const consensus::Memb
                                consensus::Consensus& consensus)
     : proposer(*consensus.raft, *consensus.reads, shared.waits, shared.ids, shared.raft_state, dependencies.world.clock,
                shared.request_metrics,
-               consensus::RequestProposer::Options{dependencies.config.max_request_bytes,
-                                                   dependencies.config.request_timeout(),
-                                                   dependencies.config.priority_requests}),
+               consensus::RequestProposer::Options{
+                   dependencies.config.max_request_bytes, dependencies.config.request_timeout(),
+                   dependencies.config.priority_requests, dependencies.config.thresholds.apply_gap_entries}),
       timed_proposer(consensus.proposal_timer
                          ? std::make_unique<consensus::TimedProposer>(proposer, *consensus.proposal_timer)
                          : nullptr),
@@ -44,7 +44,8 @@ MemberServices::MemberServices(const Member::Links& links, const consensus::Memb
                          state.auth, passwords, shared.ids, dependencies.world.clock, dependencies.world.metrics,
                          dependencies.world.log, dependencies.executors.readers},
          V3Server::Options{dependencies.config.max_txn_ops, dependencies.config.max_request_bytes,
-                           dependencies.config.quota_backend_bytes, dependencies.config.warning_apply_duration}),
+                           dependencies.config.quota_backend_bytes, dependencies.config.warning_apply_duration,
+                           dependencies.config.thresholds}),
       leadership(shared.raft_state, proposer, dependencies.world.log, dependencies.log.member,
                  dependencies.config.heartbeat_interval),
       leases(LeaseRequests::Parts{state.machine->leases(), shared.view, leadership, *consensus.applied, proposer,

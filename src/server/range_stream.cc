@@ -57,9 +57,6 @@ void append_more_and_count(std::string& out, bool more, int64_t count) {
 namespace {
 
 constexpr int64_t kFirstChunkLimit = 10;  // RS-03
-// etcd only limits the number of keys, so its chunks have gigabytes where large values follow small ones. With the
-// default target, they don't grow beyond this size while values are equal.
-constexpr size_t kChunkBytesMax = 1536 * 1024;
 
 // Returns a serialized RangeStreamResponse whose range_response (field 1) is `body`.
 std::string wrap(std::string body) {
@@ -108,16 +105,17 @@ absl::StatusOr<std::string> RangeStream::next() {
   if (count_only_) return count_only();
   const auto store = member_.store();
   mvcc::ReadTxn txn = store->read();
+  const size_t bytes_max = txn.thresholds().stream_chunk_bytes;
   std::string pairs;
   // A growing string would leave as much again with the allocator, in blocks of all sizes.
-  if (sent_ != 0) pairs.reserve(kChunkBytesMax + kPieceBytesUsual);
+  if (sent_ != 0) pairs.reserve(bytes_max + kPieceBytesUsual);
   auto read = append_pairs(pairs, txn,
                            {.key = next_key_,
                             .range_end = range_end_,
                             .limit = chunk_limit_,
                             .revision = revision_,
                             .keys_only = keys_only_},
-                           {.count = mvcc::Count::up_to_limit, .bytes_max = kChunkBytesMax, .cancelled = cancelled_});
+                           {.count = mvcc::Count::up_to_limit, .bytes_max = bytes_max, .cancelled = cancelled_});
   if (!read.ok()) return read.status();
   if (header_revision_ == 0) {
     header_revision_ = read->revision.value;

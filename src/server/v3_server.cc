@@ -22,7 +22,7 @@ V3Server::V3Server(Parts parts, Options options)
       options_(options),
       quota_(options.quota_backend_bytes),
       metrics_(std::make_unique<Metrics>(parts.metrics)),
-      long_reads_(parts.readers),
+      long_reads_(parts.readers, options.thresholds),
       snapshots_(kSnapshotsMax),
       hashes_(
           [this](int64_t, env::Executor& reply_on, auto done) { parts_.operations.hash(reply_on, std::move(done)); }),

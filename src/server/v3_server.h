@@ -66,6 +66,7 @@ class V3Server {
     uint64_t max_request_bytes = 1'572'864;
     int64_t quota_backend_bytes = 0;  // --quota-backend-bytes: 0 = 2 GiB, negative = none
     env::Duration warning_apply_duration = std::chrono::milliseconds(100);
+    Thresholds thresholds = {};
   };
   struct Parts {
     consensus::Proposer& proposer;

@@ -160,7 +160,8 @@ absl::StatusOr<api::Answer> V3Server::encode_in_key_order(mvcc::ReadTxn& txn, co
   std::string out;
   out.reserve(kUsualAnswerBytes);
   append_header(out, parts_.member, txn.revision());
-  const auto read = append_pairs(out, txn, request, {.bytes_max = apply::kCopiedBytesMax, .cancelled = cancelled});
+  const auto read =
+      append_pairs(out, txn, request, {.bytes_max = options_.thresholds.answer_copied_bytes, .cancelled = cancelled});
   if (!read.ok()) return read.status();
   if (read->cut) return continue_in_pieces(std::move(out), *read, txn, request, cancelled);
   append_more_and_count(out, read->more, read->count);

@@ -287,7 +287,9 @@ class SimCall final : public client::TransportCall,
       self->receive(message);
     });
   }
-  size_t waiting_bytes() const override { return paused_ || in_flight_ >= window_ ? mvcc::kWatchOutboxBytesMax : 0; }
+  size_t waiting_bytes() const override {
+    return paused_ || in_flight_ >= window_ ? Thresholds().watch_outbox_bytes : 0;
+  }
 
   const std::shared_ptr<SimConnection> connection_;
   const client::CallHead head_;

@@ -102,7 +102,7 @@ class WatchClients::DirectWatch final : public Client, public mvcc::WatchSink {
     etcdserverpb::WatchResponse r;
     if (!r.ParseFromString(head + std::string(tail.view()))) return;
     // The member must not start an event response if the outbox is full. Answers to requests may still be sent.
-    if (!r.events().empty() && waiting_ >= mvcc::kWatchOutboxBytesMax)
+    if (!r.events().empty() && waiting_ >= Thresholds().watch_outbox_bytes)
       all_.verdict_ = Verdict::violation("events were sent to a client that takes none");
     waiting_ += weight_;
     take(r);
@@ -124,7 +124,7 @@ class WatchClients::DirectWatch final : public Client, public mvcc::WatchSink {
     start_ = machine.starts();
     ++connections_;
     waiting_ = 0;
-    const size_t weights[] = {0, mvcc::kWatchOutboxBytesMax / 4, mvcc::kWatchOutboxBytesMax};
+    const size_t weights[] = {0, Thresholds().watch_outbox_bytes / 4, Thresholds().watch_outbox_bytes};
     weight_ = weights[random_.below(3)];
     hub_ = make_watch_hub(machine, all_.watch_metrics_);
     on_machine([this] {

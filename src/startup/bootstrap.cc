@@ -54,7 +54,8 @@ absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& path) { r
 wal::WalOptions wal_options(const MemberConfig& config) {
   return {.segment_bytes = config.wal_segment_bytes,
           .zero_ahead_bytes = config.wal_zero_ahead_bytes,
-          .fsync = config.unsafe_no_fsync ? wal::Fsync::unsafe_no : wal::Fsync::yes};
+          .fsync = config.unsafe_no_fsync ? wal::Fsync::unsafe_no : wal::Fsync::yes,
+          .buffered_bytes_max = config.thresholds.wal_buffered_bytes};
 }
 
 }  // namespace

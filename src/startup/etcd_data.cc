@@ -169,14 +169,16 @@ absl::Status without_last_key(backend::Engine& engine) {
 Index consistent_index_of(backend::Engine& engine) { return Index(progress_of(engine).index); }
 
 absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
-                             backend::Engine& successor, absl::FunctionRef<bool()> cancelled) {
+                             backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
+                             const Thresholds& thresholds) {
   auto file = files.open(path, env::OpenMode::read);
   if (!file.ok()) return file.status();
   auto opened = backend::BboltFile::open(*std::move(file), path);
   if (!opened.ok()) return opened.status();
   // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
   const auto sync = [&] { return cancelled() ? absl::CancelledError("the import was cancelled") : successor.sync(); };
-  if (absl::Status s = backend::import_bbolt(**opened, successor, sync); !s.ok()) return s;
+  if (absl::Status s = backend::import_bbolt(**opened, successor, sync, thresholds.import_commit_bytes); !s.ok())
+    return s;
   if (mutant("server.snapshot_received_without_last_entries"))
     if (absl::Status s = without_last_key(successor); !s.ok()) return s;
   if (absl::Status s = complete(snapshot, successor); !s.ok()) return s;

@@ -13,6 +13,7 @@
 #include "absl/status/statusor.h"
 #include "backend/engine.h"
 #include "base/log.h"
+#include "base/thresholds.h"
 #include "env/file_system.h"
 #include "membership/cluster.h"
 #include "raft/raftpb.h"
@@ -44,7 +45,8 @@ absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapsh
 // don't store the term, and may store an older index (BKT-03); both are then taken from `snapshot`. Returns Cancelled
 // if `cancelled` returns true.
 absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
-                             backend::Engine& successor, absl::FunctionRef<bool()> cancelled);
+                             backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
+                             const Thresholds& thresholds = {});
 
 // Returns the consistent index that the backend has stored; 0 if there is none.
 Index consistent_index_of(backend::Engine& engine);

@@ -12,6 +12,7 @@
 #include "auth/json_web_tokens.h"
 #include "backend/engine.h"
 #include "base/log.h"
+#include "base/thresholds.h"
 #include "env/clock.h"
 #include "env/file_system.h"
 #include "env/metrics.h"
@@ -97,6 +98,7 @@ struct MemberConfig {
   bool lease_checkpoints = false;         // gate LeaseCheckpoint (LEA-15)
   bool lease_checkpoint_persist = false;  // gate LeaseCheckpointPersist
   bool fast_lease_keep_alive = true;      // gate FastLeaseKeepAlive (LEA-07)
+  Thresholds thresholds;
 
   // etcd's ReqTimeout (PUT-07).
   env::Duration request_timeout() const { return std::chrono::seconds(5) + 2 * election_ticks * heartbeat_interval; }

@@ -15,10 +15,6 @@ namespace {
 
 constexpr env::Duration kSlowSync = std::chrono::seconds(1);
 
-// A change of the commit index alone isn't written at once, but must not be delayed for ever. This is the size of
-// etcd's buffer.
-constexpr size_t kMaxBufferedBytes = 128 * 1024;
-
 std::string parent_of(const std::string& path) {
   const size_t slash = path.find_last_of('/');
   if (slash == std::string::npos) return ".";
@@ -246,7 +242,7 @@ absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry
   }
   if (tail_offset() >= options_.segment_bytes) return cut();
   if (must_sync) return flush_and_sync();
-  return writer_.buffered().size() > kMaxBufferedBytes ? flush() : absl::OkStatus();
+  return writer_.buffered().size() > options_.buffered_bytes_max ? flush() : absl::OkStatus();
 }
 
 absl::Status Wal::save_snapshot(const SnapshotRecord& snapshot) {

@@ -25,6 +25,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/log.h"
+#include "base/thresholds.h"
 #include "env/clock.h"
 #include "env/file_system.h"
 #include "env/metrics.h"
@@ -53,6 +54,7 @@ struct WalOptions {
   // (docs/decisions/0023). 0: none.
   uint64_t zero_ahead_bytes = 256 * 1024;
   Fsync fsync = Fsync::yes;
+  size_t buffered_bytes_max = Thresholds().wal_buffered_bytes;
 };
 
 enum class Sync : uint8_t {

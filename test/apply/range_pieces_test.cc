@@ -84,11 +84,13 @@ TEST(AnswersInPieces, EqualAnswersInMemory) {
     etcdserverpb::TxnRequest request;
     choose_operations(random, request);
     LeftOutPairs left_out;
-    const AnswerRoom room{.left_out = &left_out, .copied = kCopiedBytesMax - (i % 2 ? 0 : 20'000)};
+    const AnswerRoom room{.left_out = &left_out, .copied = Thresholds().answer_copied_bytes - (i % 2 ? 0 : 20'000)};
     ASSERT_TRUE(in_pieces.execute(request, room) == in_memory.execute(request, {})) << "txn " << i;
   }
   EXPECT_GT(in_pieces.answers_in_pieces, 80);
 }
+
+constexpr env::Duration kPinIdleMax = std::chrono::milliseconds(Thresholds().pin_idle_ms);
 
 struct UnreadAnswer : testing::Test, mvcc::StoreWorld {
   UnreadAnswer() {
@@ -127,7 +129,7 @@ TEST_F(UnreadAnswer, DoesNotDelayACompactionOfItsOwnRevision) {
 
 TEST_F(UnreadAnswer, IsGivenUpAfterAMinute) {
   delete_and_compact();
-  wait(mvcc::kPinIdleMax * 3 / 2);
+  wait(kPinIdleMax * 3 / 2);
   EXPECT_TRUE(compacted);
   EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
 }
@@ -135,8 +137,8 @@ TEST_F(UnreadAnswer, IsGivenUpAfterAMinute) {
 TEST_F(UnreadAnswer, DelaysACompactionOnlyForALimitedTime) {
   delete_and_compact();
   env::Duration waited{};
-  for (; pairs->size() != 0 && pairs->read(read).ok(); waited += mvcc::kPinIdleMax / 2) wait(mvcc::kPinIdleMax / 2);
-  EXPECT_EQ(waited, mvcc::kCompactionDelayMax);
+  for (; pairs->size() != 0 && pairs->read(read).ok(); waited += kPinIdleMax / 2) wait(kPinIdleMax / 2);
+  EXPECT_EQ(waited, std::chrono::milliseconds(Thresholds().compaction_delay_ms));
   wait(std::chrono::seconds(5));
   EXPECT_TRUE(compacted);
 }

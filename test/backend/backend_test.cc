@@ -41,7 +41,7 @@ class BackendTest : public testing::TestWithParam<Kind> {
   }
   // Seals as many batches as may wait for the committer.
   void fill_commit_queue() {
-    for (size_t i = 0; i < kSealedBatchesMax; ++i) {
+    for (size_t i = 0; i < Thresholds().sealed_batches; ++i) {
       append(static_cast<int64_t>(2 + i), "v");
       backend->force_commit({});
     }
@@ -190,7 +190,7 @@ TEST_P(BackendTest, CongestionDefersSealingBatches) {
     backend->entry_boundary();
   }
   EXPECT_TRUE(backend->congested());
-  EXPECT_EQ(backend->pending_operations(), 10 - kSealedBatchesMax);
+  EXPECT_EQ(backend->pending_operations(), 10 - Thresholds().sealed_batches);
   bool resumed = false;
   backend->when_uncongested([&] { resumed = true; });
   EXPECT_FALSE(world.owner.run_one());
@@ -199,7 +199,7 @@ TEST_P(BackendTest, CongestionDefersSealingBatches) {
   EXPECT_TRUE(resumed);
   EXPECT_FALSE(backend->congested());
   EXPECT_EQ(backend->pending_operations(), 0u);
-  EXPECT_EQ(backend->commits(), kSealedBatchesMax + 1);
+  EXPECT_EQ(backend->commits(), Thresholds().sealed_batches + 1);
 }
 
 TEST_P(BackendTest, SlowDiskIsNoCongestionUntilThePendingBatchIsFull) {
@@ -207,7 +207,7 @@ TEST_P(BackendTest, SlowDiskIsNoCongestionUntilThePendingBatchIsFull) {
   fill_commit_queue();
   append(50, "v");
   EXPECT_FALSE(backend->congested());
-  append(51, std::string(kBatchBytesMax, 'v'));
+  append(51, std::string(Thresholds().batch_bytes, 'v'));
   EXPECT_TRUE(backend->congested());
 }
 
@@ -242,7 +242,7 @@ TEST_P(BackendTest, IdleOwnerStillCommitsAfterCongestion) {
   EXPECT_EQ(backend->pending_operations(), 1u);
   world.run_ready();
   EXPECT_EQ(backend->pending_operations(), 0u);
-  EXPECT_EQ(backend->commits(), kSealedBatchesMax + 1);
+  EXPECT_EQ(backend->commits(), Thresholds().sealed_batches + 1);
 }
 
 TEST_P(BackendTest, ScanMergesMemoryAndDisk) {

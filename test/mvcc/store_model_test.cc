@@ -29,7 +29,8 @@ class Model : public StoreWorld {
   Model(uint64_t seed, bool on_lmdb) : random_(seed), on_lmdb_(on_lmdb) {
     options.compaction_batch_limit = static_cast<int>(random_.between(1, 40));
     backend_options.batch_limit = random_.between(1, 60);
-    if (seed % 4 != 0) options.index_snapshot_bytes = random_.between(1, 3000);
+    if (seed % 2 == 0) options.thresholds = backend_options.thresholds = Thresholds::draw(random_);
+    if (seed % 4 != 0) options.thresholds.index_snapshot_bytes = random_.between(1, 3000);
   }
 
   void run(int steps) {
@@ -259,7 +260,8 @@ TEST(IndexSnapshot, StartDoesNotReadTheValues) {
   world.erase("key5", "key6");
   world.pass(milliseconds(200));
   world.close();
-  world.options.index_snapshot_bytes = 50'000;  // a database of an earlier version gets its snapshot after the start
+  world.options.thresholds.index_snapshot_bytes =
+      50'000;  // a database of an earlier version gets its snapshot after the start
   world.open();
   world.run_ready();
   ASSERT_TRUE(world.compact(1500).ok());

@@ -344,6 +344,7 @@ TEST_F(StoreTest, CancelledRead) {  // KV-15
 }
 
 TEST_F(StoreTest, RangesLongerThanAStep) {
+  constexpr int kIndexStepKeys = Thresholds().index_step_keys;
   constexpr int kKeys = kIndexStepKeys * 3 + 17;
   auto name = [](int i) {
     std::string digits = std::to_string(i);

@@ -61,10 +61,11 @@ TEST(StoreThreads, EverySnapshotIsConsistent) {
     backend = std::make_unique<backend::Backend>(
         *std::move(engine), backend::BackendOptions{.batch_interval = std::chrono::milliseconds(2), .batch_limit = 200},
         backend::BackendEnvironment{owner, committer, process, metrics, log});
-    auto opened =
-        Store::open(*backend, leases,
-                    {.compaction_batch_limit = 300, .compaction_sleep_interval = {}, .index_snapshot_bytes = 20'000},
-                    {background, metrics, log});
+    auto opened = Store::open(*backend, leases,
+                              {.compaction_batch_limit = 300,
+                               .compaction_sleep_interval = {},
+                               .thresholds = {.index_snapshot_bytes = 20'000}},
+                              {background, metrics, log});
     ASSERT_TRUE(opened.ok());
     store = *std::move(opened);
     WriteTxn txn = store->write();

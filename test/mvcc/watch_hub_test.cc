@@ -154,7 +154,7 @@ TEST_F(WatchHubTest, CompactedStart) {
 
 // WAT-18 TRP-21
 TEST_F(WatchHubTest, SlowStreamLosesNoEventsAndDoesNotBlockOthers) {
-  WatchClient slow(*this, kWatchOutboxBytesMax / 3), quick(*this);
+  WatchClient slow(*this, Thresholds().watch_outbox_bytes / 3), quick(*this);
   slow.watch({}, "a", "z");
   slow.watch({}, "a");
   quick.watch({}, "a");
@@ -175,7 +175,7 @@ TEST_F(WatchHubTest, SlowStreamLosesNoEventsAndDoesNotBlockOthers) {
 }
 
 TEST_F(WatchHubTest, SlowStreamOvertakenByCompaction) {
-  WatchClient slow(*this, kWatchOutboxBytesMax);
+  WatchClient slow(*this, Thresholds().watch_outbox_bytes);
   slow.watch({}, "a");
   for (int i = 0; i < 10; ++i) put("a", std::to_string(i));
   settle();
@@ -228,7 +228,7 @@ TEST_F(WatchHubTest, ProgressNotify) {
 
 // WAT-17 TRP-17
 TEST_F(WatchHubTest, ManualProgress) {
-  WatchClient client(*this), lagging(*this, kWatchOutboxBytesMax), empty(*this);
+  WatchClient client(*this), lagging(*this, Thresholds().watch_outbox_bytes), empty(*this);
   hub->request_progress(*empty.stream);
   EXPECT_EQ(empty.responses.size(), 0u);
   client.watch({}, "a");
@@ -254,7 +254,7 @@ TEST_F(WatchHubTest, ManualProgress) {
 
 // WAT-19
 TEST_F(WatchHubTest, InstalledSnapshot) {
-  WatchClient client(*this), slow(*this, kWatchOutboxBytesMax);
+  WatchClient client(*this), slow(*this, Thresholds().watch_outbox_bytes);
   client.watch({}, "a", "c");
   client.watch(at(8), "a", "c");
   slow.watch({}, "a");
@@ -433,7 +433,7 @@ TEST_F(LargeWatchResponses, ComeOneAtATimeOnAStream) {
 }
 
 TEST_F(WatchHubTest, ManyWatchersCatchUpWhileWritesContinue) {
-  hub = make_hub({.turn_matches_max = 10});
+  hub = make_hub({.thresholds = {.watch_turn_matches = 10}});
   put("a", "first");
   WatchClient client(*this);
   for (int i = 0; i < 20; ++i) client.watch(at(1), "a");

@@ -11,7 +11,8 @@ namespace {
 class Model {
  public:
   explicit Model(uint64_t seed) : random_(seed) {
-    if (seed % 2 == 1) world_.hub = world_.make_hub({.turn_matches_max = seed % 20});  // most events need several turns
+    // Most events need several turns.
+    if (seed % 2 == 1) world_.hub = world_.make_hub({.thresholds = {.watch_turn_matches = seed % 20}});
   }
 
   void run(int steps) {
@@ -82,7 +83,7 @@ class Model {
   WatchClient* client() { return clients_.empty() ? nullptr : clients_[random_.below(clients_.size())].get(); }
   void watch() {
     if (clients_.size() < 4) {
-      const size_t weights[] = {0, kWatchOutboxBytesMax / 5, kWatchOutboxBytesMax};
+      const size_t weights[] = {0, Thresholds().watch_outbox_bytes / 5, Thresholds().watch_outbox_bytes};
       clients_.push_back(std::make_unique<WatchClient>(world_, weights[random_.below(3)]));
     }
     const int64_t now = world_.store->current_revision().value;

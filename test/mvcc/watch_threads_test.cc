@@ -19,7 +19,7 @@ struct Counting : WatchSink {
   void send(std::string head, SharedBytes tail) override {
     etcdserverpb::WatchResponse r;
     ASSERT_TRUE(r.ParseFromString(head + std::string(tail.view())));
-    waiting += kWatchOutboxBytesMax / 8;
+    waiting += Thresholds().watch_outbox_bytes / 8;
     for (const auto& event : r.events()) {
       ASSERT_EQ(event.kv().mod_revision(), next);
       ++next;

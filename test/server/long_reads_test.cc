@@ -81,10 +81,10 @@ TEST_F(LongReadsTest, ShortReadsStayOnTheIoThread) {
 // The first reader thread always has time for a read of medium length.
 TEST_F(LongReadsTest, LongestReadsLeaveOneThreadFree) {
   const TestClient greedy{"a:1"}, modest{"b:1"};
-  for (int i = 0; i < 3; ++i) start(greedy, 10 * ReadBudget::kSecond);
+  for (int i = 0; i < 3; ++i) start(greedy, 10 * Thresholds().medium_read_steps);
   for (int i = 0; i < 10; ++i) run(first_);  // finds out how long they take
   EXPECT_THAT(answers_, ElementsAre());
-  start(modest, 2 * ReadBudget::kFirst);
+  start(modest, 2 * Thresholds().short_read_steps);
   run(first_);
   EXPECT_THAT(answers_, ElementsAre("b:1"));
   for (int i = 0; i < 10; ++i) run(second_);
@@ -93,7 +93,7 @@ TEST_F(LongReadsTest, LongestReadsLeaveOneThreadFree) {
 
 TEST_F(LongReadsTest, ManyReadsFromOneConnectionMoveOffTheIoThread) {
   const TestClient greedy{"a:1"}, modest{"a:2"};
-  for (int i = 0; i < 100; ++i) start(greedy, 2 * ReadBudget::kFirst);
+  for (int i = 0; i < 100; ++i) start(greedy, 2 * Thresholds().short_read_steps);
   EXPECT_EQ(attempts_, 5);
   start(modest, 10);
   EXPECT_THAT(answers_, ElementsAre("a:2"));
@@ -101,7 +101,7 @@ TEST_F(LongReadsTest, ManyReadsFromOneConnectionMoveOffTheIoThread) {
 
 TEST_F(LongReadsTest, ReadsEndWhenTheirClientHasGone) {  // KV-15
   TestClient client{"a:1"};
-  start(client, 10 * ReadBudget::kSecond);
+  start(client, 10 * Thresholds().medium_read_steps);
   client.gone = true;
   run(first_);
   EXPECT_THAT(answers_, ElementsAre("a:1 cancelled"));

@@ -137,7 +137,7 @@ TEST_F(V3ServerTest, CancelledRangeStops) {  // KV-15
 
 // A read of many keys goes on on a thread of its own, and holds nobody up who asks for little; a short one stays.
 TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
-  for (int i = 0; i < 2 * ReadBudget::kFirst; ++i) w.put(fmt::format("k{:06}", i), "v");
+  for (int i = 0; i < 2 * int{Thresholds().short_read_steps}; ++i) w.put(fmt::format("k{:06}", i), "v");
   ManualExecutor readers{w.world.clock};
   w.v3.emplace(V3Server::Parts{w.proposer,
                                w.reader,
@@ -178,7 +178,7 @@ TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   ASSERT_TRUE(whole->has_value() && (*whole)->ok());
   pb::RangeResponse response;
   ASSERT_TRUE(response.ParseFromString(***whole));
-  EXPECT_EQ(response.kvs_size(), 2 * ReadBudget::kFirst);
+  EXPECT_EQ(response.kvs_size(), 2 * int{Thresholds().short_read_steps});
   EXPECT_EQ(w.metrics.value("etcd_server_request_duration_seconds{type=Range,success=true,}"), 3);
 
   // KV-15: whoever is gone is asked there too. Sorted ones, and linearizable ones, go the same way.
@@ -196,7 +196,7 @@ TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   ASSERT_TRUE(cancelled->has_value() && newest->has_value());
   EXPECT_EQ((*cancelled)->status().code(), absl::StatusCode::kCancelled);
   ASSERT_TRUE((*newest)->ok() && response.ParseFromString(***newest));
-  EXPECT_EQ(response.kvs(0).key(), fmt::format("k{:06}", 2 * ReadBudget::kFirst - 1));
+  EXPECT_EQ(response.kvs(0).key(), fmt::format("k{:06}", 2 * int{Thresholds().short_read_steps} - 1));
 
   auto txn = std::make_unique<pb::TxnRequest>();
   *txn->add_success()->mutable_request_range() = all;
@@ -207,7 +207,8 @@ TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   ASSERT_TRUE(readers.run_one());
   w.world.run_ready();
   ASSERT_NE(result, nullptr);
-  EXPECT_EQ(result->as<pb::TxnResponse>().responses(0).response_range().kvs_size(), 2 * ReadBudget::kFirst);
+  EXPECT_EQ(result->as<pb::TxnResponse>().responses(0).response_range().kvs_size(),
+            2 * int{Thresholds().short_read_steps});
 }
 
 TEST_F(V3ServerTest, SlowReadIsLoggedWithoutValues) {  // RD-11

@@ -1,0 +1,72 @@
+#include "base/thresholds.h"
+
+#include <algorithm>
+#include <iterator>
+
+namespace holdfast {
+namespace {
+
+struct SmallValue {
+  size_t Thresholds::*threshold;
+  size_t value;
+};
+
+// Some dozen keys with values of some hundred bytes exceed these values.
+constexpr SmallValue kSmallValues[] = {
+    {&Thresholds::answer_copied_bytes, 512},
+    {&Thresholds::piece_bytes, 256},
+    {&Thresholds::piece_records, 4},
+    {&Thresholds::pin_idle_ms, 1000},
+    {&Thresholds::compaction_delay_ms, 3000},
+    {&Thresholds::sort_surplus_pairs, 2},
+    {&Thresholds::stream_chunk_bytes, 1024},
+    {&Thresholds::short_read_steps, 8},
+    {&Thresholds::medium_read_steps, 16},
+    {&Thresholds::waiting_reads, 2},
+    {&Thresholds::index_step_keys, 4},
+    {&Thresholds::index_prefetch_keys, 4},
+    {&Thresholds::index_snapshot_bytes, 16 << 10},
+    {&Thresholds::view_records, 8},
+    {&Thresholds::watch_inbox_bytes, 4096},
+    {&Thresholds::watch_outbox_bytes, 4096},
+    {&Thresholds::watch_turn_bytes, 1024},
+    {&Thresholds::watch_turn_matches, 8},
+    {&Thresholds::watch_turn_moves, 2},
+    {&Thresholds::watch_response_revisions, 8},
+    {&Thresholds::watch_response_bytes, 256},
+    {&Thresholds::watch_cached_lists, 1},
+    {&Thresholds::watch_slice_records, 16},
+    {&Thresholds::watch_slice_bytes, 512},
+    {&Thresholds::watch_near_revisions, 16},
+    {&Thresholds::batch_bytes, 8192},
+    {&Thresholds::sealed_batches, 1},
+    {&Thresholds::import_commit_bytes, 32 << 10},
+    {&Thresholds::wal_buffered_bytes, 32},
+    {&Thresholds::snapshot_log_bytes, 256 << 10},
+    {&Thresholds::catchup_entry_bytes, 32},
+    {&Thresholds::apply_gap_entries, 100},
+    {&Thresholds::answers_together, 2},
+    {&Thresholds::expired_leases, 4},
+    {&Thresholds::lease_revokes, 2},
+};
+static_assert(std::size(kSmallValues) * sizeof(size_t) == sizeof(Thresholds), "each threshold needs a small value");
+
+}  // namespace
+
+Thresholds Thresholds::small() {
+  Thresholds thresholds;
+  for (const auto& [threshold, value] : kSmallValues) thresholds.*threshold = value;
+  return thresholds;
+}
+
+Thresholds Thresholds::draw(Random& random) {
+  Thresholds thresholds;
+  for (const auto& [threshold, value] : kSmallValues) {
+    if (random.chance(1, 3)) continue;
+    const size_t most = std::max<size_t>(1, 2 * value >> random.below(4));
+    thresholds.*threshold = most - random.below((most + 1) / 2);
+  }
+  return thresholds;
+}
+
+}  // namespace holdfast

@@ -1,0 +1,119 @@
+// Thresholds holds the sizes and counts at which a member takes another code path: it splits an answer, moves work to
+// another thread or turn, or stops waiting. They affect speed and memory, and never the content of an answer. Servers
+// use the defaults. Tests use small values, so that little data reaches the paths for much data (docs/decisions/0083).
+//
+// Each value must be at least 1.
+#pragma once
+
+#include <cstddef>
+
+#include "base/random.h"
+
+namespace holdfast {
+
+struct Thresholds {
+  // Returns a small value for each threshold.
+  static Thresholds small();
+  // Returns the default for some thresholds, and random small values for the others.
+  static Thresholds draw(Random& random);
+
+  // --- answers ---
+
+  // Pairs are copied into an answer up to this size. Below it, reading them twice isn't worth the time.
+  size_t answer_copied_bytes = 512 << 10;
+  // The usual size of a piece of a larger answer. One that ends with a large value is larger.
+  size_t piece_bytes = 64 << 10;
+  // Records that a piece of a watch response looks at. With their previous pairs, they take about a millisecond.
+  size_t piece_records = 1000;
+  // A compaction doesn't wait for a pin that hasn't been read for this long.
+  size_t pin_idle_ms = 60'000;
+  // Nor does it wait longer than this, so that a slow client can't keep the database from shrinking.
+  size_t compaction_delay_ms = 180'000;
+  // A sorted range keeps twice its limit and this many more pairs, so that it sorts rarely.
+  size_t sort_surplus_pairs = 1000;
+  // Size of a RangeStream's chunk. etcd only limits the number of keys, so its chunks have gigabytes where large values
+  // follow small ones. With the default target, they don't grow beyond this size while values are equal.
+  size_t stream_chunk_bytes = 1536 << 10;
+  // The budget of a read on an I/O thread, about 1 ms (server::LongReads).
+  size_t short_read_steps = 1000;
+  // Its second budget, about 50 ms: a page of keys, and a count of 400,000.
+  size_t medium_read_steps = 50'000;
+  // When this many reads of a client wait for a reader thread, its next ones get no time on the I/O thread.
+  size_t waiting_reads = 5;
+
+  // --- store ---
+
+  // Index keys that are visited while the lock is held once. This takes some 100 us, and blocks a writer for 1-2 ms at
+  // most.
+  size_t index_step_keys = 512;
+  // An index with fewer keys isn't prefetched, because it is in the cache anyway.
+  size_t index_prefetch_keys = 20'000;
+  // The index snapshot is extended after this many bytes of puts. A start reads about as much of the database.
+  size_t index_snapshot_bytes = 64 << 20;
+  // A scan opens a new view after this many records, because an open one prevents the reuse of free pages.
+  size_t view_records = 1024;
+
+  // --- watches ---
+
+  // Size of one hub's queue: some 50,000 puts of a few hundred bytes, the changes of at least a second. Beyond that,
+  // reading them from the store is cheaper.
+  size_t watch_inbox_bytes = 16 << 20;
+  // While this much waits for a stream's client, no response is started. It is enough for a few round trips on a fast
+  // network, and 10,000 stuck clients need less memory than with etcd's limit of 128 responses for each stream.
+  size_t watch_outbox_bytes = 512 << 10;
+  // Bytes to send in one turn of the event loop, before the connections can write them out. This is less than an outbox
+  // may hold, so that a client that keeps up is never treated as slow.
+  size_t watch_turn_bytes = 256 << 10;
+  // Matches of a watcher and an event in one turn; they take a few milliseconds at most.
+  size_t watch_turn_matches = 16'384;
+  // Watchers that may leave a queue in one turn.
+  size_t watch_turn_moves = 2048;
+  // Revisions in one response (etcd watchBatchMaxRevs; WAT-10).
+  size_t watch_response_revisions = 1000;
+  // A larger response is sent in pieces. Without previous pairs, the limit is three times as high: they are copied
+  // several times on their way into a response, events only once.
+  size_t watch_response_bytes = 1 << 20;
+  // Lists of events whose response is cached. More different lists are rare in one batch.
+  size_t watch_cached_lists = 64;
+  // Records that a scan reads in one slice, before other tasks of the event loop can run: about a millisecond.
+  size_t watch_slice_records = 2000;
+  // Size of the events that a slice collects. The events of one revision stay together. If they make the slice four
+  // times as large, watchers with many events leave the scan and get them in pieces.
+  size_t watch_slice_bytes = 256 << 10;
+  // A watcher that is at most this many revisions behind needs only a short scan, of some 10 ms.
+  size_t watch_near_revisions = 20'000;
+
+  // --- backend ---
+
+  // A batch is full when its records have this size.
+  size_t batch_bytes = 16 << 20;
+  // Sealed batches that may wait for the disk. It bounds the memory that a stuck disk costs. More than one, so that a
+  // single slow fsync doesn't stop apply.
+  size_t sealed_batches = 4;
+  // Size of one commit while a snapshot is imported. The engine needs about twice as much memory for it.
+  size_t import_commit_bytes = 2 << 20;
+
+  // --- log and apply ---
+
+  // A change of the commit index alone waits in a buffer of this size, as in etcd.
+  size_t wal_buffered_bytes = 128 << 10;
+  // A snapshot is taken after this many bytes of entries, because a start reads the log since the last one into memory.
+  size_t snapshot_log_bytes = 256 << 20;
+  // Memory for each of the entries that are kept for followers, on average. etcd limits only their number, but 5,000
+  // requests of the largest size are 7.5 GB, even if all are refused.
+  size_t catchup_entry_bytes = 32 << 10;
+  // Committed entries that may wait to be applied. Above that, new requests are rejected (PUT-02).
+  size_t apply_gap_entries = 5000;
+  // Results are sent in groups, because a task and a wake-up for each would cost more than they do. The limit keeps the
+  // first result from waiting for more than about 100 us of applying.
+  size_t answers_together = 128;
+
+  // --- leases ---
+
+  // Expired leases that one check takes.
+  size_t expired_leases = 500;
+  // Revokes in progress. Without a limit, hundreds of thousands of expired leases would delay clients' writes.
+  size_t lease_revokes = 16;
+};
+
+}  // namespace holdfast
