@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <climits>
+#include <cstdlib>
 
 #include "api/quota.h"
 #include "apps/holdfast/client_ports.h"
@@ -11,6 +12,7 @@
 #include "fmt/format.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
+#include "net/http.h"
 #include "peer/stream_codec.h"
 #include "startup/discovery.h"
 
@@ -125,6 +127,24 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
       log.warn("unknown JWT options", {{"keys", std::vector<std::string>{name}}});
     }
   }
+  return absl::OkStatus();
+}
+
+absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member) {
+  const char* const value = std::getenv("HOLDFAST_TEST_THRESHOLDS");
+  if (value == nullptr) return absl::OkStatus();
+  if (std::string_view(value) != "small")
+    return invalid_argument(fmt::format("HOLDFAST_TEST_THRESHOLDS is \"{}\", but must be \"small\" or unset", value));
+  log.warn("HOLDFAST_TEST_THRESHOLDS=small makes this member slow; use it only in tests");
+  member.thresholds = Thresholds::small();
+  // See rpc::WatchService::Options.
+  member.thresholds.watch_outbox_bytes += std::max(net::GrpcOptions().outbox_low_water_bytes, net::kHttpOutboxLowWater);
+  // The settings that no flag can lower.
+  member.raft_max_size_per_message = 4096;
+  member.raft_max_inflight_messages = 16;
+  member.held_log_bytes_max = 1 << 20;
+  member.wal_segment_bytes = 256 << 10;
+  member.wal_zero_ahead_bytes = 16 << 10;
   return absl::OkStatus();
 }
 

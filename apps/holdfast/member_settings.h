@@ -26,6 +26,8 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
 // Sets what --auth-token, --auth-token-ttl and --bcrypt-cost say. Reads the files with the keys of JSON web tokens.
 absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSystem& files, Logger& log,
                                 startup::MemberConfig& member);
+// For tests: sets small thresholds and logs a warning if HOLDFAST_TEST_THRESHOLDS is "small". Another value is an error.
+absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member);
 net::GrpcOptions grpc_settings(const config::ServerConfig& config);
 // How this member connects to its peers.
 struct PeerDialling {

@@ -231,6 +231,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   if (!settings.ok()) return settings.status();
   w.settings = *std::move(settings);
   if (absl::Status s = read_auth_settings(config_, w.files, log_, w.settings); !s.ok()) return s;
+  if (absl::Status s = read_test_thresholds(log_, w.settings); !s.ok()) return s;
   w.has_log = server::Member::has_log(w.files, w.settings);
   if (w.has_log && !config_.discovery.endpoints.empty())
     log_.warn("discovery token is ignored since cluster already initialized; valid logs are found",
@@ -259,6 +260,7 @@ absl::Status RunningServer::wait_for_database(const std::function<bool()>& inter
     if (interrupted()) return absl::CancelledError("interrupted while waiting for another process");
     Latch().wait_for(kAskInterval);
   }
+  if (absl::Status s = read_test_thresholds(log_, w.settings); !s.ok()) return s;
   w.has_log = server::Member::has_log(w.files, w.settings);  // the other process may have written it
   return absl::OkStatus();
 }
