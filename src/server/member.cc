@@ -108,20 +108,13 @@ consensus::RequestProposer& Member::proposer() { return parts_->services->propos
 consensus::MemberOperations& Member::operations() { return parts_->shared.operations; }
 consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.proposal_timer.get(); }
 
-void Member::receive(raft::Message message) {
-  // Without its database, the snapshot would get into the log but could never be installed.
-  if (message.type == raft::MessageType::snap)
-    return parts_->dependencies.world.log.warn("dropped a snapshot message without a database",
-                                               {{"from", message.from}});
-  parts_->consensus.raft->post_message(std::move(message));
-}
-
 void Member::receive(std::vector<raft::Message> messages, Task taken) {
   Logger& log = parts_->dependencies.world.log;
   const startup::MemberConfig& config = parts_->dependencies.config;
   std::erase_if(messages, [&](raft::Message& m) {
     if (m.type == raft::MessageType::prop)
       return !apply::keep_valid_entries(m, {config.max_request_bytes, config.max_txn_ops}, log);
+    // Without its database, a snapshot would get into the log but could never be installed.
     return m.type == raft::MessageType::snap;
   });
   parts_->consensus.raft->post_messages(std::move(messages), std::move(taken));

@@ -88,8 +88,6 @@ class Member final : public consensus::PeerListener {
   // Null without MemberConfig::time_proposals.
   consensus::ProposalTimer* proposal_timer();
 
-  // Accepts a message from another member. Any thread. A MsgSnap is dropped: use receive_snapshot().
-  void receive(raft::Message message);
   // consensus::PeerListener: what the transport gets from other members. Any thread.
   void receive(std::vector<raft::Message> messages, Task taken) override;
   absl::Status receive_snapshot(raft::Message message, const std::string& received_path) override;

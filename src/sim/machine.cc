@@ -266,7 +266,7 @@ void Machine::receive(raft::Message message) {
   if (!member_->info().cluster()->is_removed(message.from)) {
     // Allows answers to a sender that isn't in the member list yet, so that it can catch up (RAFT-23).
     link_->add_remote(message.from, {});
-    return member_->receive(std::move(message));
+    return member_->receive({std::move(message)}, [] {});
   }
   // Rejects messages of removed members and tells the sender the reason (RAFT-07).
   Machine* sender = world_.find(message.from);

@@ -68,7 +68,7 @@ class Phantoms : public consensus::NoPeers {
     reply.term = m.term;
     reply.context = m.context;
     if (m.type == MessageType::app) reply.index = m.index + m.entries.size();
-    world_.member->receive(std::move(reply));
+    world_.member->receive({std::move(reply)}, [] {});
   }
 
   MemberWorld& world_;
@@ -139,7 +139,7 @@ TEST_F(MemberPeers, AcknowledgesWhatIsOnTheDisk) {
     append.log_term = Term(1);
     append.index = Index(3);
     append.entries = {raft::Entry{.term = Term(2), .index = Index(4), .data = SharedBytes(std::string())}};
-    world->member->receive(append);
+    world->member->receive({append}, [] {});
     ASSERT_TRUE(world->run_until([&] { return acknowledged; }));
     world->crash();
     sim::SimProcess reader(world->scheduler, world->clock, sim::SimProcess::Options{.seed = seed});
@@ -259,7 +259,7 @@ TEST_F(MemberPeers, SoleVoterGivesLearnerAnUpToDateReadIndex) {
     question.from = MemberId(77);
     question.to = world->member->info().member_id();
     question.entries = {raft::Entry{.data = SharedBytes(std::string("question"))}};
-    world->member->receive(std::move(question));
+    world->member->receive({std::move(question)}, [] {});
   };
   ask();
   world->run_for(milliseconds(500));

@@ -245,7 +245,7 @@ TEST_F(MemberRequests, RejectedMembershipChangeExtendsNoLease) {
   proposal.from = MemberId(9);
   proposal.to = self;
   proposal.entries = raft::Entries(std::move(changes));
-  world_.member->receive(std::move(proposal));
+  world_.member->receive({std::move(proposal)}, [] {});
   world_.run_for(seconds(15));
   EXPECT_EQ(world_.member->info().applied(), before + 2);
   std::optional<int64_t> left;

@@ -221,7 +221,8 @@ void Machine::send(std::vector<raft::Message> messages) {
   for (raft::Message& m : messages)
     cluster_.scheduler.after(milliseconds(1), [this, m = std::move(m)]() mutable {
       Machine* to = cluster_.find(m.to);
-      if (to != nullptr && to->member() != nullptr && connected && to->connected) to->member()->receive(std::move(m));
+      if (to != nullptr && to->member() != nullptr && connected && to->connected)
+        to->member()->receive({std::move(m)}, [] {});
     });
 }
 
