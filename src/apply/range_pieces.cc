@@ -136,9 +136,9 @@ class RangePieces final : public Pieces {
 
   size_t size() const override { return left_; }
   size_t memory_bytes() const override { return sizeof *this + from_.size() + end_.size() + list_.size(); }
-  absl::Status read(std::string& out) override;
 
  private:
+  absl::Status produce(std::string& out) override;
   // Returns a pair as the answer has it (KV-07).
   KeyValueView answered(Pin::Reader& reader, RevisionPair record) const {
     KeyValueView pair = reader.get(record);
@@ -199,7 +199,7 @@ bool RangePieces::select(const std::function<bool()>* cancelled, SelectedPairs& 
   return going;
 }
 
-absl::Status RangePieces::read(std::string& out) {
+absl::Status RangePieces::produce(std::string& out) {
   Pin::Reader reader(*pin_);
   if (absl::Status status = reader.status(); !status.ok()) return status;
   const size_t end = out.size() + left_;

@@ -4,6 +4,16 @@
 
 namespace holdfast {
 
+absl::Status answer_has_changed() { return absl::InternalError("the answer has changed while it was being sent"); }
+
+absl::Status Pieces::read(std::string& out) {
+  const size_t left = size(), before = out.size();
+  absl::Status status = produce(out);
+  if (status.ok() && (size() > left || out.size() - before != left - size())) status = answer_has_changed();
+  if (!status.ok()) out.resize(before);
+  return status;
+}
+
 absl::StatusOr<std::string> read_whole(Pieces& pieces) {
   std::string whole;
   whole.reserve(pieces.size());
@@ -26,7 +36,7 @@ void JoinedPieces::append(std::unique_ptr<Pieces> pieces) {
   parts_.push_back({{}, std::move(pieces)});
 }
 
-absl::Status JoinedPieces::read(std::string& out) {
+absl::Status JoinedPieces::produce(std::string& out) {
   const size_t before = out.size();
   Part& part = parts_.front();
   if (part.pieces == nullptr) {

@@ -29,9 +29,17 @@ class Pieces {
   // About how much memory this object occupies.
   virtual size_t memory_bytes() const = 0;
   // Appends the next piece, which may be empty. Takes about a millisecond at most. Must not be called if size() is 0,
-  // or after an error. An error means that the rest is lost; it is meant for the client.
-  virtual absl::Status read(std::string& out) = 0;
+  // or after an error. An error means that the rest is lost; it is meant for the client. Without an error, size() has
+  // dropped by exactly the appended bytes.
+  absl::Status read(std::string& out);
+
+ private:
+  // Implements read(), which checks the size.
+  virtual absl::Status produce(std::string& out) = 0;
 };
+
+// Returns the error for an answer that differs from what was measured: INTERNAL, because that is a bug.
+absl::Status answer_has_changed();
 
 // Reads all that is left.
 absl::StatusOr<std::string> read_whole(Pieces& pieces);
@@ -44,9 +52,10 @@ class JoinedPieces final : public Pieces {
 
   size_t size() const override { return size_; }
   size_t memory_bytes() const override { return memory_bytes_; }
-  absl::Status read(std::string& out) override;
 
  private:
+  absl::Status produce(std::string& out) override;
+
   struct Part {
     std::string bytes;
     std::unique_ptr<Pieces> pieces;  // instead of `bytes`, if not null

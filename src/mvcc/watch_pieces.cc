@@ -59,7 +59,9 @@ class EventPieces final : public Pieces {
 
   size_t size() const override { return left_; }
   size_t memory_bytes() const override { return sizeof *this + selection_->key.size() + selection_->end.size(); }
-  absl::Status read(std::string& out) override {
+
+ private:
+  absl::Status produce(std::string& out) override {
     const auto ended = read_events(*selection_, position_, out, [this](RevisionPair, size_t bytes) {
       CHECK(bytes <= left_, "pinned events have grown");
       left_ -= bytes;
@@ -69,7 +71,6 @@ class EventPieces final : public Pieces {
     return ended.status();
   }
 
- private:
   const std::shared_ptr<const Selection> selection_;  // shared with the other fragments
   RevisionPair position_;
   size_t left_;

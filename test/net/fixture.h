@@ -20,14 +20,15 @@ class LostPieces final : public Pieces {
  public:
   size_t size() const override { return (3 << 20) - read_; }
   size_t memory_bytes() const override { return 0; }
-  absl::Status read(std::string& out) override {
+
+ private:
+  absl::Status produce(std::string& out) override {
     if (read_ == 1 << 20) return absl::UnavailableError("lost");
     out.append(kPieceBytesUsual, 'p');
     read_ += kPieceBytesUsual;
     return absl::OkStatus();
   }
 
- private:
   size_t read_ = 0;
 };
 
