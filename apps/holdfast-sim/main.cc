@@ -1,7 +1,10 @@
 // holdfast-sim: simulates clusters in virtual time, one seed after the other, and reports violations.
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <atomic>
 #include <charconv>
 #include <csignal>
 #include <cstdio>
@@ -12,7 +15,10 @@
 #include <string_view>
 #include <vector>
 
+#include "base/check.h"
 #include "base/errors.h"
+#include "base/mark.h"
+#include "base/random.h"
 #include "fmt/format.h"
 #include "sim/history_file.h"
 #include "sim/lease_simulation.h"
@@ -20,12 +26,13 @@
 
 namespace {
 
+using holdfast::Mark;
 using holdfast::sim::SimOptions;
 using holdfast::sim::SimReport;
 
 constexpr const char* kUsage =
     R"(usage: holdfast-sim (--seed=N | --seeds=A..B) [--members=N] [--hours=H] [--until=T] [--jobs=N]
-                    [--leases] [--direct] [--auth] [--trace]
+                    [--leases] [--direct] [--auth] [--all-modes] [--require-marks] [--trace]
        holdfast-sim --check-history=FILE
 
   --seed=N       one run
@@ -37,6 +44,8 @@ constexpr const char* kUsage =
   --leases       clients with leases instead of keys: none may end early
   --direct       clients send each request to one member, once, instead of using the client library
   --auth         clients log in, and their rights change; not with --leases or --direct
+  --all-modes    the seed chooses among --leases, --direct and --auth
+  --require-marks  lists how many runs reached each rare path (src/base/mark.h), and fails if none reached one
   --trace        what happens, on stderr
   --check-history=FILE  no run: judges what clients of a real cluster recorded (src/sim/history_file.h)
 
@@ -50,6 +59,8 @@ struct Flags {
   bool has_seeds = false;
   unsigned jobs = 1;
   bool leases = false;
+  bool all_modes = false;
+  bool require_marks = false;
   std::string history;   // a history file to check instead of running simulations
   std::string repeated;  // flags needed to repeat a run
 };
@@ -88,7 +99,8 @@ bool take_flag(std::string_view arg, Flags& flags) {
   const size_t equals = arg.find('=');
   const std::string_view name = arg.substr(0, equals);
   const std::string_view value = equals == std::string_view::npos ? "" : arg.substr(equals + 1);
-  if (name == "--members" || name == "--hours" || arg == "--leases" || arg == "--direct" || arg == "--auth")
+  if (name == "--members" || name == "--hours" || arg == "--leases" || arg == "--direct" || arg == "--auth" ||
+      arg == "--all-modes")
     flags.repeated += " " + std::string(arg);
   if (name == "--seed" || name == "--seeds") return parse_seeds(value, flags);
   if (name == "--members")
@@ -99,6 +111,8 @@ bool take_flag(std::string_view arg, Flags& flags) {
   if (arg == "--leases") return flags.leases = true;
   if (arg == "--direct") return flags.options.direct = true;
   if (arg == "--auth") return flags.options.auth = true;
+  if (arg == "--all-modes") return flags.all_modes = true;
+  if (arg == "--require-marks") return flags.require_marks = true;
   if (arg == "--trace") return flags.options.trace = true;
   if (name != "--check-history") return false;
   flags.history = value;
@@ -112,6 +126,8 @@ std::string parse_flags(int argc, char** argv, Flags& flags) {
   if (!flags.history.empty()) return argc == 2 ? "" : "--check-history stands alone";
   if (flags.options.auth && (flags.leases || flags.options.direct))
     return "--auth can't be used with --leases or --direct";
+  if (flags.all_modes && (flags.leases || flags.options.direct || flags.options.auth))
+    return "--all-modes can't be used with --leases, --direct or --auth";
   return flags.has_seeds ? "" : "which seed?";
 }
 
@@ -125,6 +141,47 @@ void last_words(int signal) {
   (void)!write(STDOUT_FILENO, text, sizeof text - 1);
   std::signal(signal, SIG_DFL);
   std::raise(signal);
+}
+
+// Counts the runs that have reached each mark. Worker processes inherit the counters and share them.
+class MarkCounts {
+ public:
+  MarkCounts() {
+    for (Mark* mark = Mark::first(); mark != nullptr; mark = mark->next()) marks_.push_back(mark);
+    std::ranges::sort(marks_, {}, &Mark::name);
+    void* shared =
+        mmap(nullptr, marks_.size() * sizeof *runs_, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    CHECK(shared != MAP_FAILED);
+    runs_ = static_cast<uint64_t*>(shared);
+  }
+
+  void add_run() {
+    for (size_t i = 0; i < marks_.size(); ++i)
+      if (marks_[i]->take()) ++std::atomic_ref(runs_[i]);
+  }
+  // Prints the counts. Returns true if all marks were reached.
+  bool report() const {
+    size_t reached = 0;
+    for (size_t i = 0; i < marks_.size(); ++i) {
+      reached += runs_[i] != 0;
+      fmt::print("{} {}: {} runs\n", runs_[i] != 0 ? "mark" : "NEVER REACHED", marks_[i]->name(), runs_[i]);
+    }
+    fmt::print("{} of {} marks reached\n", reached, marks_.size());
+    return reached == marks_.size();
+  }
+
+ private:
+  std::vector<Mark*> marks_;
+  uint64_t* runs_;  // for each of marks_
+};
+
+// Returns the flags with the mode that the seed chooses. Most marks lie in the code for keys, so leases get few runs.
+Flags with_mode_of(uint64_t seed, Flags flags) {
+  const uint64_t tenth = holdfast::Random(~seed).below(10);
+  flags.leases = tenth == 0 || tenth == 9;
+  flags.options.direct = tenth < 6;
+  flags.options.auth = tenth == 8;
+  return flags;
 }
 
 bool run(const Flags& flags, uint64_t seed) {
@@ -143,9 +200,29 @@ bool run(const Flags& flags, uint64_t seed) {
 }
 
 // Runs the seeds first, first + step, ...
-int run_share(const Flags& flags, uint64_t first, uint64_t step) {
+int run_share(const Flags& flags, uint64_t first, uint64_t step, MarkCounts& marks) {
   bool good = true;
-  for (uint64_t seed = first; seed >= first && seed <= flags.last; seed += step) good = run(flags, seed) && good;
+  for (uint64_t seed = first; seed >= first && seed <= flags.last; seed += step) {
+    good = run(flags.all_modes ? with_mode_of(seed, flags) : flags, seed) && good;
+    marks.add_run();
+  }
+  return good ? 0 : 1;
+}
+
+int run_all(const Flags& flags, MarkCounts& marks) {
+  if (flags.jobs == 1) return run_share(flags, flags.first, 1, marks);
+  std::vector<pid_t> workers;
+  for (unsigned i = 0; i < flags.jobs; ++i) {
+    const pid_t worker = fork();
+    if (worker == 0) _exit(run_share(flags, flags.first + i, flags.jobs, marks));
+    workers.push_back(worker);
+  }
+  bool good = true;
+  for (const pid_t worker : workers) {
+    int status = 0;
+    waitpid(worker, &status, 0);
+    good = good && WIFEXITED(status) && WEXITSTATUS(status) == 0;
+  }
   return good ? 0 : 1;
 }
 
@@ -188,18 +265,7 @@ int main(int argc, char** argv) {
   }
   if (!flags.history.empty()) return check_history(flags.history);
   for (const int signal : {SIGSEGV, SIGABRT, SIGBUS, SIGFPE}) std::signal(signal, last_words);
-  if (flags.jobs == 1) return run_share(flags, flags.first, 1);
-  std::vector<pid_t> workers;
-  for (unsigned i = 0; i < flags.jobs; ++i) {
-    const pid_t worker = fork();
-    if (worker == 0) _exit(run_share(flags, flags.first + i, flags.jobs));
-    workers.push_back(worker);
-  }
-  bool good = true;
-  for (const pid_t worker : workers) {
-    int status = 0;
-    waitpid(worker, &status, 0);
-    good = good && WIFEXITED(status) && WEXITSTATUS(status) == 0;
-  }
-  return good ? 0 : 1;
+  MarkCounts marks;
+  const int status = run_all(flags, marks);
+  return flags.require_marks && !marks.report() ? 1 : status;
 }

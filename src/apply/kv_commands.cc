@@ -6,6 +6,7 @@
 #include "apply/range.h"
 #include "apply/state.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "raft_internal.pb.h"
 
 namespace holdfast::apply {
@@ -59,6 +60,7 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
   const pb::TxnRequest& txn = call.request.message().txn();
   const int64_t cost = api::cost(txn);
   if (cost > 0 && state.alarms.has_nospace()) {
+    mark<"apply.txn_refused_by_alarm">();
     result.status = error(EtcdError::no_space);
     return;
   }

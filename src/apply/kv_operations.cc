@@ -7,6 +7,7 @@
 #include "apply/range_pieces.h"
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "rpc.pb.h"
 
 namespace holdfast::apply {
@@ -49,9 +50,10 @@ bool add_previous_pairs(mvcc::WriteTxn& txn, const api::RangeView& range, const 
     if (copying) copy(pair);
   });
   CHECK(summary.ok() || !copying, "reading what is about to be changed failed");
-  if (!copying)
-    room.left_out->push_back({&response, field, std::move(select_pairs(txn, range, field, nullptr)->pairs)});
-  return copying;
+  if (copying) return true;
+  mark<"apply.previous_pairs_in_pieces">();
+  room.left_out->push_back({&response, field, std::move(select_pairs(txn, range, field, nullptr)->pairs)});
+  return false;
 }
 
 // The previous values of a txn's puts may be large together.

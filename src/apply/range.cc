@@ -4,6 +4,7 @@
 #include <limits>
 
 #include "apply/range_pieces.h"
+#include "base/mark.h"
 #include "rpc.pb.h"
 
 namespace holdfast::apply {
@@ -166,11 +167,13 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, co
     room -= size;
     copy_pair(pair, *pairs.Add());
     if (pairs_max == 0 || pairs.size() < pairs_max) return;
+    mark<"apply.sorted_range_trimmed">();
     room += keep_first(pairs, request);
     response.set_more(true);
   });
   if (too_large != 0) return answer_too_large(too_large);
   if (!copying) {
+    mark<"apply.range_in_pieces">();
     Pairs().Swap(&pairs);
     return execute_large_range(txn, request, cancelled, response, answer);
   }

@@ -9,6 +9,7 @@
 #include "apply/range.h"
 #include "apply/serialize.h"
 #include "base/check.h"
+#include "base/mark.h"
 #include "base/wire.h"
 #include "mvcc/pin.h"
 #include "rpc.pb.h"
@@ -190,10 +191,12 @@ bool RangePieces::select(const std::function<bool()>* cancelled, SelectedPairs& 
   for (std::string from = from_; reader.scan_keys(from, end_, at_, take) && step(1);)
     if (!by_value) reader.release_records();
   if (sorted && going) {
+    mark<"apply.sorted_range_in_pieces">();
     list_ = sorter.take_list();
     for (std::string_view rest = list_; !rest.empty() && step(1);)
       left_ += pair_field_size(answered(reader, consume_record(rest)));
   }
+  if (listed_ && !sorted) mark<"apply.pieces_with_own_changes">();
   unread_list_ = list_;
   selected.more = passed > or_all(request_.limit);
   return going;

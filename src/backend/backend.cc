@@ -2,6 +2,7 @@
 
 #include "backend/backend_core.h"
 #include "base/check.h"
+#include "base/mark.h"
 #include "base/wire.h"
 
 namespace holdfast::backend {
@@ -96,6 +97,7 @@ void Backend::entry_boundary() {
     if (!core_->queue_is_full()) {
       pending.seal(*this);
     } else if (!pending.awaits_room) {
+      mark<"backend.batch_waits_for_queue">();
       when_uncongested({});  // otherwise an idle owner would never seal the batch
     }
   }

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/text.h"
 #include "fmt/format.h"
 
@@ -236,6 +237,7 @@ bool BackendCore::execute(Work& work) {
 
 // Drops work that was submitted after close().
 void BackendCore::refuse(Work& work) {
+  mark<"backend.work_after_close">();
   const absl::Status closed = absl::UnavailableError("the backend is closed");
   if (work.defragmented) work.defragmented(closed);
   if (work.handed_over) work.handed_over(closed);
@@ -254,10 +256,12 @@ void BackendCore::wait_for_space(Work work) {
     const auto closes = [](const Work& w) { return w.close == Work::Close::yes; };
     const auto last = std::find_if(queue_.begin(), queue_.end(), closes);
     if (last == queue_.end()) {
+      mark<"backend.commit_waits_for_space">();
       waits_for_space = true;
       environment_.committer.post_after(kInterval, [self = shared_from_this()] { self->try_again(); });
       return;
     }
+    mark<"backend.closed_while_disk_full">();
     std::move(queue_.begin(), last, std::back_inserter(dropped));
     queue_.erase(queue_.begin(), last);
   }
@@ -298,6 +302,7 @@ bool BackendCore::write(absl::FunctionRef<void(Engine::Writer&)> fill) {
 // Returns all free pages to the file system, in small steps between the commits. If the file system can't take them,
 // the file is copied, and commits have to wait.
 void BackendCore::begin_defragmentation(std::function<void(absl::Status)> done) {
+  mark<"backend.defragmented">();
   defragment_inflight_.set(1);
   const EngineSizes before = engine_->sizes();
   environment_.log.info("defragmenting", {{"current-db-size-bytes", before.file_bytes},

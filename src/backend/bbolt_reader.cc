@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/errors.h"
+#include "base/mark.h"
 #include "fmt/format.h"
 
 namespace holdfast::backend {
@@ -299,6 +300,7 @@ absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket,
       }
     });
     if (!committed.ok()) return committed;
+    if (more.ok() && *more) mark<"backend.import_in_several_commits">();
     if (absl::Status s = after_commit(); !s.ok()) return s;
   }
   return more.status();

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "raft/raftpb.h"
@@ -62,6 +63,7 @@ void ApplyOwner::run() {
     if (backend.congested()) {
       // The disk is behind with batches that are already applied. The next orders wait here, and clients wait for them
       // (PUT-02).
+      mark<"consensus.apply_waits_for_backend">();
       running_ = true;
       backend.when_uncongested([this] { run(); });
       return;
@@ -73,6 +75,7 @@ void ApplyOwner::run() {
     if (execute(entries)) {
       finish(std::move(entries));
     } else {
+      mark<"consensus.order_applied_in_parts">();
       orders_.push_front(std::move(order));
     }
   }
@@ -174,6 +177,7 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
     answers_.push_back({id, std::move(result)});
     return;
   }
+  mark<"consensus.quota_exceeded_in_apply">();
   parts_.log.warn("message exceeded backend quota; raising alarm",
                   {{"quota-size-bytes", parts_.machine.quota().limit_bytes()}});
   raise_no_space_(

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "raft/confchange.h"
 
@@ -85,6 +86,7 @@ std::string_view GuardedNode::objection_to(const raft::Message& m) const {
 
 void GuardedNode::compare_log_with(const raft::Message& heartbeat) {
   if (heartbeat.commit > raft().log().last_index()) {
+    mark<"consensus.acknowledged_entries_lost">();
     missed_entries_ = true;
     // Entries get lost only between two processes. Later, it is the heartbeat that is wrong.
     if (log_state_ != LogState::confirmed) log_state_ = LogState::incomplete;
@@ -120,6 +122,7 @@ void GuardedNode::step_from_peer(raft::Message message) {
   if (message.type == raft::MessageType::read_index && too_early) return;
   // The sender may have applied the previous change, and answered its client, before this member has.
   if (message.type == raft::MessageType::prop && has_conf_change(message) && !accepts_conf_change()) {
+    mark<"consensus.forwarded_conf_change_delayed">();
     if (delayed_changes_.size() < kDelayedChangesMax) delayed_changes_.push_back(std::move(message));
     return;
   }
@@ -210,6 +213,7 @@ void LogRetention::on_applied(const GuardedNode& node) {
   if (applied > storage_.last_index()) return;  // a received snapshot is being saved
   // Keep the whole log while it is short. A follower that needs it from the first entry then needs no snapshot.
   if (applied <= options_.catchup_entries && !too_large) return;
+  if (too_large) mark<"consensus.log_compacted_for_its_size">();
   compacted_at_ = applied;
   if (!storage_.create_snapshot(applied, &node.conf_state(), SharedBytes()).ok()) return;
   if (std::exchange(held_bytes_, 0) > options_.held_bytes_max)

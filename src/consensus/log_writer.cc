@@ -3,6 +3,7 @@
 #include <span>
 
 #include "base/errors.h"
+#include "base/mark.h"
 
 namespace holdfast::consensus {
 
@@ -84,6 +85,7 @@ void LogWriter::write(std::span<const raft::Message> orders) {
       entries = {orders[0].entries.begin(), orders[0].entries.size()};
     } else {
       taken = consecutive(orders, joined);
+      if (taken < orders.size()) mark<"consensus.overwritten_entries_in_one_flush">();
       entries = joined;
     }
     raft::HardState state;
@@ -154,6 +156,7 @@ void LogWriter::save_snapshot(raft::Snapshot snapshot, Task done) {
     flush();
     bytes_since_snapshot_ = 0;
     if (metadata.index <= received_) {
+      mark<"consensus.own_snapshot_overtaken">();
       done();
       return;
     }

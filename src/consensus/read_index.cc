@@ -4,6 +4,7 @@
 #include <iterator>
 
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "consensus/wait_table.h"
@@ -72,6 +73,7 @@ void ReadIndex::on_retry_timer() {
   retry_timer_ = 0;
   if (!in_round_) return;
   if (executor_.now() >= round_.deadline) {
+    mark<"consensus.read_index_timed_out">();
     log_.warn("timed out waiting for read index response (local node might have slow network)");
     slow_.increment();
     failed_.increment();
@@ -117,6 +119,7 @@ void ReadIndex::on_applied() {
 void ReadIndex::on_leader_change() {
   // RD-04: the round fails even if its answer is already on the way, because that answer may come from the old leader.
   if (in_round_) {
+    mark<"consensus.read_fails_at_leader_change">();
     failed_.increment();
     finish_round(error(EtcdError::leader_changed));
   }

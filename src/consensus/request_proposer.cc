@@ -3,6 +3,7 @@
 #include "api/go_protobuf.h"
 #include "api/raft_request.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "membership/v2_store.h"
 
 namespace holdfast::consensus {
@@ -36,6 +37,7 @@ template <class Announce>
   WaitTable::Waiter waiter{context.reply_on, now, std::min(context.deadline, now + options_.request_timeout), command,
                            std::move(done)};
   if (too_far_behind(command)) {
+    mark<"consensus.apply_too_far_behind">();
     WaitTable::answer(std::move(waiter), error(EtcdError::too_many_requests));
     return;
   }

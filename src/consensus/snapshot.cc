@@ -12,6 +12,7 @@
 #include "backend/bbolt_writer.h"
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "consensus/log_writer.h"
 #include "consensus/raft_owner.h"
@@ -416,6 +417,7 @@ void SnapshotInstaller::go_over(std::shared_ptr<Job> job) {
   std::shared_ptr<backend::Backend> backend = parts_.state.make_backend(std::move(job->successor));
   if (failed(parts_.state.machine->install(*backend), *job)) return;
   job->current.reset();
+  mark<"consensus.snapshot_installed">();
   parts_.state.show(std::move(backend));
   in_progress_.set(0);
   parts_.log.info("applied snapshot", {{"incoming-leader-snapshot-index", job->snapshot.index},

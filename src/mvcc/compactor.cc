@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/mark.h"
 #include "mvcc/index_snapshot.h"
 #include "mvcc/store_core.h"
 
@@ -34,6 +35,7 @@ void Compactor::on_scheduled(CompactionJob& job) {
 void Compactor::start_next() {
   while (!running_ && !jobs_.empty() && jobs_.front()->durable) {
     if (jobs_.front()->kind == CompactionJob::Kind::barrier) {
+      mark<"mvcc.compaction_repeated">();
       Task done = std::move(jobs_.front()->done);
       jobs_.pop_front();
       if (done) done();
@@ -64,6 +66,7 @@ void Compactor::extend_snapshot() {
 }
 
 void Compactor::on_snapshot_extended() {
+  if (snapshot_requested_) mark<"mvcc.index_snapshot_in_several_steps">();
   running_ = false;
   if (!snapshot_requested_) core_.backend.release_pages();
   start_next();
@@ -99,6 +102,7 @@ void Compactor::compact_index() {
       return begin_walk();
     }
   }
+  mark<"mvcc.index_compacted_in_several_tasks">();
   core_.post_step(&Compactor::compact_index);
 }
 
@@ -133,6 +137,7 @@ void Compactor::walk() {
                          std::string(backend::RevisionKeyBytes(RevisionPair{at, 0}).view())});
   }
   core_.metrics.db_compaction_pause_ms.observe(milliseconds(core_.environment.background.now() - begin));
+  if (!last) mark<"mvcc.compaction_in_several_batches">();
   if (!last && side.erased.empty()) return sleep_then_walk();
   core_.backend.commit_side(std::move(side), [self = core_.shared_from_this(), last] {
     self->post_step(last ? &Compactor::finish : &Compactor::sleep_then_walk);
@@ -160,6 +165,7 @@ void Compactor::finish() {
   if (job->hash == CompactionJob::Hash::whole) {
     core_.add_hash({hash_->value(), Revision(job->previous), Revision(job->at)});
   } else {
+    mark<"mvcc.compactions_overlap">();
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");
   }
   kept_.reset();

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "mvcc/key_value.h"
@@ -119,6 +120,7 @@ absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
   absl::Status status;
   std::string from = first_revision_key();
   state.scan(Bucket::index, {}, {}, [&](std::string_view last, std::string_view chunk) {
+    mark<"mvcc.index_restored_from_snapshot">();
     if (!visit_chunk(chunk, visit)) status = visit_records(state, from, key_after(last), UINT64_MAX, visit).status();
     from = key_after(last);
     return status.ok();
@@ -150,6 +152,7 @@ void compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& 
   };
   state.scan(Bucket::index, first_erased, {}, [&](std::string_view last, std::string_view chunk) {
     if (visit_chunk(chunk, keep_others)) {
+      mark<"mvcc.index_snapshot_compacted">();
       side.erased_chunks.emplace_back(last);
     } else {
       // An empty chunk takes its place, which can never be mistaken for a valid one.

@@ -4,6 +4,7 @@
 #include <shared_mutex>
 
 #include "base/check.h"
+#include "base/mark.h"
 
 namespace holdfast::mvcc {
 
@@ -117,6 +118,7 @@ bool KeyIndex::restore_one(std::string_view key, const Record& record) {
   const bool first = entry.newest().main == 0;
   if (record.tombstone) {
     if (first) {
+      mark<"mvcc.key_restored_from_tombstone">();
       entry.restore_tombstone(record.revision);
       return true;
     }

@@ -4,6 +4,7 @@
 #include <chrono>
 
 #include "base/errors.h"
+#include "base/mark.h"
 #include "mvcc/store_core.h"
 
 namespace holdfast::mvcc {
@@ -23,6 +24,7 @@ Pin::Reader::Reader(Pin& pin) : lock_(pin.mutex_), core_(pin.core_) {
 // Not `compacted`: the answer may be that of a write, which has been executed.
 absl::Status Pin::Reader::status() const {
   if (core_ != nullptr) return absl::OkStatus();
+  mark<"mvcc.revoked_pin_read">();
   return make_status(absl::StatusCode::kUnavailable,
                      "the rest of the answer was compacted or replaced by a snapshot before the client read it");
 }
@@ -69,6 +71,7 @@ bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at
     return true;
   }
   if (keys.size() < thresholds().piece_bytes) return step == KeyIndex::Step::more;
+  mark<"mvcc.index_step_limited_by_key_bytes">();
   from.assign(key).push_back('\0');
   return true;
 }
@@ -97,8 +100,10 @@ bool Pins::clear_below(Revision at, env::Instant requested, env::Instant now, co
     const auto pin = weak.lock();
     if (pin == nullptr || pin->revision() >= at) continue;
     if (now - requested < delay_max && now - pin->last_read_.load() < idle_max) {
+      mark<"mvcc.compaction_waits_for_pin">();
       clear = false;
     } else {
+      mark<"mvcc.pin_revoked_by_compaction">();
       pin->revoke();
       weak.reset();
     }

@@ -6,6 +6,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "fmt/format.h"
 #include "mvcc/index_snapshot.h"
 
@@ -190,6 +191,7 @@ void scan_records(StoreCore& core, RevisionPair position, int64_t last,
       position = {key.revision.main, key.revision.sub + 1};
       return visit(key, value) && ++records < per_view;
     });
+    if (records == per_view) mark<"mvcc.scan_in_several_views">();
   }
 }
 
@@ -344,6 +346,7 @@ absl::Status StoreCore::restore() {
   environment.log.info("kvstore restored", {{"current-rev", current.load()}});
   add_uncovered_bytes(*uncovered);
   if (scheduled > compacted.load()) {
+    mark<"mvcc.compaction_resumed">();
     environment.log.info("resume scheduled compaction", {{"scheduled-compact-revision", scheduled}});
     finished.store(-2);  // store no hash for the resumed compaction
     return compact(Revision(scheduled), {});

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "mvcc/watch_hub.h"
@@ -51,7 +52,10 @@ void WatchHub::run_live() {
     report_metrics();
     return post_live();
   }
-  if (scan_is_finishing()) return post_live();
+  if (scan_is_finishing()) {
+    mark<"mvcc.live_events_wait_for_scan">();
+    return post_live();
+  }
   turn_bytes_ = 0;
   matches_left_ = static_cast<int64_t>(thresholds().watch_turn_matches);
   WatchInbox::Next next;
@@ -69,6 +73,7 @@ void WatchHub::run_live() {
     }
     tell_next();
     if (turn_bytes_ >= thresholds().watch_turn_bytes || has_too_many_matches()) {
+      mark<"mvcc.watch_turn_used_up">();
       post_live();
       break;
     }
@@ -103,6 +108,7 @@ void WatchHub::tell_next() {
     }
   }
   if (has_too_many_matches()) {
+    mark<"mvcc.live_fanout">();
     fanouts_[synced_] = std::make_unique<Fanout>(*this, batch_, first, end - first);
   } else if (!hits_.empty()) {
     if (end - first > 1) std::sort(hits_.begin(), hits_.end());
@@ -161,6 +167,7 @@ bool WatchHub::tell(uint32_t watcher, std::span<const uint32_t> list, WatchRespo
   if (is_full(stream)) return false;
   const PreviousPairs previous = (w.flags & kPrevKv) != 0 ? PreviousPairs::yes : PreviousPairs::no;
   if (responses.is_large(list, previous) && stream.sink.takes_pieces()) {
+    mark<"mvcc.large_response_of_events">();
     const WatchEvents& events = responses.events();
     start_large_response(watcher, events.revision_of(list.front()), events.revision_of(list.back()));
     return true;
@@ -197,10 +204,12 @@ void WatchHub::fall_behind(Revision to) {
     uint8_t free = 0;
     while (free < kIdle && (free == synced_ || scan_next_[free] != 0)) ++free;
     if (free < kIdle) {
+      mark<"mvcc.synced_watchers_fall_behind">();
       scan_next_[synced_] = position_.value + 1;
       synced_ = free;
     } else {
       // All scans are in use: each watcher waits for one on its own.
+      mark<"mvcc.all_scans_in_use">();
       std::vector<uint32_t> behind;
       groups_[synced_].for_each([&](std::string_view, std::string_view, uint32_t watcher) {
         if (watchers_[watcher].min_revision <= to.value) behind.push_back(watcher);
@@ -259,6 +268,7 @@ size_t WatchHub::fan_out_to(uint32_t watcher, Fanout& fanout) {
   if ((w.flags & kNoDelete) == 0) deletes = fanout.by_key.deletes(key, end);
   if (puts.empty() && deletes.empty()) return 0;
   if (is_busy(stream_of(w))) {
+    mark<"mvcc.fanout_to_busy_stream">();
     park(watcher, from);
     return 0;
   }
@@ -327,6 +337,7 @@ bool WatchHub::start_scan() {
   if (const int64_t last = waiting_.rbegin()->first; last >= nearly_there && !is_coming(last, nearly_there)) {
     start = waiting_.lower_bound({nearly_there, 0})->first;
   } else if (const int64_t first = waiting_.begin()->first; !is_coming(first, 0)) {
+    mark<"mvcc.long_scan">();
     start = first;
   } else {
     return false;
@@ -340,7 +351,10 @@ bool WatchHub::start_scan() {
 bool WatchHub::admit(uint8_t group, int64_t last) {
   auto at = waiting_.lower_bound({scan_next_[group], 0});
   for (size_t moves = 0; at != waiting_.end() && at->first <= last; ++moves) {
-    if (moves == thresholds().watch_turn_moves) return false;
+    if (moves == thresholds().watch_turn_moves) {
+      mark<"mvcc.scan_admits_in_turns">();
+      return false;
+    }
     const uint32_t watcher = at->second;
     at = waiting_.erase(at);
     watchers_[watcher].flags &= ~kWaiting;
@@ -376,6 +390,7 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
     const Revision revision(change.revision.main);
     if (revision != last &&
         (records >= thresholds().watch_slice_records || events.memory_bytes() >= thresholds().watch_slice_bytes)) {
+      mark<"mvcc.scan_slice_full">();
       reached = revision.value - 1;
       return false;
     }
@@ -395,9 +410,13 @@ void WatchHub::run_slice(uint8_t group, Store& store) {
   if (is(status, EtcdError::compacted)) return cancel_compacted(group, store.compacted_revision());
   CHECK(status.ok(), "{}", message(status));
   for (const Hit& first : large) start_large_response(first.watcher, events.revision_of(first.event), last);
-  if (!large.empty()) return;  // the slice is repeated for the other watchers
+  if (!large.empty()) {
+    mark<"mvcc.large_revision_in_scan">();
+    return;  // the slice is repeated for the other watchers
+  }
   scan_next_[group] = reached + (mutant("mvcc.watch_reads_a_revision_twice") ? 0 : 1);
   if (has_too_many_matches()) {
+    mark<"mvcc.scan_fanout">();
     const size_t count = events.size();
     fanouts_[group] = std::make_unique<Fanout>(*this, std::make_shared<WatchEvents>(std::move(events)), 0, count);
     return;
@@ -417,6 +436,7 @@ void WatchHub::finish_scan(uint8_t group) {
   scan_next_[group] = 0;
   uint8_t smaller = group;
   if (groups_[group].size() > groups_[synced_].size()) {
+    mark<"mvcc.scan_becomes_synced_group">();
     smaller = synced_;
     synced_ = group;
   }
@@ -440,6 +460,7 @@ void WatchHub::cancel_compacted(uint32_t watcher, Revision compacted) {
   Watcher& w = watchers_[watcher];
   Stream& stream = stream_of(w);
   take_out(watcher);
+  mark<"mvcc.watcher_compacted">();
   w.flags |= kCompacted;
   ++compacted_count_;
   ++stream.compacted;
@@ -473,6 +494,7 @@ void WatchHub::start_large_response(uint32_t watcher, Revision from, Revision to
   if (store == nullptr || is_busy(stream_of(w))) return park(watcher, from);
   ReadTxn txn = store->read();
   if (from < txn.compacted_revision()) return cancel_compacted(watcher, txn.compacted_revision());
+  if (from == txn.compacted_revision()) mark<"mvcc.large_response_at_compacted_revision">();
   move(watcher, kIdle);
   w.min_revision = from.value;
   const WatchMatcher::Range range = groups_[kIdle].range_at(w.place);
@@ -504,7 +526,7 @@ void WatchHub::continue_large_response() {
   if (turn == large_.end()) turn = large_.begin();
   const uint32_t watcher = large_turn_ = turn->first;
   const absl::StatusOr<bool> measured = turn->second->measure();
-  if (measured.ok() && !*measured) return;
+  if (measured.ok() && !*measured) return mark<"mvcc.large_response_measured_in_turns">();
   const std::unique_ptr<LargeWatchResponse> response = std::move(turn->second);
   large_.erase(turn);
   end_measuring(stream_of(watchers_[watcher]));

@@ -4,6 +4,7 @@
 #include <cstring>
 #include <utility>
 
+#include "base/mark.h"
 #include "base/wire.h"
 #include "mvcc/key_index.h"
 
@@ -220,7 +221,11 @@ SharedBytes WatchResponses::body(std::span<const uint32_t> list, PreviousPairs p
   std::vector<uint32_t> key(list.begin(), list.end());
   if (const auto found = bodies.of_many.find(key); found != bodies.of_many.end()) return found->second;
   SharedBytes made = build(list, previous);
-  if (bodies.of_many.size() < thresholds_.watch_cached_lists) bodies.of_many.emplace(std::move(key), made);
+  if (bodies.of_many.size() < thresholds_.watch_cached_lists) {
+    bodies.of_many.emplace(std::move(key), made);
+  } else {
+    mark<"mvcc.watch_response_cache_full">();
+  }
   return made;
 }
 

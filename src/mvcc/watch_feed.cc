@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "base/mark.h"
+
 namespace holdfast::mvcc {
 
 // --- inbox ---
@@ -35,6 +37,7 @@ void WatchInbox::push(const std::shared_ptr<const WatchEvents>& events, Revision
     std::lock_guard lock(mutex_);
     bytes_ += events->memory_bytes();
     if (bytes_ > bytes_max_) {
+      mark<"mvcc.watch_inbox_full">();
       drop_queue();
       missed_to_ = to;
     } else {
@@ -47,6 +50,7 @@ void WatchInbox::push(const std::shared_ptr<const WatchEvents>& events, Revision
 }
 
 void WatchInbox::skip_to(Revision to) {
+  mark<"mvcc.watch_across_snapshot">();
   {
     std::lock_guard lock(mutex_);
     drop_queue();

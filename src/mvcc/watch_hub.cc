@@ -1,6 +1,7 @@
 #include "mvcc/watch_hub.h"
 
 #include "base/check.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/random.h"
 #include "base/wire.h"
@@ -234,6 +235,7 @@ void WatchHub::wait_for_scan(uint32_t watcher) {
 }
 
 void WatchHub::park(uint32_t watcher, Revision resume) {
+  mark<"mvcc.watcher_parked">();
   move(watcher, kIdle);
   Watcher& w = watchers_[watcher];
   w.min_revision = resume.value;

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/wire.h"
 
 namespace holdfast::server {
@@ -121,6 +122,7 @@ void LeaseExpirer::revoke_next() {
     due_.pop_front();
     revoke(id);
   }
+  if (!due_.empty()) mark<"server.lease_revokes_wait">();
 }
 
 void LeaseExpirer::revoke(LeaseId id) {

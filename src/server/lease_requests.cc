@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "api/checks.h"
+#include "base/mark.h"
 #include "base/wire.h"
 #include "server/leader_call.h"
 #include "server/long_reads.h"
@@ -100,6 +101,7 @@ void LeaseRequests::renew_here(RenewalRef renewal) {
 // LEA-08, TRP-27: the lease's revocation may already be proposed. A renewal now would revive a lease that is about to
 // be deleted, so this waits for the outcome.
 void LeaseRequests::renew_expired(RenewalRef renewal) {
+  mark<"server.expired_lease_renewed">();
   const LeaseId id = renewal->id;
   env::Executor& reply_on = *renewal->context.reply_on;
   parts_.lessor.wait_for_revocation(id, reply_on,

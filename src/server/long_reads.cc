@@ -2,6 +2,8 @@
 
 #include <atomic>
 
+#include "base/mark.h"
+
 namespace holdfast::server {
 
 struct LongReads::Shared {
@@ -84,6 +86,7 @@ bool LongReads::has_many_waiting(const api::Requester& client) const {
 }
 
 void LongReads::post(Length length, const api::Requester& client, Task task) {
+  if (length == Length::longest) mark<"server.longest_read">();
   const std::string address(client.address());
   env::Executor* idle = nullptr;
   size_t index = 0;

@@ -20,6 +20,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "api/call.h"
+#include "base/mark.h"
 #include "base/task.h"
 #include "base/thresholds.h"
 #include "env/executor.h"
@@ -125,10 +126,14 @@ class LongReads {
   void execute(std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
     if (!has_threads()) return finish(*waiting, read(*waiting, waiting->client.cancelled()));
     // A client may send hundreds of long reads at once. Only the first few get time on its I/O thread.
-    if (has_many_waiting(waiting->client)) return carry_on(Length::medium, std::move(waiting), read, finish);
+    if (has_many_waiting(waiting->client)) {
+      mark<"server.many_reads_waiting">();
+      return carry_on(Length::medium, std::move(waiting), read, finish);
+    }
     ReadBudget budget(waiting->client.cancelled(), short_steps_);
     auto answer = read(*waiting, budget.cancelled());
     if (!budget.spent()) return finish(*waiting, std::move(answer));
+    mark<"server.read_moves_to_reader">();
     carry_on(Length::medium, std::move(waiting), read, finish);
   }
   // Runs `task` on a reader thread when it is the client's turn. Only if has_threads().

@@ -7,6 +7,7 @@
 #include "apply/range_pieces.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/wire.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
@@ -129,6 +130,7 @@ absl::StatusOr<std::string> RangeStream::next() {
   sent_ += read->pairs;
   if (read->more) next_key_ = read->next_key;
   if (read->more && sent_ != total_limit_) {
+    if (read->cut) mark<"server.stream_chunk_cut">();
     if (!read->cut) choose_next_limit(static_cast<int64_t>(pairs.size()));
     if (total_limit_ > 0) chunk_limit_ = std::min(chunk_limit_, total_limit_ - sent_);
     return wrap(std::move(pairs));

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "apply/alarm_store.h"
+#include "base/mark.h"
 #include "base/text.h"
 #include "membership/cluster.h"
 #include "server/corruption_monitor.h"
@@ -163,6 +164,7 @@ void SpaceMonitor::clear_alarm_without_etcd() {
 }
 
 void SpaceMonitor::clear_alarm() {
+  mark<"server.space_alarm_cleared">();
   busy_ = true;
   holdfast::server::clear_alarm(parts_.proposer, parts_.executor, parts_.member.member_id(), etcdserverpb::NOSPACE,
                                 [this](const absl::Status& status) {

@@ -5,6 +5,7 @@
 #include "apply/alarm_store.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/wire.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
@@ -45,6 +46,7 @@ void V3Server::refuse_for_room(const consensus::CallContext& context, consensus:
   const MemberId self = parts_.member.member_id();
   for (const apply::Alarm& alarm : parts_.member.alarms())
     if (alarm.member == self && alarm.type == apply::AlarmType::nospace) return fail(done, error(EtcdError::no_space));
+  mark<"server.quota_exceeded_before_proposal">();
   pb::AlarmRequest raise;
   raise.set_memberid(self.value);
   raise.set_action(pb::AlarmRequest::ACTIVATE);

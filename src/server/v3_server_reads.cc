@@ -11,6 +11,7 @@
 #include "apply/range_pieces.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "mvcc/store.h"
@@ -37,6 +38,7 @@ bool in_key_order(const api::RangeView& request) {
 // Completes an answer of which `begun` has the header and the pairs that `read` describes.
 absl::StatusOr<api::Answer> continue_in_pieces(std::string begun, const EncodedRange& read, mvcc::ReadTxn& txn,
                                                api::RangeView request, api::Cancelled cancelled) {
+  mark<"server.range_continues_in_pieces">();
   request.key = read.next_key;
   if (request.limit > 0) request.limit -= read.pairs;
   const std::function<bool()> ask = cancelled.as_function();

@@ -10,6 +10,7 @@
 #include "backend/backend.h"
 #include "backend/bbolt_reader.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "fmt/format.h"
@@ -196,6 +197,7 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
   auto present = files.exists(path);
   if (!present.ok()) return present.status();
   if (!*present) return engine;
+  mark<"startup.snapshot_installed_at_start">();
   log.info("recovering the backend from a received snapshot",
            {{"path", path}, {"snapshot-index", snapshot.index}, {"consistent-index", consistent}});
   auto successor = engine->make_successor();

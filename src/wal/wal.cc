@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "fmt/format.h"
 #include "wal/decoder.h"
@@ -242,7 +243,9 @@ absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry
   }
   if (tail_offset() >= options_.segment_bytes) return cut();
   if (must_sync) return flush_and_sync();
-  return writer_.buffered().size() > options_.buffered_bytes_max ? flush() : absl::OkStatus();
+  if (writer_.buffered().size() <= options_.buffered_bytes_max) return absl::OkStatus();
+  mark<"wal.buffer_full">();
+  return flush();
 }
 
 absl::Status Wal::save_snapshot(const SnapshotRecord& snapshot) {
@@ -337,6 +340,7 @@ absl::Status Wal::sync_directory_timed(const std::string& path) {
 // Closes the tail and starts the next segment. The new file gets its name only when its header is durable. So after a
 // crash there is either the complete old tail alone, or both segments.
 absl::Status Wal::cut() {
+  mark<"wal.segment_cut">();
   if (absl::Status s = flush(); !s.ok()) return s;
   if (absl::Status s = segments_.back().file->truncate(written_); !s.ok()) return poison(s);
   if (absl::Status s = flush_and_sync(); !s.ok()) return s;

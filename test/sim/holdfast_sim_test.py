@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """holdfast-sim as its users call it: same seed, same run; flags; what it says."""
 import os
+import pathlib
 import re
 import subprocess
 import unittest
@@ -53,6 +54,17 @@ class HoldfastSim(unittest.TestCase):
         for counter in ("rights", "denied", "acknowledged"):
             self.assertGreater(sum(map(int, re.findall(rf" {counter} (\d+)", result.stdout))), 30, counter)
 
+    def test_marks_come_from_the_source(self):
+        sources = (pathlib.Path(__file__).resolve().parents[2] / "src").glob("*/*")
+        code = "".join(path.read_text() for path in sources if path.suffix in (".h", ".cc") and path.name != "mark.h")
+        result = run("--seeds=1..4", "--all-modes", "--jobs=2", "--require-marks")
+        runs = {name: int(count) for name, count in re.findall(r" (\S+): (\d+) runs$", result.stdout, re.MULTILINE)}
+        self.assertEqual(sorted(runs), sorted(re.findall(r'\bmark<"(.*?)">', code)))
+        self.assertGreater(max(runs.values()), 2, "both processes count")
+        self.assertEqual(result.stdout.count("NEVER REACHED"), list(runs.values()).count(0))
+        self.assertNotIn("VIOLATION", result.stdout)
+        self.assertEqual(result.returncode, 1, "four runs can't reach all marks")
+
     def test_until(self):
         match = LINE.match(run("--seed=7", "--until=10.5").stdout.strip())
         self.assertEqual(float(match[3]), 10.5)
@@ -60,7 +72,8 @@ class HoldfastSim(unittest.TestCase):
     def test_bad_flags(self):
         for flags in [[], ["--seed=x"], ["--seeds=5..1"], ["--seed=1", "--members=8"], ["--seed=1", "--hours=0"],
                       ["--seed=1", "--what"], ["--seed=1", "--jobs=0"], ["--seed=1", "--hours=inf"],
-                      ["--seed=1", "--until=nan"], ["--seed=1", "--auth", "--direct"], ["--seed=1", "--check-history=x"]]:
+                      ["--seed=1", "--until=nan"], ["--seed=1", "--auth", "--direct"],
+                      ["--seed=1", "--all-modes", "--leases"], ["--seed=1", "--check-history=x"]]:
             result = run(*flags)
             self.assertEqual(result.returncode, 2, flags)
             self.assertIn("usage", result.stderr)
