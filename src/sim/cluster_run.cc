@@ -48,9 +48,9 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
                              [this](const raft::Raft& raft) { on_step(raft); },
                              /*ends_after_loss=*/true};
   for (int i = 0; i < knobs_.machines; ++i)
-    machines_.push_back(std::make_unique<Machine>(world, Address{static_cast<uint32_t>(i)},
-                                                  i < knobs_.members ? Machine::Role::founder : Machine::Role::spare,
-                                                  config_of(knobs_, i), knobs_.wiring, knobs_.snapshot_piece_bytes));
+    machines_.push_back(std::make_unique<Machine>(
+        world, Address{static_cast<uint32_t>(i)}, i < knobs_.members ? Machine::Role::founder : Machine::Role::spare,
+        config_of(knobs_, i), knobs_.wiring, knobs_.snapshot_piece_bytes, knobs_.inline_dispatch));
 }
 
 ClusterRun::~ClusterRun() = default;

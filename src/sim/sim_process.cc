@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/mark.h"
 
 namespace holdfast::sim {
 
@@ -12,6 +13,8 @@ constexpr int64_t kWallStart = 1'767'225'600'000'000'000;
 // Monotonic clocks don't start at 0, because code may use 0 for "never".
 constexpr int64_t kMonotonicStart = 1'000'000'000;
 constexpr int64_t kTrueRate = 1'000'000;
+// dispatch() leaves further tasks to the executor itself.
+constexpr int kDispatchedTasksMax = 4;
 }  // namespace
 
 SimClock::SimClock(const SimScheduler& scheduler)
@@ -132,6 +135,29 @@ void SimExecutor::post(Task task) {
   if (process_.running_ != this) arm();
 }
 
+// The tasks run at the scheduler's time. After disk time, the caller is ahead of that, and a crash may still undo what
+// it has written. So it can only post then.
+void SimExecutor::dispatch(Task task) {
+  SimProcess& process = process_;
+  const env::Instant now = process.scheduler_.now();
+  const bool idle = !in_task_ && tasks_.empty() && busy_until_ <= now;
+  if (!process.options_.inline_dispatch || !process.alive_ || process.running_ == nullptr || !idle ||
+      process.effect_time() > now)
+    return post(std::move(task));
+  mark<"sim.dispatched_inline">();
+  SimExecutor* const caller = std::exchange(process.running_, this);
+  in_task_ = true;
+  post(std::move(task));
+  for (int i = 0; i < kDispatchedTasksMax && !tasks_.empty() && process.effect_time() == now; ++i) {
+    tasks_.take()();
+    if (process.alive_ && process.after_task_) process.after_task_(*this);
+  }
+  busy_until_ = process.effect_time();
+  in_task_ = false;
+  process.running_ = caller;
+  arm();
+}
+
 env::TimerId SimExecutor::post_at(env::Instant when, Task task) {
   if (!process_.alive_) return 0;
   const env::TimerId id = next_timer_++;
@@ -191,6 +217,7 @@ void SimExecutor::run() {
   if (!take(task)) return arm();
   CHECK(process.running_ == nullptr);
   process.running_ = this;
+  in_task_ = true;
   process.elapsed_ = env::Duration(0);
   std::string death;
   bool died = false;
@@ -204,6 +231,7 @@ void SimExecutor::run() {
   process.effect_time();
   const env::Instant done_at = process.scheduler_.now() + process.elapsed_;
   const env::Duration took = process.elapsed_ + process.task_time();
+  in_task_ = false;
   process.running_ = nullptr;
   process.elapsed_ = env::Duration(0);
   process.clock_.set_elapsed(env::Duration(0));

@@ -7,7 +7,8 @@
 //
 // Execution. Tasks of different executors run in an order that the seed decides. Each executor runs its tasks one at a
 // time, in order, and each task takes some virtual time. Time spent on the disk (set_busy_time) is added: what the task
-// posts or sends afterwards happens later, and the executor stays busy until then.
+// posts or sends afterwards happens later, and the executor stays busy until then. With inline_dispatch, dispatch()
+// runs the tasks of an idle executor inside the caller's task, as os::ThreadExecutor does.
 //
 // Death. kill() destroys all queued tasks, and nothing of the process runs afterwards. Objects that use its executors
 // must be destroyed after that. die() throws ProcessDied to leave the current task, and then has the same effect.
@@ -159,6 +160,7 @@ class SimProcess final : public env::Process {
     // Virtual time of a task, without its disk operations.
     env::Duration task_time_min = std::chrono::nanoseconds(500);
     env::Duration task_time_max = std::chrono::microseconds(20);
+    bool inline_dispatch = false;  // otherwise dispatch() is post()
   };
   SimProcess(SimScheduler& scheduler, SimClock& clock, const Options& options);
   ~SimProcess() override;
@@ -224,6 +226,7 @@ class SimExecutor final : public env::Executor {
   ~SimExecutor() override;
 
   void post(Task task) override;
+  void dispatch(Task task) override;
   env::TimerId post_at(env::Instant when, Task task) override;
   void cancel(env::TimerId id) override;
   const env::Clock& clock() const override { return process_.clock_; }
@@ -247,6 +250,7 @@ class SimExecutor final : public env::Executor {
   std::map<TimerKey, Task> timers_;
   absl::flat_hash_map<env::TimerId, int64_t> timer_times_;
   env::TimerId next_timer_ = 1;
+  bool in_task_ = false;  // one of its tasks is on the stack
   env::Instant busy_until_{0};
   EventId wake_ = 0;
   env::Instant wake_at_{0};

@@ -118,6 +118,27 @@ TEST(SimProcess, AnExecutorKeepsItsOrder) {
   EXPECT_TRUE(std::is_sorted(order.begin(), order.end()));
 }
 
+TEST(SimProcess, DispatchRunsAnIdleExecutorInsideTheCall) {
+  for (const bool inline_dispatch : {false, true}) {
+    World world;
+    SimProcess process(world.scheduler, world.clock, {.inline_dispatch = inline_dispatch});
+    SimExecutor& one = process.add_executor("one");
+    SimExecutor& two = process.add_executor("two");
+    std::string order;
+    one.post([&] {
+      two.dispatch([&] {
+        EXPECT_TRUE(two.running_here() && !one.running_here());
+        one.dispatch([&] { order += 'c'; });  // isn't idle
+        order += 'a';
+      });
+      EXPECT_TRUE(one.running_here());
+      order += 'b';
+    });
+    world.scheduler.run_until(env::Instant{0} + seconds(1));
+    EXPECT_EQ(order, inline_dispatch ? "abc" : "bac");
+  }
+}
+
 TEST(SimProcess, NothingRunsAfterDeath) {
   World world;
   SimProcess process(world.scheduler, world.clock, {});
