@@ -41,12 +41,18 @@ void draw_settings(Random& random, Knobs& knobs) {
   c.compaction_batch_limit = pick(random, {1, 10, 1000});
   c.compaction_sleep_interval = milliseconds(pick(random, {0, 1, 10, 100}));
   c.priority_requests = random.chance(1, 2);
+  c.held_log_bytes_max = pick<uint64_t>(random, {1'000, c.held_log_bytes_max});
+  if (random.chance(4, 5)) c.thresholds = Thresholds::draw(random);
 }
 
 void draw_clients(Random& random, ClientKnobs& clients) {
   clients.clients = static_cast<int>(random.between(2, 8));
   clients.monitors = random.chance(1, 3);
-  clients.keys = pick(random, {2, 5, 10, 30});
+  clients.keys = pick(random, {2, 5, 5, 10, 10, 30, 30, 200});
+  clients.key_padding = pick<size_t>(random, {0, 0, 20, 400});
+  clients.watchers = pick(random, {1, 2, 3, 8});
+  clients.read_time_max = milliseconds(pick(random, {10, 300, 3'000}));
+  clients.replacing_txn_ppm = pick<uint32_t>(random, {0, 20'000, 300'000});
   clients.think_max = milliseconds(pick(random, {50, 100, 500, 1'000}));
   clients.rest_max = seconds(pick(random, {0, 0, 10, 60}));
   // Clients with short timeouts send new requests while others still wait for a lost leader.
@@ -98,6 +104,14 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos) {
   knobs.address_mistakes = more.chance(1, 4);
   knobs.inline_dispatch = more.chance(2, 3);
   return knobs;
+}
+
+void draw_quota(Random& random, Knobs& knobs) {
+  knobs.clients.has_operator = true;
+  if (random.chance(3, 4)) return;
+  knobs.config.quota_backend_bytes = pick(random, {20'000, 200'000});
+  knobs.config.quota_like_etcd = random.chance(1, 4);
+  knobs.config.space_check_interval = milliseconds(pick(random, {200, 1'000}));
 }
 
 void draw_tokens(Random& random, startup::MemberConfig& config) {

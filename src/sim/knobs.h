@@ -20,12 +20,17 @@ struct ClientKnobs {
   bool keeps_a_key = false;  // one key is put before all others and never deleted
   bool monitors = false;     // also one client per machine that reads from it all the time
   int keys = 10;
+  size_t key_padding = 0;  // bytes that are added to every third key
+  int watchers = 3;
   env::Duration think_min{0};  // pause between an answer and the next operation
   env::Duration think_max{0};
   env::Duration timeout_min = std::chrono::milliseconds(500);
   env::Duration timeout_max = std::chrono::seconds(9);
   // Relative weights of the operations.
   uint32_t puts = 30, ranges = 25, deletes = 8, txns = 25, compactions = 1, leases = 2;
+  uint32_t replacing_txn_ppm = 0;  // of txns: they also delete all keys from one on, even those that they put
+  // An operator defragments members now and then, and makes room when the alarm NOSPACE is raised.
+  bool has_operator = false;
   size_t value_bytes_max = 64;
   uint32_t big_value_ppm = 0;  // of puts
   size_t big_value_bytes = 100'000;
@@ -33,6 +38,7 @@ struct ClientKnobs {
   uint32_t lost_answer_ppm = 0;
   // Maximum length of occasional pauses of a client.
   env::Duration rest_max{0};
+  env::Duration read_time_max{0};  // see Machine
 };
 
 struct Knobs {
@@ -56,6 +62,9 @@ struct Knobs {
 
 // Draws the parameters. `members` or `chaos` 0: chosen from the seed.
 Knobs draw_knobs(Random& random, int members, env::Duration chaos);
+
+// Draws the quota, and adds the operator that a Workload needs with one.
+void draw_quota(Random& random, Knobs& knobs);
 
 // Draws the kind and the lifetime of tokens.
 void draw_tokens(Random& random, startup::MemberConfig& config);

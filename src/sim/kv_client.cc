@@ -161,6 +161,7 @@ pb::RangeRequest range_request(const KvOp& op) {
   request.set_limit(op.limit);
   request.set_revision(op.revision);
   request.set_serializable(op.serializable);
+  if (op.descending) request.set_sort_order(pb::RangeRequest::DESCEND);
   return request;
 }
 

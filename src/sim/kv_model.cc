@@ -73,12 +73,16 @@ KvResult KvModel::read(const KvOp& op, int64_t revision) const {
     const Version* version = live_at(it->second, revision);
     if (version == nullptr) continue;
     ++result.count;
-    if (op.limit > 0 && result.count > op.limit) {
+    if (op.limit > 0 && result.count > op.limit && !op.descending) {
       result.more = true;
     } else {
       result.pairs.push_back(pair_of(it->first, *version));
     }
   }
+  if (!op.descending) return result;
+  std::ranges::reverse(result.pairs);
+  result.more = op.limit > 0 && result.count > op.limit;
+  if (result.more) result.pairs.resize(static_cast<size_t>(op.limit));
   return result;
 }
 
@@ -268,6 +272,7 @@ std::string describe_range(const KvOp& op) {
   if (!op.end.empty()) text += ".." + short_text(op.end);
   if (op.revision != 0) text += fmt::format("@{}", op.revision);
   if (op.limit != 0) text += fmt::format(" limit {}", op.limit);
+  if (op.descending) text += " descending";
   if (op.serializable) text += " serializable";
   return text;
 }

@@ -49,6 +49,7 @@ struct KvOp {
   std::vector<KvCompare> compares;  // txn
   std::vector<KvOp> then_ops;
   std::vector<KvOp> else_ops;
+  bool descending = false;  // range: in descending order of the keys
 
   bool operator==(const KvOp&) const = default;
   // Returns true if the operation may change the store.

@@ -4,8 +4,8 @@
 #include <deque>
 #include <utility>
 
+#include "apply/serialize.h"
 #include "base/errors.h"
-#include "base/wire.h"
 #include "rpc.pb.h"
 
 namespace holdfast::sim {
@@ -34,6 +34,41 @@ void serve_auth_call(api::Auth& auth, const api::CallContext& context, std::stri
   CHECK(false, "the simulator doesn't serve {}", method);
 }
 
+api::AnswerDone reading_slowly(Machine& machine, api::Done done) {
+  return [&machine, done = std::move(done)](absl::StatusOr<api::Answer>&& answer) mutable {
+    if (!answer.ok()) return done(answer.status());
+    if (answer->pieces == nullptr) return done(std::move(answer->bytes));
+    read_slowly(machine, std::move(answer->pieces), std::move(done));
+  };
+}
+
+// Reads the remaining chunks, and joins them with those in `bytes` to one RangeResponse.
+void read_chunks(Machine& machine, std::unique_ptr<api::ResponseStream> stream, std::string bytes, api::Done done) {
+  api::ResponseStream& chunks = *stream;
+  if (chunks.is_done()) {
+    if (const absl::Status status = chunks.final_status(); !status.ok()) return done(status);
+    return done(apply::serialize(decode<pb::RangeStreamResponse>(bytes).range_response()));
+  }
+  chunks.next([&machine, stream = std::move(stream), bytes = std::move(bytes),
+               done = std::move(done)](absl::StatusOr<std::string> chunk) mutable {
+    if (!chunk.ok()) return done(chunk.status());
+    machine.rpc().post_after(
+        draw_read_time(machine) / 100,
+        [&machine, stream = std::move(stream), bytes = std::move(bytes) + *chunk, done = std::move(done)]() mutable {
+          read_chunks(machine, std::move(stream), std::move(bytes), std::move(done));
+        });
+  });
+}
+
+void serve_range(Machine& machine, const api::CallContext& context, const api::RangeView& range, api::Done done) {
+  api::Kv& kv = machine.member().services().kv;
+  if (!range.has_default_order() || machine.process()->scheduler().random().chance(7, 8))
+    return kv.range_in_pieces(context, range, {}, reading_slowly(machine, std::move(done)));
+  kv.range_stream(context, range, {}, [&machine, done = std::move(done)](auto stream) mutable {
+    stream.ok() ? read_chunks(machine, *std::move(stream), {}, std::move(done)) : done(stream.status());
+  });
+}
+
 }  // namespace
 
 void serve_call(Machine& machine, const api::CallContext& context, std::string_view path, std::string request,
@@ -47,10 +82,13 @@ void serve_call(Machine& machine, const api::CallContext& context, std::string_v
   const api::Services to = machine.member().services();
   const std::string_view method = method_name(path);
   if (method == "Put") return to.kv.put(context, *api::parse_put(bytes), std::move(done));
-  if (method == "Range") return to.kv.range(context, *api::parse_range(bytes), {}, std::move(done));
-  if (method == "Txn") return to.kv.txn(context, decode_owned<pb::TxnRequest>(bytes), bytes, {}, std::move(done));
+  if (method == "Range") return serve_range(machine, context, *api::parse_range(bytes), std::move(done));
+  if (method == "Txn")
+    return to.kv.txn_in_pieces(context, decode_owned<pb::TxnRequest>(bytes), bytes, {},
+                               reading_slowly(machine, std::move(done)));
   if (method == "DeleteRange")
-    return to.kv.delete_range(context, decode<pb::DeleteRangeRequest>(bytes), bytes, {}, std::move(done));
+    return to.kv.delete_range_in_pieces(context, decode<pb::DeleteRangeRequest>(bytes), bytes, {},
+                                        reading_slowly(machine, std::move(done)));
   if (method == "Compact") return to.kv.compact(context, decode<pb::CompactionRequest>(bytes), bytes, std::move(done));
   if (method == "LeaseGrant")
     return to.lease.grant(context, decode<pb::LeaseGrantRequest>(bytes), bytes, std::move(done));
@@ -58,18 +96,9 @@ void serve_call(Machine& machine, const api::CallContext& context, std::string_v
     return to.lease.revoke(context, decode<pb::LeaseRevokeRequest>(bytes), bytes, std::move(done));
   if (method == "LeaseKeepAlive")
     return to.lease.keep_alive(context, LeaseId(decode<pb::LeaseKeepAliveRequest>(bytes).id()), std::move(done));
+  if (method == "Defragment") return to.maintenance.defragment(context, {}, std::move(done));
+  if (method == "Alarm") return to.maintenance.alarm(context, decode<pb::AlarmRequest>(bytes), bytes, std::move(done));
   serve_auth_call(to.auth, context, method, bytes, std::move(done));
-}
-
-std::shared_ptr<mvcc::WatchHub> make_watch_hub(Machine& machine, mvcc::WatchMetrics& metrics) {
-  mvcc::WatchHub::Options options;
-  options.append_header = [](std::string& out, Revision revision) {
-    std::string header;
-    wire::Writer(header).put_int64(3, revision.value);
-    wire::Writer(out).put_bytes(1, header);
-  };
-  options.fragment_bytes_max = 2 << 20;
-  return std::make_shared<mvcc::WatchHub>(machine.member().watch_feed(), machine.rpc(), metrics, std::move(options));
 }
 
 namespace {
@@ -88,8 +117,6 @@ struct ClientHost {
   env::Executor& executor;
   const ClientKnobs knobs;
   Random random;
-  env::NullMetrics metrics{};
-  mvcc::WatchMetrics watch_metrics{metrics};
 
   env::Duration up_to(env::Duration most) { return env::Duration(random.between(20'000, most.count())); }
   env::Duration travel() { return up_to(std::chrono::milliseconds(1)); }
@@ -158,9 +185,7 @@ class SimConnection : public std::enable_shared_from_this<SimConnection> {
 };
 
 // Both ends of a call. Shared by the library, the connection and the call's messages.
-class SimCall final : public client::TransportCall,
-                      public mvcc::WatchSink,
-                      public std::enable_shared_from_this<SimCall> {
+class SimCall final : public client::TransportCall, public std::enable_shared_from_this<SimCall> {
  public:
   SimCall(std::shared_ptr<SimConnection> connection, client::CallHead head, std::shared_ptr<client::CallEvents> events)
       : connection_(std::move(connection)), head_(std::move(head)), events_(std::move(events)) {}
@@ -204,8 +229,8 @@ class SimCall final : public client::TransportCall,
     if (const auto events = events_) events->on_message(message);
   }
   void report_drained() {
-    if (stream_ != nullptr && events_ != nullptr)
-      connection_->to_member([self = shared_from_this()] { self->hub_->on_drained(*self->stream_); });
+    if (watch_ != nullptr && events_ != nullptr)
+      connection_->to_member([self = shared_from_this()] { self->watch_->on_drained(); });
   }
 
   // --- the member's end ---
@@ -262,33 +287,34 @@ class SimCall final : public client::TransportCall,
   }
 
   void serve_watch(const pb::WatchRequest& request, const absl::StatusOr<auth::Caller>& caller) {
-    if (hub_ == nullptr) {
-      hub_ = make_watch_hub(machine(), connection_->host.watch_metrics);
-      stream_ = hub_->open(*this, {});
+    if (watch_ == nullptr) {
+      watch_ = std::make_shared<WatchStream>(
+          machine(), WatchStream::Client{[this](absl::StatusOr<std::string> response) { send(std::move(response)); },
+                                         [this] { return paused_ || in_flight_ >= window_; }});
       window_ = connection_->host.random.chance(1, 2) ? 1 : SIZE_MAX;
     }
-    if (request.has_progress_request()) return hub_->request_progress(*stream_);
-    if (request.has_cancel_request()) return hub_->cancel(*stream_, request.cancel_request().watch_id());
+    mvcc::WatchHub& hub = watch_->hub();
+    if (request.has_progress_request()) return hub.request_progress(watch_->stream());
+    if (request.has_cancel_request()) return hub.cancel(watch_->stream(), request.cancel_request().watch_id());
     const pb::WatchCreateRequest& create = request.create_request();
     const absl::Status status =
         caller.ok() ? machine().member().services().watch.may_watch(*caller, create.key(), create.range_end())
                     : caller.status();
-    if (!status.ok()) return hub_->refuse(*stream_, message(status));
-    hub_->create(*stream_, {.key = create.key(),
-                            .end = create.range_end(),
-                            .start = Revision(create.start_revision()),
-                            .progress_notify = create.progress_notify()});
+    if (!status.ok()) return hub.refuse(watch_->stream(), message(status));
+    hub.create(watch_->stream(), {.key = create.key(),
+                                  .end = create.range_end(),
+                                  .start = Revision(create.start_revision()),
+                                  .prev_kv = create.prev_kv(),
+                                  .progress_notify = create.progress_notify()});
   }
-  void send(std::string head, SharedBytes tail) override {
+  void send(absl::StatusOr<std::string> response) {
     if (events_ == nullptr) return;
+    if (!response.ok()) return respond(response.status());
     ++in_flight_;
-    connection_->to_client([self = shared_from_this(), message = head.append(tail.view())] {
+    connection_->to_client([self = shared_from_this(), message = *std::move(response)] {
       if (self->in_flight_-- == self->window_) self->report_drained();
       self->receive(message);
     });
-  }
-  size_t waiting_bytes() const override {
-    return paused_ || in_flight_ >= window_ ? Thresholds().watch_outbox_bytes : 0;
   }
 
   const std::shared_ptr<SimConnection> connection_;
@@ -300,10 +326,9 @@ class SimCall final : public client::TransportCall,
 
   std::deque<std::string> requests_;
   int token_waits_ = 0;
-  std::shared_ptr<mvcc::WatchHub> hub_;  // of a watch stream; shared only with its tasks
-  mvcc::WatchHub::Stream* stream_ = nullptr;
-  size_t in_flight_ = 0;      // watch responses
-  size_t window_ = SIZE_MAX;  // so many of them fill the outbox
+  std::shared_ptr<WatchStream> watch_;  // null for other calls
+  size_t in_flight_ = 0;                // watch responses
+  size_t window_ = SIZE_MAX;            // so many of them fill the outbox
 };
 
 void SimConnection::fail() {

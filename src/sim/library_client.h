@@ -1,6 +1,6 @@
 // LibraryClient runs the client library (src/client) in a simulated process, over simulated connections to the
-// machines. serve_call() stands in for the gRPC layer of a member, which needs real sockets. make_watch_hub() creates a
-// machine's watch hub, and encode() and decode() convert the messages.
+// machines. serve_call() stands in for the gRPC layer of a member, which needs real sockets.
+// encode() and decode() convert the messages.
 #pragma once
 
 #include <cstdint>
@@ -12,9 +12,9 @@
 #include "api/call.h"
 #include "base/check.h"
 #include "client/async_client.h"
-#include "mvcc/watch_hub.h"
 #include "sim/knobs.h"
 #include "sim/machine.h"
+#include "sim/slow_reading.h"
 
 namespace holdfast::sim {
 
@@ -22,8 +22,6 @@ inline constexpr const char* kPassword = "password";  // of all users
 inline constexpr const char* kKeepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 using EncodedRequest = client::AsyncClient::Request;
-// Gets the encoded response, or an error.
-using Responded = UniqueFunction<void(absl::StatusOr<std::string>)>;
 
 template <class Message>
 EncodedRequest encode(const Message& message) {
@@ -40,12 +38,10 @@ Message decode(const std::string& bytes) {
 }
 
 // Executes a unary call, or one keep-alive. Must be called on machine.rpc(), and calls `done` there at most once:
-// never, if the process ends first. A method that no simulated client uses is a failed CHECK.
+// never, if the process ends first. A method that no simulated client uses is a failed CHECK. Large
+// answers are read slowly, and some ranges are served as a RangeStream.
 void serve_call(Machine& machine, const api::CallContext& context, std::string_view path, std::string request,
                 Responded done);
-
-// Creates a watch hub on machine.rpc(). It is shared with its tasks and timers, which hold weak pointers.
-std::shared_ptr<mvcc::WatchHub> make_watch_hub(Machine& machine, mvcc::WatchMetrics& metrics);
 
 // Its endpoints are the names of all machines. A connection keeps the order of its messages. After a message was lost
 // (ClientKnobs) or the member has ended, it carries nothing, and the client notices that within a second.

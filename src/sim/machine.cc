@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/wire.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
@@ -206,7 +207,7 @@ void Machine::start() {
   link_ = std::make_unique<Link>(*this, *process_);
   calls_ = std::make_unique<SimRemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);
   executors_ = std::make_unique<server::Member::Executors>(
-      server::Member::Executors{*raft_, log, *apply_, backend, *background_, {background_}});
+      server::Member::Executors{*raft_, log, *apply_, backend, *background_, {&executor("reader", all), background_}});
   apply_->post([this] { open(); });
 }
 
@@ -308,6 +309,19 @@ api::CallContext Machine::root_context() {
   return {.reply_on = rpc_, .caller = *member_->authenticator().identify({.token = {}, .common_name = auth::kRoot})};
 }
 
+const std::shared_ptr<mvcc::WatchHub>& Machine::watch_hub() {
+  if (watch_hub_ != nullptr) return watch_hub_;
+  mvcc::WatchHub::Options options{
+      .fragment_bytes_max = 2 << 20, .progress_interval = std::chrono::seconds(2), .thresholds = config_.thresholds};
+  options.append_header = [](std::string& out, Revision revision) {
+    std::string header;
+    wire::Writer(header).put_int64(3, revision.value);
+    wire::Writer(out).put_bytes(1, header);
+  };
+  return watch_hub_ =
+             std::make_shared<mvcc::WatchHub>(member_->watch_feed(), *rpc_, watch_metrics_, std::move(options));
+}
+
 void Machine::stop() {
   if (!serving()) return;
   stopping_ = true;
@@ -353,6 +367,7 @@ void Machine::end(Loss loss) {
   world_.network.detach(id_, at);
   deepest_queue_ = deepest_queue();
   disk_.set_hook(nullptr);
+  watch_hub_.reset();
   member_.reset();
   finder_.reset();
   calls_.reset();

@@ -21,6 +21,7 @@
 #include "base/log.h"
 #include "env/metrics.h"
 #include "membership/initial_cluster.h"
+#include "mvcc/watch_hub.h"
 #include "raft/invariants.h"
 #include "server/member.h"
 #include "sim/network.h"
@@ -141,6 +142,9 @@ class Machine {
   env::Executor& rpc() { return *rpc_; }
   // Context of a call on rpc() by a client with root's certificate.
   api::CallContext root_context();
+  // The hub of all watch streams, on rpc(). It ends with the process; it is shared only as a weak pointer.
+  const std::shared_ptr<mvcc::WatchHub>& watch_hub();
+  const Thresholds& thresholds() const { return config_.thresholds; }
   env::Executor& background() { return *background_; }
   std::string snap_dir() const { return config_.snap_dir(); }
   SimClock& clock() { return clock_; }
@@ -162,6 +166,9 @@ class Machine {
   size_t deepest_queue() const;
   // Proposals of this process that are still pending.
   uint64_t proposals_pending() const { return static_cast<uint64_t>(metrics_.value("etcd_server_proposals_pending")); }
+
+  // Longest time that a client takes to read a large answer from this machine.
+  env::Duration read_time_max{0};
 
  private:
   class Link;
@@ -199,6 +206,7 @@ class Machine {
   uint64_t misdelivered_ = 0;
   size_t deepest_queue_ = 0;
   SimMetrics metrics_;  // outlives the process: its watchers may still decrement gauges
+  mvcc::WatchMetrics watch_metrics_{metrics_};
   std::unique_ptr<SimProcess> process_;
   std::unique_ptr<Link> link_;
   std::unique_ptr<SimRemoteCalls> calls_;
@@ -209,6 +217,7 @@ class Machine {
   std::unique_ptr<server::Member::Executors> executors_;
   std::unique_ptr<startup::ClusterFinder> finder_;
   std::unique_ptr<server::Member> member_;
+  std::shared_ptr<mvcc::WatchHub> watch_hub_;
   bool started_ = false;  // member_->start() was called
   bool stopping_ = false;
   uint64_t disk_operations_left_ = 0;  // before the power cut

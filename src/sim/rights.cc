@@ -19,7 +19,7 @@ constexpr const char* kOldTokenUser = "the holder of an old token";
 constexpr const char* kRoles[] = {"r0", "r1", "r2"};
 // Ranges of the workload's keys. Each contains all keys of leases or none, so that the model needn't know leases.
 constexpr std::pair<std::string_view, std::string_view> kGrantedRanges[] = {
-    {"a", kFromKey}, {"k", "l"}, {"k0", "k2"}, {"k1", ""}, {"k2", "k4"}, {"k3", "l"}, {"l", "m"}};
+    {"a", kFromKey}, {"k", "l"}, {"k0", "k2"}, {"k1", ""}, {"k2", "k4"}, {"k3", "l"}, {"e", "f"}};
 
 // Returns the first key after a range. "\xff" is above all keys of the workload.
 std::string key_after(const std::string& key, const std::string& end) {

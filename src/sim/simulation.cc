@@ -26,7 +26,6 @@ using std::chrono::seconds;
 // disk operations. It begins after the last membership change that had to be completed.
 constexpr env::Duration kConvergeMax = seconds(120);
 constexpr env::Duration kSettleMax = seconds(240);
-constexpr int kWatchClients = 3;
 // Time limit for the last lease to end after all members agree: twice the longest TTL, because a new leader extends
 // leases, and the time to revoke it.
 constexpr env::Duration kLeasesEndMax = seconds(40);
@@ -77,6 +76,7 @@ class Simulation final : public ClusterRun {
 Knobs knobs_of(Random& random, const SimOptions& options) {
   Knobs knobs = draw_knobs(random, options.members, options.chaos);
   knobs.clients.library = !options.direct;
+  draw_quota(random, knobs);
   if (options.auth) draw_tokens(random, knobs.config);
   return knobs;
 }
@@ -87,17 +87,19 @@ Simulation::Simulation(const SimOptions& options) : ClusterRun(options, knobs_of
   if (options.auth) changer_ = std::make_unique<RightsChanger>(scheduler_, machines_, knobs_.clients, rights_);
   // A separate seed, so that they don't change the other random numbers.
   watchers_ = std::make_unique<WatchClients>(scheduler_, machines_, knobs_.clients, options.auth ? "root" : "",
-                                             kWatchClients, options.seed ^ 0x77617463);
+                                             options.seed ^ 0x77617463);
   add_nemesis();
 }
 
 void Simulation::start_clients() {
+  for (auto& machine : machines_) machine->read_time_max = knobs_.clients.read_time_max;
   workload_->start();
   watchers_->start();
   if (options_.auth) changer_->start();
 }
 
 void Simulation::stop_clients() {
+  for (auto& machine : machines_) machine->read_time_max = {};
   workload_->stop();
   watchers_->settle();
   if (options_.auth) changer_->stop();

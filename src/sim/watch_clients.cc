@@ -8,6 +8,7 @@
 #include "fmt/format.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
+#include "sim/kv_client.h"
 #include "sim/library_client.h"
 
 namespace holdfast::sim {
@@ -24,7 +25,7 @@ const std::string kNoEnd("\0", 1);
 // Records the responses for one range.
 class WatchClients::Client {
  public:
-  Client(WatchClients& all, uint64_t seed) : all_(all), random_(seed) {
+  Client(WatchClients& all, uint64_t seed) : all_(all), random_(seed), prev_kv_(random_.chance(1, 2)) {
     record_.start_revision = next_ = 1;
     draw_range();
   }
@@ -44,6 +45,14 @@ class WatchClients::Client {
     record_.key = fmt::format("k{}", random_.below(5));
     const std::string ends[] = {"", kNoEnd, record_.key + "\xff"};
     record_.end = ends[random_.below(3)];
+    if (record_.end == kNoEnd && random_.chance(1, 2)) record_.key = "a";  // all keys, also those of leases
+  }
+  // Ends the record of the current watch, and begins that of the next one.
+  void start_again(int64_t revision) {
+    record_.complete_to = next_ - 1;
+    earlier_.push_back(record_);
+    record_.responses.clear();
+    record_.start_revision = next_ = revision;
   }
   void take(const etcdserverpb::WatchResponse& r) {
     if (r.created()) return;
@@ -51,11 +60,8 @@ class WatchClients::Client {
     if (r.canceled()) {
       response.compact_revision = r.compact_revision();
       record_.responses.push_back(response);
-      earlier_.push_back(record_);
-      record_.responses.clear();
-      // Continues after the compacted revision, as a reflector does after a new list.
-      record_.start_revision = next_ = std::max(next_, r.compact_revision());
-      return;
+      // Continues at the compacted revision, as a reflector does after a new list.
+      return start_again(std::max(next_, r.compact_revision()));
     }
     for (const auto& event : r.events()) {
       const bool erased = event.type() == mvccpb::Event::DELETE;
@@ -63,6 +69,7 @@ class WatchClients::Client {
                                  event.kv().value(), event.kv().mod_revision()});
       next_ = event.kv().mod_revision() + 1;
       ++all_.events_;
+      if (event.has_prev_kv()) all_.check_previous(event.kv().mod_revision(), pair_of(event.prev_kv()));
     }
     if (r.events().empty()) {
       response.progress_revision = r.header().revision();
@@ -73,87 +80,76 @@ class WatchClients::Client {
 
   WatchClients& all_;
   Random random_;
+  const bool prev_kv_;
   WatchRecord record_;
-  std::vector<WatchRecord> earlier_;  // watches that were cancelled by compactions
+  std::vector<WatchRecord> earlier_;  // watches that have ended
   int64_t next_ = 1;                  // the revision it resumes from
 };
 
-class WatchClients::DirectWatch final : public Client, public mvcc::WatchSink {
+class WatchClients::DirectWatch final : public Client {
  public:
   using Client::Client;
 
-  void step() override {
-    if (hub_ != nullptr && (machine_->starts() != start_ || !machine_->serving())) drop();
-    if (hub_ == nullptr) {
-      connect();
-    } else if (!all_.settled_ && random_.chance(1, 30)) {
-      leave();
-    } else {
-      on_machine([this] {
-        if (all_.settled_ || random_.chance(2, 3)) waiting_ = 0;
-        hub_->on_drained(*stream_);
-        if (random_.chance(1, 3)) hub_->request_progress(*stream_);
-      });
-    }
-    arm();
-  }
-
-  void send(std::string head, SharedBytes tail) override {
-    etcdserverpb::WatchResponse r;
-    if (!r.ParseFromString(head + std::string(tail.view()))) return;
-    // The member must not start an event response if the outbox is full. Answers to requests may still be sent.
-    if (!r.events().empty() && waiting_ >= Thresholds().watch_outbox_bytes)
-      all_.verdict_ = Verdict::violation("events were sent to a client that takes none");
-    waiting_ += weight_;
-    take(r);
-    if (r.canceled() && !r.created()) on_machine([this] { leave(); });
-  }
-  size_t waiting_bytes() const override { return waiting_; }
-
  private:
-  // Runs `act` on the member's RPC executor, or never if the connection ends first.
-  void on_machine(std::function<void()> act) {
-    machine_->rpc().post([this, act = std::move(act), connection = connections_] {
-      if (connection == connections_ && hub_ != nullptr) act();
+  void step() override {
+    arm();
+    if (watch_ != nullptr && (ended_ || machine_->starts() != start_ || !machine_->serving())) watch_ = nullptr;
+    if (watch_ == nullptr) return connect(*all_.machines_[random_.below(all_.machines_.size())]);
+    if (!all_.settled_) {
+      // A compaction that has just begun may still be deleting records.
+      const int64_t compacted = machine_->member().info().store()->compacted_revision().value;
+      if (std::exchange(compacted_, compacted) < compacted && random_.chance(1, 2)) {
+        start_again(compacted);
+        return connect(*machine_);
+      }
+      if (random_.chance(1, 30)) return watch_.reset();
+    }
+    on_machine([this] {
+      if (all_.settled_ || random_.chance(2, 3)) unread_ = 0;
+      watch_->on_drained();
+      if (random_.chance(1, 3)) watch_->hub().request_progress(watch_->stream());
     });
   }
-  void connect() {
-    Machine& machine = *all_.machines_[random_.below(all_.machines_.size())];
+
+  void receive(const absl::StatusOr<std::string>& response) {
+    ended_ = ended_ || !response.ok();
+    if (ended_) return;
+    const auto r = decode<etcdserverpb::WatchResponse>(*response);
+    ++unread_;
+    take(r);
+    ended_ = r.canceled();
+  }
+  // Runs `act` on the member's RPC executor, or never if the connection ends first.
+  void on_machine(std::function<void()> act) {
+    machine_->rpc().post([act = std::move(act), watch = std::weak_ptr(watch_)] {
+      if (!watch.expired()) act();
+    });
+  }
+  void connect(Machine& machine) {
     if (!machine.serving()) return;
     machine_ = &machine;
     start_ = machine.starts();
-    ++connections_;
-    waiting_ = 0;
-    const size_t weights[] = {0, Thresholds().watch_outbox_bytes / 4, Thresholds().watch_outbox_bytes};
-    weight_ = weights[random_.below(3)];
-    hub_ = make_watch_hub(machine, all_.watch_metrics_);
+    ended_ = false;
+    unread_ = 0;
+    const size_t windows[] = {1, 4, SIZE_MAX};
+    watch_ = std::make_shared<WatchStream>(
+        machine, WatchStream::Client{[this](const auto& response) { receive(response); },
+                                     [this, window = windows[random_.below(3)]] { return unread_ >= window; }});
     on_machine([this] {
-      stream_ = hub_->open(*this, {});
-      hub_->create(*stream_,
-                   {.key = record_.key, .end = record_.end, .start = Revision(next_), .progress_notify = true});
+      watch_->hub().create(watch_->stream(), {.key = record_.key,
+                                              .end = record_.end,
+                                              .start = Revision(next_),
+                                              .prev_kv = prev_kv_,
+                                              .progress_notify = true});
     });
-  }
-  // Closes the watch normally.
-  void leave() {
-    on_machine([this] {
-      hub_->close(stream_);
-      drop();
-    });
-  }
-  // Forgets the connection to a process that has ended. Must not use any of its objects.
-  void drop() {
-    ++connections_;
-    hub_ = nullptr;
-    stream_ = nullptr;
   }
 
   Machine* machine_ = nullptr;
-  uint64_t start_ = 0;                   // the machine's start count
-  uint64_t connections_ = 0;             // distinguishes this connection's tasks from those of earlier ones
-  std::shared_ptr<mvcc::WatchHub> hub_;  // shared only with its tasks; null: not connected
-  mvcc::WatchHub::Stream* stream_ = nullptr;
-  size_t waiting_ = 0;
-  size_t weight_ = 0;
+  uint64_t start_ = 0;                  // the machine's start count
+  std::shared_ptr<WatchStream> watch_;  // null: not connected
+  bool ended_ = false;                  // by the member
+  size_t unread_ = 0;                   // responses
+  int64_t compacted_ = 0;               // as last seen
 };
 
 // Leaves it to the library to find members and to resume. Only a compaction or a refused token may end the watch.
@@ -185,6 +181,7 @@ class WatchClients::LibraryWatch final : public Client {
     request.set_key(record_.key);
     request.set_range_end(record_.end);
     request.set_start_revision(next_);
+    request.set_prev_kv(prev_kv_);
     number_ = watcher_.add(std::move(request), std::make_shared<Listener>(*this));
   }
   void on_end(const absl::Status& status) {
@@ -202,9 +199,9 @@ class WatchClients::LibraryWatch final : public Client {
 };
 
 WatchClients::WatchClients(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines,
-                           const ClientKnobs& knobs, const std::string& user, int clients, uint64_t seed)
+                           const ClientKnobs& knobs, const std::string& user, uint64_t seed)
     : scheduler_(scheduler), machines_(machines), random_(seed) {
-  for (int i = 0; i < clients; ++i) {
+  for (int i = 0; i < knobs.watchers; ++i) {
     if (knobs.library)
       clients_.push_back(std::make_unique<LibraryWatch>(*this, random_.next(), knobs, user));
     else
@@ -230,6 +227,14 @@ void WatchClients::learn(Machine& machine) {
   });
   has_gap_ = !status.ok();
   known_ = current.value;
+}
+
+void WatchClients::check_previous(int64_t revision, const KvPair& previous) {
+  if (has_gap_ || revision > known_) return;
+  const auto older = std::make_reverse_iterator(std::ranges::lower_bound(truth_, revision, {}, &WatchEvent::revision));
+  const auto last = std::ranges::find(older, truth_.rend(), previous.key, &WatchEvent::key);
+  if (last == truth_.rend() || last->revision != previous.mod_revision || last->value != previous.value)
+    verdict_ = Verdict::violation(fmt::format("the previous pair of {} at {} is wrong", previous.key, revision));
 }
 
 bool WatchClients::complete() const {

@@ -1,6 +1,6 @@
 // WatchClients watch one range each, and check() compares the received events with the changes that members applied.
 // They use the client library's Watcher, or else a member's watch hub directly. Direct clients read fast or slowly, and
-// sometimes move to another member and resume there.
+// sometimes move to another member and resume there, or start again at the compacted revision.
 #pragma once
 
 #include <memory>
@@ -8,8 +8,6 @@
 #include <vector>
 
 #include "base/random.h"
-#include "env/metrics.h"
-#include "mvcc/watch_hub.h"
 #include "sim/checkers.h"
 #include "sim/knobs.h"
 #include "sim/machine.h"
@@ -20,7 +18,7 @@ class WatchClients {
  public:
   // Clients of the library log in as `user`, if that isn't empty.
   WatchClients(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
-               const std::string& user, int clients, uint64_t seed);
+               const std::string& user, uint64_t seed);
   ~WatchClients();
 
   void start();
@@ -42,12 +40,12 @@ class WatchClients {
   class Client;
   class DirectWatch;
   class LibraryWatch;
+  // Checks the previous pair of an event.
+  void check_previous(int64_t revision, const KvPair& previous);
 
   SimScheduler& scheduler_;
   std::vector<std::unique_ptr<Machine>>& machines_;
   Random random_;
-  env::NullMetrics metrics_;
-  mvcc::WatchMetrics watch_metrics_{metrics_};
   std::vector<std::unique_ptr<Client>> clients_;
   std::vector<WatchEvent> truth_;
   int64_t known_ = 1;  // highest revision in truth_

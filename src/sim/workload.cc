@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "apply/alarm_store.h"
 #include "base/check.h"
 #include "fmt/format.h"
 
@@ -16,6 +17,7 @@ constexpr int kTxnOpsMax = 4;
 constexpr std::string_view kKeptKey = "a";
 constexpr env::Duration kHastyThinkMax = std::chrono::milliseconds(200);
 constexpr env::Duration kHastyTimeoutMax = std::chrono::milliseconds(500);
+constexpr env::Duration kOperatorPauseMax = std::chrono::seconds(2);
 }  // namespace
 
 Workload::Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
@@ -34,12 +36,14 @@ Workload::Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>
     if (knobs_.library)
       client.library = std::make_unique<LibraryClient>(scheduler_, machines_, knobs_, random_.next(), client.user);
   }
-  // One more client, only for probe().
+  // Two more clients: the operator, and one for probe().
+  add(0, {});
   add(0, {});
 }
 
 void Workload::start() {
   stopped_ = false;
+  if (knobs_.has_operator) operate_later();
   knobs_.keeps_a_key ? put_kept_key() : begin();
 }
 
@@ -55,7 +59,45 @@ void Workload::put_kept_key() {
 }
 
 void Workload::begin() {
-  for (size_t i = 0; i + 1 < clients_.size(); ++i) ask_later(clients_[i]);
+  for (size_t i = 0; i + 2 < clients_.size(); ++i) ask_later(clients_[i]);
+}
+
+void Workload::operate_later() {
+  scheduler_.after(env::Duration(random_.between(0, kOperatorPauseMax.count())),
+                   [this] { operate(random_.below(machines_.size()), Chore::look); });
+}
+
+void Workload::operate(size_t at, Chore chore) {
+  Machine& machine = *machines_[at];
+  if (!machine.serving()) return operate_later();
+  const std::vector<apply::Alarm> alarms = machine.member().info().alarms();
+  const auto alarm = std::ranges::find(alarms, apply::AlarmType::nospace, &apply::Alarm::type);
+  const auto perform = [&](Request request, Chore next) {
+    send(operator_client(), at, std::move(request), [this, at, next](const KvAnswer& answer) {
+      answer.outcome == Outcome::ok || answer.outcome == Outcome::compacted ? operate(at, next) : operate_later();
+    });
+  };
+  switch (chore) {
+    case Chore::look:
+      if (alarm != alarms.end()) return operate(at, Chore::erase);
+      return !stopped_ && random_.chance(1, 8) ? operate(at, Chore::defragment) : operate_later();
+    case Chore::erase:
+      return perform({.op = {.kind = KvKind::delete_range, .key = "k", .end = "l"}}, Chore::compact);
+    case Chore::compact:
+      return perform({.op = {.kind = KvKind::compact, .revision = latest_revision_}}, Chore::defragment);
+    case Chore::defragment:
+      return perform({.kind = Kind::maintenance, .maintenance = encode(etcdserverpb::DefragmentRequest())},
+                     Chore::disarm);
+    case Chore::disarm:
+      break;
+  }
+  // Sometimes leaves it to the members to clear their alarms.
+  if (alarm == alarms.end() || random_.chance(1, 3)) return operate_later();
+  etcdserverpb::AlarmRequest disarm;
+  disarm.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
+  disarm.set_memberid(alarm->member.value);
+  disarm.set_alarm(etcdserverpb::NOSPACE);
+  perform({.kind = Kind::maintenance, .maintenance = encode(disarm)}, Chore::disarm);
 }
 
 bool Workload::idle() const {
@@ -147,6 +189,7 @@ void Workload::call_library(Client& client, size_t machine, env::Duration patien
 EncodedRequest Workload::encode_request(const Request& request) const {
   const int64_t lease = request.lease == 0 ? 0 : leases_.at(request.lease).record.id;
   if (request.kind == Kind::kv) return request_of(request.op, lease);
+  if (request.kind == Kind::maintenance) return request.maintenance;
   if (request.kind == Kind::revoke) {
     etcdserverpb::LeaseRevokeRequest revoke;
     revoke.set_id(lease);
@@ -162,7 +205,7 @@ EncodedRequest Workload::encode_request(const Request& request) const {
 KvAnswer Workload::decode_answer(const Request& request, const absl::StatusOr<std::string>& response) {
   if (request.kind == Kind::kv) return answer_of(request.op, response);
   if (!response.ok()) return {.outcome = Outcome::unknown, .status = response.status()};
-  if (request.kind == Kind::revoke) return {.outcome = Outcome::ok};
+  if (request.kind != Kind::grant) return {.outcome = Outcome::ok};
   const auto granted = decode<etcdserverpb::LeaseGrantResponse>(*response);
   return {.outcome = Outcome::ok, .ttl_seconds = granted.ttl(), .lease_id = granted.id()};
 }
@@ -216,7 +259,10 @@ void Workload::learn(const KvOp& op, const KvAnswer& answer) {
   if (op.kind == KvKind::put) see({op.key, op.value, answer.result.revision, answer.result.revision, 1});
 }
 
-std::string Workload::draw_key() { return fmt::format("k{}", random_.below(static_cast<uint64_t>(knobs_.keys))); }
+std::string Workload::draw_key() {
+  const uint64_t number = random_.below(static_cast<uint64_t>(knobs_.keys));
+  return fmt::format("k{}", number).append(number % 3 == 2 ? knobs_.key_padding : 0, '.');
+}
 
 KvOp Workload::draw_put() {
   KvOp op{.kind = KvKind::put, .key = draw_key()};
@@ -246,6 +292,7 @@ KvOp Workload::draw_range(bool in_txn) {
       break;
   }
   if (random_.chance(1, 3)) op.limit = random_.between(1, 5);
+  op.descending = random_.chance(1, 6);
   if (in_txn) return op;
   op.serializable = random_.chance(1, 4);
   // Usually a revision that exists.
@@ -320,6 +367,11 @@ KvOp Workload::draw_txn() {
       }
       ops.push_back(std::move(child));
     }
+    if (!strikes(knobs_.replacing_txn_ppm)) return;
+    // etcd doesn't notice that a range without an end overlaps a put. So one revision may change a key twice.
+    KvOp erase = draw_delete();
+    erase.end.assign(1, '\0');
+    ops.insert(ops.begin() + random_.between(0, std::ssize(ops)), std::move(erase));
   };
   fill(op.then_ops);
   fill(op.else_ops);

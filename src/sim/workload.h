@@ -30,7 +30,7 @@ class Workload {
            RightsChecker* rights = nullptr);
 
   void start();
-  // Starts no new operations. Those in progress end or time out.
+  // Starts no new operations. Those in progress end or time out. The operator still makes room.
   void stop() { stopped_ = true; }
   bool idle() const;
   // Sends one put through that machine and then a linearizable read of its key. Both are recorded. `done` gets whether
@@ -59,12 +59,13 @@ class Workload {
     std::string user;
     std::unique_ptr<LibraryClient> library;  // null: calls the members directly, as root
   };
-  enum class Kind : uint8_t { kv, grant, revoke };
+  enum class Kind : uint8_t { kv, grant, revoke, maintenance };
   struct Request {
     Kind kind = Kind::kv;
     KvOp op;
     int64_t lease = 0;  // key in leases_
     int64_t ttl_seconds = 0;
+    EncodedRequest maintenance = {};
   };
   // A request in progress. Shared by its response, which may come too late, and its timeout.
   struct Call {
@@ -90,14 +91,21 @@ class Workload {
   void learn(const KvOp& op, const KvAnswer& answer);
   env::Duration travel();
 
+  // The operator's steps, in their order. See ClientKnobs::has_operator.
+  enum class Chore : uint8_t { look, erase, compact, defragment, disarm };
+  Client& operator_client() { return clients_[clients_.size() - 2]; }
+  void operate_later();
+  void operate(size_t machine, Chore chore);
+
   // Keys of a lease have their own prefix, and only the end of the lease deletes them. If a client finds none after a
   // put was acknowledged, the lease has ended. In the model, the end of a lease is a deletion of the prefix that may
-  // happen at any time after the grant request.
+  // happen at any time after the grant request. The
+  // prefix sorts before the other keys, so that deletions without an end don't reach it.
   struct Lease {
     LeaseHistory record;
     bool has_key = false;  // a put with this lease was acknowledged
   };
-  static std::string prefix_of(int64_t lease) { return fmt::format("lease{}/", lease); }
+  static std::string prefix_of(int64_t lease) { return fmt::format("expiring{}/", lease); }
   bool draw_lease_request(Request& request);
   void learn_lease(const Request& request, env::Instant asked, bool had_key, const KvAnswer& answer);
 

@@ -130,6 +130,7 @@ absl::StatusOr<Wal::Opened> Wal::open_repairing(const World& world, const WalOpt
   absl::StatusOr<Opened> opened = open(world, options, directory, from);
   if (opened.ok() || fault_of(opened.status()) != Fault::torn_tail) return opened;
   if (absl::Status s = repair(world, directory); !s.ok()) return s;
+  mark<"wal.torn_tail_repaired">();
   world.logger.info("repaired WAL", {{"error", message(opened.status())}});
   return open(world, options, directory, from);
 }

@@ -1,0 +1,58 @@
+// Simulated clients read large answers as slowly as real connections may: read_slowly() reads one answer piece by
+// piece, and WatchStream does so for the responses of a watch stream, in their order. Use them on machine.rpc().
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "base/pieces.h"
+#include "mvcc/watch_hub.h"
+#include "sim/machine.h"
+
+namespace holdfast::sim {
+
+// Gets the encoded response, or an error.
+using Responded = UniqueFunction<void(absl::StatusOr<std::string>)>;
+
+// Returns how long a client takes for one large answer: Machine::read_time_max at most.
+env::Duration draw_read_time(Machine& machine);
+
+// Reads all pieces, with a pause before each. Calls `done` in a later task, or never if the process ends first. An error
+// other than a revoked pin is a failed CHECK.
+void read_slowly(Machine& machine, std::unique_ptr<Pieces> pieces, Responded done);
+
+// The member's end of a watch stream, in the machine's hub. Must be owned by a shared_ptr, because its tasks keep weak
+// references. May be destroyed at any time outside its own callbacks, also after the end of the process.
+class WatchStream final : public mvcc::WatchSink, public std::enable_shared_from_this<WatchStream> {
+ public:
+  struct Client {
+    // Gets each response, or the error that ends the stream. Must not call the hub.
+    std::function<void(absl::StatusOr<std::string>)> receive;
+    // Returns true if the client takes no more for now. It must call on_drained() when that changes.
+    std::function<bool()> is_full;
+  };
+  WatchStream(Machine& machine, Client client);
+  ~WatchStream() override;
+
+  mvcc::WatchHub& hub() { return *hub_.lock(); }
+  mvcc::WatchHub::Stream& stream() { return *stream_; }
+  void on_drained() { hub().on_drained(*stream_); }
+
+ private:
+  void send(std::string head, SharedBytes tail) override;
+  bool takes_pieces() const override { return true; }
+  void send_pieces(std::unique_ptr<Pieces> response) override;
+  size_t waiting_bytes() const override;
+  void read_first();
+
+  Machine& machine_;
+  const Client client_;
+  const std::weak_ptr<mvcc::WatchHub> hub_;
+  mvcc::WatchHub::Stream* const stream_;
+  std::deque<std::unique_ptr<Pieces>> queue_;  // the first is being read, and so is null; it stays after an error
+  size_t queued_bytes_ = 0;
+};
+
+}  // namespace holdfast::sim
