@@ -35,6 +35,9 @@ class WatchClients::Client {
     all_.scheduler_.after(env::Duration(random_.between(1, kStepMax.count())), [this] { step(); });
   }
 
+  // Called after each task of a member's apply executor.
+  virtual void on_applied(Machine& machine) {}
+
   int64_t next() const { return next_; }
   const WatchRecord& record() const { return record_; }
   const std::vector<WatchRecord>& earlier() const { return earlier_; }
@@ -94,22 +97,29 @@ class WatchClients::DirectWatch final : public Client {
   void step() override {
     arm();
     if (watch_ != nullptr && (ended_ || machine_->starts() != start_ || !machine_->serving())) watch_ = nullptr;
-    if (watch_ == nullptr) return connect(*all_.machines_[random_.below(all_.machines_.size())]);
-    if (!all_.settled_) {
-      // A compaction that has just begun may still be deleting records.
-      const int64_t compacted = machine_->member().info().store()->compacted_revision().value;
-      if (std::exchange(compacted_, compacted) < compacted && random_.chance(1, 2)) {
-        start_again(compacted);
-        return connect(*machine_);
-      }
-      if (random_.chance(1, 30)) return watch_.reset();
-    }
+    if (watch_ == nullptr) return connect(draw_machine());
+    if (follow_compaction()) return;
+    if (!all_.settled_ && random_.chance(1, 30)) return watch_.reset();
     on_machine([this] {
       if (all_.settled_ || random_.chance(2, 3)) unread_ = 0;
       watch_->on_drained();
       if (random_.chance(1, 3)) watch_->hub().request_progress(watch_->stream());
     });
   }
+
+  void on_applied(Machine& machine) override {
+    if (prompt_ && watch_ != nullptr && &machine == machine_) follow_compaction();
+  }
+  // After a new compaction, may start again at its revision, while its records are still being deleted.
+  bool follow_compaction() {
+    const int64_t compacted = machine_->member().info().store()->compacted_revision().value;
+    if (all_.settled_ || std::exchange(compacted_, compacted) >= compacted || random_.chance(1, 3)) return false;
+    start_again(compacted);
+    connect(*machine_);
+    return true;
+  }
+  // Prefers the first machines, so that a hub often has several watchers.
+  Machine& draw_machine() { return *all_.machines_[random_.below(1 + random_.below(all_.machines_.size()))]; }
 
   void receive(const absl::StatusOr<std::string>& response) {
     ended_ = ended_ || !response.ok();
@@ -144,6 +154,7 @@ class WatchClients::DirectWatch final : public Client {
     });
   }
 
+  const bool prompt_ = random_.chance(1, 2);  // notices a compaction at once
   Machine* machine_ = nullptr;
   uint64_t start_ = 0;                  // the machine's start count
   std::shared_ptr<WatchStream> watch_;  // null: not connected
@@ -216,7 +227,9 @@ void WatchClients::start() {
 }
 
 void WatchClients::learn(Machine& machine) {
-  if (has_gap_ || !machine.serving()) return;
+  if (!machine.serving()) return;
+  for (auto& client : clients_) client->on_applied(machine);
+  if (has_gap_) return;
   const std::shared_ptr<mvcc::Store> store = machine.member().info().store();  // shared with other readers
   const Revision current = store->current_revision();
   if (current.value <= known_) return;
