@@ -197,6 +197,7 @@ bool RangePieces::select(const std::function<bool()>* cancelled, SelectedPairs& 
       left_ += pair_field_size(answered(reader, consume_record(rest)));
   }
   if (listed_ && !sorted) mark<"apply.pieces_with_own_changes">();
+  CHECK(reader.status().ok(), "a record that the index names is missing or damaged");
   unread_list_ = list_;
   selected.more = passed > or_all(request_.limit);
   return going;
@@ -207,21 +208,23 @@ absl::Status RangePieces::produce(std::string& out) {
   if (absl::Status status = reader.status(); !status.ok()) return status;
   const size_t end = out.size() + left_;
   const size_t full = std::min(end, out.size() + reader.thresholds().piece_bytes);
+  bool more = true;
   if (listed_) {
-    for (size_t i = 0; i < reader.thresholds().index_step_keys && out.size() < full; ++i)
+    for (size_t i = 0; i < reader.thresholds().index_step_keys && out.size() < full && more; ++i) {
       append_pair(out, field_, answered(reader, consume_record(unread_list_)));
+      more = !unread_list_.empty();
+    }
   } else {
-    const bool more = reader.scan_keys(from_, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
+    more = reader.scan_keys(from_, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
       if (out.size() >= full) return false;
       if (passes_filters(request_, indexed))
         append_pair(out, field_, request_.keys_only ? indexed : reader.get(record));
       return true;
     });
-    CHECK(more || out.size() == end, "pinned pairs are missing");
   }
-  CHECK(out.size() <= end, "pinned pairs have grown");
+  if (out.size() > end || (out.size() < end && !more)) return answer_has_changed();
   left_ = end - out.size();
-  return absl::OkStatus();
+  return reader.status();
 }
 
 // Inserts pairs into the serialized messages that lack them. Fields stay in the order of their numbers.

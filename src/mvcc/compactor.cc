@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/mark.h"
+#include "base/mutant.h"
 #include "mvcc/index_snapshot.h"
 #include "mvcc/store_core.h"
 
@@ -18,6 +19,12 @@ constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
 constexpr int kIndexStepsPerTask = 8;
 
 double milliseconds(env::Duration d) { return std::chrono::duration<double, std::milli>(d).count(); }
+
+// The planted bugs that delete a record of the compaction's own revision.
+bool mutant_deletes(const RevisionKey& key, bool is_last_change) {
+  if (!is_last_change) return mutant("mvcc.compaction_drops_overwritten_change");
+  return mutant(key.tombstone ? "mvcc.compaction_drops_tombstone_at_revision" : "mvcc.compaction_drops_live_revision");
+}
 
 }  // namespace
 
@@ -123,7 +130,8 @@ void Compactor::walk() {
     backend::ReadView view = core_.backend.view();
     view.scan_revisions(position_, {at + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
       const bool stays = kept_->contains(key.revision);
-      if (!stays) side.erased.push_back(key);
+      // Watchers may start at `at`, so all its records stay, even those that it has overwritten itself.
+      if (key.revision.main == at ? mutant_deletes(key, stays) : !stays) side.erased.push_back(key);
       hash_->add(key, value, stays, kept_->empty());
       position_ = {key.revision.main, key.revision.sub + 1};
       return ++records < limit;

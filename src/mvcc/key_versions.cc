@@ -5,7 +5,6 @@
 #include <new>
 
 #include "base/check.h"
-#include "base/mutant.h"
 
 namespace holdfast::mvcc {
 
@@ -113,12 +112,12 @@ KeyVersions::Left KeyVersions::compact(int64_t at, std::optional<RevisionPair>& 
   const std::optional<size_t> newest = newest_at(at);
   if (!newest) return Left::something;
   const Past old = at_position(*newest);
-  if (old.tombstone && (old.main < at || mutant("mvcc.compaction_drops_tombstone_at_revision"))) {
+  if (old.tombstone && old.main < at) {
     if (*newest + 1 == revision_count()) return Left::nothing;
     drop_before(*newest + 1);
     return Left::something;
   }
-  if (!(mutant("mvcc.compaction_drops_live_revision") && old.main == at)) kept = RevisionPair{old.main, old.sub};
+  kept = RevisionPair{old.main, old.sub};
   drop_before(*newest);
   return Left::something;
 }

@@ -5,6 +5,7 @@
 
 #include "base/errors.h"
 #include "base/mark.h"
+#include "base/pieces.h"
 #include "mvcc/store_core.h"
 
 namespace holdfast::mvcc {
@@ -23,7 +24,7 @@ Pin::Reader::Reader(Pin& pin) : lock_(pin.mutex_), core_(pin.core_) {
 
 // Not `compacted`: the answer may be that of a write, which has been executed.
 absl::Status Pin::Reader::status() const {
-  if (core_ != nullptr) return absl::OkStatus();
+  if (core_ != nullptr) return missed_ ? answer_has_changed() : absl::OkStatus();
   mark<"mvcc.revoked_pin_read">();
   return make_status(absl::StatusCode::kUnavailable,
                      "the rest of the answer was compacted or replaced by a snapshot before the client read it");
@@ -35,8 +36,10 @@ backend::ReadView& Pin::Reader::view() { return view_ ? *view_ : view_.emplace(c
 
 KeyValueView Pin::Reader::get(RevisionPair record) {
   KeyValueView found;
-  core_->tell(view(), record, [&](const KeyValueView& pair) { found = pair; });
-  return found;
+  const std::optional<std::string_view> bytes = view().get(record);
+  if (bytes && decode(*bytes, found)) return found;
+  missed_ = true;
+  return {};
 }
 
 std::optional<RevisionPair> Pin::Reader::find(std::string_view key, Revision at) const {

@@ -30,11 +30,13 @@ class Pin {
   class Reader {
    public:
     explicit Reader(Pin& pin);
-    // UNAVAILABLE if the pin was revoked. No other method may be called then.
+    // UNAVAILABLE if the pin was revoked. No other method may be called then. answer_has_changed() after get() has
+    // missed a record.
     absl::Status status() const;
     const Thresholds& thresholds() const;
 
-    // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records().
+    // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records(). If it is
+    // missing, returns an empty pair; see status().
     KeyValueView get(RevisionPair record);
     // Makes scan_keys() load the records of its next `count` keys ahead of get().
     void expect_records(int64_t count) { expected_ = count; }
@@ -58,6 +60,7 @@ class Pin {
     StoreCore* const core_;
     std::optional<backend::ReadView> view_;
     int64_t expected_ = 0;
+    bool missed_ = false;
   };
 
  private:

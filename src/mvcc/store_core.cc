@@ -214,6 +214,17 @@ absl::Status StoreCore::visit_changes(RevisionPair position, int64_t last,
 
 // --- hashes ---
 
+namespace {
+
+// Returns true if the record is a put that its own revision hasn't overwritten or deleted.
+bool is_last_change(const KeyIndex& index, RevisionPair record, std::string_view bytes) {
+  KeyValueView pair;
+  KeyVersions::State state;
+  return decode(bytes, pair) && index.get(pair.key, record.main, state) && state.modified == record;
+}
+
+}  // namespace
+
 std::vector<RevisionPair> StoreCore::keep_list(int64_t at) {
   std::vector<RevisionPair> kept;
   kept.reserve(index.size());  // it must not grow while the index is locked
@@ -247,6 +258,8 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
   KeptRevisions kept(kept_list);
   RevisionHash hash(oldest, at);
   scan_records(*this, {0, 0}, at, [&](const RevisionKey& key, std::string_view value) {
+    // Without live keys, etcd hashes all records that it has. It has deleted the overwritten ones of `oldest`.
+    if (kept.empty() && key.revision.main == oldest && !is_last_change(index, key.revision, value)) return true;
     hash.add(key, value, kept.contains(key.revision), kept.empty());
     return true;
   });

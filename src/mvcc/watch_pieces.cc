@@ -1,8 +1,8 @@
 #include "mvcc/watch_pieces.h"
 
+#include <algorithm>
 #include <utility>
 
-#include "base/check.h"
 #include "mvcc/key_index.h"
 
 namespace holdfast::mvcc {
@@ -48,7 +48,8 @@ absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& posit
     going = going && ++records < thresholds.piece_records && out.size() < full;
     return going;
   });
-  CHECK(status.ok(), "{}", status.ToString());
+  if (!status.ok()) return status;
+  if (!reader.status().ok()) return reader.status();
   return going;
 }
 
@@ -63,12 +64,10 @@ class EventPieces final : public Pieces {
  private:
   absl::Status produce(std::string& out) override {
     const auto ended = read_events(*selection_, position_, out, [this](RevisionPair, size_t bytes) {
-      CHECK(bytes <= left_, "pinned events have grown");
-      left_ -= bytes;
+      left_ -= std::min(bytes, left_);  // read() notices if they have grown
       return left_ != 0;
     });
-    CHECK(!ended.value_or(false), "pinned events are missing");
-    return ended.status();
+    return ended.value_or(false) ? answer_has_changed() : ended.status();
   }
 
   const std::shared_ptr<const Selection> selection_;  // shared with the other fragments

@@ -143,6 +143,15 @@ TEST_F(UnreadAnswer, DelaysACompactionOnlyForALimitedTime) {
   EXPECT_TRUE(compacted);
 }
 
+TEST_F(UnreadAnswer, FailsIfARecordIsLost) {
+  const api::RangeView sorted{.key = "k", .range_end = "l", .sort_order = etcdserverpb::RangeRequest::DESCEND};
+  mvcc::ReadTxn txn = store->read();
+  const std::unique_ptr<Pieces> listed = std::move(select_pairs(txn, sorted, 2, nullptr)->pairs);
+  lose_record({10, 0});
+  EXPECT_EQ(read_whole(*pairs).status(), answer_has_changed());
+  EXPECT_EQ(read_whole(*listed).status(), answer_has_changed());
+}
+
 TEST_F(UnreadAnswer, MayOutliveTheStore) {
   close();
   EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));

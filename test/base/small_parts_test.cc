@@ -1,4 +1,4 @@
-// Tests checksums, random numbers, shared bytes and the JSON of log messages.
+// Tests checksums, random numbers, shared bytes, pieces and the JSON of log messages.
 #include <atomic>
 #include <chrono>
 #include <thread>
@@ -6,6 +6,7 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
+#include "base/pieces.h"
 #include "base/random.h"
 #include "base/shared_bytes.h"
 #include "base/text.h"
@@ -13,6 +14,31 @@
 
 namespace holdfast {
 namespace {
+
+// Announces ten bytes, and produces `bytes` instead.
+class MismeasuredPieces final : public Pieces {
+ public:
+  explicit MismeasuredPieces(size_t bytes) : bytes_(bytes) {}
+  size_t size() const override { return left_; }
+  size_t memory_bytes() const override { return 0; }
+
+ private:
+  absl::Status produce(std::string& out) override {
+    out.append(bytes_, 'p');
+    left_ = 0;
+    return absl::OkStatus();
+  }
+  const size_t bytes_;
+  size_t left_ = 10;
+};
+
+TEST(Pieces, AWrongSizeIsAnError) {
+  for (const size_t bytes : {0, 9, 10, 11}) {
+    std::string out = "before";
+    EXPECT_EQ(MismeasuredPieces(bytes).read(out), bytes == 10 ? absl::OkStatus() : answer_has_changed());
+    EXPECT_EQ(out, bytes == 10 ? "beforepppppppppp" : "before");
+  }
+}
 
 TEST(Crc32c, KnownValues) {
   // RFC 3720 B.4, and the check value of the polynomial.

@@ -102,7 +102,13 @@ class StoreOracle {
     }
     return crc;
   }
-  const std::set<RevisionPair>& stored() const { return stored_; }
+  // What etcd keeps, and all records of the compacted revision (docs/decisions/0084).
+  std::set<RevisionPair> stored() const {
+    std::set<RevisionPair> records = stored_;
+    for (const auto& [revision, record] : all_)
+      if (revision.main == compacted) records.insert(revision);
+    return records;
+  }
 
  private:
   void add(Record record) {

@@ -90,6 +90,12 @@ struct StoreWorld : backend::TestWorld {
     EXPECT_TRUE(done || !status.ok());
     return status;
   }
+  // Deletes a record behind the store's back.
+  void lose_record(RevisionPair record) {
+    backend->force_commit({});
+    backend->commit_side({.erased = {{record, false}}}, [] {});
+    run_ready();
+  }
   size_t records() const { return image->state->buckets[0].size(); }
 };
 

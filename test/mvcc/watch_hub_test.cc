@@ -378,6 +378,45 @@ TEST_F(LargeWatchResponses, ComeInPieces) {
   }
 }
 
+// WAT-11
+TEST_F(LargeWatchResponses, SurviveTheCompactionOfTheirRevision) {
+  put_megabytes();
+  apply([](WriteTxn& txn) {
+    txn.delete_range("k", kNoEndText);
+    for (int i = 100; i < 200; ++i) txn.put("k" + std::to_string(i), std::string(40'000, 'w'), LeaseId(0));
+  });
+  bool compacted = false;
+  ASSERT_TRUE(store->compact(store->current_revision(), [&] { compacted = true; }).ok());
+  WatchClient early(*this), late(*this);
+  early.reads_later = true;
+  early.watch({.start = store->current_revision()}, "k", "l");
+  settle();
+  ASSERT_EQ(early.unread.size(), 1u);
+  for (int i = 0; i < 1000 && !compacted; ++i) pass(std::chrono::milliseconds(10));
+  ASSERT_TRUE(compacted);
+  const absl::StatusOr<std::string> response = read_whole(*early.unread[0]);
+  ASSERT_TRUE(response.ok()) << response.status();
+  early.send(*response, {});
+  late.watch({.start = store->current_revision()}, "k", "l");
+  settle();
+  EXPECT_EQ(early.watches[0].events, 200u);
+  EXPECT_EQ(late.watches[0].events, 200u);
+}
+
+TEST_F(LargeWatchResponses, FailIfARecordIsLostBeforeTheyAreRead) {
+  for (const int64_t age : {0, 1}) {  // an event, or a previous pair
+    put_megabytes();
+    put_megabytes();
+    WatchClient client(*this);
+    client.reads_later = true;
+    client.watch({.start = store->current_revision(), .prev_kv = true}, "k", "l");
+    settle();
+    ASSERT_EQ(client.unread.size(), 1u);
+    lose_record({store->current_revision().value - age, 50});
+    EXPECT_EQ(read_whole(*client.unread[0]).status(), answer_has_changed());
+  }
+}
+
 TEST_F(LargeWatchResponses, EndWithTheirWatcher) {
   put_megabytes();
   WatchClient client(*this);

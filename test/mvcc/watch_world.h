@@ -148,6 +148,7 @@ struct WatchClient : WatchSink {
   bool takes_pieces() const override { return true; }
   void send_pieces(std::unique_ptr<Pieces> response) override {
     ++in_pieces;
+    if (reads_later) return unread.push_back(std::move(response));
     send(*read_whole(*response), {});
   }
   size_t waiting_bytes() const override { return waiting; }
@@ -261,6 +262,8 @@ struct WatchClient : WatchSink {
   size_t fragments_seen = 0;
   size_t fragments = 0;
   size_t in_pieces = 0;
+  bool reads_later = false;  // responses in pieces then go to `unread`
+  std::vector<std::unique_ptr<Pieces>> unread;
   size_t manual_progress = 0;
 };
 
