@@ -130,7 +130,6 @@ absl::StatusOr<Wal::Opened> Wal::open_repairing(const World& world, const WalOpt
   absl::StatusOr<Opened> opened = open(world, options, directory, from);
   if (opened.ok() || fault_of(opened.status()) != Fault::torn_tail) return opened;
   if (absl::Status s = repair(world, directory); !s.ok()) return s;
-  mark<"wal.torn_tail_repaired">();
   world.logger.info("repaired WAL", {{"error", message(opened.status())}});
   return open(world, options, directory, from);
 }
@@ -160,6 +159,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const World& world, const WalOption
     const LockedSegment& tail = wal->segments_.back();
     const TornTail torn{wal->directory_ + "/" + tail.name.text(), *tail.file, decoder.last_offset(), replay.tear()};
     if (absl::Status s = cut_tail_off(world, wal->directory_, torn); !s.ok()) return s;
+    mark<"wal.torn_tail_repaired">();
     world.logger.info("repaired WAL", {{"error", message(replay.tear())}});
   }
   absl::StatusOr<Contents> contents = wal->go_on_behind(replay, decoder, *std::move(entries));
