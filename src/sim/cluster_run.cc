@@ -50,7 +50,7 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
   for (int i = 0; i < knobs_.machines; ++i)
     machines_.push_back(std::make_unique<Machine>(
         world, Address{static_cast<uint32_t>(i)}, i < knobs_.members ? Machine::Role::founder : Machine::Role::spare,
-        config_of(knobs_, i), knobs_.wiring, knobs_.snapshot_piece_bytes, knobs_.inline_dispatch));
+        config_of(knobs_, i), knobs_.wiring, knobs_.snapshot_piece_bytes, knobs_.process));
 }
 
 ClusterRun::~ClusterRun() = default;

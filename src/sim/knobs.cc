@@ -102,7 +102,9 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos) {
   if (more.chance(1, 3)) draw_corruption_checks(more, knobs);
   knobs.learners_stay = more.chance(1, 4);
   knobs.address_mistakes = more.chance(1, 4);
-  knobs.inline_dispatch = more.chance(2, 3);
+  knobs.process.inline_dispatch = more.chance(2, 3);
+  // Long tasks let other things happen between the turns of one job.
+  if (more.chance(1, 4)) knobs.process.task_time_max = milliseconds(1);
   return knobs;
 }
 

@@ -50,7 +50,7 @@ struct Knobs {
   bool address_mistakes = false;     // members are added with the address of a running one, and removed again
   startup::MemberConfig config;      // common settings; name and data_dir are set per member
   Wiring wiring = Wiring::five_executors;
-  bool inline_dispatch = false;  // see SimProcess
+  SimProcess::Options process;  // of the members, without the seed
   LinkQuality link;
   env::Duration chaos{0};           // length of the phase with faults
   env::Duration between_faults{0};  // on average

@@ -127,13 +127,13 @@ class Machine::Link : public consensus::Peers {
 };
 
 Machine::Machine(World world, Address address, Role role, startup::MemberConfig config, Wiring wiring,
-                 size_t snapshot_piece_bytes, bool inline_dispatch)
+                 size_t snapshot_piece_bytes, SimProcess::Options process_options)
     : world_(std::move(world)),
       address_(address),
       config_(std::move(config)),
       wiring_(wiring),
       snapshot_piece_bytes_(snapshot_piece_bytes),
-      inline_dispatch_(inline_dispatch),
+      process_options_(process_options),
       clock_(world_.scheduler),
       disk_(world_.scheduler.random().next()),
       image_(std::make_shared<backend::MemoryImage>()),
@@ -187,9 +187,8 @@ void Machine::start() {
   metrics_.clear();
   died_joining_ = false;
   started_ = stopping_ = told_ = false;
-  process_ = std::make_unique<SimProcess>(
-      world_.scheduler, clock_,
-      SimProcess::Options{.seed = world_.scheduler.random().next(), .inline_dispatch = inline_dispatch_});
+  process_options_.seed = world_.scheduler.random().next();
+  process_ = std::make_unique<SimProcess>(world_.scheduler, clock_, process_options_);
   disk_.set_return_time([this] { return process_ != nullptr ? process_->effect_time() : world_.scheduler.now(); });
   process_->set_busy_time([this] { return disk_.take_busy_time(); });
   process_->set_after_task([this](SimExecutor& e) { inspect(e); });

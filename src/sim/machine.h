@@ -97,7 +97,7 @@ class Machine {
   enum class Role : uint8_t { founder, spare };
 
   Machine(World world, Address address, Role role, startup::MemberConfig config, Wiring wiring,
-          size_t snapshot_piece_bytes, bool inline_dispatch = false);
+          size_t snapshot_piece_bytes, SimProcess::Options process_options = {});
   ~Machine();
   Machine(const Machine&) = delete;
   Machine& operator=(const Machine&) = delete;
@@ -188,7 +188,7 @@ class Machine {
   startup::MemberConfig config_;
   const Wiring wiring_;
   const size_t snapshot_piece_bytes_;
-  const bool inline_dispatch_;
+  SimProcess::Options process_options_;  // each start draws a new seed
   SimClock clock_;
   SimDisk disk_;
   std::shared_ptr<backend::MemoryImage> image_;  // shared with the engine, which is destroyed with the process

@@ -193,6 +193,7 @@ class WatchClients::LibraryWatch final : public Client {
     request.set_range_end(record_.end);
     request.set_start_revision(next_);
     request.set_prev_kv(prev_kv_);
+    request.set_progress_notify(true);  // otherwise the library would move on without telling
     number_ = watcher_.add(std::move(request), std::make_shared<Listener>(*this));
   }
   void on_end(const absl::Status& status) {
