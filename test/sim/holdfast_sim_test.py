@@ -61,7 +61,8 @@ class HoldfastSim(unittest.TestCase):
         runs = {name: int(count) for name, count in re.findall(r" (\S+): (\d+) runs$", result.stdout, re.MULTILINE)}
         self.assertEqual(sorted(runs), sorted(re.findall(r'\bmark<"(.*?)">', code)))
         self.assertGreater(max(runs.values()), 2, "both processes count")
-        self.assertEqual(result.stdout.count("NEVER REACHED"), list(runs.values()).count(0))
+        self.assertRegex(result.stdout, r"NEVER REACHED \S+: 0 runs")
+        self.assertNotRegex(result.stdout, r"(?m)^mark \S+: 0 runs")
         self.assertNotIn("VIOLATION", result.stdout)
         self.assertEqual(result.returncode, 1, "four runs can't reach all marks")
 
