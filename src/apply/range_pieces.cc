@@ -9,6 +9,7 @@
 #include "apply/range.h"
 #include "apply/serialize.h"
 #include "base/check.h"
+#include "base/mark.h"
 #include "base/wire.h"
 #include "mvcc/pin.h"
 #include "rpc.pb.h"
@@ -54,7 +55,8 @@ RevisionPair consume_record(std::string_view& list) {
 // Sorts records as a request says, and keeps the first `limit`. Equal ones stay in the order of add().
 class RecordSorter {
  public:
-  explicit RecordSorter(const api::RangeView& request) : request_(request) {}
+  RecordSorter(const api::RangeView& request, size_t surplus)
+      : request_(request), surplus_(static_cast<int64_t>(surplus)) {}
 
   // If the target is the value, its bytes must stay valid.
   void add(const KeyValueView& pair, RevisionPair record) {
@@ -64,8 +66,7 @@ class RecordSorter {
     entries_.push_back(entry);
     append_record(list_, record);
     ++added_;
-    constexpr int64_t kSurplusMin = 1000;  // so that it sorts rarely
-    if (request_.limit > 0 && (std::ssize(entries_) - kSurplusMin) / 2 > request_.limit) sort_and_limit();
+    if (request_.limit > 0 && (std::ssize(entries_) - surplus_) / 2 > request_.limit) sort_and_limit();
   }
   std::string take_list() {
     sort_and_limit();
@@ -110,6 +111,7 @@ class RecordSorter {
   }
 
   const api::RangeView& request_;
+  const int64_t surplus_;
   std::deque<Entry> entries_;  // a vector would need twice the memory to grow
   std::string list_;
   int64_t added_ = 0;
@@ -135,9 +137,9 @@ class RangePieces final : public Pieces {
 
   size_t size() const override { return left_; }
   size_t memory_bytes() const override { return sizeof *this + from_.size() + end_.size() + list_.size(); }
-  absl::Status read(std::string& out) override;
 
  private:
+  absl::Status produce(std::string& out) override;
   // Returns a pair as the answer has it (KV-07).
   KeyValueView answered(Pin::Reader& reader, RevisionPair record) const {
     KeyValueView pair = reader.get(record);
@@ -171,7 +173,7 @@ bool RangePieces::select(const std::function<bool()>* cancelled, SelectedPairs& 
   };
   Pin::Reader reader(*pin_);
   if (sorted ? by_value : !request_.keys_only) reader.expect_records(taken_max);
-  RecordSorter sorter(request_);
+  RecordSorter sorter(request_, reader.thresholds().sort_surplus_pairs);
   int64_t passed = 0;
   const auto take = [&](const KeyValueView& indexed, RevisionPair record) {
     ++selected.count;
@@ -189,35 +191,40 @@ bool RangePieces::select(const std::function<bool()>* cancelled, SelectedPairs& 
   for (std::string from = from_; reader.scan_keys(from, end_, at_, take) && step(1);)
     if (!by_value) reader.release_records();
   if (sorted && going) {
+    mark<"apply.sorted_range_in_pieces">();
     list_ = sorter.take_list();
     for (std::string_view rest = list_; !rest.empty() && step(1);)
       left_ += pair_field_size(answered(reader, consume_record(rest)));
   }
+  if (listed_ && !sorted) mark<"apply.pieces_with_own_changes">();
+  CHECK(reader.status().ok(), "a record that the index names is missing or damaged");
   unread_list_ = list_;
   selected.more = passed > or_all(request_.limit);
   return going;
 }
 
-absl::Status RangePieces::read(std::string& out) {
+absl::Status RangePieces::produce(std::string& out) {
   Pin::Reader reader(*pin_);
   if (absl::Status status = reader.status(); !status.ok()) return status;
   const size_t end = out.size() + left_;
-  const size_t full = std::min(end, out.size() + kPieceBytesUsual);
+  const size_t full = std::min(end, out.size() + reader.thresholds().piece_bytes);
+  bool more = true;
   if (listed_) {
-    for (int i = 0; i < mvcc::kIndexStepKeys && out.size() < full; ++i)
+    for (size_t i = 0; i < reader.thresholds().index_step_keys && out.size() < full && more; ++i) {
       append_pair(out, field_, answered(reader, consume_record(unread_list_)));
+      more = !unread_list_.empty();
+    }
   } else {
-    const bool more = reader.scan_keys(from_, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
+    more = reader.scan_keys(from_, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
       if (out.size() >= full) return false;
       if (passes_filters(request_, indexed))
         append_pair(out, field_, request_.keys_only ? indexed : reader.get(record));
       return true;
     });
-    CHECK(more || out.size() == end, "pinned pairs are missing");
   }
-  CHECK(out.size() <= end, "pinned pairs have grown");
+  if (out.size() > end || (out.size() < end && !more)) return answer_has_changed();
   left_ = end - out.size();
-  return absl::OkStatus();
+  return reader.status();
 }
 
 // Inserts pairs into the serialized messages that lack them. Fields stay in the order of their numbers.

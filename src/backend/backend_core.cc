@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/text.h"
 #include "fmt/format.h"
 
@@ -129,9 +130,11 @@ size_t thread_spread() {
 
 }  // namespace
 
-BackendCore::BackendCore(std::unique_ptr<Engine> engine, QuotaSize counted, const BackendEnvironment& environment)
+BackendCore::BackendCore(std::unique_ptr<Engine> engine, const BackendOptions& options,
+                         const BackendEnvironment& environment)
     : environment_(environment),
-      counted_(counted),
+      counted_(options.quota_size),
+      sealed_max_(options.thresholds.sealed_batches),
       engine_(std::move(engine)),
       commit_seconds_(environment.metrics.histogram("etcd_disk_backend_commit_duration_seconds",
                                                     "The latency distributions of commit called by backend.",
@@ -234,6 +237,7 @@ bool BackendCore::execute(Work& work) {
 
 // Drops work that was submitted after close().
 void BackendCore::refuse(Work& work) {
+  mark<"backend.work_after_close">();
   const absl::Status closed = absl::UnavailableError("the backend is closed");
   if (work.defragmented) work.defragmented(closed);
   if (work.handed_over) work.handed_over(closed);
@@ -252,10 +256,12 @@ void BackendCore::wait_for_space(Work work) {
     const auto closes = [](const Work& w) { return w.close == Work::Close::yes; };
     const auto last = std::find_if(queue_.begin(), queue_.end(), closes);
     if (last == queue_.end()) {
+      mark<"backend.commit_waits_for_space">();
       waits_for_space = true;
       environment_.committer.post_after(kInterval, [self = shared_from_this()] { self->try_again(); });
       return;
     }
+    mark<"backend.closed_while_disk_full">();
     std::move(queue_.begin(), last, std::back_inserter(dropped));
     queue_.erase(queue_.begin(), last);
   }
@@ -296,6 +302,7 @@ bool BackendCore::write(absl::FunctionRef<void(Engine::Writer&)> fill) {
 // Returns all free pages to the file system, in small steps between the commits. If the file system can't take them,
 // the file is copied, and commits have to wait.
 void BackendCore::begin_defragmentation(std::function<void(absl::Status)> done) {
+  mark<"backend.defragmented">();
   defragment_inflight_.set(1);
   const EngineSizes before = engine_->sizes();
   environment_.log.info("defragmenting", {{"current-db-size-bytes", before.file_bytes},
@@ -386,7 +393,7 @@ void BackendCore::drop_batch(const std::shared_ptr<const Batch>& batch) {
     for (const auto& other : owned_current_->batches)
       if (other != batch) next->batches.push_back(other);
     replace_set(std::move(next));
-    if (sealed_waiting_.fetch_sub(1, std::memory_order_acq_rel) - 1 < kSealedBatchesMax)
+    if (sealed_waiting_.fetch_sub(1, std::memory_order_acq_rel) - 1 < sealed_max_)
       room_call = std::exchange(room_call_, nullptr);
   }
   if (room_call) room_call();

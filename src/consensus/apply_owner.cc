@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "raft/raftpb.h"
@@ -10,10 +11,6 @@
 namespace holdfast::consensus {
 
 namespace {
-// Results are sent in groups, because a task and a wake-up for each would cost more than they do. The limit keeps the
-// first result from waiting for more than about 100 us of applying.
-constexpr size_t kAnswersTogether = 128;
-
 bool is_put(const raft::Entry& entry) {
   wire::Field first;
   return entry.type == raft::EntryType::normal && wire::Reader(entry.data.view()).next(first) &&
@@ -66,6 +63,7 @@ void ApplyOwner::run() {
     if (backend.congested()) {
       // The disk is behind with batches that are already applied. The next orders wait here, and clients wait for them
       // (PUT-02).
+      mark<"consensus.apply_waits_for_backend">();
       running_ = true;
       backend.when_uncongested([this] { run(); });
       return;
@@ -77,6 +75,7 @@ void ApplyOwner::run() {
     if (execute(entries)) {
       finish(std::move(entries));
     } else {
+      mark<"consensus.order_applied_in_parts">();
       orders_.push_front(std::move(order));
     }
   }
@@ -122,7 +121,7 @@ bool ApplyOwner::execute(raft::Message& order) {
     parts_.machine.backend().entry_boundary();
     applied_ = entry.index;
     applied_term_ = entry.term;
-    if (answers_.size() >= kAnswersTogether) answer();
+    if (answers_.size() >= parts_.thresholds.answers_together) answer();
   }
   answer();
   parts_.raft_state.set_applied(applied_);
@@ -178,6 +177,7 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
     answers_.push_back({id, std::move(result)});
     return;
   }
+  mark<"consensus.quota_exceeded_in_apply">();
   parts_.log.warn("message exceeded backend quota; raising alarm",
                   {{"quota-size-bytes", parts_.machine.quota().limit_bytes()}});
   raise_no_space_(

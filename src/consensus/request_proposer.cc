@@ -3,16 +3,10 @@
 #include "api/go_protobuf.h"
 #include "api/raft_request.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "membership/v2_store.h"
 
 namespace holdfast::consensus {
-
-namespace {
-// How many committed entries may wait to be applied. Above that, new requests are rejected (PUT-02). With the gate
-// PriorityRequest, lease revokes have the higher limit (PUT-03).
-constexpr uint64_t kMaxApplyGap = 5000;
-constexpr uint64_t kMaxApplyGapPriority = 10000;
-}  // namespace
 
 RequestProposer::RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, RequestIdGenerator& ids,
                                  const PublishedRaftState& raft_state, const env::Clock& clock, RequestMetrics& metrics,
@@ -26,11 +20,12 @@ RequestProposer::RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& w
       metrics_(metrics),
       options_(options) {}
 
+// With the gate PriorityRequest, lease revokes have twice the limit (PUT-03).
 bool RequestProposer::too_far_behind(api::Command command) const {
   const Index applied = raft_state_.applied();
   const Index committed = raft_state_.committed();
   const bool priority = options_.priority_requests && command == api::Command::lease_revoke;
-  return committed > applied + (priority ? kMaxApplyGapPriority : kMaxApplyGap);
+  return committed > applied + (priority ? 2 : 1) * options_.apply_gap_max;
 }
 
 // Inlined, so that a proposal without tracing needs no further call.
@@ -42,6 +37,7 @@ template <class Announce>
   WaitTable::Waiter waiter{context.reply_on, now, std::min(context.deadline, now + options_.request_timeout), command,
                            std::move(done)};
   if (too_far_behind(command)) {
+    mark<"consensus.apply_too_far_behind">();
     WaitTable::answer(std::move(waiter), error(EtcdError::too_many_requests));
     return;
   }

@@ -3,6 +3,8 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/mark.h"
+#include "base/mutant.h"
 #include "mvcc/index_snapshot.h"
 #include "mvcc/store_core.h"
 
@@ -17,6 +19,12 @@ constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
 constexpr int kIndexStepsPerTask = 8;
 
 double milliseconds(env::Duration d) { return std::chrono::duration<double, std::milli>(d).count(); }
+
+// The planted bugs that delete a record of the compaction's own revision.
+bool mutant_deletes(const RevisionKey& key, bool is_last_change) {
+  if (!is_last_change) return mutant("mvcc.compaction_drops_overwritten_change");
+  return mutant(key.tombstone ? "mvcc.compaction_drops_tombstone_at_revision" : "mvcc.compaction_drops_live_revision");
+}
 
 }  // namespace
 
@@ -34,6 +42,7 @@ void Compactor::on_scheduled(CompactionJob& job) {
 void Compactor::start_next() {
   while (!running_ && !jobs_.empty() && jobs_.front()->durable) {
     if (jobs_.front()->kind == CompactionJob::Kind::barrier) {
+      mark<"mvcc.compaction_repeated">();
       Task done = std::move(jobs_.front()->done);
       jobs_.pop_front();
       if (done) done();
@@ -58,12 +67,13 @@ void Compactor::extend_snapshot() {
   running_ = true;
   backend::SideBatch side;
   snapshot_requested_ = extend_index_snapshot(core_.backend.committed_view().reader(),
-                                              core_.options.index_snapshot_bytes / kSteps + 1, side);
+                                              core_.options.thresholds.index_snapshot_bytes / kSteps + 1, side);
   core_.backend.commit_side(std::move(side),
                             [self = core_.shared_from_this()] { self->post_step(&Compactor::on_snapshot_extended); });
 }
 
 void Compactor::on_snapshot_extended() {
+  if (snapshot_requested_) mark<"mvcc.index_snapshot_in_several_steps">();
   running_ = false;
   if (!snapshot_requested_) core_.backend.release_pages();
   start_next();
@@ -79,7 +89,8 @@ void Compactor::turn_gate() {
 void Compactor::wait_for_readers() {
   if (!core_.gate.old_side_is_empty()) return core_.post_step_after(kReaderPoll, &Compactor::wait_for_readers);
   const CompactionJob& job = *jobs_.front();
-  if (!core_.pins.clear_below(Revision(job.at), job.requested, core_.environment.background.now()))
+  if (!core_.pins.clear_below(Revision(job.at), job.requested, core_.environment.background.now(),
+                              core_.options.thresholds))
     return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
   index_position_.clear();
   kept_list_.clear();
@@ -98,6 +109,7 @@ void Compactor::compact_index() {
       return begin_walk();
     }
   }
+  mark<"mvcc.index_compacted_in_several_tasks">();
   core_.post_step(&Compactor::compact_index);
 }
 
@@ -118,7 +130,8 @@ void Compactor::walk() {
     backend::ReadView view = core_.backend.view();
     view.scan_revisions(position_, {at + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
       const bool stays = kept_->contains(key.revision);
-      if (!stays) side.erased.push_back(key);
+      // Watchers may start at `at`, so all its records stay, even those that it has overwritten itself.
+      if (key.revision.main == at ? mutant_deletes(key, stays) : !stays) side.erased.push_back(key);
       hash_->add(key, value, stays, kept_->empty());
       position_ = {key.revision.main, key.revision.sub + 1};
       return ++records < limit;
@@ -132,6 +145,7 @@ void Compactor::walk() {
                          std::string(backend::RevisionKeyBytes(RevisionPair{at, 0}).view())});
   }
   core_.metrics.db_compaction_pause_ms.observe(milliseconds(core_.environment.background.now() - begin));
+  if (!last) mark<"mvcc.compaction_in_several_batches">();
   if (!last && side.erased.empty()) return sleep_then_walk();
   core_.backend.commit_side(std::move(side), [self = core_.shared_from_this(), last] {
     self->post_step(last ? &Compactor::finish : &Compactor::sleep_then_walk);
@@ -159,6 +173,7 @@ void Compactor::finish() {
   if (job->hash == CompactionJob::Hash::whole) {
     core_.add_hash({hash_->value(), Revision(job->previous), Revision(job->at)});
   } else {
+    mark<"mvcc.compactions_overlap">();
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");
   }
   kept_.reset();

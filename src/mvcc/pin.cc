@@ -1,8 +1,10 @@
 #include "mvcc/pin.h"
 
 #include <algorithm>
+#include <chrono>
 
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/pieces.h"
 #include "mvcc/store_core.h"
 
@@ -22,17 +24,22 @@ Pin::Reader::Reader(Pin& pin) : lock_(pin.mutex_), core_(pin.core_) {
 
 // Not `compacted`: the answer may be that of a write, which has been executed.
 absl::Status Pin::Reader::status() const {
-  if (core_ != nullptr) return absl::OkStatus();
+  if (core_ != nullptr) return missed_ ? answer_has_changed() : absl::OkStatus();
+  mark<"mvcc.revoked_pin_read">();
   return make_status(absl::StatusCode::kUnavailable,
                      "the rest of the answer was compacted or replaced by a snapshot before the client read it");
 }
+
+const Thresholds& Pin::Reader::thresholds() const { return core_->options.thresholds; }
 
 backend::ReadView& Pin::Reader::view() { return view_ ? *view_ : view_.emplace(core_->backend.view()); }
 
 KeyValueView Pin::Reader::get(RevisionPair record) {
   KeyValueView found;
-  core_->tell(view(), record, [&](const KeyValueView& pair) { found = pair; });
-  return found;
+  const std::optional<std::string_view> bytes = view().get(record);
+  if (bytes && decode(*bytes, found)) return found;
+  missed_ = true;
+  return {};
 }
 
 std::optional<RevisionPair> Pin::Reader::find(std::string_view key, Revision at) const {
@@ -52,7 +59,7 @@ bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at
   const auto step = core_->index.visit(from, end, at.value, [&](const KeyVersions& entry, const auto& state) {
     found.emplace_back(state, entry.key().size());
     keys.append(entry.key());
-    return keys.size() < kPieceBytesUsual;
+    return keys.size() < thresholds().piece_bytes;
   });
   if (const int64_t count = std::min<int64_t>(expected_, std::ssize(found)); count > 0) {
     expected_ -= count;
@@ -66,7 +73,8 @@ bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at
     from.assign(key);
     return true;
   }
-  if (keys.size() < kPieceBytesUsual) return step == KeyIndex::Step::more;
+  if (keys.size() < thresholds().piece_bytes) return step == KeyIndex::Step::more;
+  mark<"mvcc.index_step_limited_by_key_bytes">();
   from.assign(key).push_back('\0');
   return true;
 }
@@ -87,15 +95,18 @@ std::shared_ptr<Pin> Pins::add(StoreCore& core, Revision revision) {
   return pin;
 }
 
-bool Pins::clear_below(Revision at, env::Instant requested, env::Instant now) {
+bool Pins::clear_below(Revision at, env::Instant requested, env::Instant now, const Thresholds& thresholds) {
+  const std::chrono::milliseconds delay_max(thresholds.compaction_delay_ms), idle_max(thresholds.pin_idle_ms);
   const std::lock_guard lock(mutex_);
   bool clear = true;
   for (std::weak_ptr<Pin>& weak : pins_) {
     const auto pin = weak.lock();
     if (pin == nullptr || pin->revision() >= at) continue;
-    if (now - requested < kCompactionDelayMax && now - pin->last_read_.load() < kPinIdleMax) {
+    if (now - requested < delay_max && now - pin->last_read_.load() < idle_max) {
+      mark<"mvcc.compaction_waits_for_pin">();
       clear = false;
     } else {
+      mark<"mvcc.pin_revoked_by_compaction">();
       pin->revoke();
       weak.reset();
     }

@@ -6,6 +6,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "fmt/format.h"
 #include "mvcc/index_snapshot.h"
 
@@ -84,7 +85,7 @@ absl::Status StoreCore::compact(Revision revision, Task physically_done) {
 
 void StoreCore::add_uncovered_bytes(uint64_t bytes) {
   uncovered_bytes_ += bytes;
-  if (uncovered_bytes_ < options.index_snapshot_bytes) return;
+  if (uncovered_bytes_ < options.thresholds.index_snapshot_bytes) return;
   uncovered_bytes_ = 0;
   post_step(&Compactor::request_index_snapshot);
 }
@@ -180,17 +181,17 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
 
 namespace {
 
-// Visits the records from `position` to the end of revision `last`. Opens a new view now and then, because an open one
-// prevents the reuse of free pages.
-void scan_records(backend::Backend& backend, RevisionPair position, int64_t last,
+// Visits the records from `position` to the end of revision `last`.
+void scan_records(StoreCore& core, RevisionPair position, int64_t last,
                   absl::FunctionRef<bool(const RevisionKey&, std::string_view value)> visit) {
-  constexpr int kRecordsPerView = 1024;
-  for (int records = kRecordsPerView; records == kRecordsPerView;) {
+  const size_t per_view = core.options.thresholds.view_records;
+  for (size_t records = per_view; records == per_view;) {
     records = 0;
-    backend.view().scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
+    core.backend.view().scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
       position = {key.revision.main, key.revision.sub + 1};
-      return visit(key, value) && ++records < kRecordsPerView;
+      return visit(key, value) && ++records < per_view;
     });
+    if (records == per_view) mark<"mvcc.scan_in_several_views">();
   }
 }
 
@@ -199,7 +200,7 @@ void scan_records(backend::Backend& backend, RevisionPair position, int64_t last
 absl::Status StoreCore::visit_changes(RevisionPair position, int64_t last,
                                       absl::FunctionRef<bool(const Change&)> visit) {
   absl::Status status;
-  scan_records(backend, position, last, [&](const RevisionKey& key, std::string_view bytes) {
+  scan_records(*this, position, last, [&](const RevisionKey& key, std::string_view bytes) {
     Change change{.revision = key.revision, .deleted = key.tombstone};
     if (!decode(bytes, change.pair)) {
       status = make_status(absl::StatusCode::kDataLoss, "mvcc: a record is damaged");
@@ -212,6 +213,17 @@ absl::Status StoreCore::visit_changes(RevisionPair position, int64_t last,
 }
 
 // --- hashes ---
+
+namespace {
+
+// Returns true if the record is a put that its own revision hasn't overwritten or deleted.
+bool is_last_change(const KeyIndex& index, RevisionPair record, std::string_view bytes) {
+  KeyValueView pair;
+  KeyVersions::State state;
+  return decode(bytes, pair) && index.get(pair.key, record.main, state) && state.modified == record;
+}
+
+}  // namespace
 
 std::vector<RevisionPair> StoreCore::keep_list(int64_t at) {
   std::vector<RevisionPair> kept;
@@ -245,7 +257,9 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
   std::vector<RevisionPair> kept_list = keep_list(at);
   KeptRevisions kept(kept_list);
   RevisionHash hash(oldest, at);
-  scan_records(backend, {0, 0}, at, [&](const RevisionKey& key, std::string_view value) {
+  scan_records(*this, {0, 0}, at, [&](const RevisionKey& key, std::string_view value) {
+    // Without live keys, etcd hashes all records that it has. It has deleted the overwritten ones of `oldest`.
+    if (kept.empty() && key.revision.main == oldest && !is_last_change(index, key.revision, value)) return true;
     hash.add(key, value, kept.contains(key.revision), kept.empty());
     return true;
   });
@@ -345,6 +359,7 @@ absl::Status StoreCore::restore() {
   environment.log.info("kvstore restored", {{"current-rev", current.load()}});
   add_uncovered_bytes(*uncovered);
   if (scheduled > compacted.load()) {
+    mark<"mvcc.compaction_resumed">();
     environment.log.info("resume scheduled compaction", {{"scheduled-compact-revision", scheduled}});
     finished.store(-2);  // store no hash for the resumed compaction
     return compact(Revision(scheduled), {});

@@ -1,6 +1,7 @@
 #include "mvcc/watch_hub.h"
 
 #include "base/check.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/random.h"
 #include "base/wire.h"
@@ -75,7 +76,9 @@ void WatchHub::close(Stream* stream) {
   report_metrics();
 }
 
-bool WatchHub::is_full(const Stream& stream) const { return stream.sink.waiting_bytes() >= kWatchOutboxBytesMax; }
+bool WatchHub::is_full(const Stream& stream) const {
+  return stream.sink.waiting_bytes() >= thresholds().watch_outbox_bytes;
+}
 
 bool WatchHub::is_busy(const Stream& stream) const { return stream.measuring || is_full(stream); }
 
@@ -232,6 +235,7 @@ void WatchHub::wait_for_scan(uint32_t watcher) {
 }
 
 void WatchHub::park(uint32_t watcher, Revision resume) {
+  mark<"mvcc.watcher_parked">();
   move(watcher, kIdle);
   Watcher& w = watchers_[watcher];
   w.min_revision = resume.value;
@@ -240,11 +244,11 @@ void WatchHub::park(uint32_t watcher, Revision resume) {
 
 // Lets parked watchers of drained streams wait for a scan. The streams take turns.
 void WatchHub::unpark_some() {
-  for (int moves = 0; moves < kTurnMovesMax && !drained_.empty(); drained_.pop_front()) {
+  for (size_t moves = 0; moves < thresholds().watch_turn_moves && !drained_.empty(); drained_.pop_front()) {
     Stream& stream = *streams_[drained_.front()];
     stream.in_drained = false;
     if (is_busy(stream)) continue;
-    for (; moves < kTurnMovesMax && !stream.parked.empty(); ++moves) {
+    for (; moves < thresholds().watch_turn_moves && !stream.parked.empty(); ++moves) {
       wait_for_scan(stream.parked.begin()->second);
       stream.parked.erase(stream.parked.begin());
     }

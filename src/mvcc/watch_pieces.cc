@@ -1,17 +1,14 @@
 #include "mvcc/watch_pieces.h"
 
+#include <algorithm>
 #include <utility>
 
-#include "base/check.h"
 #include "mvcc/key_index.h"
 
 namespace holdfast::mvcc {
 namespace {
 
 using Selection = LargeWatchResponse::Selection;
-
-// Reading this many records and their previous pairs takes about a millisecond.
-constexpr int kRecordsPerPiece = 1000;
 
 bool selects(const Selection& selection, const Change& change) {
   if (change.deleted ? selection.no_delete : selection.no_put) return false;
@@ -34,9 +31,10 @@ absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& posit
                                  absl::FunctionRef<bool(RevisionPair event, size_t bytes)> appended) {
   Pin::Reader reader(*selection.pin);
   if (absl::Status status = reader.status(); !status.ok()) return status;
-  const size_t full = out.size() + kPieceBytesUsual;
+  const Thresholds& thresholds = reader.thresholds();
+  const size_t full = out.size() + thresholds.piece_bytes;
   WatchEvents one;
-  int records = 0;
+  size_t records = 0;
   bool going = true;
   const absl::Status status = reader.scan_changes(position, selection.to, [&](const Change& change) {
     position = {change.revision.main, change.revision.sub + 1};
@@ -47,10 +45,11 @@ absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& posit
       one.append_to(out, 0, previous_pair(selection, reader, change));
       going = appended(change.revision, out.size() - before);
     }
-    going = going && ++records < kRecordsPerPiece && out.size() < full;
+    going = going && ++records < thresholds.piece_records && out.size() < full;
     return going;
   });
-  CHECK(status.ok(), "{}", status.ToString());
+  if (!status.ok()) return status;
+  if (!reader.status().ok()) return reader.status();
   return going;
 }
 
@@ -61,17 +60,16 @@ class EventPieces final : public Pieces {
 
   size_t size() const override { return left_; }
   size_t memory_bytes() const override { return sizeof *this + selection_->key.size() + selection_->end.size(); }
-  absl::Status read(std::string& out) override {
-    const auto ended = read_events(*selection_, position_, out, [this](RevisionPair, size_t bytes) {
-      CHECK(bytes <= left_, "pinned events have grown");
-      left_ -= bytes;
-      return left_ != 0;
-    });
-    CHECK(!ended.value_or(false), "pinned events are missing");
-    return ended.status();
-  }
 
  private:
+  absl::Status produce(std::string& out) override {
+    const auto ended = read_events(*selection_, position_, out, [this](RevisionPair, size_t bytes) {
+      left_ -= std::min(bytes, left_);  // read() notices if they have grown
+      return left_ != 0;
+    });
+    return ended.value_or(false) ? answer_has_changed() : ended.status();
+  }
+
   const std::shared_ptr<const Selection> selection_;  // shared with the other fragments
   RevisionPair position_;
   size_t left_;

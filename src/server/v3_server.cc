@@ -5,6 +5,7 @@
 #include "apply/alarm_store.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/wire.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
@@ -22,7 +23,7 @@ V3Server::V3Server(Parts parts, Options options)
       options_(options),
       quota_(options.quota_backend_bytes),
       metrics_(std::make_unique<Metrics>(parts.metrics)),
-      long_reads_(parts.readers),
+      long_reads_(parts.readers, options.thresholds),
       snapshots_(kSnapshotsMax),
       hashes_(
           [this](int64_t, env::Executor& reply_on, auto done) { parts_.operations.hash(reply_on, std::move(done)); }),
@@ -45,6 +46,7 @@ void V3Server::refuse_for_room(const consensus::CallContext& context, consensus:
   const MemberId self = parts_.member.member_id();
   for (const apply::Alarm& alarm : parts_.member.alarms())
     if (alarm.member == self && alarm.type == apply::AlarmType::nospace) return fail(done, error(EtcdError::no_space));
+  mark<"server.quota_exceeded_before_proposal">();
   pb::AlarmRequest raise;
   raise.set_memberid(self.value);
   raise.set_action(pb::AlarmRequest::ACTIVATE);

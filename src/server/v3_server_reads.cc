@@ -11,6 +11,7 @@
 #include "apply/range_pieces.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "mvcc/store.h"
@@ -37,6 +38,7 @@ bool in_key_order(const api::RangeView& request) {
 // Completes an answer of which `begun` has the header and the pairs that `read` describes.
 absl::StatusOr<api::Answer> continue_in_pieces(std::string begun, const EncodedRange& read, mvcc::ReadTxn& txn,
                                                api::RangeView request, api::Cancelled cancelled) {
+  mark<"server.range_continues_in_pieces">();
   request.key = read.next_key;
   if (request.limit > 0) request.limit -= read.pairs;
   const std::function<bool()> ask = cancelled.as_function();
@@ -160,7 +162,8 @@ absl::StatusOr<api::Answer> V3Server::encode_in_key_order(mvcc::ReadTxn& txn, co
   std::string out;
   out.reserve(kUsualAnswerBytes);
   append_header(out, parts_.member, txn.revision());
-  const auto read = append_pairs(out, txn, request, {.bytes_max = apply::kCopiedBytesMax, .cancelled = cancelled});
+  const auto read =
+      append_pairs(out, txn, request, {.bytes_max = options_.thresholds.answer_copied_bytes, .cancelled = cancelled});
   if (!read.ok()) return read.status();
   if (read->cut) return continue_in_pieces(std::move(out), *read, txn, request, cancelled);
   append_more_and_count(out, read->more, read->count);

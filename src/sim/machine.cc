@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/wire.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
@@ -126,12 +127,13 @@ class Machine::Link : public consensus::Peers {
 };
 
 Machine::Machine(World world, Address address, Role role, startup::MemberConfig config, Wiring wiring,
-                 size_t snapshot_piece_bytes)
+                 size_t snapshot_piece_bytes, SimProcess::Options process_options)
     : world_(std::move(world)),
       address_(address),
       config_(std::move(config)),
       wiring_(wiring),
       snapshot_piece_bytes_(snapshot_piece_bytes),
+      process_options_(process_options),
       clock_(world_.scheduler),
       disk_(world_.scheduler.random().next()),
       image_(std::make_shared<backend::MemoryImage>()),
@@ -185,8 +187,8 @@ void Machine::start() {
   metrics_.clear();
   died_joining_ = false;
   started_ = stopping_ = told_ = false;
-  process_ =
-      std::make_unique<SimProcess>(world_.scheduler, clock_, SimProcess::Options{world_.scheduler.random().next()});
+  process_options_.seed = world_.scheduler.random().next();
+  process_ = std::make_unique<SimProcess>(world_.scheduler, clock_, process_options_);
   disk_.set_return_time([this] { return process_ != nullptr ? process_->effect_time() : world_.scheduler.now(); });
   process_->set_busy_time([this] { return disk_.take_busy_time(); });
   process_->set_after_task([this](SimExecutor& e) { inspect(e); });
@@ -204,7 +206,7 @@ void Machine::start() {
   link_ = std::make_unique<Link>(*this, *process_);
   calls_ = std::make_unique<SimRemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);
   executors_ = std::make_unique<server::Member::Executors>(
-      server::Member::Executors{*raft_, log, *apply_, backend, *background_, {background_}});
+      server::Member::Executors{*raft_, log, *apply_, backend, *background_, {&executor("reader", all), background_}});
   apply_->post([this] { open(); });
 }
 
@@ -266,7 +268,7 @@ void Machine::receive(raft::Message message) {
   if (!member_->info().cluster()->is_removed(message.from)) {
     // Allows answers to a sender that isn't in the member list yet, so that it can catch up (RAFT-23).
     link_->add_remote(message.from, {});
-    return member_->receive(std::move(message));
+    return member_->receive({std::move(message)}, [] {});
   }
   // Rejects messages of removed members and tells the sender the reason (RAFT-07).
   Machine* sender = world_.find(message.from);
@@ -304,6 +306,19 @@ void Machine::inspect(const SimExecutor& executor) {
 
 api::CallContext Machine::root_context() {
   return {.reply_on = rpc_, .caller = *member_->authenticator().identify({.token = {}, .common_name = auth::kRoot})};
+}
+
+const std::shared_ptr<mvcc::WatchHub>& Machine::watch_hub() {
+  if (watch_hub_ != nullptr) return watch_hub_;
+  mvcc::WatchHub::Options options{
+      .fragment_bytes_max = 2 << 20, .progress_interval = std::chrono::seconds(2), .thresholds = config_.thresholds};
+  options.append_header = [](std::string& out, Revision revision) {
+    std::string header;
+    wire::Writer(header).put_int64(3, revision.value);
+    wire::Writer(out).put_bytes(1, header);
+  };
+  return watch_hub_ =
+             std::make_shared<mvcc::WatchHub>(member_->watch_feed(), *rpc_, watch_metrics_, std::move(options));
 }
 
 void Machine::stop() {
@@ -351,6 +366,7 @@ void Machine::end(Loss loss) {
   world_.network.detach(id_, at);
   deepest_queue_ = deepest_queue();
   disk_.set_hook(nullptr);
+  watch_hub_.reset();
   member_.reset();
   finder_.reset();
   calls_.reset();

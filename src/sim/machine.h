@@ -21,6 +21,7 @@
 #include "base/log.h"
 #include "env/metrics.h"
 #include "membership/initial_cluster.h"
+#include "mvcc/watch_hub.h"
 #include "raft/invariants.h"
 #include "server/member.h"
 #include "sim/network.h"
@@ -96,7 +97,7 @@ class Machine {
   enum class Role : uint8_t { founder, spare };
 
   Machine(World world, Address address, Role role, startup::MemberConfig config, Wiring wiring,
-          size_t snapshot_piece_bytes);
+          size_t snapshot_piece_bytes, SimProcess::Options process_options = {});
   ~Machine();
   Machine(const Machine&) = delete;
   Machine& operator=(const Machine&) = delete;
@@ -141,6 +142,9 @@ class Machine {
   env::Executor& rpc() { return *rpc_; }
   // Context of a call on rpc() by a client with root's certificate.
   api::CallContext root_context();
+  // The hub of all watch streams, on rpc(). It ends with the process; it is shared only as a weak pointer.
+  const std::shared_ptr<mvcc::WatchHub>& watch_hub();
+  const Thresholds& thresholds() const { return config_.thresholds; }
   env::Executor& background() { return *background_; }
   std::string snap_dir() const { return config_.snap_dir(); }
   SimClock& clock() { return clock_; }
@@ -163,6 +167,9 @@ class Machine {
   // Proposals of this process that are still pending.
   uint64_t proposals_pending() const { return static_cast<uint64_t>(metrics_.value("etcd_server_proposals_pending")); }
 
+  // Longest time that a client takes to read a large answer from this machine.
+  env::Duration read_time_max{0};
+
  private:
   class Link;
   void open();
@@ -181,6 +188,7 @@ class Machine {
   startup::MemberConfig config_;
   const Wiring wiring_;
   const size_t snapshot_piece_bytes_;
+  SimProcess::Options process_options_;  // each start draws a new seed
   SimClock clock_;
   SimDisk disk_;
   std::shared_ptr<backend::MemoryImage> image_;  // shared with the engine, which is destroyed with the process
@@ -198,6 +206,7 @@ class Machine {
   uint64_t misdelivered_ = 0;
   size_t deepest_queue_ = 0;
   SimMetrics metrics_;  // outlives the process: its watchers may still decrement gauges
+  mvcc::WatchMetrics watch_metrics_{metrics_};
   std::unique_ptr<SimProcess> process_;
   std::unique_ptr<Link> link_;
   std::unique_ptr<SimRemoteCalls> calls_;
@@ -208,6 +217,7 @@ class Machine {
   std::unique_ptr<server::Member::Executors> executors_;
   std::unique_ptr<startup::ClusterFinder> finder_;
   std::unique_ptr<server::Member> member_;
+  std::shared_ptr<mvcc::WatchHub> watch_hub_;
   bool started_ = false;  // member_->start() was called
   bool stopping_ = false;
   uint64_t disk_operations_left_ = 0;  // before the power cut

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "fmt/format.h"
 #include "wal/decoder.h"
@@ -14,10 +15,6 @@ namespace holdfast::wal {
 namespace {
 
 constexpr env::Duration kSlowSync = std::chrono::seconds(1);
-
-// A change of the commit index alone isn't written at once, but must not be delayed for ever. This is the size of
-// etcd's buffer.
-constexpr size_t kMaxBufferedBytes = 128 * 1024;
 
 std::string parent_of(const std::string& path) {
   const size_t slash = path.find_last_of('/');
@@ -162,6 +159,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const World& world, const WalOption
     const LockedSegment& tail = wal->segments_.back();
     const TornTail torn{wal->directory_ + "/" + tail.name.text(), *tail.file, decoder.last_offset(), replay.tear()};
     if (absl::Status s = cut_tail_off(world, wal->directory_, torn); !s.ok()) return s;
+    mark<"wal.torn_tail_repaired">();
     world.logger.info("repaired WAL", {{"error", message(replay.tear())}});
   }
   absl::StatusOr<Contents> contents = wal->go_on_behind(replay, decoder, *std::move(entries));
@@ -246,7 +244,9 @@ absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry
   }
   if (tail_offset() >= options_.segment_bytes) return cut();
   if (must_sync) return flush_and_sync();
-  return writer_.buffered().size() > kMaxBufferedBytes ? flush() : absl::OkStatus();
+  if (writer_.buffered().size() <= options_.buffered_bytes_max) return absl::OkStatus();
+  mark<"wal.buffer_full">();
+  return flush();
 }
 
 absl::Status Wal::save_snapshot(const SnapshotRecord& snapshot) {
@@ -341,6 +341,7 @@ absl::Status Wal::sync_directory_timed(const std::string& path) {
 // Closes the tail and starts the next segment. The new file gets its name only when its header is durable. So after a
 // crash there is either the complete old tail alone, or both segments.
 absl::Status Wal::cut() {
+  mark<"wal.segment_cut">();
   if (absl::Status s = flush(); !s.ok()) return s;
   if (absl::Status s = segments_.back().file->truncate(written_); !s.ok()) return poison(s);
   if (absl::Status s = flush_and_sync(); !s.ok()) return s;
