@@ -23,8 +23,16 @@
 
 extern char** environ;
 
+// Defined only in the coverage build.
+extern "C" [[gnu::weak]] void __gcov_dump();  // NOLINT: the name is gcc's
+
 namespace holdfast::app {
 namespace {
+
+// Writes the counters of the coverage build. Call it before the process ends in another way than by exit().
+void save_coverage() {
+  if (__gcov_dump != nullptr) __gcov_dump();
+}
 
 std::vector<std::pair<std::string, std::string>> environment() {
   std::vector<std::pair<std::string, std::string>> variables;
@@ -122,6 +130,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
   if (absl::Status status = server.start(interrupted); !status.ok()) {
     log.fatal("discovery failed", {{"error", start_error(status, outcome.config)}});  // etcd's message for any failure
     log.flush();
+    save_coverage();
     if (interrupted()) pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);  // the pending signal ends the process here
     std::_Exit(EXIT_FAILURE);
   }
@@ -132,6 +141,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
   log.info("stopped");
   log.flush();
   if (removed || getpid() == 1) return EXIT_SUCCESS;
+  save_coverage();
   // OPS-17: ends by the same signal, so that the exit status shows it.
   std::signal(signal, SIG_DFL);
   sigset_t one;
