@@ -491,16 +491,16 @@ absl::Status LmdbEngine::defragment() {
 
 // --- successor ---
 
-void remove_file(env::FileSystem& files, const std::string& path) {
-  (void)files.remove_all(path);
-  (void)files.remove_all(path + std::string(kLockSuffix));
+absl::Status remove_file(env::FileSystem& files, const std::string& path) {
+  if (absl::Status status = files.remove_all(path); !status.ok()) return status;
+  return files.remove_all(path + std::string(kLockSuffix));
 }
 
 absl::StatusOr<std::unique_ptr<Engine>> LmdbEngine::make_successor() {
   LmdbOptions options = options_;
   options.path += kSuccessorSuffix;
   options.sync = Sync::no;
-  remove_file(files_, options.path);
+  if (absl::Status status = remove_file(files_, options.path); !status.ok()) return status;
   auto env = LmdbEnv::open(options);
   if (!env.ok()) return env.status();
   // The successor needs no lock of its own: this engine's lock protects its file too.
@@ -556,7 +556,7 @@ absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& opti
   }
   if (absl::Status status = look_at_file(options.path, files); !status.ok()) return status;
   for (const std::string_view suffix : {kDefragmentSuffix, kSuccessorSuffix})
-    remove_file(files, options.path + std::string(suffix));
+    (void)remove_file(files, options.path + std::string(suffix));
   auto env = LmdbEnv::open(options);
   if (!env.ok()) return env.status();
   // Makes the directory entry of a new file durable.

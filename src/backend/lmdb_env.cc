@@ -308,9 +308,21 @@ struct LmdbMeta {
   uint64_t transaction;
 };
 
+// Reads parts of a file, and keeps the first error of the disk, which is no sign of a damaged file.
+struct CheckedFile {
+  // Returns false after an error, and if the file is too short.
+  bool read(uint64_t offset, char* to, size_t size) {
+    const absl::StatusOr<size_t> got = file.read_at(offset, to, size);
+    error.Update(got.status());
+    return got.ok() && *got == size;
+  }
+  env::File& file;
+  absl::Status error;
+};
+
 class PageWalk {
  public:
-  PageWalk(env::File& file, uint64_t page_bytes, uint64_t pages)
+  PageWalk(CheckedFile& file, uint64_t page_bytes, uint64_t pages)
       : file_(file), page_bytes_(page_bytes), pages_(pages) {}
 
   // Checks all pages of the tree below `root`. Returns false if one is missing or invalid.
@@ -319,8 +331,7 @@ class PageWalk {
     // No tree has more pages than the file. This ends loops in damaged files.
     if (depth > kTreeDepthMax || root >= pages_ || ++visited_ > pages_) return false;
     std::vector<char> page(page_bytes_);
-    auto got = file_.read_at(root * page_bytes_, page.data(), page.size());
-    if (!got.ok() || *got != page.size() || load<uint64_t>(page.data()) != root) return false;
+    if (!file_.read(root * page_bytes_, page.data(), page.size()) || load<uint64_t>(page.data()) != root) return false;
     const uint16_t flags = load<uint16_t>(&page[kFlagsOffset]);
     const uint16_t lower = load<uint16_t>(&page[kLowerOffset]);
     if (lower < kPageHeaderBytes || lower > page_bytes_) return false;
@@ -349,22 +360,20 @@ class PageWalk {
   bool overflow(uint64_t first) {
     char header[kPageHeaderBytes];
     if (first >= pages_) return false;
-    auto got = file_.read_at(first * page_bytes_, header, sizeof header);
-    return got.ok() && *got == sizeof header && load<uint64_t>(header) == first &&
+    return file_.read(first * page_bytes_, header, sizeof header) && load<uint64_t>(header) == first &&
            (load<uint16_t>(header + kFlagsOffset) & kOverflowPage) != 0 &&
            load<uint32_t>(header + kLowerOffset) <= pages_ - first;
   }
 
-  env::File& file_;
+  CheckedFile& file_;
   const uint64_t page_bytes_;
   const uint64_t pages_;
   uint64_t visited_ = 0;
 };
 
-std::optional<LmdbMeta> read_meta(env::File& file, uint64_t offset) {
+std::optional<LmdbMeta> read_meta(CheckedFile& file, uint64_t offset) {
   char bytes[kMetaBytes];
-  auto got = file.read_at(offset, bytes, sizeof bytes);
-  if (!got.ok() || *got != sizeof bytes || load<uint32_t>(bytes + kMetaOffset) != kLmdbMagic) return std::nullopt;
+  if (!file.read(offset, bytes, sizeof bytes) || load<uint32_t>(bytes + kMetaOffset) != kLmdbMagic) return std::nullopt;
   return LmdbMeta{.page_bytes = load<uint32_t>(bytes + kDatabasesOffset),
                   .free_root = load<uint64_t>(bytes + kDatabasesOffset + kRootOffset),
                   .main_root = load<uint64_t>(bytes + kDatabasesOffset + kDatabaseBytes + kRootOffset),
@@ -388,19 +397,21 @@ absl::Status check_lmdb_file(env::File& file, const std::string& path) {
   if (magic != kLmdbMagic)
     return make_status(absl::StatusCode::kFailedPrecondition, fmt::format("backend: {} is not a backend file", path));
 
+  CheckedFile checked{file};
   const auto damaged = [&] {
+    if (!checked.error.ok()) return checked.error;
     return make_status(absl::StatusCode::kDataLoss,
                        fmt::format("backend: {} is cut off or damaged ({} bytes)", path, *size));
   };
-  std::optional<LmdbMeta> newest = read_meta(file, 0);
+  std::optional<LmdbMeta> newest = read_meta(checked, 0);
   if (!newest || newest->page_bytes < kLmdbPageBytesMin || newest->page_bytes > kLmdbPageBytesMax) return damaged();
   const uint64_t page_bytes = newest->page_bytes;
-  std::optional<LmdbMeta> other = read_meta(file, page_bytes);
+  std::optional<LmdbMeta> other = read_meta(checked, page_bytes);
   if (!other || *size < 2 * page_bytes) return damaged();
   if (other->transaction > newest->transaction) newest = other;
   const uint64_t pages = *size / page_bytes;
   if (newest->last_page < pages) return absl::OkStatus();
-  PageWalk walk(file, page_bytes, pages);
+  PageWalk walk(checked, page_bytes, pages);
   return walk.tree(newest->free_root, 0) && walk.tree(newest->main_root, 0) ? absl::OkStatus() : damaged();
 }
 

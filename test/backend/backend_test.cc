@@ -457,6 +457,15 @@ TEST_P(BackendTest, AFullDiskDelaysCommits) {
   EXPECT_EQ(all_revisions(), revisions);
 
   image->before_commit = [] { return absl::ResourceExhaustedError("no space left on device"); };
+  backend->commit_side({.erased = {{{2, 0}}}}, [&committed] { ++committed; });
+  world.pass(std::chrono::seconds(2));
+  EXPECT_EQ(committed, 3);
+  image->before_commit = nullptr;
+  world.pass(std::chrono::seconds(2));
+  EXPECT_EQ(committed, 4);
+  EXPECT_EQ(all_revisions(), "3=a 4=a ");
+
+  image->before_commit = [] { return absl::ResourceExhaustedError("no space left on device"); };
   append(5, "lost");
   bool closed = false;
   backend->close([&closed] { closed = true; });

@@ -1,0 +1,248 @@
+// Tests the LMDB engine with an error in each file operation in turn, with exhausted resources, and with damaged files.
+#include <filesystem>
+#include <fstream>
+
+#include "backend/backend.h"
+#include "backend/lmdb_env.h"
+#include "gtest/gtest.h"
+#include "os/posix_file_system.h"
+#include "test/backend/bbolt_fixture.h"
+#include "test/backend/temporary_folder.h"
+#include "test/failing_file_system.h"
+#include "test/throwing_process.h"
+
+namespace holdfast::backend {
+namespace {
+
+class LmdbErrorTest : public testing::Test {
+ protected:
+  absl::StatusOr<std::unique_ptr<Engine>> open() { return open_lmdb_engine(options, files, process, log); }
+  static absl::Status put(Engine& engine, std::string_view key, std::string_view value = "v") {
+    return engine.commit([&](Engine::Writer& writer) { writer.put(Bucket::auth_users, key, value); });
+  }
+  static std::string keys(Engine& engine) {
+    std::string all;
+    const auto reader = engine.make_reader();
+    reader->begin();
+    reader->scan(Bucket::auth_users, {}, {}, [&](std::string_view key, std::string_view) {
+      all.append(all.empty() ? "" : " ").append(key);
+      return true;
+    });
+    reader->end();
+    return all;
+  }
+  // Returns the result of `body`, or the message with which it ended the process, as Aborted.
+  static absl::Status until_exit(absl::FunctionRef<absl::Status()> body) {
+    try {
+      return body();
+    } catch (const std::runtime_error& exit) {
+      return absl::AbortedError(exit.what());
+    }
+  }
+  // Writes one pair with LMDB itself. `database` is null for the main one.
+  void put_directly(const char* database, std::string_view key, std::string_view value) {
+    MDB_env* env = nullptr;
+    MDB_txn* txn = nullptr;
+    MDB_dbi dbi = 0;
+    MDB_val at = to_val(key), bytes = to_val(value);
+    CHECK(mdb_env_create(&env) == 0 && mdb_env_set_maxdbs(env, 1) == 0 &&
+          mdb_env_open(env, options.path.c_str(), MDB_NOSUBDIR | MDB_NOSYNC, 0600) == 0 &&
+          mdb_txn_begin(env, nullptr, 0, &txn) == 0 && mdb_dbi_open(txn, database, 0, &dbi) == 0 &&
+          mdb_put(txn, dbi, &at, &bytes, 0) == 0 && mdb_txn_commit(txn) == 0);
+    mdb_env_close(env);
+  }
+  std::string file_bytes() { return *env::read_file(files, options.path, 1 << 30); }
+  std::string with_path(std::string_view form) { return fmt::format(fmt::runtime(form), options.path); }
+
+  TemporaryFolder folder;
+  LmdbOptions options{.path = folder.path() + "/db"};
+  os::PosixFileSystem files;
+  ThrowingProcess process;
+  NullLogger log;
+};
+
+TEST_F(LmdbErrorTest, FailedOpenCanBeRepeated) {
+  ASSERT_TRUE(put(**open(), "old").ok());
+  for_each_failure([&](Failure& failure) {
+    FailingFileSystem failing(files, failure);
+    failure.begin();
+    {
+      const auto engine = open_lmdb_engine(options, failing, process, log);
+      EXPECT_TRUE(engine.ok() ? testing::AssertionResult(keys(**engine) == "old") : is_injected(engine.status()));
+      EXPECT_EQ(is_in_use(files, options.path), engine.ok());
+    }
+    EXPECT_EQ(keys(**open()), "old");
+  });
+}
+
+// BKT-14. An error before the rename leaves the old file in use. After it, the rename must be durable or the process
+// must end.
+TEST_F(LmdbErrorTest, FailedDefragmentationLosesNothing) {
+  for_each_failure([&](Failure& failure) {
+    std::filesystem::remove(options.path);
+    FailingFileSystem failing(files, failure);
+    auto engine = *open_lmdb_engine(options, failing, process, log);
+    ASSERT_TRUE(put(*engine, "before").ok());
+    std::ofstream(options.path + ".defrag") << "left over";
+    failure.begin();
+    const absl::Status status = until_exit([&] { return engine->defragment(); });
+    failure.end();
+    const bool exited = absl::IsAborted(status);
+    const std::string first = failure.failed().empty() ? "" : failure.failed().front();
+    if (first.starts_with("sync")) {
+      EXPECT_TRUE(is_injected(status));
+      EXPECT_EQ(exited, first == "sync " + folder.path());
+    }
+    if (!exited) {
+      EXPECT_TRUE(put(*engine, "later").ok());
+      EXPECT_EQ(engine->defragment(), absl::OkStatus());
+    }
+    engine.reset();
+    EXPECT_EQ(keys(**open()), exited ? "before" : "before later");
+    EXPECT_EQ(*files.list(folder.path()), (std::vector<std::string>{"db", "db-lock", "db.guard"}));
+  });
+}
+
+// BKT-16
+TEST_F(LmdbErrorTest, FailedSuccessionLeavesTheOldStateOrTheNewOne) {
+  for_each_failure([&](Failure& failure) {
+    std::filesystem::remove(options.path);
+    FailingFileSystem failing(files, failure);
+    auto engine = *open_lmdb_engine(options, failing, process, log);
+    ASSERT_TRUE(put(*engine, "old").ok() && put(**engine->make_successor(), "abandoned").ok());
+    failure.begin();
+    const absl::Status status = until_exit([&] {
+      auto successor = engine->make_successor();
+      if (!successor.ok()) return successor.status();
+      EXPECT_TRUE(put(**successor, "new").ok());
+      return (*successor)->take_place_of(*engine);
+    });
+    EXPECT_TRUE(status.ok() || is_injected(status)) << status;
+    EXPECT_EQ(absl::IsAborted(status), std::ranges::count(failure.failed(), "sync " + folder.path()) > 0);
+    engine.reset();
+    EXPECT_EQ(keys(**open()), status.ok() || absl::IsAborted(status) ? "new" : "old");
+  });
+}
+
+TEST_F(LmdbErrorTest, TransactionThatDoesNotFitChangesNothing) {
+  options.map_bytes = 1 << 20;
+  const auto engine = *open();
+  const absl::Status status = engine->commit([](Engine::Writer& writer) {
+    writer.put(Bucket::auth_users, "first", "v");
+    writer.put(Bucket::key, RevisionKeyBytes(RevisionPair{2, 0}), std::string(2 << 20, 'v'));
+    writer.put(Bucket::auth_users, "last", "v");
+    writer.erase(Bucket::auth_users, "absent");
+  });
+  EXPECT_TRUE(absl::IsResourceExhausted(status));
+  EXPECT_EQ(message(status), with_path("backend: write {}: MDB_MAP_FULL: Environment mapsize limit reached"));
+  EXPECT_TRUE(put(*engine, "small").ok());
+  EXPECT_EQ(keys(*engine), "small");
+}
+
+TEST_F(LmdbErrorTest, MapIsHalvedUntilTheKernelAcceptsIt) {
+  options.map_bytes = uint64_t{1} << 62;
+  const auto engine = open();
+  ASSERT_TRUE(engine.ok()) << engine.status();
+  EXPECT_TRUE(put(**engine, "k").ok());
+}
+
+TEST_F(LmdbErrorTest, ReadThatCannotBeginEndsTheProcess) {
+  const auto engine = *open();
+  std::vector<std::unique_ptr<Engine::Reader>> readers;
+  const absl::Status status = until_exit([&] {
+    while (readers.size() < 2 * kReadersMax) readers.emplace_back(engine->make_reader())->begin();
+    return absl::OkStatus();
+  });
+  EXPECT_NE(message(status).find("MDB_READERS_FULL"), std::string::npos) << status;
+  EXPECT_GT(readers.size(), kReadersMax);
+}
+
+TEST_F(LmdbErrorTest, LmdbFilesOfOtherProgramsAreRefusedAndKept) {
+  const std::pair<std::string_view, std::string_view> cases[] = {
+      {"theirs", "backend: {} is an LMDB file of another program"},
+      {"key", "backend: open bucket of {}: MDB_INCOMPATIBLE: Operation and DB incompatible, or DB flags changed"}};
+  for (const auto& [key, text] : cases) {
+    std::filesystem::remove(options.path);
+    put_directly(nullptr, key, "v");
+    const std::string before = file_bytes();
+    EXPECT_EQ(open().status(), absl::FailedPreconditionError(with_path(text)));
+    EXPECT_EQ(file_bytes(), before);
+  }
+}
+
+TEST_F(LmdbErrorTest, DamagedLongKeyIsNeverReturned) {
+  const std::string key(kKeyBytesMax + 1, 'k');
+  ASSERT_TRUE(put(**open(), key).ok());
+  // The record's place is the 13 bytes before it: see kLongKeysName.
+  const std::string bytes = file_bytes();
+  const std::string place = bytes.substr(bytes.find(key) - 4 - 13, 13);
+  for (const std::string_view record : {"ab", "\xff\xff\xff\xff"}) {
+    put_directly(kLongKeysName, place, record);
+    const auto engine = *open();
+    EXPECT_TRUE(absl::IsDataLoss(put(*engine, key)));
+    EXPECT_TRUE(absl::IsDataLoss(engine->commit([&](Engine::Writer& w) { w.erase(Bucket::auth_users, key); })));
+    EXPECT_THROW(keys(*engine), std::runtime_error);
+    const auto reader = engine->make_reader();
+    reader->begin();
+    std::string_view value;
+    EXPECT_THROW(reader->get(Bucket::auth_users, key, value), std::runtime_error);
+  }
+}
+
+TEST_F(LmdbErrorTest, DamagedMetaPagesAreRefused) {
+  ASSERT_TRUE(put(**open(), "k").ok());
+  const std::string whole = file_bytes();
+  constexpr size_t kMagic = 16, kVersion = 20, kPageSize = 40;  // offsets in a meta page
+  const auto open_damaged = [&](size_t offset) {
+    std::ofstream(options.path, std::ios::binary) << std::string(whole).replace(offset, 4, 4, '\0');
+    return open().status();
+  };
+  EXPECT_TRUE(absl::IsDataLoss(open_damaged(kPageSize)));
+  EXPECT_TRUE(absl::IsDataLoss(open_damaged(getpagesize() + kMagic)));
+  EXPECT_EQ(open_damaged(kVersion),
+            absl::FailedPreconditionError(
+                with_path("backend: open {}: MDB_VERSION_MISMATCH: Database environment version mismatch")));
+}
+
+// The pages are only checked if the file is shorter than its meta page says.
+TEST_F(LmdbErrorTest, EveryDamagedPageOfAShortFileIsFound) {
+  const size_t page_bytes = getpagesize();
+  options.sync = Sync::no;
+  {
+    const auto engine = *open();
+    for (int i = 0; i < 40; ++i)
+      ASSERT_TRUE(
+          put(*engine, std::to_string(i), std::string(i % 8 == 0 ? page_bytes - 100 : page_bytes / 8, 'v')).ok());
+    ASSERT_TRUE(engine->defragment().ok());  // now all pages are in use
+  }
+  std::string whole = file_bytes();
+  constexpr size_t kLastPage = 136;  // offset in a meta page
+  for (const size_t meta : {size_t{0}, page_bytes}) whole[meta + kLastPage + 1] = 1;
+  const auto check = [](const std::string& bytes) {
+    StringFile file(bytes);
+    return check_lmdb_file(file, "db");
+  };
+  ASSERT_EQ(check(whole), absl::OkStatus());
+  ASSERT_GT(whole.size(), 12 * page_bytes);
+  // In a page's header: its number, its type, the end of its offsets or its length, and the first offset.
+  const std::pair<size_t, char> damages[] = {{0, '\xff'}, {10, '\0'}, {12, '\xff'}, {16, '\xff'}};
+  for (size_t page = 2 * page_bytes; page < whole.size(); page += page_bytes) {
+    for (const auto& [offset, byte] : damages) {
+      if (whole[page + offset] == 'v') continue;  // a large value
+      EXPECT_TRUE(absl::IsDataLoss(check(std::string(whole).replace(page + offset, 2, 2, byte))))
+          << "page " << page / page_bytes << ", offset " << offset;
+    }
+  }
+}
+
+TEST(LmdbStatus, HasTheCodeThatCallersActOn) {
+  EXPECT_EQ(lmdb_status(ENOSPC, "commit", "db"),
+            absl::ResourceExhaustedError("backend: commit db: No space left on device"));
+  EXPECT_TRUE(absl::IsResourceExhausted(lmdb_status(EDQUOT, "", "")));
+  EXPECT_TRUE(absl::IsDataLoss(lmdb_status(EIO, "", "")));
+  EXPECT_TRUE(absl::IsPermissionDenied(lmdb_status(EROFS, "", "")));
+  EXPECT_TRUE(absl::IsNotFound(lmdb_status(ENOENT, "", "")));
+}
+
+}  // namespace
+}  // namespace holdfast::backend
