@@ -36,7 +36,7 @@ struct Member::Parts {
 };
 
 bool Member::has_log(env::FileSystem& files, const startup::MemberConfig& config) {
-  return wal::exists(files, config.wal_path());
+  return wal::exists(files, config.wal_path()).value_or(false);  // open() looks again, and reports errors
 }
 
 Member::Member(std::unique_ptr<Parts> parts) : parts_(std::move(parts)) {}

@@ -83,8 +83,10 @@ absl::Status read_database(const wal::World& world, const MemberConfig& config, 
     if (!engine.ok()) return engine.status();
     const auto applied = read_backend(**engine, config);
     if (!applied.ok()) return applied.status();
-    if (!directory.has_etcd_database ||
-        (applied->index > 0 && has_empty_database(world.files, config).value_or(false))) {
+    absl::StatusOr<bool> is_used = !directory.has_etcd_database;
+    if (directory.has_etcd_database && applied->index > 0) is_used = has_empty_database(world.files, config);
+    if (!is_used.ok()) return is_used.status();
+    if (*is_used) {
       check.applied = Index(applied->index);
       check.applied_term = Term(applied->term);
       return absl::OkStatus();
@@ -103,21 +105,29 @@ absl::Status no_log(const MemberConfig& config) {
       "there is no write-ahead log in {}, so this isn't the data directory of a member", config.wal_path()));
 }
 
+absl::Status no_database(const MemberConfig& config) {
+  return make_status(absl::StatusCode::kDataLoss,
+                     fmt::format("database file ({}) of the backend is missing", config.backend_path()));
+}
+
+// Like look_at_data_directory(), but doesn't look for the log.
+absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const MemberConfig& config) {
+  const auto backend = files.exists(config.backend_path());
+  if (!backend.ok()) return backend.status();
+  const auto foreign = is_bbolt(files, config.snap_dir() + "/db");
+  if (!foreign.ok()) return foreign.status();
+  return DataDirectory{.has_backend = *backend, .has_etcd_database = *foreign};
+}
+
 }  // namespace
 
 absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, const MemberConfig& config) {
-  DataDirectory result;
-  auto backend = files.exists(config.backend_path());
-  if (!backend.ok()) return backend.status();
-  result.has_backend = *backend;
-  const std::string bbolt_path = config.snap_dir() + "/db";
-  auto foreign = is_bbolt(files, bbolt_path);
-  if (!foreign.ok()) return foreign.status();
-  result.has_etcd_database = *foreign;
-  result.has_log = wal::exists(files, config.wal_path());
-  if (result.has_log && !result.has_backend && !result.has_etcd_database)
-    return make_status(absl::StatusCode::kDataLoss,
-                       fmt::format("database file ({}) of the backend is missing", config.backend_path()));
+  auto result = look_for_databases(files, config);
+  if (!result.ok()) return result;
+  const auto has_log = wal::exists(files, config.wal_path());
+  if (!has_log.ok()) return has_log.status();
+  result->has_log = *has_log;
+  if (result->has_log && !result->has_backend && !result->has_etcd_database) return no_database(config);
   return result;
 }
 
@@ -143,9 +153,11 @@ absl::StatusOr<DataCheck> check_data_directory(const wal::World& world, const Me
 
 absl::StatusOr<DataCheck> read_data_directory(const wal::World& world, const MemberConfig& config,
                                               const OpenEngine& open_engine) {
-  const auto directory = look_at_data_directory(world.files, config);
-  if (directory.ok() && !directory->has_log && !directory->has_backend && !directory->has_etcd_database)
-    return no_log(config);
+  auto directory = look_for_databases(world.files, config);
+  if (directory.ok() && !directory->has_backend && !directory->has_etcd_database) {
+    if (!wal::exists(world.files, config.wal_path()).value_or(true)) return no_log(config);
+    directory = no_database(config);
+  }
   DataCheck check;
   check.identity = wal::read_metadata(world, config.wal_path()).value_or(wal::Metadata{});
   check.database = directory.ok() ? read_database(world, config, open_engine, *directory, check) : directory.status();
@@ -159,12 +171,14 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::World& world, const Mem
   if (check.database.ok()) {
     // The start installs a snapshot that was received, but not yet installed, before a crash.
     const std::string received = config.snap_dir() + "/" + wal::database_file_name(check.snapshot);
-    if (check.applied < check.snapshot && world.files.exists(received).value_or(false)) {
+    const auto is_pending = check.applied < check.snapshot ? world.files.exists(received) : false;
+    check.both = is_pending.status();
+    if (is_pending.value_or(false)) {
       check.applied = check.snapshot;
       check.applied_term = check.snapshot_term;
       check.bbolt_file = received;
     }
-    check.both = check_log_matches(*log, check.applied, check.is_etcd ? check.bbolt_file : config.backend_path());
+    check.both.Update(check_log_matches(*log, check.applied, check.is_etcd ? check.bbolt_file : config.backend_path()));
   }
   check.entries = std::move(log->contents.entries);
   return check;

@@ -257,13 +257,15 @@ absl::Status check_versions(BboltFile& database, const MemberConfig& config) {
                                      ours->major_minor()));
 }
 
-// Reads the .snap file of the log's newest snapshot. Returns nothing if it can't be read.
-std::optional<raft::Snapshot> read_snap_file(const wal::World& world, const MemberConfig& config,
-                                             const wal::SnapshotRecord& snapshot) {
+// Reads the .snap file of the log's newest snapshot. Returns nothing if it is missing or damaged.
+absl::StatusOr<std::optional<raft::Snapshot>> read_snap_file(const wal::World& world, const MemberConfig& config,
+                                                             const wal::SnapshotRecord& snapshot) {
   if (snapshot.index == Index(0)) return std::nullopt;
   constexpr uint64_t kFileBytesMax = uint64_t{1} << 30;
   const std::string path = config.snap_dir() + "/" + wal::snapshot_file_name(snapshot.term, snapshot.index);
   auto bytes = env::read_file(world.files, path, kFileBytesMax);
+  // The takeover happens only once, so an error that may pass must not switch off the checks that use the file.
+  if (!bytes.ok() && !absl::IsNotFound(bytes.status())) return bytes.status();
   auto decoded = bytes.ok() ? wal::decode_snapshot_file(*bytes) : absl::StatusOr<raft::Snapshot>(bytes.status());
   if (decoded.ok()) return *std::move(decoded);
   // The file isn't needed: the log decides which snapshot is valid (WAL-14).
@@ -322,7 +324,9 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::World& world, const Member
   EtcdData data;
   data.database = config.snap_dir() + "/db";
   data.source = data.database;
-  if (!wal::exists(world.files, config.wal_path()))
+  const auto has_log = wal::exists(world.files, config.wal_path());
+  if (!has_log.ok()) return has_log.status();
+  if (!*has_log)
     return refused(config, fmt::format("it has a database ({}) but no log in {}", data.database, config.wal_path()));
   if (absl::Status s = check_not_in_use(world, config); !s.ok()) return s;
   auto newest = wal::newest_snapshot_entry(world, config.wal_path());
@@ -350,7 +354,9 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::World& world, const Member
     if (!database.ok()) return database.status();
   }
   if (absl::Status s = check_versions(**database, config); !s.ok()) return s;
-  data.snapshot = read_snap_file(world, config, last);
+  auto snapshot = read_snap_file(world, config, last);
+  if (!snapshot.ok()) return snapshot.status();
+  data.snapshot = *std::move(snapshot);
   if (absl::Status s = check_v2_keys(world, config, data); !s.ok()) return s;
   // Checks the whole database before anything is written.
   if (absl::Status s = apply::check_database(**database); !s.ok()) return s;

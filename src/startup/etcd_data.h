@@ -73,7 +73,7 @@ struct EtcdData {
   std::string source;         // what to import: `database`, or a received snapshot that etcd hadn't moved there yet
   Index consistent;           // consistent index of `source`
   raft::SnapshotMetadata at;  // the snapshot that the log starts from; without its configuration
-  std::optional<raft::Snapshot> snapshot;  // content of its .snap file, if readable
+  std::optional<raft::Snapshot> snapshot;  // content of its .snap file, unless that is missing or damaged
 };
 
 // Returns whether etcd's database has applied no entry.

@@ -262,10 +262,11 @@ absl::StatusOr<OpenSegments> open_for_read(env::FileSystem& files, const std::st
 
 }  // namespace
 
-bool exists(env::FileSystem& files, const std::string& directory) {
+absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& directory) {
   const auto names = files.list(directory);
-  return names.ok() &&
-         std::any_of(names->begin(), names->end(), [](const std::string& name) { return name.ends_with(".wal"); });
+  if (absl::IsNotFound(names.status())) return false;
+  if (!names.ok()) return names.status();
+  return std::any_of(names->begin(), names->end(), [](const std::string& name) { return name.ends_with(".wal"); });
 }
 
 absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const World& world, const std::string& directory) {

@@ -75,9 +75,9 @@ Wal::~Wal() {
 absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const World& world, const WalOptions& options,
                                                  const std::string& directory, std::string_view metadata) {
   const std::string path = without_trailing_slashes(directory);
-  if (exists(world.files, path)) {
-    return make_status(absl::StatusCode::kAlreadyExists, fmt::format("wal: {}: file already exists", path));
-  }
+  const absl::StatusOr<bool> present = exists(world.files, path);
+  if (!present.ok()) return present.status();
+  if (*present) return make_status(absl::StatusCode::kAlreadyExists, fmt::format("wal: {}: file already exists", path));
   const std::string temporary = path + ".tmp";
   std::unique_ptr<Wal> wal(new Wal(world, options, path, std::string(metadata)));
   const absl::Status status = wal->create_in(temporary);

@@ -163,8 +163,8 @@ struct Wal::Opened {
   Contents contents;
 };
 
-// Returns true if the directory contains a file ending in .wal.
-bool exists(env::FileSystem& files, const std::string& directory);
+// Returns true if the directory contains a file ending in .wal, and false if there is no such directory.
+absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& directory);
 
 // Returns the committed snapshot records, in the order of the log (WAL-14). Takes no locks and accepts a torn tail.
 absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const World& world, const std::string& directory);

@@ -34,7 +34,7 @@ struct Wreck {
   };
   void add(Machine& machine, Revision served, Random& random) {
     const startup::MemberConfig paths{.data_dir = "/" + machine.name()};
-    if (!wal::exists(machine.disk(), "/data/member/wal")) return;
+    if (!wal::exists(machine.disk(), "/data/member/wal").value()) return;
     for (const std::string folder : {"/member/wal", "/member/snap"}) {
       ASSERT_TRUE(disk.create_directories(paths.data_dir + folder).ok());
       const auto names = machine.disk().list("/data" + folder);

@@ -221,7 +221,7 @@ TEST(WalCrash, AtEveryOperation) {
       disk.crash();
       const auto opened = Wal::open_repairing(test.world, options, "/wal", {});
       if (!created && !opened.ok()) {
-        ASSERT_FALSE(exists(disk, "/wal")) << opened.status();
+        ASSERT_FALSE(exists(disk, "/wal").value()) << opened.status();
         ASSERT_TRUE(Wal::create(test.world, options, "/wal", "m").ok());
         continue;
       }
@@ -298,7 +298,7 @@ TEST(WalCrash, KilledAtEveryOperationThenPowerLoss) {
         }
       });
       disk.end_process();
-      if (!exists(disk, "/wal")) continue;
+      if (!exists(disk, "/wal").value()) continue;
       uint64_t last = 0;
       {
         const auto opened = Wal::open_repairing(test.world, options, "/wal", {});

@@ -36,7 +36,7 @@ TEST_F(WalTest, MissingFilesAreNamed) {
   ASSERT_TRUE(disk_.create_directories(kDir).ok());
   EXPECT_EQ(fault_of(open().status()), Fault::file_not_found);
   EXPECT_EQ(fault_of(valid_snapshot_entries(test_.world, kDir).status()), Fault::file_not_found);
-  EXPECT_FALSE(exists(disk_, kDir));
+  EXPECT_FALSE(exists(disk_, kDir).value());
   auto wal = create();
   save(*wal, 1, 5, 1, 5000);
   wal.reset();

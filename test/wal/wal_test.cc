@@ -18,7 +18,7 @@ TEST_F(WalTest, NewLogHoldsThreeRecords) {
   EXPECT_EQ(content.substr(0, wal->tail_offset()), expected.buffered());
   EXPECT_EQ(content.find_first_not_of('\0', wal->tail_offset()), std::string::npos);
   EXPECT_FALSE(*disk_.exists(std::string(kDir) + ".tmp"));
-  EXPECT_TRUE(exists(disk_, kDir));
+  EXPECT_TRUE(exists(disk_, kDir).value());
 }
 
 TEST_F(WalTest, DefaultSegmentIs64Million) {  // TRP-52
