@@ -126,6 +126,26 @@ TEST_F(ClusterFinderTest, FlagsMustAgree) {
   EXPECT_EQ(outcome(), "couldn't find local name \"nobody\" in the initial cluster configuration");
 }
 
+// `holdfast check` makes the same checks, without waiting for names.
+TEST_F(ClusterFinderTest, FoundingIsVerifiedWithoutOtherMembers) {
+  EXPECT_EQ(verify_founding(names, config), absl::OkStatus());
+  config.initial_cluster["one"] = {"http://gone.example:2380"};
+  EXPECT_TRUE(message(verify_founding(names, config))
+                  .ends_with("(failed to resolve \"http://gone.example:2380\" (lookup gone.example: no such host))"));
+  config.advertise_peer_urls = {"http://gone.example:2380", "http://gone.example:2380"};
+  EXPECT_TRUE(message(verify_founding(names, config)).starts_with("failed to resolve http://gone.example:2380,"));
+  config.name = "nobody";
+  EXPECT_TRUE(message(verify_founding(names, config)).starts_with("couldn't find local name"));
+}
+
+TEST_F(ClusterFinderTest, DoesNotJoinIfAMembersNameNeverResolves) {
+  run_cluster().members.front().peer_urls = {"http://gone.example:2380"};
+  find();
+  EXPECT_EQ(outcome(), "waits");
+  pass(seconds(40));
+  EXPECT_TRUE(outcome().ends_with("(lookup gone.example: no such host))")) << outcome();
+}
+
 // MEM-12: names and addresses are the same if they resolve to the same.
 TEST_F(ClusterFinderTest, WaitsForNamesToResolve) {
   config.advertise_peer_urls = {"http://one.example:2380"};
@@ -158,6 +178,10 @@ TEST_F(ClusterFinderTest, BootstrapsWithDiscoveredMembers) {
   meeting.answer = "one=http://10.0.0.1:2380,other=http://10.0.0.1:2380";
   find();
   EXPECT_EQ(outcome(), "discovery cluster one=http://10.0.0.1:2380,other=http://10.0.0.1:2380 has duplicate url");
+  meeting.answer = "one=10.0.0.1";
+  find();
+  EXPECT_EQ(origin->status(), membership::parse_initial_cluster(*meeting.answer).status());
+  EXPECT_FALSE(origin->ok());
   meeting.answer = absl::FailedPreconditionError("discovery: cluster is full");
   find();
   EXPECT_EQ(outcome(), "failed to join discovery cluster (discovery: cluster is full)");

@@ -63,6 +63,7 @@ TEST_F(DnsClusterTest, UnlistedMemberCannotBootstrap) {
   names.records["_etcd-server._tcp.example"] = {{"gone.example.", 2380}};
   EXPECT_NE(find().find("_etcd-server lookup gone.example: no such host"), std::string::npos);
   EXPECT_NE(find("", {"http://nobody:2380"}).find("lookup nobody: no such host"), std::string::npos);
+  EXPECT_NE(find("", {"http://nobody"}).find("address nobody: missing port in address"), std::string::npos);
 }
 
 }  // namespace

@@ -49,6 +49,7 @@ class FakeStore : public DiscoveryStore {
 
   std::map<std::string, Pair> pairs;
   int64_t revision = 1;
+  int successes = 0;  // before the failures
   int failures = 0;
   std::function<void()> before_put;
   absl::Status opened;
@@ -56,7 +57,7 @@ class FakeStore : public DiscoveryStore {
   env::Executor* executor = nullptr;
 
  private:
-  bool fails() { return failures > 0 && failures-- > 0; }
+  bool fails() { return successes-- <= 0 && failures > 0 && failures-- > 0; }
   void answer(Task task) { executor->post(std::move(task)); }
   void look(const std::string& from, const std::string& to, Done<Answer> done) {
     absl::StatusOr<Answer> result = absl::UnavailableError("down");
@@ -170,6 +171,20 @@ TEST_F(V3DiscoveryTest, RetriesWithExponentialBackoff) {
     pass(seconds(1));
   }
   EXPECT_EQ(answer(), "one=http://one:2380");
+}
+
+// Reads the size and the members, registers, and reads both again.
+TEST_F(V3DiscoveryTest, RetriesEachStep) {
+  set_size("1");
+  for (int step = 0; step < 5; ++step) {
+    store.pairs.erase("/_etcd/registry/token/members/1");
+    store.successes = step;
+    store.failures = 1;
+    join(1, "one=http://one:2380");
+    EXPECT_EQ(answer(), "waits") << step;
+    pass(seconds(2));
+    EXPECT_EQ(answer(), "one=http://one:2380") << step;
+  }
 }
 
 TEST_F(V3DiscoveryTest, RestartsAfterTheWatchEnds) {
