@@ -122,6 +122,23 @@ TEST_F(GuardedNodeTest, VoteRequestsWaitForTheDisk) {
   EXPECT_EQ(std::ranges::count(messages[0].responses, raft::MessageType::vote, &raft::Message::type), 2);
 }
 
+TEST_F(GuardedNodeTest, DropsMisaddressedMessagesAndImpossibleSnapshots) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  const auto is_taken = [&](MemberId to, std::optional<Index> index, Term term) {
+    raft::Message message{.type = raft::MessageType::snap, .to = to, .from = MemberId(2), .term = Term(2)};
+    if (index)
+      message.snapshot = std::make_shared<raft::Snapshot>(
+          raft::Snapshot{.metadata = {{.voters = {MemberId(1), MemberId(2)}}, *index, term}});
+    node.step_from_peer(std::move(message));
+    return node.term() == Term(2);
+  };
+  EXPECT_FALSE(is_taken(MemberId(3), Index(10), Term(2)));
+  EXPECT_FALSE(is_taken(MemberId(1), std::nullopt, Term(2)));
+  EXPECT_FALSE(is_taken(MemberId(1), Index(UINT64_MAX), Term(2)));
+  EXPECT_FALSE(is_taken(MemberId(1), Index(10), Term(3)));
+  EXPECT_TRUE(is_taken(MemberId(1), Index(10), Term(2)));
+}
+
 TEST_F(GuardedNodeTest, OnlyVoterConfirmsNoReadBeforeItsFirstCommit) {
   GuardedNode node = make_node({MemberId(1)});
   (void)node.campaign();
@@ -238,6 +255,40 @@ TEST_F(OwnerTest, ForgedMessagesDoNotEndTheProcess) {
   }
   EXPECT_GT(as_leader, 500);
   EXPECT_GT(owner_->node().committed(), Index(100));
+}
+
+TEST_F(OwnerTest, OnlyALeaderKnowsHowFarItsFollowersAre) {
+  start({MemberId(1)});
+  absl::Status status;
+  const auto ask = [&](MemberId id) {
+    owner_->ask_match(id, executor_, [&](absl::StatusOr<RaftControl::Match> match) { status = match.status(); });
+    executor_.run();
+    return status;
+  };
+  EXPECT_EQ(ask(MemberId(1)), error(EtcdError::not_leader));
+  owner_->campaign();
+  executor_.run();
+  EXPECT_EQ(ask(MemberId(1)), absl::OkStatus());
+  EXPECT_EQ(ask(MemberId(2)), error(EtcdError::member_not_found));
+}
+
+TEST_F(OwnerTest, ProposalsThatRaftCannotTakeFailAtOnce) {
+  start({MemberId(1)});
+  const auto result_of_proposal = [&](bool only_as_leader) {
+    absl::Status status;
+    const uint64_t id = ids_.next();
+    waits_.add(id, {&executor_, clock_.now(), kNoDeadline, api::Command::put,
+                    [&](std::unique_ptr<apply::Result> result) { status = result->status; }});
+    owner_->post_proposal(id, SharedBytes("x"), only_as_leader);
+    executor_.run();
+    return status;
+  };
+  EXPECT_EQ(result_of_proposal(true), error(EtcdError::not_leader));
+  owner_->campaign();
+  executor_.run();
+  owner_->apply_conf_change({.node_id = MemberId(2)}, owner_->node().applied());
+  owner_->begin_transfer(MemberId(2));
+  EXPECT_EQ(message(result_of_proposal(false)), "raft proposal dropped");
 }
 
 TEST_F(RaftOwnerTest, KeepsFewerEntriesIfTheyAreLarge) {

@@ -45,6 +45,21 @@ TEST_F(ReceivedDatabase, RenameByEarlierAttemptIsMadeDurable) {
   EXPECT_EQ(files_after_power_cut(), placed);
 }
 
+TEST_F(ReceivedDatabase, IsRejectedWithoutAnIndex) {
+  ASSERT_TRUE(disk.open("/snap/tmp1", env::OpenMode::create).ok());
+  EXPECT_EQ(place_received_database(disk, "/snap", "/snap/tmp1", Index(0)),
+            absl::InvalidArgumentError("received a snapshot without an index"));
+  EXPECT_TRUE(disk.files_under("/snap").empty());
+}
+
+TEST_F(ReceivedDatabase, AbortedDownloadLeavesNoFile) {
+  SnapshotDownload download{.path = "/snap/tmp1"};
+  download.write(disk, "half");
+  EXPECT_EQ(disk.files_under("/snap").size(), 1u);
+  download.discard(disk);
+  EXPECT_TRUE(disk.files_under("/snap").empty());
+}
+
 TEST_F(ReceivedDatabase, IsRejectedIfARecordCannotBeLoaded) {
   const std::string revision(backend::RevisionKeyBytes(backend::RevisionPair{2, 0}));
   const std::string last_revision(backend::RevisionKeyBytes(backend::RevisionPair{INT64_MAX, 0}));

@@ -30,6 +30,7 @@ class Phantoms : public consensus::NoPeers {
       sent.push_back(std::move(m));
     }
   }
+  void send_snapshot(consensus::OutgoingSnapshot snapshot) override { snapshots_to.push_back(snapshot.message.to); }
   env::Instant active_since(MemberId) const override { return {connected ? 1 : 0}; }
 
   size_t count(MessageType type) const {
@@ -40,6 +41,8 @@ class Phantoms : public consensus::NoPeers {
   bool connected = false;  // they tell nobody their version: whoever is connected is waited for
   bool silent = false;
   bool acknowledge = true;
+  std::set<MemberId> lagging;  // they acknowledge nothing
+  std::vector<MemberId> snapshots_to;
   std::function<void(const Message&)> on_send;
   std::vector<Message> sent;
 
@@ -62,7 +65,7 @@ class Phantoms : public consensus::NoPeers {
       default:
         return;
     }
-    if (silent || (m.type == MessageType::app && !acknowledge)) return;
+    if (silent || (m.type == MessageType::app && (!acknowledge || lagging.contains(m.to)))) return;
     reply.from = m.to;
     reply.to = m.from;
     reply.term = m.term;
@@ -94,6 +97,37 @@ class MemberPeers : public testing::Test {
     request.set_value(std::string(bytes, 'v'));
     world->member->proposer().propose(world->context(), api::Command::put, request.SerializeAsString(),
                                       [](std::unique_ptr<apply::Result>) {});
+  }
+  // Proposes a put, calls `meanwhile`, and returns the result.
+  absl::Status result_of_put(const std::function<void()>& meanwhile = [] {}) {
+    std::optional<absl::Status> status;
+    world->member->proposer().propose(world->context(), api::Command::put, "\x0a\x01k",
+                                      [&](std::unique_ptr<apply::Result> result) { status = result->status; });
+    meanwhile();
+    EXPECT_TRUE(world->run_until([&] { return status.has_value(); }));
+    return status.value();
+  }
+  // Commits more entries than the log keeps, and tells raft that those for the lagging members were lost.
+  void leave_lagging_behind() {
+    for (int i = 0; i < 10; ++i) {
+      for (const MemberId id : phantoms->lagging) world->member->report_unreachable(id);
+      ASSERT_EQ(result_of_put(), absl::OkStatus());
+    }
+    world->run_for(milliseconds(500));
+  }
+  MemberId other_member() {
+    const std::vector<MemberId> voters = world->member->info().cluster()->voters();
+    return voters[voters[0] == world->member->info().member_id() ? 1 : 0];
+  }
+  // Lets another member act as the leader of term 10 for some time.
+  void follow_for(env::Duration time) {
+    for (env::Duration passed{}; passed < time; passed += milliseconds(100)) {
+      world->member->receive(Message{.type = MessageType::heartbeat,
+                                     .to = world->member->info().member_id(),
+                                     .from = other_member(),
+                                     .term = Term(10)});
+      world->run_for(milliseconds(100));
+    }
   }
   // In intervals of heartbeats, from the start to the first question for votes.
   int64_t ticks_to_campaign(uint64_t seed, bool advance, bool connected) {
@@ -311,6 +345,83 @@ TEST_F(MemberPeers, StartsWithoutSnapshotFiles) {
 }
 
 // TRP-60, VD-01
+// PUT-10
+TEST_F(MemberPeers, TimeoutNamesItsLikelyCause) {
+  lead();
+  world->run_for(std::chrono::seconds(3));
+  phantoms->acknowledge = false;
+  EXPECT_EQ(result_of_put(), error(EtcdError::timeout_due_to_connection_lost));
+  phantoms->connected = true;
+  EXPECT_EQ(result_of_put(), error(EtcdError::timeout));
+
+  phantoms->silent = true;
+  world->run_for(std::chrono::seconds(3));
+  ASSERT_FALSE(leads());
+  EXPECT_EQ(result_of_put([this] { phantoms->silent = false; }), error(EtcdError::timeout_due_to_leader_fail));
+  ASSERT_TRUE(leads());
+
+  const auto follow = [this] { follow_for(std::chrono::seconds(9)); };
+  EXPECT_EQ(result_of_put(follow), error(EtcdError::timeout));
+  phantoms->connected = false;
+  EXPECT_EQ(result_of_put(follow), error(EtcdError::timeout_due_to_connection_lost));
+}
+
+TEST_F(MemberPeers, ConfChangesThatCannotBeAppliedAreSkipped) {
+  prepare(1);
+  phantoms->silent = true;
+  world->start();
+  follow_for(milliseconds(500));
+  const auto members = world->member->info().cluster()->members();
+  world->member->receive(
+      Message{.type = MessageType::app,
+              .to = world->member->info().member_id(),
+              .from = other_member(),
+              .term = Term(10),
+              .log_term = Term(1),
+              .index = Index(3),
+              .commit = Index(5),
+              .entries = {raft::Entry{Term(10), Index(4), raft::EntryType::conf_change, false, SharedBytes("\xff")},
+                          raft::Entry{Term(10), Index(5), raft::EntryType::conf_change_v2}}});
+  follow_for(milliseconds(500));
+  EXPECT_EQ(world->member->info().applied(), Index(5));
+  EXPECT_EQ(world->member->info().cluster()->members(), members);
+}
+
+TEST_F(MemberPeers, SnapshotAboveTheLimitWaitsForAnotherToEnd) {
+  constexpr size_t kLimit = consensus::kSnapshotsInFlightMax;
+  prepare(1);
+  world->config.snapshot_count = world->config.snapshot_catchup_entries = 2;
+  for (size_t i = 0; i < 2 * kLimit; ++i)
+    world->config.initial_cluster[std::to_string(i)] = {"http://other" + std::to_string(i)};
+  world->boot();
+  for (const MemberId id : world->member->info().cluster()->voters())
+    if (id != world->member->info().member_id() && phantoms->lagging.size() <= kLimit) phantoms->lagging.insert(id);
+  leave_lagging_behind();
+  ASSERT_EQ(phantoms->snapshots_to.size(), kLimit);
+  world->member->report_snapshot(phantoms->snapshots_to.front(), raft::SnapshotStatus::failed);
+  world->run_for(milliseconds(500));
+  EXPECT_EQ(phantoms->snapshots_to.size(), kLimit + 1);
+}
+
+// RAFT-18
+TEST_F(MemberPeers, LogIsKeptFor30SecondsForAFollowerThatNeverCatchesUp) {
+  prepare(1);
+  world->config.snapshot_count = world->config.snapshot_catchup_entries = 2;
+  world->boot();
+  phantoms->lagging = {other_member()};
+  leave_lagging_behind();
+  ASSERT_EQ(phantoms->snapshots_to.size(), 1u);
+  world->member->report_snapshot(other_member(), raft::SnapshotStatus::finished);
+  const auto first_index_after = [this](env::Duration time) {
+    world->run_for(time);
+    for (int i = 0; i < 5; ++i) EXPECT_EQ(result_of_put(), absl::OkStatus());
+    return world->member->node().raft().log().first_index();
+  };
+  const Index kept = first_index_after({});
+  EXPECT_EQ(first_index_after(std::chrono::seconds(25)), kept);
+  EXPECT_GT(first_index_after(std::chrono::seconds(10)), kept);
+}
+
 TEST_F(MemberPeers, DataOfANewerSchemaIsRefused) {
   world.emplace(1);
   world->boot();

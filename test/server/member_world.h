@@ -2,6 +2,7 @@
 // the order of the tasks on its executors. It can be stopped, or crashed with loss of unsynced data.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 #include <utility>
@@ -52,14 +53,14 @@ struct MemberWorld {
       busy_time_ = commit_time;
       return absl::OkStatus();
     };
-    process->on_death([](const std::string& message) { ADD_FAILURE() << "the member died: " << message; });
+    process->on_death(on_death);
     io = &process->add_executor("io");
     apply_ = &process->add_executor("apply");
     const Member::Executors executors{process->add_executor("raft"), process->add_executor("log"), *apply_,
                                       process->add_executor("backend"), process->add_executor("background")};
     apply_->post([this, executors] {
       auto opened = Member::open(
-          config, {clock, process->random(), process->secrets(), disk, *process, process->faults(), metrics, log},
+          config, {clock, process->random(), process->secrets(), *files, *process, process->faults(), metrics, log},
           executors, [this](const std::string& path) { return open_engine(path); }, {*peers, nullptr});
       refused = opened.status();
       if (!opened.ok()) return;
@@ -80,6 +81,13 @@ struct MemberWorld {
     EXPECT_TRUE(run_until([&stopped] { return stopped; })) << "does not stop";
     end();
     disk.end_process();
+  }
+  // Ends the process and leaves the disk as it is.
+  void end() {
+    if (process) process->kill();
+    member.reset();
+    process.reset();
+    ready = false;
   }
 
   // Runs events until `done()` returns true, but at most one minute of virtual time.
@@ -107,6 +115,12 @@ struct MemberWorld {
   sim::SimClock clock{scheduler};
   sim::SimDisk disk;
   std::shared_ptr<backend::MemoryImage> image = std::make_shared<backend::MemoryImage>();
+  env::FileSystem* files = &disk;
+  std::function<std::unique_ptr<backend::Engine>(std::shared_ptr<backend::MemoryImage>)> make_engine =
+      backend::make_memory_engine;
+  std::function<void(const std::string&)> on_death = [](const std::string& message) {
+    ADD_FAILURE() << "the member died: " << message;
+  };
   env::Duration commit_time{};  // virtual time that a backend commit takes
   MapMetrics metrics;
   WarningCounter log;
@@ -130,13 +144,7 @@ struct MemberWorld {
       folder.resize(folder.rfind('/'));
       if (absl::Status s = disk.sync_directory(folder.empty() ? "/" : folder); !s.ok()) return s;
     }
-    return backend::make_memory_engine(image);
-  }
-  void end() {
-    if (process) process->kill();
-    member.reset();
-    process.reset();
-    ready = false;
+    return make_engine(image);
   }
 };
 
