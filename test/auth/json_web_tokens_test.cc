@@ -21,12 +21,12 @@ struct KeyPair {
   std::string private_key;
 };
 
-KeyPair make_keys(std::string_view method) {
+KeyPair make_keys(std::string_view method, unsigned rsa_bits = 1048) {
   EVP_PKEY* key = method == "EdDSA"   ? EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519")
                   : method == "ES256" ? EVP_EC_gen("P-256")
                   : method == "ES384" ? EVP_EC_gen("P-384")
                   : method == "ES512" ? EVP_EC_gen("P-521")
-                                      : EVP_RSA_gen(1048);
+                                      : EVP_RSA_gen(rsa_bits);
   const auto text = [](auto write) {
     BIO* file = BIO_new(BIO_s_mem());
     write(file);
@@ -99,6 +99,7 @@ TEST_F(JsonWebTokensTest, AcceptsTokensOfGo) {  // AUT-07
     std::string forged = sample.token;
     forged[forged.size() - 10] = forged[forged.size() - 10] == 'A' ? 'B' : 'A';
     EXPECT_FALSE(tokens->identify(forged, 1)) << sample.method;
+    EXPECT_FALSE(tokens->identify(sample.token.substr(0, sample.token.rfind('.') + 5), 1)) << "a short signature";
     clock.set(2'000'000'000'000'000'000);
     EXPECT_FALSE(tokens->identify(sample.token, 1)) << "expired, but in the cache";
     EXPECT_FALSE(
@@ -110,6 +111,17 @@ TEST_F(JsonWebTokensTest, AcceptsTokensOfGo) {  // AUT-07
 TEST_F(JsonWebTokensTest, APublicKeyOnlyVerifies) {
   const auto tokens = make("RS256", make_keys("RS256").public_key, "");
   EXPECT_EQ(tokens->complete("", {"ann", 7}).status(), error(EtcdError::verify_only_key));
+}
+
+// PSS with SHA-512 needs more bits than the key has.
+TEST_F(JsonWebTokensTest, KeyThatIsTooShortSignsNothing) {
+  const auto tokens = make("PS512", "", make_keys("PS512", 1024).private_key);
+  EXPECT_EQ(tokens->complete("", {"ann", 7}).status(), absl::InternalError("the token could not be signed"));
+}
+
+TEST_F(JsonWebTokensTest, TextThatIsNoPublicKeyIsRejected) {
+  const auto tokens = JsonWebTokens::create({.sign_method = "RS256", .public_key = "no key"}, clock);
+  EXPECT_TRUE(absl::IsInvalidArgument(tokens.status())) << tokens.status();
 }
 
 TEST_F(JsonWebTokensTest, VerifiesWhatItSigned) {

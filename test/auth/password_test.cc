@@ -146,10 +146,20 @@ TEST_F(PasswordsTest, TooManyWaitingChecksAreRejected) {
   caller.run();
   EXPECT_TRUE(is(answers[3].value().status(), EtcdError::too_many_requests));
   EXPECT_FALSE(answers[0]);
+  absl::Status hashed;
+  passwords.hash("new", caller, [&](absl::StatusOr<std::string> result) { hashed = result.status(); });
   while (first.run_one() || second.run_one() || caller.run_one()) {
   }
+  EXPECT_TRUE(is(hashed, EtcdError::too_many_requests));
   for (int i = 0; i < 3; ++i) EXPECT_FALSE(answers[i].value().value());
   EXPECT_TRUE(check("ann", hash, "secret")) << "there is room again";
+}
+
+TEST_F(PasswordsTest, HashesOfACostAbove15AreTooCostly) {
+  const std::string rest = hash_of("secret").substr(6);
+  EXPECT_FALSE(passwords.is_too_costly("$2a$15" + rest));
+  EXPECT_TRUE(passwords.is_too_costly("$2a$16" + rest));
+  EXPECT_FALSE(passwords.is_too_costly("$2a$16"));
 }
 
 TEST_F(PasswordsTest, RemembersALimitedNumberOfUsers) {

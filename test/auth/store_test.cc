@@ -163,7 +163,17 @@ TEST_F(StoreTest, OldRevisionsAndUnknownUsersAreRejected) {  // AUT-18
   EXPECT_TRUE(store.require_admin(caller("root")).ok());
 }
 
+TEST_F(StoreTest, InvalidChangesChangeNothing) {
+  enable();
+  const uint64_t revision = store.revision();
+  EXPECT_ERROR(store.change_password("root", std::nullopt).status(), no_password_user);
+  EXPECT_ERROR(store.add_role("").status(), role_empty);
+  EXPECT_ERROR(store.revoke_permission("absent", "k", "").status(), role_not_found);
+  EXPECT_EQ(store.revision(), revision);
+}
+
 TEST_F(StoreTest, DamagedRecordsAreRejected) {
+  EXPECT_EQ(store.load({.users = {"\x22\x01\xff"}}).status().code(), absl::StatusCode::kDataLoss);
   EXPECT_EQ(store.load({.users = {"\x0a\x05u"}}).status().code(), absl::StatusCode::kDataLoss);
   EXPECT_EQ(store.load({.roles = {"\x12\x01\xff"}}).status().code(), absl::StatusCode::kDataLoss);
   EXPECT_EQ(store.load({.revision = "1"}).status().code(), absl::StatusCode::kDataLoss);
