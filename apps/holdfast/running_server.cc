@@ -260,7 +260,6 @@ absl::Status RunningServer::wait_for_database(const std::function<bool()>& inter
     if (interrupted()) return absl::CancelledError("interrupted while waiting for another process");
     Latch().wait_for(kAskInterval);
   }
-  if (absl::Status s = read_test_thresholds(log_, w.settings); !s.ok()) return s;
   w.has_log = server::Member::has_log(w.files, w.settings);  // the other process may have written it
   return absl::OkStatus();
 }

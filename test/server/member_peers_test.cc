@@ -122,10 +122,11 @@ class MemberPeers : public testing::Test {
   // Lets another member act as the leader of term 10 for some time.
   void follow_for(env::Duration time) {
     for (env::Duration passed{}; passed < time; passed += milliseconds(100)) {
-      world->member->receive(Message{.type = MessageType::heartbeat,
-                                     .to = world->member->info().member_id(),
-                                     .from = other_member(),
-                                     .term = Term(10)});
+      world->member->receive({Message{.type = MessageType::heartbeat,
+                                      .to = world->member->info().member_id(),
+                                      .from = other_member(),
+                                      .term = Term(10)}},
+                             [] {});
       world->run_for(milliseconds(100));
     }
   }
@@ -373,15 +374,16 @@ TEST_F(MemberPeers, ConfChangesThatCannotBeAppliedAreSkipped) {
   follow_for(milliseconds(500));
   const auto members = world->member->info().cluster()->members();
   world->member->receive(
-      Message{.type = MessageType::app,
-              .to = world->member->info().member_id(),
-              .from = other_member(),
-              .term = Term(10),
-              .log_term = Term(1),
-              .index = Index(3),
-              .commit = Index(5),
-              .entries = {raft::Entry{Term(10), Index(4), raft::EntryType::conf_change, false, SharedBytes("\xff")},
-                          raft::Entry{Term(10), Index(5), raft::EntryType::conf_change_v2}}});
+      {Message{.type = MessageType::app,
+               .to = world->member->info().member_id(),
+               .from = other_member(),
+               .term = Term(10),
+               .log_term = Term(1),
+               .index = Index(3),
+               .commit = Index(5),
+               .entries = {raft::Entry{Term(10), Index(4), raft::EntryType::conf_change, false, SharedBytes("\xff")},
+                           raft::Entry{Term(10), Index(5), raft::EntryType::conf_change_v2}}}},
+      [] {});
   follow_for(milliseconds(500));
   EXPECT_EQ(world->member->info().applied(), Index(5));
   EXPECT_EQ(world->member->info().cluster()->members(), members);
