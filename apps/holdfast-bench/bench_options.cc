@@ -80,7 +80,7 @@ struct Flag {
 };
 
 template <class T>
-auto store_number(T BenchOptions::*field, uint64_t low, uint64_t high) {
+auto store_number(T BenchOptions::* field, uint64_t low, uint64_t high) {
   return [=](std::string_view text, BenchOptions& options) -> absl::Status {
     auto value = number(text, low, high);
     if (value.ok()) options.*field = static_cast<T>(*value);
@@ -89,7 +89,7 @@ auto store_number(T BenchOptions::*field, uint64_t low, uint64_t high) {
 }
 
 template <class T>
-auto store_duration(T BenchOptions::*field) {
+auto store_duration(T BenchOptions::* field) {
   return [=](std::string_view text, BenchOptions& options) -> absl::Status {
     auto value = duration(text);
     if (value.ok()) options.*field = *value;
@@ -97,7 +97,7 @@ auto store_duration(T BenchOptions::*field) {
   };
 }
 
-auto store_tls(std::string BenchTls::*field) {
+auto store_tls(std::string BenchTls::* field) {
   return [=](std::string_view text, BenchOptions& options) -> absl::Status {
     if (!options.tls) options.tls.emplace();
     (*options.tls).*field = std::string(text);

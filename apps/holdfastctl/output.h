@@ -64,9 +64,7 @@ Format parse_format(std::string_view name);
 [[noreturn]] void refuse_format(Format format);
 
 template <class Response>
-concept HasFields = requires(const Response& response) {
-  fields_text(response, false);
-};
+concept HasFields = requires(const Response& response) { fields_text(response, false); };
 
 // Must be called before a request is sent: a command must not change anything and then fail to show the answer.
 template <class Response>

@@ -137,8 +137,7 @@ std::string top_table_text(const TopTable& table, size_t name_width, size_t widt
                                 table.kind == TopIn::clients ? "CLIENT" : "PREFIX",
                                 [](size_t i) { return kTopColumns[i].title; }, "FOR EXAMPLE");
   for (const TopLine& line : table.lines)
-    text += line_text(
-        line.name, [&](size_t i) { return top_cell(line.values[i], kTopColumns[i].unit); }, line.example);
+    text += line_text(line.name, [&](size_t i) { return top_cell(line.values[i], kTopColumns[i].unit); }, line.example);
   return text;
 }
 

@@ -37,7 +37,7 @@ std::string parent_of(const std::string& path) {
 // LMDB returns EIO for an incomplete write. If the disk is nearly full, this returns ENOSPC instead.
 int reason_for(int rc, const std::string& path) {
   constexpr uint64_t kRoomBytesMin = 1 << 20;
-  struct statvfs space {};
+  struct statvfs space{};
   if (rc != EIO || statvfs(path.c_str(), &space) != 0) return rc;
   return space.f_bavail * space.f_frsize < kRoomBytesMin ? ENOSPC : rc;
 }

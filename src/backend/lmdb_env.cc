@@ -115,7 +115,7 @@ uint64_t LmdbEnv::counted_bytes() const {
 uint64_t LmdbEnv::allocated_bytes() const {
   constexpr uint64_t kBlockBytes = 512;  // of st_blocks
   mdb_filehandle_t file = 0;
-  struct stat status {};
+  struct stat status{};
   if (mdb_env_get_fd(env_, &file) != 0 || fstat(file, &status) != 0) return counted_bytes();
   return static_cast<uint64_t>(status.st_blocks) * kBlockBytes;
 }

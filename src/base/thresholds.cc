@@ -7,7 +7,7 @@ namespace holdfast {
 namespace {
 
 struct SmallValue {
-  size_t Thresholds::*threshold;
+  size_t Thresholds::* threshold;
   size_t value;
 };
 

@@ -11,9 +11,7 @@ namespace {
 
 // Accessor for a field of a nested struct: at<&ServerConfig::client_tls, &TlsFiles::cert_file>.
 template <auto... kPath>
-constexpr auto at = +[](ServerConfig& config) -> auto& {
-  return (config.*....*kPath);
-};
+constexpr auto at = +[](ServerConfig& config) -> auto& { return (config.*....*kPath); };
 
 constexpr Support built = Support::built;
 constexpr Support no_effect = Support::no_effect;

@@ -56,7 +56,7 @@ void ProposalTimer::apply(raft::Message order) {
   apply_.apply(std::move(order));
 }
 
-void ProposalTimer::record(const raft::Entries& entries, env::Instant ProposalTimes::*step) {
+void ProposalTimer::record(const raft::Entries& entries, env::Instant ProposalTimes::* step) {
   const std::lock_guard lock(mutex_);
   if (times_.empty()) return;
   const env::Instant now = clock_.now();

@@ -49,7 +49,7 @@ class ProposalTimer final : public AppendSink, public ApplySink, public ApplyLis
   void before_answers() override;
 
  private:
-  void record(const raft::Entries& entries, env::Instant ProposalTimes::*step);
+  void record(const raft::Entries& entries, env::Instant ProposalTimes::* step);
 
   const env::Clock& clock_;
   AppendSink& append_;

@@ -297,17 +297,17 @@ void SnapshotSender::send(raft::Message message) {
   snapshot->data = SharedBytes(membership::to_v2_store_json(*cluster));
   snapshot->metadata = {cluster->conf_state(), parts_.machine.consistent_index(), parts_.machine.consistent_term()};
   message.snapshot = std::move(snapshot);
-  parts_.snapshots.open(
-      parts_.machine.backend().shared_or_null(),
-      [this, message = std::move(message)](absl::StatusOr<BackendSnapshots::Opened> opened) mutable {
-        const MemberId to = message.to;
-        if (!opened.ok()) {
-          parts_.log.warn("failed to open a snapshot", {{"to", to}, {"error", holdfast::message(opened.status())}});
-          fail(to);
-          return report(to, raft::SnapshotStatus::failed);
-        }
-        parts_.peers.send_snapshot({std::move(message), opened->bytes, opened->read()});
-      });
+  parts_.snapshots.open(parts_.machine.backend().shared_or_null(),
+                        [this, message = std::move(message)](absl::StatusOr<BackendSnapshots::Opened> opened) mutable {
+                          const MemberId to = message.to;
+                          if (!opened.ok()) {
+                            parts_.log.warn("failed to open a snapshot",
+                                            {{"to", to}, {"error", holdfast::message(opened.status())}});
+                            fail(to);
+                            return report(to, raft::SnapshotStatus::failed);
+                          }
+                          parts_.peers.send_snapshot({std::move(message), opened->bytes, opened->read()});
+                        });
 }
 
 void SnapshotSender::fail(MemberId to) {

@@ -91,7 +91,7 @@ class KeyIndex {
   size_t size() const;
   int64_t alive() const {
     return alive_.load(std::memory_order_relaxed);
-  }                    // keys whose newest revision isn't a tombstone
+  }  // keys whose newest revision isn't a tombstone
   void check() const;  // for tests
   // For tests: calls `visit` with every entry, holding the lock once for all of them.
   void visit_entries(absl::FunctionRef<bool(KeyVersions&)> visit) const;

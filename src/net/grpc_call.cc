@@ -125,8 +125,7 @@ void UnaryCall::last_reference_gone() {
     return;
   }
   IoThread* thread = thread_;
-  thread->post(OnOwnThread(
-      this, settle, +[](UnaryCall* call) { call->recycle(); }));
+  thread->post(OnOwnThread(this, settle, +[](UnaryCall* call) { call->recycle(); }));
 }
 
 void UnaryCall::recycle() {

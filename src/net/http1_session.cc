@@ -35,8 +35,7 @@ std::string http_date(int64_t unix_nanoseconds) {
 // Removes line breaks, so that a handler's header can't start another one.
 std::string one_line(std::string_view text) {
   std::string out(text);
-  std::replace_if(
-      out.begin(), out.end(), [](char c) { return c == '\r' || c == '\n'; }, ' ');
+  std::replace_if(out.begin(), out.end(), [](char c) { return c == '\r' || c == '\n'; }, ' ');
   return out;
 }
 

@@ -162,7 +162,7 @@ std::vector<TlsFileCache::Stamp> TlsFileCache::stamps() const {
   const auto nanoseconds = [](const timespec& t) { return t.tv_sec * 1'000'000'000 + t.tv_nsec; };
   std::vector<Stamp> stamps;
   for (const std::string& file : files_) {
-    struct stat s {};
+    struct stat s{};
     if (file.empty() || ::stat(file.c_str(), &s) != 0) {
       stamps.emplace_back();
     } else {

@@ -267,7 +267,7 @@ absl::StatusOr<bool> PosixFileSystem::is_directory(const std::string& path) {
 }
 
 absl::StatusOr<env::DiskSpace> PosixFileSystem::disk_space(const std::string& path) {
-  struct statvfs space {};
+  struct statvfs space{};
   if (statvfs(path.c_str(), &space) != 0) return errno_status(errno, "statvfs", path);
   return env::DiskSpace{uint64_t{space.f_blocks} * space.f_frsize, uint64_t{space.f_bavail} * space.f_frsize};
 }

@@ -284,7 +284,7 @@ CpuSampler::CpuSampler()
   for (const CodeSegment& segment : code_segments())
     if (segment.is("libcrypto") || segment.is("libgcc")) buffer_->unsafe_code.push_back(segment);
   CHECK(active_buffer.exchange(buffer_.get()) == nullptr, "only one CpuSampler may exist");
-  struct sigaction action {};
+  struct sigaction action{};
   action.sa_sigaction = on_profiling_signal;
   action.sa_flags = SA_SIGINFO | SA_RESTART;
   sigaction(SIGPROF, &action, nullptr);

@@ -55,7 +55,7 @@ absl::StatusOr<std::vector<std::string>> SystemNameResolver::addresses(const std
 }
 
 absl::StatusOr<std::vector<env::NameResolver::Service>> SystemNameResolver::services(const std::string& name) {
-  struct __res_state state {};
+  struct __res_state state{};
   if (res_ninit(&state) != 0) return not_found(name, "the resolver can't be set up");
   const std::unique_ptr<struct __res_state, void (*)(res_state)> owned(&state, [](res_state s) { res_nclose(s); });
   std::vector<unsigned char> answer(kAnswerBytesMax);

@@ -108,7 +108,7 @@ class RotatedOutput final : public LogOutput {
     if (path_.has_parent_path()) std::filesystem::create_directories(path_.parent_path(), ignored);
     file_.reset(open_for_append(path_.string(), 0600));
     if (!file_.is_open()) return errno_status(errno, "open", path_.string());
-    struct stat info {};
+    struct stat info{};
     size_ = ::fstat(file_.number(), &info) == 0 ? static_cast<uint64_t>(info.st_size) : 0;
     return absl::OkStatus();
   }

@@ -223,15 +223,15 @@ PeerEndpoints::Handler promote_endpoint(const Identity& self, server::Membership
     if (token.starts_with(kBearer)) token.erase(0, kBearer.size());  // from members of etcd
     const absl::StatusOr<auth::Caller> caller = identify(token);
     if (!caller.ok()) return refuse(*exchange, self, caller.status());
-    membership.promote(
-        {.reply_on = &exchange->executor(), .caller = *caller}, MemberId(id), std::move(token),
-        [&self, &log, exchange, id](const absl::StatusOr<server::MembershipChanges::Members>& members) {
-          if (members.ok())
-            return exchange->respond(200, {{"Content-Type", "application/json"}, cluster_field(self)},
-                                     membership::to_json(*members));
-          log.warn("failed to promote a member", {{"member-id", MemberId(id)}, {"error", message(members.status())}});
-          refuse(*exchange, self, members.status());
-        });
+    membership.promote({.reply_on = &exchange->executor(), .caller = *caller}, MemberId(id), std::move(token),
+                       [&self, &log, exchange, id](const absl::StatusOr<server::MembershipChanges::Members>& members) {
+                         if (members.ok())
+                           return exchange->respond(200, {{"Content-Type", "application/json"}, cluster_field(self)},
+                                                    membership::to_json(*members));
+                         log.warn("failed to promote a member",
+                                  {{"member-id", MemberId(id)}, {"error", message(members.status())}});
+                         refuse(*exchange, self, members.status());
+                       });
   };
 }
 

@@ -29,11 +29,11 @@
 namespace holdfast::raft {
 
 // Result of a step: `ok`, or the reason why the message was rejected.
-enum class [[nodiscard]] StepResult : uint8_t{
-    ok,
-    proposal_dropped,  // fail the proposal at once: no leader, leadership transfer, too much uncommitted data ...
-    local_message,     // another member sent a message type that is only allowed locally
-    peer_not_found,    // a response came from a member outside the configuration
+enum class [[nodiscard]] StepResult : uint8_t {
+  ok,
+  proposal_dropped,  // fail the proposal at once: no leader, leadership transfer, too much uncommitted data ...
+  local_message,     // another member sent a message type that is only allowed locally
+  peer_not_found,    // a response came from a member outside the configuration
 };
 // Returns etcd's text: "raft proposal dropped", ...
 std::string_view text(StepResult result);

@@ -28,8 +28,7 @@ class ChunkStream final : public api::ResponseStream {
 
   void next(api::Done done) override {
     if (readers_ == nullptr) return done(chunks_->next());
-    readers_->run(
-        client_, [this] { return chunks_->next(); }, executor_, std::move(done));
+    readers_->run(client_, [this] { return chunks_->next(); }, executor_, std::move(done));
   }
   bool is_done() const override { return chunks_->is_done(); }
   absl::Status final_status() const override { return chunks_->final_status(); }

@@ -286,9 +286,8 @@ void SimDisk::undo_sync(env::Instant not_returned_by) {
 void SimDisk::crash_names(uint64_t keep_of_four) {
   std::set<std::pair<const Node*, std::string>> lost;
   for (const NameChange& change : pending_names_) {
-    const bool depends = std::any_of(change.begin(), change.end(), [&](const Entry& e) {
-      return lost.contains({e.directory.get(), e.name});
-    });
+    const bool depends = std::any_of(change.begin(), change.end(),
+                                     [&](const Entry& e) { return lost.contains({e.directory.get(), e.name}); });
     if (depends || !random_.chance(keep_of_four, 4)) {
       for (const Entry& e : change) lost.insert({e.directory.get(), e.name});
       continue;

@@ -387,7 +387,9 @@ TEST_P(BackendTest, DefragmentKeepsEverything) {  // BKT-14
   backend->force_commit({});
   world.run_ready();
   EXPECT_EQ(all_revisions(), before + "500=meanwhile ");
-  { ReadView gone = std::move(old); }
+  {
+    ReadView gone = std::move(old);
+  }
   crash();
   open();
   EXPECT_EQ(all_revisions(), before + "500=meanwhile ");

@@ -144,7 +144,7 @@ TEST_F(LmdbEngineTest, FreePagesBecomeHoles) {
     });
   };
   const auto allocated = [&] {
-    struct stat status {};
+    struct stat status{};
     EXPECT_EQ(stat((folder.path() + "/db").c_str(), &status), 0);
     return status.st_blocks * 512;
   };

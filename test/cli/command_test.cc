@@ -28,33 +28,28 @@ class CommandTest : public testing::Test {
     program.root.family_flags[0].hidden = true;
     program.root.family_flags[0].choices = {"a:1", "b:1"};
     const auto record = [this](const Arguments& words) { seen_ = words; };
-    program.root.commands = {{.usage = "get <key>",
-                              .summary = "Get a key",
-                              .group = "Keys",
-                              .flags = {{"prefix", &prefix_, "all keys"}},
-                              .run = record,
-                              .complete =
-                                  [](const Arguments&, const std::string&) {
-                                    return std::vector<std::string>{"k1", "k2"};
-                                  }},
-                             {.usage = "lease <subcommand>",
-                              .summary = "Leases",
-                              .group = "Keys",
-                              .commands = {{.usage = "grant <ttl>", .summary = "Create", .run = record},
-                                           {.usage = "list", .summary = "List", .run = record}}},
-                             {.usage = "save",
-                              .summary = "Save",
-                              .group = "Other",
-                              .flags = {{"to", &endpoint_, "a `FILE`"}},
-                              .run = record},
-                             {.usage = "lock <name>",
-                              .summary = "Lock",
-                              .group = "Other",
-                              .run =
-                                  [](const Arguments&) {
-                                    throw Exit{5, "it is taken", "Try again."};
-                                  }},
-                             completion_command("ctl")};
+    program.root.commands = {
+        {.usage = "get <key>",
+         .summary = "Get a key",
+         .group = "Keys",
+         .flags = {{"prefix", &prefix_, "all keys"}},
+         .run = record,
+         .complete = [](const Arguments&, const std::string&) { return std::vector<std::string>{"k1", "k2"}; }},
+        {.usage = "lease <subcommand>",
+         .summary = "Leases",
+         .group = "Keys",
+         .commands = {{.usage = "grant <ttl>", .summary = "Create", .run = record},
+                      {.usage = "list", .summary = "List", .run = record}}},
+        {.usage = "save",
+         .summary = "Save",
+         .group = "Other",
+         .flags = {{"to", &endpoint_, "a `FILE`"}},
+         .run = record},
+        {.usage = "lock <name>",
+         .summary = "Lock",
+         .group = "Other",
+         .run = [](const Arguments&) { throw Exit{5, "it is taken", "Try again."}; }},
+        completion_command("ctl")};
     program.root.commands.back().group = "Other";
     program.root.commands[2].flags[0].required = true;
     testing::internal::CaptureStdout();

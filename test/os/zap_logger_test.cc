@@ -220,7 +220,7 @@ TEST_F(LogFileTest, Rotation) {
             (std::vector<std::string>{"m-2026-01-02T15-04-05.015.log", "m-2026-01-02T15-04-05.016.log", "m.log"}));
   EXPECT_EQ(content(path("m.log")), "0123456789 line one\nx\n");
   EXPECT_EQ(content(path("m-2026-01-02T15-04-05.016.log")), "0123456789 line one\nx\n");
-  struct stat info {};
+  struct stat info{};
   ASSERT_EQ(::stat(path("m.log").c_str(), &info), 0);
   EXPECT_EQ(info.st_mode & 0777, 0600u);
 }

@@ -267,8 +267,7 @@ TEST(SimNetwork, StreamsArriveOrBreak) {
   int arrived = 0;
   int broken = 0;
   const auto carry = [&](uint64_t bytes) {
-    net.network.carry(
-        Address{1}, Address{2}, bytes, net.scheduler.now(), [&] { ++arrived; }, [&] { ++broken; });
+    net.network.carry(Address{1}, Address{2}, bytes, net.scheduler.now(), [&] { ++arrived; }, [&] { ++broken; });
   };
   carry(1000);
   net.scheduler.run_until(net.scheduler.now() + seconds(1));
