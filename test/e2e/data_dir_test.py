@@ -26,6 +26,14 @@ def contents(folder):
     return found
 
 
+def as_nobody(server):
+    """Returns the prefix of a command that runs as user nobody. A coverage build needs a folder that it may write."""
+    counters = os.path.join(server.folder, "counters")
+    os.mkdir(counters)
+    shutil.chown(counters, "nobody")
+    return ["env", f"GCOV_PREFIX={counters}", "setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
+
+
 class DataDir(unittest.TestCase):
     def server(self, *flags, environment=None):
         server = harness.Server(harness.HOLDFAST, *flags, environment=environment)
@@ -52,7 +60,7 @@ class DataDir(unittest.TestCase):
         os.chmod(server.folder, 0o755)
         os.mkdir(data, 0o700)
         server.binary = shutil.copy(harness.HOLDFAST, server.folder)  # the user may have no access to the build folder
-        server.prefix = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
+        server.prefix = as_nobody(server)
         self.refused(server, f"{data} belongs to user root, but this process runs as user nobody; to change that, run: "
                              f"chown -R nobody:nogroup {data}")
         subprocess.run(["chown", "-R", "nobody:nogroup", data], check=True)
@@ -274,7 +282,7 @@ class Flags(unittest.TestCase):
         os.chmod(server.folder, 0o755)
         subprocess.run(["chown", "-R", "nobody:nogroup", os.path.join(server.folder, "data")], check=True)
         server.binary = shutil.copy(harness.HOLDFAST, server.folder)
-        server.prefix = ["prlimit", "--memlock=65536", "setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
+        server.prefix = ["prlimit", "--memlock=65536", *as_nobody(server)]
         with self.assertRaisesRegex(RuntimeError, "--memory-mlock: cannot lock memory.*LimitMEMLOCK"):
             server.start()
 
