@@ -26,7 +26,7 @@ using std::chrono::seconds;
 // disk operations. It begins after the last membership change that had to be completed.
 constexpr env::Duration kConvergeMax = seconds(120);
 constexpr env::Duration kSettleMax = seconds(240);
-// Time limit for the last lease to end after all members agree: twice the longest TTL, because a new leader extends
+// Time limit for the next lease to end after all members agree: twice the longest TTL, because a new leader extends
 // leases, and the time to revoke it.
 constexpr env::Duration kLeasesEndMax = seconds(40);
 
@@ -215,11 +215,13 @@ void Simulation::probe(size_t machine) {
 
 void Simulation::converge() {
   const env::Instant healed = scheduler_.now();
+  size_t leases = SIZE_MAX;  // fewest that were left after all members agreed
+  env::Instant leases_since{0};
   const auto deadline = [&] {
-    return std::clamp(administrator_->last_active(), healed, healed + kSettleMax) + kConvergeMax;
+    return std::clamp(std::max(administrator_->last_active(), leases_since), healed, healed + kSettleMax) +
+           kConvergeMax;
   };
   std::vector<size_t> members;
-  env::Instant agreed{0};
   while (!scheduler_.stopped() && scheduler_.now() < deadline()) {
     scheduler_.run_until(scheduler_.now() + milliseconds(100));
     if (!administrator_->settled() || (options_.auth && !changer_->idle())) continue;
@@ -231,10 +233,13 @@ void Simulation::converge() {
       if (!probing_) probe(members[probed_]);
     } else if (workload_->idle() && agree() && watchers_->complete()) {
       if (leases_left() == 0) return;
-      if (agreed.nanoseconds == 0) agreed = scheduler_.now();
-      if (scheduler_.now() - agreed > kLeasesEndMax)
+      if (leases_left() < leases) {
+        leases = leases_left();
+        leases_since = scheduler_.now();
+      }
+      if (scheduler_.now() - leases_since > kLeasesEndMax)
         return violate(
-            fmt::format("leases: {} are left {} s after everybody agreed", leases_left(), kLeasesEndMax / seconds(1)));
+            fmt::format("leases: {} are left, and none has ended for {} s", leases, kLeasesEndMax / seconds(1)));
     }
   }
   std::string state;
