@@ -230,22 +230,6 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
   return storage;
 }
 
-namespace {
-
-// A first start may end after it has created the log, but before it has saved the entries that found the cluster.
-// Without them the member would wait for ever. A log without a hard state has acknowledged nothing, so the member can
-// found the cluster again, provided that the flags still describe it.
-void resume_founding(const MemberConfig& config, StoredLog& log) {
-  if (!log.reopened || !log.contents.hard_state.empty() || config.force_new_cluster) return;
-  const auto origin = origin_by_flags(config);
-  if (!origin.ok() || origin->self != log.member || origin->cluster != log.cluster) return;
-  log.contents.entries.clear();
-  log.known_members = origin->members;
-  log.founders = membership::bootstrap_peers(origin->members);
-}
-
-}  // namespace
-
 absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& world,
                                            const OpenEngine& open_engine, std::optional<ClusterOrigin> origin) {
   auto directory = prepare_data_directory(world.files, world.log, config);
@@ -279,7 +263,6 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
   if (absl::Status s = world.files.sync_directory(config.snap_dir()); !s.ok()) return s;
   auto log = directory->has_log ? reopen_log(wal_world, config) : begin_log(wal_world, config, *origin);
   if (!log.ok()) return log.status();
-  resume_founding(config, *log);
   if (etcd_data) engine = take_over_etcd_data(*etcd_data, wal_world, config, *log, *std::move(engine));
   if (!engine.ok()) return engine.status();
   engine = recover_snapshot_backend(world.files, config.snap_dir(), log->snapshot, *std::move(engine), world.log);

@@ -306,23 +306,11 @@ TEST(DataDirectory, FirstStartNeedsItsOwnNameAndNoProxyDirectory) {
   EXPECT_TRUE(directory.disk.files_under("/").empty());
 }
 
-TEST(DataDirectory, InterruptedFoundingIsResumedOnlyWithTheSameFlags) {
+// A log without entries may be that of a member that joins, and its flags may describe the cluster's first day.
+TEST(DataDirectory, AnExistingLogNeverFoundsACluster) {
   Directory directory;
-  const auto founders = [&] { return directory.start().value().log.founders.size(); };
-  const raft::Entry first = wal::entry(1, 1, "x");
-  ASSERT_TRUE(directory.start().value().log.wal->save({}, {&first, 1}).ok());  // as if the hard state was torn off
-  EXPECT_EQ(founders(), 1u);
-  EXPECT_TRUE(directory.start().value().log.contents.entries.empty());
-
-  const MemberConfig same = directory.config;
-  directory.config.initial_cluster["two"] = {"http://two"};
-  EXPECT_EQ(founders(), 0u);
-  directory.config = same;
-  directory.config.initial_cluster_state = ClusterState::existing;
-  EXPECT_EQ(founders(), 0u);
-  directory.config = same;
-  ASSERT_TRUE(directory.start().value().log.wal->save(wal::state(1, 0, 1), {&first, 1}).ok());
-  EXPECT_EQ(founders(), 0u);
+  EXPECT_EQ(directory.start().value().log.founders.size(), 1u);
+  EXPECT_EQ(directory.start().value().log.founders.size(), 0u);
 }
 
 TEST(DataDirectory, LogWithMalformedMetadataIsRefused) {
