@@ -124,8 +124,13 @@ absl::StatusOr<HashKv> hash_kv(Console& console, const std::string& path, int64_
 
   mvcc::KeptRevisions kept(*kept_revisions);
   const bool nothing_kept = kept.empty();
+  // Without live keys, all records count, except those that etcd's compaction deletes (docs/decisions/0084).
+  auto compacted_live = nothing_kept ? kept_at(**file, *compacted) : std::vector<RevisionPair>();
+  if (!compacted_live.ok()) return compacted_live.status();
+  mvcc::KeptRevisions last_changes(*compacted_live);
   mvcc::RevisionHash hash(result.compact_revision, result.revision);
   absl::Status status = for_each_record(**file, [&](const StoredRecord& record) {
+    if (nothing_kept && record.at.revision.main == *compacted && !last_changes.contains(record.at.revision)) return;
     hash.add(record.at, record.value, kept.contains(record.at.revision), nothing_kept);
   });
   if (!status.ok()) return status;

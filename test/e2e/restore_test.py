@@ -182,6 +182,22 @@ class Restore(unittest.TestCase):
         return server, os.path.join(server.folder, "data"), server.json("endpoint", "hashkv")[0]["HashKV"]["hash"]
 
     # UTL-01 UTL-02 UTL-08
+    # The compacted revision has changed a key twice, and no key is left (docs/decisions/0084).
+    @unittest.skipUnless(ETCD, harness.NO_ETCD)
+    def test_hash_of_a_store_without_live_keys(self):
+        hashes = []
+        for binary in ETCD, harness.HOLDFAST:
+            server = harness.Server(binary).start()
+            self.addCleanup(server.close)
+            server.etcdctl("txn", stdin="\nput k v\ndel --from-key a\n\n\n")
+            for command in ["compaction", "--physical", "2"], ["put", "z", "v"], ["del", "z"]:
+                server.etcdctl(*command)
+            path = os.path.join(server.folder, "snapshot")
+            server.etcdctl("snapshot", "save", path)
+            hashes += [server.json("endpoint", "hashkv")[0]["HashKV"]["hash"],
+                       json.loads(run(UTL, "hashkv", path, "-w", "json").stdout)["hash"]]
+        self.assertEqual(hashes, hashes[:1] * 4)
+
     @unittest.skipUnless(ETCD, harness.NO_ETCD)
     def test_defrag_and_migrate_in_a_directory_of_etcd(self):
         server, data, hashed = self.filled(ETCD)
