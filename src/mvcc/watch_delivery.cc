@@ -530,7 +530,9 @@ void WatchHub::continue_large_response() {
   const std::unique_ptr<LargeWatchResponse> response = std::move(turn->second);
   large_.erase(turn);
   end_measuring(stream_of(watchers_[watcher]));
-  if (!measured.ok()) return wait_for_scan(watcher);  // the scan finds out whether the events still exist
+  // The pin was revoked: a scan finds out whether the events still exist.
+  if (absl::IsUnavailable(measured.status())) return wait_for_scan(watcher);
+  CHECK(measured.ok(), "the store is damaged: {}", message(measured.status()));
 
   Watcher& w = watchers_[watcher];
   Stream& stream = stream_of(w);
