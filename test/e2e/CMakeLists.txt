@@ -30,6 +30,8 @@ foreach(release IN LISTS etcd_releases)
     holdfast_python_test(e2e_${name}_${release} ${name}_test.py NEEDS programs PARTS etcd-releases
                          ENVIRONMENT HOLDFAST_ETCD=${etcd})
   endforeach()
+  holdfast_python_test(e2e_snapshot_${release} snapshot_test.py SELECT AmongEtcd NEEDS programs PARTS etcd-releases
+                       ENVIRONMENT HOLDFAST_ETCD=${etcd})
 endforeach()
 
 # The harness gives servers four I/O threads. These run with the fewest, and with more than the default ever has.

@@ -50,6 +50,7 @@ class Member:
                 *self.cluster.flags, *self.flags, *flags]
 
     def start(self, *flags, state="new"):
+        harness.note_crash(self.process, self.log)
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen([*self.prefix, *self.command(*flags, state=state)], stdout=log, stderr=log)
         return self

@@ -51,6 +51,7 @@ class Server:
 
     def launch(self):
         """Starts the process, without waiting for it."""
+        note_crash(self.process, self.log)
         peer = f"http://127.0.0.1:{self.peer_port}"
         with open(os.path.join(self.folder, "log"), "ab") as log:
             self.process = subprocess.Popen(
@@ -132,13 +133,13 @@ class Server:
                 for kv in self.everything()}
 
 
+CRASH_SIGNALS = signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV
 CRASHES = []  # test/conftest.py reports them
 
 
 def note_crash(process, read_log):
     """Records it if the process is a Holdfast that has crashed. A test may otherwise never look at it again."""
-    if process and HOLDFAST in process.args and -process.returncode in (signal.SIGABRT, signal.SIGBUS, signal.SIGFPE,
-                                                                        signal.SIGILL, signal.SIGSEGV):
+    if process and HOLDFAST in process.args and -(process.poll() or 0) in CRASH_SIGNALS:
         CRASHES.append(f"{signal.Signals(-process.returncode).name}: {read_log()[-3000:]}")
 
 

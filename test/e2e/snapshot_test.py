@@ -7,7 +7,7 @@ import unittest
 import urllib.request
 
 import harness
-from cluster_harness import Cluster, harness_wait
+from cluster_harness import Cluster
 
 BENCH = harness.BENCH
 ETCD = harness.ETCD
@@ -81,7 +81,6 @@ class CatchUp(unittest.TestCase):
         cluster.assert_equal_hashes(self)
 
 
-# Members before 3.6 publish their attributes in v2 requests, which apply doesn't support yet.
 @unittest.skipUnless(harness.have("etcdctl") and os.path.exists(BENCH) and harness.version_of(ETCD) >= (3, 4),
                      "etcd 3.7, etcdctl or holdfast-bench is missing")
 class AmongEtcd(CatchUp):
