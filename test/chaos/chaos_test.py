@@ -48,7 +48,7 @@ class Chaos(unittest.TestCase):
 
     def run_scenario(self, name, **environment):
         """Returns the scenario's report."""
-        environment = {"TSAN_OPTIONS": f"suppressions={HERE.parent}/tsan-suppressions.txt", **os.environ, **environment}
+        environment = {"TSAN_OPTIONS": f'suppressions="{HERE.parent}/tsan-suppressions.txt"', **os.environ, **environment}
         status = sandbox.run([sys.executable, "-B", HERE / "scenarios.py", name, self.folder, str(SEED), str(SECONDS)],
                              self.log, SECONDS + EXTRA_SECONDS_MAX, environment)
         print(self.log.read_text())
