@@ -207,7 +207,7 @@ namespace {
 using google::protobuf::FieldDescriptor;
 using google::protobuf::Message;
 
-std::string quoted(std::string_view text) {
+std::string in_quotes(std::string_view text) {
   std::string out;
   json::append_string(out, text);
   return out;
@@ -230,7 +230,7 @@ class Value {
       case FieldDescriptor::CPPTYPE_STRING: {
         const std::string text = one ? r.GetString(message_, &field_) : r.GetRepeatedString(message_, &field_, at_);
         return field_.type() == FieldDescriptor::TYPE_BYTES ? fmt::format("\"{}\"", absl::Base64Escape(text))
-                                                            : quoted(text);
+                                                            : in_quotes(text);
       }
       case FieldDescriptor::CPPTYPE_INT64:
         return fmt::format("{}", r.GetInt64(message_, &field_));
@@ -307,7 +307,7 @@ std::string json_text(const Message& response, bool hex) {
 
 std::string json_text(const pb::LeaseGrantResponse& response, bool) {
   return fmt::format("{{{}\"ID\":{},\"TTL\":{},\"Error\":{}}}", open_header(response.header()), response.id(),
-                     response.ttl(), quoted(response.error()));
+                     response.ttl(), in_quotes(response.error()));
 }
 
 std::string json_text(const pb::LeaseKeepAliveResponse& response, bool) {
@@ -332,7 +332,7 @@ std::string json_text(const pb::WatchResponse& response, bool) {
   return fmt::format(
       "{{\"Header\":{},\"Events\":{},\"CompactRevision\":{},\"Canceled\":{},\"Created\":{},\"CancelReason\":{}}}",
       message_json(response.header(), false), list_json(response, events, false), response.compact_revision(),
-      response.canceled(), response.created(), quoted(response.cancel_reason()));
+      response.canceled(), response.created(), in_quotes(response.cancel_reason()));
 }
 
 }  // namespace holdfast::ctl
