@@ -11,6 +11,7 @@ class Authority:
         self.folder = tempfile.TemporaryDirectory(prefix="holdfast-tls-")
         self.certificate = self.file("ca.pem")
         self.sh("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
+                "-addext", "keyUsage=critical,keyCertSign,cRLSign",  # Python 3.13 demands it
                 "-subj", f"/CN={name}", "-keyout", self.file("ca.key"), "-out", self.certificate)
 
     def file(self, name):
@@ -31,13 +32,26 @@ class Authority:
                 "-out", self.file(f"{name}.pem"))
         return self.file(f"{name}.pem"), self.file(f"{name}.key")
 
-    def revoke(self, name):
-        """Returns the path of a revocation list with that certificate, in DER format."""
+    def ca(self, *arguments):
+        self.sh("ca", "-batch", "-config", "ca.conf", "-keyfile", "ca.key", "-cert", "ca.pem", *arguments)
+
+    def forget(self):
+        """Empties the database of `openssl ca`."""
         open(self.file("index.txt"), "w").close()
         with open(self.file("ca.conf"), "w") as f:
-            f.write("[ca]\ndefault_ca=d\n[d]\ndatabase=index.txt\ndefault_md=sha256\ndefault_crl_days=2\n")
-        flags = ["-config", "ca.conf", "-keyfile", "ca.key", "-cert", "ca.pem"]
-        self.sh("ca", *flags, "-revoke", f"{name}.pem")
-        self.sh("ca", *flags, "-gencrl", "-out", "crl.pem")
+            f.write("[ca]\ndefault_ca=d\n[d]\ndatabase=index.txt\ndefault_md=sha256\ndefault_crl_days=2\n"
+                    "rand_serial=yes\npolicy=p\n[p]\ncommonName=supplied\n")
+
+    def expire(self, name):
+        """Replaces the certificate by one that has expired."""
+        self.forget()
+        self.ca("-in", f"{name}.csr", "-startdate", "20200101000000Z", "-enddate", "20200102000000Z",
+                "-notext", "-outdir", ".", "-out", f"{name}.pem")
+
+    def revoke(self, name):
+        """Returns the path of a revocation list with that certificate, in DER format."""
+        self.forget()
+        self.ca("-revoke", f"{name}.pem")
+        self.ca("-gencrl", "-out", "crl.pem")
         self.sh("crl", "-in", "crl.pem", "-outform", "DER", "-out", "crl.der")
         return self.file("crl.der")

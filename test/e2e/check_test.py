@@ -55,7 +55,7 @@ class Check(unittest.TestCase):
         flags = [f"--listen-client-urls={secure}", f"--advertise-client-urls={secure}", f"--cert-file={certificate}"]
         self.check(0, r"expires in \d days\nwarning .*doesn't name 127.0.0.1", *flags, f"--key-file={key}")
         self.check(1, "PROBLEM .*ca.key", *flags, f"--key-file={authority.file('ca.key')}")
-        authority.sh("x509", "-req", "-in", "server.csr", "-signkey", key, "-days", "-1", "-out", certificate)
+        authority.expire("server")
         self.check(1, "PROBLEM .*has expired", *flags, f"--key-file={key}")
 
     def test_data_directory(self):

@@ -85,8 +85,7 @@ class Member:
         self.process.send_signal(signal.SIGCONT)
 
     def wait_ready(self, seconds=30):
-        harness_wait(lambda: self.etcdctl("endpoint", "health", check=False).returncode == 0, seconds,
-                     lambda: f"{self.name} is not ready:\n{self.log()}", self)
+        harness_wait(lambda: harness.serves(self), seconds, lambda: f"{self.name} is not ready:\n{self.log()}", self)
         return self
 
     def log(self):

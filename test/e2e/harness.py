@@ -67,7 +67,7 @@ class Server:
         end = time.monotonic() + patience
         while time.monotonic() < end and self.process.poll() is None:
             # etcdctl is slow if nobody listens on the port.
-            if self.listens() and self.etcdctl("endpoint", "health", check=False).returncode == 0:
+            if self.listens() and serves(self):
                 return self
             time.sleep(0.02)
         raise RuntimeError("did not start:\n" + self.log()[-3000:])
@@ -147,6 +147,12 @@ def etcdctl_patience(must_succeed):
     """Returns etcdctl's timeout: long if the command must succeed, because the machine may be busy, and short if the
     caller polls."""
     return ["--dial-timeout=20s", "--command-timeout=20s"] if must_succeed else ["--command-timeout=5s"]
+
+
+def serves(member):
+    """Returns whether the member answers a linearizable read. Since 3.5, etcdctl also fails for an alarm."""
+    result = member.etcdctl("endpoint", "health", check=False)
+    return result.returncode == 0 or "Active Alarm(s)" in result.stdout + result.stderr
 
 
 def listens(port):

@@ -15,9 +15,8 @@ ETCD = harness.ETCD
 
 
 def restore_tool():
-    """Returns the path of that etcd's etcdutl, or of etcdctl, which did its work before 3.5."""
-    beside = os.path.join(os.path.dirname(ETCD), "etcdutl")
-    return beside if os.path.exists(beside) else "etcdctl"
+    """Returns the path of a tool that restores snapshots for that etcd. Up to 3.5, etcdctl does it."""
+    return harness.ETCDUTL_37 if harness.version_of(ETCD) >= (3, 6) else "etcdctl"
 
 
 def files_under(folder):
@@ -266,6 +265,7 @@ class AndBack(unittest.TestCase):
 
 @unittest.skipUnless(harness.version_of(ETCD) and harness.have("etcdctl"), "etcd or etcdctl is missing")
 class Snapshots(unittest.TestCase):
+    @unittest.skipIf(harness.version_of(ETCD)[:2] == (3, 6), "not for this release of etcd: it refuses snapshots of 3.7")
     def test_etcd_restores_a_holdfast_snapshot(self):
         server = Server(HOLDFAST)
         self.addCleanup(server.close)

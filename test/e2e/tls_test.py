@@ -180,8 +180,8 @@ class Tls(unittest.TestCase):
         server = self.start("--auto-tls", "--self-signed-cert-validity", "3", client=["--insecure-skip-tls-verify", "--insecure-transport=false"])
         made = os.path.join(server.folder, "data", "fixtures", "client", "cert.pem")
         text = run("openssl", "x509", "-noout", "-text", "-in", made).stdout
-        for part in ("O = etcd", "IP Address:127.0.0.1", "secp521r1", "CA:TRUE", "TLS Web Server Authentication"):
-            self.assertIn(part, text)
+        for part in ("O=etcd", "IP Address:127.0.0.1", "secp521r1", "CA:TRUE", "TLS Web Server Authentication"):
+            self.assertIn(part, text.replace(" = ", "="))  # OpenSSL 3.0 has spaces
         self.assertEqual(run("openssl", "x509", "-noout", "-checkend", str(2 * 365 * 86400), "-in", made).returncode, 0)
         self.assertTrue(self.works(server, ["--cacert", made]))
         before = self.serial(server)
