@@ -1,6 +1,8 @@
 #include "backend/lmdb_env.h"
 
+#include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
@@ -44,6 +46,16 @@ absl::StatusCode code_of(int rc) {
   }
 }
 
+// LMDB would create its lock file sparse and write to it through a memory map, which on a full disk raises SIGBUS.
+// Returns an errno if there is no space. LMDB reports other errors itself.
+int reserve_lock_file(const std::string& path) {
+  constexpr off_t kBytes = 4096 + (kReadersMax + 2) * 64;  // a header, and a cache line for each reader
+  const int file = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+  const int rc = file < 0 ? errno : posix_fallocate(file, 0, kBytes);
+  if (file >= 0) ::close(file);
+  return rc == ENOSPC || rc == EDQUOT ? rc : 0;
+}
+
 }  // namespace
 
 absl::Status lmdb_status(int rc, std::string_view operation, std::string_view path) {
@@ -54,6 +66,8 @@ absl::Status lmdb_status(int rc, std::string_view operation, std::string_view pa
 absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& options) {
   std::shared_ptr<LmdbEnv> self(new LmdbEnv);  // shared by the engine and the readers that began on it
   self->path_ = options.path;
+  const std::string lock_path = options.path + "-lock";
+  if (int rc = reserve_lock_file(lock_path); rc != 0) return lmdb_status(rc, "allocate", lock_path);
   constexpr unsigned kFlags = MDB_NOSUBDIR | MDB_NOTLS | MDB_NORDAHEAD;
   constexpr uint64_t kMapBytesMin = uint64_t{1} << 30;
   for (uint64_t map_bytes = options.map_bytes;; map_bytes /= 2) {

@@ -1,4 +1,6 @@
 // Tests the LMDB engine with an error in each file operation in turn, with exhausted resources, and with damaged files.
+#include <sys/stat.h>
+
 #include <filesystem>
 #include <fstream>
 
@@ -137,6 +139,14 @@ TEST_F(LmdbErrorTest, TransactionThatDoesNotFitChangesNothing) {
   EXPECT_EQ(message(status), with_path("backend: write {}: MDB_MAP_FULL: Environment mapsize limit reached"));
   EXPECT_TRUE(put(*engine, "small").ok());
   EXPECT_EQ(keys(*engine), "small");
+}
+
+// A write to a hole in its memory map would raise SIGBUS on a full disk.
+TEST_F(LmdbErrorTest, LockFileHasNoHoles) {
+  const auto engine = *open();
+  struct stat lock{};
+  ASSERT_EQ(stat((options.path + "-lock").c_str(), &lock), 0);
+  EXPECT_GE(lock.st_blocks * 512, lock.st_size);
 }
 
 TEST_F(LmdbErrorTest, MapIsHalvedUntilTheKernelAcceptsIt) {
