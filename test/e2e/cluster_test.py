@@ -59,20 +59,6 @@ class ThreeMembers(unittest.TestCase):
         first.start().wait_ready()
         self.assertEqual(first.get("k"), "w")
 
-    def test_a_dead_leader_is_not_waited_for(self):
-        words = "the leader's process has ended"
-        dead, other = self.cluster.followers()
-        leader = self.cluster.leader()
-        dead.kill()
-        harness_wait(lambda: "Connection refused" in other.log(), 30, other.log, other)
-        self.assertNotIn(words, other.log())
-        dead.start().wait_ready()
-        leader.kill()
-        self.cluster.leader([dead, other])
-        for member in (dead, other):
-            harness_wait(lambda: words in member.log(), 20, member.log)
-            self.assertEqual(member.log().count(words), 1, member.log())
-
     # OPS-17
     def test_a_member_rejoins_after_graceful_shutdown(self):
         follower = self.cluster.followers()[0]
@@ -161,3 +147,25 @@ class PeerPort(unittest.TestCase):
         self.assertEqual((answer.status, body), (400, "wrong raft message type\n"))
         answer, body = self.ask("POST", "/raft/snapshot", self.introduction(), b"\x7f" + bytes(20))
         self.assertEqual(answer.status, 400)
+
+
+@unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
+class DeadLeader(unittest.TestCase):
+    def setUp(self):
+        # On a busy machine, a short timeout would replace the leader before the test kills it.
+        self.cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--heartbeat-interval=200", "--election-timeout=5000"]).start()
+        self.addCleanup(self.cluster.close)
+
+    def test_a_dead_leader_is_not_waited_for(self):
+        words = "the leader's process has ended"
+        dead, other = self.cluster.followers()
+        leader = self.cluster.leader()
+        dead.kill()
+        harness_wait(lambda: "Connection refused" in other.log(), 30, other.log, other)
+        self.assertNotIn(words, other.log())
+        dead.start().wait_ready()
+        leader.kill()
+        self.cluster.leader([dead, other])
+        for member in (dead, other):
+            harness_wait(lambda: words in member.log(), 20, member.log)
+            self.assertEqual(member.log().count(words), 1, member.log())
