@@ -33,6 +33,7 @@
 #include "absl/status/statusor.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "base/thresholds.h"
 #include "base/types.h"
 #include "consensus/listeners.h"
 #include "consensus/peers.h"
