@@ -23,7 +23,6 @@
 namespace holdfast::backend {
 namespace {
 
-constexpr std::string_view kLockSuffix = "-lock";
 constexpr std::string_view kGuardSuffix = ".guard";
 constexpr std::string_view kDefragmentSuffix = ".defrag";
 constexpr std::string_view kSuccessorSuffix = ".successor";

@@ -66,7 +66,7 @@ absl::Status lmdb_status(int rc, std::string_view operation, std::string_view pa
 absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& options) {
   std::shared_ptr<LmdbEnv> self(new LmdbEnv);  // shared by the engine and the readers that began on it
   self->path_ = options.path;
-  const std::string lock_path = options.path + "-lock";
+  const std::string lock_path = options.path + std::string(kLockSuffix);
   if (int rc = reserve_lock_file(lock_path); rc != 0) return lmdb_status(rc, "allocate", lock_path);
   constexpr unsigned kFlags = MDB_NOSUBDIR | MDB_NOTLS | MDB_NORDAHEAD;
   constexpr uint64_t kMapBytesMin = uint64_t{1} << 30;

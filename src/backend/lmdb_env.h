@@ -19,6 +19,9 @@
 
 namespace holdfast::backend {
 
+// LMDB appends this to the path of a database to name its lock file.
+inline constexpr std::string_view kLockSuffix = "-lock";
+
 absl::Status lmdb_status(int rc, std::string_view operation, std::string_view path);
 
 inline MDB_val to_val(std::string_view bytes) { return {bytes.size(), const_cast<char*>(bytes.data())}; }
