@@ -1,4 +1,4 @@
-// What the server reports about itself at its start: its version, and the log line with all settings.
+// Builds what the server reports at its start: its version, and the log line with all settings.
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// The multi-version key-value store. Every put and delete adds a record to Bucket::key under a new revision, and an
-// index in memory maps each key to its revisions (KV-01..31, BKT-11..13; etcd server/storage/mvcc).
+// Store keeps keys with their past versions. Every put and delete adds a record to Bucket::key under a new revision,
+// and an index in memory maps each key to its revisions (KV-01..31, BKT-11..13; etcd server/storage/mvcc).
 //
 // There is one writer (the apply owner); any thread may read. A read transaction is a snapshot: it sees the store at
 // its revision, whatever is written or compacted meanwhile. Readers and the writer block each other only for short,

@@ -1,5 +1,5 @@
-// Randomized parameters of a simulation run: cluster size, member settings, network, faults and client behaviour. All
-// of them come from the seed. config_of() derives one member's settings from them.
+// Knobs holds the parameters of a simulation run: cluster size, member settings, network, faults and client behaviour.
+// All of them come from the seed. config_of() derives one member's settings from them.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// Simulated clients that send random requests and record the history. Each has one operation in progress. If the
-// response doesn't arrive in time, the outcome is recorded as unknown and the client continues.
+// Workload runs simulated clients that send random requests and record the history. Each has one operation in progress.
+// If the response doesn't arrive in time, the outcome is recorded as unknown and the client continues.
 #pragma once
 
 #include <map>
