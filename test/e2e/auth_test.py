@@ -303,7 +303,11 @@ class AuthInMixedCluster(unittest.TestCase):
             clients[step % 3].call(method, request)
 
         def log_in(client, user):
-            return [("token", client.call("Authenticate", pb.AuthenticateRequest(name=user, password="pw")).token)]
+            token = [("token", client.call("Authenticate", pb.AuthenticateRequest(name=user, password="pw")).token)]
+            # etcd refuses a token until it has applied the login (TRP-29).
+            harness_wait(lambda: "StatusCode" not in clients[1].answer("Range", pb.RangeRequest(key=b"a"), token), 30,
+                         lambda: "etcd doesn't know the token")
+            return token
 
         def put(client, key, token):
             return "StatusCode" not in client.answer("Put", pb.PutRequest(key=key), token)
@@ -313,7 +317,7 @@ class AuthInMixedCluster(unittest.TestCase):
             self.assertEqual([(put(c, b"a1", token), put(c, b"b", token)) for c in clients], [(True, False)] * 3)
         root = log_in(clients[0], "root")
         # The leader revokes an expired lease as root.
-        clients[1].call("LeaseGrant", pb.LeaseGrantRequest(ID=7, TTL=1), metadata=root)
+        clients[1].call("LeaseGrant", pb.LeaseGrantRequest(ID=7, TTL=3), metadata=root)
         clients[2].call("Put", pb.PutRequest(key=b"leased", lease=7), metadata=root)
         leased = pb.RangeRequest(key=b"leased")
         harness_wait(lambda: not any(c.call("Range", leased, metadata=root).kvs for c in clients), 30,

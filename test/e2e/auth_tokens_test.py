@@ -109,8 +109,10 @@ class Tokens(unittest.TestCase):
         for _ in range(3):
             for first in cluster.members:
                 token = log_in(first.url)
-                for member in cluster.members:  # at once, even if it hasn't applied the login yet
+                for member in cluster.members[1:]:  # at once, even if it hasn't applied the login yet
                     self.assertIs(reads(member.url, token), True, f"token of {first.name} on {member.name}")
+                # etcd refuses the token until then (TRP-29).
+                harness_wait(lambda: reads(cluster.members[0].url, token) is True, 30, lambda: f"token of {first.name} on etcd")
         for member in cluster.members:
             self.assertEqual(reads(member.url, token, b"b"), (403, "etcdserver: permission denied"))
             self.assertEqual(reads(member.url, token[:-1] + "x"), (401, "etcdserver: invalid auth token"))
