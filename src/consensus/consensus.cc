@@ -74,7 +74,9 @@ absl::Status Consensus::open() {
 absl::Status Consensus::open_raft() {
   const auto& [config, world, executors, peers, log] = dependencies_;
   const auto cluster = state_.machine->cluster();
-  const raft::ConfState conf_state = cluster->is_established() ? cluster->conf_state() : raft::ConfState{};
+  // Founders are voters before their entries are applied, so that the first election needn't wait for that.
+  const raft::ConfState conf_state =
+      cluster->is_established() ? cluster->conf_state() : raft::ConfState{.voters = log.founders};
   const Index applied_before = state_.machine->consistent_index();
   if (config.force_new_cluster && log.reopened)
     if (absl::Status s = startup::force_new_cluster(dependencies_.log, world.log, conf_state, applied_before); !s.ok())
@@ -86,9 +88,6 @@ absl::Status Consensus::open_raft() {
       RaftOwner::Parts{executors.raft, executors.log, *storage_, shared_.raft_log, world.log, world.metrics,
                        shared_.raft_state, shared_.waits, shared_.ids, peers},
       owner_options(config, raft_config(config, log, world.random.next())));
-  if (!log.founders.empty())
-    if (absl::Status s = raft->bootstrap(log.founders); !s.ok()) return s;
-  shared_.raft_state.set_committed(raft->node().committed());  // with the founders
   reads = std::make_unique<ReadIndex>(executors.raft, shared_.ids, shared_.raft_state, *raft, world.log, world.metrics,
                                       ReadIndex::Options{config.request_timeout()});
   return absl::OkStatus();

@@ -26,7 +26,7 @@ class GuardedNode : private raft::RawNode {
   explicit GuardedNode(const raft::Config& config);
 
   using RawNode::applied, RawNode::committed, RawNode::has_leader, RawNode::id, RawNode::state, RawNode::term;
-  using RawNode::bootstrap, RawNode::campaign, RawNode::has_ready, RawNode::propose;
+  using RawNode::campaign, RawNode::has_ready, RawNode::propose;
   using RawNode::report_snapshot, RawNode::report_unreachable, RawNode::transfer_leader;
   const RawNode& raw() const { return *this; }
 

@@ -50,8 +50,6 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void publish_status_to(std::function<void(raft::Status)> publish) { publish_status_ = std::move(publish); }
   void add_listener(LeadershipListener& listener) { listeners_.push_back(&listener); }
 
-  // Writes the first members of a new cluster to the log (RAL-15). Call it before start().
-  absl::Status bootstrap(const std::vector<raft::Founder>& peers) { return node_.bootstrap(peers); }
   // The methods below may be called before start(), but take effect only after it. Call them on the raft executor,
   // except for post_*(), begin_transfer() and ask_match(), which are thread-safe.
   void start();

@@ -115,11 +115,16 @@ absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster&
   return members;
 }
 
-std::vector<raft::Founder> bootstrap_peers(const std::vector<MemberRecord>& members) {
-  std::vector<raft::Founder> peers;
-  for (const MemberRecord& member : members) peers.push_back({member.id, SharedBytes(to_json(member))});
-  std::sort(peers.begin(), peers.end(), [](const raft::Founder& a, const raft::Founder& b) { return a.id < b.id; });
-  return peers;
+std::vector<raft::Entry> founding_entries(std::vector<MemberRecord> members) {
+  std::ranges::sort(members, {}, &MemberRecord::id);
+  std::vector<raft::Entry> entries;
+  for (const MemberRecord& member : members) {
+    raft::Entry& entry = entries.emplace_back(
+        raft::conf_change_entry(raft::ConfChange{.node_id = member.id, .context = SharedBytes(to_json(member))}));
+    entry.term = Term(1);
+    entry.index = Index(entries.size());
+  }
+  return entries;
 }
 
 }  // namespace holdfast::membership

@@ -1,6 +1,6 @@
 // Parses --initial-cluster, the list of members of a new cluster (etcd types.URLsMap, membership.NewClusterFromURLsMap;
-// MEM-01..03, RAL-15, TRP-40). Also validates URL lists, and derives the founding members and the peers with which raft
-// is bootstrapped.
+// MEM-01..03, RAL-15, TRP-40). Also validates URL lists, and derives the founding members and the entries with which
+// their logs begin.
 #pragma once
 
 #include <map>
@@ -10,7 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "membership/cluster.h"
-#include "raft/raw_node.h"
+#include "raft/raftpb.h"
 
 namespace holdfast::membership {
 
@@ -29,8 +29,8 @@ absl::StatusOr<std::vector<std::string>> parse_urls(const std::vector<std::strin
 // Returns the members ordered by id. As in etcd, two members with the same id and an id of 0 are errors.
 absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster& cluster, std::string_view token);
 
-// Returns the peers that each initial member passes to raft::RawNode::bootstrap(): ordered by id, with the member's
-// JSON (RAL-15).
-std::vector<raft::Founder> bootstrap_peers(const std::vector<MemberRecord>& members);
+// Returns the entries with which the log of each founding member begins: one conf change of term 1 for each member,
+// ordered by id, with the member's JSON. They count as committed (RAL-15).
+std::vector<raft::Entry> founding_entries(std::vector<MemberRecord> members);
 
 }  // namespace holdfast::membership

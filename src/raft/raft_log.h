@@ -129,7 +129,7 @@ class Log {
   // Commits up to `id` if that is higher than the commit index and the log contains exactly this entry. For leaders:
   // the term must be their own (Raft 5.4.2). Returns true if the commit index has changed.
   bool maybe_commit(EntryId id);
-  // Sets the commit index without any check. Only for bootstrap and restart.
+  // Sets the commit index without any check. Only at the start.
   void set_committed(Index index) { committed_ = index; }
 
   bool has_next_committed(AllowUnstable allow) const;

@@ -17,28 +17,6 @@ RawNode::RawNode(const Config& config)
       previous_soft_state_(raft_.soft_state()),
       previous_hard_state_(raft_.hard_state()) {}
 
-absl::Status RawNode::bootstrap(const std::vector<Founder>& peers) {
-  if (peers.empty()) return absl::InvalidArgumentError("must provide at least one peer to Bootstrap");
-  if (raft_.log().storage().last_index() != Index(0))
-    return absl::FailedPreconditionError("can't bootstrap a nonempty Storage");
-  // Nothing of this is stored yet, so the first Ready must contain all of it.
-  previous_hard_state_ = {};
-  raft_.become_follower(Term(1), kNone);
-  std::vector<Entry> entries;
-  for (const Founder& peer : peers) {
-    Entry entry = conf_change_entry(ConfChange{.node_id = peer.id, .context = peer.context});
-    entry.term = Term(1);
-    entry.index = Index(entries.size() + 1);
-    entries.push_back(std::move(entry));
-  }
-  raft_.log().append(Entries(std::move(entries)));
-  raft_.log().set_committed(Index(peers.size()));
-  // Apply the changes now, so that the founders may campaign at once. They are applied again with their entries.
-  for (size_t i = 0; i < peers.size(); ++i)
-    raft_.apply_conf_change(as_v2(ConfChange{.node_id = peers[i].id}), Index(i + 1));
-  return absl::OkStatus();
-}
-
 StepResult RawNode::campaign() {
   Message message;
   message.type = MessageType::hup;

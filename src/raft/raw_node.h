@@ -7,7 +7,7 @@
 // With Config::async_storage_writes don't call advance(). When a write is done, step the responses in its
 // MsgStorageAppend or MsgStorageApply, or send them if they are addressed to other members. See ready.h.
 //
-// A Founder is an initial member of a new cluster. must_sync() decides whether a write must be synced to disk.
+// must_sync() decides whether a write must be synced to disk.
 #pragma once
 
 #include <cstdint>
@@ -25,21 +25,10 @@
 
 namespace holdfast::raft {
 
-// A founding member, and the context of its conf change entry (RAL-15: the member as JSON).
-struct Founder {
-  MemberId id;
-  SharedBytes context;
-};
-
 class RawNode {
  public:
   // Config::validate() must return OK. Ends the process if the log or ConfState in Storage is inconsistent.
   explicit RawNode(const Config& config);
-
-  // Starts a new cluster. The first log entries are one conf change per founder, in the given order, and count as
-  // committed. Every founder writes the same entries to its own log (RAL-15). Errors: no peers, or the log is not
-  // empty.
-  absl::Status bootstrap(const std::vector<Founder>& peers);
 
   void tick() { raft_.tick(); }
   StepResult campaign();

@@ -32,25 +32,18 @@ absl::StatusOr<Founding> found(const startup::MemberConfig& config) {
     if (member.name == config.name) founding.self.node_id = member.id;
     founding.cluster.add(member, founding.records);
   }
-  founding.at.term = Term(1);
-  for (const raft::Founder& peer : membership::bootstrap_peers(*members)) {
-    founding.at.index = Index(founding.at.index.value + 1);
-    founding.entries.push_back(
-        {.term = founding.at.term,
-         .index = founding.at.index,
-         .type = raft::EntryType::conf_change,
-         .data = SharedBytes(raft::encoded(raft::ConfChange{.node_id = peer.id, .context = peer.context}))});
-  }
+  founding.entries = membership::founding_entries(*members);
+  founding.at.term = founding.entries.back().term;
+  founding.at.index = founding.entries.back().index;
   founding.at.conf_state = founding.cluster.conf_state();
   return founding;
 }
 
 absl::Status write_log(const wal::World& world, const startup::MemberConfig& config, const Founding& founding) {
   if (absl::Status s = world.files.create_directories(config.wal_path()); !s.ok()) return s;
-  auto log = wal::Wal::create(world, {}, config.wal_path(), wal::encode(founding.self));
-  if (!log.ok()) return log.status();
   const raft::HardState state{founding.at.term, founding.at.conf_state.voters.front(), founding.at.index};
-  if (absl::Status s = (*log)->save(state, founding.entries); !s.ok()) return s;
+  auto log = wal::Wal::create(world, {}, config.wal_path(), wal::encode(founding.self), state, founding.entries);
+  if (!log.ok()) return log.status();
   wal::Snapshotter snapshotter(world, config.snap_dir());
   const raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(founding.cluster)), founding.at};
   if (absl::Status s = snapshotter.save_snap(snapshot); !s.ok()) return s;

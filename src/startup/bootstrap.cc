@@ -104,9 +104,14 @@ absl::StatusOr<StoredLog> begin_log(const wal::World& world, const MemberConfig&
   log.cluster = origin.cluster;
   log.known_members = origin.members;
   log.remotes = origin.remotes;
-  if (origin.kind == ClusterOrigin::Kind::founded) log.founders = membership::bootstrap_peers(origin.members);
+  if (origin.kind == ClusterOrigin::Kind::founded) {
+    for (const membership::MemberRecord& member : origin.members) log.founders.push_back(member.id);
+    log.contents.entries = membership::founding_entries(origin.members);
+    log.contents.hard_state = {.term = log.contents.entries.back().term, .commit = log.contents.entries.back().index};
+  }
   auto wal = wal::Wal::create(world, wal_options(config), config.wal_path(),
-                              wal::encode(wal::Metadata{log.member, log.cluster}));
+                              wal::encode(wal::Metadata{log.member, log.cluster}), log.contents.hard_state,
+                              log.contents.entries);
   if (!wal.ok()) return with_prefix("failed to create WAL", wal.status());
   log.wal = *std::move(wal);
   world.logger.info("starting local member", {{"local-member-id", log.member}, {"cluster-id", log.cluster}});

@@ -19,7 +19,7 @@
 #include "base/log.h"
 #include "env/file_system.h"
 #include "membership/cluster.h"
-#include "raft/raw_node.h"
+#include "raft/raftpb.h"
 #include "raft/storage.h"
 #include "startup/cluster_finder.h"
 #include "startup/member_config.h"
@@ -46,13 +46,14 @@ struct StoredLog {
   std::unique_ptr<wal::Wal> wal;
   raft::SnapshotMetadata snapshot;  // the snapshot that the log starts from; without its configuration
   wal::Contents contents;
-  std::vector<raft::Founder> founders;                  // the members of a new cluster, else empty
+  std::vector<MemberId> founders;                       // only at the first start of a new cluster
   std::vector<membership::MemberRecord> known_members;  // only for a new member: known before its log lists them
   std::vector<membership::MemberRecord> remotes;        // only for a member that joins: see ClusterOrigin
 };
 // Returns the new cluster that the flags describe, without contacting other members. FailedPrecondition if the cluster
 // exists already, because its members must be contacted, or if the flags don't name this member.
 absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config);
+// The log of a founding member appears together with its founding entries, so a crash can't leave it without members.
 absl::StatusOr<StoredLog> begin_log(const wal::World& world, const MemberConfig& config, const ClusterOrigin& origin);
 absl::StatusOr<StoredLog> reopen_log(const wal::World& world, const MemberConfig& config);
 

@@ -70,14 +70,15 @@ Wal::~Wal() {
 }
 
 absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const World& world, const WalOptions& options,
-                                                 const std::string& directory, std::string_view metadata) {
+                                                 const std::string& directory, std::string_view metadata,
+                                                 const raft::HardState& state, std::span<const raft::Entry> entries) {
   const std::string path = without_trailing_slashes(directory);
   const absl::StatusOr<bool> present = exists(world.files, path);
   if (!present.ok()) return present.status();
   if (*present) return make_status(absl::StatusCode::kAlreadyExists, fmt::format("wal: {}: file already exists", path));
   const std::string temporary = path + ".tmp";
   std::unique_ptr<Wal> wal(new Wal(world, options, path, std::string(metadata)));
-  const absl::Status status = wal->create_in(temporary);
+  const absl::Status status = wal->create_in(temporary, state, entries);
   if (!status.ok()) {
     world.logger.warn("failed to create a WAL",
                       {{"tmp-dir-path", temporary}, {"dir-path", path}, {"error", message(status)}});
@@ -88,9 +89,10 @@ absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const World& world, const WalOp
   return wal;
 }
 
-// Writes the first segment with its three records to a temporary directory, and then renames the directory, so that the
+// Writes the first segment to a temporary directory, and then renames the directory, so that the
 // log appears as a whole.
-absl::Status Wal::create_in(const std::string& temporary) {
+absl::Status Wal::create_in(const std::string& temporary, const raft::HardState& state,
+                            std::span<const raft::Entry> entries) {
   env::FileSystem& files = world_.files;
   if (absl::Status s = files.remove_all(temporary); !s.ok()) return s;
   if (absl::Status s = files.create_directories(temporary); !s.ok()) return s;
@@ -105,6 +107,7 @@ absl::Status Wal::create_in(const std::string& temporary) {
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
   writer_.put(RecordType::snapshot, encode(SnapshotRecord{}));
+  buffer(state, entries);
   if (absl::Status s = flush_and_sync(); !s.ok()) return s;
 
   if (absl::Status s = sync_directory_timed(temporary); !s.ok()) return s;
@@ -229,11 +232,7 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   return absl::OkStatus();
 }
 
-absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry> entries, Sync sync) {
-  if (!health_.ok()) return health_;
-  if (state.empty() && entries.empty()) return absl::OkStatus();
-  const bool must_sync = sync == Sync::always || !entries.empty() ||
-                         (!state.empty() && (state.term != state_.term || state.vote != state_.vote));
+void Wal::buffer(const raft::HardState& state, std::span<const raft::Entry> entries) {
   for (const raft::Entry& entry : entries) writer_.put_entry(entry);
   if (!entries.empty()) last_index_ = entries.back().index;
   if (!state.empty()) {
@@ -242,6 +241,14 @@ absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry
     if (mutant("wal.forgets_vote")) written.vote = {};
     writer_.put(RecordType::state, encode(written));
   }
+}
+
+absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry> entries, Sync sync) {
+  if (!health_.ok()) return health_;
+  if (state.empty() && entries.empty()) return absl::OkStatus();
+  const bool must_sync = sync == Sync::always || !entries.empty() ||
+                         (!state.empty() && (state.term != state_.term || state.vote != state_.vote));
+  buffer(state, entries);
   if (tail_offset() >= options_.segment_bytes) return cut();
   if (must_sync) return flush_and_sync();
   if (writer_.buffered().size() <= options_.buffered_bytes_max) return absl::OkStatus();

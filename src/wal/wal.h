@@ -77,9 +77,12 @@ class Wal {
   struct Opened;
 
   // Creates a log in `directory`, either completely or not at all: it is written to "{directory}.tmp", which is then
-  // renamed. An empty directory is replaced. Returns AlreadyExists if there are segments.
+  // renamed. An empty directory is replaced. Returns AlreadyExists if there are segments. The log begins with `entries`
+  // and `state`, which start at index 1 and may be empty.
   static absl::StatusOr<std::unique_ptr<Wal>> create(const World& world, const WalOptions& options,
-                                                     const std::string& directory, std::string_view metadata);
+                                                     const std::string& directory, std::string_view metadata,
+                                                     const raft::HardState& state = {},
+                                                     std::span<const raft::Entry> entries = {});
   // Reads the log from the segment that contains `from`, and prepares it for appending: everything after the last valid
   // record is overwritten with zeros. {0, 0} is the beginning of the log. After an error with Fault::torn_tail, call
   // repair() and try again.
@@ -129,7 +132,9 @@ class Wal {
   struct Instruments;
   Wal(const World& world, const WalOptions& options, std::string directory, std::string metadata);
 
-  absl::Status create_in(const std::string& temporary);
+  absl::Status create_in(const std::string& temporary, const raft::HardState& state,
+                         std::span<const raft::Entry> entries);
+  void buffer(const raft::HardState& state, std::span<const raft::Entry> entries);
   absl::Status settle_tail() const;
   absl::Status open_segments(const std::vector<SegmentName>& names);
   bool release_before(Index index);

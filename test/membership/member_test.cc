@@ -100,14 +100,15 @@ TEST(InitialCluster, AllFoundersMakeTheSameEntries) {  // RAL-15, TRP-40, MEM-03
   const auto cluster = parse_initial_cluster("x=http://h1:1,y=http://h2:1,z=http://h3:1");
   const auto members = founding_members(*cluster, "token");
   ASSERT_TRUE(members.ok());
-  const auto peers = bootstrap_peers({members->rbegin(), members->rend()});
-  ASSERT_EQ(peers.size(), 3u);
+  ASSERT_TRUE(std::ranges::is_sorted(*members, {}, &MemberRecord::id));
+  const auto entries = founding_entries({members->rbegin(), members->rend()});
+  ASSERT_EQ(entries.size(), 3u);
   for (size_t i = 0; i < 3; ++i) {
-    if (i > 0) {
-      EXPECT_LT(peers[i - 1].id, peers[i].id);
-    }
-    EXPECT_EQ(peers[i].id, (*members)[i].id);
-    EXPECT_EQ(peers[i].context.view(), to_json((*members)[i]));
+    const MemberRecord& member = (*members)[i];
+    EXPECT_EQ(entries[i].term, Term(1));
+    EXPECT_EQ(entries[i].index, Index(i + 1));
+    EXPECT_EQ(raft::decode_conf_change(entries[i].data).value(),
+              (raft::ConfChange{.node_id = member.id, .context = SharedBytes(to_json(member))}));
   }
   EXPECT_FALSE(founding_members({{"a", {"http://h:1"}}, {"b", {"http://h:1"}}}, "t").ok());
 }

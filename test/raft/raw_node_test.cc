@@ -54,30 +54,6 @@ void finish(Single& s, const Message& work) {
   }
 }
 
-TEST(Bootstrap, MakesTheSameFirstEntriesEverywhere) {  // RAL-15
-  Single s;
-  s.node.emplace(s.config);
-  const std::vector<Founder> peers{{MemberId(1), SharedBytes(R"({"id":1})")},
-                                   {MemberId(2), SharedBytes(R"({"id":2})")}};
-  ASSERT_TRUE(s.node->bootstrap(peers).ok());
-  const Ready ready = s.node->ready();
-  EXPECT_EQ(*ready.hard_state, (HardState{Term(1), kNone, Index(2)}));
-  EXPECT_TRUE(ready.must_sync);
-  ASSERT_EQ(ready.entries.size(), 2u);
-  ASSERT_EQ(ready.committed_entries.size(), 2u);
-  for (size_t i = 0; i < 2; ++i) {
-    const Entry& entry = ready.entries[i];
-    EXPECT_EQ(entry.term, Term(1));
-    EXPECT_EQ(entry.index, Index(i + 1));
-    const auto change = decode_conf_change(entry.data.view());
-    ASSERT_TRUE(change.ok());
-    EXPECT_EQ(*change, (ConfChange{.node_id = peers[i].id, .context = peers[i].context}));
-  }
-  s.storage.append(ready.entries);
-  EXPECT_FALSE(s.node->bootstrap(peers).ok());
-  EXPECT_FALSE(s.node->bootstrap({}).ok());
-}
-
 TEST(RawNode, AQuietNodeHasNoReady) {
   Single s;
   s.start_with_voters({MemberId(1), MemberId(2)});

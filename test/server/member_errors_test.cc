@@ -85,7 +85,7 @@ TEST(MemberErrors, FromTheFirstStartToTheStop) {
     FailingMember world(failure);
     failure.begin();
     world.start();
-    const bool was_ready = world.wait_until([&] { return world.ready; });
+    world.wait_until([&] { return world.ready; });
     const int acknowledged = world.put(5);
     world.stop_unless_it_ends();
     EXPECT_FALSE(log_sync_failed(failure) && world.runs());
@@ -93,8 +93,6 @@ TEST(MemberErrors, FromTheFirstStartToTheStop) {
 
     world.restart();
     ASSERT_TRUE(world.runs());
-    // As in etcd, a member whose first start ended before it saved the founding entries waits for a leader for ever.
-    if (!was_ready && world.member->node().committed() == Index(0)) return;
     ASSERT_TRUE(world.wait_until([&] { return world.ready; }));
     EXPECT_GE(world.revision(), 1 + acknowledged);
     EXPECT_EQ(world.put(1), 1);

@@ -25,7 +25,7 @@ struct LogStartTest : ::testing::Test {
     auto begun = begin_log(world.world, config, *origin);
     EXPECT_TRUE(begun.ok()) << begun.status();
     log = *std::move(begun);
-    for (const raft::Founder& peer : log.founders) voters.voters.push_back(peer.id);
+    voters.voters = log.founders;
     others = voters.voters;
     std::erase(others, log.member);
   }
@@ -76,6 +76,14 @@ TEST_F(LogStartTest, InitialMembersComeFromFlags) {
   EXPECT_EQ(log.cluster, membership::cluster_id(voters.voters));
   config.initial_cluster_state = ClusterState::existing;
   EXPECT_FALSE(origin_by_flags(config).ok()) << "others must be asked";
+}
+
+// RAL-15
+TEST_F(LogStartTest, ANewLogHasItsFoundingEntries) {
+  disk.crash();
+  reopen();
+  EXPECT_EQ(log.contents.entries.size(), 3u);
+  EXPECT_EQ(log.contents.hard_state, (raft::HardState{.term = Term(1), .commit = Index(3)}));
 }
 
 // A snapshot of our own that was under way when a later one came is noted behind it.
