@@ -34,6 +34,13 @@ class Lint(unittest.TestCase):
         texts = {path: (self.root / path).read_text() for path in self.lint.cpp_files("src")}
         return self.lint.check_with_clang_tidy(self.lint.plan(self.lint.changed_lines("HEAD"), texts), seconds)
 
+    def test_the_base_is_the_last_recorded_run(self):
+        head = self.lint.git("rev-parse", "--short", "HEAD").strip()
+        for commit, base in (head, head), ("0123abc", "HEAD~1"), ("", "HEAD~1"):
+            self.write("docs/conformance.md", f"| `test` | all | 2026-12-25 | {commit} | 19 |\n")
+            self.assertEqual(self.lint.default_base(), base)
+            (self.root / "docs/conformance.md").unlink()
+
     def test_only_changed_lines_count(self):
         self.write("src/a.cc", "int one() { return 1; }\n")
         self.assertTrue(self.passes())
