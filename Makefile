@@ -60,8 +60,8 @@ image:
 cross-test:
 	@tools/install-deps test package-test
 	@$(MAKE) --no-print-directory package image ARCH=arm64
-	python3 -m pytest test/packages/cross_test.py
-	HOLDFAST_TOOLS=build/arm64/bin python3 -m pytest test/e2e/image_test.py
+	HOLDFAST_NO_SKIPS=1 python3 -m pytest test/packages/cross_test.py
+	HOLDFAST_NO_SKIPS=1 HOLDFAST_TOOLS=build/arm64/bin python3 -m pytest test/e2e/image_test.py
 
 demo:
 	@tools/install-deps build demo
