@@ -56,7 +56,7 @@ class Chaos(unittest.TestCase):
         return json.loads((self.folder / "report.json").read_text())
 
     def test_faults_lose_nothing(self):
-        harness.require(harness.ETCD_37, harness.NO_ETCD.format("3.7"))
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
         report = self.run_scenario("faults", HOLDFAST_TEST_THRESHOLDS="small")
         self.assertRegex(report["verdict"], "^good", self.where)
         self.assertEqual(report["missing"], [], f"these never happened; {self.where}")

@@ -150,7 +150,7 @@ def power_on(members):
 class Cluster(cluster_harness.Cluster):
     def __init__(self, folder, flags):
         """The members write their logs to `folder`."""
-        super().__init__(flags=flags)
+        super().__init__(flags=["--election-timeout=500", *flags])
         self.folder = folder
         self.members = [Member(self, number) for number in (1, 2, 3)]
         self.router = network.Router(self.members)

@@ -19,20 +19,9 @@ class ThreeMembers:
         self.addCleanup(self.cluster.close)
         self.cluster.start()
 
-    def etcdctl_when_healthy(self, by, *arguments):
-        """Runs etcdctl until the cluster accepts the request: connections count as healthy only after five seconds
-        (CLU-04)."""
-        end = []
-
-        def try_it():
-            end[:] = [by.etcdctl(*arguments, check=False)]
-            return end[0].returncode == 0
-        harness_wait(try_it, 30, lambda: end[0].stderr)
-        return end[0].stdout
-
     def add(self, by, name, url):
         """Adds a member and returns its id."""
-        return self.etcdctl_when_healthy(by, "member", "add", name, f"--peer-urls={url}").split()[1]
+        return by.etcdctl_when_healthy("member", "add", name, f"--peer-urls={url}").split()[1]
 
     def assert_serving(self, *members):
         """Checks that the members still run after a second, when removed members have exited, and that they accept
@@ -40,7 +29,7 @@ class ThreeMembers:
         time.sleep(1.5)
         for number, member in enumerate(members):
             self.assertTrue(member.running(), f"{member.name} ended with {member.process.returncode}:\n{member.log()}")
-            self.etcdctl_when_healthy(member, "put", "still", str(number))
+            member.etcdctl_when_healthy("put", "still", str(number))
         self.cluster.assert_equal_hashes(self, members)
 
 
@@ -50,15 +39,15 @@ class Mistakes(ThreeMembers):
         alias = self.add(first, "alias", f"http://localhost:{second.peer_port}")
         harness_wait(lambda: second.has_said("mismatch member") or second.has_said("ID mismatch"), 20, second.log)
         self.assert_serving(first, second, third)
-        self.etcdctl_when_healthy(first, "member", "remove", alias)
+        first.etcdctl_when_healthy("member", "remove", alias)
         self.assert_serving(first, second, third)
 
     def test_a_removed_member_is_added_again(self):
         first, second, gone = self.cluster.members
-        self.etcdctl_when_healthy(first, "put", "before", "removal")
+        first.etcdctl_when_healthy("put", "before", "removal")
         old_id = gone.hex_id()
         gone.pause()
-        self.etcdctl_when_healthy(first, "member", "remove", old_id)
+        first.etcdctl_when_healthy("member", "remove", old_id)
         self.add(first, gone.name, gone.peer_url)
         # The old process still runs, with the address of the new member.
         gone.resume()
@@ -90,16 +79,16 @@ class Mistakes(ThreeMembers):
         third.start().wait_ready()
         copy.start()
         for i in range(20):
-            self.etcdctl_when_healthy(first, "put", f"key{i}", "x")
+            first.etcdctl_when_healthy("put", f"key{i}", "x")
         self.assert_serving(first, second)
 
     def test_a_backup_restored_under_an_id_in_use(self):
         first, second, third = self.cluster.members
-        self.etcdctl_when_healthy(first, "put", "k", "v")
+        first.etcdctl_when_healthy("put", "k", "v")
         backup = self.cluster.folder + "/backup"
         first.etcdctl("snapshot", "save", backup)
         for i in range(20):
-            self.etcdctl_when_healthy(first, "put", f"key{i}", "x")
+            first.etcdctl_when_healthy("put", f"key{i}", "x")
         third.stop()
         shutil.rmtree(third.data_dir)
         first.etcdctl("snapshot", "restore", backup, "--name", third.name, "--data-dir", third.data_dir,
@@ -117,11 +106,11 @@ class SwappedAddresses(ThreeMembers):
     def test_swapped_addresses(self):
         first, second, third = self.cluster.members
         for member, other in ((second, third), (third, second)):
-            self.etcdctl_when_healthy(first, "member", "update", member.hex_id(),
+            first.etcdctl_when_healthy("member", "update", member.hex_id(),
                                       f"--peer-urls=http://localhost:{other.peer_port}")
         self.assert_serving(first, second, third)
         for member in (second, third):
-            self.etcdctl_when_healthy(first, "member", "update", member.hex_id(), f"--peer-urls={member.peer_url}")
+            first.etcdctl_when_healthy("member", "update", member.hex_id(), f"--peer-urls={member.peer_url}")
         self.assert_serving(first, second, third)
 
 

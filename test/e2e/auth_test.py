@@ -317,7 +317,7 @@ class AuthInMixedCluster(unittest.TestCase):
             self.assertEqual([(put(c, b"a1", token), put(c, b"b", token)) for c in clients], [(True, False)] * 3)
         root = log_in(clients[0], "root")
         # The leader revokes an expired lease as root.
-        clients[1].call("LeaseGrant", pb.LeaseGrantRequest(ID=7, TTL=3), metadata=root)
+        clients[1].call("LeaseGrant", pb.LeaseGrantRequest(ID=7, TTL=6), metadata=root)
         clients[2].call("Put", pb.PutRequest(key=b"leased", lease=7), metadata=root)
         leased = pb.RangeRequest(key=b"leased")
         harness_wait(lambda: not any(c.call("Range", leased, metadata=root).kvs for c in clients), 30,

@@ -161,10 +161,7 @@ class Refusals(unittest.TestCase):
         others = [m for m in cluster.members if m is not gone]
         identity = gone.hex_id()
         gone.kill()
-
-        def removed():
-            return others[0].etcdctl("member", "remove", identity, check=False).returncode == 0
-        harness_wait(removed, 20, others[0].log)
+        others[0].etcdctl_when_healthy("member", "remove", identity)
         gone.start()
         harness_wait(lambda: not gone.running(), 30, gone.log)
         self.assertIn("the member has been permanently removed from the cluster", gone.log())

@@ -48,7 +48,8 @@ class Peak:
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
 class CatchUp(unittest.TestCase):
     def test_memory_stays_small(self):
-        cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--snapshot-count=20", "--snapshot-catchup-entries=5"]).start()
+        cluster = Cluster(*[harness.HOLDFAST] * 3,
+                          flags=["--snapshot-count=20", "--snapshot-catchup-entries=5", "--election-timeout=3000"]).start()
         self.addCleanup(cluster.close)
         leader, behind = cluster.leader(), cluster.followers()[0]
         behind.kill()

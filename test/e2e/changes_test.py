@@ -36,17 +36,6 @@ class Changes(unittest.TestCase):
         self.load.members = list(members)
         self.load.wait_for_progress()
 
-    def etcdctl(self, member, *arguments):
-        """Repeats the command until it succeeds: the cluster rejects changes for a while after members have joined
-        or left (CLU-04)."""
-        end = []
-
-        def done():
-            end[:] = [member.etcdctl(*arguments, check=False)]
-            return end[0].returncode == 0
-        harness_wait(done, 40, lambda: f"{arguments}: {end[0].stderr}")
-        return end[0].stdout
-
     def id_of(self, by, member):
         lines = [line.split(", ") for line in by.etcdctl("member", "list").stdout.splitlines()]
         return next(fields[0] for fields in lines if member.peer_url in fields)
@@ -56,7 +45,7 @@ class Changes(unittest.TestCase):
 
     def remove(self, by, member):
         number = self.id_of(by, member)
-        self.etcdctl(by, "member", "remove", number)
+        by.etcdctl_when_healthy("member", "remove", number)
         self.cluster.members.remove(member)
         self.assertEqual(member.process.wait(20), 0, member.log())
 
@@ -66,7 +55,7 @@ class Changes(unittest.TestCase):
         first = members[0]
         # A learner joins; the leader is killed before it is promoted.
         learner = self.numbered(Member(self.cluster, "m4", harness.HOLDFAST))
-        self.etcdctl(first, "member", "add", learner.name, "--learner", f"--peer-urls={learner.peer_url}")
+        first.etcdctl_when_healthy("member", "add", learner.name, "--learner", f"--peer-urls={learner.peer_url}")
         members.append(learner)
         learner.start(state="existing")
         voters = members[:3]
@@ -75,7 +64,7 @@ class Changes(unittest.TestCase):
         by = next(m for m in voters if m is not leader)
         self.clients_use(voters)
         leader.start()
-        self.etcdctl(by, "member", "promote", self.id_of(by, learner))
+        by.etcdctl_when_healthy("member", "promote", self.id_of(by, learner))
         learner.wait_ready()
         self.clients_use(members)
         # Removes a follower and then the leader, while clients have pending requests.
@@ -90,7 +79,7 @@ class Changes(unittest.TestCase):
         self.assertEqual(self.listed(by), sorted(m.peer_url for m in members))
         # Two members remain; a third one joins.
         fresh = self.numbered(Member(self.cluster, "m5", harness.HOLDFAST))
-        self.etcdctl(by, "member", "add", fresh.name, f"--peer-urls={fresh.peer_url}")
+        by.etcdctl_when_healthy("member", "add", fresh.name, f"--peer-urls={fresh.peer_url}")
         members.append(fresh)
         fresh.start(state="existing").wait_ready()
         self.clients_use(members)
@@ -107,8 +96,8 @@ class Changes(unittest.TestCase):
         self.clients_use(rest)
         # More entries than the log keeps, so it needs a snapshot.
         self.load.wait_for_progress(900)
-        self.etcdctl(by, "member", "remove", number)
-        self.etcdctl(by, "member", "add", lost.name, f"--peer-urls={lost.peer_url}")
+        by.etcdctl_when_healthy("member", "remove", number)
+        by.etcdctl_when_healthy("member", "add", lost.name, f"--peer-urls={lost.peer_url}")
         lost.start(state="existing").wait_ready()
         harness_wait(lambda: lost.has_said("applied snapshot") and lost.has_said("ready to serve"), 20, lost.log)
         # Its name may also have come with the snapshot.

@@ -46,7 +46,7 @@ class Member:
                 "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
                 *(self.bootstrap or ["--initial-cluster", self.cluster.initial_cluster()]),
                 "--initial-cluster-state", state,
-                "--heartbeat-interval=50", "--election-timeout=500", *harness.own_flags(self.binary),
+                "--heartbeat-interval=50", "--election-timeout=1000", *harness.own_flags(self.binary),
                 *self.cluster.flags, *self.flags, *flags]
 
     def start(self, *flags, state="new"):
@@ -105,6 +105,18 @@ class Member:
         if check and result.returncode != 0:
             raise AssertionError(f"{self.name}: etcdctl {arguments}: {result.stderr}\n{self.log()}")
         return result
+
+    def etcdctl_when_healthy(self, *arguments):
+        """Repeats the command until it succeeds, and returns its output. A cluster refuses changes of its members until
+        its connections are five seconds old (CLU-04)."""
+        results = []
+
+        def done():
+            results.append(self.etcdctl(*arguments, check=False))
+            # An earlier attempt may have removed the member although its answer was lost.
+            return results[-1].returncode == 0 or (len(results) > 1 and "member not found" in results[-1].stderr)
+        harness_wait(done, 40, lambda: f"{self.name}: etcdctl {arguments}: {results[-1].stderr}\n{self.log()}")
+        return results[-1].stdout
 
     def json(self, *arguments):
         return json.loads(self.etcdctl(*arguments, "-w", "json").stdout)

@@ -2,6 +2,7 @@
 peer port, and members that are silent, killed or stopped. RAFT-01..08 RAFT-13 RAFT-16 RAFT-22 OPS-17 MEM-08 VER-01"""
 import http.client
 import json
+import pathlib
 import unittest
 import urllib.error
 import urllib.request
@@ -167,5 +168,5 @@ class DeadLeader(unittest.TestCase):
         leader.kill()
         self.cluster.leader([dead, other])
         for member in (dead, other):
-            harness_wait(lambda: words in member.log(), 20, member.log)
-            self.assertEqual(member.log().count(words), 1, member.log())
+            harness_wait(lambda: member.has_said(words), 20, member.log)
+            self.assertEqual(pathlib.Path(member.log_path).read_text().count(words), 1, member.log())

@@ -52,7 +52,7 @@ class Runner:
         self.program = os.path.join(folder, "etcdctl")
         os.symlink(os.path.abspath(program), self.program)
         self.folder = folder
-        self.server = harness.Server(server).start()
+        self.server = harness.Server(server, "--bcrypt-cost=4").start()
         self.names = {"{URL}": self.server.url, "{PORT}": str(self.server.client_port),
                       "{PEER}": str(self.server.peer_port), "{FOLDER}": folder}
         header = self.server.json("endpoint", "status")[0]["Status"]["header"]

@@ -253,7 +253,7 @@ class Flags(unittest.TestCase):
                                     (["--election-timeout=10"], 1, "--election-timeout"),
                                     (["stray"], 1, "is not a valid flag"),
                                     (["--listen-client-urls=http://example.com:1"], 1, "expected IP in URL"),
-                                    (["--initial-cluster=other=http://127.0.0.1:1"], 1, "default")):
+                                    (["--initial-cluster=other=http://127.0.0.1:1"], 1, "couldn't find local name")):
             with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as folder:
                 ran = subprocess.run([harness.HOLDFAST, "--data-dir", os.path.join(folder, "d"), *flags],
                                      capture_output=True, text=True, timeout=30)
@@ -271,6 +271,7 @@ class Flags(unittest.TestCase):
             self.assertFalse(os.path.exists(os.path.join(folder, "d", "member", "wal")))
 
     # F-029
+    @unittest.skipUnless(os.geteuid() == 0 and harness.have("setpriv"), "only root can start a server as another user")
     def test_locked_memory(self):
         server = harness.Server(harness.HOLDFAST, "--memory-mlock")
         self.addCleanup(server.close)

@@ -25,7 +25,8 @@ class Faults(unittest.TestCase):
     def start(self, count):
         from history import Load
         # A member that was isolated for a while needs a snapshot.
-        self.cluster = Cluster(*[harness.HOLDFAST] * count, flags=["--snapshot-count=200", "--snapshot-catchup-entries=50"])
+        self.cluster = Cluster(*[harness.HOLDFAST] * count,
+                               flags=["--snapshot-count=200", "--snapshot-catchup-entries=50", "--election-timeout=500"])
         self.addCleanup(self.cluster.close)
         for number, member in enumerate(self.cluster.members, 1):
             member.number = number

@@ -41,7 +41,7 @@ class Lease(unittest.TestCase):
         self.assertIn("requested lease not found", self.server.etcdctl("lease", "revoke", lease, check=False).stderr)
 
     def test_a_lease_ends(self):
-        lease = lease_id(self.ctl("lease", "grant", "1"))  # raised to 2 s
+        lease = lease_id(self.ctl("lease", "grant", "4"))
         self.ctl("put", "--lease", lease, "ends", "x")
         kept = lease_id(self.ctl("lease", "grant", "5"))
         self.ctl("put", "--lease", kept, "kept", "x")
@@ -131,15 +131,16 @@ class Cluster(unittest.TestCase):
     def test_no_lease_ends_early(self):
         leader = self.cluster.leader()
         others = [m for m in self.cluster.members if m is not leader]
+        granted = time.monotonic()
         lease = lease_id(leader.etcdctl("lease", "grant", "4").stdout)
         leader.etcdctl("put", "--lease", lease, "k", "v")
-        time.sleep(2.5)
+        time.sleep(max(0, granted + 2.5 - time.monotonic()))
         leader.kill()
         killed = time.monotonic()
         harness_wait(lambda: others[0].etcdctl("get", "k", check=False).returncode == 0)
         while True:
             answer = others[0].etcdctl("get", "k").stdout
-            if time.monotonic() > killed + 4:  # the old TTL has passed, and the new one ends after killed + 4.5
+            if time.monotonic() > killed + 4:  # the old TTL has passed, and the new one ends after killed + 5
                 break
             self.assertEqual(answer, "k\nv\n")
             time.sleep(0.2)

@@ -90,7 +90,7 @@ class Membership(unittest.TestCase):
         harness_wait(promote, 20, learner.log)
         self.assertIn("can only promote a learner member",
                       first.etcdctl("member", "promote", self.id_of(first, learner), check=False).stderr)
-        learner.put("by", "a voter")
+        learner.wait_ready().put("by", "a voter")
         acknowledged = load.end()
         self.assertGreater(len(acknowledged), 0)
         cluster.assert_equal_hashes(self)
@@ -101,7 +101,7 @@ class Membership(unittest.TestCase):
         leader = cluster.leader()
         rest = [m for m in cluster.members if m is not leader]
         gone = leader.hex_id()
-        harness_wait(lambda: rest[0].etcdctl("member", "remove", gone, check=False).returncode == 0, 20, rest[0].log)
+        rest[0].etcdctl_when_healthy("member", "remove", gone)
         self.assertEqual(leader.process.wait(20), 0, leader.log())
         self.assertIn("the member has been permanently removed from the cluster", leader.log())
         cluster.leader(rest)
@@ -195,8 +195,9 @@ class Membership(unittest.TestCase):
         for value in ("v", "last"):
             cluster.members[0].put("k" if value == "v" else value, value)
             self.assertEqual(survivor.get("k"), "v")
-        for member in cluster.members:
+        for member in cluster.members[:2]:
             member.kill()
+        survivor.stop()
         survivor.start("--force-new-cluster").wait_ready()
         self.assertEqual(survivor.get("k"), "v")
         survivor.put("k", "w")

@@ -44,8 +44,8 @@ class Mixed(unittest.TestCase):
                     member.etcdctl("lease", "revoke", lease)
         revision = self.cluster.members[0].hash_kv()[1]
         random_.choice(self.cluster.members).etcdctl("compact", str(revision - 10))
+        everything = [m.json("get", "", "--prefix").get("kvs") for m in self.cluster.members]  # waits for the compaction
         self.cluster.assert_equal_hashes(self)
-        everything = [m.json("get", "", "--prefix").get("kvs") for m in self.cluster.members]
         self.assertEqual(everything[0], everything[1])
         self.assertEqual(everything[0], everything[2])
 

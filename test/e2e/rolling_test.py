@@ -46,14 +46,10 @@ class Rolling(unittest.TestCase):
     def replace(self, member, binary):
         by = next(m for m in self.cluster.members if m is not member)
         number = member.hex_id()
-
-        def done(*command):
-            # The cluster counts as unhealthy while its connections are new (CLU-04).
-            harness_wait(lambda: by.etcdctl("member", *command, check=False).returncode == 0, 30, by.log)
-        done("remove", number)
+        by.etcdctl_when_healthy("member", "remove", number)
         harness_wait(lambda: not member.running(), 30, member.log)
         shutil.rmtree(member.data_dir)
-        done("add", member.name, f"--peer-urls={member.peer_url}")
+        by.etcdctl_when_healthy("member", "add", member.name, f"--peer-urls={member.peer_url}")
         member.binary = binary
         member.start(state="existing").wait_ready()
         self.works()

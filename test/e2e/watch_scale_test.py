@@ -49,7 +49,7 @@ class Scale(BenchCase):
         most = 0
         written += puts(10_000)  # memory that the store and its batches need themselves
         before = self.anonymous_memory()
-        while time.monotonic() < began + STOPPED_SECONDS:
+        while most == 0 or time.monotonic() < began + STOPPED_SECONDS:
             written += puts(5_000)
             most = max(most, self.anonymous_memory())
         # Each put causes ten responses of 2 KB for the stopped client: 200 MB for 10,000 puts.
