@@ -177,6 +177,7 @@ bool WatchHub::tell(uint32_t watcher, std::span<const uint32_t> list, WatchRespo
   SharedBytes body = responses.body(list, previous);
   turn_bytes_ += head.size() + body.size();
   if ((w.flags & kFragment) != 0 && list.size() > 1 && head.size() + body.size() >= options_.fragment_bytes_max) {
+    mark<"mvcc.response_in_fragments">();
     responses.fragments(list, previous, head.size(), options_.fragment_bytes_max,
                         [&](SharedBytes piece) { stream.sink.send(head, std::move(piece)); });
   } else {

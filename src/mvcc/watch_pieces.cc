@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/mark.h"
 #include "mvcc/key_index.h"
 
 namespace holdfast::mvcc {
@@ -96,6 +97,7 @@ absl::StatusOr<bool> LargeWatchResponse::measure() {
 }
 
 void LargeWatchResponse::send(absl::FunctionRef<void(std::unique_ptr<Pieces>)> send) const {
+  if (fragments_.size() > 1) mark<"mvcc.large_response_in_fragments">();
   for (const Fragment& fragment : fragments_) {
     auto message = std::make_unique<JoinedPieces>();
     message->append(&fragment == &fragments_.back() ? head_ : head_ + std::string(kMoreFragments));

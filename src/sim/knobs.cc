@@ -116,6 +116,17 @@ void draw_quota(Random& random, Knobs& knobs) {
   knobs.config.space_check_interval = milliseconds(pick(random, {200, 1'000}));
 }
 
+void draw_watches(Random& random, Knobs& knobs) {
+  knobs.clients.fragment_bytes_max = pick<size_t>(random, {50, 200, 2'000, 200'000});
+  if (!random.chance(1, 10)) return;
+  knobs.clients.watchers = 24;
+  knobs.busy_io_threads = true;
+  Thresholds& thresholds = knobs.config.thresholds;
+  thresholds.watch_inbox_bytes = pick<size_t>(random, {256, 4'096});
+  thresholds.watch_response_revisions = pick<size_t>(random, {1, 4});
+  thresholds.watch_turn_matches = pick<size_t>(random, {2, 16});
+}
+
 void draw_tokens(Random& random, startup::MemberConfig& config) {
   config.bcrypt_cost = auth::kMinBcryptCost;
   config.auth_token_ttl = seconds(pick(random, {3, 300, 300}));

@@ -38,7 +38,8 @@ struct ClientKnobs {
   uint32_t lost_answer_ppm = 0;
   // Maximum length of occasional pauses of a client.
   env::Duration rest_max{0};
-  env::Duration read_time_max{0};  // see Machine
+  env::Duration read_time_max{0};       // see Machine
+  size_t fragment_bytes_max = 2 << 20;  // likewise
 };
 
 struct Knobs {
@@ -58,6 +59,7 @@ struct Knobs {
   size_t snapshot_piece_bytes = 65'536;  // size of the pieces in which snapshots are sent
   bool refused_dials = false;            // dials of an ended process are refused (peer_traffic.h)
   bool clock_faults = true;              // clocks may jump or run at a wrong rate
+  bool busy_io_threads = false;          // at times, each turn of an I/O thread's event loop takes long
 };
 
 // Draws the parameters. `members` or `chaos` 0: chosen from the seed.
@@ -65,6 +67,9 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos);
 
 // Draws the quota, and adds the operator that a Workload needs with one.
 void draw_quota(Random& random, Knobs& knobs);
+
+// Draws the size of fragments. Some runs get many watchers on busy I/O threads, so that they fall behind.
+void draw_watches(Random& random, Knobs& knobs);
 
 // Draws the kind and the lifetime of tokens.
 void draw_tokens(Random& random, startup::MemberConfig& config);

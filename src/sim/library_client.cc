@@ -305,6 +305,7 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
                                   .end = create.range_end(),
                                   .start = Revision(create.start_revision()),
                                   .prev_kv = create.prev_kv(),
+                                  .fragment = create.fragment(),
                                   .progress_notify = create.progress_notify()});
   }
   void send(absl::StatusOr<std::string> response) {

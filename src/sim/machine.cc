@@ -17,6 +17,10 @@ namespace {
 constexpr std::string_view kPowerCut = "power cut";
 // How long a process continues after it has learned that its member was removed.
 constexpr env::Duration kStopAfterRemoval = std::chrono::milliseconds(500);
+// How long the threads may go on after the member has stopped: the server closes its connections first.
+constexpr env::Duration kExitMax = std::chrono::milliseconds(100);
+// How long a member runs without the entries that it has lost, until an operator ends it.
+constexpr env::Duration kEndAfterLoss = std::chrono::seconds(5);
 
 // Resolves addresses to themselves. The simulation has no host names.
 class Addresses : public env::NameResolver {
@@ -186,13 +190,13 @@ void Machine::start() {
   started_at_ = world_.scheduler.now();
   metrics_.clear();
   died_joining_ = false;
-  started_ = stopping_ = told_ = false;
+  started_ = stopping_ = told_ = lacks_entries_ = false;
   process_options_.seed = world_.scheduler.random().next();
   process_ = std::make_unique<SimProcess>(world_.scheduler, clock_, process_options_);
   disk_.set_return_time([this] { return process_ != nullptr ? process_->effect_time() : world_.scheduler.now(); });
   process_->set_busy_time([this] { return disk_.take_busy_time(); });
   process_->set_after_task([this](SimExecutor& e) { inspect(e); });
-  process_->on_death([this](std::string message) { end_soon(std::move(message)); });
+  process_->on_death([this](std::string message) { end_after({}, std::move(message)); });
   raft_ = &process_->add_executor("raft");
   const auto executor = [&](const char* name, bool shares) -> SimExecutor& {
     return shares ? *raft_ : process_->add_executor(name);
@@ -290,7 +294,8 @@ void Machine::told_of_removal() {
 
 void Machine::inspect(const SimExecutor& executor) {
   if (member_ == nullptr) return;
-  if (world_.ends_after_loss && member_->has_missed_entries()) return end_soon(std::string(kLostEntries));
+  if (world_.ends_after_loss && member_->has_missed_entries() && !std::exchange(lacks_entries_, true))
+    end_after(kEndAfterLoss, std::string(kLostEntries));
   const raft::Raft& raft = member_->node().raft();
   // Skips the check if raft's state hasn't changed.
   if (&executor == raft_ && raft_changes_ != raft.changes()) {
@@ -310,8 +315,9 @@ api::CallContext Machine::root_context() {
 
 const std::shared_ptr<mvcc::WatchHub>& Machine::watch_hub() {
   if (watch_hub_ != nullptr) return watch_hub_;
-  mvcc::WatchHub::Options options{
-      .fragment_bytes_max = 2 << 20, .progress_interval = std::chrono::seconds(2), .thresholds = config_.thresholds};
+  mvcc::WatchHub::Options options{.fragment_bytes_max = fragment_bytes_max,
+                                  .progress_interval = std::chrono::seconds(2),
+                                  .thresholds = config_.thresholds};
   options.append_header = [](std::string& out, Revision revision) {
     std::string header;
     wire::Writer(header).put_int64(3, revision.value);
@@ -325,7 +331,7 @@ void Machine::stop() {
   if (!serving()) return;
   stopping_ = true;
   member_->stop([this, start = starts_] {
-    world_.scheduler.after(env::Duration(0), [this, start] {
+    world_.scheduler.after(env::Duration(world_.scheduler.random().between(0, kExitMax.count())), [this, start] {
       if (start == starts_ && process_ != nullptr) end(Loss::process);
     });
   });
@@ -349,8 +355,8 @@ size_t Machine::deepest_queue() const {
 }
 
 // The process can't be destroyed at once, because one of its executors is on the stack.
-void Machine::end_soon(std::string message) {
-  world_.scheduler.after(env::Duration(0), [this, start = starts_, message = std::move(message)] {
+void Machine::end_after(env::Duration delay, std::string message) {
+  world_.scheduler.after(delay, [this, start = starts_, message = std::move(message)] {
     if (start != starts_ || process_ == nullptr) return;
     died_joining_ = member_ == nullptr && finder_ != nullptr;
     end(message == kPowerCut ? Loss::power : Loss::process);

@@ -87,7 +87,8 @@ class Machine {
     std::function<void(Machine&)> refuses;
     // Called after each task that has changed the state of raft. May be empty.
     std::function<void(const raft::Raft&)> stepped = {};
-    // If set, a member that lacks entries that it has acknowledged is ended and reported to `ended`, with kLostEntries.
+    // If set, a member that lacks entries that it has acknowledged is ended some seconds later, and reported to `ended`
+    // with kLostEntries.
     bool ends_after_loss = false;
   };
   // What a crash loses. power: some unsynced data. process: nothing that was written. cache: all unsynced data, and
@@ -147,6 +148,7 @@ class Machine {
   const Thresholds& thresholds() const { return config_.thresholds; }
   env::Executor& background() { return *background_; }
   std::string snap_dir() const { return config_.snap_dir(); }
+  std::string wal_dir() const { return config_.wal_path(); }
   SimClock& clock() { return clock_; }
   SimDisk& disk() { return disk_; }
   // Stored data of the backend.
@@ -169,6 +171,8 @@ class Machine {
 
   // Longest time that a client takes to read a large answer from this machine.
   env::Duration read_time_max{0};
+  // See WatchHub::Options. Set it before the first call of watch_hub().
+  size_t fragment_bytes_max = 2 << 20;
 
  private:
   class Link;
@@ -179,7 +183,7 @@ class Machine {
   void take_part();
   void told_of_removal();
   void inspect(const SimExecutor& executor);
-  void end_soon(std::string message);
+  void end_after(env::Duration delay, std::string message);
   void end(Loss loss);
   absl::StatusOr<std::unique_ptr<backend::Engine>> open_engine(const std::string& path);
 
@@ -200,6 +204,7 @@ class Machine {
   env::Instant started_at_{0};
   bool died_joining_ = false;
   bool told_ = false;              // the process has learned that its member was removed
+  bool lacks_entries_ = false;     // the process has learned that it has lost entries
   uint64_t installed_before_ = 0;  // snapshots installed before the last wipe
   uint64_t starts_ = 0;
   uint64_t snapshots_sent_ = 0;

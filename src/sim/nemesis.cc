@@ -68,6 +68,15 @@ constexpr int kSlowFactor = 50;
 // Longest sync of a hanging disk, in nanoseconds.
 constexpr int64_t kHangMax = 3'000'000'000;
 
+// Adds `time` to each of the next turns of the I/O thread's event loop.
+void keep_busy(Machine& machine, env::Duration time, int64_t turns) {
+  if (turns == 0) return;
+  machine.rpc().post([&machine, time, turns] {
+    machine.process()->spend(time);
+    keep_busy(machine, time, turns - 1);
+  });
+}
+
 }  // namespace
 
 Nemesis::Nemesis(SimScheduler& scheduler, SimNetwork& network, std::vector<std::unique_ptr<Machine>>& machines,
@@ -88,7 +97,7 @@ Nemesis::Nemesis(SimScheduler& scheduler, SimNetwork& network, std::vector<std::
     patients_[i].latency = random_.fork();
     patients_[i].rot = BitRot(rot_random_.next());
     machines_[i]->disk().set_latency(
-        [this, &p = patients_[i]](const DiskOperation& operation) { return latency(p, operation); });
+        [this, &machine = *machines_[i]](const DiskOperation& operation) { return latency(machine, operation); });
   }
 }
 
@@ -102,7 +111,7 @@ void Nemesis::start() {
   static constexpr Fault kAmbush[] = {&Nemesis::lie_in_wait};
   static constexpr Fault kClock[] = {&Nemesis::clock_rate, &Nemesis::clock_jump};
   static constexpr Fault kDisk[] = {&Nemesis::disk_errors, &Nemesis::disk_full, &Nemesis::slow_disk,
-                                    &Nemesis::failing_commits};
+                                    &Nemesis::stall_at_next_sync, &Nemesis::failing_commits};
   // Enables only some faults per run: frequent faults of a few kinds find other errors than rare faults of all kinds.
   const auto choose = [this](std::span<const Fault> kinds, uint64_t of_four) {
     if (!random_.chance(of_four, 4)) return;
@@ -115,6 +124,7 @@ void Nemesis::start() {
   if (knobs_.clock_faults) choose(kClock, 2);
   choose(kDisk, 2);
   if (machines_.size() > 2 && random_.chance(1, 3)) chosen_.push_back(&Nemesis::leave_behind);
+  if (knobs_.busy_io_threads) chosen_.push_back(&Nemesis::busy_io_thread);
   if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { strike(); });
   if (rot_random_.chance(1, 4)) rot_later();
   if (machines_.size() > 2 && knobs_.between_changes.count() == 0 && lie_random_.chance(1, 3)) lie_later();
@@ -197,8 +207,10 @@ void Nemesis::restart_later(Machine& machine, env::Duration max) {
   });
 }
 
-env::Duration Nemesis::latency(Patient& p, const DiskOperation& operation) {
+env::Duration Nemesis::latency(Machine& machine, const DiskOperation& operation) {
+  Patient& p = patient(machine);
   const bool sync = operation.action == DiskAction::sync || operation.action == DiskAction::sync_directory;
+  if (sync && !p.stalls.empty() && operation.path.starts_with(p.stalls)) return stall(machine);
   int64_t took = p.latency.between(1'000, sync ? kSyncMax : kOtherMax);
   if (p.disk == Disk::slow) took *= kSlowFactor;
   if (p.disk == Disk::hung && sync) took = p.latency.between(0, kHangMax);
@@ -266,6 +278,14 @@ void Nemesis::pause(Machine& machine, env::Duration time) {
   later(time, [&machine, start = machine.starts()] {
     if (machine.starts() == start && !machine.down()) machine.process()->resume();
   });
+}
+
+// Other clients load the I/O thread, so that changes arrive faster than its watchers catch up.
+void Nemesis::busy_io_thread() {
+  Machine& machine = any_machine();
+  if (machine.down()) return;
+  note("busy I/O thread", machine.name());
+  keep_busy(machine, milliseconds(random_.between(1, 100)), random_.between(1, 100));
 }
 
 // --- network ---
@@ -382,6 +402,7 @@ void Nemesis::heal() {
     machine.fail_commits(nullptr);
     machine.clock().set_rate(kFaultMillion);
     patients_[i].disk = Disk::good;
+    patients_[i].stalls.clear();
     if (machine.stopping()) machine.crash(Machine::Loss::process);
     if (!machine.in_cluster()) continue;
     if (machine.down()) {

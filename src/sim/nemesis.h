@@ -98,7 +98,7 @@ class BitRot {
 // would lose safety, in clusters of any odd size.
 bool others_have_all_of(Machine& machine, const std::vector<std::unique_ptr<Machine>>& machines);
 
-// Returns the current term if `machine` is a follower whose last entry is of that term. During this term its log only
+// Returns the current term if `machine` is a follower that has saved an entry of that term. During this term its log only
 // grows, so a loss can't bring back an entry that was replaced. That would be unsafe: the leader considers the log up
 // to there as matching, and the old entry would be committed.
 std::optional<Term> settled_term(Machine& machine);
@@ -124,6 +124,7 @@ class Nemesis {
     Disk disk = Disk::good;
     bool excused = false;  // a fault since its last start may end the process
     bool forgot = false;   // its disk lost synced data
+    std::string stalls;    // the next sync under this directory stalls; empty: none
     Random latency{0};
     BitRot rot{0};
   };
@@ -139,7 +140,7 @@ class Nemesis {
   Machine* leader();
   void strike_from_ambush(MemberId whom, Ambush::Moment moment);
   void start_machine(Machine& machine);
-  env::Duration latency(Patient& patient, const DiskOperation& operation);
+  env::Duration latency(Machine& machine, const DiskOperation& operation);
   void note(std::string_view what, std::string_view whom);
 
   void power_cut();
@@ -150,6 +151,7 @@ class Nemesis {
   void pause();
   void pause_leader();
   void pause(Machine& machine, env::Duration time);
+  void busy_io_thread();
   void lie_in_wait();
   void overthrow(Machine& machine);
   void partition();
@@ -165,6 +167,9 @@ class Nemesis {
   void disk_errors();
   void disk_full();
   void slow_disk();
+  void stall_at_next_sync();
+  // Isolates the machine. Returns how long its current sync takes.
+  env::Duration stall(Machine& machine);
   void failing_commits();
   void rot_later();
   void rot();
@@ -176,6 +181,8 @@ class Nemesis {
     uint64_t start;
     Term term;
     env::Instant earliest, latest;
+    // If set, the database goes back to this state. Shared with the image until its next commit.
+    std::shared_ptr<backend::MemoryImage::State> database;
   };
   // Cuts the power of such a machine as soon as no other member needs its unsaved data. Polls for this moment.
   void forget(Machine& machine, Lie lie);

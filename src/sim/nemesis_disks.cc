@@ -55,7 +55,9 @@ void BitRot::mend(SimDisk& disk) {
 std::optional<Term> settled_term(Machine& machine) {
   if (!machine.serving()) return std::nullopt;
   const raft::Raft& raft = machine.member().node().raft();
-  if (raft.state() != raft::StateType::follower || raft.log().last_id().term != raft.term()) return std::nullopt;
+  const raft::Unstable& unsaved = raft.log().unstable();
+  if (raft.state() != raft::StateType::follower || unsaved.snapshot() != nullptr) return std::nullopt;
+  if (raft.log().term_or_zero(unsaved.offset() - 1) != raft.term()) return std::nullopt;
   return raft.term();
 }
 
@@ -120,6 +122,22 @@ void Nemesis::slow_disk() {
   later(a_while(seconds(20)), [&p] { p.disk = Disk::good; });
 }
 
+// A machine with a remote disk loses its network during a sync, which returns only after the machine is back. By then a
+// new leader may have replaced the entries that wait for the log, or sent a later snapshot than the one being saved.
+void Nemesis::stall_at_next_sync() {
+  Machine& machine = any_machine();
+  note("a sync will stall", machine.name());
+  patient(machine).stalls = random_.chance(1, 2) ? machine.wal_dir() : machine.snap_dir();
+}
+
+env::Duration Nemesis::stall(Machine& machine) {
+  patient(machine).stalls.clear();
+  const int64_t timeout = knobs_.config.election_timeout().count();
+  const env::Duration away(random_.between(timeout, 3 * timeout));
+  isolate(machine, away);
+  return away + env::Duration(random_.between(0, timeout));
+}
+
 void Nemesis::failing_commits() {
   Machine& machine = any_machine();
   note("backend commits fail", machine.name());
@@ -150,7 +168,7 @@ void Nemesis::rot() {
     rot_snapshot(machine, patients_[i].rot);
   } else {
     note("a bit of the log flips", machine.name());
-    (void)patients_[i].rot.damage(machine.disk(), "/data/member/wal");
+    (void)patients_[i].rot.damage(machine.disk(), machine.wal_dir());
   }
   restart_later(machine);
 }
@@ -189,9 +207,10 @@ void Nemesis::rot_snapshot(Machine& machine, BitRot& rot) {
 
 // Simulates a disk that returns OK for every sync but loses the data when the power fails. At most one machine of a run
 // has such a disk, and its power is cut only while a majority of the others has all its data (nemesis.h): raft
-// survives that. The member must not continue as if nothing was missing. There are three correct results:
-//  - It refuses to start, because its log is damaged or ends before its database.
-//  - It finds that the leader counts on missing entries. The simulator then ends the process.
+// survives that. If the database loses its commits too, the member starts from an older copy of its disk. It must not
+// continue as if nothing was missing. There are three correct results:
+//  - It refuses to start, because its log is damaged or doesn't fit its database.
+//  - It finds that the leader counts on missing entries (docs/decisions/0081). The simulator ends the process later.
 //  - A new leader probes its log and sends the missing entries.
 //
 // A member whose process has ended is removed from the run, and the others continue without it.
@@ -219,13 +238,13 @@ void Nemesis::lie() {
   faults.lost_sync_ppm = lie_random_.chance(2, 3) ? 1'000'000 : 500'000;
   machine.disk().set_faults(faults);
   const env::Instant now = scheduler_.now();
-  forget(machine,
-         {machine.starts(), *term, now + env::Duration(lie_random_.between(0, kLieMax.count() / 2)), now + kLieMax});
+  forget(machine, {machine.starts(), *term, now + env::Duration(lie_random_.between(0, kLieMax.count() / 2)),
+                   now + kLieMax, lie_random_.chance(1, 2) ? machine.database().state : nullptr});
 }
 
 void Nemesis::forget(Machine& machine, Lie lie) {
   later(kLook, [this, &machine, lie] {
-    const auto& [start, term, earliest, latest] = lie;
+    const auto& [start, term, earliest, latest, database] = lie;
     const env::Instant now = scheduler_.now();
     if (machine.starts() != start || machine.down()) return lie_later();
     if (now >= latest) {
@@ -238,6 +257,7 @@ void Nemesis::forget(Machine& machine, Lie lie) {
     note("power cut; what was synced is lost", machine.name());
     patient(machine).forgot = true;
     machine.crash(Machine::Loss::cache);
+    if (database != nullptr) machine.database().state = database;
     restart_later(machine, seconds(3));
   });
 }

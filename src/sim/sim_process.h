@@ -181,6 +181,9 @@ class SimProcess final : public env::Process {
   // When the process ended; only valid if it isn't alive. After die() this lies within the fatal task.
   env::Instant ended_at() const { return ended_at_; }
 
+  // Makes the current task take longer.
+  void spend(env::Duration time) { elapsed_ += time; }
+
   // While paused, no task runs; clocks and network continue.
   void pause();
   void resume();

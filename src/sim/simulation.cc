@@ -77,6 +77,7 @@ Knobs knobs_of(Random& random, const SimOptions& options) {
   Knobs knobs = draw_knobs(random, options.members, options.chaos);
   knobs.clients.library = !options.direct;
   draw_quota(random, knobs);
+  draw_watches(random, knobs);
   if (options.auth) draw_tokens(random, knobs.config);
   return knobs;
 }
@@ -92,7 +93,10 @@ Simulation::Simulation(const SimOptions& options) : ClusterRun(options, knobs_of
 }
 
 void Simulation::start_clients() {
-  for (auto& machine : machines_) machine->read_time_max = knobs_.clients.read_time_max;
+  for (auto& machine : machines_) {
+    machine->read_time_max = knobs_.clients.read_time_max;
+    machine->fragment_bytes_max = knobs_.clients.fragment_bytes_max;
+  }
   workload_->start();
   watchers_->start();
   if (options_.auth) changer_->start();

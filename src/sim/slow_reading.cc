@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/wire.h"
 
 namespace holdfast::sim {
 
@@ -19,6 +20,13 @@ void read_rest(Machine& machine, std::unique_ptr<Pieces> pieces, std::string byt
     if (pieces->size() == 0) return done(std::move(bytes));
     read_rest(machine, std::move(pieces), std::move(bytes), time_left, std::move(done));
   });
+}
+
+bool announces_fragment(std::string_view response) {
+  wire::Reader reader(response);
+  for (wire::Field field; reader.next(field);)
+    if (field.number == mvcc::watch_field::kFragment) return true;
+  return false;
 }
 
 }  // namespace
@@ -39,10 +47,11 @@ WatchStream::~WatchStream() {
 }
 
 void WatchStream::send(std::string head, SharedBytes tail) {
-  // Only events have a tail. Answers to requests may be sent at any time.
-  CHECK(tail.empty() || waiting_bytes() < machine_.thresholds().watch_outbox_bytes,
+  // Only events have a tail. Answers to requests may be sent at any time, and so may the rest of a response.
+  CHECK(tail.empty() || in_fragments_ || waiting_bytes() < machine_.thresholds().watch_outbox_bytes,
         "events were sent to a full outbox");
   head.append(tail.view());
+  in_fragments_ = announces_fragment(head);
   if (queue_.empty()) return client_.receive(std::move(head));
   auto response = std::make_unique<JoinedPieces>();
   response->append(std::move(head));

@@ -53,6 +53,7 @@ class WatchStream final : public mvcc::WatchSink, public std::enable_shared_from
   mvcc::WatchHub::Stream* const stream_;
   std::deque<std::unique_ptr<Pieces>> queue_;  // the first is being read, and so is null; it stays after an error
   size_t queued_bytes_ = 0;
+  bool in_fragments_ = false;  // the last message has announced another fragment
 };
 
 }  // namespace holdfast::sim

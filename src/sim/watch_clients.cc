@@ -84,6 +84,7 @@ class WatchClients::Client {
   WatchClients& all_;
   Random random_;
   const bool prev_kv_;
+  const bool fragment_ = random_.chance(1, 3);
   WatchRecord record_;
   std::vector<WatchRecord> earlier_;  // watches that have ended
   int64_t next_ = 1;                  // the revision it resumes from
@@ -126,7 +127,12 @@ class WatchClients::DirectWatch final : public Client {
     if (ended_) return;
     const auto r = decode<etcdserverpb::WatchResponse>(*response);
     ++unread_;
-    take(r);
+    const bool too_large = r.events_size() > 1 && response->size() >= machine_->fragment_bytes_max;
+    if (fragment_ ? too_large : r.fragment())
+      all_.verdict_ = Verdict::violation(fmt::format("a response of {} bytes is split wrongly", response->size()));
+    joined_.MergeFrom(r);
+    if (r.fragment()) return;
+    take(std::exchange(joined_, {}));
     ended_ = r.canceled();
   }
   // Runs `act` on the member's RPC executor, or never if the connection ends first.
@@ -141,6 +147,7 @@ class WatchClients::DirectWatch final : public Client {
     start_ = machine.starts();
     ended_ = false;
     unread_ = 0;
+    joined_.Clear();
     const size_t windows[] = {1, 4, SIZE_MAX};
     watch_ = std::make_shared<WatchStream>(
         machine, WatchStream::Client{[this](const auto& response) { receive(response); },
@@ -150,6 +157,7 @@ class WatchClients::DirectWatch final : public Client {
                                               .end = record_.end,
                                               .start = Revision(next_),
                                               .prev_kv = prev_kv_,
+                                              .fragment = fragment_,
                                               .progress_notify = true});
     });
   }
@@ -160,6 +168,7 @@ class WatchClients::DirectWatch final : public Client {
   std::shared_ptr<WatchStream> watch_;  // null: not connected
   bool ended_ = false;                  // by the member
   size_t unread_ = 0;                   // responses
+  etcdserverpb::WatchResponse joined_;  // the fragments of an incomplete response
   int64_t compacted_ = 0;               // as last seen
 };
 
@@ -193,6 +202,7 @@ class WatchClients::LibraryWatch final : public Client {
     request.set_range_end(record_.end);
     request.set_start_revision(next_);
     request.set_prev_kv(prev_kv_);
+    request.set_fragment(fragment_);
     request.set_progress_notify(true);  // otherwise the library would move on without telling
     number_ = watcher_.add(std::move(request), std::make_shared<Listener>(*this));
   }
