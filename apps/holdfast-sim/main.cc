@@ -143,16 +143,6 @@ void last_words(int signal) {
   std::raise(signal);
 }
 
-// Marks that too few runs reach to require them. Each is a gap in the simulator.
-constexpr std::string_view kRareMarks[] = {
-    "backend.work_after_close",
-    "consensus.acknowledged_entries_lost",
-    "consensus.overwritten_entries_in_one_flush",
-    "consensus.own_snapshot_overtaken",
-    "mvcc.all_scans_in_use",
-    "mvcc.live_events_wait_for_scan",
-};
-
 // Counts the runs that have reached each mark. Worker processes inherit the counters and share them.
 class MarkCounts {
  public:
@@ -169,22 +159,15 @@ class MarkCounts {
     for (size_t i = 0; i < marks_.size(); ++i)
       if (marks_[i]->take()) ++std::atomic_ref(runs_[i]);
   }
-  // Prints the counts. Returns true if all required marks were reached.
+  // Prints the counts. Returns true if all marks were reached.
   bool report() const {
-    size_t reached = 0, missed = 0;
+    size_t reached = 0;
     for (size_t i = 0; i < marks_.size(); ++i) {
-      const bool rare = std::ranges::count(kRareMarks, marks_[i]->name()) != 0;
-      const bool is_missed = runs_[i] == 0 && !rare;
       reached += runs_[i] != 0;
-      missed += is_missed;
-      fmt::print("{} {}: {} runs\n",
-                 is_missed ? "NEVER REACHED"
-                 : rare    ? "rare mark"
-                           : "mark",
-                 marks_[i]->name(), runs_[i]);
+      fmt::print("{} {}: {} runs\n", runs_[i] == 0 ? "NEVER REACHED" : "mark", marks_[i]->name(), runs_[i]);
     }
-    fmt::print("{} of {} marks reached; {} required ones were not\n", reached, marks_.size(), missed);
-    return missed == 0;
+    fmt::print("{} of {} marks reached\n", reached, marks_.size());
+    return reached == marks_.size();
   }
 
  private:

@@ -202,12 +202,10 @@ std::string WatchHub::find_pair(std::string_view key, Revision at) {
 void WatchHub::fall_behind(Revision to) {
   if (to <= position_) return;
   if (groups_[synced_].size() > 0) {
-    uint8_t free = 0;
-    while (free < kIdle && (free == synced_ || scan_next_[free] != 0)) ++free;
-    if (free < kIdle) {
+    if (const std::optional<uint8_t> free = free_scan_group()) {
       mark<"mvcc.synced_watchers_fall_behind">();
       scan_next_[synced_] = position_.value + 1;
-      synced_ = free;
+      synced_ = *free;
     } else {
       // All scans are in use: each watcher waits for one on its own.
       mark<"mvcc.all_scans_in_use">();
@@ -320,14 +318,19 @@ void WatchHub::run_scans() {
   report_metrics();
 }
 
+std::optional<uint8_t> WatchHub::free_scan_group() const {
+  for (uint8_t group = 0; group <= options_.scans_max; ++group)  // one more, for the synced watchers
+    if (group != synced_ && scan_next_[group] == 0) return group;
+  return std::nullopt;
+}
+
 // Starts a scan at the watcher that is furthest behind, unless another scan will get there anyway. It takes in the
 // other watchers when it reaches their revisions. Watchers that are nearly up to date get a scan first, so that they
 // don't wait for a long one. Returns false if no scan was started.
 bool WatchHub::start_scan() {
   if (waiting_.empty()) return false;
-  uint8_t free = 0;
-  while (free < kIdle && (free == synced_ || scan_next_[free] != 0)) ++free;
-  if (free == kIdle) return false;
+  const std::optional<uint8_t> free = free_scan_group();
+  if (!free) return false;
   const auto is_coming = [&](int64_t revision, int64_t from) {
     for (const int64_t next : scan_next_)
       if (next != 0 && next >= from && next <= revision) return true;
@@ -343,7 +346,7 @@ bool WatchHub::start_scan() {
   } else {
     return false;
   }
-  scan_next_[free] = std::max<int64_t>(start, 1);
+  scan_next_[*free] = std::max<int64_t>(start, 1);
   return true;
 }
 

@@ -90,6 +90,7 @@ struct WatchOptions {
 
 class WatchHub : public std::enable_shared_from_this<WatchHub> {
  public:
+  static constexpr int kScansMax = 4;
   struct Options {
     // Appends the response header (field 1) with this revision.
     std::function<void(std::string&, Revision)> append_header;
@@ -97,6 +98,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
     size_t fragment_bytes_max = 0;
     env::Duration progress_interval = std::chrono::minutes(10);
     Thresholds thresholds = {};
+    int scans_max = kScansMax;  // from 1 to kScansMax
   };
   // The feed is shared with the publisher. `metrics` must outlive the hub. Must be owned by a shared_ptr, because tasks
   // and timers keep weak references.
@@ -134,7 +136,6 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void sample(size_t limit, absl::FunctionRef<void(const Sampled&)> visit) const;
 
  private:
-  static constexpr int kScansMax = 4;
   // The matchers: one for the synced watchers, one for each scan, and one (kIdle) for the watchers in neither.
   static constexpr uint8_t kIdle = kScansMax + 1;
   static constexpr uint8_t kGroups = kScansMax + 2;
@@ -217,6 +218,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   // --- scans for watchers that are behind ---
   void run_scans();
   void post_scans();
+  std::optional<uint8_t> free_scan_group() const;
   bool start_scan();
   void run_slice(uint8_t group, Store& store);
   bool admit(uint8_t group, int64_t last);

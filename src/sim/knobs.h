@@ -40,6 +40,7 @@ struct ClientKnobs {
   env::Duration rest_max{0};
   env::Duration read_time_max{0};       // see Machine
   size_t fragment_bytes_max = 2 << 20;  // likewise
+  int watch_scans_max = 4;              // likewise
 };
 
 struct Knobs {
@@ -68,7 +69,7 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos);
 // Draws the quota, and adds the operator that a Workload needs with one.
 void draw_quota(Random& random, Knobs& knobs);
 
-// Draws the size of fragments. Some runs get many watchers on busy I/O threads, so that they fall behind.
+// Draws the size of fragments and the number of scans. Some runs get many watchers on busy I/O threads, so that they fall behind.
 void draw_watches(Random& random, Knobs& knobs);
 
 // Draws the kind and the lifetime of tokens.

@@ -317,7 +317,8 @@ const std::shared_ptr<mvcc::WatchHub>& Machine::watch_hub() {
   if (watch_hub_ != nullptr) return watch_hub_;
   mvcc::WatchHub::Options options{.fragment_bytes_max = fragment_bytes_max,
                                   .progress_interval = std::chrono::seconds(2),
-                                  .thresholds = config_.thresholds};
+                                  .thresholds = config_.thresholds,
+                                  .scans_max = watch_scans_max};
   options.append_header = [](std::string& out, Revision revision) {
     std::string header;
     wire::Writer(header).put_int64(3, revision.value);

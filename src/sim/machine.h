@@ -171,8 +171,9 @@ class Machine {
 
   // Longest time that a client takes to read a large answer from this machine.
   env::Duration read_time_max{0};
-  // See WatchHub::Options. Set it before the first call of watch_hub().
+  // See WatchHub::Options. Set them before the first call of watch_hub().
   size_t fragment_bytes_max = 2 << 20;
+  int watch_scans_max = mvcc::WatchHub::kScansMax;
 
  private:
   class Link;
