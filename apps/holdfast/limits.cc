@@ -35,6 +35,12 @@ constexpr env::Duration kFreedMemoryInterval = std::chrono::milliseconds(500);
 constexpr int64_t kFreedMemoryMin = 4 * 1024 * 1024;
 constexpr std::string_view kQuotaName = "v3-applier";
 
+// Returns the number of descriptors that connections can't have. etcd's reserve suffices for the default I/O threads.
+size_t reserved_descriptors(size_t io_threads) {
+  constexpr size_t kPerThread = 4;
+  return net::kReservedFiles + kPerThread * (std::max(io_threads, kDefaultIoThreadsMax) - kDefaultIoThreadsMax);
+}
+
 }  // namespace
 
 void report_quota(Logger& log, int64_t configured_bytes) {
@@ -47,17 +53,19 @@ void report_quota(Logger& log, int64_t configured_bytes) {
            {{"quota-name", kQuotaName}, {"quota-size-bytes", limit}, {"quota-size", human_bytes(limit)}});
 }
 
-absl::Status check_descriptor_limit() {
+absl::Status check_descriptor_limit(size_t io_threads) {
   const uint64_t limit = os::descriptor_limit();
-  if (limit > net::kReservedFiles) return absl::OkStatus();
+  const size_t reserved = reserved_descriptors(io_threads);
+  if (limit > reserved) return absl::OkStatus();
   return make_status(absl::StatusCode::kFailedPrecondition,
                      fmt::format("file descriptor limit of etcd process is too low; please set higher (limit {}, more "
                                  "than {} are needed)",
-                                 limit, net::kReservedFiles));
+                                 limit, reserved));
 }
 
-ConnectionShares connection_shares() {
-  const size_t available = std::max<size_t>(os::descriptor_limit(), net::kReservedFiles) - net::kReservedFiles;
+ConnectionShares connection_shares(size_t io_threads) {
+  const size_t reserved = reserved_descriptors(io_threads);
+  const size_t available = std::max<size_t>(os::descriptor_limit(), reserved) - reserved;
   return {.clients = available - available / 8, .peers = available / 8 + net::kReservedFiles / 4};
 }
 

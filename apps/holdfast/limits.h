@@ -14,14 +14,18 @@ namespace holdfast::app {
 // and a negative value no quota.
 void report_quota(Logger& log, int64_t configured_bytes);
 
-// Returns FailedPrecondition if the process may not open enough files to serve clients (FLG-12).
-absl::Status check_descriptor_limit();
+// The most I/O threads that a server has without --io-threads.
+constexpr size_t kDefaultIoThreadsMax = 8;
+
+// Returns FailedPrecondition if the process may not open enough files to serve clients (FLG-12). `io_threads` is the
+// value of the flag, here and below.
+absl::Status check_descriptor_limit(size_t io_threads);
 
 // The number of connections that all client ports and all peer ports may have. The other descriptors are for files.
 struct ConnectionShares {
   size_t clients, peers;
 };
-ConnectionShares connection_shares();
+ConnectionShares connection_shares(size_t io_threads);
 
 // Locks the process's memory as it is touched, so that the system never swaps it out (--memory-mlock). This includes
 // the pages of the database that were read, because it is mapped into memory. Returns FailedPrecondition if the process

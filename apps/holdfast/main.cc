@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "apps/holdfast/limits.h"
 #include "apps/holdfast/proxy_command.h"
 #include "apps/holdfast/running_server.h"
 #include "apps/holdfast/start_check.h"
@@ -116,6 +117,12 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
   }
   os::ZapLogger& log = **opened;
   log_notices(outcome, log);
+  // Before the server's threads exist, because they need descriptors.
+  if (const absl::Status status = check_descriptor_limit(outcome.config.io_threads); !status.ok()) {
+    log.fatal("discovery failed", {{"error", message(status)}});
+    log.flush();
+    return EXIT_FAILURE;
+  }
   os::ProcessExit process(log, [&log] { log.flush(); });
   std::atomic<bool> removed{false};
   RunningServer server(outcome.config, clock, log, process, [&removed] {

@@ -43,7 +43,7 @@ namespace {
 
 // By default half of the CPUs serve clients. The member's own threads need the others.
 size_t io_threads(const config::ServerConfig& config, size_t cpus) {
-  return config.io_threads != 0 ? config.io_threads : std::clamp<size_t>(cpus / 2, 1, 8);
+  return config.io_threads != 0 ? config.io_threads : std::clamp<size_t>(cpus / 2, 1, kDefaultIoThreadsMax);
 }
 
 // Blocks until a callback on another thread has run.
@@ -100,7 +100,9 @@ struct SpanOutput {
 // stop().
 struct RunningServer::Wiring {
   Wiring(const config::ServerConfig& config, const env::Clock& clock)
-      : raft("raft", clock),
+      : client_connections(connection_shares(config.io_threads).clients),
+        peer_connections(connection_shares(config.io_threads).peers),
+        raft("raft", clock),
         wal("wal", clock),
         apply("apply", clock),
         backend("backend", clock),
@@ -126,8 +128,8 @@ struct RunningServer::Wiring {
   env::NoFaults faults;
   net::MemoryBudget client_memory{{}, metrics, "client"};
   net::MemoryBudget peer_memory{{}, metrics, "peer"};  // of its own, so that clients can't exhaust it
-  net::ConnectionLimit client_connections{connection_shares().clients};
-  net::ConnectionLimit peer_connections{connection_shares().peers};
+  net::ConnectionLimit client_connections;
+  net::ConnectionLimit peer_connections;
 
   os::ThreadExecutor raft;
   os::ThreadExecutor wal;
@@ -193,7 +195,6 @@ RunningServer::~RunningServer() = default;
 
 absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   os::add_process_metrics(wiring_->metrics);
-  if (absl::Status s = check_descriptor_limit(); !s.ok()) return s;
   if (config_.memory_mlock)
     if (absl::Status s = lock_memory(); !s.ok()) return s;
   report_quota(log_, config_.quota_backend_bytes);

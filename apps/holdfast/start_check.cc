@@ -114,7 +114,7 @@ class StartCheck {
     settings_ = *std::move(settings);
     if (report_.expect(read_auth_settings(config_, files_, report_, settings_)) && settings_.auth_token_type == "jwt")
       report_.expect(auth::JsonWebTokens::create(settings_.jwt, clock_).status());
-    report_.expect(check_descriptor_limit());
+    report_.expect(check_descriptor_limit(config_.io_threads));
     if (config_.memory_mlock) report_.expect(lock_memory());
     if (!config_.audit_log.empty()) report_.expect(check_writable(config_.audit_log));
     for (const std::string& output : config_.log_outputs)

@@ -263,12 +263,13 @@ class Flags(unittest.TestCase):
 
     # FLG-12: the server couldn't accept connections.
     def test_too_few_files(self):
-        with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as folder:
-            ran = subprocess.run(["prlimit", "--nofile=150", harness.HOLDFAST, "--data-dir", os.path.join(folder, "d")],
-                                 capture_output=True, text=True, timeout=30)
-            self.assertEqual(ran.returncode, 1, ran.stderr)
-            self.assertIn("file descriptor limit of etcd process is too low; please set higher", ran.stderr)
-            self.assertFalse(os.path.exists(os.path.join(folder, "d", "member", "wal")))
+        for files, threads in (150, 0), (32, 8), (200, 64):
+            with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as folder:
+                ran = subprocess.run(["prlimit", f"--nofile={files}", harness.HOLDFAST, f"--io-threads={threads}",
+                                      "--data-dir", os.path.join(folder, "d")], capture_output=True, text=True, timeout=30)
+                self.assertEqual(ran.returncode, 1, ran.stderr)
+                self.assertIn("file descriptor limit of etcd process is too low; please set higher", ran.stderr)
+                self.assertFalse(os.path.exists(os.path.join(folder, "d", "member", "wal")))
 
     # F-029
     @unittest.skipUnless(os.geteuid() == 0 and harness.have("setpriv"), "only root can start a server as another user")
