@@ -24,7 +24,7 @@ class Results:
         for name, reason in list(self.skipped):
             if not reason.startswith(tuple(allowed)):
                 self.skipped.remove((name, reason))
-                self.failed.append(f"{name} may not be skipped in CI: {reason}")
+                self.failed.append(f"{name} may not be skipped: {reason}")
 
     def line(self):
         return f"{self.passed} passed, {len(self.failed)} failed" + (f", {len(self.skipped)} skipped" if self.skipped else "")

@@ -74,7 +74,7 @@ class Results(unittest.TestCase):
             def test_other(self): self.skipTest("etcd is not installed")""")
         results.fail_unexpected_skips()
         self.assertEqual(results.skipped, [("t: C.test_listed", "not for this release of etcd: why")])
-        self.assertEqual(results.failed, ["t: C.test_other may not be skipped in CI: etcd is not installed"])
+        self.assertEqual(results.failed, ["t: C.test_other may not be skipped: etcd is not installed"])
 
 
 class Parts(unittest.TestCase):
