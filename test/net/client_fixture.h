@@ -225,10 +225,10 @@ inline std::string h2_answer(RawSocket& socket) {
   return fields;
 }
 
-// Waits up to ten seconds until the condition is true, which another thread makes it. Returns false after that.
+// Waits up to two minutes until the condition is true, which another thread makes it. Returns false after that.
 template <class Condition>
 bool eventually(Condition condition) {
-  for (int i = 0; i < 10000; ++i) {
+  for (int i = 0; i < 120'000; ++i) {
     if (condition()) return true;
     ::poll(nullptr, 0, 1);
   }

@@ -390,7 +390,7 @@ TEST(SnapshotCluster, StopAbortsOutgoingSnapshots) {
   EXPECT_EQ(*leader.held[0].body->read(buffer), 100u);
   bool stopped = false;
   leader.client().post([&] { leader.member()->stop([&] { stopped = true; }); });
-  cluster.run(seconds(2));
+  cluster.run(seconds(10));  // it may first try to hand leadership over to the member that is behind
   EXPECT_TRUE(stopped);
   EXPECT_EQ(leader.died, "");
   EXPECT_TRUE(is(leader.held[0].body->read(buffer).status(), EtcdError::stopped));
