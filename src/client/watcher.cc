@@ -25,8 +25,8 @@ bool is_break(const absl::Status& status) {
     case absl::StatusCode::kInternal:
     case absl::StatusCode::kUnavailable:
       return true;
-    default:
-      return message(status) == "raft proposal dropped";  // the login, during a change of leader
+    default:  // the login, during a change of leader or at a busy member
+      return message(status) == "raft proposal dropped" || is(status, EtcdError::too_many_requests);
   }
 }
 

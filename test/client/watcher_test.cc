@@ -105,6 +105,17 @@ TEST_F(Watches, ResumeAfterTheirLastEvent) {
   EXPECT_EQ(heard[0]->responses.size(), 3) << "created only once";
 }
 
+TEST_F(Watches, OutlastABusyMember) {
+  watch("x");
+  answer(created(0, 5));
+  stream().end(error(EtcdError::too_many_requests));
+  transport.pass(seconds(1));
+  EXPECT_EQ(request(0).create_request().start_revision(), 6);
+  answer(created(0, 6));
+  answer(events(0, {6}));
+  EXPECT_EQ(heard[0]->revisions(), std::vector<int64_t>{6});
+}
+
 // A notification says that nothing happened up to its revision, which may be compacted by the time of a break.
 TEST_F(Watches, ResumeAfterTheLastNotification) {
   watch("x");
