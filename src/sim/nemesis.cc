@@ -283,9 +283,13 @@ void Nemesis::pause(Machine& machine, env::Duration time) {
 // Other clients load the I/O thread, so that changes arrive faster than its watchers catch up.
 void Nemesis::busy_io_thread() {
   Machine& machine = any_machine();
-  if (machine.down()) return;
+  env::Instant& busy_until = patient(machine).busy_until;
+  if (machine.down() || scheduler_.now() < busy_until) return;
   note("busy I/O thread", machine.name());
-  keep_busy(machine, milliseconds(random_.between(1, 100)), random_.between(1, 100));
+  const env::Duration time = milliseconds(random_.between(1, 100));
+  const int64_t turns = random_.between(1, 100);
+  busy_until = scheduler_.now() + time * turns;
+  keep_busy(machine, time, turns);
 }
 
 // --- network ---

@@ -122,9 +122,10 @@ class Nemesis {
   enum class Disk : uint8_t { good, slow, hung };
   struct Patient {
     Disk disk = Disk::good;
-    bool excused = false;  // a fault since its last start may end the process
-    bool forgot = false;   // its disk lost synced data
-    std::string stalls;    // the next sync under this directory stalls; empty: none
+    bool excused = false;        // a fault since its last start may end the process
+    bool forgot = false;         // its disk lost synced data
+    std::string stalls;          // the next sync under this directory stalls; empty: none
+    env::Instant busy_until{0};  // its I/O thread
     Random latency{0};
     BitRot rot{0};
   };
