@@ -114,7 +114,8 @@ class Member:
         def done():
             results.append(self.etcdctl(*arguments, check=False))
             # An earlier attempt may have removed the member although its answer was lost.
-            return results[-1].returncode == 0 or (len(results) > 1 and "member not found" in results[-1].stderr)
+            first, last = ("member not found" in result.stderr for result in (results[0], results[-1]))
+            return results[-1].returncode == 0 or (arguments[:2] == ("member", "remove") and last and not first)
         harness_wait(done, 40, lambda: f"{self.name}: etcdctl {arguments}: {results[-1].stderr}\n{self.log()}")
         return results[-1].stdout
 

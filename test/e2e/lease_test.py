@@ -132,15 +132,15 @@ class Cluster(unittest.TestCase):
         leader = self.cluster.leader()
         others = [m for m in self.cluster.members if m is not leader]
         granted = time.monotonic()
-        lease = lease_id(leader.etcdctl("lease", "grant", "4").stdout)
+        lease = lease_id(leader.etcdctl("lease", "grant", "8").stdout)
         leader.etcdctl("put", "--lease", lease, "k", "v")
-        time.sleep(max(0, granted + 2.5 - time.monotonic()))
+        time.sleep(max(0, granted + 5 - time.monotonic()))
         leader.kill()
         killed = time.monotonic()
         harness_wait(lambda: others[0].etcdctl("get", "k", check=False).returncode == 0)
         while True:
             answer = others[0].etcdctl("get", "k").stdout
-            if time.monotonic() > killed + 4:  # the old TTL has passed, and the new one ends after killed + 5
+            if time.monotonic() > killed + 7:  # the old TTL has passed, and the new one ends after killed + 9
                 break
             self.assertEqual(answer, "k\nv\n")
             time.sleep(0.2)

@@ -124,7 +124,7 @@ class ProxyWatchTest(ProxyCase):
     def test_a_group_outlives_its_member_and_the_rights_of_its_founder(self):  # PRX-07
         cluster = Cluster(*[harness.HOLDFAST] * 3)
         self.addCleanup(cluster.close)
-        cluster.flags = ["--bcrypt-cost=4", "--election-timeout=1000"]
+        cluster.flags = ["--bcrypt-cost=4"]
         members = list(cluster.start().members)
         self.proxy = self.start_proxy(",".join(member.url for member in members))
         self.client = self.connect(self.proxy)

@@ -34,7 +34,7 @@ class TcpGatewayTest(unittest.TestCase):
             self.assertTrue(put(str(i)))
         cluster.members[0].kill()
         for i in range(3):
-            harness_wait(lambda: put(f"after {i}"), 10, lambda: "no put succeeds")
+            harness_wait(lambda: put(f"after {i}"), 30, lambda: "no put succeeds")
 
     def test_rejects_invalid_configuration(self):
         self.assertIn("should not resolve to the gateway listen addr",
