@@ -31,11 +31,11 @@ class Results:
 
 
 def cases_of(test, report):
-    """Returns the results in a report of GoogleTest or pytest. A report that is damaged or has no case is a failure."""
+    """Returns the results in a report of GoogleTest or pytest. A report that is missing, damaged or empty is a failure."""
     results = Results()
     try:
         cases = list(ET.parse(report).getroot().iter("testcase"))
-    except ET.ParseError:
+    except (ET.ParseError, FileNotFoundError):
         cases = []
     for case in cases:
         name = f"{test}: {case.get('classname', '').rpartition('.')[2]}.{case.get('name')}"
@@ -54,14 +54,15 @@ def cases_of(test, report):
     return results
 
 
-def of_ctest(report, folder):
-    """Returns the results of a run of ctest. A test counts once, unless `folder` has a report of its cases. A test that
-    fails although its cases passed (a leak found at its end, a timeout, a crash) counts as one more failure."""
+def of_ctest(report, folder, with_cases):
+    """Returns the results of a run of ctest. A test counts once, unless it is one of `with_cases`, whose reports are in
+    `folder`. A test that fails although its cases passed (a leak found at its end, a timeout, a crash) counts as one
+    more failure."""
     results = Results()
     for test in ET.parse(report).getroot().iter("testcase"):
         name, skipped = test.get("name"), test.find("skipped")
         own_report = folder / f"{name}.xml"
-        cases = cases_of(name, own_report) if own_report.exists() else Results(passed=int(test.get("status") == "run"))
+        cases = cases_of(name, own_report) if name in with_cases else Results(passed=int(test.get("status") == "run"))
         # ctest also calls a test skipped if its program is missing.
         if skipped is not None and skipped.get("message", "").startswith("SKIP_RETURN_CODE"):
             cases.skipped.append((name, (test.findtext("system-out") or "").strip().rpartition("\n")[2]))

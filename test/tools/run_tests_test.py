@@ -9,7 +9,7 @@ import script
 
 run_tests = script.load("run-tests")
 
-PYTEST = f"{sys.executable} -m pytest -c {run_tests.ROOT}/test/pytest.ini cases_test.py --junitxml=reports/t.xml"
+PYTEST = f'{sys.executable} -m pytest -c "{run_tests.ROOT}/test/pytest.ini" cases_test.py --junitxml=reports/t.xml'
 GTEST = """<testsuites><testsuite>
 <testcase name="A" classname="S" status="run" result="completed"/>
 <testcase name="B" classname="S" status="run" result="skipped"><skipped message="a_test.cc:7&#x0A;no curl&#x0A;"/></testcase>
@@ -47,6 +47,9 @@ class Results(unittest.TestCase):
 
     def test_a_program_that_fails_after_its_cases_passed(self):
         self.assertEqual(self.run_ctest('sh -c "cp gtest.xml reports/t.xml; exit 1"').failed, ["t"])
+
+    def test_a_program_that_exits_before_its_report(self):
+        self.assertEqual(self.run_pytest("    def test_exits(self): import os; os._exit(0)").failed, ["t reported no case"])
 
     def test_a_report_of_a_sanitizer(self):
         self.assertEqual(self.run_ctest("touch reports/sanitizer.1").line(), "1 passed, 1 failed")
