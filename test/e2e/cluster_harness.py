@@ -187,13 +187,7 @@ class Cluster:
                 with contextlib.suppress(ProcessLookupError):
                     member.process.send_signal(signal.SIGCONT)
         for member in self.members:
-            if member.running():
-                member.process.terminate()
-                try:
-                    member.process.wait(20)
-                except subprocess.TimeoutExpired:
-                    member.kill()
-            harness.note_crash(member.process, member.log)
+            harness.end(member.process, member.log)
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def leader(self, among=None):

@@ -89,13 +89,7 @@ class Server:
         self.process.wait()
 
     def close(self):
-        if self.process is not None and self.process.poll() is None:
-            self.process.terminate()
-            try:
-                self.process.wait(20)
-            except subprocess.TimeoutExpired:
-                self.kill()
-        note_crash(self.process, self.log)
+        end(self.process, self.log)
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def etcdctl(self, *arguments, check=True, stdin=None):
@@ -141,6 +135,23 @@ def note_crash(process, read_log):
     """Records it if the process is a Holdfast that has crashed. A test may otherwise never look at it again."""
     if process and HOLDFAST in process.args and -(process.poll() or 0) in CRASH_SIGNALS:
         CRASHES.append(f"{signal.Signals(-process.returncode).name}: {read_log()[-3000:]}")
+
+
+def end(process, read_log):
+    """Stops the process, if there is one. Records it if it is a Holdfast that has crashed, or that doesn't stop cleanly."""
+    if process and process.poll() is None:
+        process.terminate()
+        process.send_signal(signal.SIGCONT)
+        is_ours = HOLDFAST in process.args
+        try:
+            if process.wait(60 if is_ours else 20) > 0 and is_ours:
+                CRASHES.append(f"status {process.returncode} after SIGTERM: {read_log()[-3000:]}")
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+            if is_ours:
+                CRASHES.append(f"no exit after SIGTERM: {read_log()[-3000:]}")
+    note_crash(process, read_log)
 
 
 def etcdctl_patience(must_succeed):
