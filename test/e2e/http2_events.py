@@ -4,7 +4,7 @@ import struct
 
 import hpack
 
-HEADERS, RST_STREAM, SETTINGS, GOAWAY, WINDOW_UPDATE = 1, 3, 4, 7, 8
+HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 1, 3, 4, 6, 7, 8
 INITIAL_WINDOW_SIZE = 4
 ERRORS = ("NO_ERROR PROTOCOL_ERROR INTERNAL_ERROR FLOW_CONTROL_ERROR SETTINGS_TIMEOUT STREAM_CLOSED FRAME_SIZE_ERROR "
           "REFUSED_STREAM CANCEL COMPRESSION_ERROR CONNECT_ERROR ENHANCE_YOUR_CALM").split()
@@ -18,6 +18,7 @@ class Http2Events:
     "overtaken"                   a call ends after one that began later
     "RST_STREAM REFUSED_STREAM"
     "GOAWAY ENHANCE_YOUR_CALM"
+    "PING"
     """
 
     def __init__(self):
@@ -42,6 +43,8 @@ class Http2Events:
             yield "RST_STREAM " + ERRORS[payload[3]]
         elif kind == GOAWAY:
             yield "GOAWAY " + ERRORS[payload[7]]
+        elif kind == PING:
+            yield "PING"
         elif kind == SETTINGS:
             self.initial_window = dict(struct.iter_unpack(">HI", payload)).get(INITIAL_WINDOW_SIZE, self.initial_window)
         elif kind == WINDOW_UPDATE:

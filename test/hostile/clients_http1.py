@@ -7,25 +7,33 @@ from frame import hostile
 
 POST = b"POST /v3/kv/range HTTP/1.1\r\nHost: x\r\n"
 CHUNKED = POST + b"Transfer-Encoding: chunked\r\n\r\n"
-HEADERS = b"X-Y: zzzzzzzzzzzzzzzz\r\n" * 5000
+CHUNK_AND_LAST = b'{"key":"YQ=="}\r\n0\r\n'  # the first has 0xe bytes
+HEADER = b"X-Y: zzzzzzzzzzzzzzzz\r\n"
+HEADERS = HEADER * 5000
 
 
-@hostile(sees("HTTP 400"))
+def endless(target, begin, piece, end):
+    """Repeats the piece for ever. Also sends the request with one piece, to show that only its length is wrong."""
+    target.connect(begin + piece + end)
+    target.connect(begin).flood(piece * (100_000 // len(piece)))
+
+
+@hostile(sees("HTTP 200"), sees("HTTP 400"))
 def chunk_extension(target):
     "A chunk extension that never ends."
-    target.connect(CHUNKED + b"2;").flood(b"x" * 100_000)
+    endless(target, CHUNKED + b"e;", b"x", b"\r\n" + CHUNK_AND_LAST + b"\r\n")
 
 
-@hostile(sees("HTTP 400"))
+@hostile(sees("HTTP 200"), sees("HTTP 400"))
 def chunk_size_zeros(target):
     "A chunk size with ever more leading zeros."
-    target.connect(CHUNKED).flood(b"0" * 100_000)
+    endless(target, CHUNKED, b"0", b"e\r\n" + CHUNK_AND_LAST + b"\r\n")
 
 
-@hostile(sees("HTTP 400"))
+@hostile(sees("HTTP 200"), sees("HTTP 400"))
 def trailers(target):
     "Trailers without end."
-    target.connect(CHUNKED + b"2\r\n{}\r\n0\r\n").flood(HEADERS)
+    endless(target, CHUNKED + b"e\r\n" + CHUNK_AND_LAST, HEADER, b"\r\n")
 
 
 @hostile(sees("HTTP 431"))

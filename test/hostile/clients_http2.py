@@ -125,19 +125,21 @@ def header_lists(target):
             return
 
 
-@hostile(sees("bytes sent", 20 << 20))
+@hostile(sees("bytes sent", 20 << 20), sees("PING"))
 def small_frames(target):
     "Frames of one byte of data."
     while not target.over():
         s = target.connect(OPEN, frame(HEADERS, END_HEADERS, 1, RANGE), frame(DATA, 0, 1, b"\0\0\x10\0\0"))
+        s.send(frame(DATA, 0, 1, b"x") * 10_000 + frame(PING, 0, 0, bytes(8)))  # the answer shows that they were read
         s.flood(frame(DATA, 0, 1, b"x") * 10_000)
 
 
-@hostile(sees("bytes sent", 20 << 20))
+@hostile(sees("bytes sent", 20 << 20), sees("PING"))
 def window_updates(target):
     "Frames that need no answer."
+    frames = frame(WINDOW_UPDATE, 0, 0, b"\0\0\0\1") * 10_000
     while not target.over():
-        target.connect(OPEN).flood(frame(WINDOW_UPDATE, 0, 0, b"\0\0\0\1") * 10_000)
+        target.connect(OPEN, frames, frame(PING, 0, 0, bytes(8))).flood(frames)  # the answer shows that they were read
 
 
 @hostile(sees("GOAWAY INTERNAL_ERROR"))
