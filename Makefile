@@ -4,14 +4,18 @@ JOBS ?= $(shell nproc)
 export JOBS
 # The system's programs come before those in /usr/local/bin, pyenv or conda.
 export PATH := /usr/bin:/usr/sbin:$(PATH)
+record = $(if $(filter-out 0,$(RECORD)),--record)
 
 # The words after `test-long` are names of parts, not targets.
-ifeq ($(firstword $(MAKECMDGOALS)),test-long)
+ifneq ($(filter test-long,$(MAKECMDGOALS)),)
+ifneq ($(firstword $(MAKECMDGOALS)),test-long)
+$(error test-long must be the first target, because the words after it are names of parts)
+endif
 parts := $(wordlist 2,$(words $(MAKECMDGOALS)),$(MAKECMDGOALS))
 .PHONY: test-long $(parts)
 test-long:
 	@tools/install-deps python
-	@tools/run-tests $(parts) $(PART) $(if $(RECORD),--record)
+	@tools/run-tests $(parts) $(PART) $(T) $(record)
 $(parts):
 	@:
 else
@@ -19,7 +23,7 @@ else
 # Debian architecture for `make package` and `make image`: the host's, or arm64 to cross-compile.
 ARCH ?= $(machine)
 machine = $(shell dpkg --print-architecture)
-cross = $(filter-out $(machine),$(ARCH))
+cross = $(if $(filter-out $(machine) arm64,$(ARCH)),$(error ARCH must be $(machine) or arm64),$(filter-out $(machine),$(ARCH)))
 preset = $(or $(cross),release)
 programs = holdfast holdfastctl holdfastutl
 
@@ -84,7 +88,7 @@ check:
 
 test coverage:
 	@tools/install-deps python
-	@tools/run-tests $@ $(if $(RECORD),--record)
+	@tools/run-tests $@ $(record)
 
 hostile:
 	@tools/install-deps build test
