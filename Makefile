@@ -4,7 +4,7 @@ JOBS ?= $(shell nproc)
 export JOBS
 # The system's programs come before those in /usr/local/bin, pyenv or conda.
 export PATH := /usr/bin:/usr/sbin:$(PATH)
-record = $(if $(filter-out 0,$(RECORD)),--record)
+record = $(if $(filter 1,$(RECORD)),--record)
 
 # The words after `test-long` are names of parts, not targets.
 ifneq ($(filter test-long,$(MAKECMDGOALS)),)
@@ -15,7 +15,7 @@ parts := $(wordlist 2,$(words $(MAKECMDGOALS)),$(MAKECMDGOALS))
 .PHONY: test-long $(parts)
 test-long:
 	@tools/install-deps python
-	@tools/run-tests $(parts) $(PART) $(T) $(record)
+	@tools/run-tests $(parts) $(PART) $(if $(filter command,$(origin T)),$(T)) $(record)
 $(parts):
 	@:
 else
