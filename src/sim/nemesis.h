@@ -1,5 +1,5 @@
-// Injects random faults into processes, disks, clocks and the network, repairs most of them after a while, and finally
-// all of them. The faults depend only on the seed.
+// Nemesis injects random faults into processes, disks, clocks and the network. It repairs most of them after a while,
+// and all of them at the end. The faults depend only on the seed.
 //
 // Nemesis does this with two helpers: Ambush triggers a fault at a critical moment of an election, and BitRot flips a
 // bit in a stored file. Free functions decide whether a member can lose data without breaking raft's safety.

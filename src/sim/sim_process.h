@@ -1,4 +1,5 @@
-// Simulated process with clock, executors, random source and fault points. It runs one member from start to end, and
+// SimProcess simulates a process with its clock, executors, random source and fault points.
+// It runs one member from start to end, and
 // ends by die(), kill() or destruction. SimClock is a clock that may drift and jump. Each SimExecutor keeps its tasks
 // in a TaskQueue, ordered by the time at which they are ready.
 //

@@ -1,4 +1,4 @@
-// The write-ahead log of one member: it makes raft's entries, hard state and snapshot records durable. Its format
+// Wal makes raft's entries, hard state and snapshot records durable in a member's write-ahead log. Its format
 // (record.h) and behaviour are etcd's (WAL-01..WAL-14).
 //
 // Files: the log consists of segments named {sequence:016x}-{first index:016x}.wal. New records go to the last one, the

@@ -1,4 +1,4 @@
-// Blocking wrappers of the gRPC and HTTP clients, and a raw socket, for tests.
+// These classes let a test make blocking gRPC and HTTP calls, and send raw bytes over a socket.
 #pragma once
 
 #include <arpa/inet.h>
