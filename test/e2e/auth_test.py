@@ -273,8 +273,7 @@ class AuthBesideEtcd(unittest.TestCase):
 
         before = state()
         for binary in (harness.HOLDFAST, harness.ETCD_37):
-            server.process.terminate()
-            server.process.wait(20)
+            server.stop()
             if binary == harness.ETCD_37:
                 subprocess.run([UTL, "migrate", "--data-dir", os.path.join(server.folder, "data")], check=True)
             server.binary = binary

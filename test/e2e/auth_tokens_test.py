@@ -92,14 +92,12 @@ class Tokens(unittest.TestCase):
         server = self.start(harness.HOLDFAST)
         server.etcdctl = lambda *command, **more: subprocess.CompletedProcess(command, 0)  # start() has no password
         token, file = log_in(server.url), pathlib.Path(server.folder, "data/member/tokens")
-        server.process.terminate()
-        server.process.wait(20)
+        server.stop()
         saved = file.read_bytes()
         server.start()
         self.assertIs(reads(server.url, token), True)
         post(server.url, "/v3/auth/user/changepw", {"name": "ann", "password": "new"}, log_in(server.url, "root"))
-        server.process.terminate()
-        server.process.wait(20)
+        server.stop()
         file.write_bytes(saved)
         server.start()
         self.assertEqual(reads(server.url, token), (401, "etcdserver: invalid auth token"))
@@ -145,8 +143,7 @@ class Tokens(unittest.TestCase):
         self.assertEqual(reads(holdfast.url, token), (400, "etcdserver: revision of auth store is old"))
         # With the public key alone, a server verifies tokens but creates none.
         holdfast.flags = ["--auth-token=jwt," + keys]
-        holdfast.process.terminate()
-        holdfast.process.wait(20)
+        holdfast.stop()
         holdfast.etcdctl = lambda *command, **more: subprocess.CompletedProcess(command, 0)  # nobody can log in
         holdfast.start()
         answer = post(holdfast.url, "/v3/auth/authenticate", {"name": "ann", "password": "ann-secret"})
@@ -200,8 +197,7 @@ class Tokens(unittest.TestCase):
             metrics = answer.read().decode()
         self.assertRegex(metrics, r"(?m)^holdfast_auth_simple_tokens [1-9]")
         self.assertRegex(metrics, r"(?m)^holdfast_auth_failed_logins_total 1$")
-        server.process.terminate()
-        server.process.wait(20)
+        server.stop()
         with open(path) as file:
             text = file.read()
         lines = [json.loads(line) for line in text.splitlines()]

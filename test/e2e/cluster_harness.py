@@ -70,8 +70,7 @@ class Member:
         self.process.wait()
 
     def stop(self):
-        self.process.terminate()
-        self.process.wait(20)
+        harness.end(self.process, self.log)
 
     def rss(self):
         """Returns the process's resident memory in bytes."""

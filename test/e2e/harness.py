@@ -88,8 +88,11 @@ class Server:
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
 
-    def close(self):
+    def stop(self):
         end(self.process, self.log)
+
+    def close(self):
+        self.stop()
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def etcdctl(self, *arguments, check=True, stdin=None):

@@ -49,8 +49,7 @@ class LargeAnswers(unittest.TestCase):
 
     def setUp(self):
         """Restarts the member, because memory that it has freed would hide what an answer takes."""
-        self.server.process.terminate()
-        self.server.process.wait(PATIENCE)
+        self.server.stop()
         self.server.start(PATIENCE)
         self.client = rpc.Client(f"127.0.0.1:{self.server.client_port}", **{"grpc.use_local_subchannel_pool": 1})
         self.addCleanup(self.client.close)

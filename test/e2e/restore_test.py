@@ -205,9 +205,8 @@ class Restore(unittest.TestCase):
         self.assertGreater(os.path.getsize(database), 1_000_000)
         waiting = subprocess.Popen([UTL, "defrag", "--timeout=60s", "--data-dir", data])
         self.assertIn("in use", run(UTL, "defrag", "--timeout=100ms", "--data-dir", data).stderr)
-        server.process.terminate()
+        server.stop()
         self.assertEqual(waiting.wait(), 0)
-        server.process.wait(60)
         self.assertLess(os.path.getsize(database), 500_000)
         self.assertEqual(os.listdir(os.path.dirname(database)), ["db"])
         for flags, code, stored in ((["3.6"], 0, "3.6.0"), (["3.8"], 128, "3.6.0"), (["3.8", "--force"], 0, "3.8.0"),
@@ -224,8 +223,7 @@ class Restore(unittest.TestCase):
     # UTL-04 UTL-07: scripts that name etcd's file work as well.
     def test_hash_and_restore_from_the_database_of_holdfast(self):
         server, data, hashed = self.filled(harness.HOLDFAST)
-        server.process.terminate()
-        server.process.wait(60)
+        server.stop()
         os.rename(data, data + ".old")
         for name in ("holdfast.lmdb", "db"):
             database = os.path.join(data + ".old", "member", "snap", name)
@@ -247,8 +245,7 @@ class Restore(unittest.TestCase):
         code, text = check()
         self.assertEqual(code, 1)
         self.assertIn("another process", text)
-        server.process.terminate()
-        server.process.wait()
+        server.stop()
         before = digests(data)
         code, text = check()
         self.assertEqual((code, text.splitlines()[-1]), (0, "A start would succeed."), text)

@@ -218,8 +218,7 @@ class Tls(unittest.TestCase):
         server.kill()
         self.assertTrue(os.path.exists(plain))
         server.start()
-        server.process.terminate()
-        server.process.wait(20)
+        server.stop()
         self.assertFalse(os.path.exists(plain) or os.path.exists(secure))
 
     def test_refused_at_start(self):
