@@ -12,10 +12,10 @@ HEADER = b"X-Y: zzzzzzzzzzzzzzzz\r\n"
 HEADERS = HEADER * 5000
 
 
-def endless(target, begin, piece, end):
+def endless(target, begin, piece, end, peer=False):
     """Repeats the piece for ever. Also sends the request with one piece, to show that only its length is wrong."""
-    target.connect(begin + piece + end)
-    target.connect(begin).flood(piece * (100_000 // len(piece)))
+    target.connect(begin + piece + end, peer=peer)
+    target.connect(begin, peer=peer).flood(piece * (100_000 // len(piece)))
 
 
 @hostile(sees("HTTP 200"), sees("HTTP 400"))

@@ -2,7 +2,7 @@
 import json
 import urllib.request
 
-from clients_http1 import HEADERS
+from clients_http1 import HEADERS, endless
 from defences import closes_for_memory, logs, sees
 from frame import PATIENCE, hostile
 
@@ -25,11 +25,12 @@ def peer_bodies(target):
         target.connect(head + b"Content-Length: 1073741824\r\n\r\n", peer=True).send(b"\x0a" * 10_000_000)
 
 
-@hostile(sees("HTTP 400"))
+@hostile(sees("HTTP 204"), sees("HTTP 400"))
 def peer_chunk_extension(target):
     "A chunk extension that never ends, on the peer port."
-    _, head = introduce(target)
-    target.connect(head + b"Transfer-Encoding: chunked\r\n\r\n2;", peer=True).flood(b"x" * 100_000)
+    member, head = introduce(target)
+    message = proposal(member, b"")
+    endless(target, head + b"Transfer-Encoding: chunked\r\n\r\n%x;" % len(message), b"x", b"\r\n" + message + b"\r\n0\r\n\r\n", peer=True)
 
 
 @hostile(closes_for_memory("peer"), megabytes=1200)
@@ -47,12 +48,17 @@ def peer_pipelined_requests(target):
     target.connect(peer=True).flood(b"GET /members HTTP/1.1\r\nHost: x\r\n\r\n" * 1000)
 
 
+def proposal(member, entry):
+    """A MsgProp from an unknown member, with one raftpb.Entry."""
+    return (b"\x08\x02\x10" + varint(member) + b"\x18" + varint(0x1234) + b"\x20\x00\x28\x00\x30\x00\x3a" +
+            varint(len(entry)) + entry + b"\x40\x00\x50\x00\x58\x00")
+
+
 def proposals(target, *entries):
-    """A POST with one MsgProp from an unknown member for each raftpb.Entry."""
+    """A POST with one MsgProp for each raftpb.Entry."""
     member, head = introduce(target)
     for entry in entries:
-        message = (b"\x08\x02\x10" + varint(member) + b"\x18" + varint(0x1234) + b"\x20\x00\x28\x00\x30\x00\x3a" +
-                   varint(len(entry)) + entry + b"\x40\x00\x50\x00\x58\x00")
+        message = proposal(member, entry)
         yield head + b"Content-Length: %d\r\n\r\n" % len(message) + message
 
 
