@@ -42,7 +42,9 @@ constexpr std::string_view kDuplicateId = "mvcc: duplicate watch ID provided on 
 }  // namespace
 
 WatchHub::WatchHub(std::shared_ptr<WatchFeed> feed, env::Executor& executor, WatchMetrics& metrics, Options options)
-    : feed_(std::move(feed)), executor_(executor), metrics_(metrics), options_(std::move(options)) {}
+    : feed_(std::move(feed)), executor_(executor), metrics_(metrics), options_(std::move(options)) {
+  CHECK(options_.scans_max >= 1 && options_.scans_max <= kScansMax);
+}
 
 WatchHub::~WatchHub() { unsubscribe(); }
 
