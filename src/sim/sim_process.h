@@ -1,7 +1,6 @@
-// SimProcess simulates a process with its clock, executors, random source and fault points.
-// It runs one member from start to end, and
-// ends by die(), kill() or destruction. SimClock is a clock that may drift and jump. Each SimExecutor keeps its tasks
-// in a TaskQueue, ordered by the time at which they are ready.
+// SimProcess simulates a process with its clock, executors, random source and fault points. It runs one member from
+// start to end, and ends by die(), kill() or destruction. SimClock is a clock that may drift and jump. Each SimExecutor
+// keeps its tasks in a TaskQueue, ordered by the time at which they are ready.
 //
 //   SimProcess process(scheduler, clock, options);      // the clock belongs to the machine and outlives the process
 //   env::Executor& raft = process.add_executor("raft");
