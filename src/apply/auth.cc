@@ -18,7 +18,7 @@ namespace pb = etcdserverpb;
 namespace {
 
 // Decodes base64 as Go does: padding is required, and line breaks are skipped.
-std::optional<std::string> decode_base64(std::string text) {
+std::optional<std::string> decode_padded_base64(std::string text) {
   std::erase_if(text, [](char c) { return c == '\r' || c == '\n'; });
   const bool has_spaces = std::any_of(text.begin(), text.end(), [](unsigned char c) { return c <= ' '; });
   std::string decoded;
@@ -43,7 +43,8 @@ class SaltOfEntry : public env::SecretRandom {
 // write the password itself into the log. Only in a cluster with them, bcrypt runs here and delays other commands.
 template <class Request>
 std::optional<std::string> password_hash(const Request& request, uint64_t request_id) {
-  if (request.password().empty() || !request.hashedpassword().empty()) return decode_base64(request.hashedpassword());
+  if (request.password().empty() || !request.hashedpassword().empty())
+    return decode_padded_base64(request.hashedpassword());
   SaltOfEntry salt(request_id);
   auto hash = auth::hash_password(request.password(), auth::kDefaultBcryptCost, salt);
   if (!hash.ok()) return std::nullopt;

@@ -6,6 +6,7 @@
 #include <iterator>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
 #include "fmt/format.h"
 
 namespace holdfast {
@@ -79,6 +80,20 @@ int hex_value(char c) {
   if (c >= 'a' && c <= 'f') return c - 'a' + 10;
   if (c >= 'A' && c <= 'F') return c - 'A' + 10;
   return -1;
+}
+
+std::optional<std::string> decode_base64(std::string_view text) {
+  // Abseil would skip white space, and take '.' for padding.
+  if (std::ranges::any_of(text, [](unsigned char c) { return c <= ' ' || c == '.'; })) return std::nullopt;
+  std::string bytes;
+  if (!absl::Base64Unescape({text.data(), text.size()}, &bytes)) return std::nullopt;
+  return bytes;
+}
+
+std::string encode_base64(std::string_view bytes) {
+  std::string text = absl::Base64Escape({bytes.data(), bytes.size()});
+  while (text.ends_with('=')) text.pop_back();
+  return text;
 }
 
 std::string human_bytes(int64_t bytes) {

@@ -1,10 +1,11 @@
-// Small functions for text: UTF-8, lower case, hex digits, JSON and Go string quoting, and readable sizes and
+// Small functions for text: UTF-8, lower case, hex digits, base64, JSON and Go string quoting, and readable sizes and
 // durations. Pure functions, safe to call from any thread.
 #pragma once
 
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -26,6 +27,10 @@ std::string ascii_lower(std::string_view text);
 
 // Returns the value of a hexadecimal digit in either case, or -1 for any other character.
 int hex_value(char c);
+
+// Decodes base64 with or without padding. Returns nothing if it is invalid.
+std::optional<std::string> decode_base64(std::string_view text);
+std::string encode_base64(std::string_view bytes);  // without padding
 
 // Formats a size for people, like go-humanize: two or three digits, powers of 1000 ("2.1 GB", "268 MB").
 std::string human_bytes(int64_t bytes);

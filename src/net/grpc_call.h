@@ -24,6 +24,7 @@
 
 #include "absl/status/status.h"
 #include "base/pieces.h"
+#include "base/ref.h"
 #include "base/shared_bytes.h"
 #include "base/task.h"
 #include "env/clock.h"
@@ -85,32 +86,6 @@ struct HeaderFields {
   std::optional<std::string_view> find(std::string_view name) const;
 };
 
-// A counted reference to a call or exchange.
-template <class T>
-class Ref {
- public:
-  Ref() = default;
-  explicit Ref(T* object) : object_(object) {
-    if (object_) object_->retain();
-  }
-  Ref(const Ref& other) : Ref(other.object_) {}
-  Ref(Ref&& other) noexcept : object_(std::exchange(other.object_, nullptr)) {}
-  Ref& operator=(Ref other) noexcept {
-    std::swap(object_, other.object_);
-    return *this;
-  }
-  ~Ref() {
-    if (object_) object_->release();
-  }
-  T* get() const { return object_; }
-  T* operator->() const { return object_; }
-  T& operator*() const { return *object_; }
-  explicit operator bool() const { return object_ != nullptr; }
-
- private:
-  T* object_ = nullptr;
-};
-
 class Call {
  public:
   Call(const Call&) = delete;
@@ -151,7 +126,7 @@ class Call {
   friend class GrpcStream;
   friend class LocalCall;
   template <class T>
-  friend class Ref;
+  friend class holdfast::Ref;
   struct ExtraField {
     std::string name, value;
   };

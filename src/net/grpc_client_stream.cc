@@ -2,6 +2,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/text.h"
 #include "net/grpc_client_parts.h"
 #include "net/http2_fields.h"
 

@@ -5,7 +5,6 @@
 #include <cstring>
 #include <limits>
 
-#include "absl/strings/escaping.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -110,20 +109,6 @@ bool is_grpc_content_type(std::string_view value) {
   constexpr std::string_view kBase = "application/grpc";
   if (!value.starts_with(kBase)) return false;
   return value.size() == kBase.size() || value[kBase.size()] == '+' || value[kBase.size()] == ';';
-}
-
-std::optional<std::string> decode_base64(std::string_view text) {
-  // Abseil would skip white space, and take '.' for padding.
-  if (std::ranges::any_of(text, [](unsigned char c) { return c <= ' ' || c == '.'; })) return std::nullopt;
-  std::string bytes;
-  if (!absl::Base64Unescape({text.data(), text.size()}, &bytes)) return std::nullopt;
-  return bytes;
-}
-
-std::string encode_base64(std::string_view bytes) {
-  std::string text = absl::Base64Escape({bytes.data(), bytes.size()});
-  while (text.ends_with('=')) text.pop_back();
-  return text;
 }
 
 absl::StatusCode grpc_code(std::string_view decimal) {

@@ -28,10 +28,6 @@ std::string percent_decode(std::string_view text);
 // Accepts "application/grpc", alone or followed by '+' or ';' and any text.
 bool is_grpc_content_type(std::string_view value);
 
-// Decodes the value of a "-bin" header: base64 with or without padding. Returns nothing if it is invalid.
-std::optional<std::string> decode_base64(std::string_view text);
-std::string encode_base64(std::string_view bytes);  // without padding
-
 // Parses grpc-status. Unknown codes become kUnknown.
 absl::StatusCode grpc_code(std::string_view decimal);
 

@@ -14,8 +14,8 @@
 #include <utility>
 #include <vector>
 
+#include "base/ref.h"
 #include "base/task.h"
-#include "net/grpc_call.h"
 #include "net/io_thread.h"
 #include "net/peer_info.h"
 
@@ -86,7 +86,7 @@ class HttpExchange {
  private:
   friend class HttpStream;
   template <class T>
-  friend class Ref;
+  friend class holdfast::Ref;
   HttpExchange() = default;
   void retain() { references_.fetch_add(1, std::memory_order_relaxed); }
   void release() {

@@ -3,6 +3,7 @@
 #include <cstring>
 
 #include "base/errors.h"
+#include "base/text.h"
 #include "net/grpc_wire.h"
 
 namespace holdfast::net {

@@ -20,30 +20,9 @@
 #include "net/http.h"
 #include "net/io_thread.h"
 #include "net/memory_budget.h"
+#include "net/tls.h"
 
 namespace holdfast::net {
-
-// TLS settings of a listener, with ALPN "h2" and "http/1.1". For each handshake, certificate, key and CAs are reloaded
-// if their files changed, and the revocation list is read, so they can be replaced while the server runs (TLS-01,
-// TLS-02).
-struct TlsServerOptions {
-  std::string certificate_file;  // PEM, chain allowed
-  std::string key_file;          // PEM
-  std::string trusted_ca_file;   // PEM; for client certificates; empty: the system's
-  enum class ClientCertificate : uint8_t { ignored, verified_if_given, required };
-  ClientCertificate client_certificate = ClientCertificate::ignored;
-  std::string revocation_file;  // DER; clients whose certificate's serial number is in it are rejected
-  // A client's certificate must have one of these names (TLS-04); empty: any.
-  std::vector<std::string> allowed_common_names;
-  std::vector<std::string> allowed_hostnames;  // names or IP addresses
-  // TLS-05: `named` accepts a certificate with alternative names only from addresses that match them.
-  enum class ClientAddress : uint8_t { any, named };
-  ClientAddress client_address = ClientAddress::any;
-  enum class Version : uint8_t { tls12, tls13 };
-  Version min_version = Version::tls12;
-  Version max_version = Version::tls13;
-  std::string cipher_list;  // OpenSSL names, TLS 1.2; empty = Go's default
-};
 
 // File descriptors that are reserved for the data and for peers: etcd's number (reservedInternalFDNum).
 inline constexpr size_t kReservedFiles = 150;

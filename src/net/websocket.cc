@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "net/grpc_wire.h"
+#include "base/text.h"
 
 namespace holdfast::net {
 

@@ -73,7 +73,7 @@ absl::Status add_field(std::string_view name, std::string_view value, net::Heade
   }
   if (key.empty() || !is_valid_key(key)) return absl::OkStatus();
   if (name.ends_with("-bin")) {
-    const auto bytes = net::decode_base64(value);
+    const auto bytes = decode_base64(value);
     if (!bytes)
       return make_status(absl::StatusCode::kInvalidArgument,
                          fmt::format("invalid binary header {}: illegal base64 data", name));

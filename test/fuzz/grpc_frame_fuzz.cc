@@ -53,8 +53,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string encoded = holdfast::net::percent_encode(bytes);
   std::string decoded = holdfast::net::percent_decode(encoded);
   CHECK(holdfast::net::percent_encode(decoded) == encoded);
-  CHECK(holdfast::net::decode_base64(holdfast::net::encode_base64(bytes)) == bytes);
-  (void)holdfast::net::decode_base64(bytes);
+  CHECK(holdfast::decode_base64(holdfast::encode_base64(bytes)) == bytes);
+  (void)holdfast::decode_base64(bytes);
   (void)holdfast::go_quote(bytes);
   (void)holdfast::net::grpc_code(bytes);
   if (auto timeout = holdfast::net::parse_grpc_timeout(bytes); timeout.ok()) {

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "base/errors.h"
+#include "base/text.h"
 #include "net/gzip.h"
 
 namespace holdfast::net {
