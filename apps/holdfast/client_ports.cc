@@ -142,7 +142,7 @@ absl::Status add(const config::ServerConfig& config, const config::TlsFiles& tls
   if (port == nullptr) {
     auto opened = port_of(config, url);
     if (!opened.ok()) return opened.status();
-    opened->options.http.max_body_bytes = std::max(opened->options.http.max_body_bytes, json_bytes_max(config));
+    opened->http_options.max_body_bytes = std::max(opened->http_options.max_body_bytes, json_bytes_max(config));
     port = &ports.emplace_back(*std::move(opened));
   }
   return add_url(config, tls, url, *port);

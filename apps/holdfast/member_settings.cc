@@ -179,12 +179,16 @@ absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Server
     options.refusal_message = "rejected connection on peer endpoint";
   }
   options.write_timeout = config.raft_write_timeout;
-  options.http.idle_timeout = config.raft_read_timeout;
-  options.http.read_header_timeout = config.raft_read_timeout;
-  options.http.read_body_timeout = kSnapshotStallMax;
-  // Messages and snapshots are read in pieces with their own limits. Other bodies are short.
-  options.http.max_body_bytes = kPeerQuestionBytesMax;
+  options.first_bytes_timeout = config.raft_read_timeout;
   return options;
+}
+
+net::HttpOptions peer_http_settings(const config::ServerConfig& config) {
+  // Messages and snapshots are read in pieces with their own limits. Other bodies are short.
+  return {.max_body_bytes = kPeerQuestionBytesMax,
+          .read_header_timeout = config.raft_read_timeout,
+          .idle_timeout = config.raft_read_timeout,
+          .read_body_timeout = kSnapshotStallMax};
 }
 
 peer::TransportSettings transport_settings(const config::ServerConfig& config, const startup::MemberConfig& member,

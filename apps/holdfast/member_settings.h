@@ -13,6 +13,7 @@
 #include "env/metrics.h"
 #include "env/process.h"
 #include "net/grpc_server.h"
+#include "net/http.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
 #include "peer/transport_world.h"
@@ -39,6 +40,7 @@ peer::TransportSettings transport_settings(const config::ServerConfig& config, c
                                            const config::TlsFiles& tls, const PeerDialling& dialling, Logger& log);
 absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::ServerConfig& config, const config::Url& url,
                                                             const config::TlsFiles& tls);
+net::HttpOptions peer_http_settings(const config::ServerConfig& config);
 // Largest request body of the JSON gateway in bytes. Base64 makes a message a third longer.
 size_t json_bytes_max(const config::ServerConfig& config);
 

@@ -3,6 +3,7 @@
 #include <future>
 
 #include "apps/holdfast/client_ports.h"
+#include "net/protocol_choice.h"
 #include "peer/lease_forwarder.h"
 #include "peer/peer_endpoints.h"
 
@@ -30,7 +31,7 @@ absl::Status PeerSide::bind() {
     options->connections = &world_.connections;
     if (absl::Status s = remove_socket_file(world_.files, *options); !s.ok()) return s;
     ports_.push_back(*options);
-    listeners_.push_back(std::make_unique<net::Listener>(io_, *std::move(options), world_.log, nullptr, &endpoints_));
+    listeners_.push_back(std::make_unique<net::Listener>(io_, *std::move(options), world_.log));
     if (absl::Status s = listeners_.back()->bind(); !s.ok()) return s;
   }
   io_.start();
@@ -50,8 +51,9 @@ absl::Status PeerSide::serve(server::Member& member) {
                      },
                      world_.log));
   endpoints_.use({info, member.operations(), member.proposer()});
+  const auto choose = net::choose_protocol({.http = &endpoints_, .http_options = peer_http_settings(config_)});
   for (size_t i = 0; i < listeners_.size(); ++i) {
-    if (absl::Status s = listeners_[i]->start(); !s.ok()) return s;
+    if (absl::Status s = listeners_[i]->start(choose); !s.ok()) return s;
     world_.log.info(
         "serving peer traffic",
         {{"address", config_.listen_peer_urls[i].is_unix() ? ports_[i].unix_path : config_.listen_peer_urls[i].host}});

@@ -18,6 +18,7 @@
 #include "config/validate.h"
 #include "fmt/format.h"
 #include "net/certificate_names.h"
+#include "net/protocol_choice.h"
 #include "os/posix_file_system.h"
 #include "os/prometheus_metrics.h"
 #include "os/system.h"
@@ -210,8 +211,7 @@ class RunningProxy final : net::HttpHandler {
   void bind(std::vector<Port> ports) {
     for (Port& port : ports) {
       port.options.memory = &memory_;
-      require_ok(
-          listeners_.emplace_back(std::make_unique<net::Listener>(io_, port.options, log_, nullptr, nullptr))->bind());
+      require_ok(listeners_.emplace_back(std::make_unique<net::Listener>(io_, port.options, log_))->bind());
       log_.info(port.grpc ? "listening for gRPC proxy client requests" : "gRPC proxy listening for metrics",
                 {{"address", port.address}});
     }
@@ -229,11 +229,9 @@ class RunningProxy final : net::HttpHandler {
     while (ready.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready)
       if (sigtimedwait(&signals, nullptr, &kNoWait) > 0) return false;
     require_ok(ready.get());
-    for (const auto& listener : listeners_) {
-      const bool for_clients = listener == listeners_.front();
-      listener->answer_with(for_clients ? &proxy_->grpc() : nullptr, for_clients ? this : &proxy_->http());
-      require_ok(listener->start());
-    }
+    require_ok(listeners_.front()->start(net::choose_protocol({.grpc = &proxy_->grpc(), .http = this})));
+    for (size_t i = 1; i < listeners_.size(); ++i)
+      require_ok(listeners_[i]->start(net::choose_protocol({.http = &proxy_->http()})));
     serving_ = true;
     return true;
   }

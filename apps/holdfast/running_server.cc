@@ -23,6 +23,7 @@
 #include "membership/version.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
+#include "net/protocol_choice.h"
 #include "os/cpus.h"
 #include "os/prometheus_metrics.h"
 #include "os/system.h"
@@ -387,9 +388,9 @@ absl::Status RunningServer::bind_client_ports() {
     port.options.memory = &w.client_memory;
     port.options.connections = &w.client_connections;
     if (absl::Status s = remove_socket_file(w.files, port.options); !s.ok()) return s;
-    w.listeners.push_back(std::make_unique<net::Listener>(w.io, port.options, log_, nullptr, nullptr));
+    w.listeners.push_back(std::make_unique<net::Listener>(w.io, port.options, log_));
     if (absl::Status s = w.listeners.back()->bind(); !s.ok()) return s;
-    if (port.http) w.listeners.back()->answer_probes(w.probes);
+    if (port.http) w.listeners.back()->start_early(w.probes.choose_protocol());
   }
   return absl::OkStatus();
 }
@@ -418,10 +419,8 @@ absl::Status RunningServer::open_metrics_ports() {
       rpc::HttpEndpoints::Parts{
           w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::separate); }, {}, nullptr},
       rpc::HttpEndpoints::Options{.port = rpc::HttpEndpoints::Port::metrics});
-  for (const auto& listener : w.metrics_listeners) {
-    listener->answer_with(nullptr, w.metrics_http.get());
-    if (absl::Status s = listener->start(); !s.ok()) return s;
-  }
+  for (const auto& listener : w.metrics_listeners)
+    if (absl::Status s = listener->start(net::choose_protocol({.http = w.metrics_http.get()})); !s.ok()) return s;
   return absl::OkStatus();
 }
 
@@ -432,10 +431,9 @@ absl::Status RunningServer::bind_metrics_ports() {
   for (Port& port : *ports) {
     port.options.memory = &w.client_memory;
     port.options.connections = &w.client_connections;
-    w.metrics_listeners.push_back(
-        std::make_unique<net::Listener>(w.io, std::move(port.options), log_, nullptr, nullptr));
+    w.metrics_listeners.push_back(std::make_unique<net::Listener>(w.io, std::move(port.options), log_));
     if (absl::Status s = w.metrics_listeners.back()->bind(); !s.ok()) return s;
-    w.metrics_listeners.back()->answer_probes(w.probes);
+    w.metrics_listeners.back()->start_early(w.probes.choose_protocol());
     log_.info("serving metrics", {{"address", port.address}});
   }
   return absl::OkStatus();
@@ -489,12 +487,6 @@ void RunningServer::open_services() {
       rpc::HttpEndpoints::Parts{
           w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::client); }, {}, w.gateway.get()},
       std::move(http));
-
-  for (size_t i = 0; i < w.client_ports.size(); ++i) {
-    const Port& port = w.client_ports[i];
-    w.listeners[i]->answer_with(port.grpc ? w.grpc.get() : nullptr,
-                                port.http ? &w.consoles.emplace_back(config_, port.options, *w.http) : nullptr);
-  }
 }
 
 void RunningServer::open_monitor() {
@@ -535,8 +527,14 @@ void RunningServer::on_ready() {
   std::lock_guard lock(w.serving);
   if (w.stopping) return;
   w.services->start();
-  for (auto& listener : w.listeners)
-    if (absl::Status s = listener->start(); !s.ok()) process_.die(message(s));
+  for (size_t i = 0; i < w.client_ports.size(); ++i) {
+    const Port& port = w.client_ports[i];
+    const net::Protocols protocols{
+        .grpc = port.grpc ? w.grpc.get() : nullptr,
+        .http = port.http ? &w.consoles.emplace_back(config_, port.options, *w.http) : nullptr,
+        .http_options = port.http_options};
+    if (absl::Status s = w.listeners[i]->start(net::choose_protocol(protocols)); !s.ok()) process_.die(message(s));
+  }
   for (const Port& port : w.client_ports) {
     const std::string_view traffic = port.grpc ? port.http ? "grpc+http" : "grpc" : "http";
     if (port.secure) log_.info("serving client traffic securely", {{"traffic", traffic}, {"address", port.address}});

@@ -149,7 +149,7 @@ class StartCheck {
     if (options.unix_path.empty()) {
       // Otherwise this socket would take connections away from a running member.
       const bool is_shared = std::exchange(options.reuse_port, false);
-      listeners_.push_back(std::make_unique<net::Listener>(io_, options, report_, nullptr, nullptr));
+      listeners_.push_back(std::make_unique<net::Listener>(io_, options, report_));
       status = listeners_.back()->bind();
       if (is_shared && message(status).ends_with("already in use"))
         return report_.warning(fmt::format("{} is in use; --socket-reuse-port may allow to share it", address));

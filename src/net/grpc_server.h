@@ -1,4 +1,4 @@
-// Holds the methods and limits of a gRPC server. It doesn't listen itself: a net::Listener passes the HTTP/2
+// Holds the methods and limits of a gRPC server. It doesn't listen itself: choose_protocol() passes the HTTP/2
 // connections of a port to it. Status codes, error texts, keepalive enforcement and GOAWAY follow grpc-go v1.82,
 // because etcd's clients expect them. A GrpcObserver is notified of calls, for metrics and logs.
 //
@@ -6,7 +6,7 @@
 //   grpc.register_unary("/etcdserverpb.KV/Put", [&](net::UnaryCallRef call) { ... call->finish(bytes); });
 //   grpc.register_stream("/etcdserverpb.Watch/Watch", net::MethodKind::bidi_stream,
 //                        [&](net::StreamCallRef call) { return std::make_unique<WatchSession>(std::move(call)); });
-//   net::Listener listener(pool, options, &grpc, &http_handler);
+//   listener.start(net::choose_protocol({.grpc = &grpc}));
 #pragma once
 
 #include <chrono>

@@ -107,7 +107,6 @@ Http2Session::Http2Session(const Wiring& wiring)
       grpc_(wiring.grpc),
       http_(wiring.http),
       http_options_(wiring.http_options),
-      requests_(wiring.requests),
       unread_limit_(wiring.connection.memory().limits().connection),
       delayed_(*this),
       our_resets_(grpc_options().reset_burst, grpc_options().reset_rate_per_second),

@@ -17,7 +17,6 @@
 #include "net/grpc_server.h"
 #include "net/http.h"
 #include "net/http2_delayed_calls.h"
-#include "net/listener.h"
 
 namespace holdfast::net {
 
@@ -50,7 +49,6 @@ class Http2Session final : public Protocol {
     const GrpcServer* grpc;  // null: no gRPC
     HttpHandler* http;       // null: gRPC only
     const HttpOptions& http_options;
-    ListenerOptions::Http2Requests requests;
   };
   explicit Http2Session(const Wiring& wiring);
   ~Http2Session() override;
@@ -69,7 +67,7 @@ class Http2Session final : public Protocol {
   nghttp2_session* nghttp2() { return session_; }
   const GrpcServer* grpc() const { return grpc_; }
   const GrpcOptions& grpc_options() const;
-  bool serves_http() const { return http_ != nullptr && requests_ == ListenerOptions::Http2Requests::all; }
+  bool serves_http() const { return http_ != nullptr; }
   HttpHandler* http() const { return http_; }
   const HttpOptions& http_options() const { return http_options_; }
   Http2DelayedCalls& delayed() { return delayed_; }
@@ -125,7 +123,6 @@ class Http2Session final : public Protocol {
   const GrpcServer* const grpc_;
   HttpHandler* const http_;
   const HttpOptions& http_options_;
-  const ListenerOptions::Http2Requests requests_;
   BlockCache memory_;
   nghttp2_session* session_ = nullptr;
   std::vector<Http2Stream*> streams_;                             // open streams, in any order

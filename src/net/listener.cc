@@ -20,8 +20,6 @@
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "net/connection.h"
-#include "net/http1_session.h"
-#include "net/http2_session.h"
 #include "net/tls.h"
 
 namespace holdfast::net {
@@ -32,8 +30,6 @@ using StreamProtocol = boost::asio::generic::stream_protocol;
 using Acceptor = boost::asio::basic_socket_acceptor<StreamProtocol>;
 using boost::system::error_code;
 
-// The first bytes of an HTTP/2 client (RFC 9113 3.4).
-constexpr std::string_view kPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 // Maximum number of connections to accept before the loop handles other events.
 constexpr int kAcceptsPerEvent = 64;
 // Time until the next attempt after accept() failed, for example for lack of file descriptors.
@@ -89,24 +85,13 @@ void ConnectionLimit::release(const std::string& host) {
 // that.
 class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
  public:
-  Core(IoPool& pool, ListenerOptions options, Logger& log, const GrpcServer* grpc, HttpHandler* http)
-      : pool_(pool),
-        options_(std::move(options)),
-        log_(log),
-        grpc_(grpc),
-        http_(http),
-        shards_(pool.size()),
-        acceptor_(pool.at(0).context()) {}
+  Core(IoPool& pool, ListenerOptions options, Logger& log)
+      : pool_(pool), options_(std::move(options)), log_(log), shards_(pool.size()), acceptor_(pool.at(0).context()) {}
 
   absl::Status prepare();
-  absl::Status start();
-  void answer_with(const GrpcServer* grpc, HttpHandler* http) {
-    grpc_ = grpc;
-    http_ = http;
-  }
-  void answer_probes(HttpHandler& probes) {
-    probes_ = &probes;
-    probe_options_.keep_alive = false;  // the next request may be no probe
+  absl::Status start(ChooseProtocol choose);
+  void start_early(ChooseProtocol choose) {
+    choose_early_ = std::move(choose);
     accept_soon();
   }
   uint16_t port() const { return port_; }
@@ -137,7 +122,6 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   }
   void log_refusal(const TlsRefusal& refusal);
   void remove(size_t thread_index, Connection& connection);
-  std::unique_ptr<Protocol> protocol_for(Connection& connection, std::string_view first_bytes);
   void close_acceptor();
   void check_drained();
   void on_every_thread(std::function<void(Shard&)> act, std::shared_ptr<WhenAllGone> after);
@@ -145,11 +129,9 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   IoPool& pool_;
   const ListenerOptions options_;
   Logger& log_;
-  const GrpcServer* grpc_;
-  HttpHandler* http_;
-  HttpHandler* probes_ = nullptr;
-  HttpOptions probe_options_;
-  std::atomic<bool> started_{false};  // grpc_ and http_ may change until then
+  ChooseProtocol choose_early_;
+  ChooseProtocol choose_;
+  std::atomic<bool> started_{false};  // choose_ is set
   std::shared_ptr<TlsContext> tls_;   // shared with connections
   size_t max_connections_ = 0;
   bool bound_ = false;
@@ -170,7 +152,7 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
 class Listener::Core::Sniffer final : public Protocol {
  public:
   Sniffer(Core& core, Shard& shard, Connection& connection) : core_(core), shard_(shard), connection_(connection) {
-    timer_ = connection_.thread().post_after(core_.options_.http.read_header_timeout, [this] {
+    timer_ = connection_.thread().post_after(core_.options_.first_bytes_timeout, [this] {
       timer_ = 0;
       connection_.count_refused();
       connection_.close_now();
@@ -180,20 +162,17 @@ class Listener::Core::Sniffer final : public Protocol {
   void on_input(std::string_view bytes) override {
     if (closing_) return;
     seen_.append(bytes);
-    std::string_view begin = std::string_view(seen_).substr(0, kPreface.size());
-    if (begin.size() < kPreface.size() && kPreface.starts_with(begin)) return;
     const bool started = core_.started_;
-    if (!started && !begin.starts_with("GET /livez") && !begin.starts_with("GET /readyz")) {
-      shard_.waiting.insert(&connection_);
+    auto next = (started ? core_.choose_ : core_.choose_early_)(connection_, seen_);
+    if (!next) {
+      if (!started) shard_.waiting.insert(&connection_);
       connection_.set_protocol_memory(seen_.size(), 0);
       return;
     }
     shard_.waiting.erase(&connection_);
-    auto next = started ? core_.protocol_for(connection_, begin)
-                        : std::make_unique<Http1Session>(connection_, *core_.probes_, core_.probe_options_);
     connection_.thread().cancel(std::exchange(timer_, 0));
-    if (next) {
-      connection_.replace_protocol(std::move(next), std::move(seen_));
+    if (*next != nullptr) {
+      connection_.replace_protocol(*std::move(next), std::move(seen_));
     } else {
       connection_.count_refused();
       closing_ = true;
@@ -232,8 +211,9 @@ absl::Status Listener::Core::prepare() {
   return bound;
 }
 
-absl::Status Listener::Core::start() {
+absl::Status Listener::Core::start(ChooseProtocol choose) {
   if (absl::Status prepared = prepare(); !prepared.ok()) return prepared;
+  choose_ = std::move(choose);
   started_ = true;
   const auto resume = [](Shard& shard) {
     while (!shard.waiting.empty()) shard.waiting.extract(shard.waiting.begin()).value()->resume_protocol();
@@ -403,20 +383,6 @@ void Listener::Core::remove(size_t thread_index, Connection& connection) {
   if (state_ == State::draining) check_drained();
 }
 
-std::unique_ptr<Protocol> Listener::Core::protocol_for(Connection& connection, std::string_view first_bytes) {
-  bool draining = state_ != State::open;
-  if (draining) return nullptr;
-  if (first_bytes == kPreface) {
-    auto requests = connection.tls() ? options_.http2_tls : options_.http2_plain_text;
-    HttpHandler* http = requests == ListenerOptions::Http2Requests::all ? http_ : nullptr;
-    if (grpc_ == nullptr && http == nullptr) return nullptr;
-    return std::make_unique<Http2Session>(Http2Session::Wiring{
-        .connection = connection, .grpc = grpc_, .http = http, .http_options = options_.http, .requests = requests});
-  }
-  if (http_ == nullptr) return nullptr;
-  return std::make_unique<Http1Session>(connection, *http_, options_.http);
-}
-
 void Listener::Core::close_acceptor() {
   error_code ignored;
   acceptor_.close(ignored);
@@ -488,8 +454,8 @@ ListenerStats Listener::Core::stats() const {
           .bytes_out = counters_.bytes_out.load(std::memory_order_relaxed)};
 }
 
-Listener::Listener(IoPool& pool, ListenerOptions options, Logger& log, const GrpcServer* grpc, HttpHandler* http)
-    : core_(std::make_shared<Core>(pool, std::move(options), log, grpc, http)) {}
+Listener::Listener(IoPool& pool, ListenerOptions options, Logger& log)
+    : core_(std::make_shared<Core>(pool, std::move(options), log)) {}
 
 Listener::~Listener() {
   std::promise<void> gone;
@@ -498,10 +464,9 @@ Listener::~Listener() {
   core_->drop_connections();
 }
 
-void Listener::answer_with(const GrpcServer* grpc, HttpHandler* http) { core_->answer_with(grpc, http); }
-void Listener::answer_probes(HttpHandler& probes) { core_->answer_probes(probes); }
+void Listener::start_early(ChooseProtocol choose) { core_->start_early(std::move(choose)); }
 absl::Status Listener::bind() { return core_->prepare(); }
-absl::Status Listener::start() { return core_->start(); }
+absl::Status Listener::start(ChooseProtocol choose) { return core_->start(std::move(choose)); }
 uint16_t Listener::port() const { return core_->port(); }
 void Listener::stop(env::Duration patience, Task done) { core_->drain(patience, std::move(done)); }
 void Listener::stop_now(Task done) { core_->close_all(std::move(done)); }

@@ -1,6 +1,6 @@
-// Listens on one port, accepts connections and serves them. The first bytes of a connection decide the protocol: a TLS
-// ClientHello (if TLS is configured), HTTP/2's preface (gRPC), or else HTTP/1.1 (HTTP-01, TRP-68). TlsServerOptions
-// holds a listener's TLS settings, and ListenerStats its counters. Several listeners can share a ConnectionLimit.
+// Listens on one port, accepts connections and serves them. If TLS is configured, the first byte tells a ClientHello
+// from plain text. A ChooseProtocol then decides by the first bytes which protocol serves the connection. ListenerStats
+// holds a listener's counters. Several listeners can share a ConnectionLimit.
 #pragma once
 
 #include <chrono>
@@ -12,12 +12,11 @@
 #include <mutex>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "base/log.h"
-#include "net/grpc_server.h"
-#include "net/http.h"
 #include "net/io_thread.h"
 #include "net/memory_budget.h"
 #include "net/tls.h"
@@ -44,6 +43,14 @@ class ConnectionLimit {
   std::map<std::string, size_t> by_host_;
 };
 
+class Connection;
+class Protocol;
+
+// Returns the protocol for a connection that has begun with these bytes, null to refuse it, or nothing if it can't tell
+// yet. Called on the connection's I/O thread. It lives as long as the protocols that it has returned.
+using ChooseProtocol =
+    std::function<std::optional<std::unique_ptr<Protocol>>(Connection& connection, std::string_view first_bytes)>;
+
 struct ListenerOptions {
   std::string address = "127.0.0.1";  // IP address; "0.0.0.0", "::"
   uint16_t port = 0;                  // 0 = the system picks one
@@ -54,11 +61,6 @@ struct ListenerOptions {
   // With TLS: whether plain-text clients are served on the same port (HTTP-01). The first byte distinguishes them.
   enum class PlainText : uint8_t { refused, served };
   PlainText plain_text_beside_tls = PlainText::refused;
-  // What to do with HTTP/2 requests that aren't gRPC. Like etcd, the defaults answer 415 on plain text (grpc-go) and
-  // pass them to the HTTP handler under TLS.
-  enum class Http2Requests : uint8_t { grpc_only, all };
-  Http2Requests http2_plain_text = Http2Requests::grpc_only;
-  Http2Requests http2_tls = Http2Requests::all;
   bool reuse_port = false;
   bool reuse_address = true;
   // Further connections wait in the kernel's backlog. 0: the process's file limit minus kReservedFiles.
@@ -68,7 +70,8 @@ struct ListenerOptions {
   env::Duration tcp_keepalive = std::chrono::seconds(30);          // TLS-10
   // Closes a connection whose client accepts no output for this long (0: never).
   env::Duration write_timeout{};
-  HttpOptions http;
+  // Closes a connection whose protocol is still unknown after this time (HTTP-03).
+  env::Duration first_bytes_timeout = std::chrono::minutes(5);
   MemoryBudget* memory = nullptr;  // shared by listeners, and must outlive them; null: no limit for all connections
   ConnectionLimit* connections = nullptr;  // likewise
 };
@@ -87,23 +90,20 @@ struct ListenerStats {
 
 class Listener {
  public:
-  // `grpc` or `http` may be null: such requests are then refused. All arguments must outlive the listener.
-  Listener(IoPool& pool, ListenerOptions options, Logger& log, const GrpcServer* grpc, HttpHandler* http);
+  // `pool` and `log` must outlive the listener.
+  Listener(IoPool& pool, ListenerOptions options, Logger& log);
   // Stops at once and waits until the I/O threads have closed all connections. Must not run on an I/O thread. The pool
   // must still run, or have stopped.
   ~Listener();
 
   // Binds the port, so that clients wait in the kernel's backlog until start(). Same errors as start().
   absl::Status bind();
-  // Replaces the constructor's `grpc` and `http`. Must be called before start(). For a port that is bound before they
-  // exist.
-  void answer_with(const GrpcServer* grpc, HttpHandler* http);
-  // Begins to accept before start(), and passes HTTP/1 requests for /livez and /readyz to `probes`. All other
-  // connections wait until start(). Must be called after bind(). `probes` must outlive the listener.
-  void answer_probes(HttpHandler& probes);
+  // Begins to accept before start(), for example to answer probes. Connections for which `choose` returns nothing wait
+  // until start(). Must be called after bind().
+  void start_early(ChooseProtocol choose);
   // Binds the port, unless bind() did, and starts to accept. INVALID_ARGUMENT for a bad address or TLS file;
   // UNAVAILABLE "listen tcp ADDRESS: bind: ..." if the system refuses.
-  absl::Status start();
+  absl::Status start(ChooseProtocol choose);
   uint16_t port() const;
 
   // Stops gracefully: accepts no more connections, sends GOAWAY to HTTP/2 clients (twice, around a ping, like grpc-go)

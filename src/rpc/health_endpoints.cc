@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "fmt/format.h"
 #include "json/reader.h"
+#include "net/http1_session.h"
 
 namespace holdfast::rpc {
 
@@ -218,6 +219,13 @@ void HealthEndpoints::finish(const Run& run) {
       std::any_of(query.begin(), query.end(), [](const auto& pair) { return pair.first == "verbose"; });
   run.reply.respond(200, {{"Content-Type", "text/plain; charset=utf-8"}, {"X-Content-Type-Options", "nosniff"}},
                     (verbose ? run.output : "") + "ok\n");
+}
+
+net::ChooseProtocol StartupProbes::choose_protocol() {
+  return [this](net::Connection& connection, std::string_view begin) -> std::optional<std::unique_ptr<net::Protocol>> {
+    if (!begin.starts_with("GET /livez") && !begin.starts_with("GET /readyz")) return std::nullopt;
+    return std::make_unique<net::Http1Session>(connection, *this, options_);
+  };
 }
 
 void StartupProbes::handle(net::HttpExchangeRef exchange) {

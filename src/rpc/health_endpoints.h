@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "env/metrics.h"
 #include "net/http_replies.h"
+#include "net/listener.h"
 #include "server/v3_server.h"
 
 namespace holdfast::rpc {
@@ -25,9 +26,13 @@ class StartupProbes final : public net::HttpHandler {
  public:
   // `step` must be a string literal.
   void set_step(const char* step) { step_ = step; }
-  void handle(net::HttpExchangeRef exchange) override;
+  // For Listener::start_early(): serves HTTP/1 requests for these two paths, and lets all other connections wait.
+  net::ChooseProtocol choose_protocol();
 
  private:
+  void handle(net::HttpExchangeRef exchange) override;
+
+  const net::HttpOptions options_{.keep_alive = false};  // the next request may be no probe
   std::atomic<const char*> step_ = "opening the ports";
 };
 

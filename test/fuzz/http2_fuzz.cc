@@ -48,12 +48,10 @@ void feed(IoThread& thread, Service& service, uint8_t choice, std::string_view b
   if (choice & 1) {
     protocol = std::make_unique<Http1Session>(*connection, service.http, options);
   } else {
-    auto requests = choice & 2 ? ListenerOptions::Http2Requests::all : ListenerOptions::Http2Requests::grpc_only;
     protocol = std::make_unique<Http2Session>(Http2Session::Wiring{.connection = *connection,
                                                                    .grpc = &service.grpc,
-                                                                   .http = &service.http,
-                                                                   .http_options = options,
-                                                                   .requests = requests});
+                                                                   .http = choice & 2 ? &service.http : nullptr,
+                                                                   .http_options = options});
     protocol->on_input("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
   }
   size_t step = (choice >> 2) + 1;

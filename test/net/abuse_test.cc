@@ -31,7 +31,8 @@ std::string large_field() {
 
 class AbuseTest : public ::testing::Test {
  protected:
-  explicit AbuseTest(HttpOptions http = {}) : server(1, {.http = http}) {}
+  explicit AbuseTest(HttpOptions http = {})
+      : server(1, {.first_bytes_timeout = http.read_header_timeout}, {}, nullptr, {.http_options = http}) {}
 
   EchoServer server;
   BlockingGrpc neighbour{server.listener->port()};

@@ -33,7 +33,7 @@ TEST(Clients, CurlHttp2PriorKnowledge) {
   EXPECT_TRUE(has(answer, "grpc-status: 0"));
   EXPECT_TRUE(has(answer, "abc"));
   EXPECT_TRUE(has(output_of(call + " -H 'content-type: text/plain' " + url(server, "/echo")), "HTTP/2 415"));
-  EchoServer all(1, {.http2_plain_text = ListenerOptions::Http2Requests::all});
+  EchoServer all(1, {}, {}, nullptr, {.http2_plain_text = Http2Requests::all});
   answer = output_of(call + " -H 'content-type: text/plain' " + url(all, "/echo"));
   EXPECT_TRUE(has(answer, "HTTP/2 200")) << answer;
   EXPECT_TRUE(has(answer, "abc"));

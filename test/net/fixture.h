@@ -12,6 +12,7 @@
 
 #include "base/log.h"
 #include "net/listener.h"
+#include "net/protocol_choice.h"
 
 namespace holdfast::net {
 
@@ -111,7 +112,7 @@ class EchoHttp final : public HttpHandler {
 
 struct EchoServer {
   explicit EchoServer(size_t threads = 1, ListenerOptions listener_options = {}, GrpcOptions grpc_options = {},
-                      GrpcObserver* observer = nullptr)
+                      GrpcObserver* observer = nullptr, Protocols protocols = {})
       : pool(clock, threads), grpc(grpc_options, observer) {
     grpc.register_unary("/test.Echo/Unary", [](UnaryCallRef call) { call->finish(std::string(call->request())); });
     grpc.register_unary("/test.Echo/Fail", [](UnaryCallRef call) {
@@ -156,9 +157,11 @@ struct EchoServer {
                          [](StreamCallRef call) { return std::make_unique<EchoSession>(std::move(call)); });
     grpc.register_stream("/test.Echo/Flood", MethodKind::server_stream,
                          [](StreamCallRef call) { return std::make_unique<FloodSession>(std::move(call)); });
-    listener = std::make_unique<Listener>(pool, std::move(listener_options), log, &grpc, &http);
+    listener = std::make_unique<Listener>(pool, std::move(listener_options), log);
+    protocols.grpc = &grpc;
+    protocols.http = &http;
     pool.start();
-    started = listener->start();
+    started = listener->start(choose_protocol(protocols));
   }
   ~EchoServer() {
     release_hanging();

@@ -57,11 +57,10 @@ class Pieces final : public HttpHandler {
 class HttpClientTest : public testing::Test {
  protected:
   HttpClientTest() : pool_(clock_, 1) {
-    ListenerOptions options;
-    options.http.idle_timeout = std::chrono::milliseconds(50);
-    listener_ = std::make_unique<Listener>(pool_, options, log_, nullptr, &pieces_);
+    const Protocols protocols{.http = &pieces_, .http_options = {.idle_timeout = std::chrono::milliseconds(50)}};
+    listener_ = std::make_unique<Listener>(pool_, ListenerOptions(), log_);
     pool_.start();
-    EXPECT_TRUE(listener_->start().ok());
+    EXPECT_TRUE(listener_->start(choose_protocol(protocols)).ok());
     run([&] {
       client_ = std::make_unique<HttpClient>(pool_.at(0),
                                              HttpClientOptions{.address = "localhost", .port = listener_->port()});

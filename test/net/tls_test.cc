@@ -182,8 +182,8 @@ TEST_F(Tls, RejectionsAreReported) {
   ListenerOptions listening{.tls = options(TlsServerOptions::ClientCertificate::required),
                             .refusal_message = "rejected"};
   listening.tls->allowed_common_names = {"somebody-else"};
-  Listener listener(pool, listening, log, nullptr, &http);
-  ASSERT_TRUE(listener.start().ok());
+  Listener listener(pool, listening, log);
+  ASSERT_TRUE(listener.start(choose_protocol({.http = &http})).ok());
   TlsClientOptions client{.trusted_ca_file = folder.file("ca.pem"),
                           .server_name = "localhost",
                           .protocols = TlsClientOptions::Protocols::http1};
@@ -250,8 +250,8 @@ TEST_F(Tls, TrustedAuthorityIsReloaded) {
   TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
   serving.trusted_ca_file = folder.file("trusted.pem");
   copy("ca.pem", "trusted.pem");
-  Listener listener(pool, {.tls = serving}, log, nullptr, &http);
-  ASSERT_TRUE(listener.start().ok());
+  Listener listener(pool, {.tls = serving}, log);
+  ASSERT_TRUE(listener.start(choose_protocol({.http = &http})).ok());
   EXPECT_EQ(why_refused(pool, listener.port(), as_client()), "");
   copy("server.pem", "trusted.pem");
   EXPECT_EQ(why_refused(pool, listener.port(), as_client()), "remote error: tls: unknown certificate authority");

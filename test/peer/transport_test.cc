@@ -16,6 +16,7 @@
 
 #include "net/http_client.h"
 #include "net/listener.h"
+#include "net/protocol_choice.h"
 #include "os/posix_file_system.h"
 #include "os/thread_executor.h"
 #include "peer/headers.h"
@@ -159,7 +160,7 @@ struct Node {
     endpoints = std::make_unique<PeerEndpoints>(*transport, log, kPostedBytesMax);
     net::ListenerOptions options;
     options.write_timeout = write_timeout;
-    listener = std::make_unique<net::Listener>(io, options, log, nullptr, endpoints.get());
+    listener = std::make_unique<net::Listener>(io, options, log);
     EXPECT_TRUE(listener->bind().ok());
     url = "http://127.0.0.1:" + std::to_string(listener->port());
     transport->start({id, ClusterId(7), {url}}, host);
@@ -174,7 +175,7 @@ struct Node {
     transfers.stop();
     std::filesystem::remove_all(folder);
   }
-  void serve() { EXPECT_TRUE(listener->start().ok()); }
+  void serve() { EXPECT_TRUE(listener->start(net::choose_protocol({.http = endpoints.get()})).ok()); }
   void add(const Node& other) { transport->add(other.id, {other.url}); }
   // Both streams on which we write to one peer.
   bool wait_streams() {
@@ -343,10 +344,10 @@ TEST(Transport, UnreachablePeerIsReported) {
 // Answers every request alike: what an address says that isn't a peer's any more.
 class SameAnswer final : public net::HttpHandler {
  public:
-  SameAnswer() : io_(clock_, 1, "stranger"), listener_(io_, {}, log_, nullptr, this) {
+  SameAnswer() : io_(clock_, 1, "stranger"), listener_(io_, {}, log_) {
     EXPECT_TRUE(listener_.bind().ok());
     io_.start();
-    EXPECT_TRUE(listener_.start().ok());
+    EXPECT_TRUE(listener_.start(net::choose_protocol({.http = this})).ok());
   }
   ~SameAnswer() override { io_.stop(); }
   void handle(net::HttpExchangeRef exchange) override {

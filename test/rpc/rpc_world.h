@@ -12,6 +12,7 @@
 
 #include "fmt/format.h"
 #include "net/listener.h"
+#include "net/protocol_choice.h"
 #include "os/system.h"
 #include "rpc/gateway.h"
 #include "rpc/grpc_services.h"
@@ -73,9 +74,9 @@ struct RpcWorld {
     }
     watch.register_on(grpc);
     services.register_all(grpc);
-    listener.emplace(pool, net::ListenerOptions{}, w.log, &grpc, &http);
+    listener.emplace(pool, net::ListenerOptions{}, w.log);
     pool.start();
-    const absl::Status started = listener->start();
+    const absl::Status started = listener->start(net::choose_protocol({.grpc = &grpc, .http = &http}));
     EXPECT_TRUE(started.ok()) << started;
     services.start();
   }
