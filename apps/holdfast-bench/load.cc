@@ -13,7 +13,7 @@
 #include "base/errors.h"
 #include "base/wire.h"
 #include "fmt/format.h"
-#include "net/grpc_client.h"
+#include "grpc/grpc_client.h"
 #include "net/io_thread.h"
 #include "rpc.pb.h"
 
@@ -197,7 +197,7 @@ class Worker {
   void start(uint32_t connections, Task done) {
     done_ = std::move(done);
     for (uint32_t i = 0; i < connections; ++i)
-      clients_.push_back(std::make_unique<net::GrpcClient>(thread_, client_options_));
+      clients_.push_back(std::make_unique<grpc::GrpcClient>(thread_, client_options_));
     open_ = static_cast<size_t>(connections) * shared_.options.streams;
     // Distributes the first calls over all connections, so that each gets one early.
     const bool streaming = shared_.options.operation == Operation::lease_keep_alive;
@@ -213,13 +213,13 @@ class Worker {
 
  private:
   // A stream with one pending request at a time.
-  class Stream : public net::ClientCallEvents {
+  class Stream : public grpc::ClientCallEvents {
    public:
     explicit Stream(Worker& worker) : worker_(worker) {}
-    static void open(Worker& worker, net::GrpcClient& client) {
+    static void open(Worker& worker, grpc::GrpcClient& client) {
       auto stream = std::make_unique<Stream>(worker);
       Stream& opened = *stream;
-      net::GrpcCallOptions options = worker.call_options_;
+      grpc::GrpcCallOptions options = worker.call_options_;
       options.timeout.reset();
       opened.call_ = client.start(worker.path_, options, std::move(stream));
       opened.next();
@@ -248,7 +248,7 @@ class Worker {
       call_->write(worker_.requests_.make(*n));
     }
     Worker& worker_;
-    std::shared_ptr<net::ClientCall> call_;  // shared with the client until the call is finished
+    std::shared_ptr<grpc::ClientCall> call_;  // shared with the client until the call is finished
     env::Instant began_;
     bool ended_ = false;
   };
@@ -259,12 +259,12 @@ class Worker {
 
   // Makes one call at a time.
   struct Caller {
-    net::GrpcClient& client;
+    grpc::GrpcClient& client;
     std::optional<KubernetesLoad> kubernetes;
-    std::shared_ptr<net::ClientCall> watch;  // of `kubernetes`; shared with the client
+    std::shared_ptr<grpc::ClientCall> watch;  // of `kubernetes`; shared with the client
   };
 
-  struct KubernetesCall : net::ClientCallEvents {
+  struct KubernetesCall : grpc::ClientCallEvents {
     KubernetesCall(Worker& worker, Caller& caller, env::Instant began) : worker(worker), caller(caller), began(began) {}
     void on_message(std::string_view message) override { caller.kubernetes->on_response(message); }
     void on_finished(const absl::Status& status) override {
@@ -275,7 +275,7 @@ class Worker {
     const env::Instant began;
   };
 
-  struct KubernetesWatch : net::ClientCallEvents {
+  struct KubernetesWatch : grpc::ClientCallEvents {
     explicit KubernetesWatch(Worker& worker) : worker(worker) {}
     void on_message(std::string_view) override {}
     void on_finished(const absl::Status& status) override {
@@ -284,7 +284,7 @@ class Worker {
     Worker& worker;
   };
 
-  Caller& add_caller(net::GrpcClient& client) {
+  Caller& add_caller(grpc::GrpcClient& client) {
     const BenchOptions& options = shared_.options;
     Caller& caller = callers_.emplace_back(Caller{client});
     if (options.operation != Operation::kubernetes) return caller;
@@ -346,9 +346,9 @@ class Worker {
   net::IoThread& thread_;
   Requests requests_;
   std::string path_;
-  net::GrpcCallOptions call_options_;
-  net::GrpcClientOptions client_options_;
-  std::vector<std::unique_ptr<net::GrpcClient>> clients_;
+  grpc::GrpcCallOptions call_options_;
+  grpc::GrpcClientOptions client_options_;
+  std::vector<std::unique_ptr<grpc::GrpcClient>> clients_;
   std::deque<Caller> callers_;
   size_t open_ = 0;
   bool answered_ = false;

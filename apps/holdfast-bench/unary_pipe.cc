@@ -6,8 +6,8 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
-#include "net/grpc_wire.h"
-#include "net/http2_fields.h"
+#include "grpc/grpc_wire.h"
+#include "grpc/http2_fields.h"
 
 namespace holdfast::bench {
 
@@ -50,13 +50,13 @@ UnaryPipeProtocol::~UnaryPipeProtocol() {
 }
 
 std::string UnaryPipeProtocol::compress(const Target& target) {
-  const nghttp2_nv fields[] = {net::fixed_field(":method", "POST"),
-                               net::fixed_field(":scheme", "http"),
-                               net::fixed_field(":path", target.path),
-                               net::fixed_field(":authority", target.authority),
-                               net::fixed_field("content-type", "application/grpc"),
-                               net::fixed_field("te", "trailers"),
-                               net::fixed_field("user-agent", "holdfast")};
+  const nghttp2_nv fields[] = {grpc::fixed_field(":method", "POST"),
+                               grpc::fixed_field(":scheme", "http"),
+                               grpc::fixed_field(":path", target.path),
+                               grpc::fixed_field(":authority", target.authority),
+                               grpc::fixed_field("content-type", "application/grpc"),
+                               grpc::fixed_field("te", "trailers"),
+                               grpc::fixed_field("user-agent", "holdfast")};
   std::string out(nghttp2_hd_deflate_bound(deflater_, fields, std::size(fields)), '\0');
   const ssize_t size =
       nghttp2_hd_deflate_hd(deflater_, reinterpret_cast<uint8_t*>(out.data()), out.size(), fields, std::size(fields));
@@ -66,7 +66,7 @@ std::string UnaryPipeProtocol::compress(const Target& target) {
 }
 
 void UnaryPipeProtocol::append_frame_header(uint8_t type, uint8_t flags, uint32_t stream, size_t size) {
-  const char header[net::kFrameHeaderBytes] = {
+  const char header[grpc::kFrameHeaderBytes] = {
       static_cast<char>(size >> 16),   static_cast<char>(size >> 8),   static_cast<char>(size),
       static_cast<char>(type),         static_cast<char>(flags),       static_cast<char>(stream >> 24),
       static_cast<char>(stream >> 16), static_cast<char>(stream >> 8), static_cast<char>(stream)};
@@ -85,7 +85,7 @@ UnaryPipeProtocol::Call* UnaryPipeProtocol::find(uint32_t stream) {
 
 bool UnaryPipeProtocol::call(std::string_view request, env::Instant began) {
   CHECK(request.size() <= kPipeRequestBytesMax, "a request of {} bytes", request.size());
-  const auto size = static_cast<int64_t>(net::MessageReader::kPrefixBytes + request.size());
+  const auto size = static_cast<int64_t>(grpc::MessageReader::kPrefixBytes + request.size());
   Call& call = calls_[next_stream_ / 2 % kCallsMax];
   short_of_window_ = window_ < size || call.open;
   if (short_of_window_ || failed_) return false;
@@ -94,8 +94,8 @@ bool UnaryPipeProtocol::call(std::string_view request, env::Instant began) {
   ++under_way_;
   const std::string& fields = next_stream_ == 1 ? first_fields_ : fields_;
   append_frame(NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, next_stream_, fields);
-  char prefix[net::MessageReader::kPrefixBytes];
-  net::write_message_prefix(prefix, request.size());
+  char prefix[grpc::MessageReader::kPrefixBytes];
+  grpc::write_message_prefix(prefix, request.size());
   append_frame_header(NGHTTP2_DATA, NGHTTP2_FLAG_END_STREAM, next_stream_, static_cast<size_t>(size));
   out_.append(prefix, sizeof prefix);
   out_.append(request);
@@ -125,13 +125,13 @@ void UnaryPipeProtocol::on_input(std::string_view bytes) {
     joined.append(bytes);
     bytes = joined;
   }
-  while (!failed_ && bytes.size() >= net::kFrameHeaderBytes) {
+  while (!failed_ && bytes.size() >= grpc::kFrameHeaderBytes) {
     const uint32_t size = number_at(bytes, 0, 3);
     if (size > kFrameBytesMax) return fail("a frame that is too long");
-    if (bytes.size() < net::kFrameHeaderBytes + size) break;
+    if (bytes.size() < grpc::kFrameHeaderBytes + size) break;
     on_frame({static_cast<uint8_t>(bytes[3]), static_cast<uint8_t>(bytes[4]), number_at(bytes, 5, 4),
-              bytes.substr(net::kFrameHeaderBytes, size)});
-    bytes.remove_prefix(net::kFrameHeaderBytes + size);
+              bytes.substr(grpc::kFrameHeaderBytes, size)});
+    bytes.remove_prefix(grpc::kFrameHeaderBytes + size);
   }
   partial_ = bytes;
   if (owed_ > kConnectionWindow / 2) append_frame(NGHTTP2_WINDOW_UPDATE, 0, 0, big_endian(std::exchange(owed_, 0), 4));
@@ -193,10 +193,10 @@ void UnaryPipeProtocol::on_headers(const Frame& frame) {
     if (left == 0 && !(flags & NGHTTP2_HD_INFLATE_EMIT)) break;
   }
   if (!(frame.flags & NGHTTP2_FLAG_END_STREAM)) return;
-  if (status != "0") return fail(fmt::format("a call failed with status {}: {}", status, net::percent_decode(text)));
+  if (status != "0") return fail(fmt::format("a call failed with status {}: {}", status, grpc::percent_decode(text)));
   Call* call = find(frame.stream);
   if (call == nullptr) return fail("an answer to no call");
-  if (call->message_bytes < net::MessageReader::kPrefixBytes) return fail("an answer without a message");
+  if (call->message_bytes < grpc::MessageReader::kPrefixBytes) return fail("an answer without a message");
   call->open = false;
   --under_way_;
   if (events_) events_->on_answer(call->began);

@@ -12,7 +12,7 @@
 #include "base/errors.h"
 #include "base/wire.h"
 #include "fmt/format.h"
-#include "net/grpc_client.h"
+#include "grpc/grpc_client.h"
 #include "net/io_thread.h"
 #include "rpc.pb.h"
 
@@ -110,14 +110,14 @@ struct WatchLoad {
   }
 };
 
-net::GrpcClientOptions client_options(const BenchOptions& options) {
-  net::GrpcClientOptions client;
+grpc::GrpcClientOptions client_options(const BenchOptions& options) {
+  grpc::GrpcClientOptions client;
   client.address = options.address;
   client.port = options.port;
   return client;
 }
 
-class WatchStream : public net::ClientCallEvents {
+class WatchStream : public grpc::ClientCallEvents {
  public:
   explicit WatchStream(WatchLoad& shared) : shared_(shared) {}
 
@@ -162,7 +162,7 @@ class Watchers {
   void start(uint32_t connections, uint64_t first, uint64_t step) {
     const BenchOptions& options = shared_.options;
     for (uint32_t c = 0; c < connections; ++c) {
-      clients_.push_back(std::make_unique<net::GrpcClient>(thread_, client_options(options)));
+      clients_.push_back(std::make_unique<grpc::GrpcClient>(thread_, client_options(options)));
       for (uint32_t s = 0; s < options.streams; ++s) open_stream(*clients_.back());
     }
     for (uint64_t i = first, n = 0; i < options.watchers; i += step, ++n) {
@@ -183,7 +183,7 @@ class Watchers {
   }
 
  private:
-  void open_stream(net::GrpcClient& client) {
+  void open_stream(grpc::GrpcClient& client) {
     auto events = std::make_unique<WatchStream>(shared_);
     listeners_.push_back(events.get());
     streams_.push_back(client.start("/etcdserverpb.Watch/Watch", {}, std::move(events)));
@@ -192,9 +192,9 @@ class Watchers {
   WatchLoad& shared_;
   net::IoThread& thread_;
   const Requests requests_;
-  std::vector<std::unique_ptr<net::GrpcClient>> clients_;
-  std::vector<std::shared_ptr<net::ClientCall>> streams_;  // shared with the clients
-  std::vector<const WatchStream*> listeners_;              // owned by the streams
+  std::vector<std::unique_ptr<grpc::GrpcClient>> clients_;
+  std::vector<std::shared_ptr<grpc::ClientCall>> streams_;  // shared with the clients
+  std::vector<const WatchStream*> listeners_;               // owned by the streams
 };
 
 // Sends the puts on separate connections.

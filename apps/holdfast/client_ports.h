@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "config/config.h"
 #include "env/file_system.h"
-#include "net/http.h"
+#include "http/http.h"
 #include "net/listener.h"
 #include "net/tls_files.h"
 
@@ -37,7 +37,7 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
 struct Port {
   std::string address;  // as in the URL
   net::ListenerOptions options;
-  net::HttpOptions http_options;
+  http::HttpOptions http_options;
   bool grpc = true;
   bool http = true;
   bool secure = false;    // serves an https URL

@@ -10,9 +10,9 @@
 #include "base/errors.h"
 #include "config/go_values.h"
 #include "fmt/format.h"
+#include "http/http.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
-#include "net/http.h"
 #include "peer/stream_codec.h"
 #include "startup/discovery.h"
 
@@ -138,7 +138,8 @@ absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member) {
   log.warn("HOLDFAST_TEST_THRESHOLDS=small makes this member slow; use it only in tests");
   member.thresholds = Thresholds::small();
   // See rpc::WatchService::Options.
-  member.thresholds.watch_outbox_bytes += std::max(net::GrpcOptions().outbox_low_water_bytes, net::kHttpOutboxLowWater);
+  member.thresholds.watch_outbox_bytes +=
+      std::max(grpc::GrpcOptions().outbox_low_water_bytes, http::kHttpOutboxLowWater);
   // The settings that no flag can lower.
   member.raft_max_size_per_message = 4096;
   member.raft_max_inflight_messages = 16;
@@ -148,8 +149,8 @@ absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member) {
   return absl::OkStatus();
 }
 
-net::GrpcOptions grpc_settings(const config::ServerConfig& config) {
-  net::GrpcOptions options;
+grpc::GrpcOptions grpc_settings(const config::ServerConfig& config) {
+  grpc::GrpcOptions options;
   options.max_receive_message_bytes = config.max_request_bytes + kGrpcOverheadBytes;
   options.max_concurrent_streams = config.max_concurrent_streams;
   options.keepalive.min_ping_interval = config.grpc_keepalive_min_time;
@@ -183,7 +184,7 @@ absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Server
   return options;
 }
 
-net::HttpOptions peer_http_settings(const config::ServerConfig& config) {
+http::HttpOptions peer_http_settings(const config::ServerConfig& config) {
   // Messages and snapshots are read in pieces with their own limits. Other bodies are short.
   return {.max_body_bytes = kPeerQuestionBytesMax,
           .read_header_timeout = config.raft_read_timeout,

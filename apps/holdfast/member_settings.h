@@ -12,8 +12,8 @@
 #include "env/executor.h"
 #include "env/metrics.h"
 #include "env/process.h"
-#include "net/grpc_server.h"
-#include "net/http.h"
+#include "grpc/grpc_server.h"
+#include "http/http.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
 #include "peer/transport_world.h"
@@ -29,7 +29,7 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
                                 startup::MemberConfig& member);
 // For tests: sets small thresholds and logs a warning if HOLDFAST_TEST_THRESHOLDS is "small". Another value is an error.
 absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member);
-net::GrpcOptions grpc_settings(const config::ServerConfig& config);
+grpc::GrpcOptions grpc_settings(const config::ServerConfig& config);
 // How this member connects to its peers.
 struct PeerDialling {
   std::string tls_name;       // name that their certificates must contain; empty: each peer's own host name
@@ -40,7 +40,7 @@ peer::TransportSettings transport_settings(const config::ServerConfig& config, c
                                            const config::TlsFiles& tls, const PeerDialling& dialling, Logger& log);
 absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::ServerConfig& config, const config::Url& url,
                                                             const config::TlsFiles& tls);
-net::HttpOptions peer_http_settings(const config::ServerConfig& config);
+http::HttpOptions peer_http_settings(const config::ServerConfig& config);
 // Largest request body of the JSON gateway in bytes. Base64 makes a message a third longer.
 size_t json_bytes_max(const config::ServerConfig& config);
 

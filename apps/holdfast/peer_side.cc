@@ -3,7 +3,7 @@
 #include <future>
 
 #include "apps/holdfast/client_ports.h"
-#include "net/protocol_choice.h"
+#include "grpc/protocol_choice.h"
 #include "peer/lease_forwarder.h"
 #include "peer/peer_endpoints.h"
 
@@ -51,7 +51,7 @@ absl::Status PeerSide::serve(server::Member& member) {
                      },
                      world_.log));
   endpoints_.use({info, member.operations(), member.proposer()});
-  const auto choose = net::choose_protocol({.http = &endpoints_, .http_options = peer_http_settings(config_)});
+  const auto choose = grpc::choose_protocol({.http = &endpoints_, .http_options = peer_http_settings(config_)});
   for (size_t i = 0; i < listeners_.size(); ++i) {
     if (absl::Status s = listeners_[i]->start(choose); !s.ok()) return s;
     world_.log.info(

@@ -3,7 +3,7 @@
 #include "base/errors.h"
 #include "cli/flags.h"
 #include "fmt/format.h"
-#include "net/gzip.h"
+#include "http/gzip.h"
 #include "os/allocator.h"
 
 namespace holdfast::app {
@@ -18,21 +18,21 @@ constexpr const char* kProfileIndex =
     "/debug/pprof/heap                where the memory in use was allocated\n";
 
 // pprof shows the text of an error only if it has this field.
-void refuse_profile(const net::HttpReply& reply, int status, std::string_view text) {
+void refuse_profile(const http::HttpReply& reply, int status, std::string_view text) {
   reply.respond(status, {{"Content-Type", "text/plain; charset=utf-8"}, {"X-Go-Pprof", "1"}},
                 fmt::format("{}\n", text));
 }
 
 // Like Go, takes the default for anything but a positive number.
-int64_t requested_seconds(const net::HttpRequest& request) {
-  for (const std::string& text : net::query_set(net::parse_query(request.query()), "seconds"))
+int64_t requested_seconds(const http::HttpRequest& request) {
+  for (const std::string& text : http::query_set(http::parse_query(request.query()), "seconds"))
     if (const auto seconds = cli::parse_int(text, 10); seconds.ok() && *seconds > 0) return *seconds;
   return kProfileSecondsDefault;
 }
 
 }  // namespace
 
-bool require_root(const net::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls) {
+bool require_root(const http::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls) {
   server::Authenticator::Credentials credentials{.token = reply.request().field("authorization")};
   const net::PeerInfo& peer = reply.exchange().peer();
   if (tls.client_cert_auth && peer.certificate_verified) credentials.common_name = peer.common_name;
@@ -53,15 +53,15 @@ void ProfileEndpoints::stop() {
   sampler_.reset();
 }
 
-void ProfileEndpoints::handle(const std::string& path, const net::HttpReply& reply) {
-  if (path == "/debug/pprof") return net::redirect(reply, "/debug/pprof/");
+void ProfileEndpoints::handle(const std::string& path, const http::HttpReply& reply) {
+  if (path == "/debug/pprof") return http::redirect(reply, "/debug/pprof/");
   if (path == "/debug/pprof/") return reply.respond(200, {{"Content-Type", "text/plain"}}, kProfileIndex);
   if (path == "/debug/pprof/profile") return serve_cpu(reply);
   if (path == "/debug/pprof/heap") return serve_heap(reply);
   refuse_profile(reply, 404, "Unknown profile");
 }
 
-void ProfileEndpoints::serve_cpu(const net::HttpReply& reply) {
+void ProfileEndpoints::serve_cpu(const http::HttpReply& reply) {
   const int64_t seconds = requested_seconds(reply.request());
   if (seconds > kProfileSecondsMax)
     return refuse_profile(reply, 400, fmt::format("a profile may take at most {} seconds", kProfileSecondsMax));
@@ -73,7 +73,7 @@ void ProfileEndpoints::serve_cpu(const net::HttpReply& reply) {
   });
 }
 
-void ProfileEndpoints::sample_until(const net::HttpReply& reply, env::Instant began, env::Instant end) {
+void ProfileEndpoints::sample_until(const http::HttpReply& reply, env::Instant began, env::Instant end) {
   const os::Profile& so_far = sampler_->collect();
   if (thread_.now() < end && !reply.exchange().cancelled()) {
     thread_.post_after(os::CpuSampler::kCollectInterval, [=, this] { sample_until(reply, began, end); });
@@ -85,17 +85,17 @@ void ProfileEndpoints::sample_until(const net::HttpReply& reply, env::Instant be
   answer(reply, std::move(profile), cpu_busy_);
 }
 
-void ProfileEndpoints::serve_heap(const net::HttpReply& reply) {
+void ProfileEndpoints::serve_heap(const http::HttpReply& reply) {
   if (heap_busy_.exchange(true)) return refuse_profile(reply, 503, "another heap profile is being written");
   thread_.post([this, reply] { answer(reply, os::read_heap_profile(), heap_busy_); });
 }
 
-void ProfileEndpoints::answer(const net::HttpReply& reply, absl::StatusOr<os::Profile> profile,
+void ProfileEndpoints::answer(const http::HttpReply& reply, absl::StatusOr<os::Profile> profile,
                               std::atomic<bool>& busy) {
   std::string body;
   if (profile.ok()) {
     profile->unix_nanoseconds = thread_.clock().unix_nanoseconds() - profile->duration.count();
-    body = net::gzip(os::encode_pprof(*profile));
+    body = http::gzip(os::encode_pprof(*profile));
   }
   busy = false;  // before the client can send its next request
   reply.exchange().executor().post([reply, status = profile.status(), body = std::move(body)]() mutable {

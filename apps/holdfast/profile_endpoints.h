@@ -8,7 +8,7 @@
 
 #include "absl/status/statusor.h"
 #include "config/config.h"
-#include "net/http_replies.h"
+#include "http/http_replies.h"
 #include "os/profile.h"
 #include "os/thread_executor.h"
 #include "server/authenticator.h"
@@ -17,7 +17,7 @@ namespace holdfast::app {
 
 // While authentication is on, answers 401 or 403 and returns false, unless the request has the token or the client
 // certificate of a user with the role root.
-bool require_root(const net::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls);
+bool require_root(const http::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls);
 
 class ProfileEndpoints {
  public:
@@ -25,15 +25,15 @@ class ProfileEndpoints {
   explicit ProfileEndpoints(const env::Clock& clock);
 
   // Answers a request for /debug/pprof or a path below it. Must be called on the request's I/O thread.
-  void handle(const std::string& path, const net::HttpReply& reply);
+  void handle(const std::string& path, const http::HttpReply& reply);
   // Ends the thread; open requests get status 500. Must be called while the I/O threads still run.
   void stop();
 
  private:
-  void serve_cpu(const net::HttpReply& reply);
-  void serve_heap(const net::HttpReply& reply);
-  void sample_until(const net::HttpReply& reply, env::Instant began, env::Instant end);
-  void answer(const net::HttpReply& reply, absl::StatusOr<os::Profile> profile, std::atomic<bool>& busy);
+  void serve_cpu(const http::HttpReply& reply);
+  void serve_heap(const http::HttpReply& reply);
+  void sample_until(const http::HttpReply& reply, env::Instant began, env::Instant end);
+  void answer(const http::HttpReply& reply, absl::StatusOr<os::Profile> profile, std::atomic<bool>& busy);
 
   std::atomic<bool> cpu_busy_{false}, heap_busy_{false};
   std::optional<os::CpuSampler> sampler_;  // belongs to thread_

@@ -17,8 +17,8 @@
 #include "config/flag_table.h"
 #include "config/validate.h"
 #include "fmt/format.h"
+#include "grpc/protocol_choice.h"
 #include "net/certificate_names.h"
-#include "net/protocol_choice.h"
 #include "os/posix_file_system.h"
 #include "os/prometheus_metrics.h"
 #include "os/system.h"
@@ -185,7 +185,7 @@ std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, L
 }
 
 // Owns the proxy, its thread and its ports. The destructor stops them.
-class RunningProxy final : net::HttpHandler {
+class RunningProxy final : http::HttpHandler {
  public:
   RunningProxy(const env::Clock& clock, Logger& log) : log_(log), io_(clock, 1) {
     os::add_process_metrics(metrics_);
@@ -229,15 +229,15 @@ class RunningProxy final : net::HttpHandler {
     while (ready.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready)
       if (sigtimedwait(&signals, nullptr, &kNoWait) > 0) return false;
     require_ok(ready.get());
-    require_ok(listeners_.front()->start(net::choose_protocol({.grpc = &proxy_->grpc(), .http = this})));
+    require_ok(listeners_.front()->start(grpc::choose_protocol({.grpc = &proxy_->grpc(), .http = this})));
     for (size_t i = 1; i < listeners_.size(); ++i)
-      require_ok(listeners_[i]->start(net::choose_protocol({.http = &proxy_->http()})));
+      require_ok(listeners_[i]->start(grpc::choose_protocol({.http = &proxy_->http()})));
     serving_ = true;
     return true;
   }
 
  private:
-  void handle(net::HttpExchangeRef exchange) override {
+  void handle(http::HttpExchangeRef exchange) override {
     const std::string path(exchange->request().path());
     if (!profiles_ || !path.starts_with("/debug/pprof")) return proxy_->http().handle(std::move(exchange));
     profiles_->handle(path, {std::move(exchange), {}});

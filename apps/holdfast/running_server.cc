@@ -19,11 +19,11 @@
 #include "client_grpc/network_transport.h"
 #include "config/config.h"
 #include "config/settings_report.h"
+#include "grpc/protocol_choice.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
-#include "net/protocol_choice.h"
 #include "os/cpus.h"
 #include "os/prometheus_metrics.h"
 #include "os/system.h"
@@ -165,7 +165,7 @@ struct RunningServer::Wiring {
   std::unique_ptr<SpanOutput> spans;
   std::unique_ptr<tracing::CallTracer> tracer;
   std::unique_ptr<rpc::MonitorService> monitor;
-  std::unique_ptr<net::GrpcServer> grpc;
+  std::unique_ptr<grpc::GrpcServer> grpc;
   std::unique_ptr<rpc::Gateway> gateway;
   std::unique_ptr<rpc::HttpEndpoints> http;
   std::unique_ptr<rpc::HttpEndpoints> metrics_http;
@@ -420,7 +420,7 @@ absl::Status RunningServer::open_metrics_ports() {
           w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::separate); }, {}, nullptr},
       rpc::HttpEndpoints::Options{.port = rpc::HttpEndpoints::Port::metrics});
   for (const auto& listener : w.metrics_listeners)
-    if (absl::Status s = listener->start(net::choose_protocol({.http = w.metrics_http.get()})); !s.ok()) return s;
+    if (absl::Status s = listener->start(grpc::choose_protocol({.http = w.metrics_http.get()})); !s.ok()) return s;
   return absl::OkStatus();
 }
 
@@ -461,7 +461,7 @@ void RunningServer::open_services() {
         tracing::CallTracer::Parts{w.services->observer(), *w.member->proposal_timer(), w.spans->exporter, w.random},
         config_.distributed_tracing_sampling_rate);
   w.grpc =
-      std::make_unique<net::GrpcServer>(grpc_settings(config_), w.tracer ? w.tracer.get() : &w.services->observer());
+      std::make_unique<grpc::GrpcServer>(grpc_settings(config_), w.tracer ? w.tracer.get() : &w.services->observer());
   w.watch = std::make_unique<rpc::WatchService>(
       w.services->rpc(), w.member->watch_feed(), w.metrics, log_,
       rpc::WatchService::Options{config_.max_request_bytes, config_.watch_progress_notify_interval, w.random.next(),
@@ -472,7 +472,7 @@ void RunningServer::open_services() {
   if (w.tracer) w.tracer->attach(*w.grpc);
   rpc::HttpEndpoints::Options http;
   if (w.profiles)
-    http.profiles = [&w, this](const std::string& path, const net::HttpReply& reply) {
+    http.profiles = [&w, this](const std::string& path, const http::HttpReply& reply) {
       if (require_root(reply, w.member->authenticator(), config_.client_tls)) w.profiles->handle(path, reply);
     };
   http.host_whitelist = {config_.host_whitelist.begin(), config_.host_whitelist.end()};
@@ -529,11 +529,11 @@ void RunningServer::on_ready() {
   w.services->start();
   for (size_t i = 0; i < w.client_ports.size(); ++i) {
     const Port& port = w.client_ports[i];
-    const net::Protocols protocols{
+    const grpc::Protocols protocols{
         .grpc = port.grpc ? w.grpc.get() : nullptr,
         .http = port.http ? &w.consoles.emplace_back(config_, port.options, *w.http) : nullptr,
         .http_options = port.http_options};
-    if (absl::Status s = w.listeners[i]->start(net::choose_protocol(protocols)); !s.ok()) process_.die(message(s));
+    if (absl::Status s = w.listeners[i]->start(grpc::choose_protocol(protocols)); !s.ok()) process_.die(message(s));
   }
   for (const Port& port : w.client_ports) {
     const std::string_view traffic = port.grpc ? port.http ? "grpc+http" : "grpc" : "http";

@@ -13,7 +13,7 @@
 #include "cli/command_tree.h"
 #include "config/url.h"
 #include "fmt/format.h"
-#include "net/http_client.h"
+#include "http/http_client.h"
 #include "net/tcp_proxy.h"
 #include "os/system.h"
 #include "os/system_name_resolver.h"
@@ -56,13 +56,14 @@ bool has_valid_certificate(const net::ProxyEndpoint& endpoint, const SrvDiscover
   std::promise<bool> answered;
   bool valid = false;
   {
-    net::HttpClientOptions options{.address = endpoint.host, .port = endpoint.port};
+    http::HttpClientOptions options{.address = endpoint.host, .port = endpoint.port};
     options.tls = net::TlsClientOptions{.trusted_ca_file = discovery.trusted_ca_file,
                                         .server_name = discovery.domain,
                                         .protocols = net::TlsClientOptions::Protocols::http1};
-    net::HttpClient client(io, std::move(options));
-    client.send({.target = "/version", .timeout = std::chrono::seconds(5)},
-                [&answered](const absl::Status& status, const net::HttpResponse&) { answered.set_value(status.ok()); });
+    http::HttpClient client(io, std::move(options));
+    client.send(
+        {.target = "/version", .timeout = std::chrono::seconds(5)},
+        [&answered](const absl::Status& status, const http::HttpResponse&) { answered.set_value(status.ok()); });
     valid = answered.get_future().get();
   }
   io.stop();

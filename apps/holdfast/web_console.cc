@@ -5,7 +5,7 @@
 
 #include "base/text.h"
 #include "config/url.h"
-#include "net/http_replies.h"
+#include "http/http_replies.h"
 #include "rpc/http_endpoints.h"
 
 namespace holdfast::app {
@@ -39,23 +39,24 @@ const char* content_type(std::string_view name) {
 
 }  // namespace
 
-WebConsole::WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener, net::HttpHandler& next)
+WebConsole::WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener,
+                       http::HttpHandler& next)
     : config_(config), on_loopback_(listener.unix_path.empty() && is_loopback_name(listener.address)), next_(next) {}
 
-bool WebConsole::is_enabled_for(const net::HttpRequest& request) const {
+bool WebConsole::is_enabled_for(const http::HttpRequest& request) const {
   if (config_.explicitly_set.contains("enable-console")) return config_.enable_console;
   // Another host name means a reverse proxy, or DNS rebinding.
   return on_loopback_ && is_loopback_name(rpc::host_name(request.field("host").value_or("")));
 }
 
-void WebConsole::handle(net::HttpExchangeRef exchange) {
+void WebConsole::handle(http::HttpExchangeRef exchange) {
   const std::string_view path = exchange->request().path();
   if ((path != "/console" && !path.starts_with(kConsolePath)) || !is_enabled_for(exchange->request()))
     return next_.handle(std::move(exchange));
-  const net::HttpReply reply(std::move(exchange), {});
+  const http::HttpReply reply(std::move(exchange), {});
   if (!config_.enable_grpc_gateway) return reply.error(404, "The console needs --enable-grpc-gateway.");
   if (!reply.require_method("GET")) return;
-  if (!path.starts_with(kConsolePath)) return net::redirect(reply, kConsolePath);
+  if (!path.starts_with(kConsolePath)) return http::redirect(reply, kConsolePath);
   const std::string_view name = path == kConsolePath ? "index.html" : path.substr(kConsolePath.size());
   const auto* file = std::ranges::find(kConsoleFiles, name, &ConsoleFile::name);
   if (file == std::end(kConsoleFiles)) return reply.not_found();

@@ -7,27 +7,27 @@
 #include <string_view>
 
 #include "config/config.h"
-#include "net/http.h"
+#include "http/http.h"
 #include "net/listener.h"
 
 namespace holdfast::app {
 
-class WebConsole : public net::HttpHandler {
+class WebConsole : public http::HttpHandler {
  public:
   // `config` and `next` must outlive this object.
-  WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener, net::HttpHandler& next);
+  WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener, http::HttpHandler& next);
 
-  void handle(net::HttpExchangeRef exchange) override;
-  std::unique_ptr<net::HttpBodySink> receive(const net::HttpExchangeRef& exchange) override {
+  void handle(http::HttpExchangeRef exchange) override;
+  std::unique_ptr<http::HttpBodySink> receive(const http::HttpExchangeRef& exchange) override {
     return next_.receive(exchange);
   }
 
  private:
-  bool is_enabled_for(const net::HttpRequest& request) const;
+  bool is_enabled_for(const http::HttpRequest& request) const;
 
   const config::ServerConfig& config_;
   const bool on_loopback_;
-  net::HttpHandler& next_;
+  http::HttpHandler& next_;
 };
 
 }  // namespace holdfast::app

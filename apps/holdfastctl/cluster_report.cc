@@ -29,7 +29,7 @@ double least_difference(double earliest, double latest, double asked_at, double 
 }
 
 // Returns how far the server's clock is ahead. Its answer has the time in full seconds.
-std::optional<double> clock_ahead(const net::HttpResponse& response, double asked_at, double answered_at) {
+std::optional<double> clock_ahead(const http::HttpResponse& response, double asked_at, double answered_at) {
   const auto date = response.field("Date");
   std::tm parts{};
   if (!date || strptime(std::string(*date).c_str(), "%a, %d %b %Y %H:%M:%S GMT", &parts) == nullptr)

@@ -9,8 +9,8 @@
 #include "apps/holdfastctl/diagnosis.h"
 #include "config/settings_report.h"
 #include "fmt/format.h"
+#include "http/gzip.h"
 #include "json/reader.h"
-#include "net/gzip.h"
 
 namespace holdfast::ctl {
 
@@ -115,7 +115,7 @@ void write_bundle(const std::string& path, const ClusterReport& report, const st
     append_to_archive(archive, folder + "top.json", json_text(member.top, false) + "\n");
   }
   archive.append(1024, '\0');
-  const std::string packed = net::gzip(archive);
+  const std::string packed = http::gzip(archive);
   umask(S_IRWXG | S_IRWXO);
   std::FILE* file = std::fopen(path.c_str(), "wb");
   const bool written = file != nullptr && std::fwrite(packed.data(), 1, packed.size(), file) == packed.size();

@@ -11,11 +11,11 @@ namespace holdfast::ctl {
 
 namespace {
 
-absl::StatusOr<net::HttpClientOptions> address_of(const std::string& endpoint, const client::Options& options) {
+absl::StatusOr<http::HttpClientOptions> address_of(const std::string& endpoint, const client::Options& options) {
   const auto urls = config::parse_urls(endpoint.find("://") == std::string::npos ? "http://" + endpoint : endpoint);
   if (!urls.ok()) return urls.status();
   const config::Url& url = urls->front();
-  net::HttpClientOptions to;
+  http::HttpClientOptions to;
   if (url.is_unix()) {
     to.unix_path = url.socket_path();
   } else {
@@ -36,18 +36,18 @@ absl::StatusOr<net::HttpClientOptions> address_of(const std::string& endpoint, c
 
 }  // namespace
 
-absl::StatusOr<net::HttpResponse> get_page(const std::string& endpoint, const std::string& target,
-                                           const client::Options& options, env::Duration timeout) {
+absl::StatusOr<http::HttpResponse> get_page(const std::string& endpoint, const std::string& target,
+                                            const client::Options& options, env::Duration timeout) {
   const auto address = address_of(endpoint, options);
   if (!address.ok()) return address.status();
-  std::promise<absl::StatusOr<net::HttpResponse>> promise;
+  std::promise<absl::StatusOr<http::HttpResponse>> promise;
   auto future = promise.get_future();
   const os::SystemClock clock;
   net::IoPool threads(clock, 1);
   threads.start();
-  net::HttpClient client(threads.at(0), *address);
-  client.send({.target = target, .timeout = timeout}, [&](const absl::Status& status, net::HttpResponse response) {
-    promise.set_value(status.ok() ? absl::StatusOr<net::HttpResponse>(std::move(response)) : status);
+  http::HttpClient client(threads.at(0), *address);
+  client.send({.target = target, .timeout = timeout}, [&](const absl::Status& status, http::HttpResponse response) {
+    promise.set_value(status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status);
   });
   return future.get();
 }

@@ -6,13 +6,13 @@
 #include "absl/status/statusor.h"
 #include "client/options.h"
 #include "env/clock.h"
-#include "net/http_client.h"
+#include "http/http_client.h"
 
 namespace holdfast::ctl {
 
 // `endpoint` is "host:port" or a URL. Connects with the TLS files of `options`. Returns any answer, whatever its status
 // code. Blocks.
-absl::StatusOr<net::HttpResponse> get_page(const std::string& endpoint, const std::string& target,
-                                           const client::Options& options, env::Duration timeout);
+absl::StatusOr<http::HttpResponse> get_page(const std::string& endpoint, const std::string& target,
+                                            const client::Options& options, env::Duration timeout);
 
 }  // namespace holdfast::ctl

@@ -1,11 +1,11 @@
 holdfast_library(client_grpc
   SOURCES connect.cc local_transport.cc network_transport.cc
-  DEPENDS base env client net os proto)
+  DEPENDS base env client net http grpc os proto)
 
 # The client SDK: one archive with all code that system packages don't provide, the headers, and
 # files for pkg-config and CMake. Installed as the component "client".
 set(objects)
-foreach(library base env json client client_recipes client_grpc net os proto)
+foreach(library base env json client client_recipes client_grpc net http grpc os proto)
   list(APPEND objects $<TARGET_OBJECTS:holdfast_${library}>)
 endforeach()
 add_library(holdfast-client STATIC ${objects})

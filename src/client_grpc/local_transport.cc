@@ -3,19 +3,19 @@
 #include <list>
 #include <utility>
 
-#include "net/local_call.h"
+#include "grpc/local_call.h"
 
 namespace holdfast::client {
 namespace {
 
 // Passes the events of net's call to the client's. It is in its channel's list until it ends.
-class InProcessCall final : public TransportCall, private net::LocalClient {
+class InProcessCall final : public TransportCall, private grpc::LocalClient {
  public:
   using List = std::list<std::shared_ptr<TransportCall>>;
 
-  InProcessCall(const net::GrpcServer& server, net::IoThread& thread, net::LocalCall::Request request,
+  InProcessCall(const grpc::GrpcServer& server, net::IoThread& thread, grpc::LocalCall::Request request,
                 std::shared_ptr<CallEvents> events, List& list, List::iterator position)
-      : call_(net::LocalCall::start(server, thread, std::move(request), *this, net::LocalCall::Counted::no)),
+      : call_(grpc::LocalCall::start(server, thread, std::move(request), *this, grpc::LocalCall::Counted::no)),
         events_(std::move(events)),
         list_(list),
         position_(position) {}
@@ -55,8 +55,8 @@ class InProcessCall final : public TransportCall, private net::LocalClient {
     return events;
   }
 
-  const std::shared_ptr<net::LocalCall> call_;  // shared with its own tasks
-  std::shared_ptr<CallEvents> events_;          // shared with the caller; null after the end
+  const std::shared_ptr<grpc::LocalCall> call_;  // shared with its own tasks
+  std::shared_ptr<CallEvents> events_;           // shared with the caller; null after the end
   List& list_;
   const List::iterator position_;
   bool paused_ = false;
@@ -75,7 +75,7 @@ class LocalTransport::LocalChannel final : public Channel {
   void connect(UniqueFunction<void(const absl::Status&)> done) override { done(absl::OkStatus()); }
   bool connected() const override { return true; }
   std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) override {
-    net::LocalCall::Request request{.path = head.path, .metadata = transport_.credentials_, .peer = transport_.peer_};
+    grpc::LocalCall::Request request{.path = head.path, .metadata = transport_.credentials_, .peer = transport_.peer_};
     for (const auto& [name, value] : head.metadata) request.metadata.add(name, value);
     if (head.timeout) request.deadline = transport_.thread_.now() + *head.timeout;
     const auto position = calls_.emplace(calls_.end());
@@ -89,10 +89,10 @@ class LocalTransport::LocalChannel final : public Channel {
   std::list<std::shared_ptr<TransportCall>> calls_;  // open ones; shared with their callers
 };
 
-LocalTransport::LocalTransport(const net::GrpcServer& server, net::IoThread& thread)
+LocalTransport::LocalTransport(const grpc::GrpcServer& server, net::IoThread& thread)
     : server_(server), thread_(thread), peer_(std::make_shared<net::PeerInfo>()) {}
 
-LocalTransport::LocalTransport(const net::GrpcServer& server, const net::Call& on_behalf_of)
+LocalTransport::LocalTransport(const grpc::GrpcServer& server, const grpc::Call& on_behalf_of)
     : server_(server), thread_(on_behalf_of.executor()), peer_(std::make_shared<net::PeerInfo>(on_behalf_of.peer())) {
   for (const char* name : {"token", "authorization", "grpcgateway-accept"})
     if (const auto value = on_behalf_of.metadata(name)) credentials_.add(name, *value);

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "client/transport.h"
-#include "net/grpc_server.h"
+#include "grpc/grpc_server.h"
 #include "net/io_thread.h"
 
 namespace holdfast::client {
@@ -14,9 +14,9 @@ namespace holdfast::client {
 class LocalTransport final : public Transport {
  public:
   // The client runs on `thread`, which must be one of the server's. Both must outlive the transport.
-  LocalTransport(const net::GrpcServer& server, net::IoThread& thread);
+  LocalTransport(const grpc::GrpcServer& server, net::IoThread& thread);
   // The calls have the thread, the token and the certificate of another call.
-  LocalTransport(const net::GrpcServer& server, const net::Call& on_behalf_of);
+  LocalTransport(const grpc::GrpcServer& server, const grpc::Call& on_behalf_of);
 
   env::Executor& executor() override { return thread_; }
   absl::StatusOr<std::unique_ptr<Channel>> open(const std::string& endpoint) override;
@@ -24,9 +24,9 @@ class LocalTransport final : public Transport {
  private:
   class LocalChannel;
 
-  const net::GrpcServer& server_;
+  const grpc::GrpcServer& server_;
   net::IoThread& thread_;
-  net::HeaderFields credentials_;
+  grpc::HeaderFields credentials_;
   const std::shared_ptr<const net::PeerInfo> peer_;  // shared with the calls
 };
 

@@ -35,11 +35,11 @@ net::TlsClientOptions tls_options(const TlsOptions& options) {
 // Passes the events of net's call to the client's.
 class NetworkCall final : public TransportCall {
  public:
-  static std::shared_ptr<TransportCall> start(net::GrpcClient& client, CallHead head,
+  static std::shared_ptr<TransportCall> start(grpc::GrpcClient& client, CallHead head,
                                               std::shared_ptr<CallEvents> events) {
     const auto call = std::make_shared<NetworkCall>();
     call->events_ = std::move(events);
-    const net::GrpcCallOptions options{.timeout = head.timeout, .metadata = std::move(head.metadata)};
+    const grpc::GrpcCallOptions options{.timeout = head.timeout, .metadata = std::move(head.metadata)};
     call->call_ = client.start(head.path, options, std::make_unique<Listener>(call));
     return call;
   }
@@ -54,7 +54,7 @@ class NetworkCall final : public TransportCall {
   void resume() override { call_->resume(); }
 
  private:
-  class Listener final : public net::ClientCallEvents {
+  class Listener final : public grpc::ClientCallEvents {
    public:
     explicit Listener(std::shared_ptr<NetworkCall> call) : call_(std::move(call)) {}
     void on_message(std::string_view message) override {
@@ -62,20 +62,20 @@ class NetworkCall final : public TransportCall {
     }
     void on_finished(const absl::Status& status) override {
       const auto events = std::exchange(call_->events_, nullptr);
-      if (events) events->on_end(status, net::is_unsent(status) ? CallEvents::Sent::no : CallEvents::Sent::maybe);
+      if (events) events->on_end(status, grpc::is_unsent(status) ? CallEvents::Sent::no : CallEvents::Sent::maybe);
     }
 
    private:
     const std::shared_ptr<NetworkCall> call_;  // shared with the caller
   };
 
-  std::shared_ptr<CallEvents> events_;     // shared with the caller; null after the end
-  std::shared_ptr<net::ClientCall> call_;  // shared with the connection
+  std::shared_ptr<CallEvents> events_;      // shared with the caller; null after the end
+  std::shared_ptr<grpc::ClientCall> call_;  // shared with the connection
 };
 
 class NetworkChannel final : public Channel {
  public:
-  NetworkChannel(net::IoThread& thread, net::GrpcClientOptions options) : client_(thread, std::move(options)) {}
+  NetworkChannel(net::IoThread& thread, grpc::GrpcClientOptions options) : client_(thread, std::move(options)) {}
   void connect(UniqueFunction<void(const absl::Status&)> done) override { client_.connect(std::move(done)); }
   bool connected() const override { return client_.connected(); }
   std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) override {
@@ -83,7 +83,7 @@ class NetworkChannel final : public Channel {
   }
 
  private:
-  net::GrpcClient client_;
+  grpc::GrpcClient client_;
 };
 
 std::vector<std::string> files_of(const Options& options) {
@@ -93,7 +93,7 @@ std::vector<std::string> files_of(const Options& options) {
 
 }  // namespace
 
-absl::StatusOr<net::GrpcClientOptions> parse_endpoint(const std::string& endpoint, const Options& options) {
+absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoint, const Options& options) {
   const size_t colon = endpoint.find(':');
   std::string scheme = endpoint.substr(0, colon == std::string::npos ? 0 : colon);
   std::string rest = endpoint;
@@ -105,7 +105,7 @@ absl::StatusOr<net::GrpcClientOptions> parse_endpoint(const std::string& endpoin
   } else {
     scheme.clear();
   }
-  net::GrpcClientOptions client;
+  grpc::GrpcClientOptions client;
   std::string server_name;
   if (is_unix) {
     if (rest.empty()) return unusable_endpoint(endpoint);

@@ -7,7 +7,7 @@
 #include "absl/status/statusor.h"
 #include "client/options.h"
 #include "client/transport.h"
-#include "net/grpc_client.h"
+#include "grpc/grpc_client.h"
 #include "net/io_thread.h"
 #include "net/tls_files.h"
 
@@ -28,6 +28,6 @@ class NetworkTransport final : public Transport {
 };
 
 // Parses an endpoint like etcd's clients (CLI-02). Returns INVALID_ARGUMENT if it can't be dialled.
-absl::StatusOr<net::GrpcClientOptions> parse_endpoint(const std::string& endpoint, const Options& options);
+absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoint, const Options& options);
 
 }  // namespace holdfast::client

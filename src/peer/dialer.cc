@@ -64,9 +64,9 @@ void UrlPicker::unreachable(const DialAddress& address) {
   if (!addresses_.empty() && addresses_[picked_] == address) picked_ = (picked_ + 1) % addresses_.size();
 }
 
-std::unique_ptr<net::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
-                                             const DialAddress& address, size_t answer_bytes_max) {
-  net::HttpClientOptions options;
+std::unique_ptr<http::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
+                                              const DialAddress& address, size_t answer_bytes_max) {
+  http::HttpClientOptions options;
   options.address = address.name;
   options.port = address.port;
   options.unix_path = address.unix_path;
@@ -80,10 +80,10 @@ std::unique_ptr<net::HttpClient> make_client(net::IoThread& thread, const Transp
     if (options.tls->server_name.empty()) options.tls->server_name = address.name;
     options.tls->protocols = net::TlsClientOptions::Protocols::http1;
   }
-  return std::make_unique<net::HttpClient>(thread, std::move(options));
+  return std::make_unique<http::HttpClient>(thread, std::move(options));
 }
 
-void dispose(net::IoThread& thread, std::unique_ptr<net::HttpClient> client) {
+void dispose(net::IoThread& thread, std::unique_ptr<http::HttpClient> client) {
   if (client == nullptr) return;
   thread.post([client = std::move(client)]() mutable { client.reset(); });
 }

@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "net/http_client.h"
+#include "http/http_client.h"
 #include "peer/transport_world.h"
 
 namespace holdfast::peer {
@@ -50,11 +50,11 @@ class UrlPicker {
 inline constexpr size_t kAnswerBytesMax = 64 * 1024;
 
 // Returns a client with one connection, which the first request opens.
-std::unique_ptr<net::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
-                                             const DialAddress& address, size_t answer_bytes_max = kAnswerBytesMax);
+std::unique_ptr<http::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
+                                              const DialAddress& address, size_t answer_bytes_max = kAnswerBytesMax);
 
 // Destroys `client` in a task on `thread`, so it is safe to call this from one of the client's callbacks. Callbacks may
 // still run until then: they must check whether their owner has given up the client.
-void dispose(net::IoThread& thread, std::unique_ptr<net::HttpClient> client);
+void dispose(net::IoThread& thread, std::unique_ptr<http::HttpClient> client);
 
 }  // namespace holdfast::peer

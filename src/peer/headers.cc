@@ -14,7 +14,7 @@ namespace {
 using membership::Version;
 
 // A missing version means etcd 2.0. An invalid one becomes 0.0 and is rejected as too old, where etcd panics.
-Version version_field(const net::HttpRequest& request, std::string_view name) {
+Version version_field(const http::HttpRequest& request, std::string_view name) {
   const std::string_view text = request.field(name).value_or("2.0.0");
   return membership::parse_version(text).value_or(Version{});
 }
@@ -23,11 +23,11 @@ bool older(const Version& a, const Version& b) { return a.major != b.major ? a.m
 
 }  // namespace
 
-net::HttpFields introduction(const Identity& self) {
-  net::HttpFields fields = {{"X-Server-From", hex_id(self.member.value)},
-                            {"X-Server-Version", std::string(membership::kEtcdVersion)},
-                            {"X-Min-Cluster-Version", std::string(kMinClusterVersion)},
-                            {"X-Etcd-Cluster-Id", hex_id(self.cluster.value)}};
+http::HttpFields introduction(const Identity& self) {
+  http::HttpFields fields = {{"X-Server-From", hex_id(self.member.value)},
+                             {"X-Server-Version", std::string(membership::kEtcdVersion)},
+                             {"X-Min-Cluster-Version", std::string(kMinClusterVersion)},
+                             {"X-Etcd-Cluster-Id", hex_id(self.cluster.value)}};
   if (!self.peer_urls.empty()) {
     std::string urls;
     for (const std::string& url : self.peer_urls) {
@@ -51,7 +51,7 @@ std::string_view without_newline(std::string_view body) {
   return body;
 }
 
-std::optional<std::string_view> refusal(const net::HttpRequest& request, const Identity& self, Logger& log) {
+std::optional<std::string_view> refusal(const http::HttpRequest& request, const Identity& self, Logger& log) {
   const Version local = *membership::parse_version(membership::kEtcdVersion);
   const Version local_min = *membership::parse_version(kMinClusterVersion);
   const Version remote = version_field(request, "X-Server-Version");
@@ -87,7 +87,7 @@ std::optional<std::string_view> refusal(const net::HttpRequest& request, const I
   return std::nullopt;
 }
 
-std::vector<std::string> peer_urls_of(const net::HttpRequest& request) {
+std::vector<std::string> peer_urls_of(const http::HttpRequest& request) {
   std::vector<std::string> urls;
   std::string_view rest = request.field("X-Peerurls").value_or("");
   while (!rest.empty()) {
@@ -98,7 +98,7 @@ std::vector<std::string> peer_urls_of(const net::HttpRequest& request) {
   return urls;
 }
 
-std::optional<Introduction> introduced(const net::HttpRequest& request) {
+std::optional<Introduction> introduced(const http::HttpRequest& request) {
   const auto from = parse_hex_id(request.field("X-Server-From").value_or(""));
   std::vector<std::string> urls = peer_urls_of(request);
   if (!from || urls.empty()) return std::nullopt;
@@ -109,18 +109,18 @@ std::pair<std::string, std::string> cluster_field(const Identity& self) {
   return {"X-Etcd-Cluster-Id", hex_id(self.cluster.value)};
 }
 
-net::HttpFields error_fields(const Identity& self) {
+http::HttpFields error_fields(const Identity& self) {
   return {{"Content-Type", "text/plain; charset=utf-8"}, {"X-Content-Type-Options", "nosniff"}, cluster_field(self)};
 }
 
-void reply_plain_error(net::HttpExchange& exchange, int status, std::string_view text) {
+void reply_plain_error(http::HttpExchange& exchange, int status, std::string_view text) {
   exchange.respond(status, {{"Content-Type", "text/plain; charset=utf-8"}, {"X-Content-Type-Options", "nosniff"}},
                    std::string(text) + "\n");
 }
 
-void reply_error(net::HttpExchange& exchange, const Identity& self, int status, std::string_view text,
-                 net::HttpFields more) {
-  net::HttpFields fields = error_fields(self);
+void reply_error(http::HttpExchange& exchange, const Identity& self, int status, std::string_view text,
+                 http::HttpFields more) {
+  http::HttpFields fields = error_fields(self);
   fields.insert(fields.end(), more.begin(), more.end());
   exchange.respond(status, std::move(fields), std::string(text) + "\n");
 }

@@ -1,4 +1,4 @@
-// The HTTP headers and answers of the peer port, in the format of etcd's handlers and Go's net/http. No I/O. The
+// The HTTP headers and answers of the peer port, in the format of etcd's handlers and Go's http/http. No I/O. The
 // functions build and parse the headers with which a member introduces itself, check a sender's version and cluster id,
 // and write error answers.
 #pragma once
@@ -10,7 +10,7 @@
 
 #include "base/log.h"
 #include "base/types.h"
-#include "net/http.h"
+#include "http/http.h"
 
 namespace holdfast::peer {
 
@@ -34,7 +34,7 @@ struct Identity {
 
 // Returns X-Server-From, X-Server-Version, X-Min-Cluster-Version, X-Etcd-Cluster-Id and, if there are peer URLs,
 // X-Peerurls.
-net::HttpFields introduction(const Identity& self);
+http::HttpFields introduction(const Identity& self);
 
 // Accepts hexadecimal digits in either case, with or without leading zeros.
 std::optional<uint64_t> parse_hex_id(std::string_view text);
@@ -44,7 +44,7 @@ std::string_view without_newline(std::string_view body);
 
 // Checks the sender's version and cluster id. Returns the text for an answer with status 412 and logs the reason, or
 // returns nothing if the request is acceptable.
-std::optional<std::string_view> refusal(const net::HttpRequest& request, const Identity& self, Logger& log);
+std::optional<std::string_view> refusal(const http::HttpRequest& request, const Identity& self, Logger& log);
 
 // The sender's id and peer URLs. They let this member answer a sender that isn't in its member list yet.
 struct Introduction {
@@ -52,23 +52,23 @@ struct Introduction {
   std::vector<std::string> peer_urls;
 };
 // Returns nothing if the request lacks the id or the URLs.
-std::optional<Introduction> introduced(const net::HttpRequest& request);
-std::vector<std::string> peer_urls_of(const net::HttpRequest& request);
+std::optional<Introduction> introduced(const http::HttpRequest& request);
+std::vector<std::string> peer_urls_of(const http::HttpRequest& request);
 
-// Builds the peer port's HTTP answers in the format of Go's net/http and etcd's handlers.
+// Builds the peer port's HTTP answers in the format of Go's http/http and etcd's handlers.
 
 // Returns the X-Etcd-Cluster-Id header, which the raft handlers, /members and similar paths add to each answer.
 std::pair<std::string, std::string> cluster_field(const Identity& self);
 
 // Returns the headers of an error answer, including the cluster's id.
-net::HttpFields error_fields(const Identity& self);
+http::HttpFields error_fields(const Identity& self);
 
 // Answers like Go's http.Error: text/plain, nosniff, and a newline after `text`.
-void reply_plain_error(net::HttpExchange& exchange, int status, std::string_view text);
+void reply_plain_error(http::HttpExchange& exchange, int status, std::string_view text);
 
 // The same with the cluster's id and the headers in `more`.
-void reply_error(net::HttpExchange& exchange, const Identity& self, int status, std::string_view text,
-                 net::HttpFields more = {});
+void reply_error(http::HttpExchange& exchange, const Identity& self, int status, std::string_view text,
+                 http::HttpFields more = {});
 
 // Returns "10.0.0.1" for "10.0.0.1:40312".
 std::string host_of(std::string_view address);

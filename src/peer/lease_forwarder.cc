@@ -131,7 +131,7 @@ constexpr size_t kLeadersMax = 16;
 
 absl::Status unreachable(std::string_view why) { return make_status(absl::StatusCode::kUnavailable, why); }
 
-absl::StatusOr<std::string> read_answer(const absl::Status& status, net::HttpResponse response) {
+absl::StatusOr<std::string> read_answer(const absl::Status& status, http::HttpResponse response) {
   if (!status.ok()) return status;
   switch (response.status) {
     case 200:
@@ -182,15 +182,15 @@ void LeaseForwarder::ask_now(const std::string& url, const char* path, std::stri
   Connection* connection = connection_to(url);
   if (connection == nullptr) return answered(unreachable("no such URL can be dialled"));
   ++connection->under_way;
-  net::HttpClientRequest request;
+  http::HttpClientRequest request;
   request.method = "POST";
   request.target = path;
   request.fields = {{"Content-Type", "application/protobuf"}};
   request.body = std::move(body);
   request.timeout = patience;
-  net::HttpClient* client = connection->client.get();
+  http::HttpClient* client = connection->client.get();
   client->send(std::move(request), [this, url, client, answered = std::move(answered)](
-                                       const absl::Status& status, net::HttpResponse response) mutable {
+                                       const absl::Status& status, http::HttpResponse response) mutable {
     // The connection may have been closed or replaced.
     if (const auto leader = leaders_.find(url); leader != leaders_.end())
       for (Connection& connection : leader->second.connections)
@@ -236,11 +236,11 @@ void LeaseForwarder::time_to_live(Question question, server::LeaseKeys keys,
 
 namespace {
 
-void answer(net::HttpExchange& exchange, std::string body) {
+void answer(http::HttpExchange& exchange, std::string body) {
   exchange.respond(200, {{"Content-Type", "application/protobuf"}}, std::move(body));
 }
 
-bool is_acceptable(net::HttpExchange& exchange) {
+bool is_acceptable(http::HttpExchange& exchange) {
   if (exchange.request().method != "POST") {
     reply_plain_error(exchange, 405, "Method Not Allowed");
     return false;
@@ -253,13 +253,13 @@ bool is_acceptable(net::HttpExchange& exchange) {
 }
 
 // The status matters to the sender: it retries after most errors, but 404 is final.
-void answer_error(net::HttpExchange& exchange, const absl::Status& status, int otherwise) {
+void answer_error(http::HttpExchange& exchange, const absl::Status& status, int otherwise) {
   if (is(status, EtcdError::lease_not_found)) return reply_plain_error(exchange, 404, "lease not found");
   if (is(status, EtcdError::timeout_wait_applied_index)) return reply_plain_error(exchange, 408, kApplyTimeout);
   reply_plain_error(exchange, otherwise, message(status));
 }
 
-void renew(server::LeaseRequests& leases, const net::HttpExchangeRef& exchange) {
+void renew(server::LeaseRequests& leases, const http::HttpExchangeRef& exchange) {
   if (!is_acceptable(*exchange)) return;
   const auto id = decode_renew_request(exchange->request().body);
   if (!id) return reply_plain_error(*exchange, 400, "error unmarshalling request");
@@ -269,7 +269,7 @@ void renew(server::LeaseRequests& leases, const net::HttpExchangeRef& exchange) 
   });
 }
 
-void look_up(server::LeaseRequests& leases, const net::HttpExchangeRef& exchange) {
+void look_up(server::LeaseRequests& leases, const http::HttpExchangeRef& exchange) {
   if (!is_acceptable(*exchange)) return;
   const auto request = decode_lookup_request(exchange->request().body);
   if (!request) return reply_plain_error(*exchange, 400, "error unmarshalling request");
@@ -283,8 +283,8 @@ void look_up(server::LeaseRequests& leases, const net::HttpExchangeRef& exchange
 }  // namespace
 
 void add_lease_endpoints(PeerEndpoints& endpoints, server::LeaseRequests& leases) {
-  endpoints.add(kLeasesPath, [&leases](const net::HttpExchangeRef& e) { renew(leases, e); });
-  endpoints.add(kLeasesInternalPath, [&leases](const net::HttpExchangeRef& e) { look_up(leases, e); });
+  endpoints.add(kLeasesPath, [&leases](const http::HttpExchangeRef& e) { renew(leases, e); });
+  endpoints.add(kLeasesInternalPath, [&leases](const http::HttpExchangeRef& e) { look_up(leases, e); });
 }
 
 }  // namespace holdfast::peer

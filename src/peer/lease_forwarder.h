@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "base/types.h"
-#include "net/http.h"
-#include "net/http_client.h"
+#include "http/http.h"
+#include "http/http_client.h"
 #include "net/io_thread.h"
 #include "peer/peer_endpoints.h"
 #include "peer/transport_world.h"
@@ -70,7 +70,7 @@ class LeaseForwarder final : public server::LeaderLessor {
  private:
   // A connection to a URL. HTTP/1.1 carries one request at a time, so there are several for each leader.
   struct Connection {
-    std::unique_ptr<net::HttpClient> client;
+    std::unique_ptr<http::HttpClient> client;
     int under_way = 0;
   };
   struct Leader {

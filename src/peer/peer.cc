@@ -17,7 +17,7 @@ constexpr std::string_view kSource = "pipeline";
 
 struct Pipeline::Lane {
   Pipeline* pipeline;  // null once the pipeline is destroyed
-  std::unique_ptr<net::HttpClient> client;
+  std::unique_ptr<http::HttpClient> client;
   DialAddress address;
   bool busy = false;
   size_t bytes = 0;
@@ -72,7 +72,7 @@ void Pipeline::start(const std::shared_ptr<Lane>& lane) {
     lane->client = make_client(world_.thread, world_.settings, *address);
     lane->address = *address;
   }
-  net::HttpClientRequest request;
+  http::HttpClientRequest request;
   request.method = "POST";
   request.target = "/raft";
   request.fields = introduction(world_.self);
@@ -81,13 +81,13 @@ void Pipeline::start(const std::shared_ptr<Lane>& lane) {
   lane->bytes = request.body.size();
   // etcd limits each read and write instead of the whole request.
   request.timeout = world_.settings.dial_timeout + world_.settings.write_timeout + world_.settings.read_timeout;
-  lane->client->send(std::move(request), [lane](const absl::Status& status, const net::HttpResponse& response) {
+  lane->client->send(std::move(request), [lane](const absl::Status& status, const http::HttpResponse& response) {
     if (lane->pipeline) lane->pipeline->finish(lane, status, response);
   });
 }
 
 void Pipeline::finish(const std::shared_ptr<Lane>& lane, const absl::Status& status,
-                      const net::HttpResponse& response) {
+                      const http::HttpResponse& response) {
   const absl::Status outcome =
       status.ok() ? check_post_response(world_, remote_, response, lane->address.url + "/raft") : status;
   lane->busy = false;
@@ -105,7 +105,7 @@ void Pipeline::finish(const std::shared_ptr<Lane>& lane, const absl::Status& sta
   start(lane);
 }
 
-absl::Status check_post_response(const TransportWorld& world, MemberId remote, const net::HttpResponse& response,
+absl::Status check_post_response(const TransportWorld& world, MemberId remote, const http::HttpResponse& response,
                                  const std::string& url) {
   const auto failed = [](std::string_view text) { return make_status(absl::StatusCode::kUnavailable, text); };
   switch (response.status) {
@@ -162,7 +162,7 @@ void Peer::update(const std::vector<std::string>& urls) {
   probe_from(urls);
 }
 
-void Peer::attach(StreamType type, net::HttpExchangeRef exchange) {
+void Peer::attach(StreamType type, http::HttpExchangeRef exchange) {
   (type == StreamType::msgapp ? msgapp_writer_ : message_writer_).attach(std::move(exchange));
 }
 

@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "net/http_client.h"
+#include "http/http_client.h"
 #include "peer/dialer.h"
 #include "peer/peer_status.h"
 #include "peer/snapshots.h"
@@ -36,7 +36,7 @@ class Pipeline {
   struct Lane;
 
   void start(const std::shared_ptr<Lane>& lane);
-  void finish(const std::shared_ptr<Lane>& lane, const absl::Status& status, const net::HttpResponse& response);
+  void finish(const std::shared_ptr<Lane>& lane, const absl::Status& status, const http::HttpResponse& response);
 
   const TransportWorld& world_;
   const MemberId remote_;
@@ -50,7 +50,7 @@ class Pipeline {
 // Returns OK if the peer accepted a post. Otherwise logs the reason and returns an error with etcd's text (etcd:
 // checkPostResponse). An answer to a post never means that this member was removed: only a stream's answer does
 // (StreamReader).
-absl::Status check_post_response(const TransportWorld& world, MemberId remote, const net::HttpResponse& response,
+absl::Status check_post_response(const TransportWorld& world, MemberId remote, const http::HttpResponse& response,
                                  const std::string& url);
 
 // Used on the transport's thread only.
@@ -68,7 +68,7 @@ class Peer {
   void send_snapshot(consensus::OutgoingSnapshot snapshot) { snapshots_.send(std::move(snapshot)); }
   void update(const std::vector<std::string>& urls);
   // The peer has opened a stream of this type; messages are now written to it.
-  void attach(StreamType type, net::HttpExchangeRef exchange);
+  void attach(StreamType type, http::HttpExchangeRef exchange);
 
  private:
   void probe_from(const std::vector<std::string>& urls);

@@ -8,11 +8,11 @@
 
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "http/http_replies.h"
 #include "json/reader.h"
 #include "membership/cluster.h"
 #include "membership/version.h"
 #include "mvcc/store.h"
-#include "net/http_replies.h"
 #include "peer/headers.h"
 
 namespace holdfast::peer {
@@ -82,43 +82,43 @@ constexpr env::Duration kDowngradeAnswerMax = std::chrono::milliseconds(500);
 
 PeerEndpoints::PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max)
     : transport_(transport), log_(log), raft_(transport, posted_bytes_max) {
-  const auto raft = [this](net::HttpExchangeRef exchange) { raft_.handle(std::move(exchange)); };
+  const auto raft = [this](http::HttpExchangeRef exchange) { raft_.handle(std::move(exchange)); };
   add("/raft", raft);
   add("/raft/", raft);
   add(std::string(kStreamPrefix), raft);  // so that "/raft/stream" is redirected to it
-  add("/members", [this](const net::HttpExchangeRef& e) { serve_members(e); });
-  add("/version", [this](const net::HttpExchangeRef& e) { serve_version(e); });
-  add("/downgrade/enabled", [this](net::HttpExchangeRef e) { serve_downgrade_enabled(std::move(e)); });
-  add(kHashKvPath, [this](net::HttpExchangeRef e) { serve_hash_kv(std::move(e)); });
+  add("/members", [this](const http::HttpExchangeRef& e) { serve_members(e); });
+  add("/version", [this](const http::HttpExchangeRef& e) { serve_version(e); });
+  add("/downgrade/enabled", [this](http::HttpExchangeRef e) { serve_downgrade_enabled(std::move(e)); });
+  add(kHashKvPath, [this](http::HttpExchangeRef e) { serve_hash_kv(std::move(e)); });
 }
 
 void PeerEndpoints::use(const Parts& parts) { parts_.emplace(parts); }
 
 void PeerEndpoints::add(std::string path, Handler handler) { handlers_[std::move(path)] = std::move(handler); }
 
-void PeerEndpoints::handle(net::HttpExchangeRef exchange) {
-  const net::HttpRequest& request = exchange->request();
-  if (const auto clean = net::clean_target(request)) return net::redirect({std::move(exchange), {}}, *clean);
+void PeerEndpoints::handle(http::HttpExchangeRef exchange) {
+  const http::HttpRequest& request = exchange->request();
+  if (const auto clean = http::clean_target(request)) return http::redirect({std::move(exchange), {}}, *clean);
   const std::string_view path = request.path();
   if (const auto exact = handlers_.find(path); exact != handlers_.end()) return exact->second(std::move(exchange));
   // The path names a folder, but lacks its final slash: redirect.
   if (std::string target = fmt::format("{}/", path); handlers_.contains(target)) {
     if (!request.query().empty()) target.append("?").append(request.query());
-    return net::redirect({std::move(exchange), {}}, target);
+    return http::redirect({std::move(exchange), {}}, target);
   }
   // Like Go's ServeMux, use the longest folder that has a handler.
   for (size_t slash = path.rfind('/'); slash != std::string_view::npos && slash > 0; slash = path.rfind('/', slash - 1))
     if (const auto folder = handlers_.find(path.substr(0, slash + 1)); folder != handlers_.end())
       return folder->second(std::move(exchange));
-  net::HttpReply(std::move(exchange), {}).not_found();
+  http::HttpReply(std::move(exchange), {}).not_found();
 }
 
-std::unique_ptr<net::HttpBodySink> PeerEndpoints::receive(const net::HttpExchangeRef& exchange) {
+std::unique_ptr<http::HttpBodySink> PeerEndpoints::receive(const http::HttpExchangeRef& exchange) {
   return raft_.receive(exchange);
 }
 
-void PeerEndpoints::serve_members(const net::HttpExchangeRef& exchange) {
-  if (!net::HttpReply(exchange, {}).require_method("GET")) return;
+void PeerEndpoints::serve_members(const http::HttpExchangeRef& exchange) {
+  if (!http::HttpReply(exchange, {}).require_method("GET")) return;
   std::vector<membership::MemberRecord> members;
   const auto cluster = parts_->member.cluster();
   for (const auto& [id, member] : cluster->members()) members.push_back(member);
@@ -135,8 +135,8 @@ void PeerEndpoints::serve_members(const net::HttpExchangeRef& exchange) {
   exchange->respond(200, {{"Content-Type", std::string(kJson)}, cluster_field(self())}, std::move(body));
 }
 
-void PeerEndpoints::serve_version(const net::HttpExchangeRef& exchange) {
-  if (!net::HttpReply(exchange, {}).require_method("GET")) return;
+void PeerEndpoints::serve_version(const http::HttpExchangeRef& exchange) {
+  if (!http::HttpReply(exchange, {}).require_method("GET")) return;
   const auto version = parts_->member.cluster()->version();
   const std::string storage = parts_->member.storage_version();
   exchange->respond(200,
@@ -147,8 +147,8 @@ void PeerEndpoints::serve_version(const net::HttpExchangeRef& exchange) {
                                 version ? version->to_string() : "not_decided", storage.empty() ? "unknown" : storage));
 }
 
-void PeerEndpoints::serve_downgrade_enabled(net::HttpExchangeRef exchange) {
-  if (!net::HttpReply(exchange, {}).require_method("GET")) return;
+void PeerEndpoints::serve_downgrade_enabled(http::HttpExchangeRef exchange) {
+  if (!http::HttpReply(exchange, {}).require_method("GET")) return;
   env::Executor& thread = exchange->executor();
   consensus::CallContext context;
   context.reply_on = &thread;
@@ -173,8 +173,8 @@ void PeerEndpoints::serve_downgrade_enabled(net::HttpExchangeRef exchange) {
   });
 }
 
-void PeerEndpoints::serve_hash_kv(net::HttpExchangeRef exchange) {
-  if (!net::HttpReply(exchange, {}).require_method("GET")) return;
+void PeerEndpoints::serve_hash_kv(http::HttpExchangeRef exchange) {
+  if (!http::HttpReply(exchange, {}).require_method("GET")) return;
   const auto cluster = exchange->request().field("X-Etcd-Cluster-Id");
   if (cluster && !cluster->empty() && *cluster != hex_id(self().cluster.value))
     return reply_plain_error(*exchange, 412, kClusterIdMismatch);
@@ -197,7 +197,7 @@ namespace {
 constexpr std::string_view kBearer = "Bearer ";
 
 // etcd uses other error texts between members than in its RPCs.
-void refuse(net::HttpExchange& exchange, const Identity& self, const absl::Status& status) {
+void refuse(http::HttpExchange& exchange, const Identity& self, const absl::Status& status) {
   if (is(status, EtcdError::member_not_found)) return reply_error(exchange, self, 404, "membership: ID not found");
   if (is(status, EtcdError::member_not_learner))
     return reply_error(exchange, self, 412, "membership: can only promote a learner member");
@@ -211,8 +211,8 @@ void refuse(net::HttpExchange& exchange, const Identity& self, const absl::Statu
 
 PeerEndpoints::Handler promote_endpoint(const Identity& self, server::MembershipChanges& membership,
                                         IdentifyToken identify, Logger& log) {
-  return [&self, &membership, identify = std::move(identify), &log](net::HttpExchangeRef exchange) {
-    if (!net::HttpReply(exchange, {}).require_method("POST")) return;
+  return [&self, &membership, identify = std::move(identify), &log](http::HttpExchangeRef exchange) {
+    if (!http::HttpReply(exchange, {}).require_method("POST")) return;
     const std::string_view path = exchange->request().path();
     const std::string_view digits = path.substr(std::string_view(kPromotePath).size());
     uint64_t id = 0;

@@ -18,8 +18,8 @@
 #include "base/types.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
+#include "http/http.h"
 #include "mvcc/store.h"
-#include "net/http.h"
 #include "peer/headers.h"
 #include "peer/raft_endpoints.h"
 #include "server/client_limits.h"
@@ -39,9 +39,9 @@ std::optional<Revision> parse_hash_request(std::string_view json);
 std::optional<mvcc::HashResult> parse_hash_answer(std::string_view json);
 
 // Used on the transport's thread only, except before the port is served.
-class PeerEndpoints final : public net::HttpHandler {
+class PeerEndpoints final : public http::HttpHandler {
  public:
-  using Handler = std::function<void(net::HttpExchangeRef)>;
+  using Handler = std::function<void(http::HttpExchangeRef)>;
   PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max = kMessageBytesMax);
 
   struct Parts {
@@ -55,15 +55,15 @@ class PeerEndpoints final : public net::HttpHandler {
   // served.
   void add(std::string path, Handler handler);
 
-  void handle(net::HttpExchangeRef exchange) override;
-  std::unique_ptr<net::HttpBodySink> receive(const net::HttpExchangeRef& exchange) override;
+  void handle(http::HttpExchangeRef exchange) override;
+  std::unique_ptr<http::HttpBodySink> receive(const http::HttpExchangeRef& exchange) override;
 
  private:
   const Identity& self() const { return transport_.world().self; }
-  void serve_members(const net::HttpExchangeRef& exchange);
-  void serve_version(const net::HttpExchangeRef& exchange);
-  void serve_downgrade_enabled(net::HttpExchangeRef exchange);
-  void serve_hash_kv(net::HttpExchangeRef exchange);
+  void serve_members(const http::HttpExchangeRef& exchange);
+  void serve_version(const http::HttpExchangeRef& exchange);
+  void serve_downgrade_enabled(http::HttpExchangeRef exchange);
+  void serve_hash_kv(http::HttpExchangeRef exchange);
 
   RaftTransport& transport_;
   Logger& log_;

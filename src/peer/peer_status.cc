@@ -163,7 +163,7 @@ std::optional<int64_t> parse_health(std::string_view json) {
 
 struct Prober::Probe {
   Prober* prober;  // null once the prober has given up this probe
-  std::unique_ptr<net::HttpClient> client;
+  std::unique_ptr<http::HttpClient> client;
 };
 
 Prober::Prober(const TransportWorld& world, MemberId remote, UrlPicker picker, PeerSeries& series,
@@ -196,17 +196,17 @@ void Prober::probe() {
     probe_ = std::make_shared<Probe>(Probe{this, make_client(world_.thread, world_.settings, *address)});
     client_address_ = address;
   }
-  net::HttpClientRequest request;
+  http::HttpClientRequest request;
   request.target = "/raft/probing";
   request.timeout = interval;
   probe_->client->send(std::move(request), [probe = probe_, address = *address, asked = world_.thread.now()](
-                                               const absl::Status& status, const net::HttpResponse& response) {
+                                               const absl::Status& status, const http::HttpResponse& response) {
     if (probe->prober) probe->prober->on_answer(address, asked, status, response);
   });
 }
 
 void Prober::on_answer(const DialAddress& address, env::Instant asked, const absl::Status& status,
-                       const net::HttpResponse& response) {
+                       const http::HttpResponse& response) {
   std::optional<int64_t> their_time;
   if (!status.ok()) {
     error_ = message(status);

@@ -13,7 +13,7 @@
 #include "base/types.h"
 #include "env/clock.h"
 #include "env/metrics.h"
-#include "net/http_client.h"
+#include "http/http_client.h"
 #include "peer/dialer.h"
 #include "peer/transport_world.h"
 
@@ -109,7 +109,7 @@ class Prober {
 
   void probe();
   void on_answer(const DialAddress& address, env::Instant asked, const absl::Status& status,
-                 const net::HttpResponse& response);
+                 const http::HttpResponse& response);
   void report();
 
   const TransportWorld& world_;

@@ -5,8 +5,8 @@
 #include "base/errors.h"
 #include "consensus/member_info.h"
 #include "fmt/format.h"
+#include "http/http_replies.h"
 #include "membership/version.h"
-#include "net/http_replies.h"
 #include "peer/headers.h"
 #include "peer/snapshots.h"
 #include "raft/raftpb.h"
@@ -21,7 +21,7 @@ constexpr std::string_view kProbingPath = "/raft/probing";
 
 // Rejects a message that raft must not process. Like etcd, it closes the connection in the middle of the chunked body
 // and gives no reason: a sender that interprets the answer could conclude that it was removed.
-void reply_processing_error(net::HttpExchange& exchange, const Identity& self) {
+void reply_processing_error(http::HttpExchange& exchange, const Identity& self) {
   exchange.start(500, error_fields(self));
   exchange.write("error processing raft message\n");
   exchange.abandon();
@@ -29,10 +29,10 @@ void reply_processing_error(net::HttpExchange& exchange, const Identity& self) {
 
 }  // namespace
 
-void RaftEndpoints::handle(net::HttpExchangeRef exchange) {
+void RaftEndpoints::handle(http::HttpExchangeRef exchange) {
   const std::string path(exchange->request().path());
   if (path == kMessagePath) {
-    if (net::HttpReply(exchange, {}).require_method("POST") && admit(*exchange)) serve_message(exchange, {});
+    if (http::HttpReply(exchange, {}).require_method("POST") && admit(*exchange)) serve_message(exchange, {});
     return;
   }
   if (path == kProbingPath) return serve_probing(*exchange);
@@ -40,17 +40,17 @@ void RaftEndpoints::handle(net::HttpExchangeRef exchange) {
   const TransportWorld& world = transport_.world();
   if (path == kSnapshotPath) {
     // Only a request without a body gets here: receive() handles the others.
-    if (net::HttpReply(exchange, {}).require_method("POST") && admit(*exchange))
+    if (http::HttpReply(exchange, {}).require_method("POST") && admit(*exchange))
       reply_error(*exchange, world.self, 400, "failed to decode raft message (EOF)");
     return;
   }
-  net::HttpReply(std::move(exchange), {}).not_found();
+  http::HttpReply(std::move(exchange), {}).not_found();
 }
 
 // Buffers the body of a post, up to the limit that all posts share.
-class RaftEndpoints::Post final : public net::HttpBodySink {
+class RaftEndpoints::Post final : public http::HttpBodySink {
  public:
-  Post(RaftEndpoints& endpoints, net::HttpExchangeRef exchange)
+  Post(RaftEndpoints& endpoints, http::HttpExchangeRef exchange)
       : endpoints_(endpoints), exchange_(std::move(exchange)), body_(endpoints.posted_) {}
   void on_piece(std::string_view piece) override {
     if (refused_ || body_.append(piece)) return;
@@ -66,18 +66,18 @@ class RaftEndpoints::Post final : public net::HttpBodySink {
 
  private:
   RaftEndpoints& endpoints_;
-  const net::HttpExchangeRef exchange_;
+  const http::HttpExchangeRef exchange_;
   BufferedBytes body_;
   bool refused_ = false;
 };
 
-std::unique_ptr<net::HttpBodySink> RaftEndpoints::receive(const net::HttpExchangeRef& exchange) {
+std::unique_ptr<http::HttpBodySink> RaftEndpoints::receive(const http::HttpExchangeRef& exchange) {
   const std::string_view path = exchange->request().path();
   const bool snapshot = path == kSnapshotPath;
   if ((!snapshot && path != kMessagePath) || exchange->request().method != "POST") return nullptr;
   const TransportWorld& world = transport_.world();
   // Discards the body of a request that was rejected.
-  class Nothing final : public net::HttpBodySink {
+  class Nothing final : public http::HttpBodySink {
     void on_piece(std::string_view) override {}
     void on_end() override {}
     void on_abort() override {}
@@ -90,7 +90,7 @@ std::unique_ptr<net::HttpBodySink> RaftEndpoints::receive(const net::HttpExchang
   return std::make_unique<Post>(*this, exchange);
 }
 
-bool RaftEndpoints::admit(net::HttpExchange& exchange) {
+bool RaftEndpoints::admit(http::HttpExchange& exchange) {
   const TransportWorld& world = transport_.world();
   if (const auto why = refusal(exchange.request(), world.self, world.log)) {
     reply_error(exchange, world.self, 412, *why);
@@ -100,7 +100,7 @@ bool RaftEndpoints::admit(net::HttpExchange& exchange) {
   return true;
 }
 
-void RaftEndpoints::serve_message(const net::HttpExchangeRef& exchange, std::string_view body) {
+void RaftEndpoints::serve_message(const http::HttpExchangeRef& exchange, std::string_view body) {
   const TransportWorld& world = transport_.world();
   auto message = raft::decode_message(body);
   if (message.ok() && raft::is_local_target(message->from))
@@ -121,11 +121,11 @@ void RaftEndpoints::serve_message(const net::HttpExchangeRef& exchange, std::str
   });
 }
 
-void RaftEndpoints::serve_stream(net::HttpExchangeRef exchange, std::string_view path) {
+void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_view path) {
   const TransportWorld& world = transport_.world();
   const Identity& self = world.self;
-  if (!net::HttpReply(exchange, {}).require_method("GET")) return;
-  const net::HttpFields version = {{"X-Server-Version", std::string(membership::kEtcdVersion)}};
+  if (!http::HttpReply(exchange, {}).require_method("GET")) return;
+  const http::HttpFields version = {{"X-Server-Version", std::string(membership::kEtcdVersion)}};
   if (const auto why = refusal(exchange->request(), self, world.log))
     return reply_error(*exchange, self, 412, *why, version);
 
@@ -164,7 +164,7 @@ void RaftEndpoints::serve_stream(net::HttpExchangeRef exchange, std::string_view
                std::move(exchange));
 }
 
-void RaftEndpoints::serve_probing(net::HttpExchange& exchange) {
+void RaftEndpoints::serve_probing(http::HttpExchange& exchange) {
   const TransportWorld& world = transport_.world();
   exchange.respond(200, {{"Content-Type", "text/plain; charset=utf-8"}},
                    health_json(world.thread.clock().unix_nanoseconds()) + "\n");

@@ -5,7 +5,7 @@
 #include <memory>
 #include <string_view>
 
-#include "net/http.h"
+#include "http/http.h"
 #include "peer/raft_transport.h"
 #include "peer/snapshots.h"
 #include "peer/stream_codec.h"
@@ -15,7 +15,7 @@ namespace holdfast::peer {
 inline constexpr std::string_view kStreamPrefix = "/raft/stream/";
 
 // Used on the transport's thread only.
-class RaftEndpoints final : public net::HttpHandler {
+class RaftEndpoints final : public http::HttpHandler {
  public:
   // `posted_bytes_max` limits the bytes of all messages that are being received by post, including those that precede
   // snapshots. A peer sends at most four posts at a time, of about 1 MiB each, so the default (one message of maximum
@@ -23,16 +23,16 @@ class RaftEndpoints final : public net::HttpHandler {
   explicit RaftEndpoints(RaftTransport& transport, size_t posted_bytes_max = kMessageBytesMax)
       : transport_(transport), posted_{posted_bytes_max} {}
 
-  void handle(net::HttpExchangeRef exchange) override;
-  std::unique_ptr<net::HttpBodySink> receive(const net::HttpExchangeRef& exchange) override;
+  void handle(http::HttpExchangeRef exchange) override;
+  std::unique_ptr<http::HttpBodySink> receive(const http::HttpExchangeRef& exchange) override;
 
  private:
   class Post;
   // Runs the checks that all handlers share. Returns false if it has answered with an error.
-  bool admit(net::HttpExchange& exchange);
-  void serve_message(const net::HttpExchangeRef& exchange, std::string_view body);
-  void serve_stream(net::HttpExchangeRef exchange, std::string_view path);
-  void serve_probing(net::HttpExchange& exchange);
+  bool admit(http::HttpExchange& exchange);
+  void serve_message(const http::HttpExchangeRef& exchange, std::string_view body);
+  void serve_stream(http::HttpExchangeRef exchange, std::string_view path);
+  void serve_probing(http::HttpExchange& exchange);
 
   RaftTransport& transport_;
   BufferedBytesLimit posted_;

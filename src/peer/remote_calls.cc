@@ -19,13 +19,13 @@ constexpr size_t kMembersBytesMax = 4 * 1024 * 1024;
 
 absl::Status unavailable(std::string_view text) { return make_status(absl::StatusCode::kUnavailable, text); }
 
-net::HttpClientRequest get(std::string target) {
-  net::HttpClientRequest request;
+http::HttpClientRequest get(std::string target) {
+  http::HttpClientRequest request;
   request.target = std::move(target);
   return request;
 }
 
-absl::Status check_ok(const absl::StatusOr<net::HttpResponse>& response) {
+absl::Status check_ok(const absl::StatusOr<http::HttpResponse>& response) {
   if (!response.ok()) return response.status();
   if (response->status != 200)
     return unavailable(fmt::format("unexpected http status {}: {}", response->status, response->body));
@@ -34,12 +34,12 @@ absl::Status check_ok(const absl::StatusOr<net::HttpResponse>& response) {
 
 }  // namespace
 
-void RemoteCalls::ask(const Request& request, net::HttpClientRequest http, Answer answer) {
+void RemoteCalls::ask(const Request& request, http::HttpClientRequest http, Answer answer) {
   struct Call {
-    std::unique_ptr<net::HttpClient> client;
+    std::unique_ptr<http::HttpClient> client;
     Answer answer;
     env::Executor* reply_on;
-    void finish(absl::StatusOr<net::HttpResponse> result) {
+    void finish(absl::StatusOr<http::HttpResponse> result) {
       reply_on->post([answer = std::move(answer), result = std::move(result)]() mutable { answer(std::move(result)); });
     }
   };
@@ -49,7 +49,7 @@ void RemoteCalls::ask(const Request& request, net::HttpClientRequest http, Answe
   http.timeout = request.timeout;
   thread_.post([this, call, address = *address, http = std::move(http)]() mutable {
     call->client = make_client(thread_, settings_, address, kMembersBytesMax);
-    call->client->send(std::move(http), [this, call](const absl::Status& status, net::HttpResponse response) {
+    call->client->send(std::move(http), [this, call](const absl::Status& status, http::HttpResponse response) {
       dispose(thread_, std::move(call->client));
       if (status.ok()) return call->finish(std::move(response));
       call->finish(unavailable(message(status)));
@@ -58,7 +58,7 @@ void RemoteCalls::ask(const Request& request, net::HttpClientRequest http, Answe
 }
 
 void RemoteCalls::get_members(const Request& request, Done<Membership> done) {
-  ask(request, get("/members"), [done = std::move(done)](absl::StatusOr<net::HttpResponse> response) mutable {
+  ask(request, get("/members"), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
     if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
     auto members = membership::parse_members(response->body);
     if (!members) return done(unavailable("failed to unmarshal cluster response"));
@@ -69,7 +69,7 @@ void RemoteCalls::get_members(const Request& request, Done<Membership> done) {
 }
 
 void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
-  ask(request, get("/version"), [done = std::move(done)](absl::StatusOr<net::HttpResponse> response) mutable {
+  ask(request, get("/version"), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
     if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
     auto versions = parse_versions(response->body);
     if (!versions) return done(unavailable("failed to unmarshal version response"));
@@ -80,22 +80,23 @@ void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
 }
 
 void RemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
-  ask(request, get("/downgrade/enabled"), [done = std::move(done)](absl::StatusOr<net::HttpResponse> response) mutable {
-    if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
-    std::string_view body = response->body;
-    while (body.ends_with('\n')) body.remove_suffix(1);
-    if (body != "true" && body != "false")
-      return done(unavailable(fmt::format("unexpected answer {}", response->body)));
-    done(body == "true");
-  });
+  ask(request, get("/downgrade/enabled"),
+      [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+        if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
+        std::string_view body = response->body;
+        while (body.ends_with('\n')) body.remove_suffix(1);
+        if (body != "true" && body != "false")
+          return done(unavailable(fmt::format("unexpected answer {}", response->body)));
+        done(body == "true");
+      });
 }
 
 void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) {
-  net::HttpClientRequest http = get(kHashKvPath);
+  http::HttpClientRequest http = get(kHashKvPath);
   http.fields.emplace_back("Content-Type", "application/json");
   http.fields.emplace_back("X-Etcd-Cluster-Id", hex_id(cluster.value));
   http.body = hash_request_json(revision);
-  ask(request, std::move(http), [done = std::move(done)](absl::StatusOr<net::HttpResponse> response) mutable {
+  ask(request, std::move(http), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
     if (!response.ok()) return done(response.status());
     const auto says = [&](std::string_view words) { return response->body.find(words) != std::string::npos; };
     if (response->status == 400 && says(text(EtcdError::compacted))) return done(error(EtcdError::compacted));
@@ -110,11 +111,11 @@ void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision r
 
 void RemoteCalls::promote(const Request& request, MemberId id, const std::string& token,
                           Done<std::vector<membership::MemberRecord>> done) {
-  net::HttpClientRequest http;
+  http::HttpClientRequest http;
   http.method = "POST";
   http.target = fmt::format("/members/promote/{}", id.value);
   if (!token.empty()) http.fields.emplace_back("Authorization", token);
-  ask(request, std::move(http), [done = std::move(done)](absl::StatusOr<net::HttpResponse> response) mutable {
+  ask(request, std::move(http), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
     if (!response.ok()) return done(response.status());
     const std::string& body = response->body;
     const auto unknown = [&] {

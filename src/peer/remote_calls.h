@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include "net/http_client.h"
+#include "http/http_client.h"
 #include "net/io_thread.h"
 #include "peer/transport_world.h"
 #include "startup/remote_cluster.h"
@@ -28,8 +28,8 @@ class RemoteCalls final : public startup::RemoteCluster {
 
   // Sends any request to a member. Calls `answer` on `request.reply_on` with the response, whatever its status code, or
   // with UNAVAILABLE.
-  using Answer = UniqueFunction<void(absl::StatusOr<net::HttpResponse>)>;
-  void ask(const Request& request, net::HttpClientRequest http, Answer answer);
+  using Answer = UniqueFunction<void(absl::StatusOr<http::HttpResponse>)>;
+  void ask(const Request& request, http::HttpClientRequest http, Answer answer);
 
  private:
   net::IoThread& thread_;

@@ -65,7 +65,7 @@ class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
   const env::Instant began_;
   DialAddress address_;
   std::string head_;
-  std::unique_ptr<net::HttpClient> client_;
+  std::unique_ptr<http::HttpClient> client_;
   uint64_t sent_bytes_ = 0;
   bool reading_ = false;
   bool ended_ = false;
@@ -77,7 +77,7 @@ void SnapshotUpload::Transfer::start(const DialAddress& address) {
   TransportSettings settings = world_.settings;
   settings.write_timeout = kStallMax;
   client_ = make_client(world_.thread, settings, address);
-  net::HttpClientRequest request;
+  http::HttpClientRequest request;
   request.method = "POST";
   request.target = "/raft/snapshot";
   request.fields = introduction(world_.self);
@@ -91,7 +91,7 @@ void SnapshotUpload::Transfer::start(const DialAddress& address) {
                          self->pump();
                        },
                    .on_drained = [self] { self->pump(); }},
-                  [self](const absl::Status& status, const net::HttpResponse& response) {
+                  [self](const absl::Status& status, const http::HttpResponse& response) {
                     if (!self->sender_) return;
                     self->finish(status.ok() ? check_post_response(self->world_, self->sender_->remote_, response,
                                                                    self->address_.url + "/raft/snapshot")
@@ -225,7 +225,7 @@ absl::Status complete(consensus::SnapshotDownload& download, env::FileSystem& fi
 // State of one incoming snapshot. The sink and its posted tasks share it.
 class Reception : public std::enable_shared_from_this<Reception> {
  public:
-  Reception(const RaftTransport& transport, BufferedBytesLimit& posted, net::HttpExchangeRef exchange)
+  Reception(const RaftTransport& transport, BufferedBytesLimit& posted, http::HttpExchangeRef exchange)
       : transport_(transport),
         world_(transport.world()),
         exchange_(std::move(exchange)),
@@ -246,7 +246,7 @@ class Reception : public std::enable_shared_from_this<Reception> {
 
   const RaftTransport& transport_;
   const TransportWorld& world_;
-  net::HttpExchangeRef exchange_;
+  http::HttpExchangeRef exchange_;
   const env::Instant began_;
   BufferedBytes head_;  // kept until the end, to account for the decoded message
   std::optional<raft::Message> message_;
@@ -259,7 +259,7 @@ class Reception : public std::enable_shared_from_this<Reception> {
   bool over_ = false;
 };
 
-class Sink final : public net::HttpBodySink {
+class Sink final : public http::HttpBodySink {
  public:
   explicit Sink(std::shared_ptr<Reception> reception) : reception_(std::move(reception)) {}
   void on_piece(std::string_view piece) override { reception_->on_piece(piece); }
@@ -395,8 +395,8 @@ void Reception::on_abort() {
 
 }  // namespace
 
-std::unique_ptr<net::HttpBodySink> receive_snapshot(const RaftTransport& transport, BufferedBytesLimit& posted,
-                                                    net::HttpExchangeRef exchange) {
+std::unique_ptr<http::HttpBodySink> receive_snapshot(const RaftTransport& transport, BufferedBytesLimit& posted,
+                                                     http::HttpExchangeRef exchange) {
   return std::make_unique<Sink>(std::make_shared<Reception>(transport, posted, std::move(exchange)));
 }
 

@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "consensus/peers.h"
-#include "net/http.h"
+#include "http/http.h"
 #include "peer/dialer.h"
 #include "peer/peer_status.h"
 #include "peer/transport_world.h"
@@ -84,7 +84,7 @@ class SnapshotUpload {
 // rafthttp/http.go snapshotHandler). The body is a raft message followed by the backend's file. Returns the sink for
 // the body of `exchange`, and answers it. The raft message counts against `posted`, the limit shared with other posts.
 // Must be called on the transport's thread.
-std::unique_ptr<net::HttpBodySink> receive_snapshot(const RaftTransport& transport, BufferedBytesLimit& posted,
-                                                    net::HttpExchangeRef exchange);
+std::unique_ptr<http::HttpBodySink> receive_snapshot(const RaftTransport& transport, BufferedBytesLimit& posted,
+                                                     http::HttpExchangeRef exchange);
 
 }  // namespace holdfast::peer

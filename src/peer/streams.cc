@@ -101,7 +101,7 @@ constexpr size_t kOutboxBytes = 1024 * 1024;
 // One attached exchange. Its hooks hold the connection; `writer` is null once the connection is detached.
 struct StreamWriter::Connection {
   StreamWriter* writer;
-  net::HttpExchangeRef exchange;
+  http::HttpExchangeRef exchange;
 };
 
 std::string_view stream_name(StreamType type) {
@@ -125,7 +125,7 @@ StreamWriter::~StreamWriter() {
                   {{"stream-writer-type", stream_name(type_)}, {"remote-peer-id", remote_}});
 }
 
-void StreamWriter::attach(net::HttpExchangeRef exchange) {
+void StreamWriter::attach(http::HttpExchangeRef exchange) {
   if (connection_) {
     detach();
     world_.log.warn("closed TCP streaming connection with remote peer", {{"stream-writer-type", stream_name(type_)},
@@ -155,7 +155,7 @@ void StreamWriter::detach() {
   auto connection = std::exchange(connection_, nullptr);
   connection->writer = nullptr;
   // Breaks the reference cycle: the hooks hold the connection, and the exchange holds the hooks.
-  net::HttpExchangeRef exchange = std::move(connection->exchange);
+  http::HttpExchangeRef exchange = std::move(connection->exchange);
   exchange->on_drained({});
   if (!exchange->cancelled()) exchange->on_cancel({});
   const bool lost_messages = !waiting_.empty() || !encoded_.empty();
@@ -220,13 +220,13 @@ void StreamWriter::beat() {
 struct StreamReader::Dial {
   StreamReader* reader;  // null once the reader has given up this attempt
   DialAddress address;
-  std::unique_ptr<net::HttpClient> client;
+  std::unique_ptr<http::HttpClient> client;
 };
 
-class StreamReader::Sink final : public net::HttpClient::Sink {
+class StreamReader::Sink final : public http::HttpClient::Sink {
  public:
   explicit Sink(std::shared_ptr<Dial> dial) : dial_(std::move(dial)) {}
-  void on_head(const net::HttpResponse& head) override {
+  void on_head(const http::HttpResponse& head) override {
     if (dial_->reader) dial_->reader->on_head(head);
   }
   void on_piece(std::string_view piece) override {
@@ -259,7 +259,7 @@ void StreamReader::dial() {
   const auto address = parts_.picker.pick();
   if (!address) return lost("dial", "the member has no URL that can be dialled");
   dial_ = std::make_shared<Dial>(Dial{this, *address, make_client(world_.thread, world_.settings, *address)});
-  net::HttpClientRequest request;
+  http::HttpClientRequest request;
   request.target = fmt::format("{}/{}", stream_path(type_), hex_id(world_.self.member.value));
   request.fields = introduction(world_.self);
   request.fields.emplace_back("X-Raft-To", hex_id(remote_.value));
@@ -270,12 +270,12 @@ void StreamReader::dial() {
   }
   watch_silence();
   dial_->client->send(std::move(request), std::make_unique<Sink>(dial_),
-                      [dial = dial_](const absl::Status& status, const net::HttpResponse& response) {
+                      [dial = dial_](const absl::Status& status, const http::HttpResponse& response) {
                         if (dial->reader) dial->reader->on_done(status, response);
                       });
 }
 
-void StreamReader::on_head(const net::HttpResponse&) {
+void StreamReader::on_head(const http::HttpResponse&) {
   heard_at_ = world_.thread.now();
   established_ = true;
   parts_.status.activate();
@@ -307,7 +307,7 @@ void StreamReader::wait_for_room() {
   });
 }
 
-void StreamReader::on_done(const absl::Status& status, const net::HttpResponse& response) {
+void StreamReader::on_done(const absl::Status& status, const http::HttpResponse& response) {
   if (!established_ && net::is_refused(status)) world_.member.report_gone(remote_);
   if (!status.ok()) return lost(established_ ? "read" : "dial", message(status));
   if (response.status == 200) return lost("read", "EOF");
@@ -316,12 +316,12 @@ void StreamReader::on_done(const absl::Status& status, const net::HttpResponse& 
 
 // This answer stops the local member for good. It therefore only counts if it comes from the same cluster: another
 // server may have taken over the peer's address.
-bool StreamReader::says_removed(const net::HttpResponse& response) const {
+bool StreamReader::says_removed(const http::HttpResponse& response) const {
   return response.status == 410 && response.field("X-Etcd-Cluster-Id") == hex_id(world_.self.cluster.value) &&
          without_newline(response.body) == kRemovedMember;
 }
 
-std::string StreamReader::refused(const net::HttpResponse& response) {
+std::string StreamReader::refused(const http::HttpResponse& response) {
   if (says_removed(response)) {
     world_.member.removed_by_peers();
     return "the member has been permanently removed from the cluster";

@@ -11,8 +11,8 @@
 #include <string_view>
 #include <vector>
 
-#include "net/http.h"
-#include "net/http_client.h"
+#include "http/http.h"
+#include "http/http_client.h"
 #include "peer/dialer.h"
 #include "peer/peer_status.h"
 #include "peer/stream_codec.h"
@@ -60,7 +60,7 @@ class StreamWriter {
   ~StreamWriter();
 
   // Answers `exchange` with 200 and starts a body that doesn't end.
-  void attach(net::HttpExchangeRef exchange);
+  void attach(http::HttpExchangeRef exchange);
   // True while a stream is attached.
   bool working() const { return connection_ != nullptr; }
   // Queues `message`. Returns false and leaves it unchanged if the queue is full. Must only be called while working().
@@ -109,13 +109,13 @@ class StreamReader {
   struct Dial;  // one attempt, and its connection
 
   void dial();
-  void on_head(const net::HttpResponse& head);
+  void on_head(const http::HttpResponse& head);
   void on_piece(std::string_view bytes);
-  void on_done(const absl::Status& status, const net::HttpResponse& response);
+  void on_done(const absl::Status& status, const http::HttpResponse& response);
   // True if the peer answered that this member was removed from the cluster.
-  bool says_removed(const net::HttpResponse& response) const;
+  bool says_removed(const http::HttpResponse& response) const;
   // Handles an error answer: logs it as etcd does, reports a removal to the host, and returns the reason.
-  std::string refused(const net::HttpResponse& response);
+  std::string refused(const http::HttpResponse& response);
   void lost(std::string_view action, std::string_view reason);
   void drop_dial();
   void watch_silence();

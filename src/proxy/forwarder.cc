@@ -27,7 +27,7 @@ std::set<std::string_view> repeatable_paths() {
 }
 
 // True if the method removes keys or permissions, and the proxy can't tell which.
-bool clears_cache(const net::MethodInfo& method) {
+bool clears_cache(const grpc::MethodInfo& method) {
   for (const std::string_view name : {"Compact", "LeaseRevoke", "AuthEnable", "UserDelete", "UserChangePassword",
                                       "UserRevokeRole", "RoleDelete", "RoleGrantPermission", "RoleRevokePermission"})
     if (method.name == name) return true;
@@ -76,9 +76,9 @@ absl::StatusOr<SharedBytes> without_prefix(const std::string& prefix, const goog
 }
 
 // Forwards a call with one request and a stream of responses, no faster than the client reads.
-class ForwardedStream final : public net::StreamSession {
+class ForwardedStream final : public grpc::StreamSession {
  public:
-  ForwardedStream(const Upstream& upstream, net::StreamCallRef call) : upstream_(upstream), call_(std::move(call)) {}
+  ForwardedStream(const Upstream& upstream, grpc::StreamCallRef call) : upstream_(upstream), call_(std::move(call)) {}
   ~ForwardedStream() override { on_cancel({}); }
 
   void on_message(std::string_view message) override {
@@ -116,7 +116,7 @@ class ForwardedStream final : public net::StreamSession {
   }
 
   const Upstream& upstream_;
-  const net::StreamCallRef call_;
+  const grpc::StreamCallRef call_;
   const google::protobuf::MessageLite* response_type_ = nullptr;
   std::shared_ptr<client::TransportCall> source_;  // shared with the client
 };
@@ -153,7 +153,7 @@ void Forwarder::check_for_auth() {
   });
 }
 
-void Forwarder::register_on(net::GrpcServer& server) {
+void Forwarder::register_on(grpc::GrpcServer& server) {
   register_with_keys<pb::RangeRequest>(server);
   register_with_keys<pb::PutRequest>(server);
   register_with_keys<pb::DeleteRangeRequest>(server);
@@ -164,18 +164,18 @@ void Forwarder::register_on(net::GrpcServer& server) {
     if (server.find(path) != nullptr) continue;
     CHECK(!method->client_streaming(), "{} needs a handler of its own", path);
     if (method->server_streaming()) {
-      server.register_stream(path, net::MethodKind::server_stream, [this](net::StreamCallRef call) {
+      server.register_stream(path, grpc::MethodKind::server_stream, [this](grpc::StreamCallRef call) {
         return std::make_unique<ForwardedStream>(upstream_, std::move(call));
       });
     } else {
-      server.register_unary(path, [this](const net::UnaryCallRef& call) { forward(call); });
+      server.register_unary(path, [this](const grpc::UnaryCallRef& call) { forward(call); });
     }
   }
 }
 
 template <class Request>
-void Forwarder::register_with_keys(net::GrpcServer& server) {
-  server.register_unary(path_of<Request>, [this](const net::UnaryCallRef& call) {
+void Forwarder::register_with_keys(grpc::GrpcServer& server) {
+  server.register_unary(path_of<Request>, [this](const grpc::UnaryCallRef& call) {
     upstream_.received(*call, call->request());
     Request request;
     if (!rpc::parse(call->request(), request)) return call->finish(rpc::malformed_request());
@@ -183,7 +183,7 @@ void Forwarder::register_with_keys(net::GrpcServer& server) {
   });
 }
 
-void Forwarder::forward(const net::UnaryCallRef& call) {
+void Forwarder::forward(const grpc::UnaryCallRef& call) {
   upstream_.received(*call, call->request());
   send(call, std::string(call->request()), nullptr,
        [this, &method = call->method()](const absl::Status& status, const SharedBytes& response) {
@@ -191,7 +191,7 @@ void Forwarder::forward(const net::UnaryCallRef& call) {
        });
 }
 
-void Forwarder::serve(const net::UnaryCallRef& call, const pb::RangeRequest& request) {
+void Forwarder::serve(const grpc::UnaryCallRef& call, const pb::RangeRequest& request) {
   const ClientIdentity caller(*call);
   // Only the cluster knows whether it has a leader.
   if (request.serializable() && !caller.require_leader)
@@ -207,12 +207,12 @@ void Forwarder::serve(const net::UnaryCallRef& call, const pb::RangeRequest& req
   send_with_keys(call, request, std::move(keep));
 }
 
-void Forwarder::serve(const net::UnaryCallRef& call, const pb::LeaseTimeToLiveRequest& request) {
+void Forwarder::serve(const grpc::UnaryCallRef& call, const pb::LeaseTimeToLiveRequest& request) {
   send_with_keys(call, request, [](const absl::Status&, const SharedBytes&) {});
 }
 
 template <class Write>
-void Forwarder::serve(const net::UnaryCallRef& call, const Write& request) {
+void Forwarder::serve(const grpc::UnaryCallRef& call, const Write& request) {
   KeyRanges touched;
   add_touched(request, touched);
   auto invalidate = [this, touched = std::move(touched)](const absl::Status& status, const SharedBytes& response) {
@@ -232,14 +232,14 @@ void Forwarder::note_revision(int64_t revision) {
 }
 
 template <class Request>
-void Forwarder::send_with_keys(const net::UnaryCallRef& call, const Request& request, Inspect inspect) {
+void Forwarder::send_with_keys(const grpc::UnaryCallRef& call, const Request& request, Inspect inspect) {
   if (upstream_.key_prefix.empty()) return send(call, std::string(call->request()), nullptr, std::move(inspect));
   auto bytes = with_prefix(upstream_.key_prefix, Request(request));
   if (!bytes.ok()) return call->finish(bytes.status());
   send(call, *std::move(bytes), &client::ResponseTo<Request>::default_instance(), std::move(inspect));
 }
 
-void Forwarder::send(const net::UnaryCallRef& call, std::string request,
+void Forwarder::send(const grpc::UnaryCallRef& call, std::string request,
                      const google::protobuf::MessageLite* response_type, Inspect inspect) {
   auto done = [this, call, response_type, inspect](const absl::Status& status, std::string_view bytes) {
     auto response = status.ok() ? without_prefix(upstream_.key_prefix, response_type, bytes) : status;

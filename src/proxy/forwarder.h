@@ -8,7 +8,7 @@
 
 #include "client/leasing.h"
 #include "client/steps.h"
-#include "net/grpc_server.h"
+#include "grpc/grpc_server.h"
 #include "proxy/range_cache.h"
 #include "proxy/upstream.h"
 
@@ -24,23 +24,23 @@ class Forwarder {
   Forwarder(const Upstream& upstream, Options options);
 
   // Registers all methods of etcd's API that the server doesn't have yet. Those with a stream of requests must exist.
-  void register_on(net::GrpcServer& server);
+  void register_on(grpc::GrpcServer& server);
 
  private:
   // Gets the response without the namespace. Also runs with CANCELLED if the client leaves.
   using Inspect = std::function<void(const absl::Status&, const SharedBytes& response)>;
   template <class Request>
-  void register_with_keys(net::GrpcServer& server);
+  void register_with_keys(grpc::GrpcServer& server);
   template <class Request>
-  void send_with_keys(const net::UnaryCallRef& call, const Request& request, Inspect inspect);
-  void send(const net::UnaryCallRef& call, std::string request, const google::protobuf::MessageLite* response_type,
+  void send_with_keys(const grpc::UnaryCallRef& call, const Request& request, Inspect inspect);
+  void send(const grpc::UnaryCallRef& call, std::string request, const google::protobuf::MessageLite* response_type,
             Inspect inspect);
 
-  void forward(const net::UnaryCallRef& call);
-  void serve(const net::UnaryCallRef& call, const pb::RangeRequest& request);
-  void serve(const net::UnaryCallRef& call, const pb::LeaseTimeToLiveRequest& request);
+  void forward(const grpc::UnaryCallRef& call);
+  void serve(const grpc::UnaryCallRef& call, const pb::RangeRequest& request);
+  void serve(const grpc::UnaryCallRef& call, const pb::LeaseTimeToLiveRequest& request);
   template <class Write>
-  void serve(const net::UnaryCallRef& call, const Write& request);
+  void serve(const grpc::UnaryCallRef& call, const Write& request);
   void note_revision(int64_t revision);
   void check_for_auth();
 

@@ -60,7 +60,7 @@ struct GrpcProxy::Services {
         sync(client) {}
 
   rpc::GrpcMetrics call_metrics;
-  net::GrpcServer server;
+  grpc::GrpcServer server;
   client::NetworkTransport transport;
   client::AsyncClient client;
   const Upstream upstream;
@@ -76,18 +76,18 @@ struct GrpcProxy::Services {
 
 GrpcProxy::GrpcProxy(const Parts& parts, const Options& options)
     : options_(options), log_(parts.log), services_(std::make_unique<Services>(parts, options)) {
-  net::GrpcServer& server = services_->server;
+  grpc::GrpcServer& server = services_->server;
   if (!options_.advertised_url.empty())
     server.register_unary("/etcdserverpb.Cluster/MemberList",
-                          [this](const net::UnaryCallRef& call) { list_members(call); });
+                          [this](const grpc::UnaryCallRef& call) { list_members(call); });
   services_->forwarder.register_on(server);
   services_->call_metrics.prepare(server);
 }
 
 GrpcProxy::~GrpcProxy() { closing_ = true; }
 
-const net::GrpcServer& GrpcProxy::grpc() const { return services_->server; }
-net::HttpHandler& GrpcProxy::http() { return services_->pages; }
+const grpc::GrpcServer& GrpcProxy::grpc() const { return services_->server; }
+http::HttpHandler& GrpcProxy::http() { return services_->pages; }
 
 void GrpcProxy::start(std::function<void(const absl::Status&)> ready) {
   if (const absl::Status status = services_->client.status(); !status.ok()) return ready(status);
@@ -138,7 +138,7 @@ void GrpcProxy::register_proxy() {
 }
 
 // PRX-09. Clients that follow the list of members stay with the proxies.
-void GrpcProxy::list_members(const net::UnaryCallRef& call) {
+void GrpcProxy::list_members(const grpc::UnaryCallRef& call) {
   services_->upstream.received(*call, call->request());
   pb::MemberListResponse list;
   list.mutable_header();

@@ -13,8 +13,8 @@
 #include "base/log.h"
 #include "client/options.h"
 #include "env/metrics.h"
-#include "net/grpc_server.h"
-#include "net/http.h"
+#include "grpc/grpc_server.h"
+#include "http/http.h"
 
 namespace holdfast::proxy {
 
@@ -29,7 +29,7 @@ class GrpcProxy {
   };
   struct Options {
     client::Options cluster;  // without a user: calls have their clients' tokens
-    net::GrpcOptions server;
+    grpc::GrpcOptions server;
     std::string key_prefix;
     std::string leasing_prefix;     // empty: no leasing
     env::Duration sync_interval{};  // for reading the members' endpoints; 0: never
@@ -48,14 +48,14 @@ class GrpcProxy {
   // Gives up the registration and the leased keys. `stopped` runs within four seconds.
   void stop(Task stopped);
 
-  const net::GrpcServer& grpc() const;
-  net::HttpHandler& http();
+  const grpc::GrpcServer& grpc() const;
+  http::HttpHandler& http();
 
  private:
   struct Services;
   void recover_ordering(std::function<void(const absl::Status&)> ready);
   void register_proxy();
-  void list_members(const net::UnaryCallRef& call);
+  void list_members(const grpc::UnaryCallRef& call);
   void sync_endpoints_later();
 
   const Options options_;

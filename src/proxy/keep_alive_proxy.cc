@@ -22,9 +22,9 @@ constexpr env::Duration kPauseAfterBreak = std::chrono::milliseconds(50);
 }  // namespace
 
 // A client's stream. Its requests are answered in their order.
-class KeepAliveProxy::Session final : public net::StreamSession {
+class KeepAliveProxy::Session final : public grpc::StreamSession {
  public:
-  Session(KeepAliveProxy& proxy, net::StreamCallRef call);
+  Session(KeepAliveProxy& proxy, grpc::StreamCallRef call);
   ~Session() override { on_cancel({}); }
 
   void on_message(std::string_view message) override;
@@ -60,7 +60,7 @@ class KeepAliveProxy::Session final : public net::StreamSession {
   }
 
   const Upstream& upstream_;
-  const net::StreamCallRef call_;
+  const grpc::StreamCallRef call_;
   const uint64_t number_;
   Renewer* renewer_;            // null after the end
   std::deque<int64_t> leases_;  // of the unanswered requests
@@ -168,7 +168,7 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
   env::TimerId timer_ = 0;                  // 0 only if no round is running or due
 };
 
-KeepAliveProxy::Session::Session(KeepAliveProxy& proxy, net::StreamCallRef call)
+KeepAliveProxy::Session::Session(KeepAliveProxy& proxy, grpc::StreamCallRef call)
     : upstream_(proxy.upstream_), call_(std::move(call)), number_(++proxy.last_session_) {
   const ClientIdentity caller(*call_);
   auto& renewer = proxy.renewers_[caller];
@@ -190,9 +190,10 @@ void KeepAliveProxy::Session::on_cancel(const absl::Status&) {
   if (renewer_ != nullptr) std::exchange(renewer_, nullptr)->remove(number_);
 }
 
-KeepAliveProxy::KeepAliveProxy(const Upstream& upstream, net::GrpcServer& server) : upstream_(upstream) {
-  server.register_stream("/etcdserverpb.Lease/LeaseKeepAlive", net::MethodKind::bidi_stream,
-                         [this](net::StreamCallRef call) { return std::make_unique<Session>(*this, std::move(call)); });
+KeepAliveProxy::KeepAliveProxy(const Upstream& upstream, grpc::GrpcServer& server) : upstream_(upstream) {
+  server.register_stream(
+      "/etcdserverpb.Lease/LeaseKeepAlive", grpc::MethodKind::bidi_stream,
+      [this](grpc::StreamCallRef call) { return std::make_unique<Session>(*this, std::move(call)); });
 }
 
 }  // namespace holdfast::proxy

@@ -7,7 +7,7 @@
 #include <map>
 #include <memory>
 
-#include "net/grpc_server.h"
+#include "grpc/grpc_server.h"
 #include "proxy/upstream.h"
 
 namespace holdfast::proxy {
@@ -15,7 +15,7 @@ namespace holdfast::proxy {
 class KeepAliveProxy {
  public:
   // Registers the method. `upstream` must outlive the proxy, which must outlive the server's calls.
-  KeepAliveProxy(const Upstream& upstream, net::GrpcServer& server);
+  KeepAliveProxy(const Upstream& upstream, grpc::GrpcServer& server);
 
  private:
   class Session;

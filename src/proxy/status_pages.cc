@@ -30,12 +30,12 @@ std::string without_prefixes_and_clients(const std::string& page) {
   return rest;
 }
 
-void send_metrics(const net::HttpReply& reply, std::string text) {
+void send_metrics(const http::HttpReply& reply, std::string text) {
   reply.respond(200, {{"Content-Type", "text/plain; version=0.0.4"}}, std::move(text));
 }
 
 // Returns true for the first reply, whose caller must ask the cluster.
-bool enqueue(std::vector<net::HttpReply>& waiting, const net::HttpReply& reply) {
+bool enqueue(std::vector<http::HttpReply>& waiting, const http::HttpReply& reply) {
   if (waiting.size() == kWaitingRepliesMax) {
     reply.error(429, "Too Many Requests");
     return false;
@@ -57,7 +57,7 @@ class StatusPages::HealthCheck final : public client::Watcher::Listener,
         watcher_(upstream.client, {}),
         steps_(upstream.client, {.require_leader = true}) {}
 
-  void serve(const net::HttpReply& reply) {
+  void serve(const http::HttpReply& reply) {
     if (!reply.require_method("GET") || !enqueue(waiting_, reply)) return;
     pb::RangeRequest request;
     request.set_key(key_);
@@ -84,7 +84,7 @@ class StatusPages::HealthCheck final : public client::Watcher::Listener,
 
   void finish(std::string_view reason) {
     cancel();
-    for (const net::HttpReply& reply : std::exchange(waiting_, {})) rpc::answer_health(reply, reason);
+    for (const http::HttpReply& reply : std::exchange(waiting_, {})) rpc::answer_health(reply, reason);
   }
 
   const std::string key_;
@@ -92,7 +92,7 @@ class StatusPages::HealthCheck final : public client::Watcher::Listener,
   client::Watcher watcher_;
   uint64_t watch_ = 0;
   client::Steps steps_;
-  std::vector<net::HttpReply> waiting_;
+  std::vector<http::HttpReply> waiting_;
 };
 
 StatusPages::StatusPages(const Upstream& upstream, client::Options cluster, std::function<std::string()> metrics_text)
@@ -104,8 +104,8 @@ StatusPages::StatusPages(const Upstream& upstream, client::Options cluster, std:
 
 StatusPages::~StatusPages() { proxy_health_->cancel(); }
 
-void StatusPages::handle(net::HttpExchangeRef exchange) {
-  const net::HttpReply reply(std::move(exchange), {});
+void StatusPages::handle(http::HttpExchangeRef exchange) {
+  const http::HttpReply reply(std::move(exchange), {});
   const std::string_view path = reply.request().path();
   if (path == "/health") return health_->serve(reply);
   if (path == "/proxy/health") return proxy_health_->serve(reply);
@@ -114,35 +114,35 @@ void StatusPages::handle(net::HttpExchangeRef exchange) {
   reply.not_found();
 }
 
-void StatusPages::get_member_metrics(const net::HttpReply& reply) {
+void StatusPages::get_member_metrics(const http::HttpReply& reply) {
   if (!enqueue(waiting_for_member_, reply)) return;
   const std::vector<std::string>& endpoints = upstream_.client.endpoints();
   auto member = client::parse_endpoint(endpoints[member_index_ % endpoints.size()], cluster_);
   if (!member.ok()) return answer_member_metrics(member.status(), {});
   if (member->tls) member->tls->protocols = net::TlsClientOptions::Protocols::http1;
-  net::HttpClientOptions options{.address = member->address,
-                                 .port = member->port,
-                                 .unix_path = member->unix_path,
-                                 .host = member->authority,
-                                 .tls = member->tls};
-  member_ = std::make_unique<net::HttpClient>(reply.exchange().executor(), std::move(options));
+  http::HttpClientOptions options{.address = member->address,
+                                  .port = member->port,
+                                  .unix_path = member->unix_path,
+                                  .host = member->authority,
+                                  .tls = member->tls};
+  member_ = std::make_unique<http::HttpClient>(reply.exchange().executor(), std::move(options));
   member_->send({.target = "/metrics", .timeout = kMemberMetricsTimeout},
-                [this](const absl::Status& status, const net::HttpResponse& response) {
+                [this](const absl::Status& status, const http::HttpResponse& response) {
                   answer_member_metrics(status, response);
                 });
 }
 
-void StatusPages::answer_member_metrics(const absl::Status& status, const net::HttpResponse& response) {
+void StatusPages::answer_member_metrics(const absl::Status& status, const http::HttpResponse& response) {
   const auto replies = std::exchange(waiting_for_member_, {});
   if (status.ok() && response.status == 200) {
     const std::string page = without_prefixes_and_clients(response.body);
-    for (const net::HttpReply& reply : replies) send_metrics(reply, page);
+    for (const http::HttpReply& reply : replies) send_metrics(reply, page);
     return;
   }
   upstream_.log.warn("failed to get a member's metrics",
                      {{"error", message(status)}, {"status-code", response.status}});
   ++member_index_;
-  for (const net::HttpReply& reply : replies) reply.error(500, "Internal server error");
+  for (const http::HttpReply& reply : replies) reply.error(500, "Internal server error");
 }
 
 }  // namespace holdfast::proxy

@@ -8,34 +8,34 @@
 #include <vector>
 
 #include "client/options.h"
-#include "net/http.h"
-#include "net/http_client.h"
-#include "net/http_replies.h"
+#include "http/http.h"
+#include "http/http_client.h"
+#include "http/http_replies.h"
 #include "proxy/upstream.h"
 
 namespace holdfast::proxy {
 
-class StatusPages final : public net::HttpHandler {
+class StatusPages final : public http::HttpHandler {
  public:
   // `upstream` must outlive the pages. `cluster` has the TLS settings for members. `metrics_text` returns the proxy's
   // own metrics.
   StatusPages(const Upstream& upstream, client::Options cluster, std::function<std::string()> metrics_text);
   ~StatusPages() override;
 
-  void handle(net::HttpExchangeRef exchange) override;
+  void handle(http::HttpExchangeRef exchange) override;
 
  private:
   class HealthCheck;
-  void get_member_metrics(const net::HttpReply& reply);
-  void answer_member_metrics(const absl::Status& status, const net::HttpResponse& response);
+  void get_member_metrics(const http::HttpReply& reply);
+  void answer_member_metrics(const absl::Status& status, const http::HttpResponse& response);
 
   const Upstream& upstream_;
   const client::Options cluster_;
   const std::function<std::string()> metrics_text_;
   const std::shared_ptr<HealthCheck> health_, proxy_health_;  // shared with their watches
-  std::unique_ptr<net::HttpClient> member_;
+  std::unique_ptr<http::HttpClient> member_;
   size_t member_index_ = 0;  // changes only after a failure, so that counters don't jump between members
-  std::vector<net::HttpReply> waiting_for_member_;
+  std::vector<http::HttpReply> waiting_for_member_;
 };
 
 }  // namespace holdfast::proxy

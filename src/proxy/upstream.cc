@@ -18,7 +18,7 @@ constexpr size_t kLoggedBytesMax = 64 * 1024;
 
 enum class Direction : uint8_t { request, response };
 
-std::string message_as_json(const net::MethodInfo& info, Direction direction, std::string_view bytes) {
+std::string message_as_json(const grpc::MethodInfo& info, Direction direction, std::string_view bytes) {
   using google::protobuf::DescriptorPool, google::protobuf::Message, google::protobuf::MessageFactory;
   const auto* method = DescriptorPool::generated_pool()->FindMethodByName(info.service + "." + info.name);
   const auto* type = direction == Direction::request ? method->input_type() : method->output_type();
@@ -31,7 +31,7 @@ std::string message_as_json(const net::MethodInfo& info, Direction direction, st
   return json;
 }
 
-void log_message(Logger& log, const net::Call& call, Direction direction, std::string_view bytes) {
+void log_message(Logger& log, const grpc::Call& call, Direction direction, std::string_view bytes) {
   const bool is_request = direction == Direction::request;
   const std::string_view field = is_request ? "grpc.request.content" : "grpc.response.content";
   log.info(fmt::format("{} payload logged as {} field", is_request ? "received" : "returned response", field),
@@ -43,7 +43,7 @@ void log_message(Logger& log, const net::Call& call, Direction direction, std::s
 
 }  // namespace
 
-ClientIdentity::ClientIdentity(const net::Call& call)
+ClientIdentity::ClientIdentity(const grpc::Call& call)
     : token(rpc::token_of(call).value_or("")), require_leader(rpc::CallGate::requires_leader(call)) {}
 
 client::CallOptions ClientIdentity::options() const {
@@ -52,7 +52,7 @@ client::CallOptions ClientIdentity::options() const {
   return options;
 }
 
-client::CallOptions forwarding_options(const net::Call& call) {
+client::CallOptions forwarding_options(const grpc::Call& call) {
   client::CallOptions options = ClientIdentity(call).options();
   if (call.deadline()) options.timeout = *call.deadline() - call.executor().now();
   for (const char* name : {"traceparent", "tracestate", "baggage"})
@@ -64,16 +64,16 @@ bool needs_user(const absl::Status& status) {
   return is(status, EtcdError::user_empty) || is(status, EtcdError::permission_denied);
 }
 
-void Upstream::received(const net::Call& call, std::string_view request) const {
+void Upstream::received(const grpc::Call& call, std::string_view request) const {
   if (logs_messages) log_message(log, call, Direction::request, request);
 }
 
-void Upstream::finish(net::UnaryCall& call, net::OutMessage response) const {
+void Upstream::finish(grpc::UnaryCall& call, grpc::OutMessage response) const {
   if (logs_messages) log_message(log, call, Direction::response, response.head + std::string(response.tail));
   call.finish(std::move(response));
 }
 
-void Upstream::write(net::StreamCall& call, net::OutMessage response) const {
+void Upstream::write(grpc::StreamCall& call, grpc::OutMessage response) const {
   if (logs_messages) log_message(log, call, Direction::response, response.head + std::string(response.tail));
   call.write(std::move(response));
 }

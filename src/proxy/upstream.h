@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "client/async_client.h"
 #include "env/metrics.h"
-#include "net/grpc_call.h"
+#include "grpc/grpc_call.h"
 
 namespace holdfast::proxy {
 
@@ -19,7 +19,7 @@ namespace pb = etcdserverpb;
 
 // What the cluster learns about a client. Only clients that are equal in this may share a stream to the cluster.
 struct ClientIdentity {
-  explicit ClientIdentity(const net::Call& call);
+  explicit ClientIdentity(const grpc::Call& call);
   client::CallOptions options() const;
   auto operator<=>(const ClientIdentity&) const = default;
 
@@ -28,16 +28,16 @@ struct ClientIdentity {
 };
 
 // Returns the options for forwarding one call: its caller, its deadline and its trace context.
-client::CallOptions forwarding_options(const net::Call& call);
+client::CallOptions forwarding_options(const grpc::Call& call);
 
 // True if the cluster has refused a call because authentication is on, and the proxy itself has no user.
 bool needs_user(const absl::Status& status);
 
 struct Upstream {
   // Log a client's request, and send it a response.
-  void received(const net::Call& call, std::string_view request) const;
-  void finish(net::UnaryCall& call, net::OutMessage response) const;
-  void write(net::StreamCall& call, net::OutMessage response) const;
+  void received(const grpc::Call& call, std::string_view request) const;
+  void finish(grpc::UnaryCall& call, grpc::OutMessage response) const;
+  void write(grpc::StreamCall& call, grpc::OutMessage response) const;
 
   env::Executor& executor() const { return client.executor(); }
 

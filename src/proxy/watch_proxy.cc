@@ -50,9 +50,9 @@ class WatchProxy::Watch final : public WatchGroups::Subscriber {
 };
 
 // A client's stream. It creates one watcher at a time, because clients match the answers by their order.
-class WatchProxy::Session final : public net::StreamSession {
+class WatchProxy::Session final : public grpc::StreamSession {
  public:
-  Session(WatchProxy& proxy, net::StreamCallRef call) : proxy_(proxy), call_(std::move(call)), caller_(*call_) {}
+  Session(WatchProxy& proxy, grpc::StreamCallRef call) : proxy_(proxy), call_(std::move(call)), caller_(*call_) {}
   ~Session() override { on_cancel({}); }
 
   void on_message(std::string_view message) override {
@@ -155,7 +155,7 @@ class WatchProxy::Session final : public net::StreamSession {
   }
 
   WatchProxy& proxy_;
-  const net::StreamCallRef call_;
+  const grpc::StreamCallRef call_;
   const ClientIdentity caller_;
   pb::ResponseHeader header_;  // of the latest creation; for responses that the proxy makes itself
   int64_t next_id_ = 0;
@@ -227,9 +227,10 @@ void WatchProxy::Watch::on_end(const absl::Status& status, const pb::WatchRespon
   session.watches_.erase(session.watches_.find(id_));
 }
 
-WatchProxy::WatchProxy(const Upstream& upstream, net::GrpcServer& server) : upstream_(upstream), groups_(upstream) {
-  server.register_stream("/etcdserverpb.Watch/Watch", net::MethodKind::bidi_stream,
-                         [this](net::StreamCallRef call) { return std::make_unique<Session>(*this, std::move(call)); });
+WatchProxy::WatchProxy(const Upstream& upstream, grpc::GrpcServer& server) : upstream_(upstream), groups_(upstream) {
+  server.register_stream("/etcdserverpb.Watch/Watch", grpc::MethodKind::bidi_stream, [this](grpc::StreamCallRef call) {
+    return std::make_unique<Session>(*this, std::move(call));
+  });
 }
 
 }  // namespace holdfast::proxy

@@ -4,7 +4,7 @@
 
 #include <cstddef>
 
-#include "net/grpc_server.h"
+#include "grpc/grpc_server.h"
 #include "proxy/upstream.h"
 #include "proxy/watch_groups.h"
 
@@ -13,7 +13,7 @@ namespace holdfast::proxy {
 class WatchProxy {
  public:
   // Registers the method. `upstream` must outlive the proxy, which must outlive the server's calls.
-  WatchProxy(const Upstream& upstream, net::GrpcServer& server);
+  WatchProxy(const Upstream& upstream, grpc::GrpcServer& server);
 
  private:
   class Session;

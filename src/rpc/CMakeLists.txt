@@ -4,4 +4,4 @@ holdfast_library(rpc
           health_endpoints.cc http_endpoints.cc json_mapping.cc json_pieces.cc kv_service.cc leader_monitor.cc
           lease_service.cc lock_service.cc maintenance_service.cc monitor_service.cc replies.cc traffic.cc
           watch_service.cc
-  DEPENDS base env json auth membership mvcc api apply startup consensus server net proto client client_grpc)
+  DEPENDS base env json auth membership mvcc api apply startup consensus server net http grpc proto client client_grpc)

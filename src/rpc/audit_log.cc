@@ -31,7 +31,7 @@ bool contains(const std::array<std::string_view, n>& names, std::string_view nam
   return std::find(names.begin(), names.end(), name) != names.end();
 }
 
-bool is_login(const net::MethodInfo& method) {
+bool is_login(const grpc::MethodInfo& method) {
   return method.service == "etcdserverpb.Auth" && method.name == "Authenticate";
 }
 
@@ -44,8 +44,8 @@ std::string utc_text(int64_t unix_nanoseconds) {
 }
 
 // Returns the request without its secrets, or null if it can't be parsed.
-std::unique_ptr<google::protobuf::Message> request_of(const net::UnaryCall& call) {
-  const net::MethodInfo& info = call.method();
+std::unique_ptr<google::protobuf::Message> request_of(const grpc::UnaryCall& call) {
+  const grpc::MethodInfo& info = call.method();
   const auto* method = google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(
       fmt::format("{}.{}", info.service, info.name));
   if (method == nullptr) return nullptr;
@@ -62,20 +62,20 @@ std::unique_ptr<google::protobuf::Message> request_of(const net::UnaryCall& call
 
 AuditLog::~AuditLog() { flush(); }
 
-bool AuditLog::is_change(const net::MethodInfo& method) {
+bool AuditLog::is_change(const grpc::MethodInfo& method) {
   if (method.service == "etcdserverpb.Auth") return !contains(kAuthReads, method.name);
   if (method.service == "etcdserverpb.Cluster") return method.name != "MemberList";
   return method.service == "etcdserverpb.Maintenance" && contains(kMaintenanceChanges, method.name);
 }
 
-void AuditLog::accepted(const net::Call& call, const std::string& user) {
+void AuditLog::accepted(const grpc::Call& call, const std::string& user) {
   std::lock_guard lock(mutex_);
   users_[&call] = user;
 }
 
-void AuditLog::call_handled(const net::Call& call, const net::CallSummary& summary) {
+void AuditLog::call_handled(const grpc::Call& call, const grpc::CallSummary& summary) {
   next_->call_handled(call, summary);
-  const net::MethodInfo& method = call.method();
+  const grpc::MethodInfo& method = call.method();
   const bool change = is_change(method);
   const bool login = is_login(method);
   // "user name is empty" has this code.
@@ -96,8 +96,8 @@ void AuditLog::call_handled(const net::Call& call, const net::CallSummary& summa
     user = user_of_(call).value_or("");
   }
   std::string request;
-  if ((change || login) && method.kind == net::MethodKind::unary) {
-    const auto message = request_of(static_cast<const net::UnaryCall&>(call));
+  if ((change || login) && method.kind == grpc::MethodKind::unary) {
+    const auto message = request_of(static_cast<const grpc::UnaryCall&>(call));
     // A question about alarms changes nothing.
     const auto* alarm = dynamic_cast<const etcdserverpb::AlarmRequest*>(message.get());
     if (alarm != nullptr && alarm->action() == etcdserverpb::AlarmRequest::GET && !refused) return;
@@ -106,7 +106,7 @@ void AuditLog::call_handled(const net::Call& call, const net::CallSummary& summa
   record(call, user, summary.code, request);
 }
 
-void AuditLog::record(const net::Call& call, const std::string& user, absl::StatusCode code,
+void AuditLog::record(const grpc::Call& call, const std::string& user, absl::StatusCode code,
                       const std::string& request) {
   std::string line = fmt::format("{{\"ts\":\"{}\",\"user\":", utc_text(call.executor().clock().unix_nanoseconds()));
   holdfast::append_json_string(line, user);

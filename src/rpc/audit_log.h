@@ -16,12 +16,12 @@
 #include "absl/container/flat_hash_map.h"
 #include "env/clock.h"
 #include "env/executor.h"
-#include "net/grpc_server.h"
+#include "grpc/grpc_server.h"
 
 namespace holdfast::rpc {
 
 // Observes all calls, and passes them on to another observer.
-class AuditLog final : public net::GrpcObserver {
+class AuditLog final : public grpc::GrpcObserver {
  public:
   // `write` appends whole lines to the file. It is called on `writer`, and by the destructor.
   using Write = std::function<void(std::string_view lines)>;
@@ -29,39 +29,39 @@ class AuditLog final : public net::GrpcObserver {
   ~AuditLog() override;  // `writer` must have been stopped
 
   // Returns true if the method changes users, roles, members, alarms or settings.
-  static bool is_change(const net::MethodInfo& method);
+  static bool is_change(const grpc::MethodInfo& method);
   // Must be called when such a call is accepted: afterwards, the call may have made its own token invalid.
-  void accepted(const net::Call& call, const std::string& user);
+  void accepted(const grpc::Call& call, const std::string& user);
   // Logs a request that was refused inside a stream.
-  void refused(const net::Call& call, absl::StatusCode code) { record(call, user_of_(call).value_or(""), code, ""); }
+  void refused(const grpc::Call& call, absl::StatusCode code) { record(call, user_of_(call).value_or(""), code, ""); }
 
   // Must be called once, before the first call. `user_of` returns the user of a refused call: empty if it has
   // none, and nothing while auth is off.
-  using UserOf = std::function<std::optional<std::string>(const net::Call&)>;
-  void begin(net::GrpcObserver& next, UserOf user_of) {
+  using UserOf = std::function<std::optional<std::string>(const grpc::Call&)>;
+  void begin(grpc::GrpcObserver& next, UserOf user_of) {
     next_ = &next;
     user_of_ = std::move(user_of);
   }
-  void call_started(const net::MethodInfo& method) override { next_->call_started(method); }
-  void message_received(const net::MethodInfo& method, size_t bytes) override {
+  void call_started(const grpc::MethodInfo& method) override { next_->call_started(method); }
+  void message_received(const grpc::MethodInfo& method, size_t bytes) override {
     next_->message_received(method, bytes);
   }
-  void message_sent(const net::MethodInfo& method, size_t bytes) override { next_->message_sent(method, bytes); }
-  void call_handled(const net::Call& call, const net::CallSummary& summary) override;
+  void message_sent(const grpc::MethodInfo& method, size_t bytes) override { next_->message_sent(method, bytes); }
+  void call_handled(const grpc::Call& call, const grpc::CallSummary& summary) override;
 
  private:
-  void record(const net::Call& call, const std::string& user, absl::StatusCode code, const std::string& request);
+  void record(const grpc::Call& call, const std::string& user, absl::StatusCode code, const std::string& request);
   void append(std::string line);
   void flush();
 
   env::Executor& writer_;
   const Write write_;
-  net::GrpcObserver* next_ = nullptr;
+  grpc::GrpcObserver* next_ = nullptr;
   UserOf user_of_;
 
   std::mutex mutex_;
   // All guarded by mutex_.
-  absl::flat_hash_map<const net::Call*, std::string> users_;  // of accepted calls that change something
+  absl::flat_hash_map<const grpc::Call*, std::string> users_;  // of accepted calls that change something
   std::string pending_;
   size_t dropped_ = 0;  // lines, not yet reported
   bool scheduled_ = false;

@@ -13,9 +13,9 @@ namespace {
 
 // Registers a method that needs no special treatment.
 template <class Request>
-void register_command(net::GrpcServer& server, const Rpc& rpc, std::string_view path, Command command) {
+void register_command(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path, Command command) {
   register_unary<Request>(server, rpc, path, OnLearner::refused,
-                          [&rpc, command](net::UnaryCallRef call, auto, const api::CallContext& context) {
+                          [&rpc, command](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
                             const std::string_view bytes = call->request();
                             rpc.services.auth.execute(context, command, bytes, rpc.replies.of_bytes(std::move(call)));
                           });
@@ -23,23 +23,23 @@ void register_command(net::GrpcServer& server, const Rpc& rpc, std::string_view 
 
 }  // namespace
 
-void register_auth(net::GrpcServer& server, const Rpc& rpc) {
+void register_auth(grpc::GrpcServer& server, const Rpc& rpc) {
   // The client may still have an old token.
   register_unary<pb::AuthenticateRequest>(
       server, rpc, "/etcdserverpb.Auth/Authenticate", OnLearner::refused,
-      [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         const api::Requester client = client_of(*call);
         rpc.services.auth.authenticate(context, std::move(request), client, rpc.replies.of_bytes(std::move(call)));
       },
       User::anonymous);
-  register_unary<pb::AuthUserAddRequest>(server, rpc, "/etcdserverpb.Auth/UserAdd", OnLearner::refused,
-                                         [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
-                                           rpc.services.auth.user_add(context, std::move(request),
-                                                                      rpc.replies.of_bytes(std::move(call)));
-                                         });
+  register_unary<pb::AuthUserAddRequest>(
+      server, rpc, "/etcdserverpb.Auth/UserAdd", OnLearner::refused,
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+        rpc.services.auth.user_add(context, std::move(request), rpc.replies.of_bytes(std::move(call)));
+      });
   register_unary<pb::AuthUserChangePasswordRequest>(
       server, rpc, "/etcdserverpb.Auth/UserChangePassword", OnLearner::refused,
-      [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         rpc.services.auth.user_change_password(context, std::move(request), rpc.replies.of_bytes(std::move(call)));
       });
   register_command<pb::AuthEnableRequest>(server, rpc, "/etcdserverpb.Auth/AuthEnable", Command::auth_enable);

@@ -68,9 +68,9 @@ CallGate::CallGate(const consensus::MemberInfo& member, env::Metrics& metrics,
       unary_(metrics, "unary"),
       stream_(metrics, "stream") {}
 
-bool CallGate::requires_leader(const net::Call& call) { return call.metadata("hasleader") == "true"; }
+bool CallGate::requires_leader(const grpc::Call& call) { return call.metadata("hasleader") == "true"; }
 
-absl::Status CallGate::admit(const net::Call& call, OnLearner on_learner, ClientVersions& versions) {
+absl::Status CallGate::admit(const grpc::Call& call, OnLearner on_learner, ClientVersions& versions) {
   if (on_learner == OnLearner::refused && member_.is_learner()) return error(EtcdError::not_supported_for_learner);
   const std::string_view version = call.metadata("client-api-version").value_or("unknown");
   if (!is_valid_utf8(version)) return error(EtcdError::invalid_client_api_version);
@@ -79,7 +79,7 @@ absl::Status CallGate::admit(const net::Call& call, OnLearner on_learner, Client
   return absl::OkStatus();
 }
 
-std::optional<std::string_view> token_of(const net::Call& call) {
+std::optional<std::string_view> token_of(const grpc::Call& call) {
   auto token = call.metadata("token");
   if (!token) token = call.metadata("authorization");
   constexpr std::string_view kBearer = "Bearer ";
@@ -90,31 +90,31 @@ std::optional<std::string_view> token_of(const net::Call& call) {
 namespace {
 
 bool is_gone(const void* call) {
-  const auto& c = *static_cast<const net::Call*>(call);
+  const auto& c = *static_cast<const grpc::Call*>(call);
   return c.cancelled() || (c.deadline() && c.executor().now() > *c.deadline());
 }
 
 }  // namespace
 
-api::Requester client_of(const net::Call& call) {
+api::Requester client_of(const grpc::Call& call) {
   static constexpr api::Requester::Methods kMethods = {
       .gone = is_gone,
       .address = [](const void* whom) -> std::string_view {
-        return static_cast<const net::Call*>(whom)->peer().address;
+        return static_cast<const grpc::Call*>(whom)->peer().address;
       },
       .stops_reads =
-          [](const void* whom) { return static_cast<const net::Call*>(whom)->held_back() || is_gone(whom); }};
+          [](const void* whom) { return static_cast<const grpc::Call*>(whom)->held_back() || is_gone(whom); }};
   return {&kMethods, &call};
 }
 
-api::CallContext CallGate::anonymous_context(const net::Call& call) const {
+api::CallContext CallGate::anonymous_context(const grpc::Call& call) const {
   api::CallContext context;
   context.reply_on = &call.executor();
   context.deadline = call.deadline().value_or(api::kNoDeadline);
   return context;
 }
 
-absl::StatusOr<api::CallContext> CallGate::context(const net::Call& call) const {
+absl::StatusOr<api::CallContext> CallGate::context(const grpc::Call& call) const {
   api::CallContext context = anonymous_context(call);
   if (authenticator_ == nullptr || !authenticator_->enabled()) return context;
   server::Authenticator::Credentials credentials{.token = token_of(call), .common_name = {}};
@@ -127,7 +127,7 @@ absl::StatusOr<api::CallContext> CallGate::context(const net::Call& call) const 
   return context;
 }
 
-std::optional<env::Duration> CallGate::token_delay(const net::Call& call) const {
+std::optional<env::Duration> CallGate::token_delay(const grpc::Call& call) const {
   constexpr env::Duration kFirst = std::chrono::milliseconds(1);
   constexpr env::Duration kAgeMax = std::chrono::seconds(5);
   const env::Duration age = call.executor().now() - call.started_at();
@@ -139,9 +139,9 @@ std::optional<env::Duration> CallGate::token_delay(const net::Call& call) const 
 }
 
 // Keeps a stream paused while its token may become valid, and then passes everything on to the method's own session.
-class CallGate::WaitingSession final : public net::StreamSession {
+class CallGate::WaitingSession final : public grpc::StreamSession {
  public:
-  WaitingSession(const CallGate& gate, const net::StreamHandler& open, net::StreamCallRef call, env::Duration delay)
+  WaitingSession(const CallGate& gate, const grpc::StreamHandler& open, grpc::StreamCallRef call, env::Duration delay)
       : gate_(gate), open_(open), call_(std::move(call)) {
     call_->pause();
     open_after(delay);
@@ -167,20 +167,20 @@ class CallGate::WaitingSession final : public net::StreamSession {
   }
 
   const CallGate& gate_;
-  const net::StreamHandler& open_;
-  const net::StreamCallRef call_;
-  std::unique_ptr<net::StreamSession> session_;
+  const grpc::StreamHandler& open_;
+  const grpc::StreamCallRef call_;
+  std::unique_ptr<grpc::StreamSession> session_;
 };
 
-net::StreamHandler CallGate::after_login(net::StreamHandler open) const {
-  return [this, open = std::move(open)](net::StreamCallRef call) -> std::unique_ptr<net::StreamSession> {
+grpc::StreamHandler CallGate::after_login(grpc::StreamHandler open) const {
+  return [this, open = std::move(open)](grpc::StreamCallRef call) -> std::unique_ptr<grpc::StreamSession> {
     const auto delay = context(*call).ok() ? std::nullopt : token_delay(*call);
     if (!delay) return open(std::move(call));
     return std::make_unique<WaitingSession>(*this, open, std::move(call), *delay);
   };
 }
 
-void CallGate::refuse_or_retry(const net::GrpcServer& server, const Replies& replies, net::UnaryCallRef call,
+void CallGate::refuse_or_retry(const grpc::GrpcServer& server, const Replies& replies, grpc::UnaryCallRef call,
                                const absl::Status& status) const {
   const auto delay = token_delay(*call);
   if (!delay) return replies.answer(*call, status);

@@ -18,8 +18,8 @@
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "env/metrics.h"
-#include "net/grpc_call.h"
-#include "net/grpc_server.h"
+#include "grpc/grpc_call.h"
+#include "grpc/grpc_server.h"
 #include "rpc/replies.h"
 #include "server/authenticator.h"
 
@@ -63,10 +63,10 @@ bool is_valid_utf8(std::string_view text);
 enum class OnLearner : uint8_t { refused, served };
 
 // Returns the metadata "token", or else "authorization" without its "Bearer "; nothing if there is neither (GEN-11).
-std::optional<std::string_view> token_of(const net::Call& call);
+std::optional<std::string_view> token_of(const grpc::Call& call);
 
 // The client behind the call, for work that takes long. The call must exist until its answer.
-api::Requester client_of(const net::Call& call);
+api::Requester client_of(const grpc::Call& call);
 
 // Whether the common name of a verified client certificate identifies the user: --client-cert-auth (AUT-09).
 enum class CommonName : uint8_t { ignored, is_user };
@@ -80,29 +80,29 @@ class CallGate {
 
   // Returns an error if the call must be rejected: on a learner, with an invalid client version, or without a leader if
   // the client requires one. Also counts the client's version.
-  absl::Status admit(const net::UnaryCall& call, OnLearner on_learner) { return admit(call, on_learner, unary_); }
-  absl::Status admit(const net::StreamCall& call, OnLearner on_learner) { return admit(call, on_learner, stream_); }
+  absl::Status admit(const grpc::UnaryCall& call, OnLearner on_learner) { return admit(call, on_learner, unary_); }
+  absl::Status admit(const grpc::StreamCall& call, OnLearner on_learner) { return admit(call, on_learner, stream_); }
   // Returns the context for the method, or invalid_auth_token.
-  absl::StatusOr<api::CallContext> context(const net::Call& call) const;
+  absl::StatusOr<api::CallContext> context(const grpc::Call& call) const;
   // The same for a method that needs no user.
-  api::CallContext anonymous_context(const net::Call& call) const;
+  api::CallContext anonymous_context(const grpc::Call& call) const;
 
   // Answers a call that has no context. If its token may become valid soon, runs the method again a little later.
-  void refuse_or_retry(const net::GrpcServer& server, const Replies& replies, net::UnaryCallRef call,
+  void refuse_or_retry(const grpc::GrpcServer& server, const Replies& replies, grpc::UnaryCallRef call,
                        const absl::Status& status) const;
 
   // Wraps the handler of a stream, so that it runs only when this member has applied the login of the caller's token.
-  net::StreamHandler after_login(net::StreamHandler open) const;
+  grpc::StreamHandler after_login(grpc::StreamHandler open) const;
 
   // True if the client requires that the cluster has a leader (GEN-09).
-  static bool requires_leader(const net::Call& call);
+  static bool requires_leader(const grpc::Call& call);
 
  private:
   class WaitingSession;
   // Call it after context() has failed. The token may be so new that this member hasn't applied the login yet. Then
   // this returns how long to wait. Nothing: the token is invalid, or the call is more than five seconds old.
-  std::optional<env::Duration> token_delay(const net::Call& call) const;
-  absl::Status admit(const net::Call& call, OnLearner on_learner, ClientVersions& versions);
+  std::optional<env::Duration> token_delay(const grpc::Call& call) const;
+  absl::Status admit(const grpc::Call& call, OnLearner on_learner, ClientVersions& versions);
 
   const consensus::MemberInfo& member_;
   const server::Authenticator* const authenticator_;

@@ -6,8 +6,8 @@
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "google/protobuf/descriptor.h"
+#include "http/websocket.h"
 #include "monitor.pb.h"
-#include "net/websocket.h"
 #include "rpc.pb.h"
 #include "rpc/gateway_calls.h"
 #include "rpc/gateway_metadata.h"
@@ -86,14 +86,14 @@ absl::Status routing_error(int status) {
   return make_status(absl::StatusCode::kNotFound, "Not Found");
 }
 
-bool wants_websocket(const net::HttpRequest& request) {
-  return request.version == 11 && net::has_token(request.field("connection").value_or(""), "upgrade") &&
-         net::has_token(request.field("upgrade").value_or(""), "websocket");
+bool wants_websocket(const http::HttpRequest& request) {
+  return request.version == 11 && http::has_token(request.field("connection").value_or(""), "upgrade") &&
+         http::has_token(request.field("upgrade").value_or(""), "websocket");
 }
 
 }  // namespace
 
-Gateway::Gateway(const net::GrpcServer& server, Logger& log, Options options)
+Gateway::Gateway(const grpc::GrpcServer& server, Logger& log, Options options)
     : server_(server), log_(log), options_(options), streams_(std::make_unique<OpenStreams>()) {
   // A descriptor can only be found by name after its file was linked in and loaded.
   (void)etcdserverpb::PutRequest::descriptor();
@@ -113,9 +113,9 @@ void Gateway::add(std::string path, std::string_view service, std::string_view m
   const auto* descriptor =
       google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(fmt::format("{}.{}", service, method));
   CHECK(descriptor != nullptr, "no such method: {}.{}", service, method);
-  const net::MethodKind kind = !descriptor->server_streaming()  ? net::MethodKind::unary
-                               : descriptor->client_streaming() ? net::MethodKind::bidi_stream
-                                                                : net::MethodKind::server_stream;
+  const grpc::MethodKind kind = !descriptor->server_streaming()  ? grpc::MethodKind::unary
+                                : descriptor->client_streaming() ? grpc::MethodKind::bidi_stream
+                                                                 : grpc::MethodKind::server_stream;
   routes_.emplace(std::move(path), Route{fmt::format("/{}/{}", service, method), descriptor, kind});
 }
 
@@ -126,9 +126,9 @@ const Gateway::Route* Gateway::find(std::string_view path) const {
   return it == routes_.end() ? nullptr : &it->second;
 }
 
-void Gateway::handle(const std::string& path, net::HttpExchangeRef exchange, net::HttpFields common) const {
+void Gateway::handle(const std::string& path, http::HttpExchangeRef exchange, http::HttpFields common) const {
   const Route* route = find(path);
-  const net::HttpRequest& request = exchange->request();
+  const http::HttpRequest& request = exchange->request();
   if (wants_websocket(request))
     return open_websocket({server_, route, options_.max_json_bytes, *streams_, options_.readers}, std::move(exchange),
                           std::move(common), log_);
@@ -138,17 +138,17 @@ void Gateway::handle(const std::string& path, net::HttpExchangeRef exchange, net
     return out->fail(routing_error(refused));
   }
   const GatewayTarget target{server_, route, options_.max_json_bytes, *streams_, options_.readers};
-  if (route->kind == net::MethodKind::unary) return call_unary(target, std::move(exchange), std::move(common));
+  if (route->kind == grpc::MethodKind::unary) return call_unary(target, std::move(exchange), std::move(common));
   auto call = open_stream(target, exchange->executor(), exchange->request(), exchange->peer(), {},
                           make_http_out(exchange, std::move(common)));
   call->feed(exchange->request().body);
   call->end_of_input();
 }
 
-std::unique_ptr<net::HttpBodySink> Gateway::receive(const std::string& path, const net::HttpExchangeRef& exchange,
-                                                    net::HttpFields common) const {
+std::unique_ptr<http::HttpBodySink> Gateway::receive(const std::string& path, const http::HttpExchangeRef& exchange,
+                                                     http::HttpFields common) const {
   const Route* route = find(path);
-  if (route == nullptr || route->kind != net::MethodKind::bidi_stream || exchange->request().method != "POST")
+  if (route == nullptr || route->kind != grpc::MethodKind::bidi_stream || exchange->request().method != "POST")
     return nullptr;
   return receive_stream({server_, route, options_.max_json_bytes, *streams_, options_.readers}, exchange,
                         std::move(common));

@@ -1,6 +1,6 @@
 // Serves etcd's gRPC methods as JSON under /v3/..., like grpc-gateway v2 (GW-01..12). Streams are also available over a
 // websocket, like with grpc-websocket-proxy. Each request becomes a call to the process's own GrpcServer
-// (net::LocalCall), with the same checks and metrics as any other call.
+// (grpc::LocalCall), with the same checks and metrics as any other call.
 //
 // Thread-safe after construction: I/O threads call it concurrently.
 #pragma once
@@ -11,8 +11,8 @@
 #include <string_view>
 
 #include "base/log.h"
-#include "net/grpc_server.h"
-#include "net/http.h"
+#include "grpc/grpc_server.h"
+#include "http/http.h"
 #include "server/long_reads.h"
 
 namespace google::protobuf {
@@ -32,7 +32,7 @@ class Gateway {
     server::LongReads* readers = nullptr;  // convert large requests and answers; null: the I/O threads do it
   };
   // `server` must have its methods before the first request.
-  Gateway(const net::GrpcServer& server, Logger& log, Options options);
+  Gateway(const grpc::GrpcServer& server, Logger& log, Options options);
   ~Gateway();
   Gateway(const Gateway&) = delete;
   Gateway& operator=(const Gateway&) = delete;
@@ -43,10 +43,10 @@ class Gateway {
 
   // Serves a complete request whose path is_gateway_path(). `path` is decoded; `common` fields are added to every
   // answer.
-  void handle(const std::string& path, net::HttpExchangeRef exchange, net::HttpFields common) const;
+  void handle(const std::string& path, http::HttpExchangeRef exchange, http::HttpFields common) const;
   // Called when a body follows. Returns a sink if the method reads its messages as they arrive, otherwise null.
-  std::unique_ptr<net::HttpBodySink> receive(const std::string& path, const net::HttpExchangeRef& exchange,
-                                             net::HttpFields common) const;
+  std::unique_ptr<http::HttpBodySink> receive(const std::string& path, const http::HttpExchangeRef& exchange,
+                                              http::HttpFields common) const;
 
   // Ends all streams with the error that etcd's clients see when a member stops. Thread-safe.
   void end_streams();
@@ -55,7 +55,7 @@ class Gateway {
   struct Route {
     std::string grpc_path;  // "/etcdserverpb.KV/Put"
     const google::protobuf::MethodDescriptor* method;
-    net::MethodKind kind;
+    grpc::MethodKind kind;
   };
   const Route* find(std::string_view path) const;
   size_t route_count() const { return routes_.size(); }
@@ -63,7 +63,7 @@ class Gateway {
  private:
   void add(std::string path, std::string_view service, std::string_view method);
 
-  const net::GrpcServer& server_;
+  const grpc::GrpcServer& server_;
   Logger& log_;
   const Options options_;
   std::map<std::string, Route, std::less<>> routes_;

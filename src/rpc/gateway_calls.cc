@@ -10,8 +10,8 @@
 #include "google/protobuf/descriptor.h"
 #include "google/protobuf/io/zero_copy_stream_impl_lite.h"
 #include "google/protobuf/message.h"
+#include "grpc/local_call.h"
 #include "json/scanner.h"
-#include "net/local_call.h"
 #include "rpc/gateway_metadata.h"
 #include "rpc/json_mapping.h"
 #include "rpc/json_pieces.h"
@@ -62,12 +62,12 @@ absl::StatusOr<std::string> to_json(const Gateway::Route& route, std::string_vie
   return out;
 }
 
-absl::StatusOr<net::LocalCall::Request> local_request(const Gateway::Route& route, net::IoThread& thread,
-                                                      const net::HttpRequest& request, const net::PeerInfo& peer,
-                                                      std::optional<std::string_view> authorization) {
+absl::StatusOr<grpc::LocalCall::Request> local_request(const Gateway::Route& route, net::IoThread& thread,
+                                                       const http::HttpRequest& request, const net::PeerInfo& peer,
+                                                       std::optional<std::string_view> authorization) {
   auto metadata = gateway_metadata(request, peer.address, authorization);
   if (!metadata.ok()) return metadata.status();
-  net::LocalCall::Request call;
+  grpc::LocalCall::Request call;
   call.path = route.grpc_path;
   call.metadata = std::move(metadata->fields);
   if (metadata->timeout) call.deadline = thread.now() + *metadata->timeout;
@@ -79,14 +79,14 @@ absl::StatusOr<net::LocalCall::Request> local_request(const Gateway::Route& rout
   return call;
 }
 
-net::HttpFields answer_fields(const net::LocalCall& call) {
-  net::HttpFields fields = {{"Content-Type", "application/json"}, {"Grpc-Metadata-Content-Type", "application/grpc"}};
+http::HttpFields answer_fields(const grpc::LocalCall& call) {
+  http::HttpFields fields = {{"Content-Type", "application/json"}, {"Grpc-Metadata-Content-Type", "application/grpc"}};
   for (const auto& [name, value] : call.headers()) fields.emplace_back("Grpc-Metadata-" + name, value);
   return fields;
 }
 
-void fail_exchange(net::HttpExchange& exchange, net::HttpFields common, const absl::Status& status) {
-  net::HttpFields fields = {{"Content-Type", "application/json"}};
+void fail_exchange(http::HttpExchange& exchange, http::HttpFields common, const absl::Status& status) {
+  http::HttpFields fields = {{"Content-Type", "application/json"}};
   if (status.code() == absl::StatusCode::kUnauthenticated)
     fields.emplace_back("WWW-Authenticate", std::string(message(status)));
   fields.insert(fields.end(), common.begin(), common.end());
@@ -101,7 +101,7 @@ constexpr size_t kLargeBytes = 64 * 1024;
 // Runs `convert()` and then `use(result)`, which runs on the exchange's thread. A large conversion runs on a reader
 // thread. The exchange must live until then.
 template <class Convert, class Use>
-void convert(server::LongReads* readers, const net::HttpExchange& exchange, size_t bytes, Convert convert, Use use) {
+void convert(server::LongReads* readers, const http::HttpExchange& exchange, size_t bytes, Convert convert, Use use) {
   if (readers == nullptr || bytes <= kLargeBytes) return use(convert());
   readers->post(api::http_client_of(exchange), [&exchange, convert = std::move(convert),
                                                 use = std::move(use)]() mutable {
@@ -112,11 +112,11 @@ void convert(server::LongReads* readers, const net::HttpExchange& exchange, size
 
 // Writes the body of a large answer, as fast as the client reads it. The exchange's hook and posted tasks share it.
 struct LargeBody : std::enable_shared_from_this<LargeBody> {
-  LargeBody(net::HttpExchangeRef to, const gpb::Descriptor& type, std::unique_ptr<Pieces> message)
+  LargeBody(http::HttpExchangeRef to, const gpb::Descriptor& type, std::unique_ptr<Pieces> message)
       : exchange(std::move(to)), json(type, std::move(message)) {}
 
   void write_soon() {
-    if (exchange->outbox_bytes() > net::kHttpOutboxLowWater || std::exchange(writing, true)) return;
+    if (exchange->outbox_bytes() > http::kHttpOutboxLowWater || std::exchange(writing, true)) return;
     exchange->executor().post([self = shared_from_this()] { self->write(); });
   }
   void write() {
@@ -130,22 +130,22 @@ struct LargeBody : std::enable_shared_from_this<LargeBody> {
     write_soon();
   }
 
-  const net::HttpExchangeRef exchange;
+  const http::HttpExchangeRef exchange;
   JsonPieces json;
   bool writing = false;  // write() is posted, or has ended the answer
 };
 
 // One unary request. Keeps itself alive until on_end() or until the client disconnects.
-class UnaryExchange : public net::LocalClient {
+class UnaryExchange : public grpc::LocalClient {
  public:
-  UnaryExchange(const GatewayTarget& target, net::HttpExchangeRef exchange, net::HttpFields common)
+  UnaryExchange(const GatewayTarget& target, http::HttpExchangeRef exchange, http::HttpFields common)
       : route_(*target.route), readers_(target.readers), exchange_(std::move(exchange)), common_(std::move(common)) {}
 
-  static void start(std::unique_ptr<UnaryExchange> self, const net::GrpcServer& server, net::LocalCall::Request request,
-                    std::string message) {
+  static void start(std::unique_ptr<UnaryExchange> self, const grpc::GrpcServer& server,
+                    grpc::LocalCall::Request request, std::string message) {
     UnaryExchange& e = *self;
     e.call_ =
-        net::LocalCall::start(server, e.exchange_->executor(), std::move(request), e, net::LocalCall::Counted::yes);
+        grpc::LocalCall::start(server, e.exchange_->executor(), std::move(request), e, grpc::LocalCall::Counted::yes);
     e.call_->send(std::move(message));
     e.self_ = std::move(self);
     e.exchange_->on_cancel([&e] {
@@ -163,7 +163,7 @@ class UnaryExchange : public net::LocalClient {
     exchange_->on_drained([body] { body->write_soon(); });
     body->write_soon();
   }
-  void on_answer(net::OutMessage message) override {
+  void on_answer(grpc::OutMessage message) override {
     const size_t bytes = message.size();
     convert(
         readers_, *exchange_, bytes,
@@ -181,8 +181,8 @@ class UnaryExchange : public net::LocalClient {
   }
 
  private:
-  net::HttpFields all_fields() const {
-    net::HttpFields fields = answer_fields(*call_);
+  http::HttpFields all_fields() const {
+    http::HttpFields fields = answer_fields(*call_);
     fields.insert(fields.end(), common_.begin(), common_.end());
     return fields;
   }
@@ -195,9 +195,9 @@ class UnaryExchange : public net::LocalClient {
 
   const Gateway::Route& route_;
   server::LongReads* const readers_;
-  const net::HttpExchangeRef exchange_;
-  const net::HttpFields common_;
-  std::shared_ptr<net::LocalCall> call_;  // shared with its own tasks
+  const http::HttpExchangeRef exchange_;
+  const http::HttpFields common_;
+  std::shared_ptr<grpc::LocalCall> call_;  // shared with its own tasks
   std::unique_ptr<UnaryExchange> self_;
 };
 
@@ -205,10 +205,10 @@ class UnaryExchange : public net::LocalClient {
 
 class HttpOut : public GatewayOut {
  public:
-  HttpOut(net::HttpExchangeRef exchange, net::HttpFields common)
+  HttpOut(http::HttpExchangeRef exchange, http::HttpFields common)
       : exchange_(std::move(exchange)), common_(std::move(common)) {}
 
-  void start(net::HttpFields fields) override {
+  void start(http::HttpFields fields) override {
     fields.insert(fields.end(), common_.begin(), common_.end());
     exchange_->start(200, std::move(fields));
     started_ = true;
@@ -226,7 +226,7 @@ class HttpOut : public GatewayOut {
       exchange_->end();
       return;
     }
-    net::HttpFields fields = {{"Content-Type", "application/json"}};
+    http::HttpFields fields = {{"Content-Type", "application/json"}};
     fields.insert(fields.end(), common_.begin(), common_.end());
     exchange_->respond(http_status(status.code()), std::move(fields), std::move(line));
   }
@@ -237,18 +237,18 @@ class HttpOut : public GatewayOut {
   size_t outbox_bytes() const override { return exchange_->outbox_bytes(); }
   void on_drained(Task task) override { exchange_->on_drained(std::move(task)); }
   void on_gone(Task gone) override { exchange_->on_cancel(std::move(gone)); }
-  const net::HttpExchange& exchange() const override { return *exchange_; }
+  const http::HttpExchange& exchange() const override { return *exchange_; }
   void report_held(size_t bytes) override { exchange_->report_held(bytes); }
   void pause_input() override { exchange_->pause_body(); }
   void resume_input() override { exchange_->resume_body(); }
 
  private:
-  const net::HttpExchangeRef exchange_;
-  const net::HttpFields common_;
+  const http::HttpExchangeRef exchange_;
+  const http::HttpFields common_;
   bool started_ = false;
 };
 
-class Stream : public GatewayStream, public net::LocalClient, public std::enable_shared_from_this<Stream> {
+class Stream : public GatewayStream, public grpc::LocalClient, public std::enable_shared_from_this<Stream> {
  public:
   Stream(const GatewayTarget& target, std::unique_ptr<GatewayOut> out)
       : route_(*target.route),
@@ -257,14 +257,14 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
         readers_(target.readers),
         out_(std::move(out)) {}
 
-  void start(const net::GrpcServer& server, net::IoThread& thread, absl::StatusOr<net::LocalCall::Request> request) {
+  void start(const grpc::GrpcServer& server, net::IoThread& thread, absl::StatusOr<grpc::LocalCall::Request> request) {
     if (!request.ok()) {
       input_over_ = over_ = true;
       return out_->fail(request.status());
     }
     self_ = shared_from_this();
     streams_.add(self_, thread);
-    call_ = net::LocalCall::start(server, thread, *std::move(request), *this, net::LocalCall::Counted::yes);
+    call_ = grpc::LocalCall::start(server, thread, *std::move(request), *this, grpc::LocalCall::Counted::yes);
     thread_ = &thread;
     out_->on_drained([this] {
       report_outbox();
@@ -303,7 +303,7 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
     if (event == json::Scanner::Event::value) send(to_wire_bytes(route_, scanner_.value()));
     if (input_over_) return;
     // A method with one request gets an empty message for an empty body.
-    if (route_.kind != net::MethodKind::bidi_stream) call_->send({});
+    if (route_.kind != grpc::MethodKind::bidi_stream) call_->send({});
     end_input();
   }
 
@@ -357,12 +357,12 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
   void send(absl::StatusOr<std::string> bytes) {
     if (!bytes.ok()) return refuse_input(message(bytes.status()));
     call_->send(*std::move(bytes));
-    if (route_.kind != net::MethodKind::bidi_stream) end_input();
+    if (route_.kind != grpc::MethodKind::bidi_stream) end_input();
   }
   // Handles invalid input like grpc-gateway: for a bidirectional stream it ends the requests silently, and the answers
   // continue. A method with one request fails.
   void refuse_input(std::string_view why) {
-    if (route_.kind == net::MethodKind::bidi_stream) return end_input();
+    if (route_.kind == grpc::MethodKind::bidi_stream) return end_input();
     input_over_ = over_ = true;
     call_->cancel();
     out_->fail(invalid(why));
@@ -382,7 +382,7 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
     input_paused_ = true;
     out_->pause_input();
   }
-  void convert_later(net::OutMessage message) {
+  void convert_later(grpc::OutMessage message) {
     unconverted_bytes_ += message.size();
     unconverted_.push_back(std::move(message));
     report_outbox();
@@ -390,7 +390,7 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
   }
   // Converts a message in pieces or on a reader thread. One at a time, so that their order is kept.
   void convert_next() {
-    net::OutMessage message = std::move(unconverted_.front());
+    grpc::OutMessage message = std::move(unconverted_.front());
     unconverted_.pop_front();
     converting_ = true;
     converting_bytes_ = message.size();
@@ -412,7 +412,7 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
     readers_->post(api::http_client_of(out_->exchange()), std::move(task));
   }
   void write_piece_soon() {
-    if (!large_ || out_->outbox_bytes() > net::kHttpOutboxLowWater || std::exchange(piece_posted_, true)) return;
+    if (!large_ || out_->outbox_bytes() > http::kHttpOutboxLowWater || std::exchange(piece_posted_, true)) return;
     thread_->post([self = shared_from_this()] { self->write_piece(); });
   }
   void write_piece() {
@@ -478,7 +478,7 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
   server::LongReads* const readers_;
   const std::unique_ptr<GatewayOut> out_;
   net::IoThread* thread_ = nullptr;
-  std::shared_ptr<net::LocalCall> call_;  // shared with its own tasks
+  std::shared_ptr<grpc::LocalCall> call_;  // shared with its own tasks
   json::Scanner scanner_;
   bool parsing_ = false;   // a reader thread converts the scanner's value
   std::string unscanned_;  // input that arrived meanwhile
@@ -488,7 +488,7 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
   bool input_paused_ = false;
   bool over_ = false;
   // Messages that wait for their conversion, because they are large or follow a large one.
-  std::deque<net::OutMessage> unconverted_;
+  std::deque<grpc::OutMessage> unconverted_;
   size_t unconverted_bytes_ = 0;  // with the one that is being converted
   size_t converting_bytes_ = 0;
   bool converting_ = false;
@@ -498,7 +498,7 @@ class Stream : public GatewayStream, public net::LocalClient, public std::enable
   std::shared_ptr<Stream> self_;     // keeps the object alive during the call
 };
 
-class StreamSink : public net::HttpBodySink {
+class StreamSink : public http::HttpBodySink {
  public:
   explicit StreamSink(std::shared_ptr<GatewayStream> stream) : stream_(std::move(stream)) {}
   void on_piece(std::string_view piece) override { stream_->feed(piece); }
@@ -530,18 +530,18 @@ void OpenStreams::end_all(const absl::Status& status) {
     });
 }
 
-std::unique_ptr<GatewayOut> make_http_out(net::HttpExchangeRef exchange, net::HttpFields common) {
+std::unique_ptr<GatewayOut> make_http_out(http::HttpExchangeRef exchange, http::HttpFields common) {
   return std::make_unique<HttpOut>(std::move(exchange), std::move(common));
 }
 
-void call_unary(const GatewayTarget& target, net::HttpExchangeRef exchange, net::HttpFields common) {
+void call_unary(const GatewayTarget& target, http::HttpExchangeRef exchange, http::HttpFields common) {
   const Gateway::Route& route = *target.route;
-  const net::HttpExchange& e = *exchange;
+  const http::HttpExchange& e = *exchange;
   convert(
       target.readers, e, e.request().body.size(), [&route, &e] { return body_to_wire(route, e.request().body); },
       [target, exchange = std::move(exchange),
        common = std::move(common)](absl::StatusOr<std::string> message) mutable {
-        net::HttpExchange& e = *exchange;
+        http::HttpExchange& e = *exchange;
         if (e.cancelled()) return;
         if (!message.ok()) return fail_exchange(e, std::move(common), message.status());
         auto request = local_request(*target.route, e.executor(), e.request(), e.peer(), {});
@@ -552,7 +552,7 @@ void call_unary(const GatewayTarget& target, net::HttpExchangeRef exchange, net:
 }
 
 std::shared_ptr<GatewayStream> open_stream(const GatewayTarget& target, net::IoThread& thread,
-                                           const net::HttpRequest& request, const net::PeerInfo& peer,
+                                           const http::HttpRequest& request, const net::PeerInfo& peer,
                                            std::optional<std::string_view> authorization,
                                            std::unique_ptr<GatewayOut> out) {
   auto stream = std::make_shared<Stream>(target, std::move(out));
@@ -560,8 +560,8 @@ std::shared_ptr<GatewayStream> open_stream(const GatewayTarget& target, net::IoT
   return stream;
 }
 
-std::unique_ptr<net::HttpBodySink> receive_stream(const GatewayTarget& target, const net::HttpExchangeRef& exchange,
-                                                  net::HttpFields common) {
+std::unique_ptr<http::HttpBodySink> receive_stream(const GatewayTarget& target, const http::HttpExchangeRef& exchange,
+                                                   http::HttpFields common) {
   return std::make_unique<StreamSink>(open_stream(target, exchange->executor(), exchange->request(), exchange->peer(),
                                                   {}, make_http_out(exchange, std::move(common))));
 }

@@ -11,8 +11,8 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "base/log.h"
-#include "net/grpc_server.h"
-#include "net/http.h"
+#include "grpc/grpc_server.h"
+#include "http/http.h"
 #include "rpc/gateway.h"
 
 namespace holdfast::rpc {
@@ -46,7 +46,7 @@ class OpenStreams {
 };
 
 struct GatewayTarget {
-  const net::GrpcServer& server;
+  const grpc::GrpcServer& server;
   const Gateway::Route* route;  // null: no method for this path
   size_t max_json_bytes;
   OpenStreams& streams;
@@ -58,7 +58,7 @@ class GatewayOut {
  public:
   virtual ~GatewayOut() = default;
   // Starts a successful answer. `fields` are the method's headers.
-  virtual void start(net::HttpFields fields) = 0;
+  virtual void start(http::HttpFields fields) = 0;
   // Writes a part of a JSON text. The last part must be written with write().
   virtual void write_part(std::string json) = 0;
   // Writes one JSON text.
@@ -72,24 +72,24 @@ class GatewayOut {
   // `task` runs each time when the outbox has room again; `gone` runs once if the client disconnects first.
   virtual void on_drained(Task task) = 0;
   virtual void on_gone(Task gone) = 0;
-  virtual const net::HttpExchange& exchange() const = 0;
+  virtual const http::HttpExchange& exchange() const = 0;
   // Reports how much input the stream keeps; see HttpExchange::report_held().
   virtual void report_held(size_t bytes) = 0;
   // Stops reading from the client until resume_input().
   virtual void pause_input() = 0;
   virtual void resume_input() = 0;
 };
-std::unique_ptr<GatewayOut> make_http_out(net::HttpExchangeRef exchange, net::HttpFields common);
+std::unique_ptr<GatewayOut> make_http_out(http::HttpExchangeRef exchange, http::HttpFields common);
 
-void call_unary(const GatewayTarget& target, net::HttpExchangeRef exchange, net::HttpFields common);
+void call_unary(const GatewayTarget& target, http::HttpExchangeRef exchange, http::HttpFields common);
 // Starts a streaming call. The stream keeps itself alive until the call is over; the caller may hold it to feed it.
 std::shared_ptr<GatewayStream> open_stream(const GatewayTarget& target, net::IoThread& thread,
-                                           const net::HttpRequest& request, const net::PeerInfo& peer,
+                                           const http::HttpRequest& request, const net::PeerInfo& peer,
                                            std::optional<std::string_view> authorization,
                                            std::unique_ptr<GatewayOut> out);
-std::unique_ptr<net::HttpBodySink> receive_stream(const GatewayTarget& target, const net::HttpExchangeRef& exchange,
-                                                  net::HttpFields common);
+std::unique_ptr<http::HttpBodySink> receive_stream(const GatewayTarget& target, const http::HttpExchangeRef& exchange,
+                                                   http::HttpFields common);
 // Upgrades the exchange to a websocket and starts a stream on it (GW-10).
-void open_websocket(const GatewayTarget& target, net::HttpExchangeRef exchange, net::HttpFields common, Logger& log);
+void open_websocket(const GatewayTarget& target, http::HttpExchangeRef exchange, http::HttpFields common, Logger& log);
 
 }  // namespace holdfast::rpc

@@ -7,7 +7,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
-#include "net/grpc_wire.h"
+#include "grpc/grpc_wire.h"
 #include "rpc/json_mapping.h"
 
 namespace holdfast::rpc {
@@ -59,7 +59,7 @@ std::string_view host_of(std::string_view address) {
   return host;
 }
 
-absl::Status add_field(std::string_view name, std::string_view value, net::HeaderFields& fields) {
+absl::Status add_field(std::string_view name, std::string_view value, grpc::HeaderFields& fields) {
   if (name == "authorization") fields.add(name, value);
   std::string key;
   if (std::binary_search(std::begin(kPermanent), std::end(kPermanent), name)) {
@@ -86,7 +86,7 @@ absl::Status add_field(std::string_view name, std::string_view value, net::Heade
 
 }  // namespace
 
-absl::StatusOr<GatewayMetadata> gateway_metadata(const net::HttpRequest& request, std::string_view remote_address,
+absl::StatusOr<GatewayMetadata> gateway_metadata(const http::HttpRequest& request, std::string_view remote_address,
                                                  std::optional<std::string_view> authorization) {
   GatewayMetadata metadata;
   std::string forwarded_for, forwarded_host;
@@ -99,7 +99,7 @@ absl::StatusOr<GatewayMetadata> gateway_metadata(const net::HttpRequest& request
     } else if (name == "x-forwarded-host") {
       if (forwarded_host.empty()) forwarded_host = value;
     } else if (name == "grpc-timeout") {
-      const auto timeout = net::parse_grpc_timeout(value);
+      const auto timeout = grpc::parse_grpc_timeout(value);
       if (!timeout.ok())
         return make_status(absl::StatusCode::kInvalidArgument, fmt::format("invalid grpc-timeout: {}", value));
       metadata.timeout = *timeout;
@@ -117,7 +117,7 @@ absl::StatusOr<GatewayMetadata> gateway_metadata(const net::HttpRequest& request
   return metadata;
 }
 
-std::optional<std::string> websocket_token(const net::HttpRequest& request) {
+std::optional<std::string> websocket_token(const http::HttpRequest& request) {
   std::optional<std::string> authorization;
   if (const auto protocol = request.field("sec-websocket-protocol"); protocol && !protocol->empty()) {
     authorization.emplace();

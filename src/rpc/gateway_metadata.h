@@ -9,22 +9,22 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "env/clock.h"
-#include "net/grpc_call.h"
-#include "net/http.h"
+#include "grpc/grpc_call.h"
+#include "http/http.h"
 
 namespace holdfast::rpc {
 
 struct GatewayMetadata {
-  net::HeaderFields fields;
+  grpc::HeaderFields fields;
   std::optional<env::Duration> timeout;  // Grpc-Timeout
 };
 // `authorization` replaces the request's field of that name. A websocket's token comes from its handshake.
-absl::StatusOr<GatewayMetadata> gateway_metadata(const net::HttpRequest& request, std::string_view remote_address,
+absl::StatusOr<GatewayMetadata> gateway_metadata(const http::HttpRequest& request, std::string_view remote_address,
                                                  std::optional<std::string_view> authorization);
 
 // Returns the token of a websocket's handshake as a value for "authorization": "Bearer, <token>" in the subprotocol, or
 // the cookie "token" (GW-10).
-std::optional<std::string> websocket_token(const net::HttpRequest& request);
+std::optional<std::string> websocket_token(const http::HttpRequest& request);
 
 // Returns the HTTP status for a gRPC code (GW-08).
 int http_status(absl::StatusCode code);

@@ -4,7 +4,7 @@
 
 #include "base/errors.h"
 #include "fmt/format.h"
-#include "net/websocket.h"
+#include "http/websocket.h"
 #include "rpc/gateway_calls.h"
 #include "rpc/gateway_metadata.h"
 
@@ -13,17 +13,17 @@ namespace holdfast::rpc {
 namespace {
 
 // Answers an invalid handshake like gorilla/websocket's upgrader.
-void refuse(net::HttpExchange& exchange, net::HttpFields common, int status, std::string_view text) {
-  net::HttpFields fields = {{"Content-Type", "text/plain; charset=utf-8"},
-                            {"Sec-Websocket-Version", "13"},
-                            {"X-Content-Type-Options", "nosniff"}};
+void refuse(http::HttpExchange& exchange, http::HttpFields common, int status, std::string_view text) {
+  http::HttpFields fields = {{"Content-Type", "text/plain; charset=utf-8"},
+                             {"Sec-Websocket-Version", "13"},
+                             {"X-Content-Type-Options", "nosniff"}};
   fields.insert(fields.end(), common.begin(), common.end());
   exchange.respond(status, std::move(fields), fmt::format("{}\n", text));
 }
 
 // The request that the proxy derives from the handshake. It only keeps the headers that name the origin.
-net::HttpRequest proxied(const net::HttpRequest& request) {
-  net::HttpRequest out;
+http::HttpRequest proxied(const http::HttpRequest& request) {
+  http::HttpRequest out;
   out.method = "POST";
   out.target = request.target;
   for (const char* name : {"origin", "referer"})
@@ -33,23 +33,23 @@ net::HttpRequest proxied(const net::HttpRequest& request) {
 
 // One connection, shared by the exchange's tunnel and the stream's output.
 struct Socket {
-  net::HttpExchangeRef exchange;
+  http::HttpExchangeRef exchange;
   bool closed = false;
   size_t frame_bytes = 0;   // kept of an incomplete message
   size_t stream_bytes = 0;  // kept by the stream
 
   void report_held() { exchange->report_held(frame_bytes + stream_bytes); }
 
-  void send(net::WsOpcode opcode, std::string_view payload, net::WsFinal final = net::WsFinal::yes) {
+  void send(http::WsOpcode opcode, std::string_view payload, http::WsFinal final = http::WsFinal::yes) {
     if (closed) return;
     std::string frame;
-    net::append_ws_frame(frame, opcode, payload, final);
+    http::append_ws_frame(frame, opcode, payload, final);
     exchange->write(std::move(frame));
   }
   void close(uint16_t code) {
     if (std::exchange(closed, true)) return;
     std::string frame;
-    net::append_ws_close(frame, code);
+    http::append_ws_close(frame, code);
     exchange->write(std::move(frame));
     exchange->end();
   }
@@ -58,11 +58,11 @@ struct Socket {
 class WebSocketOut : public GatewayOut {
  public:
   explicit WebSocketOut(std::shared_ptr<Socket> socket) : socket_(std::move(socket)) {}
-  void start(net::HttpFields) override {}
+  void start(http::HttpFields) override {}
   void write_part(std::string json) override {
-    socket_->send(std::exchange(opcode_, net::WsOpcode::continuation), json, net::WsFinal::no);
+    socket_->send(std::exchange(opcode_, http::WsOpcode::continuation), json, http::WsFinal::no);
   }
-  void write(std::string json) override { socket_->send(std::exchange(opcode_, net::WsOpcode::text), json); }
+  void write(std::string json) override { socket_->send(std::exchange(opcode_, http::WsOpcode::text), json); }
   void fail(const absl::Status& status) override {
     write(status_json(status, false));
     end();
@@ -71,11 +71,11 @@ class WebSocketOut : public GatewayOut {
     write(fmt::format("{{\"error\":{}}}", status_json(status, true)));
     end();
   }
-  void end() override { socket_->close(net::kWsNormalClosure); }
+  void end() override { socket_->close(http::kWsNormalClosure); }
   size_t outbox_bytes() const override { return socket_->exchange->outbox_bytes(); }
   void on_drained(Task task) override { socket_->exchange->on_drained(std::move(task)); }
   void on_gone(Task gone) override { gone_ = std::move(gone); }
-  const net::HttpExchange& exchange() const override { return *socket_->exchange; }
+  const http::HttpExchange& exchange() const override { return *socket_->exchange; }
   void report_held(size_t bytes) override {
     socket_->stream_bytes = bytes;
     socket_->report_held();
@@ -90,11 +90,11 @@ class WebSocketOut : public GatewayOut {
 
  private:
   const std::shared_ptr<Socket> socket_;
-  net::WsOpcode opcode_ = net::WsOpcode::text;  // of the next data frame
+  http::WsOpcode opcode_ = http::WsOpcode::text;  // of the next data frame
   Task gone_;
 };
 
-class Tunnel : public net::HttpBodySink {
+class Tunnel : public http::HttpBodySink {
  public:
   Tunnel(std::shared_ptr<Socket> socket, size_t max_message_bytes)
       : socket_(std::move(socket)), reader_(max_message_bytes) {}
@@ -108,21 +108,21 @@ class Tunnel : public net::HttpBodySink {
   void on_piece(std::string_view bytes) override {
     while (!socket_->closed) {
       switch (reader_.consume(bytes)) {
-        case net::WsReader::Event::need_more:
+        case http::WsReader::Event::need_more:
           socket_->frame_bytes = reader_.buffered_bytes();
           return socket_->report_held();
-        case net::WsReader::Event::message:
+        case http::WsReader::Event::message:
           stream_->feed(reader_.payload());
           stream_->feed("\n");
           break;
-        case net::WsReader::Event::ping:
-          socket_->send(net::WsOpcode::pong, reader_.payload());
+        case http::WsReader::Event::ping:
+          socket_->send(http::WsOpcode::pong, reader_.payload());
           break;
-        case net::WsReader::Event::pong:
+        case http::WsReader::Event::pong:
           break;
-        case net::WsReader::Event::close:
-          return leave(net::kWsNormalClosure);
-        case net::WsReader::Event::failed:
+        case http::WsReader::Event::close:
+          return leave(http::kWsNormalClosure);
+        case http::WsReader::Event::failed:
           return leave(reader_.failure());
       }
     }
@@ -138,25 +138,25 @@ class Tunnel : public net::HttpBodySink {
   }
 
   const std::shared_ptr<Socket> socket_;
-  net::WsReader reader_;
+  http::WsReader reader_;
   std::shared_ptr<GatewayStream> stream_;  // keeps `out_`
   WebSocketOut* out_ = nullptr;
 };
 
 }  // namespace
 
-void open_websocket(const GatewayTarget& target, net::HttpExchangeRef exchange, net::HttpFields common, Logger& log) {
-  const net::HttpRequest& request = exchange->request();
+void open_websocket(const GatewayTarget& target, http::HttpExchangeRef exchange, http::HttpFields common, Logger& log) {
+  const http::HttpRequest& request = exchange->request();
   const auto bad = [&](std::string_view why) {
     log.warn("error upgrading websocket", {{"error", why}, {"remote", exchange->peer().address}});
     refuse(*exchange, std::move(common), 400, "Bad Request");
   };
   if (request.method != "GET") return refuse(*exchange, std::move(common), 405, "Method Not Allowed");
-  if (!net::has_token(request.field("sec-websocket-version").value_or(""), "13"))
+  if (!http::has_token(request.field("sec-websocket-version").value_or(""), "13"))
     return bad("unsupported version: 13 not found in 'Sec-Websocket-Version' header");
-  const auto accept = net::ws_accept(request.field("sec-websocket-key").value_or(""));
+  const auto accept = http::ws_accept(request.field("sec-websocket-key").value_or(""));
   if (!accept) return bad("'Sec-WebSocket-Key' header must be Base64 encoded value of 16-byte in length");
-  net::HttpFields fields = {{"Upgrade", "websocket"}, {"Connection", "Upgrade"}, {"Sec-WebSocket-Accept", *accept}};
+  http::HttpFields fields = {{"Upgrade", "websocket"}, {"Connection", "Upgrade"}, {"Sec-WebSocket-Accept", *accept}};
   if (request.field("sec-websocket-protocol").value_or("").starts_with("Bearer"))
     fields.emplace_back("Sec-WebSocket-Protocol", "Bearer");
   auto socket = std::make_shared<Socket>(Socket{exchange});
@@ -164,8 +164,8 @@ void open_websocket(const GatewayTarget& target, net::HttpExchangeRef exchange, 
   Tunnel& opened = *tunnel;
   if (!exchange->upgrade(std::move(fields), std::move(tunnel))) return bad("the connection can't be upgraded");
   if (target.route == nullptr) {
-    socket->send(net::WsOpcode::text, status_json(make_status(absl::StatusCode::kNotFound, "Not Found"), false));
-    return socket->close(net::kWsNormalClosure);
+    socket->send(http::WsOpcode::text, status_json(make_status(absl::StatusCode::kNotFound, "Not Found"), false));
+    return socket->close(http::kWsNormalClosure);
   }
   auto out = std::make_unique<WebSocketOut>(socket);
   WebSocketOut* output = out.get();

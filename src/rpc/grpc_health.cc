@@ -25,9 +25,9 @@ std::string health_response(GrpcHealth::Serving serving) {
                                                              : health_pb::HealthCheckResponse::NOT_SERVING);
 }
 
-class HealthWatchSession : public net::StreamSession {
+class HealthWatchSession : public grpc::StreamSession {
  public:
-  HealthWatchSession(const Rpc& rpc, net::StreamCallRef call) : health_(rpc.health), call_(std::move(call)) {
+  HealthWatchSession(const Rpc& rpc, grpc::StreamCallRef call) : health_(rpc.health), call_(std::move(call)) {
     if (CallGate::requires_leader(*call_)) ticket_ = rpc.leader.watch(call_);
   }
   ~HealthWatchSession() override {
@@ -43,12 +43,12 @@ class HealthWatchSession : public net::StreamSession {
 
  private:
   GrpcHealth& health_;
-  net::StreamCallRef call_;
+  grpc::StreamCallRef call_;
   uint64_t id_ = 0;
   LeaderMonitor::Ticket ticket_;
 };
 
-std::unique_ptr<net::StreamSession> open_watch(const Rpc& rpc, net::StreamCallRef call) {
+std::unique_ptr<grpc::StreamSession> open_watch(const Rpc& rpc, grpc::StreamCallRef call) {
   if (absl::Status status = rpc.gate.admit(*call, OnLearner::refused); !status.ok()) {
     call->finish(status);
     return nullptr;
@@ -71,7 +71,7 @@ void GrpcHealth::set(Serving serving) {
     call->executor().post([call = call, serving] { call->write(health_response(serving)); });
 }
 
-uint64_t GrpcHealth::add(net::StreamCallRef call, Service service) {
+uint64_t GrpcHealth::add(grpc::StreamCallRef call, Service service) {
   const std::lock_guard lock(mutex_);
   if (service == Service::unknown) {
     call->write(health_response(health_pb::HealthCheckResponse::SERVICE_UNKNOWN));
@@ -84,24 +84,24 @@ uint64_t GrpcHealth::add(net::StreamCallRef call, Service service) {
 }
 
 void GrpcHealth::remove(uint64_t id) {
-  std::map<uint64_t, net::StreamCallRef>::node_type removed;  // destroyed after the lock is released
+  std::map<uint64_t, grpc::StreamCallRef>::node_type removed;  // destroyed after the lock is released
   const std::lock_guard lock(mutex_);
   removed = watchers_.extract(id);
 }
 
-void register_health(net::GrpcServer& server, const Rpc& rpc) {
+void register_health(grpc::GrpcServer& server, const Rpc& rpc) {
   register_unary<health_pb::HealthCheckRequest>(
       server, rpc, "/grpc.health.v1.Health/Check", OnLearner::refused,
-      [&rpc](net::UnaryCallRef call, auto request, const api::CallContext&) {
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext&) {
         if (!request->service().empty())
           return call->finish(make_status(absl::StatusCode::kNotFound, "unknown service"));
         rpc.replies.answer(*call, health_response(rpc.health.serving()));
       });
-  server.register_stream("/grpc.health.v1.Health/Watch", net::MethodKind::server_stream,
-                         [&rpc](net::StreamCallRef call) { return open_watch(rpc, std::move(call)); });
+  server.register_stream("/grpc.health.v1.Health/Watch", grpc::MethodKind::server_stream,
+                         [&rpc](grpc::StreamCallRef call) { return open_watch(rpc, std::move(call)); });
   // HealthListResponse{map<string, HealthCheckResponse> statuses = 1}. The installed protobuf classes lack it.
   register_unary<health_pb::HealthCheckRequest>(server, rpc, "/grpc.health.v1.Health/List", OnLearner::refused,
-                                                [&rpc](net::UnaryCallRef call, auto, const api::CallContext&) {
+                                                [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext&) {
                                                   const std::string status = health_response(rpc.health.serving());
                                                   std::string entry, list;
                                                   wire::Writer(entry).put_bytes(1, "");

@@ -6,7 +6,7 @@
 #include <map>
 #include <mutex>
 
-#include "net/grpc_call.h"
+#include "grpc/grpc_call.h"
 
 namespace holdfast::rpc {
 
@@ -22,14 +22,14 @@ class GrpcHealth {
   // Adds a Watch stream: it gets the current state, and each change until remove(). A stream for an unknown service
   // gets SERVICE_UNKNOWN and nothing else.
   enum class Service : uint8_t { known, unknown };
-  uint64_t add(net::StreamCallRef call, Service service);
+  uint64_t add(grpc::StreamCallRef call, Service service);
   void remove(uint64_t id);
 
  private:
   mutable std::mutex mutex_;
   Serving serving_ = Serving::yes;
   uint64_t last_id_ = 0;
-  std::map<uint64_t, net::StreamCallRef> watchers_;
+  std::map<uint64_t, grpc::StreamCallRef> watchers_;
 };
 
 }  // namespace holdfast::rpc

@@ -27,15 +27,15 @@ constexpr const char* kCodeNames[] = {
     "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
     "DataLoss", "Unauthenticated"};
 
-const char* type_name(net::MethodKind kind) {
+const char* type_name(grpc::MethodKind kind) {
   switch (kind) {
-    case net::MethodKind::unary:
+    case grpc::MethodKind::unary:
       return "unary";
-    case net::MethodKind::server_stream:
+    case grpc::MethodKind::server_stream:
       return "server_stream";
-    case net::MethodKind::client_stream:
+    case grpc::MethodKind::client_stream:
       return "client_stream";
-    case net::MethodKind::bidi_stream:
+    case grpc::MethodKind::bidi_stream:
       return "bidi_stream";
   }
   return "unary";
@@ -54,10 +54,10 @@ GrpcMetrics::GrpcMetrics(env::Metrics& metrics, Histograms histograms)
       sent_bytes_(metrics.counter("etcd_network_client_grpc_sent_bytes_total",
                                   "The total number of bytes sent to grpc clients.")) {}
 
-void GrpcMetrics::prepare(const net::GrpcServer& server) {
+void GrpcMetrics::prepare(const grpc::GrpcServer& server) {
   methods_.resize(server.method_count());
   for (size_t i = 0; i < methods_.size(); ++i) {
-    const net::MethodInfo& info = server.method_at(i);
+    const grpc::MethodInfo& info = server.method_at(i);
     CHECK(info.index == i);
     const env::Labels labels = {
         {"grpc_type", type_name(info.kind)}, {"grpc_service", info.service}, {"grpc_method", info.name}};
@@ -85,19 +85,19 @@ void GrpcMetrics::prepare(const net::GrpcServer& server) {
   }
 }
 
-void GrpcMetrics::call_started(const net::MethodInfo& method) { methods_[method.index].started->increment(); }
+void GrpcMetrics::call_started(const grpc::MethodInfo& method) { methods_[method.index].started->increment(); }
 
-void GrpcMetrics::message_received(const net::MethodInfo& method, size_t bytes) {
+void GrpcMetrics::message_received(const grpc::MethodInfo& method, size_t bytes) {
   methods_[method.index].received->increment();
   received_bytes_.add(static_cast<double>(bytes));
 }
 
-void GrpcMetrics::message_sent(const net::MethodInfo& method, size_t bytes) {
+void GrpcMetrics::message_sent(const grpc::MethodInfo& method, size_t bytes) {
   methods_[method.index].sent->increment();
   sent_bytes_.add(static_cast<double>(bytes));
 }
 
-void GrpcMetrics::call_handled(const net::Call& call, const net::CallSummary& summary) {
+void GrpcMetrics::call_handled(const grpc::Call& call, const grpc::CallSummary& summary) {
   const Method& method = methods_[call.method().index];
   const auto code = static_cast<size_t>(summary.code);
   method.handled[code < kCodes ? code : 2]->increment();
@@ -105,7 +105,7 @@ void GrpcMetrics::call_handled(const net::Call& call, const net::CallSummary& su
 
   const Counting counting = method.counting;
   if (!counting.counted) return;
-  const std::string_view bytes = static_cast<const net::UnaryCall&>(call).request();
+  const std::string_view bytes = static_cast<const grpc::UnaryCall&>(call).request();
   Traffic::Request request{
       .kind = counting.kind,
       .failed = summary.code != absl::StatusCode::kOk,
@@ -117,26 +117,26 @@ void GrpcMetrics::call_handled(const net::Call& call, const net::CallSummary& su
   if (traffic_->count(call.executor(), request)) name_user(call);
 }
 
-void GrpcMetrics::count_traffic(Traffic& traffic, std::function<std::string(const net::Call&)> user_of) {
+void GrpcMetrics::count_traffic(Traffic& traffic, std::function<std::string(const grpc::Call&)> user_of) {
   traffic_ = &traffic;
   user_of_ = std::move(user_of);
 }
 
-void GrpcMetrics::count_message(const net::Call& call, RequestKind kind, std::string_view key, size_t bytes) const {
+void GrpcMetrics::count_message(const grpc::Call& call, RequestKind kind, std::string_view key, size_t bytes) const {
   if (traffic_ != nullptr &&
       traffic_->count(call.executor(), {.kind = kind, .address = call.peer().address, .key = key, .bytes = bytes}))
     name_user(call);
 }
 
-void GrpcMetrics::name_user(const net::Call& call) const {
+void GrpcMetrics::name_user(const grpc::Call& call) const {
   traffic_->name_user(call.executor(), call.peer().address, user_of_(call));
 }
 
-GrpcMetrics::Counting GrpcMetrics::counting_of(const net::MethodInfo& method) {
+GrpcMetrics::Counting GrpcMetrics::counting_of(const grpc::MethodInfo& method) {
   const std::string& name = method.name;
   // A lock or a defragmentation may take any time, which says nothing about the member's speed.
   Counting counting{
-      .counted = method.kind == net::MethodKind::unary,
+      .counted = method.kind == grpc::MethodKind::unary,
       .timed = (method.service == "etcdserverpb.KV" && name != "Compact") || method.service == "etcdserverpb.Lease"};
   if (name == "Range") counting.kind = RequestKind::read;
   if (name == "Put" || name == "DeleteRange") counting.kind = RequestKind::write;

@@ -10,7 +10,7 @@
 #include "absl/status/status.h"
 #include "base/log.h"
 #include "env/metrics.h"
-#include "net/grpc_server.h"
+#include "grpc/grpc_server.h"
 #include "rpc/traffic.h"
 
 namespace holdfast::rpc {
@@ -33,21 +33,21 @@ class StreamFailures {
 
 enum class Histograms : uint8_t { off, on };  // --metrics basic | extensive
 
-class GrpcMetrics : public net::GrpcObserver {
+class GrpcMetrics : public grpc::GrpcObserver {
  public:
   GrpcMetrics(env::Metrics& metrics, Histograms histograms);
 
   // Must be called after all methods are registered and before the first call.
-  void prepare(const net::GrpcServer& server);
+  void prepare(const grpc::GrpcServer& server);
   // Also counts requests by prefix and client. Must be called before prepare().
-  void count_traffic(Traffic& traffic, std::function<std::string(const net::Call&)> user_of);
+  void count_traffic(Traffic& traffic, std::function<std::string(const grpc::Call&)> user_of);
   // Counts a request that is a message of a stream. Unary calls are counted by call_handled().
-  void count_message(const net::Call& call, RequestKind kind, std::string_view key, size_t bytes) const;
+  void count_message(const grpc::Call& call, RequestKind kind, std::string_view key, size_t bytes) const;
 
-  void call_started(const net::MethodInfo& method) override;
-  void message_received(const net::MethodInfo& method, size_t bytes) override;
-  void message_sent(const net::MethodInfo& method, size_t bytes) override;
-  void call_handled(const net::Call& call, const net::CallSummary& summary) override;
+  void call_started(const grpc::MethodInfo& method) override;
+  void message_received(const grpc::MethodInfo& method, size_t bytes) override;
+  void message_sent(const grpc::MethodInfo& method, size_t bytes) override;
+  void call_handled(const grpc::Call& call, const grpc::CallSummary& summary) override;
 
  private:
   static constexpr size_t kCodes = 17;
@@ -59,8 +59,8 @@ class GrpcMetrics : public net::GrpcObserver {
     RequestKind kind = RequestKind::other;
     Key key = Key::none;
   };
-  static Counting counting_of(const net::MethodInfo& method);
-  void name_user(const net::Call& call) const;
+  static Counting counting_of(const grpc::MethodInfo& method);
+  void name_user(const grpc::Call& call) const;
 
   struct Method {
     env::Counter* started;
@@ -76,7 +76,7 @@ class GrpcMetrics : public net::GrpcObserver {
   env::Counter& received_bytes_;
   env::Counter& sent_bytes_;
   Traffic* traffic_ = nullptr;
-  std::function<std::string(const net::Call&)> user_of_;
+  std::function<std::string(const grpc::Call&)> user_of_;
   std::vector<Method> methods_;  // by MethodInfo::index; constant after prepare()
 };
 

@@ -12,18 +12,18 @@ GrpcServices::GrpcServices(Parts parts, Options options)
       stream_failures_(parts.metrics, parts.log),
       rpc_{parts.services,   gate_,         replies_, leader_, health_, options.during_defragment,
            stream_failures_, options.audit, metrics_} {
-  const auto user_of = [this](const net::Call& call) {
+  const auto user_of = [this](const grpc::Call& call) {
     const auto context = gate_.context(call);
     return context.ok() ? context->caller.username : std::string();
   };
   if (options.traffic != nullptr) metrics_.count_traffic(*options.traffic, user_of);
   if (options.audit == nullptr) return;
-  options.audit->begin(metrics_, [user_of, users = parts.authenticator](const net::Call& call) {
+  options.audit->begin(metrics_, [user_of, users = parts.authenticator](const grpc::Call& call) {
     return users != nullptr && users->enabled() ? std::optional(user_of(call)) : std::nullopt;
   });
 }
 
-void GrpcServices::register_all(net::GrpcServer& server) {
+void GrpcServices::register_all(grpc::GrpcServer& server) {
   register_kv(server, rpc_);
   register_lease(server, rpc_);
   register_cluster(server, rpc_);

@@ -1,7 +1,7 @@
 // Creates all gRPC services of the client port and the objects that they share. Usage:
 //
 //   rpc::GrpcServices services({member_api.services(), member, executor, metrics, log}, options);
-//   net::GrpcServer grpc(grpc_options, &services.observer());
+//   grpc::GrpcServer grpc(grpc_options, &services.observer());
 //   services.register_all(grpc);
 //   services.start();
 //
@@ -14,7 +14,7 @@
 #include "base/log.h"
 #include "env/executor.h"
 #include "env/metrics.h"
-#include "net/grpc_server.h"
+#include "grpc/grpc_server.h"
 #include "rpc/audit_log.h"
 #include "rpc/call_gate.h"
 #include "rpc/grpc_health.h"
@@ -48,12 +48,12 @@ class GrpcServices {
   GrpcServices(const GrpcServices&) = delete;
   GrpcServices& operator=(const GrpcServices&) = delete;
 
-  net::GrpcObserver& observer() {
+  grpc::GrpcObserver& observer() {
     if (rpc_.audit != nullptr) return *rpc_.audit;
     return metrics_;
   }
   // Registers every method of etcd's client port. Must be called once.
-  void register_all(net::GrpcServer& server);
+  void register_all(grpc::GrpcServer& server);
   void start() { leader_.start(); }
   GrpcHealth& health() { return health_; }
   // For services that are registered separately (watch, auth, ...). Register them before register_all().

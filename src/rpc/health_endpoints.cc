@@ -7,8 +7,8 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
+#include "http/http1_session.h"
 #include "json/reader.h"
-#include "net/http1_session.h"
 
 namespace holdfast::rpc {
 
@@ -17,7 +17,7 @@ using Consistency = server::V3Server::Consistency;
 
 // The state of one request to /livez or /readyz, shared with the read that it waits for.
 struct HealthEndpoints::Run {
-  net::HttpReply reply;
+  http::HttpReply reply;
   std::string path;
   std::string_view type;
   std::vector<Check> checks;
@@ -51,7 +51,7 @@ std::string_view HealthEndpoints::name(Check check) {
   return "";
 }
 
-bool HealthEndpoints::handle(std::string_view path, const net::HttpReply& reply) {
+bool HealthEndpoints::handle(std::string_view path, const http::HttpReply& reply) {
   if (path == "/health") {
     serve_health(reply);
     return true;
@@ -75,13 +75,13 @@ bool HealthEndpoints::handle(std::string_view path, const net::HttpReply& reply)
 
 // --- /health ---
 
-void HealthEndpoints::serve_health(const net::HttpReply& reply) {
+void HealthEndpoints::serve_health(const http::HttpReply& reply) {
   if (!reply.require_method("GET")) {
     log_.warn("/health error", {{"status-code", 405}});
     return;
   }
-  const net::QueryPairs query = net::parse_query(reply.request().query());
-  const std::vector<std::string> excluded = net::query_set(query, "exclude");
+  const http::QueryPairs query = http::parse_query(reply.request().query());
+  const std::vector<std::string> excluded = http::query_set(query, "exclude");
   const auto flag =
       std::find_if(query.begin(), query.end(), [](const auto& pair) { return pair.first == "serializable"; });
   const bool serializable = flag != query.end() && flag->second == "true";
@@ -112,7 +112,7 @@ void HealthEndpoints::serve_health(const net::HttpReply& reply) {
                   });
 }
 
-std::string answer_health(const net::HttpReply& reply, std::string_view reason) {
+std::string answer_health(const http::HttpReply& reply, std::string_view reason) {
   std::string body = fmt::format(R"({{"health":"{}","reason":)", reason.empty());
   json::append_string(body, reason);
   body += '}';
@@ -124,7 +124,7 @@ std::string answer_health(const net::HttpReply& reply, std::string_view reason) 
   return body;
 }
 
-void HealthEndpoints::finish_health(const net::HttpReply& reply, std::string_view reason) {
+void HealthEndpoints::finish_health(const http::HttpReply& reply, std::string_view reason) {
   const std::string body = answer_health(reply, reason);
   if (reason.empty()) return health_success_.increment();
   health_failures_.increment();
@@ -133,19 +133,19 @@ void HealthEndpoints::finish_health(const net::HttpReply& reply, std::string_vie
 
 // --- /livez, /readyz ---
 
-void HealthEndpoints::serve_checks(const net::HttpReply& reply, std::string_view path, const Kind& kind,
+void HealthEndpoints::serve_checks(const http::HttpReply& reply, std::string_view path, const Kind& kind,
                                    std::vector<Check> checks) {
   if (!reply.require_method("GET")) {
     log_.warn("Health request error", {{"path", path}, {"status-code", 405}});
     return;
   }
   const bool all = path.size() == kind.type.size() + 1;
-  if (all) checks = without_excluded(kind, net::parse_query(reply.request().query()));
+  if (all) checks = without_excluded(kind, http::parse_query(reply.request().query()));
   step(std::make_shared<Run>(Run{reply, std::string(path), kind.type, std::move(checks)}));
 }
 
-std::vector<HealthEndpoints::Check> HealthEndpoints::without_excluded(const Kind& kind, const net::QueryPairs& query) {
-  std::vector<std::string> excluded = net::query_set(query, "exclude");
+std::vector<HealthEndpoints::Check> HealthEndpoints::without_excluded(const Kind& kind, const http::QueryPairs& query) {
+  std::vector<std::string> excluded = http::query_set(query, "exclude");
   std::sort(excluded.begin(), excluded.end());
   excluded.erase(std::unique(excluded.begin(), excluded.end()), excluded.end());
   std::vector<Check> checks;
@@ -214,7 +214,7 @@ void HealthEndpoints::finish(const Run& run) {
     log_.error("Health check error", {{"path", run.path}, {"reason", run.output}, {"status-code", 503}});
     return;
   }
-  const net::QueryPairs query = net::parse_query(run.reply.request().query());
+  const http::QueryPairs query = http::parse_query(run.reply.request().query());
   const bool verbose =
       std::any_of(query.begin(), query.end(), [](const auto& pair) { return pair.first == "verbose"; });
   run.reply.respond(200, {{"Content-Type", "text/plain; charset=utf-8"}, {"X-Content-Type-Options", "nosniff"}},
@@ -224,12 +224,12 @@ void HealthEndpoints::finish(const Run& run) {
 net::ChooseProtocol StartupProbes::choose_protocol() {
   return [this](net::Connection& connection, std::string_view begin) -> std::optional<std::unique_ptr<net::Protocol>> {
     if (!begin.starts_with("GET /livez") && !begin.starts_with("GET /readyz")) return std::nullopt;
-    return std::make_unique<net::Http1Session>(connection, *this, options_);
+    return std::make_unique<http::Http1Session>(connection, *this, options_);
   };
 }
 
-void StartupProbes::handle(net::HttpExchangeRef exchange) {
-  const net::HttpReply reply(std::move(exchange), {});
+void StartupProbes::handle(http::HttpExchangeRef exchange) {
+  const http::HttpReply reply(std::move(exchange), {});
   const int status = reply.request().path().starts_with("/livez") ? 200 : 503;
   reply.respond(status, {{"Content-Type", "text/plain; charset=utf-8"}}, fmt::format("starting: {}\n", step_.load()));
 }

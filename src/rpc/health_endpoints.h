@@ -11,18 +11,18 @@
 
 #include "base/log.h"
 #include "env/metrics.h"
-#include "net/http_replies.h"
+#include "http/http_replies.h"
 #include "net/listener.h"
 #include "server/v3_server.h"
 
 namespace holdfast::rpc {
 
 // Answers in the format of /health, and returns the body. An empty `reason` means healthy.
-std::string answer_health(const net::HttpReply& reply, std::string_view reason);
+std::string answer_health(const http::HttpReply& reply, std::string_view reason);
 
 // Answers /livez and /readyz while a member starts: it is alive but not ready, and both answers name the current step.
 // Thread-safe.
-class StartupProbes final : public net::HttpHandler {
+class StartupProbes final : public http::HttpHandler {
  public:
   // `step` must be a string literal.
   void set_step(const char* step) { step_ = step; }
@@ -30,9 +30,9 @@ class StartupProbes final : public net::HttpHandler {
   net::ChooseProtocol choose_protocol();
 
  private:
-  void handle(net::HttpExchangeRef exchange) override;
+  void handle(http::HttpExchangeRef exchange) override;
 
-  const net::HttpOptions options_{.keep_alive = false};  // the next request may be no probe
+  const http::HttpOptions options_{.keep_alive = false};  // the next request may be no probe
   std::atomic<const char*> step_ = "opening the ports";
 };
 
@@ -44,7 +44,7 @@ class HealthEndpoints {
   HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log, Options options);
 
   // Returns false if `path` isn't a health check. Otherwise answers through `reply`, now or later.
-  bool handle(std::string_view path, const net::HttpReply& reply);
+  bool handle(std::string_view path, const http::HttpReply& reply);
 
  private:
   enum class Check : uint8_t { data_corruption, serializable_read, linearizable_read, non_learner };
@@ -55,10 +55,10 @@ class HealthEndpoints {
   struct Run;
 
   static std::string_view name(Check check);
-  void serve_health(const net::HttpReply& reply);
-  void finish_health(const net::HttpReply& reply, std::string_view reason);
-  void serve_checks(const net::HttpReply& reply, std::string_view path, const Kind& kind, std::vector<Check> checks);
-  std::vector<Check> without_excluded(const Kind& kind, const net::QueryPairs& query);
+  void serve_health(const http::HttpReply& reply);
+  void finish_health(const http::HttpReply& reply, std::string_view reason);
+  void serve_checks(const http::HttpReply& reply, std::string_view path, const Kind& kind, std::vector<Check> checks);
+  std::vector<Check> without_excluded(const Kind& kind, const http::QueryPairs& query);
   void step(std::shared_ptr<Run> run);  // shared by the checks' callbacks
   void run_check(const Run& run, Check check, consensus::ReadDone done);
   void record(Run& run, Check check, const absl::Status& status);

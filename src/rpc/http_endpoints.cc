@@ -4,11 +4,11 @@
 
 #include "base/text.h"
 #include "fmt/format.h"
+#include "grpc/grpc_request_head.h"
+#include "http/gzip.h"
+#include "http/http_replies.h"
 #include "membership/cluster.h"
 #include "membership/version.h"
-#include "net/grpc_request_head.h"
-#include "net/gzip.h"
-#include "net/http_replies.h"
 
 namespace holdfast::rpc {
 
@@ -64,17 +64,17 @@ HttpEndpoints::HttpEndpoints(Parts parts, Options options)
             [](const DebugVar& a, const DebugVar& b) { return a.name < b.name; });
 }
 
-bool HttpEndpoints::host_is_allowed(const net::HttpExchange& exchange) const {
+bool HttpEndpoints::host_is_allowed(const http::HttpExchange& exchange) const {
   if (exchange.peer().tls || allows_all(options_.host_whitelist)) return true;
   return options_.host_whitelist.contains(host_name(exchange.request().field("host").value_or("")));
 }
 
-bool HttpEndpoints::expects_common_name(const std::string& path, const net::HttpExchange& exchange) const {
+bool HttpEndpoints::expects_common_name(const std::string& path, const http::HttpExchange& exchange) const {
   return path.starts_with("/v3/") && parts_.gateway != nullptr && exchange.peer().certificate_verified &&
          !exchange.peer().common_name.empty() && options_.common_names_are_users && options_.common_names_are_users();
 }
 
-net::HttpFields HttpEndpoints::cors_fields(const net::HttpRequest& request) const {
+http::HttpFields HttpEndpoints::cors_fields(const http::HttpRequest& request) const {
   std::string origin = "*";
   if (!allows_all(options_.cors_origins)) {
     origin = std::string(request.field("origin").value_or(""));
@@ -85,47 +85,47 @@ net::HttpFields HttpEndpoints::cors_fields(const net::HttpRequest& request) cons
           {"Access-Control-Allow-Headers", "accept, content-type, authorization"}};
 }
 
-void HttpEndpoints::handle(net::HttpExchangeRef exchange) {
-  const net::HttpRequest& request = exchange->request();
-  const auto path = net::decode_path(request.path());
-  if (!path) return net::HttpReply(exchange, {}).error(400, "400 Bad Request");
+void HttpEndpoints::handle(http::HttpExchangeRef exchange) {
+  const http::HttpRequest& request = exchange->request();
+  const auto path = http::decode_path(request.path());
+  if (!path) return http::HttpReply(exchange, {}).error(400, "400 Bad Request");
   if (options_.port == Port::metrics) return route(*path, std::move(exchange), {});
 
   if (!host_is_allowed(*exchange)) {
     const std::string host(host_name(request.field("host").value_or("")));
     parts_.log.warn("rejecting HTTP request to prevent DNS rebinding attacks", {{"host", host}});
-    return net::HttpReply(exchange, {}).error(421, unrecognized_host(host));
+    return http::HttpReply(exchange, {}).error(421, unrecognized_host(host));
   }
   if (expects_common_name(*path, *exchange))
-    return net::HttpReply(exchange, {})
+    return http::HttpReply(exchange, {})
         .error(400, "CommonName of client sending a request against gateway will be ignored and not used as expected");
-  net::HttpFields cors = cors_fields(request);
-  if (request.method == "OPTIONS") return net::HttpReply(exchange, std::move(cors)).respond(200, {}, "");
+  http::HttpFields cors = cors_fields(request);
+  if (request.method == "OPTIONS") return http::HttpReply(exchange, std::move(cors)).respond(200, {}, "");
   route(*path, std::move(exchange), std::move(cors));
 }
 
 // Only the gateway's streams read their body in pieces. Requests that must be rejected get their error from handle().
-std::unique_ptr<net::HttpBodySink> HttpEndpoints::receive(const net::HttpExchangeRef& exchange) {
+std::unique_ptr<http::HttpBodySink> HttpEndpoints::receive(const http::HttpExchangeRef& exchange) {
   if (options_.port != Port::client || parts_.gateway == nullptr) return nullptr;
-  const auto path = net::decode_path(exchange->request().path());
+  const auto path = http::decode_path(exchange->request().path());
   if (!path || !Gateway::is_gateway_path(*path) || !host_is_allowed(*exchange) || expects_common_name(*path, *exchange))
     return nullptr;
   return parts_.gateway->receive(*path, exchange, cors_fields(exchange->request()));
 }
 
-void HttpEndpoints::route(const std::string& path, net::HttpExchangeRef exchange, net::HttpFields cors) {
+void HttpEndpoints::route(const std::string& path, http::HttpExchangeRef exchange, http::HttpFields cors) {
   const bool on_client_port = options_.port == Port::client;
-  if (const auto clean = net::clean_target(exchange->request()))
-    return net::redirect(net::HttpReply(std::move(exchange), std::move(cors)), *clean);
+  if (const auto clean = http::clean_target(exchange->request()))
+    return http::redirect(http::HttpReply(std::move(exchange), std::move(cors)), *clean);
   if (on_client_port && parts_.gateway != nullptr && Gateway::is_gateway_path(path))
     return parts_.gateway->handle(path, std::move(exchange), std::move(cors));
-  const net::HttpReply reply(std::move(exchange), std::move(cors));
+  const http::HttpReply reply(std::move(exchange), std::move(cors));
   if (on_client_port)
-    if (const auto refusal = net::refuse_malformed_grpc(reply.request()))
+    if (const auto refusal = grpc::refuse_malformed_grpc(reply.request()))
       return refusal->status == 405 ? reply.refuse_method("POST", refusal->text)
                                     : reply.error(refusal->status, refusal->text);
   // Like Go's mux, redirect to the folder.
-  if (on_client_port && parts_.gateway != nullptr && path == "/v3") return net::redirect(reply, "/v3/");
+  if (on_client_port && parts_.gateway != nullptr && path == "/v3") return http::redirect(reply, "/v3/");
   if (path == "/metrics") return serve_metrics(reply);
   if (options_.profiles && (path + "/").starts_with("/debug/pprof/")) return options_.profiles(path, reply);
   if (health_.handle(path, reply)) return;
@@ -134,7 +134,7 @@ void HttpEndpoints::route(const std::string& path, net::HttpExchangeRef exchange
   reply.not_found();
 }
 
-void HttpEndpoints::serve_version(const net::HttpReply& reply) {
+void HttpEndpoints::serve_version(const http::HttpReply& reply) {
   if (!reply.require_method("GET")) return;
   const auto version = parts_.v3.member().cluster()->version();
   const std::string cluster = version ? version->to_string() : "not_decided";
@@ -144,20 +144,20 @@ void HttpEndpoints::serve_version(const net::HttpReply& reply) {
                             cluster, storage.empty() ? "unknown" : storage));
 }
 
-void HttpEndpoints::serve_metrics(const net::HttpReply& reply) {
+void HttpEndpoints::serve_metrics(const http::HttpReply& reply) {
   scrapes_in_flight_.add(1);
   std::string text = parts_.metrics_text ? parts_.metrics_text() : std::string();
   scrapes_in_flight_.add(-1);
   scrapes_.increment();
-  net::HttpFields fields = {{"Content-Type", "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"}};
-  if (net::accepts_gzip(reply.request().field("accept-encoding").value_or(""))) {
+  http::HttpFields fields = {{"Content-Type", "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"}};
+  if (http::accepts_gzip(reply.request().field("accept-encoding").value_or(""))) {
     fields.emplace_back("Content-Encoding", "gzip");
-    text = net::gzip(text);
+    text = http::gzip(text);
   }
   reply.respond(200, std::move(fields), std::move(text));
 }
 
-void HttpEndpoints::serve_debug_vars(const net::HttpReply& reply) {
+void HttpEndpoints::serve_debug_vars(const http::HttpReply& reply) {
   if (!reply.require_method("GET")) return;
   std::string body = "{\n";
   bool first = true;

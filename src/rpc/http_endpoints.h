@@ -10,15 +10,15 @@
 
 #include "base/log.h"
 #include "env/metrics.h"
-#include "net/http.h"
-#include "net/http_replies.h"
+#include "http/http.h"
+#include "http/http_replies.h"
 #include "rpc/gateway.h"
 #include "rpc/health_endpoints.h"
 #include "server/v3_server.h"
 
 namespace holdfast::rpc {
 
-class HttpEndpoints : public net::HttpHandler {
+class HttpEndpoints : public http::HttpHandler {
  public:
   // A variable for /debug/vars. `json` is called for each request.
   struct DebugVar {
@@ -36,7 +36,7 @@ class HttpEndpoints : public net::HttpHandler {
     std::set<std::string, std::less<>> cors_origins = {"*"};
     HealthEndpoints::Options health;
     // Answers for /debug/pprof and the paths below it (HTTP-10). Empty: they get 404.
-    std::function<void(const std::string& path, const net::HttpReply&)> profiles = {};
+    std::function<void(const std::string& path, const http::HttpReply&)> profiles = {};
     // If this returns true, the gateway rejects clients whose certificate has a common name: they expect it to identify
     // them (GW-11). Empty: never.
     std::function<bool()> common_names_are_users = {};
@@ -51,17 +51,17 @@ class HttpEndpoints : public net::HttpHandler {
   };
   HttpEndpoints(Parts parts, Options options);
 
-  void handle(net::HttpExchangeRef exchange) override;
-  std::unique_ptr<net::HttpBodySink> receive(const net::HttpExchangeRef& exchange) override;
+  void handle(http::HttpExchangeRef exchange) override;
+  std::unique_ptr<http::HttpBodySink> receive(const http::HttpExchangeRef& exchange) override;
 
  private:
-  bool host_is_allowed(const net::HttpExchange& exchange) const;
-  bool expects_common_name(const std::string& path, const net::HttpExchange& exchange) const;
-  net::HttpFields cors_fields(const net::HttpRequest& request) const;
-  void route(const std::string& path, net::HttpExchangeRef exchange, net::HttpFields cors);
-  void serve_version(const net::HttpReply& reply);
-  void serve_metrics(const net::HttpReply& reply);
-  void serve_debug_vars(const net::HttpReply& reply);
+  bool host_is_allowed(const http::HttpExchange& exchange) const;
+  bool expects_common_name(const std::string& path, const http::HttpExchange& exchange) const;
+  http::HttpFields cors_fields(const http::HttpRequest& request) const;
+  void route(const std::string& path, http::HttpExchangeRef exchange, http::HttpFields cors);
+  void serve_version(const http::HttpReply& reply);
+  void serve_metrics(const http::HttpReply& reply);
+  void serve_debug_vars(const http::HttpReply& reply);
 
   Parts parts_;
   const Options options_;

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "api/request_views.h"
-#include "net/grpc_call.h"
+#include "grpc/grpc_call.h"
 #include "rpc.pb.h"
 #include "rpc/rpc.h"
 
@@ -19,7 +19,7 @@ constexpr size_t kOutboxBytesMax = 256 * 1024;
 
 // The state of the call. Shared with the pending read, because the client may disconnect before it is ready.
 struct Exchange : std::enable_shared_from_this<Exchange> {
-  net::StreamCallRef call;
+  grpc::StreamCallRef call;
   std::string request;  // the stream's opening uses views of it
   std::unique_ptr<api::ResponseStream> stream;
   bool reading = false;  // until the stream has passed on the next message
@@ -50,9 +50,9 @@ struct Exchange : std::enable_shared_from_this<Exchange> {
   }
 };
 
-class RangeStreamSession : public net::StreamSession {
+class RangeStreamSession : public grpc::StreamSession {
  public:
-  RangeStreamSession(const Rpc& rpc, net::StreamCallRef call, api::CallContext context)
+  RangeStreamSession(const Rpc& rpc, grpc::StreamCallRef call, api::CallContext context)
       : rpc_(rpc), context_(std::move(context)), exchange_(std::make_shared<Exchange>()) {
     if (CallGate::requires_leader(*call)) ticket_ = rpc.leader.watch(call);
     exchange_->call = std::move(call);
@@ -84,7 +84,7 @@ class RangeStreamSession : public net::StreamSession {
 
 // Serves a RangeStream call: reads the next chunk once the client has received the previous ones (RS-01..08). Returns
 // null if the call was rejected; it is finished then.
-std::unique_ptr<net::StreamSession> open_range_stream(const Rpc& rpc, net::StreamCallRef call) {
+std::unique_ptr<grpc::StreamSession> open_range_stream(const Rpc& rpc, grpc::StreamCallRef call) {
   absl::Status status = rpc.gate.admit(*call, OnLearner::refused);
   if (status.ok()) {
     auto context = rpc.gate.context(*call);
@@ -99,7 +99,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-void range(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call) {
+void range(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef call) {
   const auto request = api::parse_range(call->request());
   if (!request) return rpc.replies.refuse(*call, malformed_request());
   const OnLearner on_learner = request->serializable ? OnLearner::served : OnLearner::refused;
@@ -110,7 +110,7 @@ void range(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call
   rpc.services.kv.range_in_pieces(*context, *request, client, rpc.replies.of_answer(std::move(call)));
 }
 
-void put(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call) {
+void put(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef call) {
   const auto request = api::parse_put(call->request());
   if (!request) return rpc.replies.refuse(*call, malformed_request());
   if (absl::Status status = rpc.gate.admit(*call, OnLearner::refused); !status.ok())
@@ -122,29 +122,30 @@ void put(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call) 
 
 }  // namespace
 
-void register_kv(net::GrpcServer& server, const Rpc& rpc) {
-  server.register_unary("/etcdserverpb.KV/Range", [&](net::UnaryCallRef call) { range(server, rpc, std::move(call)); });
-  server.register_unary("/etcdserverpb.KV/Put", [&](net::UnaryCallRef call) { put(server, rpc, std::move(call)); });
+void register_kv(grpc::GrpcServer& server, const Rpc& rpc) {
+  server.register_unary("/etcdserverpb.KV/Range",
+                        [&](grpc::UnaryCallRef call) { range(server, rpc, std::move(call)); });
+  server.register_unary("/etcdserverpb.KV/Put", [&](grpc::UnaryCallRef call) { put(server, rpc, std::move(call)); });
   server.register_stream(
-      "/etcdserverpb.KV/RangeStream", net::MethodKind::server_stream,
-      rpc.gate.after_login([&rpc](net::StreamCallRef call) { return open_range_stream(rpc, std::move(call)); }));
-  register_unary<pb::DeleteRangeRequest>(server, rpc, "/etcdserverpb.KV/DeleteRange", OnLearner::refused,
-                                         [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
-                                           const std::string_view bytes = call->request();
-                                           const api::Requester client = client_of(*call);
-                                           rpc.services.kv.delete_range_in_pieces(
-                                               context, *request, bytes, client,
+      "/etcdserverpb.KV/RangeStream", grpc::MethodKind::server_stream,
+      rpc.gate.after_login([&rpc](grpc::StreamCallRef call) { return open_range_stream(rpc, std::move(call)); }));
+  register_unary<pb::DeleteRangeRequest>(
+      server, rpc, "/etcdserverpb.KV/DeleteRange", OnLearner::refused,
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+        const std::string_view bytes = call->request();
+        const api::Requester client = client_of(*call);
+        rpc.services.kv.delete_range_in_pieces(context, *request, bytes, client,
                                                rpc.replies.of_answer(std::move(call)));
-                                         });
+      });
   register_unary<pb::TxnRequest>(server, rpc, "/etcdserverpb.KV/Txn", OnLearner::refused,
-                                 [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+                                 [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                    const std::string_view bytes = call->request();
                                    const api::Requester client = client_of(*call);
                                    rpc.services.kv.txn_in_pieces(context, std::move(request), bytes, client,
                                                                  rpc.replies.of_answer(std::move(call)));
                                  });
   register_unary<pb::CompactionRequest>(server, rpc, "/etcdserverpb.KV/Compact", OnLearner::refused,
-                                        [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+                                        [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                           const std::string_view bytes = call->request();
                                           rpc.services.kv.compact(context, *request, bytes,
                                                                   rpc.replies.of_bytes(std::move(call)));

@@ -22,14 +22,14 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
     });
   }
 
-  uint64_t add(net::StreamCallRef call) {
+  uint64_t add(grpc::StreamCallRef call) {
     const std::lock_guard lock(mutex_);
     calls_.emplace(++last_id_, std::move(call));
     return last_id_;
   }
 
   void remove(uint64_t id) {
-    std::map<uint64_t, net::StreamCallRef>::node_type removed;  // destroyed after the lock is released
+    std::map<uint64_t, grpc::StreamCallRef>::node_type removed;  // destroyed after the lock is released
     const std::lock_guard lock(mutex_);
     removed = calls_.extract(id);
   }
@@ -41,7 +41,7 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
 
  private:
   void look() {
-    std::map<uint64_t, net::StreamCallRef> lost;
+    std::map<uint64_t, grpc::StreamCallRef> lost;
     {
       // The lock is held while member_ is used, so that nothing uses it after stop() has returned.
       const std::lock_guard lock(mutex_);
@@ -63,7 +63,7 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
   std::mutex mutex_;
   bool stopped_ = false;
   uint64_t last_id_ = 0;
-  std::map<uint64_t, net::StreamCallRef> calls_;
+  std::map<uint64_t, grpc::StreamCallRef> calls_;
 };
 
 LeaderMonitor::LeaderMonitor(const consensus::MemberInfo& member, env::Executor& executor,
@@ -74,7 +74,7 @@ LeaderMonitor::~LeaderMonitor() { core_->stop(); }
 
 void LeaderMonitor::start() { core_->arm(); }
 
-LeaderMonitor::Ticket LeaderMonitor::watch(net::StreamCallRef call) {
+LeaderMonitor::Ticket LeaderMonitor::watch(grpc::StreamCallRef call) {
   Ticket ticket;
   ticket.core_ = core_;
   ticket.id_ = core_->add(std::move(call));

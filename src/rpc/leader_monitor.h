@@ -8,7 +8,7 @@
 #include "consensus/member_info.h"
 #include "env/clock.h"
 #include "env/executor.h"
-#include "net/grpc_call.h"
+#include "grpc/grpc_call.h"
 
 namespace holdfast::rpc {
 
@@ -37,7 +37,7 @@ class LeaderMonitor {
     uint64_t id_ = 0;
   };
   // Registers a stream. Without a leader, it is finished on its own thread with `no_leader`. Thread-safe.
-  Ticket watch(net::StreamCallRef call);
+  Ticket watch(grpc::StreamCallRef call);
 
  private:
   std::shared_ptr<Core> core_;  // shared with the timer and the tickets

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "base/wire.h"
-#include "net/grpc_call.h"
+#include "grpc/grpc_call.h"
 #include "rpc.pb.h"
 #include "rpc/rpc.h"
 
@@ -28,9 +28,9 @@ std::optional<LeaseId> requested_lease(std::string_view bytes) {
   return id;
 }
 
-class KeepAliveSession : public net::StreamSession {
+class KeepAliveSession : public grpc::StreamSession {
  public:
-  KeepAliveSession(const Rpc& rpc, net::StreamCallRef call) : rpc_(rpc), call_(std::move(call)) {
+  KeepAliveSession(const Rpc& rpc, grpc::StreamCallRef call) : rpc_(rpc), call_(std::move(call)) {
     if (CallGate::requires_leader(*call_)) ticket_ = rpc.leader.watch(call_);
   }
 
@@ -69,13 +69,13 @@ class KeepAliveSession : public net::StreamSession {
     count_failure(reason);
     call_->finish(reason);
   }
-  static void reply(net::StreamCall& call, absl::StatusOr<std::string> response) {
+  static void reply(grpc::StreamCall& call, absl::StatusOr<std::string> response) {
     if (!response.ok()) return call.finish(to_wire(response.status()));
     call.write(*std::move(response));
   }
 
   const Rpc& rpc_;
-  const net::StreamCallRef call_;
+  const grpc::StreamCallRef call_;
   LeaderMonitor::Ticket ticket_;
   bool full_ = false;
 };
@@ -84,7 +84,7 @@ class KeepAliveSession : public net::StreamSession {
 
 // Serves a LeaseKeepAlive stream: renews a lease for each request and answers in order (LEA-05, LEA-06). Returns null
 // if the call was rejected; it is finished then.
-std::unique_ptr<net::StreamSession> open_lease_keep_alive(const Rpc& rpc, net::StreamCallRef call) {
+std::unique_ptr<grpc::StreamSession> open_lease_keep_alive(const Rpc& rpc, grpc::StreamCallRef call) {
   const absl::Status status = rpc.gate.admit(*call, OnLearner::refused);
   if (status.ok()) return std::make_unique<KeepAliveSession>(rpc, std::move(call));
   call->finish(to_wire(status));
@@ -93,29 +93,29 @@ std::unique_ptr<net::StreamSession> open_lease_keep_alive(const Rpc& rpc, net::S
 
 namespace pb = etcdserverpb;
 
-void register_lease(net::GrpcServer& server, const Rpc& rpc) {
+void register_lease(grpc::GrpcServer& server, const Rpc& rpc) {
   register_unary<pb::LeaseGrantRequest>(server, rpc, "/etcdserverpb.Lease/LeaseGrant", OnLearner::refused,
-                                        [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+                                        [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                           const std::string_view bytes = call->request();
                                           rpc.services.lease.grant(context, *request, bytes,
                                                                    rpc.replies.of_bytes(std::move(call)));
                                         });
-  register_unary<pb::LeaseRevokeRequest>(server, rpc, "/etcdserverpb.Lease/LeaseRevoke", OnLearner::refused,
-                                         [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
-                                           const std::string_view bytes = call->request();
-                                           rpc.services.lease.revoke(context, *request, bytes,
-                                                                     rpc.replies.of_bytes(std::move(call)));
-                                         });
+  register_unary<pb::LeaseRevokeRequest>(
+      server, rpc, "/etcdserverpb.Lease/LeaseRevoke", OnLearner::refused,
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+        const std::string_view bytes = call->request();
+        rpc.services.lease.revoke(context, *request, bytes, rpc.replies.of_bytes(std::move(call)));
+      });
   server.register_stream(
-      "/etcdserverpb.Lease/LeaseKeepAlive", net::MethodKind::bidi_stream,
-      rpc.gate.after_login([&rpc](net::StreamCallRef call) { return open_lease_keep_alive(rpc, std::move(call)); }));
+      "/etcdserverpb.Lease/LeaseKeepAlive", grpc::MethodKind::bidi_stream,
+      rpc.gate.after_login([&rpc](grpc::StreamCallRef call) { return open_lease_keep_alive(rpc, std::move(call)); }));
   register_unary<pb::LeaseTimeToLiveRequest>(
       server, rpc, "/etcdserverpb.Lease/LeaseTimeToLive", OnLearner::refused,
-      [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         rpc.services.lease.time_to_live(context, *request, rpc.replies.of_bytes(std::move(call)));
       });
   register_unary<pb::LeaseLeasesRequest>(server, rpc, "/etcdserverpb.Lease/LeaseLeases", OnLearner::refused,
-                                         [&rpc](net::UnaryCallRef call, auto, const api::CallContext& context) {
+                                         [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
                                            const api::Requester client = client_of(*call);
                                            rpc.services.lease.list(context, client,
                                                                    rpc.replies.of_bytes(std::move(call)));

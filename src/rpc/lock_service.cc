@@ -38,7 +38,7 @@ absl::Status from_library(const absl::Status& status) {
 
 // The client of one call. Retries are left to the caller, who knows other members, and size limits to the server.
 struct CallersClient {
-  CallersClient(const net::GrpcServer& server, const net::Call& call)
+  CallersClient(const grpc::GrpcServer& server, const grpc::Call& call)
       : transport(server, call),
         client(transport, {.max_request_bytes = INT32_MAX, .max_attempts = 1}),
         watcher(client, {}) {}
@@ -51,7 +51,7 @@ struct CallersClient {
 // Handles one unary call, and keeps itself alive until it has answered.
 class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCall> {
  public:
-  LockOrElectionCall(const net::GrpcServer& server, const Rpc& rpc, net::UnaryCallRef call)
+  LockOrElectionCall(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef call)
       : rpc_(rpc), call_(std::move(call)), local_(server, *call_), steps_(local_.client) {}
 
   template <class Request>
@@ -167,7 +167,7 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
   }
 
   const Rpc& rpc_;
-  const net::UnaryCallRef call_;
+  const grpc::UnaryCallRef call_;
   CallersClient local_;
   client::Steps steps_;
   int64_t lease_ = 0;
@@ -176,9 +176,9 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
 };
 
 // Sends each leader of an election, and each value that it proclaims (ELC-04).
-class ObserverSession final : public net::StreamSession {
+class ObserverSession final : public grpc::StreamSession {
  public:
-  ObserverSession(const net::GrpcServer& server, const Rpc& rpc, net::StreamCallRef call)
+  ObserverSession(const grpc::GrpcServer& server, const Rpc& rpc, grpc::StreamCallRef call)
       : call_(call), local_(server, *call) {
     if (CallGate::requires_leader(*call)) ticket_ = rpc.leader.watch(std::move(call));
   }
@@ -214,7 +214,7 @@ class ObserverSession final : public net::StreamSession {
     });
   }
 
-  const net::StreamCallRef call_;
+  const grpc::StreamCallRef call_;
   CallersClient local_;
   pb::RangeResponse leader_;
   std::optional<client::AsyncObserver> observer_;
@@ -224,10 +224,10 @@ class ObserverSession final : public net::StreamSession {
 };
 
 template <class Request>
-void register_on_library(net::GrpcServer& server, const Rpc& rpc, std::string_view path) {
+void register_on_library(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path) {
   register_unary<Request>(
       server, rpc, path, OnLearner::refused,
-      [&rpc, &server](net::UnaryCallRef call, auto request, const api::CallContext&) {
+      [&rpc, &server](grpc::UnaryCallRef call, auto request, const api::CallContext&) {
         std::make_shared<LockOrElectionCall>(server, rpc, std::move(call))->start(*request);
       },
       User::anonymous);
@@ -235,18 +235,18 @@ void register_on_library(net::GrpcServer& server, const Rpc& rpc, std::string_vi
 
 }  // namespace
 
-void register_lock(net::GrpcServer& server, const Rpc& rpc) {
+void register_lock(grpc::GrpcServer& server, const Rpc& rpc) {
   register_on_library<v3lockpb::LockRequest>(server, rpc, "/v3lockpb.Lock/Lock");
   register_on_library<v3lockpb::UnlockRequest>(server, rpc, "/v3lockpb.Lock/Unlock");
 }
 
-void register_election(net::GrpcServer& server, const Rpc& rpc) {
+void register_election(grpc::GrpcServer& server, const Rpc& rpc) {
   register_on_library<epb::CampaignRequest>(server, rpc, "/v3electionpb.Election/Campaign");
   register_on_library<epb::ProclaimRequest>(server, rpc, "/v3electionpb.Election/Proclaim");
   register_on_library<epb::LeaderRequest>(server, rpc, "/v3electionpb.Election/Leader");
   register_on_library<epb::ResignRequest>(server, rpc, "/v3electionpb.Election/Resign");
-  server.register_stream("/v3electionpb.Election/Observe", net::MethodKind::server_stream,
-                         [&rpc, &server](net::StreamCallRef call) -> std::unique_ptr<net::StreamSession> {
+  server.register_stream("/v3electionpb.Election/Observe", grpc::MethodKind::server_stream,
+                         [&rpc, &server](grpc::StreamCallRef call) -> std::unique_ptr<grpc::StreamSession> {
                            const absl::Status status = rpc.gate.admit(*call, OnLearner::refused);
                            if (status.ok()) return std::make_unique<ObserverSession>(server, rpc, std::move(call));
                            call->finish(to_wire(status));

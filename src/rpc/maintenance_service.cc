@@ -6,7 +6,7 @@
 
 #include "apply/serialize.h"
 #include "base/errors.h"
-#include "net/grpc_call.h"
+#include "grpc/grpc_call.h"
 #include "rpc.pb.h"
 #include "rpc/rpc.h"
 
@@ -25,7 +25,7 @@ constexpr env::Duration kCheckInterval = std::chrono::seconds(10);
 
 // The state of the call. Shared with pending reads, because the client may disconnect before they finish.
 struct Transfer : std::enable_shared_from_this<Transfer> {
-  net::StreamCallRef call;
+  grpc::StreamCallRef call;
   std::unique_ptr<api::DatabaseSnapshot> snapshot;
   uint64_t sent = 0;
   bool waiting = false;
@@ -88,9 +88,9 @@ struct Transfer : std::enable_shared_from_this<Transfer> {
   }
 };
 
-class SnapshotSession : public net::StreamSession {
+class SnapshotSession : public grpc::StreamSession {
  public:
-  SnapshotSession(const Rpc& rpc, net::StreamCallRef call, api::CallContext context)
+  SnapshotSession(const Rpc& rpc, grpc::StreamCallRef call, api::CallContext context)
       : rpc_(rpc), context_(std::move(context)), transfer_(std::make_shared<Transfer>()) {
     if (CallGate::requires_leader(*call)) ticket_ = rpc.leader.watch(call);
     transfer_->call = std::move(call);
@@ -120,7 +120,7 @@ class SnapshotSession : public net::StreamSession {
 
 // Serves a Maintenance.Snapshot call: reads the next piece once the client has received the previous ones (MNT-08,
 // TRP-37). Returns null if the call was rejected; it is finished then.
-std::unique_ptr<net::StreamSession> open_snapshot(const Rpc& rpc, net::StreamCallRef call) {
+std::unique_ptr<grpc::StreamSession> open_snapshot(const Rpc& rpc, grpc::StreamCallRef call) {
   absl::Status status = rpc.gate.admit(*call, OnLearner::served);
   if (status.ok()) {
     auto context = rpc.gate.context(*call);
@@ -133,31 +133,31 @@ std::unique_ptr<net::StreamSession> open_snapshot(const Rpc& rpc, net::StreamCal
 
 namespace pb = etcdserverpb;
 
-void register_cluster(net::GrpcServer& server, const Rpc& rpc) {
+void register_cluster(grpc::GrpcServer& server, const Rpc& rpc) {
   register_unary<pb::MemberListRequest>(
       server, rpc, "/etcdserverpb.Cluster/MemberList", OnLearner::refused,
-      [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         const auto consistency = request->linearizable() ? api::Consistency::linearizable : api::Consistency::local;
         rpc.services.cluster.member_list(context, consistency, rpc.replies.of_bytes(std::move(call)));
       });
   register_unary<pb::MemberAddRequest>(server, rpc, "/etcdserverpb.Cluster/MemberAdd", OnLearner::refused,
-                                       [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+                                       [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                          rpc.services.cluster.member_add(context, *request,
                                                                          rpc.replies.of_bytes(std::move(call)));
                                        });
   register_unary<pb::MemberRemoveRequest>(
       server, rpc, "/etcdserverpb.Cluster/MemberRemove", OnLearner::refused,
-      [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         rpc.services.cluster.member_remove(context, MemberId(request->id()), rpc.replies.of_bytes(std::move(call)));
       });
   register_unary<pb::MemberUpdateRequest>(
       server, rpc, "/etcdserverpb.Cluster/MemberUpdate", OnLearner::refused,
-      [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         rpc.services.cluster.member_update(context, *request, rpc.replies.of_bytes(std::move(call)));
       });
   register_unary<pb::MemberPromoteRequest>(
       server, rpc, "/etcdserverpb.Cluster/MemberPromote", OnLearner::refused,
-      [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         std::string token(token_of(*call).value_or(""));
         rpc.services.cluster.member_promote(context, MemberId(request->id()), std::move(token),
                                             rpc.replies.of_bytes(std::move(call)));
@@ -168,7 +168,7 @@ namespace pb = etcdserverpb;
 
 namespace {
 
-void defragment(const Rpc& rpc, net::UnaryCallRef call, const api::CallContext& context) {
+void defragment(const Rpc& rpc, grpc::UnaryCallRef call, const api::CallContext& context) {
   if (rpc.during_defragment == HealthDuringDefragment::not_serving) rpc.health.set(GrpcHealth::Serving::no);
   const api::Requester client = client_of(*call);
   rpc.services.maintenance.defragment(context, client,
@@ -181,43 +181,43 @@ void defragment(const Rpc& rpc, net::UnaryCallRef call, const api::CallContext& 
 
 }  // namespace
 
-void register_maintenance(net::GrpcServer& server, const Rpc& rpc) {
+void register_maintenance(grpc::GrpcServer& server, const Rpc& rpc) {
   register_unary<pb::AlarmRequest>(server, rpc, "/etcdserverpb.Maintenance/Alarm", OnLearner::refused,
-                                   [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+                                   [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                      const std::string_view bytes = call->request();
                                      rpc.services.maintenance.alarm(context, *request, bytes,
                                                                     rpc.replies.of_bytes(std::move(call)));
                                    });
   register_unary<pb::StatusRequest>(server, rpc, "/etcdserverpb.Maintenance/Status", OnLearner::served,
-                                    [&rpc](net::UnaryCallRef call, auto, const api::CallContext& context) {
+                                    [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
                                       rpc.services.maintenance.status(context, rpc.replies.of_bytes(std::move(call)));
                                     });
   register_unary<pb::HashRequest>(server, rpc, "/etcdserverpb.Maintenance/Hash", OnLearner::refused,
-                                  [&rpc](net::UnaryCallRef call, auto, const api::CallContext& context) {
+                                  [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
                                     const api::Requester client = client_of(*call);
                                     rpc.services.maintenance.hash(context, client,
                                                                   rpc.replies.of_bytes(std::move(call)));
                                   });
   register_unary<pb::HashKVRequest>(server, rpc, "/etcdserverpb.Maintenance/HashKV", OnLearner::refused,
-                                    [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+                                    [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                       const api::Requester client = client_of(*call);
                                       rpc.services.maintenance.hash_kv(context, client, Revision(request->revision()),
                                                                        rpc.replies.of_bytes(std::move(call)));
                                     });
   server.register_stream(
-      "/etcdserverpb.Maintenance/Snapshot", net::MethodKind::server_stream,
-      rpc.gate.after_login([&rpc](net::StreamCallRef call) { return open_snapshot(rpc, std::move(call)); }));
+      "/etcdserverpb.Maintenance/Snapshot", grpc::MethodKind::server_stream,
+      rpc.gate.after_login([&rpc](grpc::StreamCallRef call) { return open_snapshot(rpc, std::move(call)); }));
   register_unary<pb::DefragmentRequest>(server, rpc, "/etcdserverpb.Maintenance/Defragment", OnLearner::refused,
-                                        [&rpc](net::UnaryCallRef call, auto, const api::CallContext& context) {
+                                        [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
                                           defragment(rpc, std::move(call), context);
                                         });
   register_unary<pb::MoveLeaderRequest>(server, rpc, "/etcdserverpb.Maintenance/MoveLeader", OnLearner::refused,
-                                        [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+                                        [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                           rpc.services.maintenance.move_leader(context, MemberId(request->targetid()),
                                                                                rpc.replies.of_bytes(std::move(call)));
                                         });
   register_unary<pb::DowngradeRequest>(server, rpc, "/etcdserverpb.Maintenance/Downgrade", OnLearner::refused,
-                                       [&rpc](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+                                       [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                          rpc.services.maintenance.downgrade(context, *request,
                                                                             rpc.replies.of_bytes(std::move(call)));
                                        });

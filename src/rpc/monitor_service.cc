@@ -92,26 +92,26 @@ void MonitorService::survey(env::Executor& thread, Traffic::Found found) {
   });
 }
 
-void MonitorService::register_on(net::GrpcServer& server) {
+void MonitorService::register_on(grpc::GrpcServer& server) {
   const Rpc& rpc = parts_.rpc;
   const auth::Permissions& permissions = parts_.permissions;
-  const auto permitted = [&rpc](net::UnaryCall& call, const absl::Status& status) {
+  const auto permitted = [&rpc](grpc::UnaryCall& call, const absl::Status& status) {
     if (!status.ok()) rpc.replies.answer(call, status);
     return status.ok();
   };
   register_unary<holdfastpb::OverviewRequest>(
       server, rpc, "/holdfastpb.Monitor/Overview", OnLearner::served,
-      [this, permitted, &permissions](net::UnaryCallRef call, auto, const api::CallContext& context) {
+      [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
         if (permitted(*call, permissions.require_user(context.caller))) overview(*call);
       });
   register_unary<holdfastpb::TopRequest>(
       server, rpc, "/holdfastpb.Monitor/Top", OnLearner::served,
-      [this, permitted, &permissions](net::UnaryCallRef call, auto, const api::CallContext& context) {
+      [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
         if (permitted(*call, permissions.require_admin(context.caller))) top(*call);
       });
   register_unary<holdfastpb::InspectRequest>(
       server, rpc, "/holdfastpb.Monitor/Inspect", OnLearner::served,
-      [this, permitted, &permissions](net::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [this, permitted, &permissions](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         if (!permitted(*call, permissions.require_admin(context.caller))) return;
         if (!request->clock_only()) return inspect(std::move(call));
         holdfastpb::InspectResponse response;
@@ -120,7 +120,7 @@ void MonitorService::register_on(net::GrpcServer& server) {
       });
 }
 
-void MonitorService::overview(net::UnaryCall& call) {
+void MonitorService::overview(grpc::UnaryCall& call) {
   holdfastpb::OverviewResponse response;
   add_members(response);
   const std::vector<Traffic::Sample> history = parts_.traffic.history();
@@ -190,7 +190,7 @@ MonitorService::Contacts MonitorService::contacts() {
   return age < kContactAgeMax ? *contacts_ : Contacts();
 }
 
-void MonitorService::top(net::UnaryCall& call) {
+void MonitorService::top(grpc::UnaryCall& call) {
   const Traffic::Report report = parts_.traffic.report();
   holdfastpb::TopResponse response;
   response.set_member_id(parts_.member.member_id().value);
@@ -200,7 +200,7 @@ void MonitorService::top(net::UnaryCall& call) {
   parts_.rpc.replies.answer(call, response);
 }
 
-void MonitorService::inspect(net::UnaryCallRef call) {
+void MonitorService::inspect(grpc::UnaryCallRef call) {
   if (++inspections_ > kInspectionsMax) {
     --inspections_;
     return parts_.rpc.replies.answer(*call, error(EtcdError::too_many_requests));
@@ -210,7 +210,7 @@ void MonitorService::inspect(net::UnaryCallRef call) {
     if (!call->cancelled()) parts_.inspect(response);
     response.set_unix_time_ns(parts_.inspector.clock().unix_nanoseconds());
     --inspections_;
-    net::finish_on_own_thread(std::move(call), net::OutMessage{apply::serialize_small(response), {}});
+    grpc::finish_on_own_thread(std::move(call), grpc::OutMessage{apply::serialize_small(response), {}});
   });
 }
 

@@ -45,7 +45,7 @@ class MonitorService {
   // Starts `traffic`.
   explicit MonitorService(Parts parts);
 
-  void register_on(net::GrpcServer& server);
+  void register_on(grpc::GrpcServer& server);
 
  private:
   // The answers of the other members.
@@ -56,11 +56,11 @@ class MonitorService {
   };
 
   void survey(env::Executor& thread, Traffic::Found found);
-  void overview(net::UnaryCall& call);
+  void overview(grpc::UnaryCall& call);
   void add_members(holdfastpb::OverviewResponse& response);
   Contacts contacts();
-  void top(net::UnaryCall& call);
-  void inspect(net::UnaryCallRef call);
+  void top(grpc::UnaryCall& call);
+  void inspect(grpc::UnaryCallRef call);
 
   const Parts parts_;
   std::atomic<int> inspections_{0};  // running or waiting

@@ -82,7 +82,7 @@ Stats txn_stats(std::string_view request, std::string_view response) {
   return stats;
 }
 
-Stats stats_of(const net::UnaryCall& call, std::string_view response) {
+Stats stats_of(const grpc::UnaryCall& call, std::string_view response) {
   const std::string& path = call.method().path;
   if (path == "/etcdserverpb.KV/Range") return range_stats(call.request(), response);
   if (path == "/etcdserverpb.KV/Put") return put_stats(call.request(), response);
@@ -147,7 +147,7 @@ std::string_view parse_request(std::string_view bytes, google::protobuf::Message
   return parse(known, message) ? std::string_view() : kMalformed;
 }
 
-void Replies::log_request(const net::UnaryCall& call, std::string_view response, const Pieces* pieces,
+void Replies::log_request(const grpc::UnaryCall& call, std::string_view response, const Pieces* pieces,
                           env::Duration took) const {
   Stats stats = stats_of(call, response);
   if (pieces != nullptr) stats.response_size = static_cast<int64_t>(pieces->size());

@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "env/clock.h"
 #include "google/protobuf/message.h"
-#include "net/grpc_call.h"
+#include "grpc/grpc_call.h"
 
 namespace holdfast::rpc {
 
@@ -41,18 +41,18 @@ class Replies {
   Replies(Logger& log, Options options) : log_(log), options_(options) {}
 
   // Rejects a call before its method runs. Such calls aren't logged as slow requests.
-  void refuse(net::UnaryCall& call, const absl::Status& status) const { call.finish(status); }
+  void refuse(grpc::UnaryCall& call, const absl::Status& status) const { call.finish(status); }
   // Answers with a serialized response that includes its header.
-  void answer(net::UnaryCall& call, std::string response) const {
+  void answer(grpc::UnaryCall& call, std::string response) const {
     log_if_slow(call, response);
     call.finish(std::move(response));
   }
-  void answer(net::UnaryCall& call, const absl::Status& status) const {
+  void answer(grpc::UnaryCall& call, const absl::Status& status) const {
     log_if_slow(call, {});
     call.finish(to_wire(status));
   }
   // Answers with a response whose header is complete, or with an error if it is too large.
-  void answer(net::UnaryCall& call, const google::protobuf::MessageLite& response) const {
+  void answer(grpc::UnaryCall& call, const google::protobuf::MessageLite& response) const {
     absl::StatusOr<std::string> bytes = apply::serialize(response);
     if (!bytes.ok()) return answer(call, bytes.status());
     answer(call, *std::move(bytes));
@@ -60,34 +60,34 @@ class Replies {
 
   // Answers an error, or repeats a read that was held back. Such a read fails with CANCELLED, and nothing else does
   // while the client still waits.
-  void answer_or_repeat(net::UnaryCall& call, const absl::Status& status) const {
+  void answer_or_repeat(grpc::UnaryCall& call, const absl::Status& status) const {
     if (!absl::IsCancelled(status) || !call.repeat_if_held_back()) answer(call, status);
   }
 
   // Returns a callback for the services that answers `call`.
-  auto of_bytes(net::UnaryCallRef call) const {
+  auto of_bytes(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<std::string> response) {
       if (!response.ok()) return answer_or_repeat(*call, response.status());
       answer(*call, *std::move(response));
     };
   }
-  auto of_answer(net::UnaryCallRef call) const {
+  auto of_answer(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<api::Answer>&& response) {
       if (!response.ok()) return answer_or_repeat(*call, response.status());
       if (response->pieces == nullptr) return answer(*call, std::move(response->bytes));
       log_if_slow(*call, response->bytes, response->pieces.get());
-      call->finish(net::OutMessage{.pieces = std::move(response->pieces)});
+      call->finish(grpc::OutMessage{.pieces = std::move(response->pieces)});
     };
   }
 
  private:
   // `response` and `pieces` are as in api::Answer.
-  void log_if_slow(const net::UnaryCall& call, std::string_view response, const Pieces* pieces = nullptr) const {
+  void log_if_slow(const grpc::UnaryCall& call, std::string_view response, const Pieces* pieces = nullptr) const {
     const env::Duration took = call.executor().now() - call.started_at();
     if (took > options_.warning_unary_request_duration || log_.enabled(LogLevel::debug))
       log_request(call, response, pieces, took);
   }
-  void log_request(const net::UnaryCall& call, std::string_view response, const Pieces* pieces,
+  void log_request(const grpc::UnaryCall& call, std::string_view response, const Pieces* pieces,
                    env::Duration took) const;
 
   Logger& log_;

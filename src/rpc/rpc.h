@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "api/services.h"
-#include "net/grpc_server.h"
+#include "grpc/grpc_server.h"
 #include "rpc/audit_log.h"
 #include "rpc/call_gate.h"
 #include "rpc/grpc_health.h"
@@ -36,12 +36,12 @@ struct Rpc {
 // identify the caller.
 enum class User : uint8_t { identified, anonymous };
 
-// Registers a method. `run(net::UnaryCallRef, std::unique_ptr<Request>, const api::CallContext&)` is called for each
+// Registers a method. `run(grpc::UnaryCallRef, std::unique_ptr<Request>, const api::CallContext&)` is called for each
 // accepted call. Like all handlers here it keeps a reference to `rpc`, which must outlive the server.
 template <class Request, class Run>
-void register_unary(net::GrpcServer& server, const Rpc& rpc, std::string_view path, OnLearner on_learner, Run run,
+void register_unary(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path, OnLearner on_learner, Run run,
                     User user = User::identified) {
-  server.register_unary(path, [&server, &rpc, on_learner, user, run = std::move(run)](net::UnaryCallRef call) {
+  server.register_unary(path, [&server, &rpc, on_learner, user, run = std::move(run)](grpc::UnaryCallRef call) {
     auto request = std::make_unique<Request>();
     if (const std::string_view why = parse_request(call->request(), *request); !why.empty())
       return rpc.replies.refuse(*call, malformed_request(why));
@@ -55,14 +55,14 @@ void register_unary(net::GrpcServer& server, const Rpc& rpc, std::string_view pa
   });
 }
 
-void register_kv(net::GrpcServer& server, const Rpc& rpc);
-void register_lease(net::GrpcServer& server, const Rpc& rpc);
-void register_cluster(net::GrpcServer& server, const Rpc& rpc);
-void register_maintenance(net::GrpcServer& server, const Rpc& rpc);
+void register_kv(grpc::GrpcServer& server, const Rpc& rpc);
+void register_lease(grpc::GrpcServer& server, const Rpc& rpc);
+void register_cluster(grpc::GrpcServer& server, const Rpc& rpc);
+void register_maintenance(grpc::GrpcServer& server, const Rpc& rpc);
 // These two call other methods of `server`.
-void register_lock(net::GrpcServer& server, const Rpc& rpc);
-void register_election(net::GrpcServer& server, const Rpc& rpc);
-void register_auth(net::GrpcServer& server, const Rpc& rpc);
-void register_health(net::GrpcServer& server, const Rpc& rpc);
+void register_lock(grpc::GrpcServer& server, const Rpc& rpc);
+void register_election(grpc::GrpcServer& server, const Rpc& rpc);
+void register_auth(grpc::GrpcServer& server, const Rpc& rpc);
+void register_health(grpc::GrpcServer& server, const Rpc& rpc);
 
 }  // namespace holdfast::rpc

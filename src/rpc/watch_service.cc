@@ -102,9 +102,9 @@ constexpr uint64_t kOverheadBytes = 512 * 1024;
 // pauses at 16 queued answers.
 constexpr size_t kWaitingBytesMax = 128 * 1024;
 
-class WatchSession : public net::StreamSession, public mvcc::WatchSink {
+class WatchSession : public grpc::StreamSession, public mvcc::WatchSink {
  public:
-  WatchSession(const Rpc& rpc, net::StreamCallRef call) : rpc_(rpc), call_(std::move(call)) {
+  WatchSession(const Rpc& rpc, grpc::StreamCallRef call) : rpc_(rpc), call_(std::move(call)) {
     if (CallGate::requires_leader(*call_)) ticket_ = rpc.leader.watch(call_);
   }
   void begin(std::unique_ptr<WatchRequests> requests) { requests_ = std::move(requests); }
@@ -136,11 +136,11 @@ class WatchSession : public net::StreamSession, public mvcc::WatchSink {
   size_t memory_bytes() const override { return requests_->memory_bytes(); }
 
   void send(std::string head, SharedBytes tail) override {
-    call_->write(net::OutMessage{std::move(head), std::move(tail)});
+    call_->write(grpc::OutMessage{std::move(head), std::move(tail)});
   }
   bool takes_pieces() const override { return true; }
   void send_pieces(std::unique_ptr<Pieces> response) override {
-    call_->write(net::OutMessage{.pieces = std::move(response)});
+    call_->write(grpc::OutMessage{.pieces = std::move(response)});
   }
   size_t waiting_bytes() const override { return call_->outbox_bytes(); }
   std::string_view client() const override { return call_->peer().address; }
@@ -149,7 +149,7 @@ class WatchSession : public net::StreamSession, public mvcc::WatchSink {
   void count_failure(const absl::Status& reason) const { rpc_.stream_failures.on_receive("watch", "watch", reason); }
 
   const Rpc& rpc_;
-  const net::StreamCallRef call_;
+  const grpc::StreamCallRef call_;
   LeaderMonitor::Ticket ticket_;
   std::unique_ptr<WatchRequests> requests_;
   bool paused_ = false;
@@ -177,20 +177,20 @@ WatchService::WatchService(const Rpc& rpc, std::shared_ptr<mvcc::WatchFeed> feed
 
 WatchService::~WatchService() = default;
 
-void WatchService::register_on(net::GrpcServer& server) {
+void WatchService::register_on(grpc::GrpcServer& server) {
   server.register_stream(
-      "/etcdserverpb.Watch/Watch", net::MethodKind::bidi_stream,
-      rpc_.gate.after_login([this](net::StreamCallRef call) { return open_stream(std::move(call)); }));
+      "/etcdserverpb.Watch/Watch", grpc::MethodKind::bidi_stream,
+      rpc_.gate.after_login([this](grpc::StreamCallRef call) { return open_stream(std::move(call)); }));
 }
 
-std::unique_ptr<net::StreamSession> WatchService::open_stream(net::StreamCallRef call) {
+std::unique_ptr<grpc::StreamSession> WatchService::open_stream(grpc::StreamCallRef call) {
   if (absl::Status status = rpc_.gate.admit(*call, OnLearner::refused); !status.ok()) {
     call->finish(to_wire(status));
     return nullptr;
   }
   auto session = std::make_unique<WatchSession>(rpc_, call);
   // The session keeps the call alive, and the callback belongs to the session.
-  const net::StreamCall* asking = call.get();
+  const grpc::StreamCall* asking = call.get();
   session->begin(open(
       call->executor(),
       [this, asking]() -> absl::StatusOr<auth::Caller> {

@@ -72,7 +72,7 @@ class WatchService {
                Options options);
   ~WatchService();
 
-  void register_on(net::GrpcServer& server);
+  void register_on(grpc::GrpcServer& server);
 
   // Opens a watch stream for a transport other than gRPC. Its watchers run on `executor`, where this must be called.
   std::unique_ptr<WatchRequests> open(env::Executor& executor, WatchRequests::Identify identify, mvcc::WatchSink& sink);
@@ -80,7 +80,7 @@ class WatchService {
   std::shared_ptr<mvcc::WatchHub> hub(env::Executor& executor);
 
  private:
-  std::unique_ptr<net::StreamSession> open_stream(net::StreamCallRef call);
+  std::unique_ptr<grpc::StreamSession> open_stream(grpc::StreamCallRef call);
   env::Duration jitter();
 
   const Rpc& rpc_;

@@ -1,3 +1,3 @@
 holdfast_library(tracing
   SOURCES call_tracer.cc span_exporter.cc spans.cc
-  DEPENDS base env api client consensus net rpc proto)
+  DEPENDS base env api client consensus net http grpc rpc proto)

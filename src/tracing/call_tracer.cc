@@ -26,7 +26,7 @@ bool is_server_error(absl::StatusCode code) {
 // The spans of one call: that of the call, below it that of each request, and below that the steps of a write.
 class CallTracer::Trace {
  public:
-  Trace(const Parts& parts, const net::Call& call, const std::optional<TraceParent>& parent)
+  Trace(const Parts& parts, const grpc::Call& call, const std::optional<TraceParent>& parent)
       : parts_(parts),
         method_(call.method()),
         clock_(call.executor().clock()),
@@ -39,7 +39,7 @@ class CallTracer::Trace {
   }
   ~Trace() { parts_.proposals.take(proposal_); }
 
-  const net::MethodInfo& method() const { return method_; }
+  const grpc::MethodInfo& method() const { return method_; }
 
   // Returns false if the request has no span. A handler that runs again continues the span.
   bool begin_request(std::string_view request) {
@@ -59,7 +59,7 @@ class CallTracer::Trace {
     emit(*std::exchange(request_, std::nullopt), id, call_id_, request_began_, end);
   }
 
-  void end_call(const net::Call& call, absl::StatusCode code) {
+  void end_call(const grpc::Call& call, absl::StatusCode code) {
     end_request();
     otlp::Span span;
     span.set_name(method_.path.substr(1));
@@ -116,7 +116,7 @@ class CallTracer::Trace {
   }
 
   const Parts& parts_;
-  const net::MethodInfo& method_;
+  const grpc::MethodInfo& method_;
   const env::Clock& clock_;
   const int64_t unix_offset_;  // taken once, so that the spans fit together even if the wall clock jumps
   const std::string trace_id_, parent_id_, call_id_;
@@ -127,39 +127,39 @@ class CallTracer::Trace {
 };
 
 // Records a span for each request of a stream.
-class CallTracer::TracedSession final : public net::StreamSession {
+class CallTracer::TracedSession final : public grpc::StreamSession {
  public:
-  TracedSession(std::unique_ptr<net::StreamSession> session, std::shared_ptr<Trace> trace)
+  TracedSession(std::unique_ptr<grpc::StreamSession> session, std::shared_ptr<Trace> trace)
       : session_(std::move(session)), trace_(std::move(trace)) {}
 
   void on_message(std::string_view message) override {
     trace_->begin_request(message);
     session_->on_message(message);
     // The only request of a server stream lasts as long as the call.
-    if (trace_->method().kind != net::MethodKind::server_stream) trace_->end_request();
+    if (trace_->method().kind != grpc::MethodKind::server_stream) trace_->end_request();
   }
   void on_half_close() override { session_->on_half_close(); }
   void on_drained() override { session_->on_drained(); }
   void on_cancel(const absl::Status& reason) override { session_->on_cancel(reason); }
 
  private:
-  const std::unique_ptr<net::StreamSession> session_;
+  const std::unique_ptr<grpc::StreamSession> session_;
   const std::shared_ptr<Trace> trace_;  // shared with the tracer
 };
 
-void CallTracer::attach(net::GrpcServer& server) {
-  server.wrap_handlers([this](net::GrpcServer::Method& method) {
+void CallTracer::attach(grpc::GrpcServer& server) {
+  server.wrap_handlers([this](grpc::GrpcServer::Method& method) {
     if (method.unary) {
-      method.unary = [this, next = method.unary](net::UnaryCallRef call) { run_unary(next, std::move(call)); };
+      method.unary = [this, next = method.unary](grpc::UnaryCallRef call) { run_unary(next, std::move(call)); };
     } else {
-      method.stream = [this, next = method.stream](net::StreamCallRef call) {
+      method.stream = [this, next = method.stream](grpc::StreamCallRef call) {
         return open_stream(next, std::move(call));
       };
     }
   });
 }
 
-std::shared_ptr<CallTracer::Trace> CallTracer::trace_of(const net::Call& call) {
+std::shared_ptr<CallTracer::Trace> CallTracer::trace_of(const grpc::Call& call) {
   const auto parent = parse_traceparent(call.metadata("traceparent").value_or(""));
   const bool sampled = parent ? parent->sampled : parts_.random.next() % 1'000'000 < samples_per_million_;
   if (!sampled || call.done()) return nullptr;
@@ -169,21 +169,21 @@ std::shared_ptr<CallTracer::Trace> CallTracer::trace_of(const net::Call& call) {
   return trace;
 }
 
-void CallTracer::run_unary(const net::UnaryHandler& handler, net::UnaryCallRef call) {
+void CallTracer::run_unary(const grpc::UnaryHandler& handler, grpc::UnaryCallRef call) {
   const auto trace = trace_of(*call);
   if (!trace || !trace->begin_request(call->request())) return handler(std::move(call));
   trace->set_proposal(parts_.proposals.time(call->executor(), [&] { handler(call); }));
 }
 
-std::unique_ptr<net::StreamSession> CallTracer::open_stream(const net::StreamHandler& handler,
-                                                            net::StreamCallRef call) {
+std::unique_ptr<grpc::StreamSession> CallTracer::open_stream(const grpc::StreamHandler& handler,
+                                                             grpc::StreamCallRef call) {
   auto trace = trace_of(*call);
   auto session = handler(std::move(call));
   if (!trace || !session) return session;
   return std::make_unique<TracedSession>(std::move(session), std::move(trace));
 }
 
-void CallTracer::call_handled(const net::Call& call, const net::CallSummary& summary) {
+void CallTracer::call_handled(const grpc::Call& call, const grpc::CallSummary& summary) {
   parts_.next.call_handled(call, summary);
   std::unique_lock lock(mutex_);
   const auto trace = traces_.extract(&call);

@@ -9,17 +9,17 @@
 #include "absl/container/flat_hash_map.h"
 #include "consensus/proposal_timer.h"
 #include "env/process.h"
-#include "net/grpc_server.h"
+#include "grpc/grpc_server.h"
 #include "tracing/span_exporter.h"
 
 namespace holdfast::tracing {
 
 // Thread-safe.
-class CallTracer final : public net::GrpcObserver {
+class CallTracer final : public grpc::GrpcObserver {
  public:
   // All must outlive the tracer, which must outlive the server's calls.
   struct Parts {
-    net::GrpcObserver& next;  // gets all events
+    grpc::GrpcObserver& next;  // gets all events
     consensus::ProposalTimer& proposals;
     SpanExporter& exporter;
     env::RandomSource& random;
@@ -28,28 +28,28 @@ class CallTracer final : public net::GrpcObserver {
   CallTracer(Parts parts, uint64_t samples_per_million) : parts_(parts), samples_per_million_(samples_per_million) {}
 
   // Traces the methods that are registered now. The tracer must be the server's observer.
-  void attach(net::GrpcServer& server);
+  void attach(grpc::GrpcServer& server);
 
-  void call_started(const net::MethodInfo& method) override { parts_.next.call_started(method); }
-  void message_received(const net::MethodInfo& method, size_t bytes) override {
+  void call_started(const grpc::MethodInfo& method) override { parts_.next.call_started(method); }
+  void message_received(const grpc::MethodInfo& method, size_t bytes) override {
     parts_.next.message_received(method, bytes);
   }
-  void message_sent(const net::MethodInfo& method, size_t bytes) override { parts_.next.message_sent(method, bytes); }
-  void call_handled(const net::Call& call, const net::CallSummary& summary) override;
+  void message_sent(const grpc::MethodInfo& method, size_t bytes) override { parts_.next.message_sent(method, bytes); }
+  void call_handled(const grpc::Call& call, const grpc::CallSummary& summary) override;
 
  private:
   class Trace;
   class TracedSession;
   // Returns null if the call isn't sampled. The trace is shared with traces_ until the call ends.
-  std::shared_ptr<Trace> trace_of(const net::Call& call);
-  void run_unary(const net::UnaryHandler& handler, net::UnaryCallRef call);
-  std::unique_ptr<net::StreamSession> open_stream(const net::StreamHandler& handler, net::StreamCallRef call);
+  std::shared_ptr<Trace> trace_of(const grpc::Call& call);
+  void run_unary(const grpc::UnaryHandler& handler, grpc::UnaryCallRef call);
+  std::unique_ptr<grpc::StreamSession> open_stream(const grpc::StreamHandler& handler, grpc::StreamCallRef call);
 
   const Parts parts_;
   const uint64_t samples_per_million_;
   std::mutex mutex_;
   // Guarded by mutex_. Each trace is shared with its call's handler, and is used on that thread.
-  absl::flat_hash_map<const net::Call*, std::shared_ptr<Trace>> traces_;
+  absl::flat_hash_map<const grpc::Call*, std::shared_ptr<Trace>> traces_;
 };
 
 }  // namespace holdfast::tracing

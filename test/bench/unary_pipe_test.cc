@@ -4,7 +4,7 @@
 #include <future>
 
 #include "gtest/gtest.h"
-#include "test/net/fixture.h"
+#include "test/grpc/fixture.h"
 
 namespace holdfast::bench {
 namespace {
@@ -66,12 +66,12 @@ class Caller : public UnaryPipeEvents {
 
 // Several round trips of the call table and of both windows.
 TEST(UnaryPipe, EveryCallIsAnsweredOnce) {
-  net::EchoServer server;
+  grpc::EchoServer server;
   EXPECT_EQ(Caller::run(server.clock, server.listener->port(), "/test.Echo/Unary", std::string(5000, 'x'), 20'000), "");
 }
 
 TEST(UnaryPipe, AnErrorOfTheServerIsAFailure) {
-  net::EchoServer server;
+  grpc::EchoServer server;
   EXPECT_EQ(Caller::run(server.clock, server.listener->port(), "/test.Echo/Fail", "x", 1),
             "a call failed with status 9: because: 100% ü");
   EXPECT_EQ(Caller::run(server.clock, server.listener->port(), "/test.Echo/None", "x", 1),
@@ -79,10 +79,10 @@ TEST(UnaryPipe, AnErrorOfTheServerIsAFailure) {
 }
 
 TEST(UnaryPipe, UnreachableServerIsAFailure) {
-  auto server = std::make_unique<net::EchoServer>();
+  auto server = std::make_unique<grpc::EchoServer>();
   const uint16_t port = server->listener->port();
   server.reset();
-  EXPECT_NE(Caller::run(net::SystemClock(), port, "/test.Echo/Unary", "x", 1).find("refused"), std::string::npos);
+  EXPECT_NE(Caller::run(grpc::SystemClock(), port, "/test.Echo/Unary", "x", 1).find("refused"), std::string::npos);
 }
 
 }  // namespace

@@ -9,17 +9,17 @@ namespace {
 
 using std::chrono::seconds;
 
-net::GrpcClientOptions endpoint(const std::string& text, const Options& options = {}) {
+grpc::GrpcClientOptions endpoint(const std::string& text, const Options& options = {}) {
   auto parsed = parse_endpoint(text, options);
   EXPECT_TRUE(parsed.ok()) << text << ": " << parsed.status();
-  return parsed.ok() ? *parsed : net::GrpcClientOptions();
+  return parsed.ok() ? *parsed : grpc::GrpcClientOptions();
 }
 
 // CLI-02
 TEST(Endpoint, HostsAndUrls) {
   for (const char* text :
        {"10.0.0.1:2379", "http://10.0.0.1:2379", "https://10.0.0.1:2379", "https://10.0.0.1:2379/x"}) {
-    const net::GrpcClientOptions parsed = endpoint(text);
+    const grpc::GrpcClientOptions parsed = endpoint(text);
     EXPECT_EQ(parsed.address, "10.0.0.1") << text;
     EXPECT_EQ(parsed.port, 2379) << text;
     EXPECT_EQ(parsed.authority, "10.0.0.1:2379") << text;

@@ -7,11 +7,11 @@
 
 #include "base/check.h"
 #include "base/text.h"
-#include "net/grpc_wire.h"
+#include "grpc/grpc_wire.h"
 
 namespace {
 
-using holdfast::net::MessageReader;
+using holdfast::grpc::MessageReader;
 
 struct Result {
   std::vector<std::string> messages;
@@ -50,16 +50,16 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string_view bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
   CHECK(read_all(bytes, SIZE_MAX) == read_all(bytes, 1 + data[0]));
 
-  std::string encoded = holdfast::net::percent_encode(bytes);
-  std::string decoded = holdfast::net::percent_decode(encoded);
-  CHECK(holdfast::net::percent_encode(decoded) == encoded);
+  std::string encoded = holdfast::grpc::percent_encode(bytes);
+  std::string decoded = holdfast::grpc::percent_decode(encoded);
+  CHECK(holdfast::grpc::percent_encode(decoded) == encoded);
   CHECK(holdfast::decode_base64(holdfast::encode_base64(bytes)) == bytes);
   (void)holdfast::decode_base64(bytes);
   (void)holdfast::go_quote(bytes);
-  (void)holdfast::net::grpc_code(bytes);
-  if (auto timeout = holdfast::net::parse_grpc_timeout(bytes); timeout.ok()) {
+  (void)holdfast::grpc::grpc_code(bytes);
+  if (auto timeout = holdfast::grpc::parse_grpc_timeout(bytes); timeout.ok()) {
     CHECK(timeout->count() >= 0);
-    auto again = holdfast::net::parse_grpc_timeout(holdfast::net::format_grpc_timeout(*timeout));
+    auto again = holdfast::grpc::parse_grpc_timeout(holdfast::grpc::format_grpc_timeout(*timeout));
     CHECK(again.ok() && *again >= *timeout);
   }
   return 0;

@@ -4,16 +4,14 @@
 #include <string>
 
 #include "base/check.h"
-#include "net/http_request_parser.h"
+#include "http/http_request_parser.h"
 
 namespace {
-
-using namespace holdfast::net;
 
 constexpr size_t kHeaderLimit = 512;
 
 std::string parse(std::string_view bytes, size_t step) {
-  HttpRequestParser parser(kHeaderLimit);
+  http::HttpRequestParser parser(kHeaderLimit);
   std::string out;
   while (!bytes.empty()) {
     std::string_view piece = bytes.substr(0, step);
@@ -21,12 +19,12 @@ std::string parse(std::string_view bytes, size_t step) {
     while (true) {
       const auto event = parser.consume(piece);
       CHECK(parser.buffered_bytes() <= 8 * kHeaderLimit + 4096 + step);
-      if (event == HttpRequestParser::Event::need_more) break;
-      if (event == HttpRequestParser::Event::failed) return out + "!" + std::to_string(parser.error().status);
-      if (event == HttpRequestParser::Event::piece) out += parser.piece();
-      if (event == HttpRequestParser::Event::end) out += "\nend\n";
-      if (event != HttpRequestParser::Event::head) continue;
-      const HttpRequest& request = parser.request();
+      if (event == http::HttpRequestParser::Event::need_more) break;
+      if (event == http::HttpRequestParser::Event::failed) return out + "!" + std::to_string(parser.error().status);
+      if (event == http::HttpRequestParser::Event::piece) out += parser.piece();
+      if (event == http::HttpRequestParser::Event::end) out += "\nend\n";
+      if (event != http::HttpRequestParser::Event::head) continue;
+      const http::HttpRequest& request = parser.request();
       CHECK(!request.method.empty() && !request.target.empty());
       out += "\n" + request.method + " " + request.target + (parser.keep_alive() ? " keep\n" : " close\n");
       for (const auto& [name, value] : request.fields) out += name + ":" + value + "\n";

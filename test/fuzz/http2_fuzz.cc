@@ -8,15 +8,14 @@
 #include <vector>
 
 #include "base/check.h"
+#include "grpc/http2_session.h"
+#include "http/http1_session.h"
 #include "net/connection.h"
-#include "net/http1_session.h"
-#include "net/http2_session.h"
-#include "test/net/fixture.h"
+#include "test/grpc/fixture.h"
 
 namespace {
 
 using namespace holdfast;
-using namespace holdfast::net;
 
 class StoppedClock final : public env::Clock {
  public:
@@ -26,32 +25,33 @@ class StoppedClock final : public env::Clock {
 
 struct Service {
   Service() : grpc({.max_receive_message_bytes = 4096}) {
-    grpc.register_unary("/E/U", [](UnaryCallRef call) { call->finish(std::string(call->request())); });
-    grpc.register_unary("/E/H", [this](UnaryCallRef call) { hanging.push_back(std::move(call)); });
-    grpc.register_stream("/E/B", MethodKind::bidi_stream,
-                         [](StreamCallRef call) { return std::make_unique<EchoSession>(std::move(call)); });
-    grpc.register_stream("/E/S", MethodKind::server_stream,
-                         [](StreamCallRef call) { return std::make_unique<EchoSession>(std::move(call)); });
+    grpc.register_unary("/E/U", [](grpc::UnaryCallRef call) { call->finish(std::string(call->request())); });
+    grpc.register_unary("/E/H", [this](grpc::UnaryCallRef call) { hanging.push_back(std::move(call)); });
+    grpc.register_stream("/E/B", grpc::MethodKind::bidi_stream,
+                         [](grpc::StreamCallRef call) { return std::make_unique<grpc::EchoSession>(std::move(call)); });
+    grpc.register_stream("/E/S", grpc::MethodKind::server_stream,
+                         [](grpc::StreamCallRef call) { return std::make_unique<grpc::EchoSession>(std::move(call)); });
   }
-  GrpcServer grpc;
-  EchoHttp http;
-  std::vector<UnaryCallRef> hanging;
+  grpc::GrpcServer grpc;
+  grpc::EchoHttp http;
+  std::vector<grpc::UnaryCallRef> hanging;
 };
 
-void feed(IoThread& thread, Service& service, uint8_t choice, std::string_view bytes) {
-  TrafficCounters counters;
-  auto connection =
-      std::make_shared<Connection>(Connection::Wiring{.thread = thread, .counters = counters, .on_gone = nullptr},
-                                   boost::asio::ip::tcp::socket(thread.context()));
-  HttpOptions options{.max_header_bytes = 4096, .max_body_bytes = 4096};
-  std::unique_ptr<Protocol> protocol;
+void feed(net::IoThread& thread, Service& service, uint8_t choice, std::string_view bytes) {
+  net::TrafficCounters counters;
+  auto connection = std::make_shared<net::Connection>(
+      net::Connection::Wiring{.thread = thread, .counters = counters, .on_gone = nullptr},
+      boost::asio::ip::tcp::socket(thread.context()));
+  http::HttpOptions options{.max_header_bytes = 4096, .max_body_bytes = 4096};
+  std::unique_ptr<net::Protocol> protocol;
   if (choice & 1) {
-    protocol = std::make_unique<Http1Session>(*connection, service.http, options);
+    protocol = std::make_unique<http::Http1Session>(*connection, service.http, options);
   } else {
-    protocol = std::make_unique<Http2Session>(Http2Session::Wiring{.connection = *connection,
-                                                                   .grpc = &service.grpc,
-                                                                   .http = choice & 2 ? &service.http : nullptr,
-                                                                   .http_options = options});
+    protocol =
+        std::make_unique<grpc::Http2Session>(grpc::Http2Session::Wiring{.connection = *connection,
+                                                                        .grpc = &service.grpc,
+                                                                        .http = choice & 2 ? &service.http : nullptr,
+                                                                        .http_options = options});
     protocol->on_input("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
   }
   size_t step = (choice >> 2) + 1;
@@ -79,7 +79,7 @@ void feed(IoThread& thread, Service& service, uint8_t choice, std::string_view b
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   StoppedClock clock;
-  IoThread thread(clock, "fuzz");
+  net::IoThread thread(clock, "fuzz");
   Service service;
   thread.post([&] {
     feed(thread, service, data[0], std::string_view(reinterpret_cast<const char*>(data) + 1, size - 1));

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/check.h"
-#include "net/websocket.h"
+#include "http/websocket.h"
 
 namespace {
 
@@ -13,7 +13,7 @@ using namespace holdfast;
 
 std::vector<std::string> read_frames(std::string_view bytes, size_t step) {
   constexpr size_t kLimit = 140;
-  net::WsReader reader(kLimit);
+  http::WsReader reader(kLimit);
   std::vector<std::string> out;
   while (!bytes.empty()) {
     std::string_view piece = bytes.substr(0, step);
@@ -21,9 +21,9 @@ std::vector<std::string> read_frames(std::string_view bytes, size_t step) {
     while (true) {
       const auto event = reader.consume(piece);
       CHECK(reader.buffered_bytes() <= kLimit + 125);
-      if (event == net::WsReader::Event::need_more) break;
+      if (event == http::WsReader::Event::need_more) break;
       out.push_back(std::to_string(static_cast<int>(event)));
-      if (event == net::WsReader::Event::failed) return out;
+      if (event == http::WsReader::Event::failed) return out;
       out.back() += reader.payload();
     }
   }
@@ -36,7 +36,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   const std::string_view bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
   CHECK(read_frames(bytes, bytes.size() + 1) == read_frames(bytes, data[0] % 7 + 1));
-  (void)net::ws_accept(bytes);
-  (void)net::has_token(bytes, "upgrade");
+  (void)http::ws_accept(bytes);
+  (void)http::has_token(bytes, "upgrade");
   return 0;
 }

@@ -5,13 +5,13 @@
 #include <future>
 #include <thread>
 
-#include "test/net/fixture.h"
+#include "test/grpc/fixture.h"
 
 namespace holdfast::net {
 namespace {
 
 struct Pool {
-  SystemClock clock;
+  grpc::SystemClock clock;
   IoPool pool{clock, 1};
   Pool() { pool.start(); }
   IoThread& io() { return pool.at(0); }

@@ -9,10 +9,10 @@
 #include <mutex>
 
 #include "fmt/format.h"
-#include "net/grpc_client.h"
-#include "net/http_client.h"
+#include "grpc/grpc_client.h"
+#include "http/http_client.h"
 #include "net/tls_files.h"
-#include "test/net/programs.h"
+#include "test/grpc/programs.h"
 
 namespace holdfast::net {
 namespace {
@@ -29,7 +29,7 @@ struct Lines final : Logger {
   bool enabled(LogLevel level) const override { return level >= LogLevel::warn; }
   std::string wait_for(std::string_view text) {
     std::unique_lock lock(mutex);
-    written.wait_for(lock, std::chrono::seconds(20), [&] { return has(all, text); });
+    written.wait_for(lock, std::chrono::seconds(20), [&] { return grpc::has(all, text); });
     return all;
   }
   std::mutex mutex;
@@ -41,7 +41,7 @@ struct Lines final : Logger {
 class Tls : public ::testing::Test {
  protected:
   void SetUp() override {
-    if (missing("openssl") || missing("curl")) GTEST_SKIP() << "no openssl or curl";
+    if (grpc::missing("openssl") || grpc::missing("curl")) GTEST_SKIP() << "no openssl or curl";
     run("openssl req -x509 " + key("ca") + " -out ca.pem -days 2 -subj /CN=test-ca");
     issue("server", "ca");
     issue("client", "ca");
@@ -73,57 +73,59 @@ class Tls : public ::testing::Test {
             .server_name = "localhost",
             .protocols = TlsClientOptions::Protocols::http1};
   }
-  TempFolder folder;
+  grpc::TempFolder folder;
 };
 
 TEST_F(Tls, BothProtocolsOnOnePort) {
-  EchoServer server(1, {.tls = options()});
+  grpc::EchoServer server(1, {.tls = options()});
   ASSERT_TRUE(server.started.ok()) << server.started;
   std::string curl = "curl -s -m 20 -i --cacert " + folder.file("ca.pem") + " ";
-  std::string http1 = output_of(curl + "--http1.1 " + url(server, "/chunks", "https"));
-  EXPECT_TRUE(has(http1, "HTTP/1.1 200")) << http1;
-  EXPECT_TRUE(has(http1, "piece 2"));
-  std::string http2 = output_of(curl + url(server, "/chunks", "https"));
-  EXPECT_TRUE(has(http2, "HTTP/2 200")) << http2;
+  std::string http1 = grpc::output_of(curl + "--http1.1 " + grpc::url(server, "/chunks", "https"));
+  EXPECT_TRUE(grpc::has(http1, "HTTP/1.1 200")) << http1;
+  EXPECT_TRUE(grpc::has(http1, "piece 2"));
+  std::string http2 = grpc::output_of(curl + grpc::url(server, "/chunks", "https"));
+  EXPECT_TRUE(grpc::has(http2, "HTTP/2 200")) << http2;
   std::string body = folder.write("body", std::string("\0\0\0\0\3abc", 8));
-  std::string grpc = output_of(curl + "-H 'content-type: application/grpc' --data-binary @" + body + " " +
-                               url(server, "/test.Echo/Unary", "https"));
-  EXPECT_TRUE(has(grpc, "grpc-status: 0")) << grpc;
-  EXPECT_EQ(output_of("curl -s -m 20 --tls-max 1.1 --cacert " + folder.file("ca.pem") + " " +
-                      url(server, "/chunks", "https")),
+  std::string grpc = grpc::output_of(curl + "-H 'content-type: application/grpc' --data-binary @" + body + " " +
+                                     grpc::url(server, "/test.Echo/Unary", "https"));
+  EXPECT_TRUE(grpc::has(grpc, "grpc-status: 0")) << grpc;
+  EXPECT_EQ(grpc::output_of("curl -s -m 20 --tls-max 1.1 --cacert " + folder.file("ca.pem") + " " +
+                            grpc::url(server, "/chunks", "https")),
             "");
-  EXPECT_EQ(output_of("curl -s -m 20 " + url(server, "/chunks")), "");  // plain text on a TLS port
+  EXPECT_EQ(grpc::output_of("curl -s -m 20 " + grpc::url(server, "/chunks")), "");  // plain text on a TLS port
   std::string large = folder.write("large", std::string(3'000'000, 'c'));
-  EXPECT_EQ(output_of("curl -s -m 20 --cacert " + folder.file("ca.pem") + " --data-binary @" + large + " " +
-                      url(server, "/echo", "https") + " | wc -c"),
+  EXPECT_EQ(grpc::output_of("curl -s -m 20 --cacert " + folder.file("ca.pem") + " --data-binary @" + large + " " +
+                            grpc::url(server, "/echo", "https") + " | wc -c"),
             "3000000\n");
 }
 
 TEST_F(Tls, ClientCertificates) {
-  EchoServer server(1, {.tls = options(TlsServerOptions::ClientCertificate::required)});
+  grpc::EchoServer server(1, {.tls = options(TlsServerOptions::ClientCertificate::required)});
   std::string curl = "curl -s -m 20 --cacert " + folder.file("ca.pem") + " ";
-  EXPECT_EQ(output_of(curl + url(server, "/later", "https")), "");
+  EXPECT_EQ(grpc::output_of(curl + grpc::url(server, "/later", "https")), "");
   std::string with = curl + "--cert " + folder.file("client.pem") + " --key " + folder.file("client.key") + " ";
-  EXPECT_EQ(output_of(with + url(server, "/peer", "https")), "client-name verified");
+  EXPECT_EQ(grpc::output_of(with + grpc::url(server, "/peer", "https")), "client-name verified");
 }
 
 TEST_F(Tls, PlainTextBesideTls) {
-  EchoServer server(1, {.tls = options(), .plain_text_beside_tls = ListenerOptions::PlainText::served});
-  EXPECT_EQ(output_of("curl -s -m 20 " + url(server, "/later")), "later\n");
-  EXPECT_EQ(output_of("curl -s -m 20 --cacert " + folder.file("ca.pem") + " " + url(server, "/later", "https")),
-            "later\n");
+  grpc::EchoServer server(1, {.tls = options(), .plain_text_beside_tls = ListenerOptions::PlainText::served});
+  EXPECT_EQ(grpc::output_of("curl -s -m 20 " + grpc::url(server, "/later")), "later\n");
+  EXPECT_EQ(
+      grpc::output_of("curl -s -m 20 --cacert " + folder.file("ca.pem") + " " + grpc::url(server, "/later", "https")),
+      "later\n");
 }
 
 TEST_F(Tls, OwnClients) {
-  EchoServer server(1, {.tls = options()});
-  SystemClock clock;
+  grpc::EchoServer server(1, {.tls = options()});
+  grpc::SystemClock clock;
   IoPool pool(clock, 1, "client");
   pool.start();
   auto ask = [&](TlsClientOptions tls) {
     std::promise<absl::Status> answer;
-    std::unique_ptr<GrpcClient> client;
+    std::unique_ptr<grpc::GrpcClient> client;
     pool.at(0).post([&] {
-      client = std::make_unique<GrpcClient>(pool.at(0), GrpcClientOptions{.port = server.listener->port(), .tls = tls});
+      client = std::make_unique<grpc::GrpcClient>(pool.at(0),
+                                                  grpc::GrpcClientOptions{.port = server.listener->port(), .tls = tls});
       client->unary("/test.Echo/Unary", std::string(100000, 'x'), {},
                     [&](const absl::Status& s, std::string_view) { answer.set_value(s); });
     });
@@ -139,21 +141,21 @@ TEST_F(Tls, OwnClients) {
 
 std::string why_refused(IoPool& pool, uint16_t port, const TlsClientOptions& tls) {
   std::promise<absl::Status> answer;
-  std::unique_ptr<HttpClient> client;
+  std::unique_ptr<http::HttpClient> client;
   pool.at(0).post([&] {
-    client = std::make_unique<HttpClient>(pool.at(0), HttpClientOptions{.port = port, .tls = tls});
-    client->send({.target = "/later"}, [&](const absl::Status& s, HttpResponse) { answer.set_value(s); });
+    client = std::make_unique<http::HttpClient>(pool.at(0), http::HttpClientOptions{.port = port, .tls = tls});
+    client->send({.target = "/later"}, [&](const absl::Status& s, http::HttpResponse) { answer.set_value(s); });
   });
   return std::string(answer.get_future().get().message());
 }
 
 // TLS-01: a dial parses no file that is still the same, and takes up one that was replaced.
 TEST_F(Tls, FilesAreParsedOncePerChange) {
-  EchoServer server(1, {.tls = options()});
-  SystemClock clock;
+  grpc::EchoServer server(1, {.tls = options()});
+  grpc::SystemClock clock;
   IoPool pool(clock, 1, "client");
   pool.start();
-  const std::string authority = folder.write("authority.pem", output_of("cat " + folder.file("ca.pem")));
+  const std::string authority = folder.write("authority.pem", grpc::output_of("cat " + folder.file("ca.pem")));
   const auto cache = std::make_shared<TlsFileCache>(std::vector{authority});
   const TlsClientOptions client{.trusted_ca_file = authority,
                                 .server_name = "localhost",
@@ -161,13 +163,13 @@ TEST_F(Tls, FilesAreParsedOncePerChange) {
                                 .cache = cache};
   for (int i = 0; i < 3; ++i) EXPECT_EQ(why_refused(pool, server.listener->port(), client), "");
   EXPECT_EQ(cache->times_made(), 1u);
-  output_of("cp " + folder.file("client.pem") + " " + authority);
+  grpc::output_of("cp " + folder.file("client.pem") + " " + authority);
   EXPECT_EQ(why_refused(pool, server.listener->port(), client),
             "tls: failed to verify certificate: x509: certificate signed by unknown authority");
   EXPECT_EQ(cache->times_made(), 2u);
-  output_of("cp " + folder.file("ca.pem") + " " + authority);
+  grpc::output_of("cp " + folder.file("ca.pem") + " " + authority);
   EXPECT_EQ(why_refused(pool, server.listener->port(), client), "");
-  output_of("rm " + authority);
+  grpc::output_of("rm " + authority);
   EXPECT_EQ(why_refused(pool, server.listener->port(), client), "") << "the previous CA stays in use";
   pool.stop();
 }
@@ -175,15 +177,15 @@ TEST_F(Tls, FilesAreParsedOncePerChange) {
 // TLS-03, TLS-04: who is refused hears why, in Go's words, and the server says whom it refused.
 TEST_F(Tls, RejectionsAreReported) {
   Lines log;
-  SystemClock clock;
+  grpc::SystemClock clock;
   IoPool pool(clock, 2, "refusing");
   pool.start();
-  EchoHttp http;
+  grpc::EchoHttp http;
   ListenerOptions listening{.tls = options(TlsServerOptions::ClientCertificate::required),
                             .refusal_message = "rejected"};
   listening.tls->allowed_common_names = {"somebody-else"};
   Listener listener(pool, listening, log);
-  ASSERT_TRUE(listener.start(choose_protocol({.http = &http})).ok());
+  ASSERT_TRUE(listener.start(grpc::choose_protocol({.http = &http})).ok());
   TlsClientOptions client{.trusted_ca_file = folder.file("ca.pem"),
                           .server_name = "localhost",
                           .protocols = TlsClientOptions::Protocols::http1};
@@ -192,28 +194,28 @@ TEST_F(Tls, RejectionsAreReported) {
   client.key_file = folder.file("client.key");
   EXPECT_EQ(why_refused(pool, listener.port(), client), "remote error: tls: bad certificate");
   client.server_name = "elsewhere";
-  EXPECT_TRUE(has(why_refused(pool, listener.port(), client),
-                  "tls: failed to verify certificate: x509: certificate is valid for localhost, not elsewhere"));
-  output_of("curl -s -m 20 " + fmt::format("http://127.0.0.1:{}/later", listener.port()));
+  EXPECT_TRUE(grpc::has(why_refused(pool, listener.port(), client),
+                        "tls: failed to verify certificate: x509: certificate is valid for localhost, not elsewhere"));
+  grpc::output_of("curl -s -m 20 " + fmt::format("http://127.0.0.1:{}/later", listener.port()));
   const std::string all = log.wait_for("first record");
   for (const char* line :
        {"rejected server-name=\"localhost\" error=\"tls: client didn't provide a certificate\"\n",
         "error=\"client certificate authentication failed\"\n",
         "rejected server-name=\"elsewhere\" error=\"remote error: tls: bad certificate\"\n",
         "rejected server-name=\"\" error=\"tls: first record does not look like a TLS handshake\"\n"})
-    EXPECT_TRUE(has(all, line)) << line << "in\n" << all;
+    EXPECT_TRUE(grpc::has(all, line)) << line << "in\n" << all;
 }
 
 TEST_F(Tls, UnusableFilesAreNamed) {
   const auto error = [&](const TlsServerOptions& bad) {
-    return std::string(EchoServer(1, {.tls = bad}).started.message());
+    return std::string(grpc::EchoServer(1, {.tls = bad}).started.message());
   };
   TlsServerOptions bad = options();
   for (std::string* file : {&bad.certificate_file, &bad.key_file, &bad.trusted_ca_file}) {
     const std::string good = std::exchange(*file, folder.file("absent"));
     EXPECT_EQ(error(bad), "open " + folder.file("absent") + ": no such file or directory");
     *file = folder.write("empty", "");
-    EXPECT_TRUE(has(error(bad), folder.file("empty"))) << error(bad);
+    EXPECT_TRUE(grpc::has(error(bad), folder.file("empty"))) << error(bad);
     *file = good;
   }
   EXPECT_EQ(error(bad), "");
@@ -223,16 +225,17 @@ TEST_F(Tls, UnusableFilesAreNamed) {
 TEST_F(Tls, IntermediateAuthorityIsTrusted) {
   issue("middle", "ca", "basicConstraints=critical,CA:TRUE");
   issue("member", "middle");
-  SystemClock clock;
+  grpc::SystemClock clock;
   IoPool pool(clock, 1, "client");
   pool.start();
   TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
   serving.certificate_file = folder.file("member.pem");
   serving.key_file = folder.file("member.key");
   serving.trusted_ca_file = folder.file("middle.pem");
-  EchoServer server(1, {.tls = serving});
+  grpc::EchoServer server(1, {.tls = serving});
   TlsClientOptions client = as_client("member");
-  EXPECT_TRUE(has(why_refused(pool, server.listener->port(), client), "unknown authority"));  // trusts the root only
+  EXPECT_TRUE(
+      grpc::has(why_refused(pool, server.listener->port(), client), "unknown authority"));  // trusts the root only
   client.trusted_ca_file = folder.file("middle.pem");
   EXPECT_EQ(why_refused(pool, server.listener->port(), client), "");
   client.certificate_file = folder.file("client.pem");  // issued by the root
@@ -242,16 +245,16 @@ TEST_F(Tls, IntermediateAuthorityIsTrusted) {
 }
 
 TEST_F(Tls, TrustedAuthorityIsReloaded) {
-  SystemClock clock;
+  grpc::SystemClock clock;
   IoPool pool(clock, 1, "io");
   pool.start();
-  EchoHttp http;
+  grpc::EchoHttp http;
   Lines log;
   TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
   serving.trusted_ca_file = folder.file("trusted.pem");
   copy("ca.pem", "trusted.pem");
   Listener listener(pool, {.tls = serving}, log);
-  ASSERT_TRUE(listener.start(choose_protocol({.http = &http})).ok());
+  ASSERT_TRUE(listener.start(grpc::choose_protocol({.http = &http})).ok());
   EXPECT_EQ(why_refused(pool, listener.port(), as_client()), "");
   copy("server.pem", "trusted.pem");
   EXPECT_EQ(why_refused(pool, listener.port(), as_client()), "remote error: tls: unknown certificate authority");
@@ -269,29 +272,29 @@ TEST_F(Tls, SessionsWithClientCertificatesAreNotResumed) {
   for (const std::string version : {"-tls1_2", "-tls1_3"}) {
     for (const auto mode :
          {TlsServerOptions::ClientCertificate::ignored, TlsServerOptions::ClientCertificate::required}) {
-      EchoServer server(1, {.tls = options(mode)});
+      grpc::EchoServer server(1, {.tls = options(mode)});
       const auto connect = [&](const std::string& flags) {
-        return output_of(
+        return grpc::output_of(
             fmt::format("cd {} && printf 'GET /later HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n' | "
                         "timeout 20 openssl s_client -connect 127.0.0.1:{} {} -ign_eof -cert client.pem "
                         "-key client.key {}",
                         folder.file(""), server.listener->port(), version, flags));
       };
-      EXPECT_TRUE(has(connect("-sess_out " + session), "later"));
+      EXPECT_TRUE(grpc::has(connect("-sess_out " + session), "later"));
       const std::string again = connect("-sess_in " + session);
-      EXPECT_TRUE(has(again, "later")) << again;
-      EXPECT_EQ(has(again, "Reused"), mode == TlsServerOptions::ClientCertificate::ignored) << version << again;
+      EXPECT_TRUE(grpc::has(again, "later")) << again;
+      EXPECT_EQ(grpc::has(again, "Reused"), mode == TlsServerOptions::ClientCertificate::ignored) << version << again;
     }
   }
 }
 
 // TLS-07
 TEST_F(Tls, CiphersAndGroupsAreThoseOfGo) {
-  EchoServer server(1, {.tls = options()});
+  grpc::EchoServer server(1, {.tls = options()});
   const auto accepts = [&](const std::string& flags) {
-    return !has(output_of(fmt::format("timeout 20 openssl s_client -connect 127.0.0.1:{} {} </dev/null",
-                                      server.listener->port(), flags)),
-                "Cipher is (NONE)");
+    return !grpc::has(grpc::output_of(fmt::format("timeout 20 openssl s_client -connect 127.0.0.1:{} {} </dev/null",
+                                                  server.listener->port(), flags)),
+                      "Cipher is (NONE)");
   };
   EXPECT_TRUE(accepts("-tls1_2 -cipher ECDHE-ECDSA-AES128-SHA"));
   EXPECT_TRUE(accepts("-tls1_2 -cipher ECDHE-ECDSA-CHACHA20-POLY1305"));

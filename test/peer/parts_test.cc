@@ -52,8 +52,8 @@ TEST(UrlPicker, PicksNextUrlAfterAFailure) {
   EXPECT_FALSE(picker.pick());
 }
 
-net::HttpRequest request(const net::HttpFields& fields) {
-  net::HttpRequest r;
+http::HttpRequest request(const http::HttpFields& fields) {
+  http::HttpRequest r;
   r.fields = fields;
   return r;
 }
@@ -62,7 +62,7 @@ const Identity kSelf{MemberId(0xabc), ClusterId(0x1f), {"http://h:1", "http://i:
 
 // RAFT-02, RAFT-03
 TEST(Headers, IdentifyTheMember) {
-  const net::HttpRequest r = request(introduction(kSelf));
+  const http::HttpRequest r = request(introduction(kSelf));
   EXPECT_EQ(r.field("x-server-from"), "abc");
   EXPECT_EQ(r.field("X-Server-Version"), "3.7.4");
   EXPECT_EQ(r.field("X-Min-Cluster-Version"), "3.0.0");

@@ -7,9 +7,9 @@
 #include <utility>
 
 #include "base/log.h"
+#include "grpc/protocol_choice.h"
 #include "gtest/gtest.h"
 #include "net/listener.h"
-#include "net/protocol_choice.h"
 #include "os/system.h"
 #include "peer/remote_calls.h"
 
@@ -23,10 +23,10 @@ struct PeerPort {
     listener.reset();
     pool.stop();
   }
-  void serve(net::HttpHandler& handler) {
+  void serve(http::HttpHandler& handler) {
     listener.emplace(pool, net::ListenerOptions{}, log);
     pool.start();
-    EXPECT_TRUE(listener->start(net::choose_protocol({.http = &handler})).ok());
+    EXPECT_TRUE(listener->start(grpc::choose_protocol({.http = &handler})).ok());
   }
   RemoteCalls::Request request() { return request("http://127.0.0.1:" + std::to_string(listener->port())); }
   RemoteCalls::Request request(std::string url) { return {std::move(url), std::chrono::seconds(10), &pool.at(0)}; }

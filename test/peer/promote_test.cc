@@ -10,10 +10,10 @@ namespace {
 
 using Members = std::vector<membership::MemberRecord>;
 
-class OneEndpoint : public net::HttpHandler {
+class OneEndpoint : public http::HttpHandler {
  public:
   explicit OneEndpoint(PeerEndpoints::Handler handler) : handler_(std::move(handler)) {}
-  void handle(net::HttpExchangeRef exchange) override { handler_(std::move(exchange)); }
+  void handle(http::HttpExchangeRef exchange) override { handler_(std::move(exchange)); }
 
  private:
   PeerEndpoints::Handler handler_;
@@ -25,8 +25,8 @@ struct PromoteTest : ::testing::Test, PeerPort {
   absl::StatusOr<Members> promote(uint64_t id) {
     return wait<Members>([&](auto done) { remote.promote(request(), MemberId(id), "token", std::move(done)); });
   }
-  net::HttpResponse ask(const std::string& method, const std::string& target) {
-    return *wait<net::HttpResponse>([&](auto done) {
+  http::HttpResponse ask(const std::string& method, const std::string& target) {
+    return *wait<http::HttpResponse>([&](auto done) {
       remote.ask(request(), {.method = method, .target = target, .fields = {}, .body = "", .timeout = {}},
                  std::move(done));
     });
@@ -76,12 +76,12 @@ TEST_F(PromoteTest, TheClientIsIdentifiedByItsToken) {
 
 // PEERH-03
 TEST_F(PromoteTest, RejectsWrongMethodOrMemberId) {
-  const net::HttpResponse get = ask("GET", "/members/promote/1");
+  const http::HttpResponse get = ask("GET", "/members/promote/1");
   EXPECT_EQ(get.status, 405);
   EXPECT_EQ(get.field("Allow"), "POST");
   EXPECT_EQ(get.field("X-Etcd-Cluster-ID"), std::nullopt);
   for (const char* target : {"/members/promote/", "/members/promote/x", "/members/promote/1x"}) {
-    const net::HttpResponse answer = ask("POST", target);
+    const http::HttpResponse answer = ask("POST", target);
     EXPECT_EQ(answer.status, 404) << target;
     EXPECT_EQ(answer.field("X-Etcd-Cluster-ID"), "def");
   }

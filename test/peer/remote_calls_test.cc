@@ -11,14 +11,14 @@ namespace holdfast::peer {
 namespace {
 
 // Answers what the test says.
-class Scripted : public net::HttpHandler {
+class Scripted : public http::HttpHandler {
  public:
   struct Answer {
     int status = 200;
-    net::HttpFields fields;
+    http::HttpFields fields;
     std::string body;
   };
-  void handle(net::HttpExchangeRef exchange) override {
+  void handle(http::HttpExchangeRef exchange) override {
     ++requests;
     const auto it = answers.find(std::string(exchange->request().path()));
     if (it == answers.end()) return exchange->respond(404, {}, "");

@@ -14,16 +14,16 @@
 #include <map>
 #include <mutex>
 
-#include "net/http_client.h"
+#include "grpc/protocol_choice.h"
+#include "http/http_client.h"
 #include "net/listener.h"
-#include "net/protocol_choice.h"
 #include "os/posix_file_system.h"
 #include "os/thread_executor.h"
 #include "peer/headers.h"
 #include "peer/peer_endpoints.h"
 #include "peer/raft_transport.h"
 #include "test/base/reserved_port.h"
-#include "test/net/fixture.h"
+#include "test/grpc/fixture.h"
 
 namespace holdfast::peer {
 namespace {
@@ -175,7 +175,7 @@ struct Node {
     transfers.stop();
     std::filesystem::remove_all(folder);
   }
-  void serve() { EXPECT_TRUE(listener->start(net::choose_protocol({.http = endpoints.get()})).ok()); }
+  void serve() { EXPECT_TRUE(listener->start(grpc::choose_protocol({.http = endpoints.get()})).ok()); }
   void add(const Node& other) { transport->add(other.id, {other.url}); }
   // Both streams on which we write to one peer.
   bool wait_streams() {
@@ -196,7 +196,7 @@ struct Node {
 
   const MemberId id;
   const std::string folder;
-  net::SystemClock clock;
+  grpc::SystemClock clock;
   Lines log;
   env::NullMetrics metrics;
   os::PosixFileSystem files;
@@ -266,14 +266,14 @@ class Dialled {
  public:
   Dialled(net::IoThread& thread, const Node& to, const Identity& self)
       : opened(events_->opened.get_future()), ended(events_->ended.get_future()), got(events_->got.get_future()) {
-    net::HttpClientRequest request;
+    http::HttpClientRequest request;
     request.target = "/raft/stream/message/" + hex_id(self.member.value);
     request.fields = introduction(self);
     request.fields.emplace_back("X-Raft-To", hex_id(to.id.value));
     thread.post([this, &thread, port = to.listener->port(), request = std::move(request)]() mutable {
-      client_ = std::make_unique<net::HttpClient>(thread, net::HttpClientOptions{.port = port});
+      client_ = std::make_unique<http::HttpClient>(thread, http::HttpClientOptions{.port = port});
       client_->send(std::move(request), std::make_unique<Sink>(events_),
-                    [events = events_](const absl::Status&, const net::HttpResponse&) { events->ended.set_value(); });
+                    [events = events_](const absl::Status&, const http::HttpResponse&) { events->ended.set_value(); });
     });
   }
 
@@ -282,16 +282,16 @@ class Dialled {
     std::promise<void> opened, ended, got;
     bool has_got = false;
   };
-  struct Sink final : net::HttpClient::Sink {
+  struct Sink final : http::HttpClient::Sink {
     explicit Sink(std::shared_ptr<Events> e) : events(std::move(e)) {}
-    void on_head(const net::HttpResponse&) override { events->opened.set_value(); }
+    void on_head(const http::HttpResponse&) override { events->opened.set_value(); }
     void on_piece(std::string_view) override {
       if (!std::exchange(events->has_got, true)) events->got.set_value();
     }
     std::shared_ptr<Events> events;
   };
   std::shared_ptr<Events> events_ = std::make_shared<Events>();
-  std::unique_ptr<net::HttpClient> client_;
+  std::unique_ptr<http::HttpClient> client_;
 
  public:
   std::future<void> opened, ended, got;
@@ -303,7 +303,7 @@ TEST(Transport, ANewerStreamReplacesTheOlder) {
   b.serve();
   const Identity one{MemberId(1), ClusterId(7), {"http://127.0.0.1:1"}};
   b.transport->add(one.member, one.peer_urls);
-  net::SystemClock clock;
+  grpc::SystemClock clock;
   net::IoPool io(clock, 1, "dialler");
   io.start();
   {
@@ -342,15 +342,15 @@ TEST(Transport, UnreachablePeerIsReported) {
 }
 
 // Answers every request alike: what an address says that isn't a peer's any more.
-class SameAnswer final : public net::HttpHandler {
+class SameAnswer final : public http::HttpHandler {
  public:
   SameAnswer() : io_(clock_, 1, "stranger"), listener_(io_, {}, log_) {
     EXPECT_TRUE(listener_.bind().ok());
     io_.start();
-    EXPECT_TRUE(listener_.start(net::choose_protocol({.http = this})).ok());
+    EXPECT_TRUE(listener_.start(grpc::choose_protocol({.http = this})).ok());
   }
   ~SameAnswer() override { io_.stop(); }
-  void handle(net::HttpExchangeRef exchange) override {
+  void handle(http::HttpExchangeRef exchange) override {
     const std::lock_guard lock(mutex_);
     exchange->respond(status_, {{"X-Etcd-Cluster-ID", cluster_}}, body_);
     ++given_;
@@ -370,7 +370,7 @@ class SameAnswer final : public net::HttpHandler {
   int status_ = 404;
   std::string cluster_, body_;
   int given_ = 0;
-  net::SystemClock clock_;
+  grpc::SystemClock clock_;
   NullLogger log_;
   net::IoPool io_;
   net::Listener listener_;

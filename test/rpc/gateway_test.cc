@@ -272,7 +272,7 @@ TEST_F(GuardedGatewayTest, TheHostIsCheckedForStreamsToo) {  // HTTP-11
 }
 
 TEST(GatewayMetadata, ForwardedHeaders) {
-  net::HttpRequest request;
+  http::HttpRequest request;
   request.fields = {{"Host", "h:1"},
                     {"Authorization", "tok"},
                     {"Grpc-Metadata-hasLeader", "true"},
@@ -302,8 +302,8 @@ TEST(GatewayMetadata, ForwardedHeaders) {
 }
 
 TEST(GatewayMetadata, TokenOfAWebsocket) {  // GW-10, VD-23
-  const auto token = [](net::HttpFields fields) {
-    net::HttpRequest request;
+  const auto token = [](http::HttpFields fields) {
+    http::HttpRequest request;
     request.fields = std::move(fields);
     return websocket_token(request);
   };

@@ -1,7 +1,7 @@
 // Tests the exact answers of the HTTP endpoints over a real socket.
 #include <gmock/gmock.h>
 
-#include "net/gzip.h"
+#include "http/gzip.h"
 #include "test/rpc/rpc_world.h"
 
 namespace holdfast::rpc {
@@ -113,7 +113,7 @@ TEST_F(HttpTest, MetricsCompressed) {  // HTTP-08
   const HttpAnswer packed = ask("deflate, gzip;q=0.9");
   EXPECT_EQ(packed.field("Content-Encoding"), "gzip");
   EXPECT_THAT(packed.field("Content-Type"), testing::StartsWith("text/plain; version=0.0.4"));
-  EXPECT_EQ(packed.body, net::gzip("metric 1\n"));
+  EXPECT_EQ(packed.body, http::gzip("metric 1\n"));
   EXPECT_EQ(packed.body.substr(0, 2), "\x1f\x8b");
   for (const char* accept : {"identity", "gzip;q=0", "br, gzip; q=0.0", "*;q=0"})
     EXPECT_EQ(ask(accept).body, "metric 1\n");
@@ -233,11 +233,11 @@ TEST(HttpPieces, HostName) {
 }
 
 TEST(HttpPieces, Query) {
-  const net::QueryPairs pairs = net::parse_query("a=1&b=%41+x&&c;d=2&bad=%zz&e&a=2&%61=3");
-  EXPECT_EQ(net::query_set(pairs, "a"), (std::vector<std::string>{"1", "2", "3"}));
-  EXPECT_EQ(net::query_set(pairs, "b"), (std::vector<std::string>{"A x"}));
+  const http::QueryPairs pairs = http::parse_query("a=1&b=%41+x&&c;d=2&bad=%zz&e&a=2&%61=3");
+  EXPECT_EQ(http::query_set(pairs, "a"), (std::vector<std::string>{"1", "2", "3"}));
+  EXPECT_EQ(http::query_set(pairs, "b"), (std::vector<std::string>{"A x"}));
   EXPECT_EQ(pairs.size(), 5u);  // e too, with an empty value
-  EXPECT_TRUE(net::query_set(pairs, "e").empty());
+  EXPECT_TRUE(http::query_set(pairs, "e").empty());
 }
 
 }  // namespace

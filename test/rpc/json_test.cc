@@ -240,7 +240,7 @@ void visit(const google::protobuf::Descriptor* type, std::set<std::string>& seen
 
 // What the mapping leaves out, no route needs.
 TEST(JsonMapping, EveryRouteHasKnownTypes) {
-  const net::GrpcServer grpc({});
+  const grpc::GrpcServer grpc({});
   server::RecordingLogger log;
   const Gateway gateway(grpc, log, {});
   EXPECT_EQ(gateway.route_count(), 53u);

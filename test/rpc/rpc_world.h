@@ -11,8 +11,8 @@
 #include <string>
 
 #include "fmt/format.h"
+#include "grpc/protocol_choice.h"
 #include "net/listener.h"
-#include "net/protocol_choice.h"
 #include "os/system.h"
 #include "rpc/gateway.h"
 #include "rpc/grpc_services.h"
@@ -42,7 +42,7 @@ struct RpcWorld {
     server::V3Server::Options v3;
     GrpcServices::Options grpc;
     HttpEndpoints::Options http;
-    net::GrpcOptions net;
+    grpc::GrpcOptions net;
     WatchService::Options watch;
     auth::TokenProvider* tokens;  // not null: auth is on, with the user root
   };
@@ -76,7 +76,7 @@ struct RpcWorld {
     services.register_all(grpc);
     listener.emplace(pool, net::ListenerOptions{}, w.log);
     pool.start();
-    const absl::Status started = listener->start(net::choose_protocol({.grpc = &grpc, .http = &http}));
+    const absl::Status started = listener->start(grpc::choose_protocol({.grpc = &grpc, .http = &http}));
     EXPECT_TRUE(started.ok()) << started;
     services.start();
   }
@@ -123,7 +123,7 @@ struct RpcWorld {
   server::MemberApi member_api;
   GrpcServices services;
   WatchService watch;
-  net::GrpcServer grpc;
+  grpc::GrpcServer grpc;
   Gateway gateway;
   HttpEndpoints http;
   std::optional<net::Listener> listener;

@@ -59,7 +59,7 @@ class Tidy(unittest.TestCase):
         self.assertEqual(self.rules("src/wal/x.cc", '#include "raft/raftpb.h"'), [])
         self.assertEqual(self.rules("src/sim/x.cc", '#include "os/system.h"'), [])
         self.assertEqual(self.rules("src/server/x.cc", '#include "os/system.h"'), ["arrow"])
-        self.assertEqual(self.rules("src/rpc/x.cc", '#include "net/http.h"'), [])
+        self.assertEqual(self.rules("src/rpc/x.cc", '#include "http/http.h"'), [])
 
     def test_directory_layout(self):
         self.assertEqual(self.rules("src/raft/deep/x.cc", ""), ["nesting"])

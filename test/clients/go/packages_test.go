@@ -4,7 +4,7 @@ package clients
 import (
 	"fmt"
 	"io"
-	"net/http"
+	"http/http"
 	"os"
 	"path/filepath"
 	"sort"

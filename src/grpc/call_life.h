@@ -1,0 +1,129 @@
+// CallLife starts, ends and cancels one gRPC call for its carrier, and reports it to the server's observer. Calls over
+// HTTP/2 and calls inside the process therefore follow the same rules.
+//
+// Used on the call's I/O thread. It can start another call after end(). The methods are inline, because each request
+// passes through them.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "base/check.h"
+#include "grpc/call_pool.h"
+#include "grpc/grpc_call.h"
+#include "grpc/grpc_server.h"
+
+namespace holdfast::grpc {
+
+class CallLife {
+ public:
+  struct Start {
+    CallCarrier& carrier;
+    const GrpcServer::Method& method;
+    GrpcObserver* observer;  // may be null
+    net::IoThread& thread;
+    const std::shared_ptr<const net::PeerInfo>& peer;  // shared by the connection's calls
+    std::optional<env::Instant> deadline;
+    env::Instant arrived;
+    HeaderFields& fields;  // the call takes them
+  };
+
+  // Creates a unary call. `fill(std::string&)` stores its request. The caller must then run the method.
+  template <class Fill>
+  void start_unary(const Start& start, Fill fill) {
+    unary_ = CallPool<UnaryCall>::take();
+    fill(unary_->request_);
+    set_up(*unary_, start);
+    count_received(unary_->request_.size());
+  }
+  // Creates a streaming call and runs its method. If that ends the call at once, returns its unused session, if any.
+  [[nodiscard]] std::unique_ptr<StreamSession> start_stream(const Start& start) {
+    const StreamCallRef handle = stream_ = StreamCallRef(CallPool<StreamCall>::take());
+    set_up(*handle, start);
+    std::unique_ptr<StreamSession> session = start.method.stream(handle);
+    if (handle->done()) return session;
+    CHECK(session != nullptr, "{}: no session and no answer", method_->path);
+    session_ = std::move(session);
+    return nullptr;
+  }
+
+  // All are null before the start and after the end.
+  Call* call() const { return unary_ != nullptr ? static_cast<Call*>(unary_) : stream_.get(); }
+  UnaryCall* unary() const { return unary_; }
+  const StreamCallRef& stream() const { return stream_; }
+  StreamSession* session() const { return session_.get(); }
+  size_t session_bytes() const { return session_ != nullptr ? session_->memory_bytes() : 0; }
+
+  // Passes a request message to the session.
+  void deliver(std::string_view message) {
+    count_received(message.size());
+    session_->on_message(message);
+  }
+  void count_sent(size_t bytes) {
+    ++summary_.messages_sent;
+    summary_.bytes_sent += bytes;
+    if (observer_ != nullptr) observer_->message_sent(*method_, bytes);
+  }
+
+  // Detaches the call from its carrier. Returns the session, if any. Its methods may be on the call stack, so the
+  // caller must destroy it later.
+  [[nodiscard]] std::unique_ptr<StreamSession> end(absl::StatusCode code) {
+    Call& call = *this->call();
+    call.done_ = true;
+    call.stream_ = nullptr;
+    call.cancel_hook_ = Task();
+    if (observer_ != nullptr) {
+      summary_.code = code;
+      summary_.duration = call.executor().now() - call.started_at();
+      observer_->call_handled(call, summary_);
+    }
+    unary_ = nullptr;
+    stream_ = StreamCallRef();
+    return std::move(session_);
+  }
+  // Marks the call as cancelled, runs `end_call()`, which must call end(), and then notifies the handler.
+  template <class EndCall>
+  void cancel(const absl::Status& reason, EndCall end_call) {
+    Call& call = *this->call();
+    const bool held = call.try_retain();  // another thread may just have dropped the last handle
+    call.cancel_reason_ = reason;
+    call.cancelled_.store(true, std::memory_order_release);
+    Task hook = std::exchange(call.cancel_hook_, {});
+    StreamSession* const session = session_.get();
+    end_call();
+    if (held && hook) hook();
+    if (session != nullptr) session->on_cancel(reason);
+    if (held) call.release();
+  }
+
+ private:
+  void set_up(Call& call, const Start& start) {
+    observer_ = start.observer;
+    summary_ = {};
+    call.method_ = method_ = &start.method.info;
+    call.thread_ = &start.thread;
+    call.peer_ = start.peer;
+    call.deadline_ = start.deadline;
+    call.started_at_ = start.arrived;
+    call.fields_.text.swap(start.fields.text);
+    call.fields_.fields.swap(start.fields.fields);
+    call.stream_ = &start.carrier;
+    if (observer_ != nullptr) observer_->call_started(*method_);
+  }
+  void count_received(size_t bytes) {
+    ++summary_.messages_received;
+    summary_.bytes_received += bytes;
+    if (observer_ != nullptr) observer_->message_received(*method_, bytes);
+  }
+
+  // Unary calls are kept alive by their handles only, stream calls by this reference too.
+  UnaryCall* unary_ = nullptr;
+  StreamCallRef stream_;
+  std::unique_ptr<StreamSession> session_;
+  const MethodInfo* method_ = nullptr;
+  GrpcObserver* observer_ = nullptr;
+  CallSummary summary_{};
+};
+
+}  // namespace holdfast::grpc

@@ -1,0 +1,128 @@
+// GrpcStream carries one gRPC call over an HTTP/2 stream: it splits the body into messages, and passes the answer to
+// nghttp2. Objects are reused for later streams of the same connection.
+#pragma once
+
+#include <nghttp2/nghttp2.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "grpc/call_life.h"
+#include "grpc/grpc_call.h"
+#include "grpc/grpc_outbox.h"
+#include "grpc/grpc_request_head.h"
+#include "grpc/grpc_server.h"
+#include "grpc/grpc_wire.h"
+#include "grpc/http2_session.h"
+
+namespace holdfast::grpc {
+
+class GrpcStream final : public CallCarrier {
+ public:
+  // `head` has the headers of the current request, and must outlive this object.
+  GrpcStream(Http2Session& session, GrpcRequestHead& head) : session_(session), head_(head) {}
+
+  // Called by Http2Stream, in this order. begin() is followed by either start() or refuse().
+  void begin(int32_t id);
+  void start(const GrpcRequestHead::Judgement& accepted, env::Instant arrived);
+  // Sends an answer that consists of one HEADERS frame ("trailers-only").
+  void refuse(int http_status, const absl::Status& status);
+  // Returns how many of the bytes aren't delivered yet. They must not be returned to the stream's window.
+  size_t on_data(std::string_view bytes);
+  void on_end_of_input();
+  // nghttp2 has closed the stream, or the connection is closed. The object may be reused afterwards.
+  void on_closed();
+  // Returns how many bytes the next DATA frame has, at most `max`; see nghttp2_data_source_read_callback.
+  ssize_t produce(size_t max, uint32_t* flags);
+  // Writes the frame that produce() announced to `out`: a header of nine bytes and `size` bytes of payload.
+  void write_frame(const uint8_t* frame_header, size_t size, std::string& out);
+
+  // Called by the calls.
+  void finish_unary(OutMessage&& message) override;
+  void finish_call(const absl::Status& status) override;
+  void write_message(OutMessage&& message) override;
+  void send_headers() override;
+  void pause() override;
+  void resume() override;
+  void repeat_later() override;
+
+  // Called by Http2DelayedCalls.
+  // The first run of a unary method may be held back. A repeated one may give a small answer, the last one any.
+  enum class Attempt : uint8_t { first, small_answer, any_answer };
+  void start_delayed();
+  void repeat(const UnaryCallRef& call, Attempt attempt);
+  void hold_back();
+
+  // Ends the call with an error, and frees the memory of an incomplete message.
+  void drop_input(const absl::Status& reason);
+
+ private:
+  enum class Answer : uint8_t { none, headers_sent, ended };
+  bool holds_window() const { return paused_ || !waiting_.empty(); }
+  CallLife::Start call_start();
+  void start_unary_call();
+  void start_deadline();
+  // Ends the request from the server's side, whether or not a call has started.
+  void give_up(const absl::Status& reason);
+  void feed(std::string_view bytes);
+  void deliver_message();
+  void deliver_end();
+  void deliver_waiting_soon();
+  void deliver_waiting();
+  // Cancels the call from the server's side: notifies the handler and, with Notify::client, sends `status` to the
+  // client.
+  enum class Notify : uint8_t { client, none };
+  void cancel_call(const absl::Status& status, Notify notify);
+  void end_call(absl::StatusCode code);
+  void end_answer(const absl::Status& status);
+  void submit_headers();
+  void submit_trailers();
+  void end_attempt();
+  void push(OutMessage&& message);
+  void drop_message(absl::Status reason);
+  bool read_pieces();
+  void resume_output();
+  void account();
+  // For posted tasks: returns the stream that still carries this call, or null.
+  static GrpcStream* of(const StreamCallRef& call) { return static_cast<GrpcStream*>(call->stream_); }
+
+  Http2Session& session_;
+  int32_t id_ = 0;
+  // Request.
+  GrpcRequestHead& head_;
+  env::Instant arrived_;
+  std::optional<env::Instant> deadline_;
+  env::TimerId deadline_timer_ = 0;
+  const GrpcServer::Method* method_ = nullptr;
+  MessageReader reader_;
+  std::string waiting_;         // body bytes that arrived while paused; at most a stream window
+  std::string single_request_;  // of a server_stream method, until the half-close; of a unary method that is delayed
+  bool has_single_request_ = false;
+  bool input_done_ = false;   // further input is dropped
+  bool half_closed_ = false;  // by the client
+  bool end_delivered_ = false;
+  bool paused_ = false;
+  CallLife life_;
+  // Answer.
+  Answer answer_ = Answer::none;
+  bool output_deferred_ = false;  // nghttp2 waits for resume_output()
+  bool finishing_ = false;        // trailers follow the outbox
+  bool compressing_ = false;      // like the client
+  bool above_low_water_ = false;
+  Attempt attempt_ = Attempt::first;
+  bool message_dropped_ = false;  // the call will be cancelled
+  GrpcOutbox outbox_;
+  bool trailers_behind_data_ = false;  // see append_ok_trailers()
+  absl::Status status_;
+  std::vector<Call::ExtraField> headers_, trailers_;
+  // Bytes that this stream has added to the session's counters.
+  HeldBytes accounted_;
+  size_t request_bytes_ = 0;
+};
+
+}  // namespace holdfast::grpc

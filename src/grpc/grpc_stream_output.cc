@@ -1,0 +1,227 @@
+// The answering half of GrpcStream: queues messages and passes headers, data and trailers to nghttp2.
+#include <algorithm>
+#include <utility>
+
+#include "base/errors.h"
+#include "fmt/format.h"
+#include "grpc/grpc_stream.h"
+#include "grpc/http2_fields.h"
+#include "grpc/http2_session.h"
+#include "http/gzip.h"
+
+namespace holdfast::grpc {
+namespace {
+
+// Position of the flags in a frame's header.
+constexpr size_t kFrameFlagsAt = 4;
+// Compressing this much takes a millisecond. Larger answers are sent as they are, because they would delay the other
+// connections of the I/O thread.
+constexpr size_t kCompressedMax = 128 * 1024;
+
+absl::Status too_much_unread() {
+  return make_status(absl::StatusCode::kResourceExhausted, "grpc: too many unread answers on one connection");
+}
+
+absl::Status too_large_to_send(size_t size, size_t limit) {
+  return make_status(absl::StatusCode::kResourceExhausted,
+                     fmt::format("grpc: trying to send message larger than max ({} vs. {})", size, limit));
+}
+
+}  // namespace
+
+void GrpcStream::finish_unary(OutMessage&& message) {
+  size_t size = message.size();
+  size_t limit = session_.grpc_options().max_send_message_bytes;
+  if (size > limit) return finish_call(too_large_to_send(size, limit));
+  if (attempt_ == Attempt::small_answer && size > Http2DelayedCalls::kSmallAnswer && session_.delayed().holds_back()) {
+    end_attempt();
+    return session_.delayed().repeat_large(id_, UnaryCallRef(life_.unary()));
+  }
+  if (session_.has_unread_limit_exceeded()) return finish_call(too_much_unread());
+  life_.count_sent(size);
+  end_call(absl::StatusCode::kOk);
+  push(std::move(message));
+  finishing_ = true;
+  submit_headers();
+  account();
+}
+
+void GrpcStream::finish_call(const absl::Status& status) {
+  end_call(status.code());
+  finishing_ = true;
+  status_ = status;
+  if (answer_ == Answer::none && outbox_.bytes() == 0 && headers_.empty()) {
+    refuse(200, status);
+  } else if (answer_ == Answer::none) {
+    submit_headers();
+  } else {
+    resume_output();
+  }
+  account();
+}
+
+// Ends the answer now and drops unsent messages.
+void GrpcStream::end_answer(const absl::Status& status) {
+  input_done_ = true;
+  outbox_.drop();
+  if (answer_ == Answer::none) {
+    refuse(200, status);
+    return;
+  }
+  if (answer_ == Answer::ended) return;
+  finishing_ = true;
+  status_ = status;
+  if (nghttp2_session_get_stream_remote_window_size(session_.nghttp2(), id_) <= 0) {
+    session_.reset_stream(id_, NGHTTP2_CANCEL);  // trailers would wait behind DATA, which has no window
+  } else {
+    resume_output();
+  }
+}
+
+// The handler is on the call stack, so the call is cancelled later.
+void GrpcStream::drop_message(absl::Status reason) {
+  if (std::exchange(message_dropped_, true)) return;
+  session_.thread().post([call = life_.stream(), reason = std::move(reason)] {
+    if (GrpcStream* stream = of(call)) stream->cancel_call(reason, Notify::client);
+  });
+}
+
+void GrpcStream::write_message(OutMessage&& message) {
+  if (message_dropped_ || session_.has_unread_limit_exceeded()) return drop_message(too_much_unread());
+  const size_t limit = session_.grpc_options().max_send_message_bytes;
+  if (message.size() > limit) return drop_message(too_large_to_send(message.size(), limit));
+  life_.count_sent(message.size());
+  push(std::move(message));
+  if (answer_ == Answer::none) {
+    send_headers();
+  } else {
+    resume_output();
+  }
+  account();
+}
+
+void GrpcStream::send_headers() {
+  if (answer_ != Answer::none) return;
+  headers_.swap(life_.stream()->headers_);
+  submit_headers();
+}
+
+void GrpcStream::push(OutMessage&& message) {
+  if (compressing_ && message.pieces == nullptr && message.size() != 0 && message.size() <= kCompressedMax)
+    message = {http::gzip(message.head.append(message.tail.view())), {}, true};
+  outbox_.push(std::move(message));
+  if (life_.stream()) life_.stream()->outbox_bytes_ = outbox_.bytes();
+  if (outbox_.bytes() > session_.grpc_options().outbox_low_water_bytes) above_low_water_ = true;
+}
+
+void GrpcStream::resume_output() {
+  session_.flush_soon();
+  if (std::exchange(output_deferred_, false)) nghttp2_session_resume_data(session_.nghttp2(), id_);
+}
+
+void GrpcStream::submit_headers() {
+  FieldList fields;
+  fields.add(fixed_field(":status", "200"));
+  if (head_.content_type().starts_with("application/grpc+")) {
+    fields.add(varying_field("content-type", head_.content_type()));
+  } else {
+    fields.add(fixed_field("content-type", "application/grpc"));
+  }
+  if (compressing_) fields.add(fixed_field("grpc-encoding", kGrpcGzip));
+  for (const auto& field : headers_) fields.add(field.name, field.value);
+  nghttp2_data_provider provider;
+  provider.source.ptr = this;
+  provider.read_callback = [](nghttp2_session*, int32_t, uint8_t*, size_t max, uint32_t* flags,
+                              nghttp2_data_source* source,
+                              void*) -> ssize_t { return static_cast<GrpcStream*>(source->ptr)->produce(max, flags); };
+  answer_ = Answer::headers_sent;
+  nghttp2_submit_response(session_.nghttp2(), id_, fields.data(), fields.size(), &provider);
+  session_.flush_soon();
+}
+
+void GrpcStream::refuse(int http_status, const absl::Status& status) {
+  FieldList fields;
+  std::string text = http_status == 200 ? std::string() : std::to_string(http_status);
+  fields.add(http_status == 200 ? fixed_field(":status", "200") : varying_field(":status", text));
+  fields.add(fixed_field("content-type", "application/grpc"));
+  fields.add_status(status, FieldList::Message::always);
+  for (const auto& field : trailers_) fields.add(field.name, field.value);
+  answer_ = Answer::ended;
+  input_done_ = finishing_ = true;
+  session_.thread().cancel(std::exchange(deadline_timer_, 0));
+  nghttp2_submit_response(session_.nghttp2(), id_, fields.data(), fields.size(), nullptr);
+  session_.flush_soon();
+}
+
+void GrpcStream::submit_trailers() {
+  FieldList fields;
+  fields.add_status(status_, FieldList::Message::unless_ok);
+  for (const auto& field : trailers_) fields.add(field.name, field.value);
+  answer_ = Answer::ended;
+  nghttp2_submit_trailer(session_.nghttp2(), id_, fields.data(), fields.size());
+}
+
+// Reads pieces until there is something to send. Returns false if the connection's turn ends first.
+bool GrpcStream::read_pieces() {
+  while (outbox_.needs_piece()) {
+    if (!session_.may_read_piece()) return false;
+    const absl::Status status = outbox_.read_piece();
+    if (status.ok()) continue;
+    if (life_.call() != nullptr) cancel_call(status, Notify::none);
+    outbox_.drop();
+    finishing_ = true;
+    status_ = status;
+  }
+  return true;
+}
+
+ssize_t GrpcStream::produce(size_t max, uint32_t* flags) {
+  if (outbox_.needs_piece() && !read_pieces()) return NGHTTP2_ERR_PAUSE;
+  size_t size = outbox_.ready_bytes(max);
+  if (size == outbox_.bytes() && finishing_) {
+    *flags |= NGHTTP2_DATA_FLAG_EOF;
+    if (size != 0 && status_.ok() && trailers_.empty()) {
+      trailers_behind_data_ = true;
+      answer_ = Answer::ended;
+    } else {
+      *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
+      submit_trailers();
+    }
+  }
+  if (size != 0) {
+    *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
+    outbox_.announce(size);
+  } else if (!finishing_) {
+    output_deferred_ = true;
+    return NGHTTP2_ERR_DEFERRED;
+  }
+  return static_cast<ssize_t>(size);
+}
+
+void GrpcStream::write_frame(const uint8_t* frame_header, size_t size, std::string& out) {
+  const size_t frame_begin = out.size();
+  out.append(reinterpret_cast<const char*>(frame_header), kFrameHeaderBytes);
+  if (trailers_behind_data_) out[frame_begin + kFrameFlagsAt] &= static_cast<char>(~NGHTTP2_FLAG_END_STREAM);
+  outbox_.take(size, out);
+  if (trailers_behind_data_) append_ok_trailers(out, frame_header);
+  account();
+  if (!life_.stream()) return;
+  life_.stream()->outbox_bytes_ = outbox_.bytes();
+  if (above_low_water_ && outbox_.bytes() <= session_.grpc_options().outbox_low_water_bytes) {
+    above_low_water_ = false;
+    // Posted because the session may write or finish, while nghttp2 is sending.
+    session_.thread().post([call = life_.stream()] {
+      GrpcStream* stream = of(call);
+      if (stream && stream->life_.session()) stream->life_.session()->on_drained();
+    });
+  }
+}
+
+void GrpcStream::account() {
+  session_.account(accounted_, {.incomplete = reader_.buffered_bytes(),
+                                .complete = waiting_.size() + single_request_.size() + request_bytes_,
+                                .outgoing = outbox_.memory_bytes(),
+                                .sessions = life_.session_bytes()});
+}
+
+}  // namespace holdfast::grpc

@@ -1,0 +1,75 @@
+// Delays calls of one HTTP/2 connection, for two reasons.
+//
+// A client can send thousands of calls at once. When they have used up their time in this turn of the I/O thread, the
+// next ones start in later turns.
+//
+// A client may not read its answers. While many are unread, reads are held back: a running read ends without an answer,
+// and its method runs again (UnaryCall::held_back). If the answer is small, it is sent. If not, the method runs once
+// more when the client has read more. So neither does the memory fill, nor do small reads wait behind a large answer.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+
+#include "grpc/grpc_call.h"
+
+namespace holdfast::grpc {
+
+class Http2Session;
+
+class Http2DelayedCalls {
+ public:
+  explicit Http2DelayedCalls(Http2Session& session) : session_(session) {}
+
+  // A client with fewer unread bytes is never held back.
+  static constexpr size_t kUnreadMin = 1024 * 1024;
+  // Answers up to this size are never held back.
+  static constexpr size_t kSmallAnswer = 64 * 1024;
+
+  // True if a gRPC call that could start now must be passed to start_later().
+  bool must_wait() { return !starts_.empty() || (++started_ % kStartsPerCheck == 0 && turn_is_over()); }
+  // The same for a request that isn't gRPC. Only a limited number may be without an answer.
+  bool request_must_wait() const { return !requests_.empty() || requests_running_ >= kRequestsMax || turn_is_over(); }
+  void start_later(int32_t stream) { delay(starts_, {stream, {}}); }
+  void start_request_later(int32_t stream) { delay(requests_, {stream, {}}); }
+  void request_started() { ++requests_running_; }
+  void request_answered();
+
+  bool holds_back() const { return holding_back_; }
+  // Runs a read's method again. `large`: its answer is known to be large.
+  void repeat(int32_t stream, UnaryCallRef call) { delay(reads_, {stream, std::move(call)}); }
+  void repeat_large(int32_t stream, UnaryCallRef call) { delay(large_reads_, {stream, std::move(call)}); }
+  void repeated_call_ended();
+
+  // Must be called when an answer was queued and more than kUnreadMin is unread.
+  void answer_queued();
+  // Must be called when output was written.
+  void output_written();
+
+ private:
+  struct Delayed {
+    int32_t stream;
+    UnaryCallRef call;  // of a read that is repeated
+  };
+  // The clock is read once for this many calls.
+  static constexpr uint32_t kStartsPerCheck = 8;
+  static constexpr size_t kRequestsMax = 100;
+
+  bool has_too_much_unread() const;
+  bool turn_is_over() const;
+  void delay(std::deque<Delayed>& queue, Delayed call);
+  void run_soon();
+  void run();
+  bool run_one();
+
+  Http2Session& session_;
+  std::deque<Delayed> starts_, requests_, reads_, large_reads_;
+  uint32_t started_ = 0;
+  size_t requests_running_ = 0;  // without an answer
+  size_t repeating_ = 0;         // repeated reads without an answer
+  bool holding_back_ = false;
+  bool posted_ = false;
+};
+
+}  // namespace holdfast::grpc

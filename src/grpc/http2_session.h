@@ -1,0 +1,168 @@
+// Serves HTTP/2 on one connection with nghttp2: streams, keepalive, graceful shutdown (GOAWAY), and limits on what a
+// hostile client can cost. RateLimit is a token bucket for such limits, and HeldBytes counts the memory that streams
+// occupy.
+#pragma once
+
+#include <nghttp2/nghttp2.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "grpc/call_pool.h"
+#include "grpc/grpc_server.h"
+#include "grpc/http2_delayed_calls.h"
+#include "http/http.h"
+#include "net/connection.h"
+
+namespace holdfast::grpc {
+
+class Http2Stream;
+
+// The memory that a stream occupies, or all streams of a connection.
+struct HeldBytes {
+  size_t incomplete = 0;  // parts of requests
+  size_t complete = 0;    // requests of open calls
+  size_t outgoing = 0;    // unread answers
+  size_t sessions = 0;    // see StreamSession::memory_bytes()
+};
+
+// A token bucket that limits how often a client may do something.
+class RateLimit {
+ public:
+  RateLimit(uint64_t burst, uint64_t per_second) : burst_(burst), per_second_(per_second), tokens_(burst) {}
+  // Takes a token; returns false if none is left.
+  bool take(env::Instant now);
+
+ private:
+  uint64_t burst_, per_second_, tokens_;
+  env::Instant refilled_{};
+};
+
+class Http2Session final : public net::Protocol {
+ public:
+  struct Wiring {
+    net::Connection& connection;
+    const GrpcServer* grpc;   // null: no gRPC
+    http::HttpHandler* http;  // null: gRPC only
+    const http::HttpOptions& http_options;
+  };
+  explicit Http2Session(const Wiring& wiring);
+  ~Http2Session() override;
+
+  // Protocol
+  void on_input(std::string_view bytes) override;
+  bool produce(std::string& out, size_t limit) override;
+  bool finished() const override;
+  bool take_progress() override { return std::exchange(sent_data_, false); }
+  void drain() override;
+  void on_closed() override;
+
+  // For the connection's streams.
+  net::IoThread& thread() { return connection_.thread(); }
+  const std::shared_ptr<const net::PeerInfo>& peer() const { return connection_.peer(); }  // shared with the calls
+  nghttp2_session* nghttp2() { return session_; }
+  const GrpcServer* grpc() const { return grpc_; }
+  const GrpcOptions& grpc_options() const;
+  bool serves_http() const { return http_ != nullptr; }
+  http::HttpHandler* http() const { return http_; }
+  const http::HttpOptions& http_options() const { return http_options_; }
+  Http2DelayedCalls& delayed() { return delayed_; }
+  void flush_soon() { connection_.flush_soon(); }
+  void reset_stream(int32_t id, uint32_t code);
+  // Returns `size` bytes to a stream's window after they were delivered.
+  void give_window(int32_t id, size_t size);
+  // True if no further answer may be queued.
+  bool has_unread_limit_exceeded() const { return held_.outgoing > unread_limit_; }
+  // Changes a stream's share of the connection's memory from `accounted` to `now`.
+  void account(HeldBytes& accounted, const HeldBytes& now) {
+    held_.incomplete += now.incomplete - accounted.incomplete;
+    held_.complete += now.complete - accounted.complete;
+    held_.outgoing += now.outgoing - accounted.outgoing;
+    held_.sessions += now.sessions - accounted.sessions;
+    accounted = now;
+    if (held_.outgoing > Http2DelayedCalls::kUnreadMin) delayed_.answer_queued();
+  }
+  // The same for header fields. Returns the bytes of all streams.
+  size_t account_head(size_t& accounted, size_t now) { return head_bytes_ += now - std::exchange(accounted, now); }
+  // Must be asked before each piece of a large answer is encoded. If it returns false, the connection has used up its
+  // turn, and produce() will be called again in the next one.
+  bool may_read_piece();
+  // Destroys `session`, which may be null, once its methods are no longer on the call stack.
+  void retire(std::unique_ptr<StreamSession> session) {
+    if (session != nullptr) retired_sessions_.push_back(std::move(session));
+  }
+
+ private:
+  friend class Http2DelayedCalls;
+  struct Callbacks;
+
+  Http2Stream* stream(int32_t id) {
+    return static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session_, id));
+  }
+  Http2Stream& open_stream(int32_t id);
+  void stream_closed(Http2Stream& stream);
+  void on_frame(const nghttp2_frame& frame);
+  void on_frame_sent(const nghttp2_frame& frame);
+  int on_body(int32_t id, std::string_view bytes);
+  void on_ping(const nghttp2_frame& frame);
+  void give_connection_window();
+  void go_away(uint32_t code, std::string_view reason);
+  void second_goaway();
+  void arm_idle_timer(env::Duration delay);
+  void idle_timer_fired();
+  void send_settings(const GrpcOptions& options);
+  void watch_header_block();
+  void count_empty_frame();
+  void publish_counters();
+
+  net::Connection& connection_;
+  const GrpcServer* const grpc_;
+  http::HttpHandler* const http_;
+  const http::HttpOptions& http_options_;
+  BlockCache memory_;
+  nghttp2_session* session_ = nullptr;
+  std::vector<Http2Stream*> streams_;                             // open streams, in any order
+  std::vector<std::unique_ptr<Http2Stream>> spare_;               // for reuse
+  std::vector<std::unique_ptr<StreamSession>> retired_sessions_;  // may still be on the call stack
+  std::string* out_ = nullptr;                                    // during produce()
+  size_t out_limit_ = 0;
+  std::optional<env::Instant> pieces_until_;  // set by the first piece of a produce()
+  bool pieces_paused_ = false;
+
+  // Memory that the peer's requests occupy.
+  HeldBytes held_;
+  size_t head_bytes_ = 0;  // header fields of open calls
+  const size_t unread_limit_;
+  Http2DelayedCalls delayed_;
+  size_t connection_window_owed_ = 0;
+  int64_t published_calls_ = 0, published_in_ = 0, published_out_ = 0;
+
+  // Keepalive (grpc-go's rules).
+  env::Instant last_read_;
+  env::Instant last_ping_{};
+  bool ping_seen_ = false;
+  int ping_strikes_ = 0;
+  bool strikes_reset_ = false;
+  bool sent_data_ = false;
+  bool keepalive_ping_out_ = false;
+  env::TimerId idle_timer_ = 0;
+
+  // Rate limits against floods.
+  RateLimit our_resets_;
+  RateLimit empty_frames_;
+
+  // Graceful shutdown.
+  enum class Leaving : uint8_t { no, announced, last_stream_named, now };
+  Leaving leaving_ = Leaving::no;
+  env::TimerId goaway_timer_ = 0;
+  // True while a header block is incomplete. No other frame may come before its end.
+  bool headers_pending_ = false;
+  Http2Stream* pending_stream_ = nullptr;  // stream of the block; null for trailers
+  env::TimerId headers_timer_ = 0;
+};
+
+}  // namespace holdfast::grpc

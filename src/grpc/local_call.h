@@ -1,0 +1,122 @@
+// Calls a method of a GrpcServer in the same process, without a connection. Handlers, observer, the limit on a
+// request's size and cancellation work as in any other call. Used by the JSON gateway, and by services that are clients
+// of other services. A LocalClient receives the answers.
+//
+// Threads: everything runs on the call's I/O thread. The client's messages are delivered in posted tasks, never inside
+// send(). The service's answers reach the client inside the service's write() or finish().
+#pragma once
+
+#include <deque>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "grpc/call_life.h"
+#include "grpc/grpc_call.h"
+#include "grpc/grpc_server.h"
+
+namespace holdfast::grpc {
+
+// Receives the answers of a LocalCall.
+class LocalClient {
+ public:
+  virtual ~LocalClient() = default;
+  // Gets one answer. The views are valid during the call only.
+  virtual void on_message(std::string_view head, std::string_view tail) = 0;
+  // The same for the answer of a unary call, which may be large: the client can keep it without a copy.
+  virtual void on_answer(OutMessage message) { on_message(message.head, message.tail.view()); }
+  // A client that returns true gets messages in pieces through on_pieces(). For others they are read at once.
+  virtual bool takes_pieces() const { return false; }
+  virtual void on_pieces(std::unique_ptr<Pieces> message) {}
+  // Called once at the end, also if the call was refused, but not after LocalCall::cancel(). The response headers are
+  // complete.
+  virtual void on_end(const absl::Status& status) = 0;
+  // The service accepts messages again after it had stopped doing so.
+  virtual void on_accepting() {}
+};
+
+class LocalCall final : public CallCarrier, public std::enable_shared_from_this<LocalCall> {
+ public:
+  struct Request {
+    std::string_view path;
+    HeaderFields metadata;  // names in lower case; "-bin" values decoded
+    std::optional<env::Instant> deadline;
+    std::shared_ptr<const net::PeerInfo> peer;  // shared with the client's connection
+  };
+  // Whether the server's observer sees the call. etcd's gateway makes real calls, which count in its metrics; the
+  // internal calls of its services don't.
+  enum class Counted : uint8_t { no, yes };
+
+  // Starts a call in a posted task. `client` must live until on_end() or cancel().
+  static std::shared_ptr<LocalCall> start(const GrpcServer& server, net::IoThread& thread, Request request,
+                                          LocalClient& client, Counted counted);
+  ~LocalCall() = default;
+
+  // Sends a message. Unary and server_stream methods take exactly one, without half_close().
+  void send(std::string message);
+  void half_close();
+  // The client gets no further callbacks. The service sees CANCELLED.
+  void cancel();
+
+  // Bytes of messages that the service hasn't accepted yet.
+  size_t unaccepted_bytes() const { return unaccepted_bytes_; }
+  // The same plus StreamSession::memory_bytes().
+  size_t memory_bytes() const { return unaccepted_bytes_ + life_.session_bytes(); }
+  // Sets the service's StreamCall::outbox_bytes(), for a client that queues answers itself.
+  void report_outbox(size_t bytes);
+  // Response headers that the service has added so far.
+  const std::vector<std::pair<std::string, std::string>>& headers() const { return headers_; }
+
+ private:
+  LocalCall(const GrpcServer& server, net::IoThread& thread, LocalClient& client, Counted counted);
+
+  // CallCarrier
+  void finish_unary(OutMessage&& message) override;
+  void finish_call(const absl::Status& status) override;
+  void write_message(OutMessage&& message) override;
+  void send_headers() override { take_headers(life_.call()); }
+  void pause() override { paused_ = true; }
+  void resume() override;
+
+  void begin(std::string path);
+  CallLife::Start call_start();
+  void deliver();
+  void deliver_message(std::string message);
+  void start_unary(std::string message);
+  absl::Status join_pieces(OutMessage& message) const;
+  void end(absl::StatusCode code);
+  void abort(const absl::Status& reason);
+  void tell_end(const absl::Status& status);
+  void take_headers(Call* call);
+  template <class Run>
+  void post(Run run);
+
+  const GrpcServer& server_;
+  net::IoThread& thread_;
+  LocalClient* client_;  // null after cancel() and on_end()
+  const Counted counted_;
+  const GrpcServer::Method* method_ = nullptr;
+  HeaderFields metadata_;
+  std::shared_ptr<const net::PeerInfo> peer_;  // see Request
+  std::optional<env::Instant> deadline_;
+  env::TimerId deadline_timer_ = 0;
+  env::Instant started_;
+
+  std::deque<std::string> waiting_;
+  size_t unaccepted_bytes_ = 0;
+  bool was_full_ = false;
+  bool half_closed_ = false;
+  bool half_close_delivered_ = false;
+  bool paused_ = false;
+  bool begun_ = false;
+  bool over_ = false;
+  bool message_lost_ = false;  // the call will be aborted
+
+  CallLife life_;
+  bool above_low_water_ = false;
+  std::vector<std::pair<std::string, std::string>> headers_;
+  std::shared_ptr<LocalCall> self_;  // keeps the object alive until the call is over
+};
+
+}  // namespace holdfast::grpc

@@ -1,0 +1,97 @@
+#include "http/gzip.h"
+
+#include <zlib.h>
+
+#include <algorithm>
+
+#include "base/check.h"
+#include "fmt/format.h"
+
+namespace holdfast::http {
+
+namespace {
+
+constexpr int kWindowBitsOfGzip = 15 + 16;
+
+std::string_view trim(std::string_view text) {
+  while (!text.empty() && (text.front() == ' ' || text.front() == '\t')) text.remove_prefix(1);
+  while (!text.empty() && (text.back() == ' ' || text.back() == '\t')) text.remove_suffix(1);
+  return text;
+}
+
+// True for "q=0" and "q=0.0".
+bool is_refused(std::string_view parameters) {
+  parameters = trim(parameters);
+  if (!parameters.starts_with("q=")) return false;
+  return parameters.find_first_not_of("0.", 2) == std::string_view::npos;
+}
+
+}  // namespace
+
+bool accepts_gzip(std::string_view accept_encoding) {
+  bool any = false;
+  while (!accept_encoding.empty()) {
+    const size_t comma = accept_encoding.find(',');
+    const std::string_view part = accept_encoding.substr(0, comma);
+    accept_encoding = comma == std::string_view::npos ? std::string_view() : accept_encoding.substr(comma + 1);
+    const size_t semicolon = part.find(';');
+    const std::string_view name = trim(part.substr(0, semicolon));
+    const bool refused = semicolon != std::string_view::npos && is_refused(part.substr(semicolon + 1));
+    if (name == "gzip") return !refused;
+    if (name == "*") any = !refused;
+  }
+  return any;
+}
+
+std::string gzip(std::string_view text) {
+  // Z_BEST_SPEED, because this runs on an I/O thread. It still shrinks metrics to a tenth.
+  constexpr int kMemoryLevel = 8;
+  z_stream stream{};
+  CHECK(deflateInit2(&stream, Z_BEST_SPEED, Z_DEFLATED, kWindowBitsOfGzip, kMemoryLevel, Z_DEFAULT_STRATEGY) == Z_OK);
+  std::string out(deflateBound(&stream, text.size()), '\0');
+  stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(text.data()));
+  stream.avail_in = static_cast<uInt>(text.size());
+  stream.next_out = reinterpret_cast<Bytef*>(out.data());
+  stream.avail_out = static_cast<uInt>(out.size());
+  CHECK(deflate(&stream, Z_FINISH) == Z_STREAM_END);
+  out.resize(stream.total_out);
+  deflateEnd(&stream);
+  return out;
+}
+
+std::string gunzip(std::string_view compressed, size_t max_bytes, std::string& out) {
+  if (compressed.empty()) return "EOF";
+  z_stream stream{};
+  CHECK(inflateInit2(&stream, kWindowBitsOfGzip) == Z_OK);
+  stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(compressed.data()));
+  stream.avail_in = static_cast<uInt>(compressed.size());
+  const size_t begin = out.size();
+  std::string error;
+  while (error.empty() && out.size() - begin < max_bytes) {
+    // Memory grows with the data, not with the limit.
+    constexpr size_t kFirstStep = 4096;
+    const size_t at = out.size();
+    const size_t step = std::min(max_bytes - (at - begin), std::max(kFirstStep, at - begin));
+    out.resize(at + step);
+    stream.next_out = reinterpret_cast<Bytef*>(out.data() + at);
+    stream.avail_out = static_cast<uInt>(step);
+    const int result = inflate(&stream, Z_NO_FLUSH);
+    out.resize(at + step - stream.avail_out);
+    if (result == Z_STREAM_END) {
+      if (stream.avail_in == 0) break;
+      inflateReset(&stream);  // like Go, accept several gzip streams in a row
+    } else if (result == Z_BUF_ERROR || (result == Z_OK && stream.avail_out != 0)) {
+      error = "unexpected EOF";
+    } else if (result != Z_OK) {
+      const std::string_view reason = stream.msg != nullptr ? stream.msg : "";
+      error = reason == "incorrect header check" ? "gzip: invalid header"
+              : reason == "incorrect data check" || reason == "incorrect length check"
+                  ? "gzip: invalid checksum"
+                  : fmt::format("flate: corrupt input before offset {}", stream.total_in);
+    }
+  }
+  inflateEnd(&stream);
+  return error;
+}
+
+}  // namespace holdfast::http

@@ -1,0 +1,59 @@
+// Writes HTTP answers in the exact format of Go's http/http, because probes and scripts compare them literally (TRP-62).
+//
+// Free functions parse query strings, decode and clean paths, and redirect a request to its clean path, as Go does.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "http/http.h"
+
+namespace holdfast::http {
+
+// An exchange, and the fields that are added to each answer (CORS).
+class HttpReply {
+ public:
+  HttpReply(HttpExchangeRef exchange, HttpFields common) : exchange_(std::move(exchange)), common_(std::move(common)) {}
+
+  const HttpRequest& request() const { return exchange_->request(); }
+  HttpExchange& exchange() const { return *exchange_; }
+
+  void respond(int status, HttpFields fields, std::string body) const;
+  // Answers like Go's http.Error: text/plain, nosniff, and a newline after `text`.
+  void error(int status, std::string_view text) const;
+  void not_found() const { error(404, "404 page not found"); }
+  // If the request's method isn't `wanted`, answers 405 with Allow and returns false.
+  bool require_method(std::string_view wanted) const;
+  // Answers 405 with Allow and `text`.
+  void refuse_method(std::string_view wanted, std::string_view text) const;
+
+ private:
+  HttpExchangeRef exchange_;
+  HttpFields common_;
+};
+
+// Parses a query like Go's url.ParseQuery: pairs in their order, without those that can't be decoded.
+using QueryPairs = std::vector<std::pair<std::string, std::string>>;
+QueryPairs parse_query(std::string_view query);
+// Returns all values of `name` that aren't empty.
+std::vector<std::string> query_set(const QueryPairs& pairs, std::string_view name);
+
+// Decodes the percent escapes of a path. Returns nothing if one is malformed.
+std::optional<std::string> decode_path(std::string_view path);
+
+// Redirects requests with an unclean path ("//v3/kv/put", "/v3/../health") to the clean path, like Go's http.ServeMux
+// in etcd. So clients whose base URL ends with a slash work.
+
+// Removes empty parts, "." and "..". Keeps a slash at the end (http/http's cleanPath).
+std::string clean_path(std::string_view path);
+
+// Returns the target for a redirect, or nothing if the path is clean. Like Go, it escapes existing escapes again.
+std::optional<std::string> clean_target(const HttpRequest& request);
+
+// Answers 307, so that the client repeats the request with the same method and body.
+void redirect(const HttpReply& reply, std::string_view target);
+
+}  // namespace holdfast::http

@@ -1,0 +1,51 @@
+// Runs other people's programs in tests: curl, openssl, nghttp, h2load.
+#pragma once
+
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <string>
+#include <string_view>
+
+#include "test/grpc/fixture.h"
+
+namespace holdfast::grpc {
+
+inline bool missing(const std::string& program) {
+  return std::system(("command -v " + program + " >/dev/null 2>&1").c_str()) != 0;
+}
+
+inline std::string output_of(const std::string& command) {
+  std::string out;
+  FILE* pipe = popen((command + " 2>&1").c_str(), "r");
+  char buffer[4096];
+  while (size_t n = fread(buffer, 1, sizeof buffer, pipe)) out.append(buffer, n);
+  pclose(pipe);
+  return out;
+}
+
+inline bool has(const std::string& text, std::string_view part) { return text.find(part) != std::string::npos; }
+
+class TempFolder {
+ public:
+  TempFolder() {
+    std::string pattern = (std::filesystem::temp_directory_path() / "net-test-XXXXXX").string();
+    path_ = mkdtemp(pattern.data());
+  }
+  ~TempFolder() { std::filesystem::remove_all(path_); }
+  std::string file(const std::string& name) const { return path_ + "/" + name; }
+  std::string write(const std::string& name, std::string_view bytes) const {
+    std::ofstream(file(name), std::ios::binary) << bytes;
+    return file(name);
+  }
+
+ private:
+  std::string path_;
+};
+
+inline std::string url(const EchoServer& server, const std::string& path, const std::string& scheme = "http") {
+  return scheme + "://127.0.0.1:" + std::to_string(server.listener->port()) + path;
+}
+
+}  // namespace holdfast::grpc

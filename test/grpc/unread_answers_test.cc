@@ -1,0 +1,128 @@
+// Tests clients that don't read their answers. The memory for each connection and for all together must be limited, and
+// other clients must not be affected.
+#include <gtest/gtest.h>
+
+#include "test/grpc/client_fixture.h"
+
+namespace holdfast::grpc {
+namespace {
+
+constexpr size_t kMegabyte = 1 << 20;
+
+std::string calls(std::string_view path, int count) {
+  std::string out(kPrefaceText);
+  out += h2_settings();
+  for (int i = 0; i < count; ++i) {
+    const auto stream = static_cast<uint32_t>(2 * i + 1);
+    out += h2_headers(stream, path) + h2_frame(0, 1, stream, std::string(5, '\0'));
+  }
+  return out;
+}
+
+size_t unread(const EchoServer& server) { return server.listener->stats().response_bytes_held; }
+
+TEST(UnreadAnswers, ReadsWaitForTheClient) {
+  EchoServer server;
+  RawSocket raw(server.listener->port());
+  raw.send(calls("/test.Echo/LargeRead", 200));
+  EXPECT_TRUE(eventually([&] { return unread(server) > 31 * kMegabyte; }));
+  BlockingGrpc neighbour(server.listener->port());
+  for (int i = 0; i < 10; ++i) EXPECT_EQ(neighbour.unary("/test.Echo/Unary", "fine").message, "fine");
+  EXPECT_LT(unread(server), 40 * kMegabyte);
+  EXPECT_EQ(server.listener->stats().calls_open, 200u);
+}
+
+TEST(UnreadAnswers, AClientThatReadsGetsAllAnswers) {
+  EchoServer server;
+  BlockingGrpc client(server.listener->port());
+  std::atomic<int> good{0}, ended{0};
+  client.run([&] {
+    for (int i = 0; i < 100; ++i)
+      client.client().unary("/test.Echo/LargeRead", "", {}, [&](const absl::Status& status, std::string_view message) {
+        if (status.ok() && message == std::string(kMegabyte, 'r')) ++good;
+        ++ended;
+      });
+  });
+  EXPECT_TRUE(eventually([&] { return ended == 100; }));
+  EXPECT_EQ(good, 100);
+}
+
+// What can't be held back fails instead.
+TEST(UnreadAnswers, AnswersOfWritesAreDropped) {
+  env::NullMetrics metrics;
+  net::MemoryBudget budget({.connection = 10 * kMegabyte}, metrics, "client");
+  EchoServer server(1, {.memory = &budget});
+  RawSocket raw(server.listener->port());
+  raw.send(calls("/test.Echo/LargeWrite", 100));
+  BlockingGrpc neighbour(server.listener->port());
+  EXPECT_TRUE(eventually([&] { return unread(server) > 9 * kMegabyte; }));
+  for (int i = 0; i < 10; ++i) EXPECT_EQ(neighbour.unary("/test.Echo/Unary", "fine").message, "fine");
+  EXPECT_LT(unread(server), 13 * kMegabyte);
+}
+
+TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
+  env::NullMetrics metrics;
+  net::MemoryBudget budget({.total = 16 * kMegabyte}, metrics, "client");
+  EchoServer server(1, {.memory = &budget});
+  std::vector<std::unique_ptr<RawSocket>> sockets;
+  for (int i = 0; i < 30; ++i) {
+    sockets.push_back(std::make_unique<RawSocket>(server.listener->port()));
+    sockets.back()->send(calls("/test.Echo/LargeRead", 3));
+  }
+  EXPECT_TRUE(eventually([&] { return server.listener->stats().connections_refused > 0; }));
+  EXPECT_TRUE(eventually([&] { return budget.held() <= static_cast<int64_t>(16 * kMegabyte); }));
+  BlockingGrpc neighbour(server.listener->port());
+  EXPECT_EQ(neighbour.unary("/test.Echo/LargeRead", "").message.size(), kMegabyte);
+  sockets.clear();
+  EXPECT_TRUE(eventually([&] { return budget.held() == 0; }));
+}
+
+TEST(UnreadAnswers, ConnectionIsClosedAfterTheTimeout) {
+  env::NullMetrics metrics;
+  net::MemoryBudget budget({.unread_timeout = std::chrono::seconds(1)}, metrics, "client");
+  EchoServer server(1, {.memory = &budget});
+  RawSocket raw(server.listener->port());
+  raw.send(calls("/test.Echo/LargeRead", 20));
+  EXPECT_TRUE(eventually([&] {
+    raw.send(h2_settings());  // the acknowledgement is no progress
+    return server.listener->stats().connections_refused == 1 && budget.held() == 0;
+  }));
+}
+
+TEST(UnreadAnswers, OneHostLeavesMemoryForTheOthers) {
+  env::NullMetrics metrics;
+  net::MemoryBudget budget({.host = 5 * kMegabyte}, metrics, "client");
+  net::MemoryShare first(&budget, "a"), other(&budget, "b");
+  {
+    net::MemoryShare second(&budget, "a");
+    for (net::MemoryShare* share : {&first, &second, &other}) share->set(3 * kMegabyte);
+    EXPECT_TRUE(first.exhausted());
+    EXPECT_FALSE(other.exhausted());
+  }
+  EXPECT_FALSE(first.exhausted());
+}
+
+// The answers of pipelined requests, and what a tunnel sends.
+TEST(UnreadAnswers, Http1) {
+  EchoServer server;
+  RawSocket raw(server.listener->port());
+  const std::string request =
+      "POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n" + std::string(100'000, 'x');
+  for (int i = 0; i < 300 && raw.send(request, 200); ++i) EXPECT_LT(unread(server), 2 * kMegabyte);
+}
+
+TEST(UnreadAnswers, LostPiecesEndOnlyTheirCall) {
+  EchoServer server;
+  BlockingGrpc client(server.listener->port());
+  EXPECT_EQ(client.unary("/test.Echo/LostPieces", "").status, absl::UnavailableError("lost"));
+  size_t bytes = 0;
+  std::vector<std::string> received;
+  EXPECT_EQ(client.stream("/test.Echo/LostPiecesOfStream", {}, &bytes, &received).status,
+            absl::UnavailableError("lost"));
+  EXPECT_TRUE(received.empty());
+  EXPECT_EQ(client.unary("/test.Echo/Unary", "fine").message, "fine");
+  EXPECT_TRUE(eventually([&] { return unread(server) == 0; }));
+}
+
+}  // namespace
+}  // namespace holdfast::grpc
