@@ -26,7 +26,7 @@ include(holdfast)
 
 # Dependency order: a library may depend only on those listed before it.
 set(HOLDFAST_LIBRARIES base env json raft lease auth membership wal backend mvcc api apply client startup recovery
-                       consensus server net http grpc os client_grpc rpc tracing proxy peer config cli sim)
+                       consensus server net http grpc os client_grpc rpc gateway tracing proxy peer config cli sim)
 
 # The headers that the build generates. clang-tidy needs them.
 add_custom_target(generated_sources)

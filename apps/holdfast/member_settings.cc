@@ -219,7 +219,7 @@ absl::Status failed(std::string_view why) {
   return make_status(absl::StatusCode::kFailedPrecondition, fmt::format("error setting up initial cluster: {}", why));
 }
 
-rpc::DiscoveryClientOptions client_options(const config::DiscoveryConfig& discovery) {
+DiscoveryClientOptions client_options(const config::DiscoveryConfig& discovery) {
   client::Options connection;
   connection.endpoints = discovery.endpoints;
   connection.dial_timeout = discovery.dial_timeout;

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "apps/holdfast/discovery_client.h"
 #include "base/log.h"
 #include "config/config.h"
 #include "env/executor.h"
@@ -17,7 +18,6 @@
 #include "net/io_thread.h"
 #include "net/listener.h"
 #include "peer/transport_world.h"
-#include "rpc/discovery_client.h"
 #include "startup/discovery.h"
 #include "startup/member_config.h"
 
@@ -61,7 +61,7 @@ class DiscoveryMeeting {
 
  private:
   net::IoPool io_;
-  rpc::DiscoveryClient client_;
+  DiscoveryClient client_;
   startup::V3Discovery discovery_;
 };
 

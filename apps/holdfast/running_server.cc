@@ -19,6 +19,9 @@
 #include "client_grpc/network_transport.h"
 #include "config/config.h"
 #include "config/settings_report.h"
+#include "gateway/gateway.h"
+#include "gateway/health_endpoints.h"
+#include "gateway/http_endpoints.h"
 #include "grpc/protocol_choice.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
@@ -29,10 +32,7 @@
 #include "os/system.h"
 #include "os/system_name_resolver.h"
 #include "os/zap_logger.h"
-#include "rpc/gateway.h"
 #include "rpc/grpc_services.h"
-#include "rpc/health_endpoints.h"
-#include "rpc/http_endpoints.h"
 #include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
 #include "server/member.h"
@@ -153,7 +153,7 @@ struct RunningServer::Wiring {
   std::atomic<bool> removed{false};
   config::TlsFiles client_tls;  // given by flags or self-signed
   std::vector<Port> client_ports;
-  rpc::StartupProbes probes;
+  gateway::StartupProbes probes;
 
   std::unique_ptr<server::Member> member;
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
@@ -166,9 +166,9 @@ struct RunningServer::Wiring {
   std::unique_ptr<tracing::CallTracer> tracer;
   std::unique_ptr<rpc::MonitorService> monitor;
   std::unique_ptr<grpc::GrpcServer> grpc;
-  std::unique_ptr<rpc::Gateway> gateway;
-  std::unique_ptr<rpc::HttpEndpoints> http;
-  std::unique_ptr<rpc::HttpEndpoints> metrics_http;
+  std::unique_ptr<gateway::Gateway> gateway;
+  std::unique_ptr<gateway::HttpEndpoints> http;
+  std::unique_ptr<gateway::HttpEndpoints> metrics_http;
   std::deque<WebConsole> consoles;  // one per client port with HTTP
   std::vector<std::unique_ptr<net::Listener>> listeners;
   std::vector<std::unique_ptr<net::Listener>> metrics_listeners;
@@ -415,10 +415,10 @@ absl::Status RunningServer::open_span_output() {
 
 absl::Status RunningServer::open_metrics_ports() {
   Wiring& w = *wiring_;
-  w.metrics_http = std::make_unique<rpc::HttpEndpoints>(
-      rpc::HttpEndpoints::Parts{
+  w.metrics_http = std::make_unique<gateway::HttpEndpoints>(
+      gateway::HttpEndpoints::Parts{
           w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::separate); }, {}, nullptr},
-      rpc::HttpEndpoints::Options{.port = rpc::HttpEndpoints::Port::metrics});
+      gateway::HttpEndpoints::Options{.port = gateway::HttpEndpoints::Port::metrics});
   for (const auto& listener : w.metrics_listeners)
     if (absl::Status s = listener->start(grpc::choose_protocol({.http = w.metrics_http.get()})); !s.ok()) return s;
   return absl::OkStatus();
@@ -470,7 +470,7 @@ void RunningServer::open_services() {
   open_monitor();
   w.services->register_all(*w.grpc);
   if (w.tracer) w.tracer->attach(*w.grpc);
-  rpc::HttpEndpoints::Options http;
+  gateway::HttpEndpoints::Options http;
   if (w.profiles)
     http.profiles = [&w, this](const std::string& path, const http::HttpReply& reply) {
       if (require_root(reply, w.member->authenticator(), config_.client_tls)) w.profiles->handle(path, reply);
@@ -480,11 +480,11 @@ void RunningServer::open_services() {
   if (config_.client_tls.client_cert_auth)
     http.common_names_are_users = [&w] { return w.member->authenticator().enabled(); };
   if (config_.enable_grpc_gateway)
-    w.gateway = std::make_unique<rpc::Gateway>(
+    w.gateway = std::make_unique<gateway::Gateway>(
         *w.grpc, log_,
-        rpc::Gateway::Options{.max_json_bytes = json_bytes_max(config_), .readers = w.member->v3().long_reads()});
-  w.http = std::make_unique<rpc::HttpEndpoints>(
-      rpc::HttpEndpoints::Parts{
+        gateway::Gateway::Options{.max_json_bytes = json_bytes_max(config_), .readers = w.member->v3().long_reads()});
+  w.http = std::make_unique<gateway::HttpEndpoints>(
+      gateway::HttpEndpoints::Parts{
           w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::client); }, {}, w.gateway.get()},
       std::move(http));
 }

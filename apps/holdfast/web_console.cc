@@ -5,8 +5,8 @@
 
 #include "base/text.h"
 #include "config/url.h"
+#include "gateway/http_endpoints.h"
 #include "http/http_replies.h"
-#include "rpc/http_endpoints.h"
 
 namespace holdfast::app {
 
@@ -46,7 +46,7 @@ WebConsole::WebConsole(const config::ServerConfig& config, const net::ListenerOp
 bool WebConsole::is_enabled_for(const http::HttpRequest& request) const {
   if (config_.explicitly_set.contains("enable-console")) return config_.enable_console;
   // Another host name means a reverse proxy, or DNS rebinding.
-  return on_loopback_ && is_loopback_name(rpc::host_name(request.field("host").value_or("")));
+  return on_loopback_ && is_loopback_name(gateway::host_name(request.field("host").value_or("")));
 }
 
 void WebConsole::handle(http::HttpExchangeRef exchange) {

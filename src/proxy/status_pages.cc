@@ -8,7 +8,7 @@
 #include "client/steps.h"
 #include "client/watcher.h"
 #include "client_grpc/network_transport.h"
-#include "rpc/health_endpoints.h"
+#include "gateway/health_endpoints.h"
 
 namespace holdfast::proxy {
 
@@ -84,7 +84,7 @@ class StatusPages::HealthCheck final : public client::Watcher::Listener,
 
   void finish(std::string_view reason) {
     cancel();
-    for (const http::HttpReply& reply : std::exchange(waiting_, {})) rpc::answer_health(reply, reason);
+    for (const http::HttpReply& reply : std::exchange(waiting_, {})) gateway::answer_health(reply, reason);
   }
 
   const std::string key_;

@@ -1,7 +1,5 @@
 holdfast_library(rpc
-  SOURCES audit_log.cc auth_service.cc call_gate.cc discovery_client.cc gateway.cc
-          gateway_calls.cc gateway_metadata.cc gateway_websocket.cc grpc_health.cc grpc_metrics.cc grpc_services.cc
-          health_endpoints.cc http_endpoints.cc json_mapping.cc json_pieces.cc kv_service.cc leader_monitor.cc
-          lease_service.cc lock_service.cc maintenance_service.cc monitor_service.cc replies.cc traffic.cc
-          watch_service.cc
+  SOURCES audit_log.cc auth_service.cc call_gate.cc grpc_health.cc grpc_metrics.cc grpc_services.cc json_mapping.cc
+          kv_service.cc leader_monitor.cc lease_service.cc lock_service.cc maintenance_service.cc monitor_service.cc
+          replies.cc traffic.cc watch_service.cc
   DEPENDS base env json auth membership mvcc api apply startup consensus server net http grpc proto client client_grpc)

@@ -1,7 +1,5 @@
-holdfast_test(rpc_json_test SOURCES json_test.cc traffic_test.cc DEPENDS rpc backend membership)
-holdfast_test(rpc_gateway_test SOURCES gateway_test.cc DEPENDS rpc os backend membership)
-holdfast_test(rpc_http_test SOURCES http_test.cc DEPENDS rpc os backend membership)
+holdfast_test(rpc_json_test SOURCES json_test.cc traffic_test.cc DEPENDS gateway backend membership)
 
 # Not unit tests: grpc++ doesn't work under sanitizers.
-holdfast_test(rpc_grpc_test SOURCES grpc_test.cc DEPENDS rpc os backend membership PACKAGES PkgConfig::GRPCPP PARTS core)
-holdfast_test(rpc_watch_test SOURCES watch_test.cc DEPENDS rpc os backend membership PACKAGES PkgConfig::GRPCPP PARTS core)
+holdfast_test(rpc_grpc_test SOURCES grpc_test.cc DEPENDS gateway os backend membership PACKAGES PkgConfig::GRPCPP PARTS core)
+holdfast_test(rpc_watch_test SOURCES watch_test.cc DEPENDS gateway os backend membership PACKAGES PkgConfig::GRPCPP PARTS core)

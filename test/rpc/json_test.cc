@@ -6,12 +6,12 @@
 #include <string>
 #include <vector>
 
+#include "gateway/gateway.h"
+#include "gateway/json_pieces.h"
 #include "google/protobuf/descriptor.h"
 #include "json/scanner.h"
 #include "rpc.pb.h"
-#include "rpc/gateway.h"
 #include "rpc/json_mapping.h"
-#include "rpc/json_pieces.h"
 #include "test/server/v3_world.h"
 
 namespace holdfast::rpc {
@@ -242,14 +242,14 @@ void visit(const google::protobuf::Descriptor* type, std::set<std::string>& seen
 TEST(JsonMapping, EveryRouteHasKnownTypes) {
   const grpc::GrpcServer grpc({});
   server::RecordingLogger log;
-  const Gateway gateway(grpc, log, {});
+  const gateway::Gateway gateway(grpc, log, {});
   EXPECT_EQ(gateway.route_count(), 53u);
   std::set<std::string> seen;
   for (const char* path :
        {"/v3/kv/txn", "/v3/watch", "/v3/election/campaign", "/v3/lock/lock", "/v3/maintenance/status",
         "/v3/auth/role/grant", "/v3/cluster/member/list", "/v3/maintenance/downgrade", "/v3/lease/timetolive",
         "/v3beta/kv/range", "/v3/holdfast/top", "/v3/holdfast/overview"}) {
-    const Gateway::Route* route = gateway.find(path);
+    const gateway::Gateway::Route* route = gateway.find(path);
     ASSERT_NE(route, nullptr) << path;
     visit(route->method->input_type(), seen);
     visit(route->method->output_type(), seen);
@@ -258,7 +258,7 @@ TEST(JsonMapping, EveryRouteHasKnownTypes) {
   EXPECT_EQ(gateway.find("/v3/kv/range/"), nullptr);
 }
 
-TEST(JsonPieces, WritesTheSameTextWhereverTheInputIsCut) {
+TEST(gateway::JsonPieces, WritesTheSameTextWhereverTheInputIsCut) {
   const std::string json =
       R"({"header":{"cluster_id":"18446744073709551615"},"succeeded":true,"responses":[{},)"
       R"({"response_range":{"header":{},"kvs":[{"key":"YQ==","lease":"-1"},{"value":")" +
@@ -270,7 +270,7 @@ TEST(JsonPieces, WritesTheSameTextWhereverTheInputIsCut) {
     auto input = std::make_unique<JoinedPieces>();
     for (size_t at = 0; at < bytes.size(); at += step) input->append(bytes.substr(at, step));
     std::string out;
-    for (JsonPieces pieces(*pb::TxnResponse::descriptor(), std::move(input)); !pieces.is_done();)
+    for (gateway::JsonPieces pieces(*pb::TxnResponse::descriptor(), std::move(input)); !pieces.is_done();)
       if (!pieces.read(out).ok()) return "error";
     return out;
   };

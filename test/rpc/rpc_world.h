@@ -11,12 +11,12 @@
 #include <string>
 
 #include "fmt/format.h"
+#include "gateway/gateway.h"
+#include "gateway/http_endpoints.h"
 #include "grpc/protocol_choice.h"
 #include "net/listener.h"
 #include "os/system.h"
-#include "rpc/gateway.h"
 #include "rpc/grpc_services.h"
-#include "rpc/http_endpoints.h"
 #include "rpc/watch_service.h"
 #include "server/member_api.h"
 #include "test/server/cluster_world.h"
@@ -41,7 +41,7 @@ struct RpcWorld {
   struct Options {
     server::V3Server::Options v3;
     GrpcServices::Options grpc;
-    HttpEndpoints::Options http;
+    gateway::HttpEndpoints::Options http;
     grpc::GrpcOptions net;
     WatchService::Options watch;
     auth::TokenProvider* tokens;  // not null: auth is on, with the user root
@@ -124,8 +124,8 @@ struct RpcWorld {
   GrpcServices services;
   WatchService watch;
   grpc::GrpcServer grpc;
-  Gateway gateway;
-  HttpEndpoints http;
+  gateway::Gateway gateway;
+  gateway::HttpEndpoints http;
   std::optional<net::Listener> listener;
 };
 

@@ -1,4 +1,4 @@
-#include "rpc/http_endpoints.h"
+#include "gateway/http_endpoints.h"
 
 #include <algorithm>
 
@@ -10,7 +10,7 @@
 #include "membership/cluster.h"
 #include "membership/version.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 namespace {
 
@@ -170,4 +170,4 @@ void HttpEndpoints::serve_debug_vars(const http::HttpReply& reply) {
   reply.respond(200, {{"Content-Type", "application/json; charset=utf-8"}}, std::move(body));
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

@@ -1,4 +1,4 @@
-#include "rpc/health_endpoints.h"
+#include "gateway/health_endpoints.h"
 
 #include <algorithm>
 #include <utility>
@@ -10,7 +10,7 @@
 #include "http/http1_session.h"
 #include "json/reader.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 using apply::AlarmType;
 using Consistency = server::V3Server::Consistency;
@@ -234,4 +234,4 @@ void StartupProbes::handle(http::HttpExchangeRef exchange) {
   reply.respond(status, {{"Content-Type", "text/plain; charset=utf-8"}}, fmt::format("starting: {}\n", step_.load()));
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

@@ -11,11 +11,11 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "base/log.h"
+#include "gateway/gateway.h"
 #include "grpc/grpc_server.h"
 #include "http/http.h"
-#include "rpc/gateway.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 // Reads the client's messages of a stream.
 class GatewayStream {
@@ -92,4 +92,4 @@ std::unique_ptr<http::HttpBodySink> receive_stream(const GatewayTarget& target, 
 // Upgrades the exchange to a websocket and starts a stream on it (GW-10).
 void open_websocket(const GatewayTarget& target, http::HttpExchangeRef exchange, http::HttpFields common, Logger& log);
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

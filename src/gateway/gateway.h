@@ -19,9 +19,9 @@ namespace google::protobuf {
 class MethodDescriptor;
 }
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
-class OpenStreams;  // rpc/gateway_calls.h
+class OpenStreams;  // gateway/gateway_calls.h
 
 class Gateway {
  public:
@@ -70,4 +70,4 @@ class Gateway {
   const std::unique_ptr<OpenStreams> streams_;
 };
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

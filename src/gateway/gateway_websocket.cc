@@ -4,11 +4,11 @@
 
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "gateway/gateway_calls.h"
+#include "gateway/gateway_metadata.h"
 #include "http/websocket.h"
-#include "rpc/gateway_calls.h"
-#include "rpc/gateway_metadata.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 namespace {
 
@@ -179,4 +179,4 @@ void open_websocket(const GatewayTarget& target, http::HttpExchangeRef exchange,
   if (!socket->closed) opened.connect(std::move(stream), output);
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

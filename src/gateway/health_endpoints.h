@@ -15,7 +15,7 @@
 #include "net/listener.h"
 #include "server/v3_server.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 // Answers in the format of /health, and returns the body. An empty `reason` means healthy.
 std::string answer_health(const http::HttpReply& reply, std::string_view reason);
@@ -74,4 +74,4 @@ class HealthEndpoints {
   env::Counter& health_failures_;
 };
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

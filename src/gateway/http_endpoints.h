@@ -10,13 +10,13 @@
 
 #include "base/log.h"
 #include "env/metrics.h"
+#include "gateway/gateway.h"
+#include "gateway/health_endpoints.h"
 #include "http/http.h"
 #include "http/http_replies.h"
-#include "rpc/gateway.h"
-#include "rpc/health_endpoints.h"
 #include "server/v3_server.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 class HttpEndpoints : public http::HttpHandler {
  public:
@@ -73,4 +73,4 @@ class HttpEndpoints : public http::HttpHandler {
 // Returns the host of a Host field without its port, or all of `host` if it isn't host:port (Go's net.SplitHostPort).
 std::string_view host_name(std::string_view host);
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

@@ -4,18 +4,18 @@
 #include "http/gzip.h"
 #include "test/rpc/rpc_world.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 namespace {
 
 constexpr const char* kPlain = "text/plain; charset=utf-8";
 
 class HttpTest : public testing::Test {
  protected:
-  RpcWorld rpc;
+  rpc::RpcWorld rpc;
 };
 
 TEST_F(HttpTest, Health) {  // HTTP-04, MET-13, TRP-62, HTTP-06
-  HttpAnswer answer = rpc.get("/health");
+  rpc::HttpAnswer answer = rpc.get("/health");
   EXPECT_EQ(answer.status, 200);
   EXPECT_EQ(answer.body, R"({"health":"true","reason":""})");
   EXPECT_EQ(answer.field("Content-Type"), kPlain);
@@ -48,7 +48,7 @@ TEST_F(HttpTest, HealthWithoutLeaderOrQuorum) {  // HTTP-04
 
 TEST_F(HttpTest, OnlyGet) {
   for (const char* path : {"/health", "/livez", "/readyz", "/readyz/non_learner", "/version", "/debug/vars"}) {
-    const HttpAnswer answer = rpc.http_request("POST", path, "Host: localhost\r\nContent-Length: 0\r\n");
+    const rpc::HttpAnswer answer = rpc.http_request("POST", path, "Host: localhost\r\nContent-Length: 0\r\n");
     EXPECT_EQ(answer.status, 405) << path;
     EXPECT_EQ(answer.body, "Method Not Allowed\n") << path;
     EXPECT_EQ(answer.field("Allow"), "GET") << path;
@@ -56,7 +56,7 @@ TEST_F(HttpTest, OnlyGet) {
 }
 
 TEST_F(HttpTest, Livez) {  // HTTP-05, MET-13, TRP-62, VD-05
-  HttpAnswer answer = rpc.get("/livez");
+  rpc::HttpAnswer answer = rpc.get("/livez");
   EXPECT_EQ(answer.status, 200);
   EXPECT_EQ(answer.body, "ok\n");
   EXPECT_EQ(answer.field("Content-Type"), kPlain);
@@ -80,7 +80,7 @@ TEST_F(HttpTest, Readyz) {  // HTTP-05, TRP-62, VD-05
   rpc.w.member.alarms_now = {{MemberId(1), apply::AlarmType::corrupt}};
   rpc.w.reader.set(error(EtcdError::leader_changed));
   rpc.w.member.learner = true;
-  const HttpAnswer answer = rpc.get("/readyz");
+  const rpc::HttpAnswer answer = rpc.get("/readyz");
   EXPECT_EQ(answer.status, 503);
   EXPECT_EQ(answer.body,
             "[-]data_corruption failed: alarm activated: CORRUPT\n[+]serializable_read ok\n"
@@ -98,7 +98,7 @@ TEST_F(HttpTest, UnknownExclusionsAreLogged) {  // HTTP-05
 }
 
 TEST_F(HttpTest, Version) {  // HTTP-07
-  HttpAnswer answer = rpc.get("/version");
+  rpc::HttpAnswer answer = rpc.get("/version");
   EXPECT_EQ(answer.body, R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})");
   EXPECT_EQ(answer.field("Content-Type"), "application/json");
   rpc.w.member.cluster_now = std::make_shared<membership::RaftCluster>();
@@ -110,7 +110,7 @@ TEST_F(HttpTest, MetricsCompressed) {  // HTTP-08
   const auto ask = [&](const std::string& accept) {
     return rpc.http_request("GET", "/metrics", "Host: localhost\r\nAccept-Encoding: " + accept + "\r\n");
   };
-  const HttpAnswer packed = ask("deflate, gzip;q=0.9");
+  const rpc::HttpAnswer packed = ask("deflate, gzip;q=0.9");
   EXPECT_EQ(packed.field("Content-Encoding"), "gzip");
   EXPECT_THAT(packed.field("Content-Type"), testing::StartsWith("text/plain; version=0.0.4"));
   EXPECT_EQ(packed.body, http::gzip("metric 1\n"));
@@ -121,11 +121,11 @@ TEST_F(HttpTest, MetricsCompressed) {  // HTTP-08
 }
 
 TEST_F(HttpTest, MetricsAndDebugVars) {  // HTTP-08, HTTP-09
-  const HttpAnswer metrics = rpc.get("/metrics");
+  const rpc::HttpAnswer metrics = rpc.get("/metrics");
   EXPECT_EQ(metrics.body, "metric 1\n");
   EXPECT_THAT(metrics.field("Content-Type"), testing::StartsWith("text/plain; version=0.0.4; charset=utf-8"));
   EXPECT_EQ(rpc.w.metrics.value("promhttp_metric_handler_requests_total{code=200,}"), 1);
-  const HttpAnswer vars = rpc.get("/debug/vars");
+  const rpc::HttpAnswer vars = rpc.get("/debug/vars");
   EXPECT_EQ(vars.field("Content-Type"), "application/json; charset=utf-8");
   EXPECT_EQ(vars.body,
             "{\n\"cmdline\": [\"holdfast\"],\n\"file_descriptor_limit\": 1024,\n"
@@ -143,7 +143,7 @@ TEST_F(HttpTest, NoProfiles) {
 TEST_F(HttpTest, UnknownPath) {  // HTTP-13
   for (const char* path :
        {"/", "/v2", "/v2/keys", "/v2/members", "/v2/stats/self", "/members", "/v4/kv/range", "/healthz"}) {
-    const HttpAnswer answer = rpc.get(path);
+    const rpc::HttpAnswer answer = rpc.get(path);
     EXPECT_EQ(answer.status, 404) << path;
     EXPECT_EQ(answer.body, "404 page not found\n");
     EXPECT_EQ(answer.field("Content-Type"), kPlain);
@@ -160,20 +160,20 @@ TEST_F(HttpTest, UncleanPathsAreRedirected) {
                                                         {"/../..", "/"},
                                                         {"/v3", "/v3/"},
                                                         {"/a//b%20c", "/a/b%2520c"}}) {
-    const HttpAnswer posted = rpc.http_request("POST", path);
+    const rpc::HttpAnswer posted = rpc.http_request("POST", path);
     EXPECT_EQ(posted.status, 307) << path;
     EXPECT_EQ(posted.field("Location"), location);
     EXPECT_EQ(posted.field("Access-Control-Allow-Origin"), "*");
     EXPECT_EQ(posted.body, "");
   }
-  const HttpAnswer got = rpc.get("//health?a=1&b=2");
+  const rpc::HttpAnswer got = rpc.get("//health?a=1&b=2");
   EXPECT_EQ(got.body, "<a href=\"/health?a=1&amp;b=2\">Temporary Redirect</a>.\n\n");
   EXPECT_EQ(got.field("Content-Type"), "text/html; charset=utf-8");
   EXPECT_EQ(rpc.get("/health/").status, 404);
 }
 
 TEST_F(HttpTest, CorsForAll) {  // HTTP-12
-  for (const HttpAnswer& answer : {rpc.get("/version"), rpc.http_request("OPTIONS", "/anything")}) {
+  for (const rpc::HttpAnswer& answer : {rpc.get("/version"), rpc.http_request("OPTIONS", "/anything")}) {
     EXPECT_EQ(answer.status, 200);
     EXPECT_EQ(answer.field("Access-Control-Allow-Methods"), "POST, GET, OPTIONS, PUT, DELETE");
     EXPECT_EQ(answer.field("Access-Control-Allow-Origin"), "*");
@@ -183,7 +183,7 @@ TEST_F(HttpTest, CorsForAll) {  // HTTP-12
 }
 
 TEST(HttpAccess, CorsForSome) {  // HTTP-12
-  RpcWorld rpc({.http = {.cors_origins = {"http://good"}}});
+  rpc::RpcWorld rpc({.http = {.cors_origins = {"http://good"}}});
   EXPECT_EQ(
       rpc.http_request("GET", "/version", "Host: h\r\nOrigin: http://good\r\n").field("Access-Control-Allow-Origin"),
       "http://good");
@@ -193,10 +193,10 @@ TEST(HttpAccess, CorsForSome) {  // HTTP-12
 }
 
 TEST(HttpAccess, HostWhitelist) {  // HTTP-11
-  RpcWorld rpc({.http = {.host_whitelist = {"good", "127.0.0.1"}}});
+  rpc::RpcWorld rpc({.http = {.host_whitelist = {"good", "127.0.0.1"}}});
   EXPECT_EQ(rpc.http_request("GET", "/version", "Host: good:2379\r\n").status, 200);
   EXPECT_EQ(rpc.http_request("GET", "/version", "Host: 127.0.0.1\r\n").status, 200);
-  const HttpAnswer answer = rpc.http_request("GET", "/health", "Host: evil:2379\r\n");
+  const rpc::HttpAnswer answer = rpc.http_request("GET", "/health", "Host: evil:2379\r\n");
   EXPECT_EQ(answer.status, 421);
   EXPECT_EQ(answer.body, R"(
 etcd received your request, but the Host header was unrecognized.
@@ -213,7 +213,7 @@ This requirement has been added to help prevent "DNS Rebinding" attacks (CVE-201
 }
 
 TEST(HttpAccess, MetricsPort) {  // HTTP-14
-  RpcWorld rpc({.http = {.port = HttpEndpoints::Port::metrics, .host_whitelist = {"good"}}});
+  rpc::RpcWorld rpc({.http = {.port = HttpEndpoints::Port::metrics, .host_whitelist = {"good"}}});
   EXPECT_EQ(rpc.get("/metrics").status, 200);
   EXPECT_EQ(rpc.get("/health").status, 200);
   EXPECT_EQ(rpc.get("/livez").status, 200);
@@ -241,4 +241,4 @@ TEST(HttpPieces, Query) {
 }
 
 }  // namespace
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

@@ -1,4 +1,4 @@
-#include "rpc/gateway_metadata.h"
+#include "gateway/gateway_metadata.h"
 
 #include <algorithm>
 #include <iterator>
@@ -10,7 +10,7 @@
 #include "grpc/grpc_wire.h"
 #include "rpc/json_mapping.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 namespace {
 
@@ -182,4 +182,4 @@ std::string status_json(const absl::Status& status, bool html_escaped) {
   return out;
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

@@ -1,4 +1,4 @@
-#include "rpc/discovery_client.h"
+#include "apps/holdfast/discovery_client.h"
 
 #include <future>
 #include <optional>
@@ -11,7 +11,7 @@
 #include "client_grpc/network_transport.h"
 #include "rpc.pb.h"
 
-namespace holdfast::rpc {
+namespace holdfast::app {
 
 namespace {
 
@@ -166,4 +166,4 @@ void DiscoveryClient::stop_watching() {
   thread_.post([this] { core_->watcher.emplace(core_->calls, client::CallOptions()); });
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::app

@@ -13,7 +13,7 @@
 #include "base/pieces.h"
 #include "google/protobuf/descriptor.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 class JsonPieces {
  public:
@@ -47,4 +47,4 @@ class JsonPieces {
   size_t bytes_left_ = 0;   // of the current field of type bytes
 };
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

@@ -1,20 +1,20 @@
-#include "rpc/gateway.h"
+#include "gateway/gateway.h"
 
 #include <utility>
 
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "gateway/gateway_calls.h"
+#include "gateway/gateway_metadata.h"
 #include "google/protobuf/descriptor.h"
 #include "http/websocket.h"
 #include "monitor.pb.h"
 #include "rpc.pb.h"
-#include "rpc/gateway_calls.h"
-#include "rpc/gateway_metadata.h"
 #include "v3election.pb.h"
 #include "v3lock.pb.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 // Maps the JSON gateway's paths to gRPC methods, with the same paths as etcd (GW-02..05).
 struct GatewayPath {
@@ -154,4 +154,4 @@ std::unique_ptr<http::HttpBodySink> Gateway::receive(const std::string& path, co
                         std::move(common));
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

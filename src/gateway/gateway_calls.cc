@@ -1,4 +1,4 @@
-#include "rpc/gateway_calls.h"
+#include "gateway/gateway_calls.h"
 
 #include <deque>
 #include <optional>
@@ -7,17 +7,17 @@
 #include "apply/serialize.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "gateway/gateway_metadata.h"
+#include "gateway/json_pieces.h"
 #include "google/protobuf/descriptor.h"
 #include "google/protobuf/io/zero_copy_stream_impl_lite.h"
 #include "google/protobuf/message.h"
 #include "grpc/local_call.h"
 #include "json/scanner.h"
-#include "rpc/gateway_metadata.h"
 #include "rpc/json_mapping.h"
-#include "rpc/json_pieces.h"
 #include "rpc/replies.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 namespace {
 
@@ -32,7 +32,7 @@ absl::Status invalid(std::string_view text) { return make_status(absl::StatusCod
 // Converts a request message from JSON to its wire format.
 absl::StatusOr<std::string> to_wire_bytes(const Gateway::Route& route, std::string_view json) {
   auto message = new_message(route.method->input_type());
-  if (auto error = from_json(json, *message)) return invalid(*error);
+  if (auto error = rpc::from_json(json, *message)) return invalid(*error);
   return apply::serialize(*message);
 }
 
@@ -56,9 +56,9 @@ absl::StatusOr<std::string> to_json(const Gateway::Route& route, std::string_vie
     joined.append(head).append(tail);
     head = joined;
   }
-  if (!parse(head, *message)) return make_status(absl::StatusCode::kInternal, "malformed answer");
+  if (!rpc::parse(head, *message)) return make_status(absl::StatusCode::kInternal, "malformed answer");
   std::string out;
-  append_json(out, *message, html);
+  rpc::append_json(out, *message, html);
   return out;
 }
 
@@ -566,4 +566,4 @@ std::unique_ptr<http::HttpBodySink> receive_stream(const GatewayTarget& target, 
                                                   {}, make_http_out(exchange, std::move(common))));
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

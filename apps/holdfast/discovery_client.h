@@ -10,7 +10,7 @@
 #include "net/io_thread.h"
 #include "startup/discovery.h"
 
-namespace holdfast::rpc {
+namespace holdfast::app {
 
 struct DiscoveryClientOptions {
   client::Options connection;
@@ -45,4 +45,4 @@ class DiscoveryClient final : public startup::DiscoveryStore {
   std::shared_ptr<bool> listening_;  // false after stop_watching(); used on the executor; shared with the watch's tasks
 };
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::app

@@ -1,4 +1,4 @@
-#include "rpc/json_pieces.h"
+#include "gateway/json_pieces.h"
 
 #include <algorithm>
 #include <utility>
@@ -8,7 +8,7 @@
 #include "fmt/format.h"
 #include "rpc/json_mapping.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 using google::protobuf::FieldDescriptor;
 
@@ -60,7 +60,7 @@ bool JsonPieces::convert_field(std::string& out) {
       convert_bytes(out);
       return true;
     case FieldDescriptor::TYPE_ENUM:
-      append_json_enum(out, *field, static_cast<int>(value));
+      rpc::append_json_enum(out, *field, static_cast<int>(value));
       return true;
     case FieldDescriptor::TYPE_BOOL:
       out += value != 0 ? "true" : "false";
@@ -105,4 +105,4 @@ void JsonPieces::close_message(std::string& out) {
   open_.pop_back();
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

@@ -1,15 +1,15 @@
 // Tests the JSON gateway over HTTP/1.1 and a websocket. GW-01 GW-02 GW-06 GW-07 GW-08 GW-09 GW-10 GW-12
-#include "rpc/gateway.h"
+#include "gateway/gateway.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <sys/time.h>
 
 #include "base/errors.h"
-#include "rpc/gateway_metadata.h"
+#include "gateway/gateway_metadata.h"
 #include "test/rpc/rpc_world.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 namespace {
 
 using testing::HasSubstr;
@@ -74,9 +74,9 @@ std::string ws_frame(unsigned first, std::string_view payload) {
   return out;
 }
 
-struct GatewayTest : testing::Test, RpcWorld {
-  explicit GatewayTest(Options options = {}) : RpcWorld(std::move(options)) {}
-  HttpAnswer post(const std::string& target, const std::string& body, const std::string& fields = kHost) {
+struct GatewayTest : testing::Test, rpc::RpcWorld {
+  explicit GatewayTest(Options options = {}) : rpc::RpcWorld(std::move(options)) {}
+  rpc::HttpAnswer post(const std::string& target, const std::string& body, const std::string& fields = kHost) {
     return http_request("POST", target, fields, body);
   }
   void grant(int64_t id, int64_t ttl) { ASSERT_TRUE(leases.lessor.grant(LeaseId(id), ttl, clock.now()).ok()); }
@@ -100,7 +100,7 @@ struct GatewayTest : testing::Test, RpcWorld {
 };
 
 TEST_F(GatewayTest, Unary) {
-  HttpAnswer answer = post("/v3/kv/put", R"({"key":"Zm9v","value":"YmFy"})");
+  rpc::HttpAnswer answer = post("/v3/kv/put", R"({"key":"Zm9v","value":"YmFy"})");
   EXPECT_EQ(answer.status, 200);
   EXPECT_EQ(answer.field("Content-Type"), "application/json");
   EXPECT_EQ(answer.field("Grpc-Metadata-Content-Type"), "application/grpc");
@@ -116,7 +116,7 @@ TEST_F(GatewayTest, Unary) {
 }
 
 TEST_F(GatewayTest, ErrorsHaveStatusAndBody) {
-  HttpAnswer answer = post("/v3/kv/range", "{}");
+  rpc::HttpAnswer answer = post("/v3/kv/range", "{}");
   EXPECT_EQ(answer.status, 400);
   EXPECT_EQ(answer.field("Content-Type"), "application/json");
   EXPECT_EQ(answer.body, R"({"code":3,"message":"etcdserver: key is not provided"})");
@@ -144,7 +144,7 @@ TEST_F(GatewayTest, ErrorsHaveStatusAndBody) {
 }
 
 TEST_F(GatewayTest, OversizedMessageGetsTheGrpcError) {
-  const HttpAnswer answer = post("/v3/kv/put", R"({"key":"YQ==","value":")" + std::string(2'800'000, 'A') + "\"}");
+  const rpc::HttpAnswer answer = post("/v3/kv/put", R"({"key":"YQ==","value":")" + std::string(2'800'000, 'A') + "\"}");
   EXPECT_EQ(answer.status, 429);
   EXPECT_THAT(answer.body, HasSubstr("grpc: received message larger than max"));
 }
@@ -157,13 +157,13 @@ TEST_F(GatewayTest, EveryAnswerCarriesCors) {
 
 TEST_F(GatewayTest, KeepAliveAnswersInLines) {
   grant(7, 10);
-  const HttpAnswer answer = post("/v3/lease/keepalive", R"({"ID":"7"}{"ID":8})");
+  const rpc::HttpAnswer answer = post("/v3/lease/keepalive", R"({"ID":"7"}{"ID":8})");
   EXPECT_EQ(answer.status, 200);
   EXPECT_EQ(answer.field("Transfer-Encoding"), "chunked");
   EXPECT_THAT(answer.body, HasSubstr("{\"result\":{" + header(1) + ",\"ID\":\"7\",\"TTL\":\"10\"}}\n"));
   EXPECT_THAT(answer.body, HasSubstr("{\"result\":{" + header(1) + ",\"ID\":\"8\"}}\n"));
   // grpc-gateway: what can't be read ends the requests, without a word.
-  const HttpAnswer broken = post("/v3/lease/keepalive", R"({"ID":"7"}{"ID":)");
+  const rpc::HttpAnswer broken = post("/v3/lease/keepalive", R"({"ID":"7"}{"ID":)");
   EXPECT_EQ(broken.status, 200);
   EXPECT_THAT(broken.body, HasSubstr("\"TTL\":\"10\""));
   EXPECT_EQ(post("/v3/lease/keepalive", "?").body, "");
@@ -199,7 +199,7 @@ TEST_F(GatewayTest, StreamsEndWithAnErrorWhenTheMemberStops) {
 
 TEST_F(GatewayTest, StreamErrorIsSentAsALine) {
   w.member.learner = true;
-  const HttpAnswer answer = post("/v3/lease/keepalive", "{}");
+  const rpc::HttpAnswer answer = post("/v3/lease/keepalive", "{}");
   EXPECT_EQ(answer.status, 400);
   EXPECT_EQ(answer.body, "{\"error\":{\"code\":9,\"message\":\"etcdserver: rpc not supported for learner\"}}\n");
 }
@@ -324,4 +324,4 @@ TEST(GatewayMetadata, StatusOfCodes) {  // GW-08
 }
 
 }  // namespace
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway

@@ -12,7 +12,7 @@
 #include "grpc/grpc_call.h"
 #include "http/http.h"
 
-namespace holdfast::rpc {
+namespace holdfast::gateway {
 
 struct GatewayMetadata {
   grpc::HeaderFields fields;
@@ -31,4 +31,4 @@ int http_status(absl::StatusCode code);
 // Returns google.rpc.Status as JSON, without zero fields.
 std::string status_json(const absl::Status& status, bool html_escaped);
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::gateway
