@@ -5,9 +5,9 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
-#include "client/election.h"
-#include "client/lock.h"
 #include "fmt/format.h"
+#include "recipes/election.h"
+#include "recipes/lock.h"
 
 namespace holdfast::ctl {
 
@@ -22,7 +22,7 @@ class InterruptibleSession {
   enum class Stage : uint8_t { waiting, holding, running_program };
 
   InterruptibleSession(CommandContext& session, int64_t ttl) : session_(session) {
-    auto opened = client::Session::open(session.client(), {.ttl_seconds = ttl}, session.short_call());
+    auto opened = recipes::Session::open(session.client(), {.ttl_seconds = ttl}, session.short_call());
     if (!opened.ok()) session.fail(opened.status());
     lease_ = opened->lease();
     opened_.emplace(*std::move(opened));
@@ -32,7 +32,7 @@ class InterruptibleSession {
   }
   InterruptibleSession(const InterruptibleSession&) = delete;
 
-  client::Session& operator*() { return *opened_; }
+  recipes::Session& operator*() { return *opened_; }
   void enter(Stage stage) { stage_ = stage; }
   void wait_for_loss() { opened_->wait_for_loss().IgnoreError(); }
 
@@ -53,7 +53,7 @@ class InterruptibleSession {
   std::atomic<Stage> stage_{Stage::waiting};
   std::atomic<int64_t> lease_{0};
   Interruption interruption_{[this] { interrupt(); }};
-  std::optional<client::Session> opened_;
+  std::optional<recipes::Session> opened_;
 };
 
 void print_pairs(CommandContext& session, const pb::RangeResponse& response) {
@@ -71,7 +71,7 @@ void lock(CommandContext& session, int64_t ttl, const cli::Arguments& arguments)
   if (arguments.empty()) refuse_arguments("lock takes a lock name argument and an optional command to execute");
   require_format<pb::RangeResponse>(session.format());
   InterruptibleSession held(session, ttl);
-  client::Mutex mutex(*held, arguments[0]);
+  recipes::Mutex mutex(*held, arguments[0]);
   if (const absl::Status locked = mutex.lock(); !locked.ok()) session.fail(locked);
   held.enter(arguments.size() > 1 ? InterruptibleSession::Stage::running_program
                                   : InterruptibleSession::Stage::holding);
@@ -90,8 +90,8 @@ void lock(CommandContext& session, int64_t ttl, const cli::Arguments& arguments)
 
 void campaign(CommandContext& session, const std::string& name, const std::string& proposal) {
   require_format<pb::RangeResponse>(session.format());
-  InterruptibleSession held(session, client::SessionOptions().ttl_seconds);
-  client::Election election(*held, name);
+  InterruptibleSession held(session, recipes::SessionOptions().ttl_seconds);
+  recipes::Election election(*held, name);
   if (const absl::Status elected = election.campaign(proposal); !elected.ok()) session.fail(elected);
   held.enter(InterruptibleSession::Stage::holding);
   print_pairs(session, own_key(session, election.key()));
@@ -102,7 +102,7 @@ void campaign(CommandContext& session, const std::string& name, const std::strin
 void observe(CommandContext& session, const std::string& name) {
   require_format<pb::RangeResponse>(session.format());
   const Interruption interruption([] { std::_Exit(cli::kExitSuccess); });
-  client::LeaderObserver observer(session.client(), name);
+  recipes::LeaderObserver observer(session.client(), name);
   while (true) print_pairs(session, session.value(observer.next()));
 }
 

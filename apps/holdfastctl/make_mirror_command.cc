@@ -8,8 +8,8 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
-#include "client/mirror.h"
 #include "fmt/format.h"
+#include "recipes/mirror.h"
 
 namespace holdfast::ctl {
 
@@ -122,7 +122,7 @@ class Destination {
   Report report_;
 };
 
-void copy_all(CommandContext& session, client::Mirror& mirror, Destination& to) {
+void copy_all(CommandContext& session, recipes::Mirror& mirror, Destination& to) {
   while (true) {
     const pb::RangeResponse page = session.value(mirror.next_page(session.short_call()));
     if (page.kvs().empty()) break;
@@ -132,7 +132,7 @@ void copy_all(CommandContext& session, client::Mirror& mirror, Destination& to) 
 }
 
 // Copies the changes until the watch ends.
-void follow(CommandContext& session, client::Mirror& mirror, Destination& to) {
+void follow(CommandContext& session, recipes::Mirror& mirror, Destination& to) {
   auto stream = mirror.changes();
   pb::WatchResponse response;
   int64_t revision = 0;
@@ -159,7 +159,7 @@ void make_mirror(CommandContext& session, const MirrorOptions& options, const cl
   session.client();
   Destination destination(session, options, arguments[0]);
   // --rev names the first change to copy.
-  client::Mirror mirror(session.client(), options.prefix, std::max<int64_t>(options.revision - 1, 0));
+  recipes::Mirror mirror(session.client(), options.prefix, std::max<int64_t>(options.revision - 1, 0));
   if (options.revision <= 1) copy_all(session, mirror, destination);
   follow(session, mirror, destination);
 }

@@ -1,10 +1,5 @@
 holdfast_library(client
   SOURCES async_client.cc async_naming.cc async_session.cc balancer.cc candidate.cc client.cc encoding.cc key_prefix.cc
-          lease_keeper.cc leasing.cc steps.cc txn.cc watcher.cc
+          lease_keeper.cc leasing.cc naming.cc steps.cc txn.cc watcher.cc
   DEPENDS base env json proto
   PACKAGES absl::flat_hash_map absl::status absl::statusor fmt::fmt protobuf::libprotobuf)
-
-# What is built on the blocking Client. A target of its own, so that the server's build doesn't compile it.
-holdfast_library(client_recipes
-  SOURCES cache.cc kubernetes.cc lock.cc mirror.cc naming.cc recipes.cc stm.cc
-  DEPENDS client)

@@ -5,7 +5,7 @@ holdfast_library(client_grpc
 # The client SDK: one archive with all code that system packages don't provide, the headers, and
 # files for pkg-config and CMake. Installed as the component "client".
 set(objects)
-foreach(library base env json client client_recipes client_grpc net http grpc os proto)
+foreach(library base env json client recipes client_grpc net http grpc os proto)
   list(APPEND objects $<TARGET_OBJECTS:holdfast_${library}>)
 endforeach()
 add_library(holdfast-client STATIC ${objects})
@@ -17,14 +17,16 @@ configure_file(holdfast-client.pc.in holdfast-client.pc @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/holdfast-client.pc DESTINATION ${library_folder}/pkgconfig COMPONENT client)
 install(FILES holdfast-client-config.cmake DESTINATION ${library_folder}/cmake/holdfast-client COMPONENT client)
 
-# All headers are in one folder, so they include each other without "client/".
+# All headers are in one folder, so they include each other without the name of their library.
 set(headers ${CMAKE_CURRENT_BINARY_DIR}/include)
-foreach(name cache client coroutine deadline election key_prefix kubernetes lock methods mirror naming options recipes stm
-             stream txn)
-  set(header ${CMAKE_SOURCE_DIR}/src/client/${name}.h)
+foreach(path client/client client/coroutine client/key_prefix client/methods client/naming client/options client/stream
+             client/txn recipes/cache recipes/deadline recipes/election recipes/kubernetes recipes/lock recipes/mirror
+             recipes/recipes recipes/stm)
+  get_filename_component(name ${path} NAME)
+  set(header ${CMAKE_SOURCE_DIR}/src/${path}.h)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${header})
   file(READ ${header} text)
-  string(REPLACE "#include \"client/" "#include \"" text "${text}")
+  string(REGEX REPLACE "#include \"(client|recipes)/" "#include \"" text "${text}")
   file(CONFIGURE OUTPUT ${headers}/${name}.h CONTENT "${text}" @ONLY)
   install(FILES ${headers}/${name}.h DESTINATION include/holdfast COMPONENT client)
 endforeach()

@@ -1,5 +1,5 @@
 holdfast_test(client_grpc_test SOURCES caching_test.cc client_test.cc concurrency_test.cc endpoint_test.cc
-              DEPENDS client_grpc client_recipes NEEDS holdfast PARTS core
+              DEPENDS client_grpc recipes NEEDS holdfast PARTS core
               ENVIRONMENT HOLDFAST_ETCD=${reference_etcd})
 foreach(release IN LISTS etcd_releases)
   holdfast_etcd_path(etcd ${release})

@@ -7,11 +7,11 @@
 #include "base/errors.h"
 #include "base/random.h"
 #include "client/async_naming.h"
-#include "client/cache.h"
 #include "client/client_core.h"
-#include "client/deadline.h"
-#include "client/lock.h"
 #include "client/txn.h"
+#include "recipes/cache.h"
+#include "recipes/deadline.h"
+#include "recipes/lock.h"
 #include "test/client_grpc/server_process.h"
 
 namespace holdfast::client {
@@ -25,7 +25,7 @@ std::string read_value(Client& client, const std::string& key) {
 
 // Reads the key until the client has claimed it, which it does once it has a lease.
 void read_until_claimed(Client& client, const std::string& key) {
-  const Deadline deadline(client, kPatient);
+  const recipes::Deadline deadline(client, kPatient);
   while (true) {
     read_value(client, key);
     const auto claims = client.get_prefix("claims/" + key, deadline.left());
@@ -61,13 +61,13 @@ TEST_P(WithServer, LeasingReadsWithoutTheServerUntilSomebodyWrites) {
     EXPECT_EQ(writer.call(rest, kPatient)->deleted(), 2);
     EXPECT_EQ(read_value(reader, "e"), "none");
 
-    auto session = Session::open(plain, {}, kPatient);
+    auto session = recipes::Session::open(plain, {}, kPatient);
     ASSERT_TRUE(writer.call(op::put("f", "leased", session->lease()).request_put(), kPatient).ok());
     EXPECT_EQ(read_value(reader, "f"), "leased");
     ASSERT_TRUE(session->close(kPatient).ok());
     EXPECT_EQ(read_value(reader, "f"), "none");
   }
-  const Deadline deadline(plain, kPatient);  // shorter than the TTL
+  const recipes::Deadline deadline(plain, kPatient);  // shorter than the TTL
   while (plain.get_prefix("app/claims/", deadline.left()).value().count() != 0) {
   }
 }
@@ -138,7 +138,7 @@ std::vector<std::string> events_until(Stream<pb::WatchResponse>& watch, int64_t 
 TEST_P(WithServer, CacheAnswersLikeTheServer) {
   Client client = connect({.key_prefix = "app/"});
   const int64_t first = client.put("c/0", "loaded", kPatient)->header().revision();
-  auto cache = Cache::open(client, "c/", {.wait_timeout = *kPatient.timeout}, kPatient);
+  auto cache = recipes::Cache::open(client, "c/", {.wait_timeout = *kPatient.timeout}, kPatient);
   ASSERT_TRUE(cache.ok()) << cache.status();
   pb::WatchCreateRequest all = watch_prefix("c/");
   all.set_prev_kv(true);
@@ -174,7 +174,7 @@ TEST_P(WithServer, CacheAnswersLikeTheServer) {
 // CCH-02, CCH-05: one value fills the queue of a watch.
 TEST_P(WithServer, SlowWatchOfCacheContinuesFromTheHistory) {
   Client client = connect();
-  auto cache = Cache::open(client, "", {.history_revisions = 4}, kPatient);
+  auto cache = recipes::Cache::open(client, "", {.history_revisions = 4}, kPatient);
   ASSERT_TRUE(cache.ok()) << cache.status();
   auto slow = cache->watch(watch_prefix("")), too_slow = cache->watch(watch_prefix(""));
   for (int round = 0; round < 2; ++round) {

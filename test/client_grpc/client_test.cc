@@ -10,9 +10,9 @@
 #include <vector>
 
 #include "base/errors.h"
-#include "client/kubernetes.h"
-#include "client/mirror.h"
 #include "client/txn.h"
+#include "recipes/kubernetes.h"
+#include "recipes/mirror.h"
 #include "test/client_grpc/server_process.h"
 
 namespace holdfast::client {
@@ -190,7 +190,7 @@ TEST_P(WithServer, MirrorCopiesAllKeys) {
     for (int j = 0; j < 5; ++j) txn.then(op::put("m/" + std::to_string(10'000 + i + j), "v"));
     ASSERT_TRUE(client.call(txn.request(), kPatient).ok());
   }
-  Mirror mirror(client, "m/");
+  recipes::Mirror mirror(client, "m/");
   EXPECT_EQ(mirror.next_page(kPatient)->kvs_size(), 1000);
   ASSERT_TRUE(client.put("m/2", "later", kPatient).ok());
   const auto second = mirror.next_page(kPatient);
@@ -206,7 +206,7 @@ TEST_P(WithServer, MirrorCopiesAllKeys) {
 // CLI-20
 TEST_P(WithServer, KubernetesWritesOptimistically) {
   Client client = connect();
-  Kubernetes objects(client);
+  recipes::Kubernetes objects(client);
   const auto created = objects.put("pods/a", "1", 0, 0, kPatient);
   ASSERT_TRUE(created.ok() && created->succeeded) << created.status();
   const auto conflict = objects.put("pods/a", "2", 0, 0, kPatient);

@@ -11,11 +11,11 @@
 
 #include "base/errors.h"
 #include "client/coroutine.h"
-#include "client/election.h"
-#include "client/lock.h"
-#include "client/recipes.h"
-#include "client/stm.h"
 #include "client/txn.h"
+#include "recipes/election.h"
+#include "recipes/lock.h"
+#include "recipes/recipes.h"
+#include "recipes/stm.h"
 #include "test/client_grpc/server_process.h"
 
 namespace holdfast::client {
@@ -29,8 +29,8 @@ struct Concurrency : WithServer {
     WithServer::SetUp();
     if (server) client = connect({.key_prefix = "app/"});
   }
-  Session session() {
-    auto opened = Session::open(*client, {.ttl_seconds = 10}, kPatient);
+  recipes::Session session() {
+    auto opened = recipes::Session::open(*client, {.ttl_seconds = 10}, kPatient);
     EXPECT_TRUE(opened.ok()) << opened.status();
     return *std::move(opened);
   }
@@ -63,8 +63,8 @@ TEST_P(Concurrency, MutexIsHeldByOneSession) {
   std::vector<std::thread> workers;
   for (int i = 0; i < 4; ++i)
     workers.emplace_back([&] {
-      Session own = session();
-      Mutex mutex(own, "lock");
+      recipes::Session own = session();
+      recipes::Mutex mutex(own, "lock");
       for (int round = 0; round < 5; ++round) {
         ASSERT_EQ(mutex.lock(kPatient), absl::OkStatus());
         EXPECT_EQ(holders.fetch_add(1), 0);
@@ -79,10 +79,10 @@ TEST_P(Concurrency, MutexIsHeldByOneSession) {
 
 // CNC-01, CNC-02
 TEST_P(Concurrency, MutexOfAnotherSession) {
-  Session first = session();
-  Session second = session();
-  Mutex held(first, "lock");
-  Mutex wanted(second, "lock");
+  recipes::Session first = session();
+  recipes::Session second = session();
+  recipes::Mutex held(first, "lock");
+  recipes::Mutex wanted(second, "lock");
   ASSERT_EQ(held.lock(kPatient), absl::OkStatus());
   EXPECT_EQ(wanted.try_lock(kPatient).message(), "mutex: Locked by another session");
   EXPECT_EQ(wanted.lock({.timeout = milliseconds(200)}), error(EtcdError::deadline_exceeded));
@@ -94,13 +94,13 @@ TEST_P(Concurrency, MutexOfAnotherSession) {
 
 // CNC-04
 TEST_P(Concurrency, ElectionHasOneLeader) {
-  Session first = session();
-  Session second = session();
-  Election a(first, "e");
-  Election b(second, "e");
+  recipes::Session first = session();
+  recipes::Session second = session();
+  recipes::Election a(first, "e");
+  recipes::Election b(second, "e");
   EXPECT_EQ(a.leader(kPatient).status(), error(EtcdError::election_no_leader));
   EXPECT_EQ(a.proclaim("x", kPatient), error(EtcdError::election_not_leader));
-  LeaderObserver observer(*client, "e");
+  recipes::LeaderObserver observer(*client, "e");
   ASSERT_EQ(a.campaign("a1", kPatient), absl::OkStatus());
   std::thread successor([&] { EXPECT_EQ(b.campaign("b1", kPatient), absl::OkStatus()); });
   EXPECT_EQ(observer.next(kPatient)->kvs(0).value(), "a1");
@@ -116,7 +116,7 @@ TEST_P(Concurrency, ElectionHasOneLeader) {
 
 // CNC-06
 TEST_P(Concurrency, Barriers) {
-  Barrier barrier(*client, "gate");
+  recipes::Barrier barrier(*client, "gate");
   ASSERT_TRUE(barrier.hold(kPatient).ok());
   EXPECT_TRUE(absl::IsAlreadyExists(barrier.hold(kPatient)));
   EXPECT_TRUE(absl::IsDeadlineExceeded(barrier.wait({.timeout = milliseconds(50)})));
@@ -125,8 +125,8 @@ TEST_P(Concurrency, Barriers) {
   for (int i = 0; i < 3; ++i)
     workers.emplace_back([&] {
       EXPECT_EQ(barrier.wait(kPatient), absl::OkStatus());
-      Session own = session();
-      DoubleBarrier together(own, "work", 3);
+      recipes::Session own = session();
+      recipes::DoubleBarrier together(own, "work", 3);
       ++entering;
       EXPECT_EQ(together.enter(kPatient), absl::OkStatus());
       EXPECT_EQ(entering, 3);
@@ -137,14 +137,14 @@ TEST_P(Concurrency, Barriers) {
   EXPECT_TRUE(barrier.release(kPatient).ok());
   workers.clear();
   EXPECT_EQ(client->get_prefix("", kPatient)->count(), 0);
-  Session own = session();
-  EXPECT_TRUE(DoubleBarrier(own, "alone", 1).enter(kPatient).ok());
-  EXPECT_TRUE(absl::IsResourceExhausted(DoubleBarrier(own, "alone", 1).enter(kPatient)));
+  recipes::Session own = session();
+  EXPECT_TRUE(recipes::DoubleBarrier(own, "alone", 1).enter(kPatient).ok());
+  EXPECT_TRUE(absl::IsResourceExhausted(recipes::DoubleBarrier(own, "alone", 1).enter(kPatient)));
 }
 
 // CNC-06
 TEST_P(Concurrency, Queues) {
-  Queue queue(*client, "q");
+  recipes::Queue queue(*client, "q");
   std::string taken[2];
   std::vector<std::jthread> readers;
   for (std::string& own : taken)
@@ -157,7 +157,7 @@ TEST_P(Concurrency, Queues) {
   std::ranges::merge(taken[0], taken[1], std::back_inserter(all));
   EXPECT_EQ(all, "abcdef");
 
-  PriorityQueue urgent(*client, "p");
+  recipes::PriorityQueue urgent(*client, "p");
   for (const auto& [value, priority] : {std::pair("b", 10), {"c", 10}, {"a", 9}})
     EXPECT_TRUE(urgent.push(value, priority, kPatient).ok());
   EXPECT_EQ(client->get("p/00010/0000000000000001", kPatient)->count(), 1);
@@ -166,8 +166,8 @@ TEST_P(Concurrency, Queues) {
 
 // CNC-06
 TEST_P(Concurrency, SharedMutexHasReadersOrOneWriter) {
-  Session own = session();
-  SharedMutex first(own, "rw"), second(own, "rw"), writer(own, "rw");
+  recipes::Session own = session();
+  recipes::SharedMutex first(own, "rw"), second(own, "rw"), writer(own, "rw");
   ASSERT_TRUE(first.lock_shared(kPatient).ok());
   ASSERT_TRUE(second.lock_shared(kPatient).ok());
   std::jthread waiting([&] {
@@ -184,26 +184,28 @@ TEST_P(Concurrency, SharedMutexHasReadersOrOneWriter) {
 
 // CNC-05: no money is lost, and none is made.
 TEST_P(Concurrency, StmIsAtomic) {
-  for (const Isolation isolation : {Isolation::serializable_snapshot, Isolation::repeatable_reads}) {
+  for (const recipes::Isolation isolation :
+       {recipes::Isolation::serializable_snapshot, recipes::Isolation::repeatable_reads}) {
     ASSERT_TRUE(client->put("a", "100", kPatient).ok());
     ASSERT_TRUE(client->put("b", "100", kPatient).ok());
     std::vector<std::thread> workers;
     for (int i = 0; i < 4; ++i)
       workers.emplace_back([&, i] {
         for (int round = 0; round < 10; ++round) {
-          const auto moved = run_stm(*client,
-                                     [&](Stm& stm) {
-                                       const auto from = stm.get(i % 2 == 0 ? "a" : "b");
-                                       const auto to = stm.get(i % 2 == 0 ? "b" : "a");
-                                       if (!from.ok() || !to.ok()) return from.ok() ? to.status() : from.status();
-                                       if (isolation == Isolation::serializable_snapshot) {
-                                         EXPECT_EQ(std::stoi(*from) + std::stoi(*to), 200);
-                                       }
-                                       stm.put(i % 2 == 0 ? "a" : "b", std::to_string(std::stoi(*from) - 1));
-                                       stm.put(i % 2 == 0 ? "b" : "a", std::to_string(std::stoi(*to) + 1));
-                                       return absl::OkStatus();
-                                     },
-                                     {.isolation = isolation, .call = kPatient});
+          const auto moved = recipes::run_stm(*client,
+                                              [&](recipes::Stm& stm) {
+                                                const auto from = stm.get(i % 2 == 0 ? "a" : "b");
+                                                const auto to = stm.get(i % 2 == 0 ? "b" : "a");
+                                                if (!from.ok() || !to.ok())
+                                                  return from.ok() ? to.status() : from.status();
+                                                if (isolation == recipes::Isolation::serializable_snapshot) {
+                                                  EXPECT_EQ(std::stoi(*from) + std::stoi(*to), 200);
+                                                }
+                                                stm.put(i % 2 == 0 ? "a" : "b", std::to_string(std::stoi(*from) - 1));
+                                                stm.put(i % 2 == 0 ? "b" : "a", std::to_string(std::stoi(*to) + 1));
+                                                return absl::OkStatus();
+                                              },
+                                              {.isolation = isolation, .call = kPatient});
           ASSERT_TRUE(moved.ok()) << moved.status();
         }
       });

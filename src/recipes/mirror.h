@@ -12,27 +12,29 @@
 #include "absl/status/statusor.h"
 #include "client/client.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
+
+namespace pb = etcdserverpb;
 
 class Mirror {
  public:
   // Revision 0 is the current one. `client` must outlive the mirror.
-  Mirror(Client& client, std::string prefix, int64_t revision = 0)
+  Mirror(client::Client& client, std::string prefix, int64_t revision = 0)
       : client_(client), prefix_(std::move(prefix)), revision_(revision) {}
 
   // Returns the next keys, at most 1000. No keys mean that all have been read.
-  absl::StatusOr<pb::RangeResponse> next_page(const CallOptions& options = {});
+  absl::StatusOr<pb::RangeResponse> next_page(const client::CallOptions& options = {});
   // Must be called after the last page.
-  Stream<pb::WatchResponse> changes(const CallOptions& options = {});
+  client::Stream<pb::WatchResponse> changes(const client::CallOptions& options = {});
   // The revision of all pages; 0 before the first one.
   int64_t revision() const { return revision_; }
 
  private:
-  Client& client_;
+  client::Client& client_;
   const std::string prefix_;
   int64_t revision_;
   std::string next_key_;  // empty: at the beginning
   bool ended_ = false;
 };
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

@@ -15,7 +15,9 @@
 #include "absl/status/statusor.h"
 #include "client/client.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
+
+namespace pb = etcdserverpb;
 
 struct CacheOptions {
   size_t history_revisions = 2048;  // changes that are kept for reads of old revisions, and for slow watches
@@ -25,8 +27,8 @@ struct CacheOptions {
 class Cache {
  public:
   // Returns when all keys have been read. `client` must outlive the cache.
-  static absl::StatusOr<Cache> open(Client& client, const std::string& prefix, const CacheOptions& cache = {},
-                                    const CallOptions& options = {});
+  static absl::StatusOr<Cache> open(client::Client& client, const std::string& prefix, const CacheOptions& cache = {},
+                                    const client::CallOptions& options = {});
   // Ends the watches with CANCELLED.
   ~Cache();
   Cache(Cache&&) noexcept;
@@ -37,19 +39,19 @@ class Cache {
   //
   // Revisions before the history count as compacted. Returns INVALID_ARGUMENT for keys without the prefix, and
   // UNIMPLEMENTED for sorting and for filters by revision.
-  absl::StatusOr<pb::RangeResponse> get(const pb::RangeRequest& request, const CallOptions& options = {});
+  absl::StatusOr<pb::RangeResponse> get(const pb::RangeRequest& request, const client::CallOptions& options = {});
 
   // Like Client::watch(); revision 0 is the cache's next one. A watch ends as compacted if it falls behind the history,
   // or if the cache has missed changes and reads all keys again.
-  Stream<pb::WatchResponse> watch(const pb::WatchCreateRequest& request);
+  client::Stream<pb::WatchResponse> watch(const pb::WatchCreateRequest& request);
 
  private:
   class State;
-  explicit Cache(Client& client);
+  explicit Cache(client::Client& client);
 
-  Client& client_;
+  client::Client& client_;
   bool reliable_progress_ = false;
   std::shared_ptr<State> state_;  // the only owner; streams have weak references
 };
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

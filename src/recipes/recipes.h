@@ -10,21 +10,21 @@
 
 #include "absl/status/statusor.h"
 #include "client/client.h"
-#include "client/lock.h"
+#include "recipes/lock.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
 
 // Blocks processes while a key exists.
 class Barrier {
  public:
-  Barrier(Client& client, std::string key) : client_(client), key_(std::move(key)) {}
+  Barrier(client::Client& client, std::string key) : client_(client), key_(std::move(key)) {}
   // Returns ALREADY_EXISTS if the barrier is held.
-  absl::Status hold(const CallOptions& options = {});
-  absl::Status release(const CallOptions& options = {}) { return client_.erase(key_, options).status(); }
-  absl::Status wait(const CallOptions& options = {});
+  absl::Status hold(const client::CallOptions& options = {});
+  absl::Status release(const client::CallOptions& options = {}) { return client_.erase(key_, options).status(); }
+  absl::Status wait(const client::CallOptions& options = {});
 
  private:
-  Client& client_;
+  client::Client& client_;
   const std::string key_;
 };
 
@@ -34,12 +34,12 @@ class DoubleBarrier {
   DoubleBarrier(Session& session, std::string name, int count)
       : session_(session), name_(std::move(name)), count_(count) {}
   // Waits until all have entered. Further ones get RESOURCE_EXHAUSTED.
-  absl::Status enter(const CallOptions& options = {});
+  absl::Status enter(const client::CallOptions& options = {});
   // Waits until all have called leave(), or lost their session.
-  absl::Status leave(const CallOptions& options = {});
+  absl::Status leave(const client::CallOptions& options = {});
 
  private:
-  absl::Status wait_until_ready(int64_t revision, const CallOptions& options);
+  absl::Status wait_until_ready(int64_t revision, const client::CallOptions& options);
 
   Session& session_;
   const std::string name_;
@@ -50,25 +50,25 @@ class DoubleBarrier {
 // Passes values from any number of writers to any number of readers, oldest first.
 class Queue {
  public:
-  Queue(Client& client, std::string name) : client_(client), name_(std::move(name)) {}
-  absl::Status push(const std::string& value, const CallOptions& options = {});
+  Queue(client::Client& client, std::string name) : client_(client), name_(std::move(name)) {}
+  absl::Status push(const std::string& value, const client::CallOptions& options = {});
   // Waits for a value. At most one reader gets it: it is lost if the connection breaks while it is being removed.
-  absl::StatusOr<std::string> pop(const CallOptions& options = {});
+  absl::StatusOr<std::string> pop(const client::CallOptions& options = {});
 
  private:
-  Client& client_;
+  client::Client& client_;
   const std::string name_;
 };
 
 // A Queue in which values with a lower number come first.
 class PriorityQueue {
  public:
-  PriorityQueue(Client& client, std::string name) : client_(client), name_(std::move(name)) {}
-  absl::Status push(const std::string& value, uint16_t priority, const CallOptions& options = {});
-  absl::StatusOr<std::string> pop(const CallOptions& options = {});
+  PriorityQueue(client::Client& client, std::string name) : client_(client), name_(std::move(name)) {}
+  absl::Status push(const std::string& value, uint16_t priority, const client::CallOptions& options = {});
+  absl::StatusOr<std::string> pop(const client::CallOptions& options = {});
 
  private:
-  Client& client_;
+  client::Client& client_;
   const std::string name_;
 };
 
@@ -76,17 +76,17 @@ class PriorityQueue {
 class SharedMutex {
  public:
   SharedMutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
-  absl::Status lock(const CallOptions& options = {}) { return acquire("/write", "/", options); }
-  absl::Status lock_shared(const CallOptions& options = {}) { return acquire("/read", "/write", options); }
+  absl::Status lock(const client::CallOptions& options = {}) { return acquire("/write", "/", options); }
+  absl::Status lock_shared(const client::CallOptions& options = {}) { return acquire("/read", "/write", options); }
   // Releases either kind.
-  absl::Status unlock(const CallOptions& options = {});
+  absl::Status unlock(const client::CallOptions& options = {});
 
  private:
-  absl::Status acquire(const char* own, const char* conflicting, const CallOptions& options);
+  absl::Status acquire(const char* own, const char* conflicting, const client::CallOptions& options);
 
   Session& session_;
   const std::string name_;
   std::string key_;
 };
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

@@ -13,11 +13,15 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "client/client.h"
-#include "client/lock.h"
+#include "recipes/lock.h"
 
 namespace holdfast::client {
-
 class AsyncObserver;
+}
+
+namespace holdfast::recipes {
+
+namespace pb = etcdserverpb;
 
 class Election {
  public:
@@ -25,14 +29,14 @@ class Election {
   Election(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
 
   // Waits until this session leads, and announces `value`. If that fails, the session is no candidate any more.
-  absl::Status campaign(const std::string& value, const CallOptions& options = {});
+  absl::Status campaign(const std::string& value, const client::CallOptions& options = {});
   // Announces another value. Returns "election: not leader" if the session doesn't lead.
-  absl::Status proclaim(const std::string& value, const CallOptions& options = {});
+  absl::Status proclaim(const std::string& value, const client::CallOptions& options = {});
   // Lets the next candidate lead.
-  absl::Status resign(const CallOptions& options = {});
+  absl::Status resign(const client::CallOptions& options = {});
 
   // Returns the leader's key and value, or "election: no leader".
-  absl::StatusOr<pb::RangeResponse> leader(const CallOptions& options = {});
+  absl::StatusOr<pb::RangeResponse> leader(const client::CallOptions& options = {});
 
   // The key of this session's candidacy, and its create revision.
   const std::string& key() const { return key_; }
@@ -50,16 +54,16 @@ class Election {
 class LeaderObserver {
  public:
   // `client` must outlive the observer.
-  LeaderObserver(Client& client, const std::string& name);
+  LeaderObserver(client::Client& client, const std::string& name);
   ~LeaderObserver();
 
   // Waits for the next leader or value. Of the options, only the timeout is used. After an error, the next call goes
   // on where this one stopped.
-  absl::StatusOr<pb::RangeResponse> next(const CallOptions& options = {});
+  absl::StatusOr<pb::RangeResponse> next(const client::CallOptions& options = {});
 
  private:
-  Client& client_;
-  std::unique_ptr<AsyncObserver> observer_;
+  client::Client& client_;
+  std::unique_ptr<client::AsyncObserver> observer_;
 };
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

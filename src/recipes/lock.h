@@ -17,7 +17,9 @@
 #include "absl/status/statusor.h"
 #include "client/client.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
+
+namespace pb = etcdserverpb;
 
 struct SessionOptions {
   int64_t ttl_seconds = 60;  // of the lease. The locks of a process that has ended are released after this time.
@@ -28,22 +30,22 @@ struct SessionOptions {
 class Session {
  public:
   // `client` must outlive the session.
-  static absl::StatusOr<Session> open(Client& client, const SessionOptions& session = {},
-                                      const CallOptions& options = {});
+  static absl::StatusOr<Session> open(client::Client& client, const SessionOptions& session = {},
+                                      const client::CallOptions& options = {});
 
-  Client& client() const { return *client_; }
+  client::Client& client() const { return *client_; }
   int64_t lease() const { return lease_; }
   // Blocks until the lease can't be kept alive, and returns the reason. All locks of the session may be lost then.
   absl::Status wait_for_loss();
   // Revokes the lease, which releases all locks. Without close(), they are released when the lease expires.
-  absl::Status close(const CallOptions& options = {});
+  absl::Status close(const client::CallOptions& options = {});
 
  private:
-  Session(Client& client, int64_t lease);
+  Session(client::Client& client, int64_t lease);
 
-  Client* client_;
+  client::Client* client_;
   int64_t lease_;
-  std::unique_ptr<Stream<pb::LeaseKeepAliveResponse>> renewals_;
+  std::unique_ptr<client::Stream<pb::LeaseKeepAliveResponse>> renewals_;
 };
 
 class Mutex {
@@ -52,10 +54,10 @@ class Mutex {
   Mutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
 
   // Waits until this session has the lock. If that fails, it stops waiting for it.
-  absl::Status lock(const CallOptions& options = {});
+  absl::Status lock(const client::CallOptions& options = {});
   // Returns FAILED_PRECONDITION "mutex: Locked by another session" at once if that is so.
-  absl::Status try_lock(const CallOptions& options = {});
-  absl::Status unlock(const CallOptions& options = {});
+  absl::Status try_lock(const client::CallOptions& options = {});
+  absl::Status unlock(const client::CallOptions& options = {});
 
   // The key that represents the lock, and its revision.
   const std::string& key() const { return key_; }
@@ -70,4 +72,4 @@ class Mutex {
   int64_t revision_ = 0;
 };
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

@@ -1,4 +1,4 @@
-#include "client/recipes.h"
+#include "recipes/recipes.h"
 
 #include <charconv>
 #include <optional>
@@ -6,23 +6,25 @@
 #include "base/errors.h"
 #include "client/candidate.h"
 #include "client/client_core.h"
-#include "client/deadline.h"
 #include "client/txn.h"
 #include "fmt/format.h"
+#include "recipes/deadline.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
 namespace {
 
 // Returns the new key's revision, or ALREADY_EXISTS.
-absl::StatusOr<int64_t> create_key(Client& client, const pb::RequestOp& put, const CallOptions& options) {
-  const auto response = client.call(Txn().when(version_of(put.request_put().key()) == 0).then(put).request(), options);
+absl::StatusOr<int64_t> create_key(client::Client& client, const pb::RequestOp& put,
+                                   const client::CallOptions& options) {
+  const auto response =
+      client.call(client::Txn().when(client::version_of(put.request_put().key()) == 0).then(put).request(), options);
   if (!response.ok()) return response.status();
   if (!response->succeeded()) return absl::AlreadyExistsError("key already exists");
   return response->header().revision();
 }
 
 // Creates "PREFIX/TIME" and returns its revision. `key` is also set after an error, when the key may exist.
-absl::StatusOr<int64_t> create_unique_key(Client& client, const std::string& prefix, const std::string& value,
+absl::StatusOr<int64_t> create_unique_key(client::Client& client, const std::string& prefix, const std::string& value,
                                           int64_t lease, const Deadline& deadline, std::string& key) {
   while (true) {
     key = fmt::format("{}/{}", prefix, client.core().transport->executor().clock().unix_nanoseconds());
@@ -32,7 +34,7 @@ absl::StatusOr<int64_t> create_unique_key(Client& client, const std::string& pre
 }
 
 // Waits for an event of this type in the range, after `revision`.
-absl::Status wait_for_event(Client& client, const pb::RangeRequest& range, int64_t revision,
+absl::Status wait_for_event(client::Client& client, const pb::RangeRequest& range, int64_t revision,
                             mvccpb::Event::EventType type, const Deadline& deadline) {
   pb::WatchCreateRequest request;
   request.set_key(range.key());
@@ -45,19 +47,21 @@ absl::Status wait_for_event(Client& client, const pb::RangeRequest& range, int64
   return watch.status();
 }
 
-absl::Status wait_for_older(Client& client, const std::string& prefix, int64_t revision, const CallOptions& options) {
-  Client::Core& core = client.core();
-  std::optional<Steps> steps;
-  absl::Status status = core.await([&](Steps::Done done) {
+absl::Status wait_for_older(client::Client& client, const std::string& prefix, int64_t revision,
+                            const client::CallOptions& options) {
+  client::Client::Core& core = client.core();
+  std::optional<client::Steps> steps;
+  absl::Status status = core.await([&](client::Steps::Done done) {
     steps.emplace(*core.async, options);
-    wait_for_older_keys(*steps, core.watcher(options), core.key_prefix + prefix, revision, std::move(done));
+    client::wait_for_older_keys(*steps, core.watcher(options), core.key_prefix + prefix, revision, std::move(done));
   });
   core.run([&] { steps.reset(); });
   return status;
 }
 
 // Deletes the first key that the request finds, and returns its value.
-absl::StatusOr<std::string> take_first(Client& client, const pb::RangeRequest& first, const CallOptions& options) {
+absl::StatusOr<std::string> take_first(client::Client& client, const pb::RangeRequest& first,
+                                       const client::CallOptions& options) {
   const Deadline deadline(client, options);
   while (true) {
     const auto found = client.call(first, deadline.left());
@@ -69,7 +73,8 @@ absl::StatusOr<std::string> take_first(Client& client, const pb::RangeRequest& f
     }
     const mvccpb::KeyValue& kv = found->kvs(0);
     // Not with the rest of the time: a deletion that times out may lose the value.
-    const auto taken = client.call(resignation(kv.key(), kv.create_revision()), {.timeout = kWithdrawTimeout});
+    const auto taken =
+        client.call(client::resignation(kv.key(), kv.create_revision()), {.timeout = client::kWithdrawTimeout});
     if (!taken.ok()) return taken.status();
     if (taken->succeeded()) return kv.value();
   }
@@ -79,11 +84,11 @@ absl::StatusOr<std::string> take_first(Client& client, const pb::RangeRequest& f
 
 // ---- Barriers
 
-absl::Status Barrier::hold(const CallOptions& options) {
+absl::Status Barrier::hold(const client::CallOptions& options) {
   return create_key(client_, op::put(key_, ""), options).status();
 }
 
-absl::Status Barrier::wait(const CallOptions& options) {
+absl::Status Barrier::wait(const client::CallOptions& options) {
   const Deadline deadline(client_, options);
   pb::RangeRequest request = op::get(key_).request_range();
   request.set_range_end(key_ + '\0');  // a single key could be answered by leasing, with an old revision
@@ -95,18 +100,18 @@ absl::Status Barrier::wait(const CallOptions& options) {
   }
 }
 
-absl::Status DoubleBarrier::enter(const CallOptions& options) {
+absl::Status DoubleBarrier::enter(const client::CallOptions& options) {
   if (!key_.empty()) return failed_precondition("the barrier has already been entered");
-  Client& client = session_.client();
+  client::Client& client = session_.client();
   const Deadline deadline(client, options);
   const auto revision = create_unique_key(client, name_ + "/waiters", "", session_.lease(), deadline, key_);
   absl::Status status = revision.ok() ? wait_until_ready(*revision, deadline.left()) : revision.status();
-  if (!status.ok()) client.erase(std::exchange(key_, ""), {.timeout = kWithdrawTimeout}).IgnoreError();
+  if (!status.ok()) client.erase(std::exchange(key_, ""), {.timeout = client::kWithdrawTimeout}).IgnoreError();
   return status;
 }
 
-absl::Status DoubleBarrier::wait_until_ready(int64_t revision, const CallOptions& options) {
-  Client& client = session_.client();
+absl::Status DoubleBarrier::wait_until_ready(int64_t revision, const client::CallOptions& options) {
+  client::Client& client = session_.client();
   const Deadline deadline(client, options);
   pb::RangeRequest waiters = op::get_prefix(name_ + "/waiters/").request_range();
   waiters.set_revision(revision);
@@ -118,12 +123,12 @@ absl::Status DoubleBarrier::wait_until_ready(int64_t revision, const CallOptions
   return wait_for_event(client, op::get(name_ + "/ready").request_range(), revision, mvccpb::Event::PUT, deadline);
 }
 
-absl::Status DoubleBarrier::leave(const CallOptions& options) {
+absl::Status DoubleBarrier::leave(const client::CallOptions& options) {
   if (key_.empty()) return failed_precondition("the barrier hasn't been entered");
-  Client& client = session_.client();
+  client::Client& client = session_.client();
   const Deadline deadline(client, options);
   // All have entered, so their watches have the event of "ready" even if the key is gone.
-  const auto left = client.call(Txn().then(op::erase(key_), op::erase(name_ + "/ready")).request(), options);
+  const auto left = client.call(client::Txn().then(op::erase(key_), op::erase(name_ + "/ready")).request(), options);
   if (!left.ok()) return left.status();
   absl::Status status = wait_for_older(client, name_ + "/waiters/", left->header().revision(), deadline.left());
   if (status.ok()) key_.clear();
@@ -132,16 +137,16 @@ absl::Status DoubleBarrier::leave(const CallOptions& options) {
 
 // ---- Queues
 
-absl::Status Queue::push(const std::string& value, const CallOptions& options) {
+absl::Status Queue::push(const std::string& value, const client::CallOptions& options) {
   std::string key;
   return create_unique_key(client_, name_, value, 0, Deadline(client_, options), key).status();
 }
 
-absl::StatusOr<std::string> Queue::pop(const CallOptions& options) {
-  return take_first(client_, first_created(name_ + "/"), options);
+absl::StatusOr<std::string> Queue::pop(const client::CallOptions& options) {
+  return take_first(client_, client::first_created(name_ + "/"), options);
 }
 
-absl::Status PriorityQueue::push(const std::string& value, uint16_t priority, const CallOptions& options) {
+absl::Status PriorityQueue::push(const std::string& value, uint16_t priority, const client::CallOptions& options) {
   const Deadline deadline(client_, options);
   const std::string level = fmt::format("{}/{:05}", name_, priority);
   const std::string guard = "__" + level;  // each push changes it
@@ -158,15 +163,15 @@ absl::Status PriorityQueue::push(const std::string& value, uint16_t priority, co
         return failed_precondition(fmt::format("the key \"{}\" doesn't belong to the queue", found->kvs(0).key()));
       ++number;
     }
-    const Txn txn = Txn()
-                        .when(mod_revision_of(guard) < found->header().revision() + 1)
-                        .then(op::put(guard, ""), op::put(fmt::format("{}/{:016}", level, number), value));
+    const client::Txn txn = client::Txn()
+                                .when(client::mod_revision_of(guard) < found->header().revision() + 1)
+                                .then(op::put(guard, ""), op::put(fmt::format("{}/{:016}", level, number), value));
     const auto pushed = client_.call(txn.request(), deadline.left());
     if (!pushed.ok() || pushed->succeeded()) return pushed.status();
   }
 }
 
-absl::StatusOr<std::string> PriorityQueue::pop(const CallOptions& options) {
+absl::StatusOr<std::string> PriorityQueue::pop(const client::CallOptions& options) {
   pb::RangeRequest first = op::get_prefix(name_ + "/").request_range();
   first.set_limit(1);
   return take_first(client_, first, options);
@@ -174,9 +179,9 @@ absl::StatusOr<std::string> PriorityQueue::pop(const CallOptions& options) {
 
 // ---- SharedMutex
 
-absl::Status SharedMutex::acquire(const char* own, const char* conflicting, const CallOptions& options) {
+absl::Status SharedMutex::acquire(const char* own, const char* conflicting, const client::CallOptions& options) {
   if (!key_.empty()) return failed_precondition("mutex: unlock() must be called first");
-  Client& client = session_.client();
+  client::Client& client = session_.client();
   const Deadline deadline(client, options);
   const auto revision = create_unique_key(client, name_ + own, "", session_.lease(), deadline, key_);
   absl::Status status = revision.status();
@@ -185,15 +190,15 @@ absl::Status SharedMutex::acquire(const char* own, const char* conflicting, cons
     const auto found = client.get(key_, deadline.left());
     status = found.ok() && found->kvs().empty() ? failed_precondition("mutex: session is expired") : found.status();
   }
-  if (!status.ok()) unlock({.timeout = kWithdrawTimeout}).IgnoreError();
+  if (!status.ok()) unlock({.timeout = client::kWithdrawTimeout}).IgnoreError();
   return status;
 }
 
-absl::Status SharedMutex::unlock(const CallOptions& options) {
+absl::Status SharedMutex::unlock(const client::CallOptions& options) {
   if (key_.empty()) return failed_precondition("mutex: lock has already been released");
   absl::Status status = session_.client().erase(key_, options).status();
   if (status.ok()) key_.clear();
   return status;
 }
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

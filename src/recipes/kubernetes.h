@@ -10,27 +10,30 @@
 #include "absl/status/statusor.h"
 #include "client/client.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
+
+namespace pb = etcdserverpb;
 
 class Kubernetes {
  public:
   // `client` must outlive the object.
-  explicit Kubernetes(Client& client) : client_(client) {}
+  explicit Kubernetes(client::Client& client) : client_(client) {}
 
   struct Object {
     std::optional<mvccpb::KeyValue> kv;  // nullopt: the key doesn't exist
     int64_t revision = 0;                // of the store
   };
   // Revision 0 is the current one.
-  absl::StatusOr<Object> get(const std::string& key, int64_t revision = 0, const CallOptions& options = {});
+  absl::StatusOr<Object> get(const std::string& key, int64_t revision = 0, const client::CallOptions& options = {});
 
   struct Page {
     int64_t revision = 0;     // 0: the current one
     int64_t limit = 0;        // 0: none
     std::string continue_at;  // the last key of the previous page with "\0" appended
   };
-  absl::StatusOr<pb::RangeResponse> list(const std::string& prefix, const Page& page, const CallOptions& options = {});
-  absl::StatusOr<int64_t> count(const std::string& prefix, const CallOptions& options = {});
+  absl::StatusOr<pb::RangeResponse> list(const std::string& prefix, const Page& page,
+                                         const client::CallOptions& options = {});
+  absl::StatusOr<int64_t> count(const std::string& prefix, const client::CallOptions& options = {});
 
   // Writes if the key's last change is `expected_revision`, or if it doesn't exist and that is 0.
   struct Written {
@@ -39,14 +42,15 @@ class Kubernetes {
     std::optional<mvccpb::KeyValue> current;  // if the write failed and the key exists
   };
   absl::StatusOr<Written> put(const std::string& key, const std::string& value, int64_t expected_revision,
-                              int64_t lease = 0, const CallOptions& options = {});
-  absl::StatusOr<Written> erase(const std::string& key, int64_t expected_revision, const CallOptions& options = {});
+                              int64_t lease = 0, const client::CallOptions& options = {});
+  absl::StatusOr<Written> erase(const std::string& key, int64_t expected_revision,
+                                const client::CallOptions& options = {});
 
  private:
   absl::StatusOr<Written> write(const std::string& key, int64_t expected_revision, pb::RequestOp operation,
-                                const CallOptions& options);
+                                const client::CallOptions& options);
 
-  Client& client_;
+  client::Client& client_;
 };
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

@@ -1,13 +1,13 @@
-#include "client/kubernetes.h"
+#include "recipes/kubernetes.h"
 
 #include <utility>
 
 #include "client/txn.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
 
 absl::StatusOr<Kubernetes::Object> Kubernetes::get(const std::string& key, int64_t revision,
-                                                   const CallOptions& options) {
+                                                   const client::CallOptions& options) {
   pb::RangeRequest request;
   request.set_key(key);
   request.set_revision(revision);
@@ -20,19 +20,19 @@ absl::StatusOr<Kubernetes::Object> Kubernetes::get(const std::string& key, int64
 }
 
 absl::StatusOr<pb::RangeResponse> Kubernetes::list(const std::string& prefix, const Page& page,
-                                                   const CallOptions& options) {
+                                                   const client::CallOptions& options) {
   pb::RangeRequest request;
   request.set_key(page.continue_at.empty() ? prefix : page.continue_at);
-  request.set_range_end(prefix_end(prefix));
+  request.set_range_end(client::prefix_end(prefix));
   request.set_revision(page.revision);
   request.set_limit(page.limit);
   return client_.call(request, options);
 }
 
-absl::StatusOr<int64_t> Kubernetes::count(const std::string& prefix, const CallOptions& options) {
+absl::StatusOr<int64_t> Kubernetes::count(const std::string& prefix, const client::CallOptions& options) {
   pb::RangeRequest request;
   request.set_key(prefix);
-  request.set_range_end(prefix_end(prefix));
+  request.set_range_end(client::prefix_end(prefix));
   request.set_count_only(true);
   const auto response = client_.call(request, options);
   if (!response.ok()) return response.status();
@@ -40,9 +40,9 @@ absl::StatusOr<int64_t> Kubernetes::count(const std::string& prefix, const CallO
 }
 
 absl::StatusOr<Kubernetes::Written> Kubernetes::write(const std::string& key, int64_t expected_revision,
-                                                      pb::RequestOp operation, const CallOptions& options) {
-  const auto response = client_.call(Txn()
-                                         .when(mod_revision_of(key) == expected_revision)
+                                                      pb::RequestOp operation, const client::CallOptions& options) {
+  const auto response = client_.call(client::Txn()
+                                         .when(client::mod_revision_of(key) == expected_revision)
                                          .then(std::move(operation))
                                          .otherwise(op::get(key))
                                          .request(),
@@ -56,13 +56,13 @@ absl::StatusOr<Kubernetes::Written> Kubernetes::write(const std::string& key, in
 
 absl::StatusOr<Kubernetes::Written> Kubernetes::put(const std::string& key, const std::string& value,
                                                     int64_t expected_revision, int64_t lease,
-                                                    const CallOptions& options) {
+                                                    const client::CallOptions& options) {
   return write(key, expected_revision, op::put(key, value, lease), options);
 }
 
 absl::StatusOr<Kubernetes::Written> Kubernetes::erase(const std::string& key, int64_t expected_revision,
-                                                      const CallOptions& options) {
+                                                      const client::CallOptions& options) {
   return write(key, expected_revision, op::erase(key), options);
 }
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

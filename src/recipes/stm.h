@@ -17,9 +17,11 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "client/client.h"
-#include "client/deadline.h"
+#include "recipes/deadline.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
+
+namespace pb = etcdserverpb;
 
 enum class Isolation : uint8_t {
   serializable_snapshot,  // all reads are of one revision, and no key has changed since
@@ -30,7 +32,7 @@ enum class Isolation : uint8_t {
 
 struct StmOptions {
   Isolation isolation = Isolation::serializable_snapshot;
-  CallOptions call;  // the timeout is for all attempts together
+  client::CallOptions call;  // the timeout is for all attempts together
 };
 
 // One attempt of the function. Used on its thread only.
@@ -44,9 +46,10 @@ class Stm {
   void erase(const std::string& key);
 
  private:
-  friend absl::StatusOr<pb::TxnResponse> run_stm(Client& client, const std::function<absl::Status(Stm&)>& function,
+  friend absl::StatusOr<pb::TxnResponse> run_stm(client::Client& client,
+                                                 const std::function<absl::Status(Stm&)>& function,
                                                  const StmOptions& options);
-  Stm(Client& client, const StmOptions& options)
+  Stm(client::Client& client, const StmOptions& options)
       : client_(client), isolation_(options.isolation), deadline_(client, options.call) {}
 
   struct Read {
@@ -59,7 +62,7 @@ class Stm {
   // Returns nothing if another client has changed a key.
   absl::StatusOr<std::optional<pb::TxnResponse>> commit();
 
-  Client& client_;
+  client::Client& client_;
   const Isolation isolation_;
   const Deadline deadline_;
   std::map<std::string, Read> reads_;
@@ -68,7 +71,7 @@ class Stm {
 };
 
 // Returns the response to the successful commit, or the function's error.
-absl::StatusOr<pb::TxnResponse> run_stm(Client& client, const std::function<absl::Status(Stm&)>& function,
+absl::StatusOr<pb::TxnResponse> run_stm(client::Client& client, const std::function<absl::Status(Stm&)>& function,
                                         const StmOptions& options = {});
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

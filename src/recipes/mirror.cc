@@ -1,19 +1,19 @@
-#include "client/mirror.h"
+#include "recipes/mirror.h"
 
 #include "client/txn.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
 namespace {
 
 constexpr int64_t kKeysOfPage = 1000;  // CNC-09
 
 }  // namespace
 
-absl::StatusOr<pb::RangeResponse> Mirror::next_page(const CallOptions& options) {
+absl::StatusOr<pb::RangeResponse> Mirror::next_page(const client::CallOptions& options) {
   if (ended_) return pb::RangeResponse();
   pb::RangeRequest request;
   request.set_key(!next_key_.empty() ? next_key_ : prefix_.empty() ? std::string(1, '\0') : prefix_);
-  request.set_range_end(prefix_end(prefix_));
+  request.set_range_end(client::prefix_end(prefix_));
   request.set_revision(revision_);
   request.set_limit(kKeysOfPage);
   auto response = client_.call(request, options);
@@ -24,8 +24,8 @@ absl::StatusOr<pb::RangeResponse> Mirror::next_page(const CallOptions& options) 
   return response;
 }
 
-Stream<pb::WatchResponse> Mirror::changes(const CallOptions& options) {
-  return client_.watch(watch_prefix(prefix_, revision_ + 1), options);
+client::Stream<pb::WatchResponse> Mirror::changes(const client::CallOptions& options) {
+  return client_.watch(client::watch_prefix(prefix_, revision_ + 1), options);
 }
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

@@ -1,11 +1,11 @@
-#include "client/stm.h"
+#include "recipes/stm.h"
 
 #include <algorithm>
 #include <utility>
 
 #include "client/txn.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
 
 absl::StatusOr<std::string> Stm::get(const std::string& key) {
   if (const auto written = writes_.find(key); written != writes_.end()) return written->second.value_or("");
@@ -45,15 +45,15 @@ absl::StatusOr<Stm::Read> Stm::read(const std::string& key) {
 }
 
 absl::StatusOr<std::optional<pb::TxnResponse>> Stm::commit() {
-  Txn txn;
+  client::Txn txn;
   int64_t first_revision = INT64_MAX - 1;
   for (const auto& [key, read] : reads_) {
     first_revision = std::min(first_revision, read.header_revision);
-    if (isolation_ != Isolation::read_committed) txn.when(mod_revision_of(key) == read.mod_revision);
+    if (isolation_ != Isolation::read_committed) txn.when(client::mod_revision_of(key) == read.mod_revision);
     txn.otherwise(op::get(key));
   }
   for (const auto& [key, value] : writes_) {
-    if (isolation_ == Isolation::serializable_snapshot) txn.when(mod_revision_of(key) < first_revision + 1);
+    if (isolation_ == Isolation::serializable_snapshot) txn.when(client::mod_revision_of(key) < first_revision + 1);
     txn.then(value ? op::put(key, *value) : op::erase(key));
   }
   auto response = client_.call(txn.request(), deadline_.left());
@@ -72,7 +72,7 @@ absl::StatusOr<std::optional<pb::TxnResponse>> Stm::commit() {
   return std::optional<pb::TxnResponse>();
 }
 
-absl::StatusOr<pb::TxnResponse> run_stm(Client& client, const std::function<absl::Status(Stm&)>& function,
+absl::StatusOr<pb::TxnResponse> run_stm(client::Client& client, const std::function<absl::Status(Stm&)>& function,
                                         const StmOptions& options) {
   Stm stm(client, options);
   while (true) {
@@ -85,4 +85,4 @@ absl::StatusOr<pb::TxnResponse> run_stm(Client& client, const std::function<absl
   }
 }
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

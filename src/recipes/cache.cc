@@ -1,4 +1,4 @@
-#include "client/cache.h"
+#include "recipes/cache.h"
 
 #include <algorithm>
 #include <deque>
@@ -12,15 +12,16 @@
 #include "client/client_core.h"
 #include "client/response_queue.h"
 
-namespace holdfast::client {
+namespace holdfast::recipes {
 namespace {
 
 constexpr env::Duration kProgressInterval = std::chrono::milliseconds(100);  // while reads wait (CCH-02)
 constexpr size_t kBytesPerCacheWatch = 64 * 1024;  // a slower reader continues from the history
 
 // Older versions may report progress before they have sent the events up to that revision.
-bool has_reliable_progress(const Version& version) {
-  return version >= Version{3, 5, 13} || (version >= Version{3, 4, 31} && version < Version{3, 5, 0});
+bool has_reliable_progress(const client::Version& version) {
+  return version >= client::Version{3, 5, 13} ||
+         (version >= client::Version{3, 4, 31} && version < client::Version{3, 5, 0});
 }
 
 bool sorts_or_filters(const pb::RangeRequest& request) {
@@ -32,7 +33,7 @@ bool sorts_or_filters(const pb::RangeRequest& request) {
 bool is_watched(const pb::WatchCreateRequest& request, const mvccpb::Event& event) {
   const int filter =
       event.type() == mvccpb::Event::PUT ? pb::WatchCreateRequest::NOPUT : pb::WatchCreateRequest::NODELETE;
-  return in_range(event.kv().key(), request.key(), request.range_end()) &&
+  return client::in_range(event.kv().key(), request.key(), request.range_end()) &&
          std::count(request.filters().begin(), request.filters().end(), filter) == 0;
 }
 
@@ -85,7 +86,9 @@ class CachedKeys {
     const int64_t revision = request.revision() > 0 ? request.revision() : header_.revision();
     if (revision > header_.revision()) return error(EtcdError::future_rev);
     if (revision < oldest_) return error(EtcdError::compacted);
-    const auto wanted = [&](const std::string& key) { return in_range(key, request.key(), request.range_end()); };
+    const auto wanted = [&](const std::string& key) {
+      return client::in_range(key, request.key(), request.range_end());
+    };
     // The first later change of a key has its old value. Null: the key didn't exist.
     std::map<std::string_view, const mvccpb::KeyValue*> found;
     for (auto change = changes_from(revision + 1); change != history_.end(); ++change)
@@ -133,9 +136,9 @@ class CachedKeys {
 // the executor.
 class Cache::State : public std::enable_shared_from_this<State> {
  public:
-  using Queue = ResponseQueue<pb::WatchResponse>;
+  using Queue = client::ResponseQueue<pb::WatchResponse>;
 
-  State(Client::Core& core, const std::string& prefix, const CacheOptions& options)
+  State(client::Client::Core& core, const std::string& prefix, const CacheOptions& options)
       : core_(core),
         prefix_(prefix),
         options_(options),
@@ -153,12 +156,12 @@ class Cache::State : public std::enable_shared_from_this<State> {
 
   absl::Status check_range(const std::string& key, const std::string& range_end) const {
     const std::string open(1, '\0');
-    const std::string end = prefix_end(prefix_);
+    const std::string end = client::prefix_end(prefix_);
     if (key.starts_with(prefix_) && (end == open || (range_end != open && range_end <= end))) return absl::OkStatus();
     return invalid_argument("cache: the keys must have the prefix " + prefix_);
   }
 
-  void wait_for(int64_t revision, std::optional<env::Duration> timeout, Steps::Done done) {
+  void wait_for(int64_t revision, std::optional<env::Duration> timeout, client::Steps::Done done) {
     waiters_.push_back({revision, std::nullopt, std::move(done)});
     if (timeout) waiters_.back().deadline = core_.async->executor().now() + *timeout;
     poll();
@@ -188,11 +191,11 @@ class Cache::State : public std::enable_shared_from_this<State> {
   struct Waiter {
     int64_t revision;
     std::optional<env::Instant> deadline;
-    Steps::Done done;
+    client::Steps::Done done;
   };
 
   void on_load(pb::RangeResponse& all) {
-    remove_prefix(core_.key_prefix, all);
+    client::remove_prefix(core_.key_prefix, all);
     const bool restored = all.header().revision() < keys_.revision();
     keys_.load(all);
     for (auto& [number, watch] : watches_) restored ? end_compacted(watch) : feed(watch);
@@ -200,7 +203,7 @@ class Cache::State : public std::enable_shared_from_this<State> {
   }
 
   void on_change(pb::WatchResponse& response) {
-    remove_prefix(core_.key_prefix, response);
+    client::remove_prefix(core_.key_prefix, response);
     if (!keys_.apply(response)) return follower_.restart(absl::UnavailableError("cache: events are out of order"));
     for (auto& [number, watch] : watches_) {
       feed(watch);
@@ -278,28 +281,28 @@ class Cache::State : public std::enable_shared_from_this<State> {
     timer_.pause(kProgressInterval, [this] { poll(); });
   }
 
-  Client::Core& core_;
+  client::Client::Core& core_;
   const std::string prefix_;
   const CacheOptions options_;
   CachedKeys keys_;
   std::map<uint64_t, Watch> watches_;
   uint64_t last_watch_ = 0;
   std::list<Waiter> waiters_;  // one for each blocked thread
-  Steps timer_;
-  PrefixFollower follower_;
+  client::Steps timer_;
+  client::PrefixFollower follower_;
 };
 
-Cache::Cache(Client& client) : client_(client) {}
+Cache::Cache(client::Client& client) : client_(client) {}
 Cache::Cache(Cache&&) noexcept = default;
 
 Cache::~Cache() {
   if (state_) client_.core().run([this] { state_.reset(); });
 }
 
-absl::StatusOr<Cache> Cache::open(Client& client, const std::string& prefix, const CacheOptions& cache,
-                                  const CallOptions& options) {
+absl::StatusOr<Cache> Cache::open(client::Client& client, const std::string& prefix, const CacheOptions& cache,
+                                  const client::CallOptions& options) {
   Cache opened(client);
-  const absl::Status loaded = client.core().await([&](Steps::Done done) {
+  const absl::Status loaded = client.core().await([&](client::Steps::Done done) {
     opened.state_ = std::make_shared<State>(client.core(), prefix, cache);
     opened.state_->wait_for(1, options.timeout, std::move(done));
   });
@@ -309,7 +312,7 @@ absl::StatusOr<Cache> Cache::open(Client& client, const std::string& prefix, con
   return opened;
 }
 
-absl::StatusOr<pb::RangeResponse> Cache::get(const pb::RangeRequest& request, const CallOptions& options) {
+absl::StatusOr<pb::RangeResponse> Cache::get(const pb::RangeRequest& request, const client::CallOptions& options) {
   if (request.key().empty()) return error(EtcdError::empty_key);
   if (absl::Status refused = state_->check_range(request.key(), request.range_end()); !refused.ok()) return refused;
   if (sorts_or_filters(request))
@@ -329,15 +332,15 @@ absl::StatusOr<pb::RangeResponse> Cache::get(const pb::RangeRequest& request, co
   const env::Duration timeout =
       std::min(state_->options().wait_timeout, options.timeout.value_or(env::Duration::max()));
   const absl::Status reached =
-      client_.core().await([&](Steps::Done done) { state_->wait_for(revision, timeout, std::move(done)); });
+      client_.core().await([&](client::Steps::Done done) { state_->wait_for(revision, timeout, std::move(done)); });
   if (!reached.ok()) return reached;
   return keys.read(request);
 }
 
-Stream<pb::WatchResponse> Cache::watch(const pb::WatchCreateRequest& request) {
+client::Stream<pb::WatchResponse> Cache::watch(const pb::WatchCreateRequest& request) {
   std::shared_ptr<State::Queue> queue;
   client_.core().run([&] { queue = state_->add_watch(request); });
-  return Stream<pb::WatchResponse>(std::move(queue));
+  return client::Stream<pb::WatchResponse>(std::move(queue));
 }
 
-}  // namespace holdfast::client
+}  // namespace holdfast::recipes

@@ -1,0 +1,3 @@
+holdfast_library(recipes
+  SOURCES cache.cc kubernetes.cc lock.cc mirror.cc recipes.cc stm.cc
+  DEPENDS base env client proto)
