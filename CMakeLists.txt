@@ -26,7 +26,7 @@ include(holdfast)
 
 # Dependency order: a library may depend only on those listed before it.
 set(HOLDFAST_LIBRARIES base env json raft lease auth membership wal backend mvcc api apply client recipes startup recovery
-                       consensus server net http grpc os client_grpc rpc gateway tracing proxy peer config cli sim)
+                       consensus server net http grpc os client_grpc rpc gateway tracing proxy peer config cli)
 
 # The headers that the build generates. clang-tidy needs them.
 add_custom_target(generated_sources)
@@ -35,14 +35,10 @@ add_subdirectory(proto)
 foreach(library IN LISTS HOLDFAST_LIBRARIES)
   add_subdirectory(src/${library})
 endforeach()
-foreach(app holdfast holdfastctl holdfastutl holdfast-bench holdfast-sim raft-transcript client-bench mvcc-bench)
-  add_subdirectory(apps/${app})
+foreach(folder apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-bench
+               dev/sim dev/holdfast-sim dev/raft-transcript dev/microbench)
+  add_subdirectory(${folder})
 endforeach()
-if(HOLDFAST_BUILD_MICROBENCHMARKS)
-  find_package(benchmark REQUIRED)
-  add_subdirectory(apps/raft-bench)
-  add_subdirectory(apps/wal-bench)
-endif()
 if(HOLDFAST_FUZZ)
   add_subdirectory(test/fuzz)
 elseif(HOLDFAST_BUILD_TESTS)

@@ -1,5 +1,5 @@
 """Clients that write, read, compare and watch a few keys through all members and record a history. holdfast-sim
-checks it (file format: src/sim/history_file.h)."""
+checks it (file format: dev/sim/history_file.h)."""
 import os
 import random
 import subprocess

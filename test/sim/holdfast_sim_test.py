@@ -55,7 +55,7 @@ class HoldfastSim(unittest.TestCase):
             self.assertGreater(sum(map(int, re.findall(rf" {counter} (\d+)", result.stdout))), 30, counter)
 
     def test_marks_come_from_the_source(self):
-        sources = (pathlib.Path(__file__).resolve().parents[2] / "src").glob("*/*")
+        sources = [path for top in ("src", "dev") for path in (pathlib.Path(__file__).resolve().parents[2] / top).glob("*/*")]
         code = "".join(path.read_text() for path in sources if path.suffix in (".h", ".cc") and path.name != "mark.h")
         result = run("--seeds=1..4", "--all-modes", "--jobs=2", "--require-marks")
         runs = {name: int(count) for name, count in re.findall(r" (\S+): (\d+) runs$", result.stdout, re.MULTILINE)}

@@ -57,7 +57,7 @@ class Tidy(unittest.TestCase):
     def test_dependency_order(self):
         self.assertEqual(self.rules("src/raft/x.cc", '#include "wal/wal.h"'), ["arrow"])
         self.assertEqual(self.rules("src/wal/x.cc", '#include "raft/raftpb.h"'), [])
-        self.assertEqual(self.rules("src/sim/x.cc", '#include "os/system.h"'), [])
+        self.assertEqual(self.rules("dev/sim/x.cc", '#include "os/system.h"'), [])
         self.assertEqual(self.rules("src/server/x.cc", '#include "os/system.h"'), ["arrow"])
         self.assertEqual(self.rules("src/rpc/x.cc", '#include "http/http.h"'), [])
 

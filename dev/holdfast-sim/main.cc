@@ -47,7 +47,7 @@ constexpr const char* kUsage =
   --all-modes    the seed chooses among --leases, --direct and --auth
   --require-marks  lists how many runs reached each rare path (src/base/mark.h), and fails if none reached one
   --trace        what happens, on stderr
-  --check-history=FILE  no run: judges what clients of a real cluster recorded (src/sim/history_file.h)
+  --check-history=FILE  no run: judges what clients of a real cluster recorded (dev/sim/history_file.h)
 
 Prints a line a run. Exits 1 if something was violated.
 )";

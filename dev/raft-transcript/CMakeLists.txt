@@ -2,6 +2,5 @@
 holdfast_library(raft_transcript
   SOURCES interaction.cc interaction_kind.cc panic.cc quorum_kind.cc script.cc transcript.cc
   DEPENDS raft)
-target_include_directories(holdfast_raft_transcript PUBLIC ${CMAKE_SOURCE_DIR}/apps)
 set_source_files_properties(panic.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 holdfast_app(raft-transcript SOURCES main.cc DEPENDS raft_transcript)

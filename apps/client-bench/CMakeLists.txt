@@ -1,1 +1,0 @@
-holdfast_app(client-bench SOURCES main.cc DEPENDS client_grpc)

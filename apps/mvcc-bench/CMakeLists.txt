@@ -1,1 +1,0 @@
-holdfast_app(mvcc-bench SOURCES main.cc DEPENDS mvcc backend os)

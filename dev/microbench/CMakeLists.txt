@@ -1,0 +1,7 @@
+holdfast_app(client-bench SOURCES client_bench.cc DEPENDS client_grpc)
+holdfast_app(mvcc-bench SOURCES mvcc_bench.cc DEPENDS mvcc backend os)
+if(HOLDFAST_BUILD_MICROBENCHMARKS)
+  find_package(benchmark REQUIRED)
+  holdfast_app(raft-bench SOURCES raft_bench.cc DEPENDS raft PACKAGES benchmark::benchmark)
+  holdfast_app(wal-bench SOURCES wal_bench.cc DEPENDS wal os PACKAGES benchmark::benchmark)
+endif()
