@@ -108,7 +108,7 @@ docs:
 bench:
 	@tools/install-deps build bench
 	@tools/build bench
-	@tools/bench $(ARGS)
+	@tools/benchmarks/bench $(ARGS)
 
 lint:
 	@tools/install-deps build test lint

@@ -7,8 +7,8 @@ function(holdfast_smoke_test name tool)
   holdfast_command_test(${name} COMMAND ${PYTHON} ${tool} ${ARGN} --bin ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
                         NEEDS programs PARTS benchmarks BUSY TIMEOUT 900)
 endfunction()
-holdfast_smoke_test(bench_smoke tools/bench --smoke)
-holdfast_smoke_test(bench_auth_smoke tools/bench --smoke --only auth --etcd none)
-holdfast_smoke_test(big_cluster tools/big --gigabytes=0.05 --members=3 --seconds=0.5)
-holdfast_smoke_test(big_database tools/big --gigabytes=1 --seconds=0.5)
+holdfast_smoke_test(bench_smoke tools/benchmarks/bench --smoke)
+holdfast_smoke_test(bench_auth_smoke tools/benchmarks/bench --smoke --only auth --etcd none)
+holdfast_smoke_test(big_cluster tools/benchmarks/big --gigabytes=0.05 --members=3 --seconds=0.5)
+holdfast_smoke_test(big_database tools/benchmarks/big --gigabytes=1 --seconds=0.5)
 set_tests_properties(big_database PROPERTIES RUN_SERIAL ON)  # it keeps the disk busy

@@ -1,4 +1,4 @@
-"""tools/bench reads what programs print, and computes its table, rightly."""
+"""tools/benchmarks/bench reads what programs print, and computes its table, rightly."""
 import argparse
 import importlib.machinery
 import importlib.util
@@ -10,7 +10,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
 def load(name):
-    loader = importlib.machinery.SourceFileLoader(name.replace("-", "_"), str(ROOT / "tools" / name))
+    loader = importlib.machinery.SourceFileLoader(name.replace("-", "_"), str(ROOT / "tools" / "benchmarks" / name))
     spec = importlib.util.spec_from_loader(loader.name, loader)
     module = importlib.util.module_from_spec(spec)
     loader.exec_module(module)

@@ -1,5 +1,5 @@
 """A restarted member that has missed 150 MB catches up by a snapshot. Neither it nor the sender may hold more than a
-few pieces of it in memory. (For 2 GB: tools/bench --only catch-up-large.) RAFT-17 RAFT-18 RAFT-21"""
+few pieces of it in memory. (For 2 GB: tools/benchmarks/bench --only catch-up-large.) RAFT-17 RAFT-18 RAFT-21"""
 import contextlib
 import re
 import threading

@@ -1,4 +1,4 @@
-// Does with Go's client what dev/microbench/client_bench.cc does with Holdfast's. tools/bench_client.py measures both.
+// Does with Go's client what dev/microbench/client_bench.cc does with Holdfast's. tools/benchmarks/bench_client.py measures both.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""Part of tools/bench: measures requests with authentication, logins, and the memory for tokens."""
+"""Part of tools/benchmarks/bench: measures requests with authentication, logins, and the memory for tokens."""
 import concurrent.futures
 import contextlib
 import json
@@ -53,7 +53,7 @@ def change(server, what, bodies):
 
 
 def add_users(server, users=USERS, roles=ROLES, with_password=1):
-    """Adds users with one role each, and switches authentication on. Each role permits the keys of tools/bench among
+    """Adds users with one role each, and switches authentication on. Each role permits the keys of tools/benchmarks/bench among
     many others."""
     role_names, user_names = [f"role{i:04}" for i in range(roles)], [f"user{i:05}" for i in range(users)]
     change(server, "role/add", [{"name": role} for role in role_names])

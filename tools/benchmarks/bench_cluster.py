@@ -1,4 +1,4 @@
-"""Part of tools/bench: measures clusters of three members, and a member that joins another one. All members run on
+"""Part of tools/benchmarks/bench: measures clusters of three members, and a member that joins another one. All members run on
 this machine with default timeouts. Requests go to the leader."""
 import base64
 import concurrent.futures

@@ -1,4 +1,4 @@
-"""Part of tools/bench: measures watchers and their cost for other requests."""
+"""Part of tools/benchmarks/bench: measures watchers and their cost for other requests."""
 import os
 import signal
 import subprocess

@@ -2,7 +2,7 @@
 """Measures the client library beside Go's clientv3, and holdfastctl beside etcdctl. Prints a table.
 
     tools/build release client-bench holdfastctl && tools/reference_etcd.py
-    tools/bench_client.py ENDPOINT
+    tools/benchmarks/bench_client.py ENDPOINT
 
 It overwrites the key "key" on that server, and needs GNU time. The programs run in turns; all figures are medians.
 """
@@ -13,7 +13,8 @@ import subprocess
 import sys
 import time
 
-import reference_etcd
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+import reference_etcd  # noqa: E402
 
 BIN = reference_etcd.ROOT / "build" / "release" / "bin"
 Cost = collections.namedtuple("Cost", "seconds cpu")

@@ -1,4 +1,4 @@
-"""Starts, observes and stops the servers of tools/bench and tools/big."""
+"""Starts, observes and stops the servers of tools/benchmarks/bench and tools/benchmarks/big."""
 import http.client
 import json
 import os
