@@ -25,7 +25,7 @@ list(APPEND CMAKE_MODULE_PATH ${CMAKE_SOURCE_DIR}/cmake)
 include(holdfast)
 
 # Dependency order: a library may depend only on those listed before it.
-set(HOLDFAST_LIBRARIES base env json raft lease auth membership wal backend mvcc api apply client recipes startup recovery
+set(HOLDFAST_LIBRARIES base env limits json raft lease auth membership wal backend mvcc api apply client recipes startup recovery
                        consensus server net http grpc os client_grpc rpc gateway tracing proxy peer config cli)
 
 # The headers that the build generates. clang-tidy needs them.

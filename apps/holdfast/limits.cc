@@ -91,7 +91,7 @@ void watch_descriptors(env::Executor& executor, Logger& log) {
   executor.post_after(kDescriptorsInterval, [&executor, &log] { watch_descriptors(executor, log); });
 }
 
-void return_freed_memory(env::Executor& executor, net::MemoryBudget& clients, net::MemoryBudget& peers) {
+void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers) {
   if (clients.take_released() + peers.take_released() > kFreedMemoryMin) os::release_free_pages();
   os::release_old_free_pages();
   executor.post_after(kFreedMemoryInterval, [&] { return_freed_memory(executor, clients, peers); });

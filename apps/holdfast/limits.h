@@ -6,7 +6,7 @@
 #include "absl/status/status.h"
 #include "base/log.h"
 #include "env/executor.h"
-#include "net/memory_budget.h"
+#include "limits/memory_budget.h"
 
 namespace holdfast::app {
 
@@ -38,6 +38,6 @@ void watch_descriptors(env::Executor& executor, Logger& log);
 
 // Returns the heap's free pages to the system: at once after connections have released much memory, else gradually.
 // Must be called on `executor`, and continues there every half a second. The budgets must outlive it.
-void return_freed_memory(env::Executor& executor, net::MemoryBudget& clients, net::MemoryBudget& peers);
+void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers);
 
 }  // namespace holdfast::app

@@ -28,7 +28,7 @@ class PeerSide {
     env::FileSystem& files;
     env::Metrics& metrics;
     Logger& log;
-    net::MemoryBudget& memory;  // of the peer ports
+    limits::MemoryBudget& memory;  // of the peer ports
     net::ConnectionLimit& connections;
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.

@@ -254,7 +254,7 @@ class RunningProxy final : http::HttpHandler {
 
   Logger& log_;
   os::PrometheusMetrics metrics_;
-  net::MemoryBudget memory_{{}, metrics_, "client"};
+  limits::MemoryBudget memory_{{}, metrics_, "client"};
   net::IoPool io_;
   std::optional<ProfileEndpoints> profiles_;
   std::promise<absl::Status> ready_;

@@ -127,8 +127,8 @@ struct RunningServer::Wiring {
   os::SystemSecretRandom secrets;
   os::PosixFileSystem files;
   env::NoFaults faults;
-  net::MemoryBudget client_memory{{}, metrics, "client"};
-  net::MemoryBudget peer_memory{{}, metrics, "peer"};  // of its own, so that clients can't exhaust it
+  limits::MemoryBudget client_memory{{}, metrics, "client"};
+  limits::MemoryBudget peer_memory{{}, metrics, "peer"};  // of its own, so that clients can't exhaust it
   net::ConnectionLimit client_connections;
   net::ConnectionLimit peer_connections;
 
@@ -482,7 +482,7 @@ void RunningServer::open_services() {
   if (config_.enable_grpc_gateway)
     w.gateway = std::make_unique<gateway::Gateway>(
         *w.grpc, log_,
-        gateway::Gateway::Options{.max_json_bytes = json_bytes_max(config_), .readers = w.member->v3().long_reads()});
+        gateway::Gateway::Options{.max_json_bytes = json_bytes_max(config_), .readers = &w.member->readers()});
   w.http = std::make_unique<gateway::HttpEndpoints>(
       gateway::HttpEndpoints::Parts{
           w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::client); }, {}, w.gateway.get()},

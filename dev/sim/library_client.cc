@@ -24,7 +24,8 @@ std::unique_ptr<Message> decode_owned(const std::string& bytes) {
 void serve_auth_call(api::Auth& auth, const api::CallContext& context, std::string_view method,
                      const std::string& bytes, api::Done done) {
   if (method == "Authenticate")
-    return auth.authenticate(context, decode_owned<pb::AuthenticateRequest>(bytes), {}, std::move(done));
+    return auth.authenticate(context, decode_owned<pb::AuthenticateRequest>(bytes), limits::kOwnRequest,
+                             std::move(done));
   if (method == "UserAdd") return auth.user_add(context, decode_owned<pb::AuthUserAddRequest>(bytes), std::move(done));
   if (method == "UserChangePassword")
     return auth.user_change_password(context, decode_owned<pb::AuthUserChangePasswordRequest>(bytes), std::move(done));
@@ -63,8 +64,8 @@ void read_chunks(Machine& machine, std::unique_ptr<api::ResponseStream> stream, 
 void serve_range(Machine& machine, const api::CallContext& context, const api::RangeView& range, api::Done done) {
   api::Kv& kv = machine.member().services().kv;
   if (!range.has_default_order() || machine.process()->scheduler().random().chance(7, 8))
-    return kv.range_in_pieces(context, range, {}, reading_slowly(machine, std::move(done)));
-  kv.range_stream(context, range, {}, [&machine, done = std::move(done)](auto stream) mutable {
+    return kv.range(context, range, limits::kOwnRequest, reading_slowly(machine, std::move(done)));
+  kv.range_stream(context, range, limits::kOwnRequest, [&machine, done = std::move(done)](auto stream) mutable {
     stream.ok() ? read_chunks(machine, *std::move(stream), {}, std::move(done)) : done(stream.status());
   });
 }
@@ -84,11 +85,11 @@ void serve_call(Machine& machine, const api::CallContext& context, std::string_v
   if (method == "Put") return to.kv.put(context, *api::parse_put(bytes), std::move(done));
   if (method == "Range") return serve_range(machine, context, *api::parse_range(bytes), std::move(done));
   if (method == "Txn")
-    return to.kv.txn_in_pieces(context, decode_owned<pb::TxnRequest>(bytes), bytes, {},
-                               reading_slowly(machine, std::move(done)));
+    return to.kv.txn(context, decode_owned<pb::TxnRequest>(bytes), bytes, limits::kOwnRequest,
+                     reading_slowly(machine, std::move(done)));
   if (method == "DeleteRange")
-    return to.kv.delete_range_in_pieces(context, decode<pb::DeleteRangeRequest>(bytes), bytes, {},
-                                        reading_slowly(machine, std::move(done)));
+    return to.kv.delete_range(context, decode<pb::DeleteRangeRequest>(bytes), bytes,
+                              reading_slowly(machine, std::move(done)));
   if (method == "Compact") return to.kv.compact(context, decode<pb::CompactionRequest>(bytes), bytes, std::move(done));
   if (method == "LeaseGrant")
     return to.lease.grant(context, decode<pb::LeaseGrantRequest>(bytes), bytes, std::move(done));
@@ -96,7 +97,7 @@ void serve_call(Machine& machine, const api::CallContext& context, std::string_v
     return to.lease.revoke(context, decode<pb::LeaseRevokeRequest>(bytes), bytes, std::move(done));
   if (method == "LeaseKeepAlive")
     return to.lease.keep_alive(context, LeaseId(decode<pb::LeaseKeepAliveRequest>(bytes).id()), std::move(done));
-  if (method == "Defragment") return to.maintenance.defragment(context, {}, std::move(done));
+  if (method == "Defragment") return to.maintenance.defragment(context, limits::kOwnRequest, std::move(done));
   if (method == "Alarm") return to.maintenance.alarm(context, decode<pb::AlarmRequest>(bytes), bytes, std::move(done));
   serve_auth_call(to.auth, context, method, bytes, std::move(done));
 }

@@ -1,9 +1,9 @@
 // Kv, Lease, Watch, Cluster, Maintenance and Auth are etcd's services without a transport. A member implements them
-// (server/member_api.h), and rpc/ offers them over gRPC and JSON. A proxy or a client can implement them, too. Services
+// (server/v3_server.h), and rpc/ offers them over gRPC and JSON. Services
 // bundles all six. ResponseStream and DatabaseSnapshot deliver a streamed range and a snapshot in pieces.
 //
 // Methods must be called on context.reply_on. `done` runs there exactly once, perhaps inside the call. `bytes` is the
-// serialized request, and must live until the method returns. A view's bytes, and what a Requester refers to, must live
+// serialized request, and must live until the method returns. A view's bytes, and a Requester, must live
 // until `done` has run. Errors are those of base/errors.h, or CANCELLED or DEADLINE_EXCEEDED with gRPC's text if the
 // client gave up (GEN-12).
 //
@@ -57,25 +57,18 @@ class ResponseStream {
 class Kv {
  public:
   virtual ~Kv() = default;
-  virtual void range(const CallContext& context, const RangeView& request, Requester client, Done done) = 0;
+  virtual void range(const CallContext& context, const RangeView& request, const limits::Requester& client,
+                     AnswerDone&& done) = 0;
   using StreamOpened = UniqueFunction<void(absl::StatusOr<std::unique_ptr<ResponseStream>>)>;
-  virtual void range_stream(const CallContext& context, const RangeView& request, Requester client,
+  virtual void range_stream(const CallContext& context, const RangeView& request, const limits::Requester& client,
                             StreamOpened opened) = 0;
   virtual void put(const CallContext& context, const PutView& request, Done done) = 0;
   virtual void delete_range(const CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                            std::string_view bytes, Requester client, Done done) = 0;
+                            std::string_view bytes, AnswerDone&& done) = 0;
   virtual void txn(const CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
-                   std::string_view bytes, Requester client, Done done) = 0;
+                   std::string_view bytes, const limits::Requester& client, AnswerDone&& done) = 0;
   virtual void compact(const CallContext& context, const etcdserverpb::CompactionRequest& request,
                        std::string_view bytes, Done done) = 0;
-
-  // For callers that can send large responses in pieces. By default, they call the methods above.
-  virtual void range_in_pieces(const CallContext& context, const RangeView& request, Requester client,
-                               AnswerDone&& done);
-  virtual void delete_range_in_pieces(const CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                                      std::string_view bytes, Requester client, AnswerDone&& done);
-  virtual void txn_in_pieces(const CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
-                             std::string_view bytes, Requester client, AnswerDone&& done);
 };
 
 class Lease {
@@ -91,7 +84,7 @@ class Lease {
   virtual std::optional<absl::StatusOr<std::string>> keep_alive_at_once(const CallContext& context, LeaseId id) = 0;
   virtual void time_to_live(const CallContext& context, const etcdserverpb::LeaseTimeToLiveRequest& request,
                             Done done) = 0;
-  virtual void list(const CallContext& context, Requester client, Done done) = 0;
+  virtual void list(const CallContext& context, const limits::Requester& client, Done done) = 0;
 };
 
 // Watchers run in mvcc::WatchHub; this is what they need besides the events.
@@ -134,11 +127,11 @@ class Maintenance {
   virtual void alarm(const CallContext& context, const etcdserverpb::AlarmRequest& request, std::string_view bytes,
                      Done done) = 0;
   virtual void status(const CallContext& context, Done done) = 0;
-  virtual void hash(const CallContext& context, Requester client, Done done) = 0;
-  virtual void hash_kv(const CallContext& context, Requester client, Revision revision, Done done) = 0;
-  virtual void defragment(const CallContext& context, Requester client, Done done) = 0;
+  virtual void hash(const CallContext& context, const limits::Requester& client, Done done) = 0;
+  virtual void hash_kv(const CallContext& context, const limits::Requester& client, Revision revision, Done done) = 0;
+  virtual void defragment(const CallContext& context, const limits::Requester& client, Done done) = 0;
   using SnapshotOpened = UniqueFunction<void(absl::StatusOr<std::unique_ptr<DatabaseSnapshot>>)>;
-  virtual void snapshot(const CallContext& context, Requester client, SnapshotOpened opened) = 0;
+  virtual void snapshot(const CallContext& context, const limits::Requester& client, SnapshotOpened opened) = 0;
   virtual void move_leader(const CallContext& context, MemberId to, Done done) = 0;
   virtual void downgrade(const CallContext& context, const etcdserverpb::DowngradeRequest& request, Done done) = 0;
 };
@@ -147,7 +140,7 @@ class Auth {
  public:
   virtual ~Auth() = default;
   virtual void authenticate(const CallContext& context, std::unique_ptr<etcdserverpb::AuthenticateRequest> request,
-                            Requester client, Done done) = 0;
+                            const limits::Requester& client, Done done) = 0;
   virtual void user_add(const CallContext& context, std::unique_ptr<etcdserverpb::AuthUserAddRequest> request,
                         Done done) = 0;
   virtual void user_change_password(const CallContext& context,

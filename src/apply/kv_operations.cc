@@ -44,10 +44,10 @@ namespace {
 bool add_previous_pairs(mvcc::WriteTxn& txn, const api::RangeView& range, const google::protobuf::MessageLite& response,
                         uint32_t field, AnswerRoom& room, mvcc::PairVisitor copy) {
   bool copying = true;
-  const std::function<bool()> stop = [&] { return !copying; };
-  const auto summary = txn.visit(range.key, range.range_end, {.cancelled = &stop}, [&](const mvcc::KeyValueView& pair) {
+  limits::StopToken stop(nullptr);
+  const auto summary = txn.visit(range.key, range.range_end, {.stop = &stop}, [&](const mvcc::KeyValueView& pair) {
     copying = room.may_copy(pair, txn.thresholds());
-    if (copying) copy(pair);
+    copying ? copy(pair) : stop.stop();
   });
   CHECK(summary.ok() || !copying, "reading what is about to be changed failed");
   if (copying) return true;
@@ -172,7 +172,7 @@ bool holds(const pb::Compare& compare, const mvcc::KeyValueView& pair) {
 using Compares = google::protobuf::RepeatedPtrField<pb::Compare>;
 
 // Evaluates compares of the same key or range, which is read only once.
-bool hold(mvcc::TxnRead& txn, std::span<const pb::Compare* const> compares, const std::function<bool()>* cancelled) {
+bool hold(mvcc::TxnRead& txn, std::span<const pb::Compare* const> compares, limits::StopToken* stop) {
   const pb::Compare& first = *compares.front();
   const bool needs_record = std::any_of(compares.begin(), compares.end(), [](const pb::Compare* compare) {
     return compare->target() == pb::Compare::VALUE || compare->target() == pb::Compare::LEASE;
@@ -181,11 +181,12 @@ bool hold(mvcc::TxnRead& txn, std::span<const pb::Compare* const> compares, cons
   const auto all_of = [&](auto holds_for) { return std::all_of(compares.begin(), compares.end(), holds_for); };
   bool found = false;
   bool all_hold = true;
-  const std::function<bool()> stop = [&] { return !all_hold || (cancelled != nullptr && (*cancelled)()); };
-  if (!first.range_end().empty()) options.cancelled = &stop;
+  limits::StopToken part(stop);
+  if (!first.range_end().empty()) options.stop = &part;
   auto summary = txn.visit(first.key(), first.range_end(), options, [&](const mvcc::KeyValueView& pair) {
     found = true;
     if (all_hold) all_hold = all_of([&](const pb::Compare* compare) { return holds(*compare, pair); });
+    if (!all_hold) part.stop();
   });
   if (!summary.ok()) return false;
   if (found) return all_hold;
@@ -195,12 +196,12 @@ bool hold(mvcc::TxnRead& txn, std::span<const pb::Compare* const> compares, cons
   });
 }
 
-bool all_hold(mvcc::TxnRead& txn, const Compares& compares, const std::function<bool()>* cancelled) {
+bool all_hold(mvcc::TxnRead& txn, const Compares& compares, limits::StopToken* stop) {
   std::vector<const pb::Compare*> group;
   for (int i = 0; i < compares.size(); ++i) {
     const pb::Compare* const compare = &compares[i];
     if (compare->range_end().empty()) {
-      if (!hold(txn, {&compare, 1}, cancelled)) return false;
+      if (!hold(txn, {&compare, 1}, stop)) return false;
       continue;
     }
     const auto same_range = [compare](const pb::Compare& other) {
@@ -210,17 +211,16 @@ bool all_hold(mvcc::TxnRead& txn, const Compares& compares, const std::function<
     group.clear();
     for (int j = i; j < compares.size(); ++j)
       if (same_range(compares[j])) group.push_back(&compares[j]);
-    if (!hold(txn, group, cancelled)) return false;
+    if (!hold(txn, group, stop)) return false;
   }
   return true;
 }
 
-void append_path(mvcc::TxnRead& txn, const pb::TxnRequest& request, const std::function<bool()>* cancelled,
-                 TxnPath& path) {
-  const bool succeeded = all_hold(txn, request.compare(), cancelled);
+void append_path(mvcc::TxnRead& txn, const pb::TxnRequest& request, limits::StopToken* stop, TxnPath& path) {
+  const bool succeeded = all_hold(txn, request.compare(), stop);
   path.push_back(succeeded);
   for (const pb::RequestOp& operation : succeeded ? request.success() : request.failure())
-    if (operation.has_request_txn()) append_path(txn, operation.request_txn(), cancelled, path);
+    if (operation.has_request_txn()) append_path(txn, operation.request_txn(), stop, path);
 }
 
 // --- checks ---
@@ -249,13 +249,13 @@ absl::Status check_branch(mvcc::TxnRead& txn, const LeaseLookup& leases, const p
 
 // --- execution ---
 
-absl::Status read_branch(mvcc::TxnRead& txn, const pb::TxnRequest& request, PathWalk& walk,
-                         const std::function<bool()>* cancelled, pb::TxnResponse& response, AnswerRoom& room) {
+absl::Status read_branch(mvcc::TxnRead& txn, const pb::TxnRequest& request, PathWalk& walk, limits::StopToken* stop,
+                         pb::TxnResponse& response, AnswerRoom& room) {
   const Operations& operations = walk.take_branch(request);
   response.set_succeeded(walk.succeeded());
   for (const pb::RequestOp& operation : operations) {
     auto& answer = *response.add_responses()->mutable_response_range();
-    if (absl::Status status = execute_range(txn, api::view_of(operation.request_range()), cancelled, answer, &room);
+    if (absl::Status status = execute_range(txn, api::view_of(operation.request_range()), stop, answer, &room);
         !status.ok())
       return status;
   }
@@ -324,15 +324,15 @@ absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const
 }
 
 absl::StatusOr<std::unique_ptr<pb::TxnResponse>> read_txn(mvcc::TxnRead& txn, const pb::TxnRequest& request,
-                                                          const std::function<bool()>* cancelled, AnswerRoom room) {
+                                                          limits::StopToken* stop, AnswerRoom room) {
   TxnPath path;
-  append_path(txn, request, cancelled, path);
-  if (cancelled != nullptr && (*cancelled)()) return absl::CancelledError();  // the path may be wrong
+  append_path(txn, request, stop, path);
+  if (stop != nullptr && stop->step()) return stop->status();  // the path may be wrong
   const auto no_lease = [](LeaseId) { return false; };
   if (absl::Status status = check_txn_path(txn, no_lease, request, path); !status.ok()) return status;
   auto response = std::make_unique<pb::TxnResponse>();
   PathWalk walk(path);
-  if (absl::Status status = read_branch(txn, request, walk, cancelled, *response, room); !status.ok()) return status;
+  if (absl::Status status = read_branch(txn, request, walk, stop, *response, room); !status.ok()) return status;
   response->mutable_header()->set_revision(txn.revision().value);
   return response;
 }

@@ -56,11 +56,11 @@ TxnPath compare_to_path(mvcc::TxnRead& txn, const etcdserverpb::TxnRequest& requ
 absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const etcdserverpb::TxnRequest& request,
                             const TxnPath& path);
 
-// Executes a read-only txn (TXN-13). Any thread. `cancelled` is as in mvcc::RangeOptions. Errors: those of
-// check_txn_path(), CANCELLED, answer_too_large() if the ranges return more than `room.bytes`.
+// Executes a read-only txn (TXN-13). Any thread. `stop` is as in mvcc::RangeOptions. Errors: those of
+// check_txn_path(), those of `stop`, answer_too_large() if the ranges return more than `room.bytes`.
 absl::StatusOr<std::unique_ptr<etcdserverpb::TxnResponse>> read_txn(mvcc::TxnRead& txn,
                                                                     const etcdserverpb::TxnRequest& request,
-                                                                    const std::function<bool()>* cancelled = nullptr,
+                                                                    limits::StopToken* stop = nullptr,
                                                                     AnswerRoom room = {});
 
 // Executes the operations on the path. If `response` is null, nobody waits for it: no response is built, and ranges are

@@ -86,10 +86,9 @@ size_t keep_first(Pairs& pairs, const api::RangeView& request) {
 }
 
 // Fills `response`, except for its pairs.
-absl::Status execute_large_range(mvcc::TxnRead& txn, const api::RangeView& request,
-                                 const std::function<bool()>* cancelled, pb::RangeResponse& response,
-                                 AnswerRoom& room) {
-  auto selected = select_pairs(txn, request, pb::RangeResponse::kKvsFieldNumber, cancelled);
+absl::Status execute_large_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
+                                 pb::RangeResponse& response, AnswerRoom& room) {
+  auto selected = select_pairs(txn, request, pb::RangeResponse::kKvsFieldNumber, stop);
   if (!selected.ok()) return selected.status();
   const size_t size = selected->pairs->size();
   if (size > room.bytes) return answer_too_large(kMessageBytesMax - room.bytes + size);
@@ -126,12 +125,10 @@ void move_pair(mvcc::KeyValue&& from, mvccpb::KeyValue& to) {
   to.set_lease(from.lease.value);
 }
 
-absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, const std::function<bool()>* cancelled,
+absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
                            pb::RangeResponse& response, AnswerRoom* room_left) {
-  mvcc::RangeOptions options{.revision = Revision(request.revision),
-                             .limit = fetch_limit(request),
-                             .kind = fetch_kind(request),
-                             .cancelled = cancelled};
+  mvcc::RangeOptions options{
+      .revision = Revision(request.revision), .limit = fetch_limit(request), .kind = fetch_kind(request), .stop = stop};
   const bool sorted = is_sorted_afterwards(request);
   const bool filtered = request.has_revision_filters();
   const int64_t limit = request.limit;
@@ -147,10 +144,8 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, co
   bool copying = true;
   size_t too_large = 0;  // size of the answer with the first pair that doesn't fit
 
-  const std::function<bool()> stop = [&] {
-    return too_large != 0 || !copying || (cancelled != nullptr && (*cancelled)());
-  };
-  if (!request.range_end.empty()) options.cancelled = &stop;
+  limits::StopToken part(stop);
+  if (!request.range_end.empty()) options.stop = &part;
   auto summary = txn.visit(request.key, request.range_end, options, [&](const mvcc::KeyValueView& pair) {
     if (filtered && !passes_filters(request, pair)) return;
     if (!sorted && limit > 0 && pairs.size() == limit) {
@@ -160,10 +155,10 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, co
     const size_t size = mvcc::encoded_size(pair);
     if (size > room) {
       too_large = kMessageBytesMax - std::min(room, kMessageBytesMax) + size;
-      return;
+      return part.stop();
     }
     copying = answer.may_copy(pair, thresholds);
-    if (!copying) return;
+    if (!copying) return part.stop();
     room -= size;
     copy_pair(pair, *pairs.Add());
     if (pairs_max == 0 || pairs.size() < pairs_max) return;
@@ -175,7 +170,7 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, co
   if (!copying) {
     mark<"apply.range_in_pieces">();
     Pairs().Swap(&pairs);
-    return execute_large_range(txn, request, cancelled, response, answer);
+    return execute_large_range(txn, request, stop, response, answer);
   }
   if (!summary.ok()) return summary.status();
   answer.bytes = room;

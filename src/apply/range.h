@@ -32,9 +32,9 @@ struct AnswerRoom {
 };
 
 // Fills `response`, which must be empty: pairs, more, count, and a header with only the revision. `request` must have
-// passed check_range_request(). `cancelled` is as in mvcc::RangeOptions (KV-15). `room` may be null. Errors: compacted,
-// future_rev, CANCELLED, answer_too_large(). May run on any thread that may use `txn`.
-absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, const std::function<bool()>* cancelled,
+// passed check_range_request(). `stop` is as in mvcc::RangeOptions (KV-15). `room` may be null. Errors: compacted,
+// future_rev, those of `stop`, answer_too_large(). May run on any thread that may use `txn`.
+absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
                            etcdserverpb::RangeResponse& response, AnswerRoom* room = nullptr);
 
 // Returns the limit for the store: one more than requested, to find out whether there are more keys. There is no limit

@@ -132,8 +132,8 @@ class RangePieces final : public Pieces {
     request_.bytes = request_.key = request_.range_end = {};
   }
 
-  // Must be called once, before the transaction continues. Returns false if it was cancelled.
-  bool select(const std::function<bool()>* cancelled, SelectedPairs& selected);
+  // Must be called once, before the transaction continues. Returns false if it was stop.
+  bool select(limits::StopToken* stop, SelectedPairs& selected);
 
   size_t size() const override { return left_; }
   size_t memory_bytes() const override { return sizeof *this + from_.size() + end_.size() + list_.size(); }
@@ -161,14 +161,14 @@ class RangePieces final : public Pieces {
   size_t left_ = 0;
 };
 
-bool RangePieces::select(const std::function<bool()>* cancelled, SelectedPairs& selected) {
+bool RangePieces::select(limits::StopToken* stop, SelectedPairs& selected) {
   const bool sorted = is_sorted_afterwards(request_);
   const bool by_value = request_.sort_target == pb::RangeRequest::VALUE;
   const auto or_all = [](int64_t limit) { return limit > 0 ? limit : std::numeric_limits<int64_t>::max(); };
   const int64_t taken_max = or_all(sorted ? fetch_limit(request_) : request_.limit);
   bool going = true;
   const auto step = [&](size_t steps) {
-    for (; cancelled != nullptr && going && steps > 0; --steps) going = !(*cancelled)();
+    going = stop == nullptr || !stop->step(steps);
     return going;
   };
   Pin::Reader reader(*pin_);
@@ -290,10 +290,10 @@ class PairInserter {
 }  // namespace
 
 absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeView& request, uint32_t field,
-                                           const std::function<bool()>* cancelled) {
+                                           limits::StopToken* stop) {
   auto pairs = std::make_unique<RangePieces>(txn, request, field);
   SelectedPairs selected;
-  if (!pairs->select(cancelled, selected)) return absl::CancelledError();
+  if (!pairs->select(stop, selected)) return stop->status();
   selected.pairs = std::move(pairs);
   return selected;
 }

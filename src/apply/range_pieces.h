@@ -26,12 +26,12 @@ struct SelectedPairs {
 };
 
 // Selects what execute_range() would return, each pair as field `field` (below 16). `txn` must be able to read the
-// request's revision. `cancelled` is as in mvcc::RangeOptions. Errors: CANCELLED.
+// request's revision. `stop` is as in mvcc::RangeOptions. Errors: those of `stop`.
 //
 // A range in key order takes constant memory. A sorted one, or one that sees changes of its own transaction, takes
 // about 5 bytes for each pair, and 25 while it is sorted.
 absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeView& request, uint32_t field,
-                                           const std::function<bool()>* cancelled);
+                                           limits::StopToken* stop);
 
 // Serializes `response` with the pairs that were left out of it or of the messages in it. Errors: answer_too_large().
 absl::StatusOr<api::Answer> serialize_answer(const google::protobuf::MessageLite& response, LeftOutPairs left_out);

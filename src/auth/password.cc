@@ -77,8 +77,10 @@ Passwords::Passwords(std::vector<env::Executor*> workers, env::SecretRandom& ran
 }
 
 Passwords::~Passwords() {
-  for (auto& [host, jobs] : jobs_)
-    for (Job& job : jobs) wipe(job.password);
+  while (!jobs_.empty()) {
+    Job job = jobs_.pop();
+    wipe(job.password);
+  }
   OPENSSL_cleanse(key_.data(), key_.size());
 }
 
@@ -97,7 +99,7 @@ void Passwords::hash(std::string password, env::Executor& reply_on, Hashed done)
     reply_on.post([done = std::move(done)]() mutable { done(error(EtcdError::too_many_requests)); });
     return;
   }
-  add("", {.password = std::move(password),
+  add({}, {.password = std::move(password),
            .user = {},
            .hash = {},
            .digest = {},
@@ -105,11 +107,11 @@ void Passwords::hash(std::string password, env::Executor& reply_on, Hashed done)
            .hashed = std::move(done)});
 }
 
-void Passwords::check(std::string user, std::string hash, std::string password, Client client, env::Executor& reply_on,
-                      Checked done) {
+void Passwords::check(std::string user, std::string hash, std::string password, const limits::Requester& client,
+                      env::Executor& reply_on, Checked done) {
   const Digest wanted = digest(hash, password);
   std::lock_guard lock(mutex_);
-  const auto of_host = waiting_by_host_.find(client.host);
+  const auto of_host = waiting_by_host_.find(client.client_id().host);
   const bool has_many = of_host != waiting_by_host_.end() && of_host->second >= limits_.waiting_of_host;
   if (remembered(user, wanted) || waiting_ >= limits_.waiting || has_many) {
     const bool correct = remembered(user, wanted);
@@ -120,15 +122,15 @@ void Passwords::check(std::string user, std::string hash, std::string password, 
     return;
   }
   const auto [check, is_first] = checks_.try_emplace(wanted);
-  check->second.push_back({client, &reply_on, std::move(done)});
-  ++waiting_by_host_[client.host];
+  check->second.push_back({&client, &reply_on, std::move(done)});
+  ++waiting_by_host_[client.client_id().host];
   if (is_first) {
-    add(client.host, {.password = std::move(password),
-                      .user = std::move(user),
-                      .hash = std::move(hash),
-                      .digest = wanted,
-                      .reply_on = nullptr,
-                      .hashed = {}});
+    add(client.client_id(), {.password = std::move(password),
+                             .user = std::move(user),
+                             .hash = std::move(hash),
+                             .digest = wanted,
+                             .reply_on = nullptr,
+                             .hashed = {}});
   } else {
     ++waiting_;
     wipe(password);
@@ -164,8 +166,8 @@ bool Passwords::remembered(const std::string& user, const Digest& digest) const 
   return found != remembered_.end() && CRYPTO_memcmp(found->second.data(), digest.data(), digest.size()) == 0;
 }
 
-void Passwords::add(const std::string& host, Job job) {
-  jobs_[host].push_back(std::move(job));
+void Passwords::add(limits::ClientId client, Job job) {
+  jobs_.push(client, std::move(job));
   ++waiting_;
   if (idle_.empty()) return;
   const size_t worker = idle_.back();
@@ -173,16 +175,11 @@ void Passwords::add(const std::string& host, Job job) {
   workers_[worker]->post([this, worker] { work(worker); });
 }
 
-// Returns the next host's oldest job. Cancels checks that nobody waits for.
+// Returns the next client's oldest job. Cancels checks that nobody waits for.
 std::optional<Passwords::Job> Passwords::take_job() {
-  const auto is_gone = [](const CheckWaiter& waiter) { return waiter.client.gone && waiter.client.gone(); };
+  const auto is_gone = [](const CheckWaiter& waiter) { return waiter.client->gone(); };
   while (!jobs_.empty()) {
-    auto turn = jobs_.upper_bound(last_host_);
-    if (turn == jobs_.end()) turn = jobs_.begin();
-    last_host_ = turn->first;
-    Job job = std::move(turn->second.front());
-    turn->second.pop_front();
-    if (turn->second.empty()) jobs_.erase(turn);
+    Job job = jobs_.pop();
     if (job.hashed || !std::ranges::all_of(checks_.at(job.digest), is_gone)) return job;
     wipe(job.password);
     finish_check(job, error(EtcdError::canceled));
@@ -221,7 +218,8 @@ void Passwords::finish_check(const Job& job, const absl::StatusOr<bool>& correct
     remembered_[job.user] = job.digest;
   }
   for (CheckWaiter& waiter : waiters) {
-    if (--waiting_by_host_.at(waiter.client.host) == 0) waiting_by_host_.erase(waiter.client.host);
+    const limits::HostId host = waiter.client->client_id().host;
+    if (--waiting_by_host_.at(host) == 0) waiting_by_host_.erase(host);
     waiter.reply_on->post([done = std::move(waiter.done), correct]() mutable { done(correct); });
   }
 }
@@ -241,9 +239,9 @@ env::Duration delay_after(int failures) {
 
 }  // namespace
 
-std::optional<env::Duration> LoginDelays::next(const std::string& address, env::Instant now) {
+std::optional<env::Duration> LoginDelays::next(limits::HostId host, env::Instant now) {
   std::lock_guard lock(mutex_);
-  const auto found = clients_.find(address);
+  const auto found = clients_.find(host);
   if (found == clients_.end()) return env::Duration::zero();
   Client& client = found->second;
   if (now - client.last_failure > kMemory) {
@@ -256,33 +254,16 @@ std::optional<env::Duration> LoginDelays::next(const std::string& address, env::
   return start - now;
 }
 
-void LoginDelays::on_failure(const std::string& address, env::Instant now) {
-  if (address.empty()) return;
+void LoginDelays::on_failure(limits::HostId host, env::Instant now) {
+  if (host.is_local()) return;
   std::lock_guard lock(mutex_);
   // Which address is forgotten doesn't matter: an attacker with so many addresses isn't slowed down by this anyway.
-  if (clients_.size() >= addresses_max_ && !clients_.contains(address)) clients_.erase(clients_.begin());
-  Client& client = clients_[address];
+  if (clients_.size() >= addresses_max_ && !clients_.contains(host)) clients_.erase(clients_.begin());
+  Client& client = clients_[host];
   if (now - client.last_failure > kMemory) client = {};
   ++client.failures;
   client.last_failure = now;
   client.next_login = std::max(client.next_login, now + delay_after(client.failures));
-}
-
-std::string network_of(std::string_view peer_address) {
-  std::string_view host = peer_address.substr(0, peer_address.rfind(':'));
-  if (!host.starts_with('[')) return host.starts_with("127.") || host == "@" ? "" : std::string(host);
-  host.remove_prefix(1);
-  host = host.substr(0, host.find_first_of("]%"));
-  if (host == "::1") return "";
-  constexpr std::string_view kIpv4 = "::ffff:";
-  if (host.starts_with(kIpv4)) return network_of(std::string(host.substr(kIpv4.size())) + ":0");
-  // Four groups, fewer if "::" comes before.
-  size_t end = 0;
-  for (int groups = 0; groups < 4 && end != std::string_view::npos; ++groups) {
-    end = host.find(':', groups == 0 ? 0 : end + 1);
-    if (host.substr(end == std::string_view::npos ? host.size() : end).starts_with("::")) break;
-  }
-  return std::string(host.substr(0, end));
 }
 
 }  // namespace holdfast::auth

@@ -10,9 +10,6 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <deque>
-#include <functional>
-#include <map>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -26,6 +23,8 @@
 #include "env/clock.h"
 #include "env/executor.h"
 #include "env/process.h"
+#include "limits/fair_queue.h"
+#include "limits/requester.h"
 
 namespace holdfast::auth {
 
@@ -42,7 +41,7 @@ absl::StatusOr<std::string> hash_password(std::string_view password, int cost, e
 // uses only the first 72 bytes of the password.
 bool check_password(std::string_view password, std::string_view hash);
 
-// Runs bcrypt on worker executors, one job on each at a time. The clients' hosts take turns. Thread-safe. Each callback
+// Runs bcrypt on worker executors, one job on each at a time. The clients take turns. Thread-safe. Each callback
 // runs exactly once, on `reply_on`, never inside the call. After the workers have stopped, callbacks are destroyed
 // without being run.
 //
@@ -69,15 +68,11 @@ class Passwords {
   using Hashed = UniqueFunction<void(absl::StatusOr<std::string>)>;
   void hash(std::string password, env::Executor& reply_on, Hashed done);
 
-  struct Client {
-    std::string host;
-    std::function<bool()> gone;  // called on a worker; may be empty
-  };
   // Returns whether `password` belongs to `hash`, the user's stored hash. Errors: too_many_requests, and canceled if
   // the client has gone before its turn.
   using Checked = UniqueFunction<void(absl::StatusOr<bool>)>;
-  void check(std::string user, std::string hash, std::string password, Client client, env::Executor& reply_on,
-             Checked done);
+  void check(std::string user, std::string hash, std::string password, const limits::Requester& client,
+             env::Executor& reply_on, Checked done);
 
   // Returns true for a hash from a client whose cost is above both 15 and this object's. A check can't be interrupted,
   // and takes seconds with cost 15, but days with 31.
@@ -91,7 +86,7 @@ class Passwords {
  private:
   using Digest = std::array<uint8_t, 32>;
   struct CheckWaiter {
-    Client client;
+    const limits::Requester* client;
     env::Executor* reply_on;
     Checked done;
   };
@@ -106,7 +101,7 @@ class Passwords {
 
   Digest digest(std::string_view hash, std::string_view password) const;
   bool remembered(const std::string& user, const Digest& digest) const;  // needs mutex_
-  void add(const std::string& host, Job job);                            // needs mutex_
+  void add(limits::ClientId client, Job job);                            // needs mutex_
   std::optional<Job> take_job();                                         // needs mutex_
   void work(size_t worker);
   void finish_check(const Job& job, const absl::StatusOr<bool>& correct);  // needs mutex_
@@ -119,9 +114,8 @@ class Passwords {
 
   mutable std::mutex mutex_;
   // All guarded by mutex_.
-  std::map<std::string, std::deque<Job>> jobs_;                   // by host; none is empty
-  std::string last_host_;                                         // that had a turn
-  absl::flat_hash_map<std::string, size_t> waiting_by_host_;      // callbacks of checks; has no zeros
+  limits::FairQueue<Job> jobs_;
+  absl::flat_hash_map<limits::HostId, size_t> waiting_by_host_;   // callbacks of checks; has no zeros
   std::vector<size_t> idle_;                                      // indices in workers_
   size_t waiting_ = 0;                                            // callbacks
   absl::flat_hash_map<Digest, std::vector<CheckWaiter>> checks_;  // unfinished, by digest
@@ -131,7 +125,8 @@ class Passwords {
 // LoginDelays slows down clients whose logins fail. The first failures of an address are free. Each further one doubles
 // the time between this address's logins, up to three seconds. An address without failures for a minute is forgotten.
 //
-// Delays belong to addresses and not to users, so that nobody can lock out a user by wrong passwords.
+// Delays belong to addresses and not to users, so that nobody can lock out a user by wrong passwords. Clients on this
+// machine never wait, because they are often proxies for many others.
 //
 // Thread-safe.
 class LoginDelays {
@@ -141,8 +136,8 @@ class LoginDelays {
 
   // Returns how long the next login from this address must wait before its password is checked, or nothing if so many
   // of its logins are waiting that this one must be rejected.
-  std::optional<env::Duration> next(const std::string& address, env::Instant now);
-  void on_failure(const std::string& address, env::Instant now);
+  std::optional<env::Duration> next(limits::HostId host, env::Instant now);
+  void on_failure(limits::HostId host, env::Instant now);
 
  private:
   struct Client {
@@ -152,12 +147,7 @@ class LoginDelays {
   };
   const size_t addresses_max_;
   std::mutex mutex_;
-  absl::flat_hash_map<std::string, Client> clients_;  // guarded by mutex_; only those with failures
+  absl::flat_hash_map<limits::HostId, Client> clients_;  // guarded by mutex_; only those with failures
 };
-
-// Returns the part of a peer's address ("10.0.0.1:40312", "[2001:db8::1]:40312") that a client can't change easily: the
-// IPv4 address, or the network of an IPv6 address, its first 64 bits. Empty for clients on this machine: they are often
-// proxies for many others, so LoginDelays doesn't slow them down.
-std::string network_of(std::string_view peer_address);
 
 }  // namespace holdfast::auth

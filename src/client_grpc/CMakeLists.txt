@@ -5,7 +5,7 @@ holdfast_library(client_grpc
 # The client SDK: one archive with all code that system packages don't provide, the headers, and
 # files for pkg-config and CMake. Installed as the component "client".
 set(objects)
-foreach(library base env json client recipes client_grpc net http grpc os proto)
+foreach(library base env limits json client recipes client_grpc net http grpc os proto)
   list(APPEND objects $<TARGET_OBJECTS:holdfast_${library}>)
 endforeach()
 add_library(holdfast-client STATIC ${objects})

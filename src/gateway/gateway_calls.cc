@@ -103,8 +103,7 @@ constexpr size_t kLargeBytes = 64 * 1024;
 template <class Convert, class Use>
 void convert(server::LongReads* readers, const http::HttpExchange& exchange, size_t bytes, Convert convert, Use use) {
   if (readers == nullptr || bytes <= kLargeBytes) return use(convert());
-  readers->post(api::http_client_of(exchange), [&exchange, convert = std::move(convert),
-                                                use = std::move(use)]() mutable {
+  readers->post(exchange, [&exchange, convert = std::move(convert), use = std::move(use)]() mutable {
     absl::StatusOr<std::string> result = exchange.cancelled() ? absl::CancelledError() : convert();
     exchange.executor().post([result = std::move(result), use = std::move(use)]() mutable { use(std::move(result)); });
   });
@@ -409,7 +408,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
       });
     };
     if (readers_ == nullptr) return task();
-    readers_->post(api::http_client_of(out_->exchange()), std::move(task));
+    readers_->post(out_->exchange(), std::move(task));
   }
   void write_piece_soon() {
     if (!large_ || out_->outbox_bytes() > http::kHttpOutboxLowWater || std::exchange(piece_posted_, true)) return;

@@ -12,8 +12,8 @@
 
 namespace holdfast::gateway {
 
+using api::Consistency;
 using apply::AlarmType;
-using Consistency = server::V3Server::Consistency;
 
 // The state of one request to /livez or /readyz, shared with the read that it waits for.
 struct HealthEndpoints::Run {

@@ -59,6 +59,11 @@ std::optional<std::string_view> Call::metadata(std::string_view key) const {
   return value;
 }
 
+limits::StopReason Call::stop_reason() const {
+  if (cancelled() || (deadline_ && thread_->now() > *deadline_)) return limits::StopReason::gone;
+  return held_back_.load(std::memory_order_relaxed) ? limits::StopReason::held_back : limits::StopReason::none;
+}
+
 bool Call::try_retain() {
   uint32_t count = references_.load(std::memory_order_relaxed);
   while (count != 0)
@@ -108,7 +113,7 @@ void UnaryCall::finish(const absl::Status& error) {
 }
 
 bool UnaryCall::repeat_if_held_back() {
-  if (!held_back() || !stream_ || done_) return false;
+  if (!held_back_.load(std::memory_order_relaxed) || !stream_ || done_) return false;
   held_back_.store(false, std::memory_order_relaxed);
   stream_->repeat_later();
   return true;

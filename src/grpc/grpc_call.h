@@ -28,6 +28,7 @@
 #include "base/shared_bytes.h"
 #include "base/task.h"
 #include "env/clock.h"
+#include "limits/requester.h"
 #include "net/io_thread.h"
 #include "net/peer_info.h"
 
@@ -86,7 +87,7 @@ struct HeaderFields {
   std::optional<std::string_view> find(std::string_view name) const;
 };
 
-class Call {
+class Call : public limits::Requester {
  public:
   Call(const Call&) = delete;
   Call& operator=(const Call&) = delete;
@@ -102,9 +103,10 @@ class Call {
   std::optional<env::Instant> deadline() const { return deadline_; }
   env::Instant started_at() const { return started_at_; }
   bool cancelled() const { return cancelled_.load(std::memory_order_acquire); }
-  // True if the client has too many unread answers. A unary read should then stop and fail with CANCELLED; see
-  // UnaryCall::repeat_if_held_back().
-  bool held_back() const { return held_back_.load(std::memory_order_relaxed); }
+  // held_back: the client has too many unread answers; see UnaryCall::repeat_if_held_back().
+  limits::StopReason stop_reason() const final;
+  limits::ClientId client_id() const final { return peer_->id; }
+  std::string_view address() const final { return peer_->address; }
 
   // Why the call was cancelled: CANCELLED "context canceled" or DEADLINE_EXCEEDED "context deadline exceeded"; OK if it
   // wasn't.

@@ -4,7 +4,7 @@
 // next ones start in later turns.
 //
 // A client may not read its answers. While many are unread, reads are held back: a running read ends without an answer,
-// and its method runs again (UnaryCall::held_back). If the answer is small, it is sent. If not, the method runs once
+// and its method runs again (StopReason::held_back). If the answer is small, it is sent. If not, the method runs once
 // more when the client has read more. So neither does the memory fill, nor do small reads wait behind a large answer.
 #pragma once
 

@@ -16,6 +16,7 @@
 
 #include "base/ref.h"
 #include "base/task.h"
+#include "limits/requester.h"
 #include "net/io_thread.h"
 #include "net/peer_info.h"
 
@@ -47,7 +48,7 @@ class HttpStream;  // the connection's side of an exchange
 // One request and its answer. As with grpc::Call, methods must be called on the I/O thread (exchange->executor()), any
 // thread may hold handles, and answering does nothing if the client has disconnected. If all handles are dropped
 // without an answer, the client gets status 500.
-class HttpExchange {
+class HttpExchange final : public limits::Requester {
  public:
   HttpExchange(const HttpExchange&) = delete;
   HttpExchange& operator=(const HttpExchange&) = delete;
@@ -56,6 +57,11 @@ class HttpExchange {
   const net::PeerInfo& peer() const { return *peer_; }                           // any thread
   net::IoThread& executor() const { return *thread_; }                           // any thread
   bool cancelled() const { return cancelled_.load(std::memory_order_acquire); }  // any thread
+  limits::StopReason stop_reason() const override {
+    return cancelled() ? limits::StopReason::gone : limits::StopReason::none;
+  }
+  limits::ClientId client_id() const override { return peer_->id; }
+  std::string_view address() const override { return peer_->address; }
   // `hook` runs once if the client disconnects before the answer is complete.
   void on_cancel(Task hook);
 

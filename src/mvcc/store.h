@@ -34,6 +34,7 @@
 #include "base/types.h"
 #include "env/executor.h"
 #include "env/metrics.h"
+#include "limits/stop_token.h"
 #include "mvcc/key_value.h"
 
 namespace holdfast::mvcc {
@@ -79,10 +80,9 @@ struct RangeOptions {
   int64_t limit = 0;  // maximum number of pairs; <= 0: no limit
   RangeKind kind = RangeKind::pairs;
   Count count = Count::total;
-  // If not null: called before each pair, and in proportion to other work: after each kSkippedKeysPerStep keys that are
-  // counted but not returned, and after each kBytesPerStep bytes of a large value. If it returns true, the read ends
-  // with Cancelled (KV-15).
-  const std::function<bool()>* cancelled = nullptr;
+  // If not null: gets a step before each pair, after each kSkippedKeysPerStep keys that are counted but not returned,
+  // and after each kBytesPerStep bytes of a large value. If it stops, the read ends with its status (KV-15).
+  limits::StopToken* stop = nullptr;
 };
 
 inline constexpr size_t kSkippedKeysPerStep = 8;

@@ -109,7 +109,7 @@ absl::StatusOr<RangeSummary> StoreCore::visit_one(std::string_view key, const Ra
   if (range.kind == RangeKind::keys_only) {
     visit(indexed_pair(key, state));
   } else if (range.kind == RangeKind::pairs) {
-    if (range.cancelled != nullptr && (*range.cancelled)()) return absl::CancelledError();
+    if (range.stop != nullptr && range.stop->step()) return range.stop->status();
     backend::ReadView view = backend.view();
     tell(view, state.modified, visit);
   }
@@ -135,15 +135,10 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
   std::string from(key);
   KeyIndex::Step step;
   // Takes steps in proportion to the work since the last ones.
-  const auto given_up = [&](size_t steps = 1) {
-    if (range.cancelled == nullptr) return false;
-    for (; steps > 0; --steps)
-      if ((*range.cancelled)()) return true;
-    return false;
-  };
+  const auto given_up = [&](size_t steps = 1) { return range.stop != nullptr && range.stop->step(steps); };
   size_t skipped = 0;  // keys that the last step in the index didn't return
   do {
-    if (given_up(1 + skipped / kSkippedKeysPerStep)) return absl::CancelledError();
+    if (given_up(1 + skipped / kSkippedKeysPerStep)) return range.stop->status();
     const int64_t before = count;
     found.clear();
     keys.clear();
@@ -161,7 +156,7 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
     skipped = static_cast<size_t>(count - before) - found.size();
     if (range.kind == RangeKind::keys_only) {
       for (size_t i = 0; i < found.size(); ++i) {
-        if (given_up()) return absl::CancelledError();
+        if (given_up()) return range.stop->status();
         const size_t begin = found[i].key_begin;
         const size_t behind = i + 1 < found.size() ? found[i + 1].key_begin : keys.size();
         visit(indexed_pair(std::string_view(keys).substr(begin, behind - begin), found[i].state));
@@ -171,7 +166,7 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
       view.prefetch(found.size(), [&](size_t i) { return found[i].state.modified; });
       size_t bytes = 0;
       for (const Found& one : found) {
-        if (given_up(1 + bytes / kBytesPerStep)) return absl::CancelledError();
+        if (given_up(1 + bytes / kBytesPerStep)) return range.stop->status();
         bytes = tell(view, one.state.modified, visit);
       }
     }

@@ -82,11 +82,12 @@ Connection::Connection(Wiring wiring, StreamSocket socket)
       on_refused_(std::move(wiring.on_refused)),
       socket_(released(socket)),
       remote_address_(remote_address_of(socket_)),
-      memory_(wiring.memory, remote_address_) {
+      memory_(wiring.memory, limits::HostId(remote_address_)) {
   auto peer = std::make_shared<PeerInfo>();
   peer->address = text_of(tcp_end(socket_, ::getpeername));
+  peer->id = {limits::HostId(remote_address_), static_cast<uint64_t>(socket_)};
   peer_ = std::move(peer);
-  failed_ = !thread_.sockets().add(socket_, *this, remote_address_);
+  failed_ = !thread_.sockets().add(socket_, *this, peer_->id.host);
   thread_.count_connection(1);
   counters_.open.fetch_add(1, std::memory_order_relaxed);
 }

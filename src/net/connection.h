@@ -13,8 +13,8 @@
 #include <string>
 #include <string_view>
 
+#include "limits/memory_budget.h"
 #include "net/io_thread.h"
-#include "net/memory_budget.h"
 #include "net/peer_info.h"
 #include "net/tls.h"
 
@@ -71,7 +71,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
     TrafficCounters& counters;
     std::function<void(Connection&)> on_gone;
     std::function<void(const TlsRefusal&)> on_refused = {};
-    MemoryBudget* memory = nullptr;  // must outlive the connection; null: see MemoryShare
+    limits::MemoryBudget* memory = nullptr;  // must outlive the connection; null: see MemoryShare
   };
   Connection(Wiring wiring, StreamSocket socket);
   ~Connection() override;
@@ -111,7 +111,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
     input_memory_ = input;
     output_memory_ = output;
   }
-  const MemoryShare& memory() const { return memory_; }
+  const limits::MemoryShare& memory() const { return memory_; }
 
   IoThread& thread() { return thread_; }
   TrafficCounters& counters() { return counters_; }
@@ -173,7 +173,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   std::string unsent_;                           // output that the socket didn't accept; at most one turn's output
   std::string unprocessed_;                      // input for the next turn; at most one read
   size_t input_memory_ = 0, output_memory_ = 0;  // of the protocol
-  MemoryShare memory_;
+  limits::MemoryShare memory_;
   bool wrote_ = false;          // since the last check_memory()
   env::Duration unread_for_{};  // as of the last check_memory()
   env::Instant turn_end_{};     // of on_readable()

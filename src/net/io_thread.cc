@@ -27,8 +27,9 @@ SocketPoller::SocketPoller(const env::Clock& clock) : clock_(clock), descriptor_
 
 SocketPoller::~SocketPoller() { ::close(descriptor_); }
 
-bool SocketPoller::add(int socket, Pollable& who, std::string_view host) {
-  who.queue_ = std::hash<std::string_view>()(host) % queues_.size();
+bool SocketPoller::add(int socket, Pollable& who, limits::HostId host) {
+  constexpr uint64_t kGoldenRatio = 0x9e3779b97f4a7c15;  // spreads neighbouring addresses (Fibonacci hashing)
+  who.queue_ = (host.number() * kGoldenRatio >> 57) % queues_.size();
   epoll_event event{};
   event.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
   event.data.ptr = &who;

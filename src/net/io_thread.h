@@ -23,6 +23,7 @@
 #include "base/task.h"
 #include "env/clock.h"
 #include "env/executor.h"
+#include "limits/client_id.h"
 
 namespace boost::asio {
 class io_context;
@@ -66,7 +67,7 @@ class SocketPoller {
   SocketPoller& operator=(const SocketPoller&) = delete;
 
   // `socket` must be non-blocking and stay open until remove(). Returns false and sets errno if the kernel refuses.
-  bool add(int socket, Pollable& who, std::string_view host = {});
+  bool add(int socket, Pollable& who, limits::HostId host = {});
   void remove(int socket, Pollable& who);
   // Calls on_ready({.readable}) at the socket's next turn, even without new input.
   void again(Pollable& who) { enqueue(who, {.readable = true}); }

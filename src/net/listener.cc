@@ -55,7 +55,7 @@ class WhenAllGone {
 };
 
 // Returns the client's IP address, or nothing for a unix socket.
-std::string host_of(const StreamProtocol::endpoint& client) {
+std::string address_of(const StreamProtocol::endpoint& client) {
   tcp::endpoint endpoint;
   if (client.protocol().family() == AF_UNIX || client.size() > endpoint.capacity()) return {};
   std::memcpy(endpoint.data(), client.data(), client.size());
@@ -64,7 +64,7 @@ std::string host_of(const StreamProtocol::endpoint& client) {
 
 }  // namespace
 
-bool ConnectionLimit::acquire(const std::string& host) {
+bool ConnectionLimit::acquire(limits::HostId host) {
   const std::lock_guard lock(mutex_);
   const size_t reserve = max_ / 8;
   const auto found = by_host_.find(host);
@@ -75,7 +75,7 @@ bool ConnectionLimit::acquire(const std::string& host) {
   return true;
 }
 
-void ConnectionLimit::release(const std::string& host) {
+void ConnectionLimit::release(limits::HostId host) {
   const std::lock_guard lock(mutex_);
   --open_;
   if (--by_host_.at(host) == 0) by_host_.erase(host);
@@ -116,8 +116,8 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   void accept_soon();
   void accept();
   void pause_accepting(const error_code& error);
-  void serve(size_t thread_index, StreamSocket socket, std::string host);
-  void release(const std::string& host) {
+  void serve(size_t thread_index, StreamSocket socket, limits::HostId host);
+  void release(limits::HostId host) {
     if (options_.connections != nullptr) options_.connections->release(host);
   }
   void log_refusal(const TlsRefusal& refusal);
@@ -294,16 +294,16 @@ void Listener::Core::accept() {
       return;
     }
     counters_.accepted.fetch_add(1, std::memory_order_relaxed);
-    std::string host = host_of(client);
+    const limits::HostId host(address_of(client));
     if (options_.connections != nullptr && !options_.connections->acquire(host)) {
       counters_.refused.fetch_add(1, std::memory_order_relaxed);
       if (!std::exchange(warned_of_limit_, true))
         log_.warn("closing new connections, because too many are open; raise the file descriptor limit",
-                  {{"host", host}});
+                  {{"host", address_of(client)}});
       continue;
     }
-    thread.post([self = shared_from_this(), index, s = std::move(socket), host = std::move(host)]() mutable {
-      self->serve(index, std::move(s), std::move(host));
+    thread.post([self = shared_from_this(), index, s = std::move(socket), host]() mutable {
+      self->serve(index, std::move(s), host);
     });
   }
   accepting_ = true;
@@ -323,7 +323,7 @@ void Listener::Core::pause_accepting(const error_code& error) {
   });
 }
 
-void Listener::Core::serve(size_t thread_index, StreamSocket socket, std::string host) {
+void Listener::Core::serve(size_t thread_index, StreamSocket socket, limits::HostId host) {
   if (state_ != State::open) return release(host);
   error_code ignored;
   if (auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.tcp_keepalive).count(); seconds > 0) {
@@ -337,7 +337,7 @@ void Listener::Core::serve(size_t thread_index, StreamSocket socket, std::string
       Connection::Wiring{.thread = pool_.at(thread_index),
                          .counters = counters_,
                          .on_gone =
-                             [self = shared_from_this(), thread_index, host = std::move(host)](Connection& c) {
+                             [self = shared_from_this(), thread_index, host](Connection& c) {
                                self->release(host);
                                self->remove(thread_index, c);
                              },

@@ -17,8 +17,8 @@
 
 #include "absl/status/status.h"
 #include "base/log.h"
+#include "limits/memory_budget.h"
 #include "net/io_thread.h"
-#include "net/memory_budget.h"
 #include "net/tls.h"
 
 namespace holdfast::net {
@@ -33,14 +33,14 @@ class ConnectionLimit {
   explicit ConnectionLimit(size_t max) : max_(max) {}
 
   // Returns false if the connection must be closed. Otherwise, release() must follow.
-  bool acquire(const std::string& host);
-  void release(const std::string& host);
+  bool acquire(limits::HostId host);
+  void release(limits::HostId host);
 
  private:
   const size_t max_;
   std::mutex mutex_;  // guards what follows
   size_t open_ = 0;
-  std::map<std::string, size_t> by_host_;
+  std::map<limits::HostId, size_t> by_host_;
 };
 
 class Connection;
@@ -72,7 +72,8 @@ struct ListenerOptions {
   env::Duration write_timeout{};
   // Closes a connection whose protocol is still unknown after this time (HTTP-03).
   env::Duration first_bytes_timeout = std::chrono::minutes(5);
-  MemoryBudget* memory = nullptr;  // shared by listeners, and must outlive them; null: no limit for all connections
+  limits::MemoryBudget* memory =
+      nullptr;  // shared by listeners, and must outlive them; null: no limit for all connections
   ConnectionLimit* connections = nullptr;  // likewise
 };
 

@@ -181,7 +181,7 @@ void PeerEndpoints::serve_hash_kv(http::HttpExchangeRef exchange) {
   const auto revision = parse_hash_request(exchange->request().body);
   if (!revision) return reply_plain_error(*exchange, 400, "error unmarshalling request");
   hashes_.join(
-      revision->value, {.reply_on = &exchange->executor()}, api::http_client_of(*exchange),
+      revision->value, {.reply_on = &exchange->executor()}, *exchange,
       [this, exchange, revision](const absl::StatusOr<mvcc::HashResult>& hash) {
         if (exchange->cancelled()) return;
         if (!hash.ok()) {

@@ -87,26 +87,6 @@ std::optional<std::string_view> token_of(const grpc::Call& call) {
   return token;
 }
 
-namespace {
-
-bool is_gone(const void* call) {
-  const auto& c = *static_cast<const grpc::Call*>(call);
-  return c.cancelled() || (c.deadline() && c.executor().now() > *c.deadline());
-}
-
-}  // namespace
-
-api::Requester client_of(const grpc::Call& call) {
-  static constexpr api::Requester::Methods kMethods = {
-      .gone = is_gone,
-      .address = [](const void* whom) -> std::string_view {
-        return static_cast<const grpc::Call*>(whom)->peer().address;
-      },
-      .stops_reads =
-          [](const void* whom) { return static_cast<const grpc::Call*>(whom)->held_back() || is_gone(whom); }};
-  return {&kMethods, &call};
-}
-
 api::CallContext CallGate::anonymous_context(const grpc::Call& call) const {
   api::CallContext context;
   context.reply_on = &call.executor();

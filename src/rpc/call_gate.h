@@ -1,7 +1,7 @@
 // Checks each gRPC call before its method runs, and creates the context in which the method runs (etcd
 // v3rpc/interceptor.go). There is no capability check (GEN-07), because every cluster version that a member can join
 // supports the v3 API. ClientVersions counts the requests by client API version. Free functions return a call's token
-// and its Requester, and validate UTF-8.
+// and validate UTF-8.
 #pragma once
 
 #include <array>
@@ -64,9 +64,6 @@ enum class OnLearner : uint8_t { refused, served };
 
 // Returns the metadata "token", or else "authorization" without its "Bearer "; nothing if there is neither (GEN-11).
 std::optional<std::string_view> token_of(const grpc::Call& call);
-
-// The client behind the call, for work that takes long. The call must exist until its answer.
-api::Requester client_of(const grpc::Call& call);
 
 // Whether the common name of a verified client certificate identifies the user: --client-cert-auth (AUT-09).
 enum class CommonName : uint8_t { ignored, is_user };

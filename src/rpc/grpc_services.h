@@ -1,6 +1,6 @@
 // Creates all gRPC services of the client port and the objects that they share. Usage:
 //
-//   rpc::GrpcServices services({member_api.services(), member, executor, metrics, log}, options);
+//   rpc::GrpcServices services({v3.services(), member, executor, metrics, log}, options);
 //   grpc::GrpcServer grpc(grpc_options, &services.observer());
 //   services.register_all(grpc);
 //   services.start();

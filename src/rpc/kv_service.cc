@@ -63,7 +63,7 @@ class RangeStreamSession : public grpc::StreamSession {
     const auto request = api::parse_range(exchange_->request);
     if (!request) return exchange_->call->finish(malformed_stream_message());
     rpc_.metrics.count_message(*exchange_->call, RequestKind::read, request->key, message.size());
-    rpc_.services.kv.range_stream(context_, *request, client_of(*exchange_->call),
+    rpc_.services.kv.range_stream(context_, *request, *exchange_->call,
                                   [exchange = exchange_](absl::StatusOr<std::unique_ptr<api::ResponseStream>> stream) {
                                     if (!stream.ok()) return exchange->call->finish(to_wire(stream.status()));
                                     exchange->stream = *std::move(stream);
@@ -106,8 +106,8 @@ void range(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef ca
   if (absl::Status status = rpc.gate.admit(*call, on_learner); !status.ok()) return rpc.replies.refuse(*call, status);
   const auto context = rpc.gate.context(*call);
   if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
-  const api::Requester client = client_of(*call);
-  rpc.services.kv.range_in_pieces(*context, *request, client, rpc.replies.of_answer(std::move(call)));
+  const limits::Requester& client = *call;
+  rpc.services.kv.range(*context, *request, client, rpc.replies.of_answer(std::move(call)));
 }
 
 void put(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef call) {
@@ -133,16 +133,14 @@ void register_kv(grpc::GrpcServer& server, const Rpc& rpc) {
       server, rpc, "/etcdserverpb.KV/DeleteRange", OnLearner::refused,
       [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         const std::string_view bytes = call->request();
-        const api::Requester client = client_of(*call);
-        rpc.services.kv.delete_range_in_pieces(context, *request, bytes, client,
-                                               rpc.replies.of_answer(std::move(call)));
+        rpc.services.kv.delete_range(context, *request, bytes, rpc.replies.of_answer(std::move(call)));
       });
   register_unary<pb::TxnRequest>(server, rpc, "/etcdserverpb.KV/Txn", OnLearner::refused,
                                  [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                    const std::string_view bytes = call->request();
-                                   const api::Requester client = client_of(*call);
-                                   rpc.services.kv.txn_in_pieces(context, std::move(request), bytes, client,
-                                                                 rpc.replies.of_answer(std::move(call)));
+                                   const limits::Requester& client = *call;
+                                   rpc.services.kv.txn(context, std::move(request), bytes, client,
+                                                       rpc.replies.of_answer(std::move(call)));
                                  });
   register_unary<pb::CompactionRequest>(server, rpc, "/etcdserverpb.KV/Compact", OnLearner::refused,
                                         [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {

@@ -116,7 +116,7 @@ void register_lease(grpc::GrpcServer& server, const Rpc& rpc) {
       });
   register_unary<pb::LeaseLeasesRequest>(server, rpc, "/etcdserverpb.Lease/LeaseLeases", OnLearner::refused,
                                          [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
-                                           const api::Requester client = client_of(*call);
+                                           const limits::Requester& client = *call;
                                            rpc.services.lease.list(context, client,
                                                                    rpc.replies.of_bytes(std::move(call)));
                                          });

@@ -99,7 +99,7 @@ class SnapshotSession : public grpc::StreamSession {
 
   void on_message(std::string_view) override {
     rpc_.services.maintenance.snapshot(
-        context_, client_of(*transfer_->call),
+        context_, *transfer_->call,
         [transfer = transfer_](absl::StatusOr<std::unique_ptr<api::DatabaseSnapshot>> snapshot) {
           if (transfer->call->done()) return;
           if (!snapshot.ok()) return transfer->call->finish(to_wire(snapshot.status()));
@@ -170,7 +170,7 @@ namespace {
 
 void defragment(const Rpc& rpc, grpc::UnaryCallRef call, const api::CallContext& context) {
   if (rpc.during_defragment == HealthDuringDefragment::not_serving) rpc.health.set(GrpcHealth::Serving::no);
-  const api::Requester client = client_of(*call);
+  const limits::Requester& client = *call;
   rpc.services.maintenance.defragment(context, client,
                                       [&rpc, call = std::move(call)](absl::StatusOr<std::string> response) {
                                         rpc.health.set(GrpcHealth::Serving::yes);
@@ -194,13 +194,13 @@ void register_maintenance(grpc::GrpcServer& server, const Rpc& rpc) {
                                     });
   register_unary<pb::HashRequest>(server, rpc, "/etcdserverpb.Maintenance/Hash", OnLearner::refused,
                                   [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
-                                    const api::Requester client = client_of(*call);
+                                    const limits::Requester& client = *call;
                                     rpc.services.maintenance.hash(context, client,
                                                                   rpc.replies.of_bytes(std::move(call)));
                                   });
   register_unary<pb::HashKVRequest>(server, rpc, "/etcdserverpb.Maintenance/HashKV", OnLearner::refused,
                                     [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
-                                      const api::Requester client = client_of(*call);
+                                      const limits::Requester& client = *call;
                                       rpc.services.maintenance.hash_kv(context, client, Revision(request->revision()),
                                                                        rpc.replies.of_bytes(std::move(call)));
                                     });

@@ -13,6 +13,7 @@
 #include "env/clock.h"
 #include "google/protobuf/message.h"
 #include "grpc/grpc_call.h"
+#include "limits/stop_token.h"
 
 namespace holdfast::rpc {
 
@@ -58,10 +59,9 @@ class Replies {
     answer(call, *std::move(bytes));
   }
 
-  // Answers an error, or repeats a read that was held back. Such a read fails with CANCELLED, and nothing else does
-  // while the client still waits.
+  // Answers an error, or repeats a read that was held back.
   void answer_or_repeat(grpc::UnaryCall& call, const absl::Status& status) const {
-    if (!absl::IsCancelled(status) || !call.repeat_if_held_back()) answer(call, status);
+    if (!limits::is_held_back(status) || !call.repeat_if_held_back()) answer(call, status);
   }
 
   // Returns a callback for the services that answers `call`.

@@ -41,7 +41,7 @@ void Authenticator::check(AttemptPtr attempt) {
   // A remembered password costs no CPU time, so it never waits behind wrong ones from the same address.
   if (!attempt->delayed && !parts_.passwords.remembers(login.user, hash, login.password)) {
     attempt->delayed = true;
-    const auto delay = delays_.next(auth::network_of(login.client_address), executor.now());
+    const auto delay = delays_.next(login.client->client_id().host, executor.now());
     if (!delay) return attempt->done(error(EtcdError::too_many_requests));
     if (*delay > env::Duration::zero()) {
       executor.post_after(*delay, [this, attempt = std::move(attempt)]() mutable { check(std::move(attempt)); });
@@ -51,9 +51,9 @@ void Authenticator::check(AttemptPtr attempt) {
   if (user == nullptr) return refuse(std::move(attempt), error(EtcdError::auth_failed));
   if (user->user().no_password) return refuse(std::move(attempt), error(EtcdError::no_password_user));
   attempt->revision = state->revision;
+  const limits::Requester& client = *login.client;
   std::string name = login.user, password = login.password;  // `attempt` moves into the callback
-  auth::Passwords::Client client{std::string(api::host_of(login.client_address)), login.gone};
-  parts_.passwords.check(std::move(name), hash, std::move(password), std::move(client), executor,
+  parts_.passwords.check(std::move(name), hash, std::move(password), client, executor,
                          [this, attempt = std::move(attempt)](absl::StatusOr<bool> correct) mutable {
                            if (!correct.ok()) return attempt->done(correct.status());
                            if (!*correct) return refuse(std::move(attempt), error(EtcdError::auth_failed));
@@ -91,9 +91,9 @@ void Authenticator::complete(AttemptPtr attempt, std::string assigned) {
 void Authenticator::refuse(AttemptPtr attempt, absl::Status status) {
   const Login& login = attempt->login;
   failed_logins_.increment();
-  delays_.on_failure(auth::network_of(login.client_address), attempt->context.reply_on->now());
+  delays_.on_failure(login.client->client_id().host, attempt->context.reply_on->now());
   parts_.log.warn("invalid authentication was requested",
-                  {{"user", login.user}, {"remote", login.client_address}, {"error", message(status)}});
+                  {{"user", login.user}, {"remote", login.client->address()}, {"error", message(status)}});
   attempt->done(std::move(status));
 }
 

@@ -41,8 +41,7 @@ class Authenticator {
   struct Login {
     std::string user;
     std::string password;
-    std::string client_address;       // "10.0.0.1:40312"
-    std::function<bool()> gone = {};  // returns true if the client no longer waits
+    const limits::Requester* client;  // must exist until the answer
   };
   // Checks the password and returns a token that is valid on all members. `done` runs on context.reply_on. Errors:
   // auth_not_enabled, auth_failed, no_password_user, verify_only_key, too_many_requests, and those of a proposal.

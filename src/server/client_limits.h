@@ -35,23 +35,21 @@ class ClientLimits {
   // The right to hold one thing. It ends when the ticket is destroyed, on any thread.
   class Ticket {
    public:
-    Ticket(ClientLimits& limits, std::string address) : limits_(&limits), address_(std::move(address)) {}
-    Ticket(Ticket&& other) noexcept
-        : limits_(std::exchange(other.limits_, nullptr)), address_(std::move(other.address_)) {}
+    Ticket(ClientLimits& owner, limits::ClientId client) : limits_(&owner), client_(client) {}
+    Ticket(Ticket&& other) noexcept : limits_(std::exchange(other.limits_, nullptr)), client_(other.client_) {}
     Ticket& operator=(Ticket&&) = delete;
     ~Ticket() {
-      if (limits_ != nullptr) limits_->give_back(address_);
+      if (limits_ != nullptr) limits_->give_back(client_);
     }
 
    private:
     ClientLimits* limits_;
-    std::string address_;
+    limits::ClientId client_;
   };
 
   // Returns nothing if a limit is reached.
-  std::optional<Ticket> take(std::string_view address) {
-    std::string connection(address);
-    std::string host(api::host_of(address));
+  std::optional<Ticket> take(limits::ClientId client) {
+    const uint64_t connection = client.connection, host = client.host.number();
     std::lock_guard lock(mutex_);
     if (all_ >= limits_.all || held(connections_, connection) >= limits_.connection ||
         held(hosts_, host) >= limits_.host)
@@ -59,30 +57,30 @@ class ClientLimits {
     ++all_;
     ++connections_[connection];
     ++hosts_[host];
-    return Ticket(*this, std::move(connection));
+    return Ticket(*this, client);
   }
 
  private:
-  using Counts = absl::flat_hash_map<std::string, size_t>;  // has no zeros
-  static size_t held(const Counts& counts, const std::string& name) {
+  using Counts = absl::flat_hash_map<uint64_t, size_t>;  // has no zeros
+  static size_t held(const Counts& counts, uint64_t name) {
     const auto found = counts.find(name);
     return found == counts.end() ? 0 : found->second;
   }
-  static void decrease(Counts& counts, const std::string& name) {
+  static void decrease(Counts& counts, uint64_t name) {
     const auto found = counts.find(name);
     if (--found->second == 0) counts.erase(found);
   }
-  void give_back(const std::string& address) {
+  void give_back(limits::ClientId client) {
     std::lock_guard lock(mutex_);
     --all_;
-    decrease(connections_, address);
-    decrease(hosts_, std::string(api::host_of(address)));
+    decrease(connections_, client.connection);
+    decrease(hosts_, client.host.number());
   }
 
   const Limits limits_;
   std::mutex mutex_;  // guards what follows
   size_t all_ = 0;
-  Counts connections_;  // by address
+  Counts connections_;
   Counts hosts_;
 };
 
@@ -102,13 +100,13 @@ class SharedRuns {
   explicit SharedRuns(Start start) : start_(std::move(start)) {}
 
   // `done` runs on context.reply_on, never inside the call.
-  void join(int64_t key, const consensus::CallContext& context, const api::Requester& client, Done done) {
-    Caller caller{context.reply_on, client, std::move(done)};
+  void join(int64_t key, const consensus::CallContext& context, const limits::Requester& client, Done done) {
+    Caller caller{context.reply_on, &client, std::move(done)};
     {
       std::lock_guard lock(mutex_);
       auto run = std::find_if(runs_.begin(), runs_.end(), [&](const Run& r) { return r.key == key; });
       if (run == runs_.end()) {
-        const std::string host(api::host_of(client.address()));
+        const limits::HostId host = client.client_id().host;
         if (std::count_if(runs_.begin(), runs_.end(), [&](const Run& r) { return r.host == host; }) >= kRunsPerHostMax)
           return answer(caller, error(EtcdError::too_many_requests));
         run = runs_.insert(runs_.end(), Run{key, host, {}});
@@ -122,12 +120,12 @@ class SharedRuns {
  private:
   struct Caller {
     env::Executor* reply_on;
-    api::Requester client;
+    const limits::Requester* client;
     Done done;
   };
   struct Run {
     int64_t key = 0;
-    std::string host;  // of the client that asked first
+    limits::HostId host;  // of the client that asked first
     std::vector<Caller> callers;
   };
 
@@ -144,7 +142,7 @@ class SharedRuns {
         runs_.pop_front();
       }
       std::erase_if(run.callers, [](Caller& caller) {
-        const bool gone = caller.client.gone();
+        const bool gone = caller.client->gone();
         if (gone) answer(caller, error(EtcdError::canceled));
         return gone;
       });

@@ -216,7 +216,7 @@ void LeaseRequests::look_up_here(LookupRef lookup) {
     const auto read = [this, &executor, deadline, id = lookup->id] {
       return executor.now() < deadline ? info(executor.now(), id, LeaseKeys::included) : error(EtcdError::timeout);
     };
-    parts_.readers->run({}, read, executor, std::move(lookup->done));
+    parts_.readers->run(limits::kOwnRequest, read, executor, std::move(lookup->done));
   });
 }
 

@@ -1,8 +1,11 @@
 #include "server/long_reads.h"
 
+#include <array>
 #include <atomic>
+#include <mutex>
 
 #include "base/mark.h"
+#include "limits/fair_queue.h"
 
 namespace holdfast::server {
 
@@ -17,7 +20,7 @@ struct LongReads::Shared {
   bool serves(size_t worker, Length length) const {
     return length == Length::medium || worker > 0 || workers.size() == 1;
   }
-  FairQueue& queue(Length length) { return queues[static_cast<size_t>(length)]; }
+  limits::FairQueue<Task>& queue(Length length) { return queues[static_cast<size_t>(length)]; }
 
   Task take(size_t index) {
     std::lock_guard lock(mutex);
@@ -37,7 +40,7 @@ struct LongReads::Shared {
 
   std::mutex mutex;  // guards what follows
   std::vector<Worker> workers;
-  std::array<FairQueue, 2> queues;
+  std::array<limits::FairQueue<Task>, 2> queues;
 };
 
 // Runs one task of the queues on a worker's executor, and then posts the next turn. If the executor stops first, all
@@ -48,7 +51,7 @@ class LongReads::Turn {
   Turn(Turn&&) noexcept = default;
   ~Turn() {
     if (shared_ == nullptr) return;
-    std::array<FairQueue, 2> dropped;
+    std::array<limits::FairQueue<Task>, 2> dropped;
     std::lock_guard lock(shared_->mutex);
     dropped.swap(shared_->queues);
     shared_->waiting = 0;
@@ -67,8 +70,8 @@ class LongReads::Turn {
 };
 
 LongReads::LongReads(const std::vector<env::Executor*>& executors, const Thresholds& thresholds)
-    : short_steps_(static_cast<int>(thresholds.short_read_steps)),
-      medium_steps_(static_cast<int>(thresholds.medium_read_steps)),
+    : short_steps_(thresholds.short_read_steps),
+      medium_steps_(thresholds.medium_read_steps),
       many_waiting_(thresholds.waiting_reads) {
   if (executors.empty()) return;
   shared_ = std::make_shared<Shared>();
@@ -77,22 +80,20 @@ LongReads::LongReads(const std::vector<env::Executor*>& executors, const Thresho
 
 LongReads::~LongReads() = default;
 
-bool LongReads::has_many_waiting(const api::Requester& client) const {
-  if (shared_->waiting.load(std::memory_order_relaxed) < many_waiting_) return false;
-  const std::string_view address = client.address();
+bool LongReads::has_many_waiting(const limits::Requester& client) const {
+  if (!has_threads() || shared_->waiting.load(std::memory_order_relaxed) < many_waiting_) return false;
+  const limits::ClientId id = client.client_id();
   std::lock_guard lock(shared_->mutex);
-  return shared_->queue(Length::medium).count(address) + shared_->queue(Length::longest).count(address) >=
-         many_waiting_;
+  return shared_->queue(Length::medium).count(id) + shared_->queue(Length::longest).count(id) >= many_waiting_;
 }
 
-void LongReads::post(Length length, const api::Requester& client, Task task) {
+void LongReads::post(Length length, const limits::Requester& client, Task task) {
   if (length == Length::longest) mark<"server.longest_read">();
-  const std::string address(client.address());
   env::Executor* idle = nullptr;
   size_t index = 0;
   {
     std::lock_guard lock(shared_->mutex);
-    shared_->queue(length).push(address, std::move(task));
+    shared_->queue(length).push(client.client_id(), std::move(task));
     shared_->waiting.fetch_add(1, std::memory_order_relaxed);
     for (; index < shared_->workers.size(); ++index) {
       Shared::Worker& worker = shared_->workers[index];

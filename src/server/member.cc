@@ -96,9 +96,10 @@ ClusterServices Member::cluster_services() {
   return {services.membership, services.transfer, services.downgrades};
 }
 
-api::Services Member::services() { return parts_->services->member_api.services(); }
+api::Services Member::services() { return parts_->services->v3.services(); }
 Authenticator& Member::authenticator() { return parts_->services->authenticator; }
 V3Server& Member::v3() { return parts_->services->v3; }
+LongReads& Member::readers() { return parts_->services->readers; }
 LeaseRequests& Member::leases() { return parts_->services->leases; }
 const apply::GuardedLessor& Member::lessor() const { return parts_->state.machine->leases(); }
 const auth::Permissions& Member::permissions() const { return parts_->state.auth; }

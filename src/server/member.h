@@ -76,6 +76,7 @@ class Member final : public consensus::PeerListener {
   api::Services services();
   V3Server& v3();
   Authenticator& authenticator();
+  LongReads& readers();
   LeaseRequests& leases();
   const apply::GuardedLessor& lessor() const;
   const auth::Permissions& permissions() const;

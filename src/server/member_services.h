@@ -13,7 +13,6 @@
 #include "server/authenticator.h"
 #include "server/lease_requests.h"
 #include "server/member.h"
-#include "server/member_api.h"
 #include "server/membership_changes.h"
 #include "server/v3_server.h"
 #include "server/version_monitor.h"
@@ -31,13 +30,13 @@ struct MemberServices {
   ClusterAttributes cluster_attributes;
   auth::Passwords passwords;
   Authenticator authenticator;
-  V3Server v3;
+  LongReads readers;
   consensus::Leadership leadership;
   LeaseRequests leases;
   MembershipChanges membership;
   LeaderTransfer transfer;
   Downgrades downgrades;
-  MemberApi member_api;
+  V3Server v3;
 };
 
 }  // namespace holdfast::server

@@ -28,16 +28,15 @@ absl::StatusOr<EncodedRange> append_pairs(std::string& out, mvcc::TxnRead& txn, 
   options.count = encoding.count;
 
   EncodedRange result{.revision = txn.result_revision()};
-  const std::function<bool()> stop = [&] {
-    return result.cut || (encoding.cancelled.ask != nullptr && encoding.cancelled.ask(encoding.cancelled.whom));
-  };
-  options.cancelled = &stop;
+  limits::StopToken part(encoding.stop);
+  options.stop = &part;
   auto summary = txn.visit(range.key, range.range_end, options, [&](const mvcc::KeyValueView& pair) {
     const bool at_limit = range.limit > 0 && result.pairs == range.limit;
     if (at_limit || (result.pairs != 0 && out.size() + pair.value.size() > encoding.bytes_max)) {
       result.more = true;
       result.cut = !at_limit;
       result.next_key.assign(pair.key);
+      if (result.cut) part.stop();
       return;
     }
     apply::append_pair(out, etcdserverpb::RangeResponse::kKvsFieldNumber, pair);
@@ -73,11 +72,11 @@ std::string wrap(std::string body) {
 }  // namespace
 
 RangeStream::RangeStream(const consensus::MemberInfo& member, const auth::Permissions& permissions, auth::Caller caller,
-                         const api::RangeView& request, api::Cancelled cancelled, Options options)
+                         const api::RangeView& request, const limits::Requester& client, Options options)
     : member_(member),
       permissions_(permissions),
       caller_(std::move(caller)),
-      cancelled_(cancelled),
+      stop_(client),
       options_(options),
       range_end_(request.range_end),
       next_key_(request.key),
@@ -94,7 +93,7 @@ absl::StatusOr<std::string> RangeStream::count_only() {
   std::string body;
   auto read =
       append_pairs(body, txn, {.key = next_key_, .range_end = range_end_, .revision = revision_, .count_only = true},
-                   {.cancelled = cancelled_});
+                   {.stop = &stop_});
   if (!read.ok()) return read.status();
   append_header(body, member_, read->revision);
   append_more_and_count(body, false, read->count);
@@ -116,7 +115,7 @@ absl::StatusOr<std::string> RangeStream::next() {
                             .limit = chunk_limit_,
                             .revision = revision_,
                             .keys_only = keys_only_},
-                           {.count = mvcc::Count::up_to_limit, .bytes_max = bytes_max, .cancelled = cancelled_});
+                           {.count = mvcc::Count::up_to_limit, .bytes_max = bytes_max, .stop = &stop_});
   if (!read.ok()) return read.status();
   if (header_revision_ == 0) {
     header_revision_ = read->revision.value;
@@ -142,7 +141,7 @@ absl::StatusOr<std::string> RangeStream::next() {
     std::string nothing;
     auto rest = append_pairs(nothing, txn,
                              {.key = next_key_, .range_end = range_end_, .revision = revision_, .count_only = true},
-                             {.cancelled = cancelled_});
+                             {.stop = &stop_});
     if (!rest.ok()) return rest.status();
     count += rest->count;
   }
@@ -155,13 +154,12 @@ absl::StatusOr<std::string> RangeStream::next() {
 }
 
 // Returns the pairs from next_key_ to `end`, sorted by the sort target.
-absl::StatusOr<std::string> RangeStream::sorted_pairs(mvcc::TxnRead& txn, std::string_view end) const {
-  const std::function<bool()> ask = cancelled_.as_function();
+absl::StatusOr<std::string> RangeStream::sorted_pairs(mvcc::TxnRead& txn, std::string_view end) {
   etcdserverpb::RangeResponse response;
   absl::Status status = apply::execute_range(
       txn,
       {.key = next_key_, .range_end = end, .revision = revision_, .sort_target = sort_target_, .keys_only = keys_only_},
-      ask ? &ask : nullptr, response);
+      &stop_, response);
   if (!status.ok()) return status;
   response.clear_header();
   response.clear_count();

@@ -3,7 +3,6 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <string>
 
 #include "absl/status/status.h"
@@ -32,7 +31,7 @@ struct EncodedRange {
 struct RangeEncoding {
   mvcc::Count count = mvcc::Count::total;
   size_t bytes_max = SIZE_MAX;  // about how long `out` may get; the first pair is always appended
-  api::Cancelled cancelled;
+  limits::StopToken* stop = nullptr;
 };
 
 // Appends each pair as field 2 (kvs) of the response. The caller adds `more` and `count` with append_more_and_count(),
@@ -52,9 +51,9 @@ class RangeStream {
   struct Options {
     int64_t target_chunk_bytes = 1'572'864;  // --max-request-bytes (RS-03)
   };
-  // `cancelled` is called while values are read. The object that it refers to must outlive the stream.
+  // `client` must outlive the stream.
   RangeStream(const consensus::MemberInfo& member, const auth::Permissions& permissions, auth::Caller caller,
-              const api::RangeView& request, api::Cancelled cancelled, Options options);
+              const api::RangeView& request, const limits::Requester& client, Options options);
 
   // Returns the next message, a serialized RangeStreamResponse with its header, if it has one (RS-05, RS-07), or the
   // error that ends the stream. Must not be called after is_done() or an error.
@@ -66,13 +65,13 @@ class RangeStream {
 
  private:
   absl::StatusOr<std::string> count_only();
-  absl::StatusOr<std::string> sorted_pairs(mvcc::TxnRead& txn, std::string_view end) const;
+  absl::StatusOr<std::string> sorted_pairs(mvcc::TxnRead& txn, std::string_view end);
   void choose_next_limit(int64_t chunk_bytes);
 
   const consensus::MemberInfo& member_;
   const auth::Permissions& permissions_;
   const auth::Caller caller_;
-  const api::Cancelled cancelled_;
+  limits::StopToken stop_;
   const Options options_;
 
   std::string range_end_;

@@ -1,12 +1,12 @@
 #include "server/v3_server.h"
 
 #include "api/checks.h"
-#include "api/go_protobuf.h"
 #include "apply/alarm_store.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
 #include "base/mark.h"
-#include "base/wire.h"
+#include "google/protobuf/descriptor.h"
+#include "google/protobuf/message.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
 #include "server/v3_server_parts.h"
@@ -23,7 +23,6 @@ V3Server::V3Server(Parts parts, Options options)
       options_(options),
       quota_(options.quota_backend_bytes),
       metrics_(std::make_unique<Metrics>(parts.metrics)),
-      long_reads_(parts.readers, options.thresholds),
       snapshots_(kSnapshotsMax),
       hashes_(
           [this](int64_t, env::Executor& reply_on, auto done) { parts_.operations.hash(reply_on, std::move(done)); }),
@@ -40,9 +39,37 @@ V3Server::V3Server(Parts parts, Options options)
 
 V3Server::~V3Server() = default;
 
+absl::StatusOr<std::string> V3Server::encode(apply::Result& result) const {
+  if (!result.status.ok()) return std::move(result.status);
+  if (result.response == nullptr) {
+    std::string out;
+    out.reserve(kHeaderBytesMax);
+    append_header(out, result.revision ? result.revision : member().store()->current_revision());
+    return out;
+  }
+  auto& message = static_cast<google::protobuf::Message&>(*result.response);
+  constexpr int kHeaderField = 1;  // in every response
+  google::protobuf::Message* header =
+      message.GetReflection()->MutableMessage(&message, message.GetDescriptor()->FindFieldByNumber(kHeaderField));
+  fill_header(static_cast<pb::ResponseHeader&>(*header), member());
+  return apply::serialize(message);
+}
+
+consensus::ProposalDone V3Server::answer(api::Done done) const {
+  return [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable { done(encode(*result)); };
+}
+
+void V3Server::append_header(std::string& out, Revision revision) const {
+  server::append_header(out, member(), revision);
+}
+
+absl::Status V3Server::may_watch(const auth::Caller& who, std::string_view key, std::string_view end) const {
+  return parts_.permissions.may_range(who, key, end);
+}
+
 // --- quota ---
 
-void V3Server::refuse_for_room(const consensus::CallContext& context, consensus::ProposalDone done) {
+void V3Server::refuse_for_room(const api::CallContext& context, consensus::ProposalDone done) {
   const MemberId self = parts_.member.member_id();
   for (const apply::Alarm& alarm : parts_.member.alarms())
     if (alarm.member == self && alarm.type == apply::AlarmType::nospace) return fail(done, error(EtcdError::no_space));
@@ -60,7 +87,7 @@ void V3Server::refuse_for_room(const consensus::CallContext& context, consensus:
 
 // A put with ignore_value is small, but stores a value of any size. The NOSPACE alarm stops only later requests, so
 // without a limit, those that are proposed already could fill the disks.
-void V3Server::propose_copies(consensus::CallContext context, api::Command command, std::string_view bytes, int copies,
+void V3Server::propose_copies(api::CallContext context, api::Command command, std::string_view bytes, int copies,
                               consensus::ProposalDone done) {
   constexpr int kValueCopiesMax = 2048;
   if (value_copies_.fetch_add(copies) >= kValueCopiesMax) {
@@ -77,73 +104,43 @@ void V3Server::propose_copies(consensus::CallContext context, api::Command comma
 
 // --- writes ---
 
-void V3Server::put(const consensus::CallContext& context, const api::PutView& request, consensus::ProposalDone done) {
-  if (!has_room(api::put_cost(request.key, request.value))) return refuse_for_room(context, std::move(done));
-  if (absl::Status status = api::check_put_request(request); !status.ok()) return fail(done, std::move(status));
-  if (request.ignore_value) return propose_copies(context, api::Command::put, request.bytes, 1, std::move(done));
-  parts_.proposer.propose_put(context, request, std::move(done));
+void V3Server::put(const api::CallContext& context, const api::PutView& request, api::Done done) {
+  if (!has_room(api::put_cost(request.key, request.value))) return refuse_for_room(context, answer(std::move(done)));
+  if (absl::Status status = api::check_put_request(request); !status.ok()) return done(std::move(status));
+  if (request.ignore_value)
+    return propose_copies(context, api::Command::put, request.bytes, 1, answer(std::move(done)));
+  parts_.proposer.propose_put(context, request, answer(std::move(done)));
 }
 
-void V3Server::delete_range(const consensus::CallContext& context, const pb::DeleteRangeRequest& request,
-                            std::string_view bytes, consensus::ProposalDone done) {
-  if (absl::Status status = api::check_delete_request(request); !status.ok()) return fail(done, std::move(status));
-  parts_.proposer.propose(context, api::Command::delete_range, bytes, std::move(done));
+void V3Server::delete_range(const api::CallContext& context, const pb::DeleteRangeRequest& request,
+                            std::string_view bytes, api::AnswerDone&& done) {
+  if (absl::Status status = api::check_delete_request(request); !status.ok()) return done(std::move(status));
+  parts_.proposer.propose(context, api::Command::delete_range, bytes,
+                          answer_large<pb::DeleteRangeResponse>(std::move(done)));
 }
 
-void V3Server::compact(const consensus::CallContext& context, const pb::CompactionRequest& request,
-                       std::string_view bytes, consensus::ProposalDone done) {
+void V3Server::compact(const api::CallContext& context, const pb::CompactionRequest& request, std::string_view bytes,
+                       api::Done done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
-    return fail(done, std::move(status));
-  const auto answer = [this](consensus::ProposalDone& done, std::unique_ptr<apply::Result> result) {
+    return done(std::move(status));
+  consensus::ProposalDone finish = [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
     if (result->status.ok())  // KV-31
-      result->as<pb::CompactionResponse>().mutable_header()->set_revision(
-          parts_.member.store()->current_revision().value);
-    done(std::move(result));
+      result->as<pb::CompactionResponse>().mutable_header()->set_revision(member().store()->current_revision().value);
+    done(encode(*result));
   };
-  if (!request.physical()) {
-    parts_.proposer.propose(context, api::Command::compaction, bytes,
-                            [answer, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
-                              answer(done, std::move(result));
-                            });
-    return;
-  }
+  if (!request.physical()) return parts_.proposer.propose(context, api::Command::compaction, bytes, std::move(finish));
   env::Executor& executor = *context.reply_on;
-  auto wait_and_answer = [this, &executor, answer,
-                          done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
-    if (!result->compaction) return answer(done, std::move(result));
+  auto wait_and_finish = [this, &executor, finish = std::move(finish)](std::unique_ptr<apply::Result> result) mutable {
+    if (!result->compaction) return finish(std::move(result));
     apply::CompactionBarrier& barrier = *result->compaction;
     // Wait for the deletion, then make it durable. Otherwise, a crash could bring back revisions after the client got
     // the answer that they are gone.
-    barrier.on_done(executor, [this, &executor, answer, done = std::move(done), result = std::move(result)]() mutable {
-      parts_.operations.commit_backend(executor, [answer, done = std::move(done), result = std::move(result)](
-                                                     absl::Status) mutable { answer(done, std::move(result)); });
+    barrier.on_done(executor, [this, &executor, finish = std::move(finish), result = std::move(result)]() mutable {
+      parts_.operations.commit_backend(executor, [finish = std::move(finish), result = std::move(result)](
+                                                     const absl::Status&) mutable { finish(std::move(result)); });
     });
   };
-  parts_.proposer.propose(context, api::Command::compaction, bytes, std::move(wait_and_answer));
-}
-
-void V3Server::lease_grant(const consensus::CallContext& context, const pb::LeaseGrantRequest& request,
-                           std::string_view bytes, consensus::ProposalDone done) {
-  if (!has_room(api::kLeaseCostBytes)) return refuse_for_room(context, std::move(done));
-  if (absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
-    return fail(done, std::move(status));
-  if (request.id() != 0) {
-    parts_.proposer.propose(context, api::Command::lease_grant, bytes, std::move(done));
-    return;
-  }
-  // LEA-01. The last value of a field wins, so the id can simply be appended to the message.
-  uint64_t id = 0;
-  while (id == 0) id = parts_.ids.next() & ~(uint64_t{1} << 63);
-  std::string with_id(bytes);
-  wire::Writer(with_id).put_uint64(2, id);
-  parts_.proposer.propose(context, api::Command::lease_grant, with_id, std::move(done));
-}
-
-void V3Server::lease_revoke(const consensus::CallContext& context, const pb::LeaseRevokeRequest& request,
-                            std::string_view bytes, consensus::ProposalDone done) {
-  if (absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
-    return fail(done, std::move(status));
-  parts_.proposer.propose(context, api::Command::lease_revoke, bytes, std::move(done));
+  parts_.proposer.propose(context, api::Command::compaction, bytes, std::move(wait_and_finish));
 }
 
 }  // namespace holdfast::server

@@ -1,10 +1,6 @@
-// V3Server executes a member's KV, Lease, Maintenance, Cluster and Auth requests, between the RPC layer and consensus
-// (etcd v3_server.go with the checks of v3rpc/key.go and quota.go). MemberApi, HTTP health checks and simulated clients
-// call it.
-//
-// Calls: on context.reply_on. `done` runs exactly once on the same executor, perhaps inside the call. A view's bytes
-// and what a `client` refers to must live until `done` has run; other `bytes` only until the call returns. The returned
-// status is one of base/errors.h, or CANCELLED or DEADLINE_EXCEEDED with gRPC's text if the client gave up (GEN-12).
+// V3Server implements etcd's services (api/services.h) for one member: it checks each request, passes it to consensus
+// or to the part that executes it, and encodes the response with its header (etcd v3_server.go with the checks of
+// v3rpc/key.go and quota.go).
 //
 // Put, Txn and LeaseGrant check the quota first, then the request's fields, and then propose (GEN-15). If the quota is
 // exceeded, the member raises the NOSPACE alarm before it returns no_space.
@@ -24,6 +20,7 @@
 #include "api/call.h"
 #include "api/quota.h"
 #include "api/request_views.h"
+#include "api/services.h"
 #include "auth/password.h"
 #include "auth/permissions.h"
 #include "base/log.h"
@@ -33,33 +30,20 @@
 #include "env/clock.h"
 #include "env/metrics.h"
 #include "mvcc/store.h"
+#include "server/authenticator.h"
 #include "server/client_limits.h"
+#include "server/lease_requests.h"
 #include "server/long_reads.h"
-#include "server/range_stream.h"
-
-namespace etcdserverpb {
-class AlarmRequest;
-class AuthUserAddRequest;
-class AuthUserChangePasswordRequest;
-class CompactionRequest;
-class DeleteRangeRequest;
-class HashKVResponse;
-class HashResponse;
-class LeaseGrantRequest;
-class LeaseRevokeRequest;
-class MemberListResponse;
-class StatusResponse;
-class TxnRequest;
-class TxnResponse;
-}  // namespace etcdserverpb
+#include "server/membership_changes.h"
 
 namespace holdfast::server {
 
-using RangeDone = api::Done;
-template <class T>
-using MessageDone = UniqueFunction<void(absl::StatusOr<std::unique_ptr<T>>)>;
-
-class V3Server {
+class V3Server final : public api::Kv,
+                       public api::Lease,
+                       public api::Watch,
+                       public api::Cluster,
+                       public api::Maintenance,
+                       public api::Auth {
  public:
   struct Options {
     int max_txn_ops = 128;
@@ -76,92 +60,85 @@ class V3Server {
     const auth::Permissions& permissions;
     auth::Passwords& passwords;
     consensus::RequestIdGenerator& ids;
+    LongReads& readers;
+    LeaseRequests& leases;
+    ClusterServices cluster;
+    Authenticator& authenticator;
     const env::Clock& clock;
     env::Metrics& metrics;
     Logger& log;
-    std::vector<env::Executor*> readers = {};  // see LongReads
   };
   V3Server(Parts parts, Options options);
-  ~V3Server();
+  ~V3Server() override;
 
   const consensus::MemberInfo& member() const { return parts_.member; }
-  const Options& options() const { return options_; }
+  api::Services services() { return {*this, *this, *this, *this, *this, *this}; }
 
-  // --- KV ---
+  // Kv
+  void range(const api::CallContext& context, const api::RangeView& request, const limits::Requester& client,
+             api::AnswerDone&& done) override;
+  void range_stream(const api::CallContext& context, const api::RangeView& request, const limits::Requester& client,
+                    StreamOpened opened) override;
+  void put(const api::CallContext& context, const api::PutView& request, api::Done done) override;
+  void delete_range(const api::CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
+                    std::string_view bytes, api::AnswerDone&& done) override;
+  void txn(const api::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request, std::string_view bytes,
+           const limits::Requester& client, api::AnswerDone&& done) override;
+  // With `physical`, answers when the old revisions are deleted and the deletion is durable (KV-29).
+  void compact(const api::CallContext& context, const etcdserverpb::CompactionRequest& request, std::string_view bytes,
+               api::Done done) override;
 
-  void range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
-             RangeDone done);
-  // The same, but a large answer comes in pieces.
-  void range_in_pieces(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
-                       api::AnswerDone&& done);
-  // Checks the request, waits for the read index if the stream is linearizable, and returns the stream to read from.
-  using StreamOpened = UniqueFunction<void(absl::StatusOr<std::unique_ptr<RangeStream>>)>;
-  void range_stream(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
-                    StreamOpened opened);
-  // The response headers contain only the revision; the caller completes them with fill_header(). Large responses
-  // lack pairs; see apply::serialize_answer().
-  void put(const consensus::CallContext& context, const api::PutView& request, consensus::ProposalDone done);
-  void delete_range(const consensus::CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                    std::string_view bytes, consensus::ProposalDone done);
-  void txn(const consensus::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
-           std::string_view bytes, api::Requester client, consensus::ProposalDone done);
-  // With `physical`, returns when the old revisions are deleted and the deletion is durable (KV-29).
-  void compact(const consensus::CallContext& context, const etcdserverpb::CompactionRequest& request,
-               std::string_view bytes, consensus::ProposalDone done);
+  // Lease
+  void grant(const api::CallContext& context, const etcdserverpb::LeaseGrantRequest& request, std::string_view bytes,
+             api::Done done) override;
+  void revoke(const api::CallContext& context, const etcdserverpb::LeaseRevokeRequest& request, std::string_view bytes,
+              api::Done done) override;
+  void keep_alive(const api::CallContext& context, LeaseId id, api::Done done) override;
+  std::optional<absl::StatusOr<std::string>> keep_alive_at_once(const api::CallContext& context, LeaseId id) override;
+  void time_to_live(const api::CallContext& context, const etcdserverpb::LeaseTimeToLiveRequest& request,
+                    api::Done done) override;
+  void list(const api::CallContext& context, const limits::Requester& client, api::Done done) override;
 
-  // Null: the I/O threads have to do everything.
-  LongReads* long_reads() { return long_reads_.has_threads() ? &long_reads_ : nullptr; }
+  // Watch
+  absl::Status may_watch(const auth::Caller& who, std::string_view key, std::string_view end) const override;
+  void append_header(std::string& out, Revision revision) const override;
 
-  // --- Watch ---
+  // Cluster
+  void member_list(const api::CallContext& context, api::Consistency consistency, api::Done done) override;
+  void member_add(const api::CallContext& context, const etcdserverpb::MemberAddRequest& request,
+                  api::Done done) override;
+  void member_remove(const api::CallContext& context, MemberId id, api::Done done) override;
+  void member_update(const api::CallContext& context, const etcdserverpb::MemberUpdateRequest& request,
+                     api::Done done) override;
+  void member_promote(const api::CallContext& context, MemberId id, std::string token, api::Done done) override;
 
-  // Call it when a watcher is created, with the range as the client sent it (WAT-06, TRP-22).
-  absl::Status may_watch(const auth::Caller& who, std::string_view key, std::string_view end) const {
-    return parts_.permissions.may_range(who, key, end);
-  }
-
-  // --- Lease ---
-
-  void lease_grant(const consensus::CallContext& context, const etcdserverpb::LeaseGrantRequest& request,
-                   std::string_view bytes, consensus::ProposalDone done);
-  void lease_revoke(const consensus::CallContext& context, const etcdserverpb::LeaseRevokeRequest& request,
-                    std::string_view bytes, consensus::ProposalDone done);
-
-  // --- Auth; the permissions are checked in apply (AUT-19) ---
-
-  void propose_auth(const consensus::CallContext& context, api::Command command, std::string_view bytes,
-                    consensus::ProposalDone done);
-  // These two hash the password before they propose the request.
-  void user_add(const consensus::CallContext& context, std::unique_ptr<etcdserverpb::AuthUserAddRequest> request,
-                consensus::ProposalDone done);
-  void user_change_password(const consensus::CallContext& context,
-                            std::unique_ptr<etcdserverpb::AuthUserChangePasswordRequest> request,
-                            consensus::ProposalDone done);
-
-  // --- Maintenance and Cluster; headers are complete, except alarm()'s ---
-
-  void alarm(const consensus::CallContext& context, const etcdserverpb::AlarmRequest& request, std::string_view bytes,
-             consensus::ProposalDone done);
-  absl::StatusOr<std::unique_ptr<etcdserverpb::StatusResponse>> status(const consensus::CallContext& context) const;
+  // Maintenance
+  void alarm(const api::CallContext& context, const etcdserverpb::AlarmRequest& request, std::string_view bytes,
+             api::Done done) override;
+  void status(const api::CallContext& context, api::Done done) override;
   // Equal calls of these four share a run, and calls whose client has gone are dropped before it begins (SharedRuns).
-  void hash(const consensus::CallContext& context, api::Requester client, MessageDone<etcdserverpb::HashResponse> done);
-  void hash_kv(const consensus::CallContext& context, api::Requester client, Revision revision,
-               MessageDone<etcdserverpb::HashKVResponse> done);
-  void defragment(const consensus::CallContext& context, api::Requester client, consensus::MemberOperations::Done done);
-  // The backend as a bbolt file, in pieces (MNT-08). While it exists, the database can't reuse the pages that it needs.
-  // So there is a limit on what clients may hold; above it, snapshot() returns too_many_requests.
-  struct ClientSnapshot {
-    ClientLimits::Ticket ticket;
-    std::unique_ptr<consensus::SnapshotPieces> pieces;
-  };
-  void snapshot(const consensus::CallContext& context, api::Requester client,
-                UniqueFunction<void(absl::StatusOr<ClientSnapshot>)> done);
-  using Consistency = api::Consistency;
-  void member_list(const consensus::CallContext& context, Consistency consistency,
-                   MessageDone<etcdserverpb::MemberListResponse> done);
+  void hash(const api::CallContext& context, const limits::Requester& client, api::Done done) override;
+  void hash_kv(const api::CallContext& context, const limits::Requester& client, Revision revision,
+               api::Done done) override;
+  void defragment(const api::CallContext& context, const limits::Requester& client, api::Done done) override;
+  void snapshot(const api::CallContext& context, const limits::Requester& client, SnapshotOpened opened) override;
+  void move_leader(const api::CallContext& context, MemberId to, api::Done done) override;
+  void downgrade(const api::CallContext& context, const etcdserverpb::DowngradeRequest& request,
+                 api::Done done) override;
+
+  // Auth. The permissions are checked in apply (AUT-19), and passwords are hashed before they are proposed.
+  void authenticate(const api::CallContext& context, std::unique_ptr<etcdserverpb::AuthenticateRequest> request,
+                    const limits::Requester& client, api::Done done) override;
+  void user_add(const api::CallContext& context, std::unique_ptr<etcdserverpb::AuthUserAddRequest> request,
+                api::Done done) override;
+  void user_change_password(const api::CallContext& context,
+                            std::unique_ptr<etcdserverpb::AuthUserChangePasswordRequest> request,
+                            api::Done done) override;
+  void execute(const api::CallContext& context, api::Command command, std::string_view bytes, api::Done done) override;
 
   // The read behind the HTTP health checks (HTTP-04, HTTP-05). It runs as root and reads no key, so it only tests that
   // a read gets through.
-  void health_read(const consensus::CallContext& context, Consistency consistency, consensus::ReadDone done);
+  void health_read(const api::CallContext& context, api::Consistency consistency, consensus::ReadDone done);
 
  private:
   struct Metrics;
@@ -169,45 +146,53 @@ class V3Server {
   struct WaitingTxn;
   enum class Authorization : uint8_t { caller, root };
 
-  void start_range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
+  // Return callbacks that encode the result of a proposal: any response, or one that may be large.
+  consensus::ProposalDone answer(api::Done done) const;
+  template <class Response>
+  consensus::ProposalDone answer_large(api::AnswerDone done) const;
+  template <class Response>
+  MembershipChanges::MembersDone answer_with_members(api::Done done) const;
+  absl::StatusOr<std::string> encode(apply::Result& result) const;
+  std::string header() const;
+
+  void start_range(const api::CallContext& context, const api::RangeView& request, const limits::Requester& client,
                    Authorization authorization, api::AnswerDone&& done);
   // Reads on the caller's executor, or on one for long reads if it takes long (LongReads). `done` always runs on the
   // caller's.
   void execute(std::unique_ptr<WaitingRange> waiting);
   void execute(std::unique_ptr<WaitingTxn> waiting);
-  absl::StatusOr<api::Answer> read_range(const consensus::CallContext& context, const api::RangeView& request,
-                                         api::Cancelled cancelled, Authorization authorization) const;
-  absl::StatusOr<api::Answer> encode_range(const api::RangeView& request, api::Cancelled cancelled) const;
+  absl::StatusOr<api::Answer> read_range(const api::CallContext& context, const api::RangeView& request,
+                                         limits::StopToken& stop, Authorization authorization) const;
+  absl::StatusOr<api::Answer> encode_range(const api::RangeView& request, limits::StopToken& stop) const;
   absl::StatusOr<api::Answer> encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
-                                                  api::Cancelled cancelled) const;
+                                                  limits::StopToken& stop) const;
   absl::StatusOr<api::Answer> encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
-                                            api::Cancelled cancelled) const;
+                                            limits::StopToken& stop) const;
   void finish_range(const api::RangeView& request, env::Instant started, absl::StatusOr<api::Answer>&& answer,
                     api::AnswerDone& done) const;
-  std::unique_ptr<apply::Result> read_txn(const consensus::CallContext& context,
-                                          const etcdserverpb::TxnRequest& request, api::Cancelled cancelled) const;
+  std::unique_ptr<apply::Result> read_txn(const api::CallContext& context, const etcdserverpb::TxnRequest& request,
+                                          limits::StopToken& stop) const;
   void finish_txn(const etcdserverpb::TxnRequest& request, env::Instant started, std::unique_ptr<apply::Result> result,
                   consensus::ProposalDone& done) const;
   void warn_of_slow_read(env::Duration took, std::string_view prefix, const std::string& request,
                          const std::string& response, const absl::Status& status) const;
 
   template <class Request>
-  void propose_hashed(const consensus::CallContext& context, api::Command command, std::unique_ptr<Request> request,
-                      consensus::ProposalDone done);
+  void propose_hashed(const api::CallContext& context, api::Command command, std::unique_ptr<Request> request,
+                      api::Done done);
 
-  void propose_copies(consensus::CallContext context, api::Command command, std::string_view bytes, int copies,
+  void propose_copies(api::CallContext context, api::Command command, std::string_view bytes, int copies,
                       consensus::ProposalDone done);
   absl::Status check_auth_size(api::Command command, size_t request_bytes) const;
 
   bool has_room(int64_t cost_bytes) const { return quota_.has_room(parts_.member.quota_size(), cost_bytes); }
   void start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done);
-  void refuse_for_room(const consensus::CallContext& context, consensus::ProposalDone done);
+  void refuse_for_room(const api::CallContext& context, consensus::ProposalDone done);
 
   const Parts parts_;
   const Options options_;
   const api::Quota quota_;
   std::unique_ptr<Metrics> metrics_;
-  LongReads long_reads_;
   std::atomic<int64_t> value_copies_ = 0;  // puts with ignore_value that are proposed, but not answered
   ClientLimits snapshots_;
   SharedRuns<absl::StatusOr<consensus::MemberOperations::BackendHash>> hashes_;

@@ -5,8 +5,10 @@
 #include <memory>
 #include <utility>
 
+#include "apply/range_pieces.h"
 #include "env/clock.h"
 #include "env/metrics.h"
+#include "server/response_header.h"
 #include "server/v3_server.h"
 
 namespace holdfast::server {
@@ -17,12 +19,21 @@ inline void fail(consensus::ProposalDone& done, absl::Status status) {
   done(std::move(result));
 }
 
+template <class Response>
+consensus::ProposalDone V3Server::answer_large(api::AnswerDone done) const {
+  return [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
+    if (!result->status.ok()) return done(std::move(result->status));
+    fill_header(*result->as<Response>().mutable_header(), member());
+    done(apply::serialize_answer(*result->response, std::move(result->left_out)));
+  };
+}
+
 struct V3Server::Metrics {
   struct Durations {
     env::Histogram& success;
     env::Histogram& failure;
     void observe(env::Duration took, bool succeeded) const {
-      (succeeded ? success : failure).observe(static_cast<double>(took.count()) / 1e9);
+      (succeeded ? success : failure).observe(env::in_seconds(took));
     }
   };
 

@@ -37,12 +37,11 @@ bool in_key_order(const api::RangeView& request) {
 
 // Completes an answer of which `begun` has the header and the pairs that `read` describes.
 absl::StatusOr<api::Answer> continue_in_pieces(std::string begun, const EncodedRange& read, mvcc::ReadTxn& txn,
-                                               api::RangeView request, api::Cancelled cancelled) {
+                                               api::RangeView request, limits::StopToken& stop) {
   mark<"server.range_continues_in_pieces">();
   request.key = read.next_key;
   if (request.limit > 0) request.limit -= read.pairs;
-  const std::function<bool()> ask = cancelled.as_function();
-  auto rest = apply::select_pairs(txn, request, pb::RangeResponse::kKvsFieldNumber, ask ? &ask : nullptr);
+  auto rest = apply::select_pairs(txn, request, pb::RangeResponse::kKvsFieldNumber, &stop);
   if (!rest.ok()) return rest.status();
   std::string end;
   append_more_and_count(end, rest->more, read.pairs + rest->count);
@@ -53,6 +52,26 @@ absl::StatusOr<api::Answer> continue_in_pieces(std::string begun, const EncodedR
   if (pieces->size() > apply::kMessageBytesMax) return apply::answer_too_large(pieces->size());
   return api::Answer{std::move(end), std::move(pieces)};
 }
+
+// Reads the chunks on a reader thread, if there is one. A chunk may be large, and the last one counts all further keys.
+class ChunkStream final : public api::ResponseStream {
+ public:
+  ChunkStream(std::unique_ptr<RangeStream> chunks, LongReads& readers, env::Executor& executor,
+              const limits::Requester& client)
+      : chunks_(std::move(chunks)), readers_(readers), executor_(executor), client_(client) {}
+
+  void next(api::Done done) override {
+    readers_.run(client_, [this] { return chunks_->next(); }, executor_, std::move(done));
+  }
+  bool is_done() const override { return chunks_->is_done(); }
+  absl::Status final_status() const override { return chunks_->final_status(); }
+
+ private:
+  const std::unique_ptr<RangeStream> chunks_;
+  LongReads& readers_;
+  env::Executor& executor_;
+  const limits::Requester& client_;
+};
 
 std::string loggable_response(apply::Result& result) {
   const auto& response = result.as<pb::TxnResponse>();
@@ -70,9 +89,9 @@ std::string loggable_response(apply::Result& result) {
 
 // A range request that waits for its read index or for a thread for long reads.
 struct V3Server::WaitingRange {
-  consensus::CallContext context;
+  api::CallContext context;
   api::RangeView request;
-  api::Requester client;
+  const limits::Requester& client;
   Authorization authorization;
   env::Instant started;
   api::AnswerDone done;
@@ -80,41 +99,38 @@ struct V3Server::WaitingRange {
 
 // A read-only transaction that waits in the same way.
 struct V3Server::WaitingTxn {
-  consensus::CallContext context;
+  api::CallContext context;
   std::unique_ptr<pb::TxnRequest> request;
-  api::Requester client;
+  const limits::Requester& client;
   env::Instant started;
   consensus::ProposalDone done;
 };
 
-void V3Server::range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
-                     RangeDone done) {
-  range_in_pieces(context, request, client, api::joining_pieces(std::move(done)));
-}
-
-void V3Server::range_in_pieces(const consensus::CallContext& context, const api::RangeView& request,
-                               api::Requester client, api::AnswerDone&& done) {
+void V3Server::range(const api::CallContext& context, const api::RangeView& request, const limits::Requester& client,
+                     api::AnswerDone&& done) {
   if (absl::Status status = api::check_range_request(request); !status.ok()) return done(std::move(status));
   start_range(context, request, client, Authorization::caller, std::move(done));
 }
 
-void V3Server::health_read(const consensus::CallContext& context, Consistency consistency, consensus::ReadDone done) {
+void V3Server::health_read(const api::CallContext& context, api::Consistency consistency, consensus::ReadDone done) {
   api::RangeView request;
   request.keys_only = true;
   request.limit = 1;
-  request.serializable = consistency == Consistency::local;
-  start_range(context, request, {}, Authorization::root,
+  request.serializable = consistency == api::Consistency::local;
+  start_range(context, request, limits::kOwnRequest, Authorization::root,
               [done = std::move(done)](absl::StatusOr<api::Answer>&& answer) mutable { done(answer.status()); });
 }
 
-void V3Server::start_range(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
-                           Authorization authorization, api::AnswerDone&& done) {
+void V3Server::start_range(const api::CallContext& context, const api::RangeView& request,
+                           const limits::Requester& client, Authorization authorization, api::AnswerDone&& done) {
   const env::Instant started = parts_.clock.now();
   // A health check must wait for raft, because it finds out whether raft still works.
   const bool at_once = authorization == Authorization::caller && parts_.reader.can_read_now();
   // The most frequent read needs no WaitingRange.
-  if ((request.serializable || at_once) && request.range_end.empty())
-    return finish_range(request, started, read_range(context, request, client.cancelled(), authorization), done);
+  if ((request.serializable || at_once) && request.range_end.empty()) {
+    limits::StopToken stop(client);
+    return finish_range(request, started, read_range(context, request, stop, authorization), done);
+  }
   auto waiting =
       std::make_unique<WaitingRange>(WaitingRange{context, request, client, authorization, started, std::move(done)});
   if (request.serializable || at_once) return execute(std::move(waiting));
@@ -125,58 +141,57 @@ void V3Server::start_range(const consensus::CallContext& context, const api::Ran
 }
 
 void V3Server::execute(std::unique_ptr<WaitingRange> waiting) {
-  const auto read = [this](WaitingRange& w, api::Cancelled cancelled) {
-    return read_range(w.context, w.request, cancelled, w.authorization);
+  const auto read = [this](WaitingRange& w, limits::StopToken& stop) {
+    return read_range(w.context, w.request, stop, w.authorization);
   };
   const auto finish = [this](WaitingRange& w, absl::StatusOr<api::Answer>&& answer) {
     finish_range(w.request, w.started, std::move(answer), w.done);
   };
+  if (!waiting->request.range_end.empty()) return parts_.readers.execute(std::move(waiting), read, finish);
   // A read of one key is never long, and it is the most frequent read.
-  if (waiting->request.range_end.empty()) return finish(*waiting, read(*waiting, waiting->client.cancelled()));
-  long_reads_.execute(std::move(waiting), read, finish);
+  limits::StopToken stop(waiting->client);
+  finish(*waiting, read(*waiting, stop));
 }
 
-absl::StatusOr<api::Answer> V3Server::read_range(const consensus::CallContext& context, const api::RangeView& request,
-                                                 api::Cancelled cancelled, Authorization authorization) const {
-  if (authorization == Authorization::root) return encode_range(request, cancelled);
+absl::StatusOr<api::Answer> V3Server::read_range(const api::CallContext& context, const api::RangeView& request,
+                                                 limits::StopToken& stop, Authorization authorization) const {
+  if (authorization == Authorization::root) return encode_range(request, stop);
   if (absl::Status status = parts_.permissions.may_range(context.caller, request.key, request.range_end); !status.ok())
     return status;
-  auto answer = encode_range(request, cancelled);
+  auto answer = encode_range(request, stop);
   // KV-14: the permissions may have changed during the read.
   if (absl::Status status = parts_.permissions.check_revision(context.caller); !status.ok()) return status;
   return answer;
 }
 
-absl::StatusOr<api::Answer> V3Server::encode_range(const api::RangeView& request, api::Cancelled cancelled) const {
+absl::StatusOr<api::Answer> V3Server::encode_range(const api::RangeView& request, limits::StopToken& stop) const {
   const env::Instant began = parts_.clock.now();
   const auto store = parts_.member.store();
   mvcc::ReadTxn txn = store->read();
-  auto answer =
-      in_key_order(request) ? encode_in_key_order(txn, request, cancelled) : encode_sorted(txn, request, cancelled);
+  auto answer = in_key_order(request) ? encode_in_key_order(txn, request, stop) : encode_sorted(txn, request, stop);
   metrics_->store_range.observe(parts_.clock.now() - began, answer.ok());
   return answer;
 }
 
 absl::StatusOr<api::Answer> V3Server::encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
-                                                          api::Cancelled cancelled) const {
+                                                          limits::StopToken& stop) const {
   std::string out;
   out.reserve(kUsualAnswerBytes);
   append_header(out, parts_.member, txn.revision());
   const auto read =
-      append_pairs(out, txn, request, {.bytes_max = options_.thresholds.answer_copied_bytes, .cancelled = cancelled});
+      append_pairs(out, txn, request, {.bytes_max = options_.thresholds.answer_copied_bytes, .stop = &stop});
   if (!read.ok()) return read.status();
-  if (read->cut) return continue_in_pieces(std::move(out), *read, txn, request, cancelled);
+  if (read->cut) return continue_in_pieces(std::move(out), *read, txn, request, stop);
   append_more_and_count(out, read->more, read->count);
   return api::Answer{std::move(out)};
 }
 
 absl::StatusOr<api::Answer> V3Server::encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
-                                                    api::Cancelled cancelled) const {
-  const std::function<bool()> ask = cancelled.as_function();
+                                                    limits::StopToken& stop) const {
   pb::RangeResponse response;
   apply::LeftOutPairs left_out;
   apply::AnswerRoom room{&left_out};
-  absl::Status status = apply::execute_range(txn, request, ask ? &ask : nullptr, response, &room);
+  absl::Status status = apply::execute_range(txn, request, &stop, response, &room);
   if (!status.ok()) return status;
   fill_identity(*response.mutable_header(), parts_.member);
   return apply::serialize_answer(response, std::move(left_out));
@@ -206,22 +221,24 @@ void V3Server::warn_of_slow_read(env::Duration took, std::string_view prefix, co
     parts_.log.write(LogLevel::warn, "apply request took too long", fields, __FILE__, __LINE__);
 }
 
-void V3Server::range_stream(const consensus::CallContext& context, const api::RangeView& request, api::Requester client,
-                            StreamOpened opened) {
+void V3Server::range_stream(const api::CallContext& context, const api::RangeView& request,
+                            const limits::Requester& client, StreamOpened opened) {
   if (absl::Status status = api::check_range_stream_request(request); !status.ok()) return opened(std::move(status));
 
-  const auto open = [this, client](const consensus::CallContext& context,
-                                   const api::RangeView& request) -> absl::StatusOr<std::unique_ptr<RangeStream>> {
+  const auto open = [this, &client](
+                        const api::CallContext& context,
+                        const api::RangeView& request) -> absl::StatusOr<std::unique_ptr<api::ResponseStream>> {
     if (absl::Status status = parts_.permissions.may_range(context.caller, request.key, request.range_end);
         !status.ok())
       return status;
-    return std::make_unique<RangeStream>(
-        parts_.member, parts_.permissions, context.caller, request, client.cancelled(),
+    auto chunks = std::make_unique<RangeStream>(
+        parts_.member, parts_.permissions, context.caller, request, client,
         RangeStream::Options{.target_chunk_bytes = static_cast<int64_t>(options_.max_request_bytes)});
+    return std::make_unique<ChunkStream>(std::move(chunks), parts_.readers, *context.reply_on, client);
   };
   if (request.serializable || parts_.reader.can_read_now()) return opened(open(context, request));
   struct Waiting {
-    consensus::CallContext context;
+    api::CallContext context;
     api::RangeView request;
     StreamOpened opened;
   };
@@ -234,8 +251,9 @@ void V3Server::range_stream(const consensus::CallContext& context, const api::Ra
 
 // --- txn ---
 
-void V3Server::txn(const consensus::CallContext& context, std::unique_ptr<pb::TxnRequest> request,
-                   std::string_view bytes, api::Requester client, consensus::ProposalDone done) {
+void V3Server::txn(const api::CallContext& context, std::unique_ptr<pb::TxnRequest> request, std::string_view bytes,
+                   const limits::Requester& client, api::AnswerDone&& answered) {
+  consensus::ProposalDone done = answer_large<pb::TxnResponse>(std::move(answered));
   if (!has_room(api::cost(*request))) return refuse_for_room(context, std::move(done));
   if (absl::Status status = api::check_txn_request(*request, options_.max_txn_ops); !status.ok())
     return fail(done, std::move(status));
@@ -254,22 +272,21 @@ void V3Server::txn(const consensus::CallContext& context, std::unique_ptr<pb::Tx
 }
 
 void V3Server::execute(std::unique_ptr<WaitingTxn> waiting) {
-  long_reads_.execute(
+  parts_.readers.execute(
       std::move(waiting),
-      [this](WaitingTxn& w, api::Cancelled cancelled) { return read_txn(w.context, *w.request, cancelled); },
+      [this](WaitingTxn& w, limits::StopToken& stop) { return read_txn(w.context, *w.request, stop); },
       [this](WaitingTxn& w, auto response) { finish_txn(*w.request, w.started, std::move(response), w.done); });
 }
 
-std::unique_ptr<apply::Result> V3Server::read_txn(const consensus::CallContext& context, const pb::TxnRequest& request,
-                                                  api::Cancelled cancelled) const {
+std::unique_ptr<apply::Result> V3Server::read_txn(const api::CallContext& context, const pb::TxnRequest& request,
+                                                  limits::StopToken& stop) const {
   auto result = std::make_unique<apply::Result>();
   const auto no_keys = [](LeaseId, std::string_view) { return std::nullopt; };  // a read-only txn attaches none
   result->status = api::check_txn(parts_.permissions, no_keys, context.caller, request);
   if (!result->status.ok()) return result;
-  const std::function<bool()> ask = cancelled.as_function();
   const auto store = parts_.member.store();
   mvcc::ReadTxn txn = store->read();
-  auto response = apply::read_txn(txn, request, ask ? &ask : nullptr, {&result->left_out});
+  auto response = apply::read_txn(txn, request, &stop, {&result->left_out});
   result->status = parts_.permissions.check_revision(context.caller);
   result->status.Update(response.status());
   if (result->status.ok()) result->response = *std::move(response);

@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "base/errors.h"
+#include "test/limits/fake_requester.h"
 #include "test/manual_executor.h"
 
 namespace holdfast::auth {
@@ -66,7 +67,8 @@ struct PasswordsTest : testing::Test {
   std::string hash_of(std::string_view password) { return *hash_password(password, 4, random); }
   void start(const std::string& user, const std::string& hash, const std::string& password,
              std::optional<absl::StatusOr<bool>>& answer) {
-    passwords.check(user, hash, password, {}, caller, [&answer](absl::StatusOr<bool> correct) { answer = correct; });
+    passwords.check(user, hash, password, limits::kOwnRequest, caller,
+                    [&answer](absl::StatusOr<bool> correct) { answer = correct; });
   }
   bool check(const std::string& user, const std::string& hash, const std::string& password) {
     std::optional<absl::StatusOr<bool>> answer;
@@ -120,8 +122,14 @@ TEST_F(PasswordsTest, OneHostCannotOccupyTheWorkers) {
   Passwords limited({&first}, random, 4, {.waiting_of_host = 3});
   const std::string hash = hash_of("secret");
   std::string answers;
+  limits::FakeRequester a("10.0.0.1"), gone("10.0.0.1"), b("10.0.0.2");
+  gone.leave();
   for (const std::string guess : {"a1", "a2", "a3", "a4", "b1"})
-    limited.check("ann", hash, guess, {guess.substr(0, 1), [guess] { return guess == "a2"; }}, caller,
+    limited.check("ann", hash, guess,
+                  guess == "a2"   ? gone
+                  : guess == "b1" ? b
+                                  : a,
+                  caller,
                   [&, guess](absl::StatusOr<bool> correct) { answers += guess + (correct.ok() ? " " : "-dropped "); });
   first.run();
   caller.run();

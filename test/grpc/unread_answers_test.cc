@@ -50,7 +50,7 @@ TEST(UnreadAnswers, AClientThatReadsGetsAllAnswers) {
 // What can't be held back fails instead.
 TEST(UnreadAnswers, AnswersOfWritesAreDropped) {
   env::NullMetrics metrics;
-  net::MemoryBudget budget({.connection = 10 * kMegabyte}, metrics, "client");
+  limits::MemoryBudget budget({.connection = 10 * kMegabyte}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
   RawSocket raw(server.listener->port());
   raw.send(calls("/test.Echo/LargeWrite", 100));
@@ -62,7 +62,7 @@ TEST(UnreadAnswers, AnswersOfWritesAreDropped) {
 
 TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
   env::NullMetrics metrics;
-  net::MemoryBudget budget({.total = 16 * kMegabyte}, metrics, "client");
+  limits::MemoryBudget budget({.total = 16 * kMegabyte}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
   std::vector<std::unique_ptr<RawSocket>> sockets;
   for (int i = 0; i < 30; ++i) {
@@ -79,7 +79,7 @@ TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
 
 TEST(UnreadAnswers, ConnectionIsClosedAfterTheTimeout) {
   env::NullMetrics metrics;
-  net::MemoryBudget budget({.unread_timeout = std::chrono::seconds(1)}, metrics, "client");
+  limits::MemoryBudget budget({.unread_timeout = std::chrono::seconds(1)}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
   RawSocket raw(server.listener->port());
   raw.send(calls("/test.Echo/LargeRead", 20));
@@ -91,11 +91,11 @@ TEST(UnreadAnswers, ConnectionIsClosedAfterTheTimeout) {
 
 TEST(UnreadAnswers, OneHostLeavesMemoryForTheOthers) {
   env::NullMetrics metrics;
-  net::MemoryBudget budget({.host = 5 * kMegabyte}, metrics, "client");
-  net::MemoryShare first(&budget, "a"), other(&budget, "b");
+  limits::MemoryBudget budget({.host = 5 * kMegabyte}, metrics, "client");
+  limits::MemoryShare first(&budget, limits::HostId("10.0.0.1")), other(&budget, limits::HostId("10.0.0.2"));
   {
-    net::MemoryShare second(&budget, "a");
-    for (net::MemoryShare* share : {&first, &second, &other}) share->set(3 * kMegabyte);
+    limits::MemoryShare second(&budget, limits::HostId("10.0.0.1"));
+    for (limits::MemoryShare* share : {&first, &second, &other}) share->set(3 * kMegabyte);
     EXPECT_TRUE(first.exhausted());
     EXPECT_FALSE(other.exhausted());
   }

@@ -335,12 +335,12 @@ TEST_F(StoreTest, Leases) {  // KV-21, KV-26
 
 TEST_F(StoreTest, CancelledRead) {  // KV-15
   for (int i = 0; i < 10; ++i) put("k" + std::to_string(i), "v");
-  int asked = 0;
-  const std::function<bool()> cancelled = [&] { return ++asked > 3; };
+  limits::StopToken stop(limits::kOwnRequest, 4);
   ReadTxn txn = store->read();
-  auto result = txn.range("k", "l", {.cancelled = &cancelled});
-  EXPECT_EQ(result.status().code(), absl::StatusCode::kCancelled);
-  EXPECT_EQ(asked, 4);
+  int visited = 0;
+  const auto result = txn.visit("k", "l", {.stop = &stop}, [&](const KeyValueView&) { ++visited; });
+  EXPECT_EQ(result.status(), stop.status());
+  EXPECT_EQ(visited, 2);
 }
 
 TEST_F(StoreTest, RangesLongerThanAStep) {

@@ -16,12 +16,12 @@ namespace {
 
 // One end of a pair of sockets, registered; the test holds the other.
 struct Watched : Pollable {
-  explicit Watched(SocketPoller& poller, std::string_view host = {}) : poller(poller) {
+  explicit Watched(SocketPoller& poller, const std::string& host = {}) : poller(poller) {
     int ends[2];
     EXPECT_EQ(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends), 0);
     here = ends[0];
     there = ends[1];
-    EXPECT_TRUE(poller.add(here, *this, host));
+    EXPECT_TRUE(poller.add(here, *this, limits::HostId(host)));
   }
   ~Watched() override {
     if (!gone) leave();

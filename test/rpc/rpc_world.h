@@ -18,9 +18,7 @@
 #include "os/system.h"
 #include "rpc/grpc_services.h"
 #include "rpc/watch_service.h"
-#include "server/member_api.h"
-#include "test/server/cluster_world.h"
-#include "test/server/lease_world.h"
+#include "test/server/server_world.h"
 
 namespace holdfast::rpc {
 
@@ -47,18 +45,13 @@ struct RpcWorld {
     auth::TokenProvider* tokens;  // not null: auth is on, with the user root
   };
   explicit RpcWorld(Options options = {})
-      : w(options.v3),
-        pool(clock, 1),
-        cluster(w, pool.at(0), clock),
-        leases(pool.at(0), w.proposer, w.reader, w.member, w.metrics, w.log),
-        authenticator({w.proposer, w.reader, w.member, users, w.passwords, options.tokens ? *options.tokens : no_tokens,
-                       pool.at(0), w.metrics, w.log}),
-        member_api({*w.v3, leases.requests, cluster.services(), &authenticator}),
-        services({member_api.services(), w.member, pool.at(0), w.metrics, w.log, &authenticator}, options.grpc),
+      : pool(clock, 1),
+        server(w, {.v3 = options.v3, .executor = &pool.at(0), .tokens = options.tokens}),
+        services({server.v3.services(), w.member, pool.at(0), w.metrics, w.log, &server.authenticator}, options.grpc),
         watch(services.rpc(), w.member.feed, w.metrics, w.log, options.watch),
         grpc(options.net, &services.observer()),
         gateway(grpc, w.log, {}),
-        http({*w.v3,
+        http({server.v3,
               w.metrics,
               w.log,
               [] { return std::string("metric 1\n"); },
@@ -67,10 +60,10 @@ struct RpcWorld {
               &gateway},
              options.http) {
     if (options.tokens != nullptr) {
-      EXPECT_TRUE(users.add_user("root", "hash", false).ok());
-      EXPECT_TRUE(users.add_role("root").ok());
-      EXPECT_TRUE(users.grant_role("root", "root").ok());
-      EXPECT_TRUE(users.enable().ok());
+      EXPECT_TRUE(server.users.add_user("root", "hash", false).ok());
+      EXPECT_TRUE(server.users.add_role("root").ok());
+      EXPECT_TRUE(server.users.grant_role("root", "root").ok());
+      EXPECT_TRUE(server.users.enable().ok());
     }
     watch.register_on(grpc);
     services.register_all(grpc);
@@ -115,12 +108,7 @@ struct RpcWorld {
   server::V3World w;
   os::SystemClock clock;
   net::IoPool pool;
-  server::ClusterWorld cluster;
-  server::LeaseWorld leases;
-  auth::AuthStore users;
-  auth::NoTokens no_tokens;
-  server::Authenticator authenticator;
-  server::MemberApi member_api;
+  holdfast::server::ServerWorld server;
   GrpcServices services;
   WatchService watch;
   grpc::GrpcServer grpc;

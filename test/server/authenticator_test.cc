@@ -5,6 +5,7 @@
 
 #include "auth/tokens.h"
 #include "raft_internal.pb.h"
+#include "test/limits/fake_requester.h"
 #include "test/server/v3_world.h"
 
 namespace holdfast::server {
@@ -53,9 +54,9 @@ struct AuthenticatorTest : testing::Test {
     EXPECT_TRUE(users.add_user("bare", std::nullopt, true).ok());
     EXPECT_TRUE(users.enable().ok());
   }
-  void start(const std::string& user, const std::string& password, const std::string& address = "10.0.0.1:1") {
+  void start(const std::string& user, const std::string& password, const std::string& host = "10.0.0.1") {
     answer.reset();
-    authenticator.log_in(w.context(), {user, password, address},
+    authenticator.log_in(w.context(), {user, password, &clients.emplace_back(host)},
                          [this](absl::StatusOr<std::string> token) { answer = std::move(token); });
     w.world.run_ready();
   }
@@ -64,6 +65,7 @@ struct AuthenticatorTest : testing::Test {
     return answer.value();
   }
   std::optional<absl::StatusOr<std::string>> answer;
+  std::deque<limits::FakeRequester> clients;
 };
 
 TEST_F(AuthenticatorTest, LogsIn) {  // AUT-05, AUT-06, AUT-09
@@ -103,7 +105,7 @@ TEST_F(AuthenticatorTest, FailedLoginsDelayOnlyTheirAddress) {
     w.world.pass(seconds(3));
   }
   EXPECT_TRUE(log_in("ann", "ann-pw").ok()) << "a remembered password never waits";
-  start("ann", "wrong", "10.0.0.2:1");
+  start("ann", "wrong", "10.0.0.2");
   EXPECT_TRUE(answer) << "others don't wait";
 }
 

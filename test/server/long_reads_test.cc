@@ -6,6 +6,7 @@
 
 #include "server/client_limits.h"
 #include "test/backend/test_world.h"
+#include "test/limits/fake_requester.h"
 #include "test/manual_executor.h"
 
 namespace holdfast::server {
@@ -13,45 +14,24 @@ namespace {
 
 using testing::ElementsAre;
 
-// A client with a fixed address, which may leave.
-struct TestClient {
-  std::string address;
-  bool gone = false;
-  api::Requester get() const {
-    static constexpr api::Requester::Methods kMethods = {
-        [](const void* whom) { return static_cast<const TestClient*>(whom)->gone; },
-        [](const void* whom) -> std::string_view { return static_cast<const TestClient*>(whom)->address; }};
-    return {&kMethods, this};
-  }
-};
-
-TEST(FairQueue, HostsAndThenConnectionsTakeTurns) {
-  FairQueue queue;
-  std::vector<std::string> order;
-  for (const char* address : {"a:1", "a:1", "a:1", "a:2", "a:3", "b:1", "b:1"})
-    queue.push(address, [&order, address] { order.emplace_back(address); });
-  while (!queue.empty()) queue.pop()();
-  EXPECT_THAT(order, ElementsAre("a:1", "b:1", "a:2", "b:1", "a:3", "a:1", "a:1"));
-}
-
 struct Read {
   struct {
     env::Executor* reply_on;
   } context;
-  api::Requester client;
+  const limits::Requester& client;
   int steps;  // that it takes
 };
 
 class LongReadsTest : public testing::Test {
  protected:
-  void start(const TestClient& client, int steps) {
-    auto read = std::make_unique<Read>(Read{{&io_}, client.get(), steps});
+  void start(const limits::FakeRequester& client, int steps) {
+    auto read = std::make_unique<Read>(Read{{&io_}, client, steps});
     reads_.execute(
         std::move(read),
-        [this](Read& read, api::Cancelled cancelled) {
+        [this](Read& read, limits::StopToken& stop) {
           ++attempts_;
           for (int i = 0; i < read.steps; ++i)
-            if (cancelled.ask(cancelled.whom)) return false;
+            if (stop.step()) return false;
           return true;
         },
         [this](Read& read, bool complete) {
@@ -73,53 +53,54 @@ class LongReadsTest : public testing::Test {
 };
 
 TEST_F(LongReadsTest, ShortReadsStayOnTheIoThread) {
-  const TestClient client{"a:1"};
+  const limits::FakeRequester client{"10.0.0.1", 1};
   start(client, 10);
-  EXPECT_THAT(answers_, ElementsAre("a:1"));
+  EXPECT_THAT(answers_, ElementsAre("10.0.0.1:1"));
 }
 
 // The first reader thread always has time for a read of medium length.
 TEST_F(LongReadsTest, LongestReadsLeaveOneThreadFree) {
-  const TestClient greedy{"a:1"}, modest{"b:1"};
+  const limits::FakeRequester greedy{"10.0.0.1", 1}, modest{"10.0.0.2", 1};
   for (int i = 0; i < 3; ++i) start(greedy, 10 * Thresholds().medium_read_steps);
   for (int i = 0; i < 10; ++i) run(first_);  // finds out how long they take
   EXPECT_THAT(answers_, ElementsAre());
   start(modest, 2 * Thresholds().short_read_steps);
   run(first_);
-  EXPECT_THAT(answers_, ElementsAre("b:1"));
+  EXPECT_THAT(answers_, ElementsAre("10.0.0.2:1"));
   for (int i = 0; i < 10; ++i) run(second_);
-  EXPECT_THAT(answers_, ElementsAre("b:1", "a:1", "a:1", "a:1"));
+  EXPECT_THAT(answers_, ElementsAre("10.0.0.2:1", "10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1"));
 }
 
 TEST_F(LongReadsTest, ManyReadsFromOneConnectionMoveOffTheIoThread) {
-  const TestClient greedy{"a:1"}, modest{"a:2"};
+  const limits::FakeRequester greedy{"10.0.0.1", 1}, modest{"10.0.0.1", 2};
   for (int i = 0; i < 100; ++i) start(greedy, 2 * Thresholds().short_read_steps);
   EXPECT_EQ(attempts_, 5);
   start(modest, 10);
-  EXPECT_THAT(answers_, ElementsAre("a:2"));
+  EXPECT_THAT(answers_, ElementsAre("10.0.0.1:2"));
 }
 
 TEST_F(LongReadsTest, ReadsEndWhenTheirClientHasGone) {  // KV-15
-  TestClient client{"a:1"};
+  limits::FakeRequester client{"10.0.0.1", 1};
   start(client, 10 * Thresholds().medium_read_steps);
-  client.gone = true;
+  client.leave();
   run(first_);
-  EXPECT_THAT(answers_, ElementsAre("a:1 cancelled"));
+  EXPECT_THAT(answers_, ElementsAre("10.0.0.1:1 cancelled"));
 }
 
 TEST(ClientLimits, PerConnectionHostAndAll) {
+  const limits::HostId a("10.0.0.1"), b("10.0.0.2"), c("10.0.0.3");
   ClientLimits limits({.connection = 1, .host = 2, .all = 3});
-  auto first = limits.take("a:1");
+  auto first = limits.take({a, 1});
   ASSERT_TRUE(first.has_value());
-  EXPECT_FALSE(limits.take("a:1").has_value());
-  const auto second = limits.take("a:2");
+  EXPECT_FALSE(limits.take({a, 1}).has_value());
+  const auto second = limits.take({a, 2});
   ASSERT_TRUE(second.has_value());
-  EXPECT_FALSE(limits.take("a:3").has_value());
-  const auto third = limits.take("b:1");
+  EXPECT_FALSE(limits.take({a, 3}).has_value());
+  const auto third = limits.take({b, 11});
   ASSERT_TRUE(third.has_value());
-  EXPECT_FALSE(limits.take("c:1").has_value());
+  EXPECT_FALSE(limits.take({c, 21}).has_value());
   first.reset();
-  EXPECT_TRUE(limits.take("a:1").has_value());
+  EXPECT_TRUE(limits.take({a, 1}).has_value());
 }
 
 }  // namespace

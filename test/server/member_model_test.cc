@@ -8,6 +8,7 @@
 #include "test/apply/oracle_text.h"
 #include "test/apply/random_requests.h"
 #include "test/server/member_world.h"
+#include "test/server/reply.h"
 
 namespace holdfast::server {
 namespace {
@@ -19,20 +20,17 @@ bool is_read(const Request& request) {
   return request.has_range() || (request.has_txn() && apply::is_txn_read_only(request.txn()));
 }
 
-std::string text_of(std::unique_ptr<apply::Result> result) {
-  if (!result->status.ok()) return std::string(message(result->status));
-  if (result->response == nullptr) (void)result->as<pb::PutResponse>();  // it says no more than its revision
-  return static_cast<const google::protobuf::Message&>(*result->response).ShortDebugString();
-}
-
-std::string text_of_range(const absl::StatusOr<std::string>& answer) {
-  if (!answer.ok()) return std::string(message(answer.status()));
-  pb::RangeResponse response;
-  EXPECT_TRUE(response.ParseFromString(*answer));
-  const int64_t revision = response.header().revision();
-  response.mutable_header()->Clear();
-  response.mutable_header()->set_revision(revision);
-  return response.ShortDebugString();
+// Returns a callback that passes the response's text to `done`. Of the header, the oracle knows only the revision.
+template <class Response>
+auto as_text(std::function<void(std::string)> done, std::shared_ptr<std::string> request = nullptr) {
+  return [done = std::move(done), request = std::move(request)](const auto& answer) {
+    absl::StatusOr<Response> response = parse_answer<Response>(answer);
+    if (!response.ok()) return done(std::string(message(response.status())));
+    const int64_t revision = response->header().revision();
+    response->mutable_header()->Clear();
+    response->mutable_header()->set_revision(revision);
+    done(response->ShortDebugString());
+  };
 }
 
 class MemberModel : public testing::TestWithParam<uint64_t> {
@@ -46,28 +44,28 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
 
   void send(const Request& request, std::function<void(std::string)> done) {
     V3Server& v3 = world_.member->v3();
-    const auto finished = [done](std::unique_ptr<apply::Result> result) { done(text_of(std::move(result))); };
     const auto bytes = [](const auto& message) { return std::make_shared<std::string>(message.SerializeAsString()); };
-    world_.io->post([this, &v3, request, done, finished, bytes] {
+    world_.io->post([this, &v3, request, done, bytes] {
       const consensus::CallContext context = world_.context();
       if (request.has_put()) {
         const auto view = bytes(request.put());  // must live until the answer
-        v3.put(context, *api::parse_put(*view),
-               [view, finished](std::unique_ptr<apply::Result> r) { finished(std::move(r)); });
+        v3.put(context, *api::parse_put(*view), as_text<pb::PutResponse>(done, view));
       } else if (request.has_range()) {
         const auto view = bytes(request.range());  // must live until the answer
-        v3.range(context, *api::parse_range(*view), {},
-                 [view, done](absl::StatusOr<std::string> answer) { done(text_of_range(answer)); });
+        v3.range(context, *api::parse_range(*view), limits::kOwnRequest, as_text<pb::RangeResponse>(done, view));
       } else if (request.has_delete_range()) {
-        v3.delete_range(context, request.delete_range(), *bytes(request.delete_range()), finished);
+        v3.delete_range(context, request.delete_range(), *bytes(request.delete_range()),
+                        as_text<pb::DeleteRangeResponse>(done));
       } else if (request.has_txn()) {
-        v3.txn(context, std::make_unique<pb::TxnRequest>(request.txn()), *bytes(request.txn()), {}, finished);
+        v3.txn(context, std::make_unique<pb::TxnRequest>(request.txn()), *bytes(request.txn()), limits::kOwnRequest,
+               as_text<pb::TxnResponse>(done));
       } else if (request.has_compaction()) {
-        v3.compact(context, request.compaction(), *bytes(request.compaction()), finished);
+        v3.compact(context, request.compaction(), *bytes(request.compaction()), as_text<pb::CompactionResponse>(done));
       } else if (request.has_lease_grant()) {
-        v3.lease_grant(context, request.lease_grant(), *bytes(request.lease_grant()), finished);
+        v3.grant(context, request.lease_grant(), *bytes(request.lease_grant()), as_text<pb::LeaseGrantResponse>(done));
       } else {
-        v3.lease_revoke(context, request.lease_revoke(), *bytes(request.lease_revoke()), finished);
+        v3.revoke(context, request.lease_revoke(), *bytes(request.lease_revoke()),
+                  as_text<pb::LeaseRevokeResponse>(done));
       }
     });
   }
@@ -149,10 +147,11 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
     world_.run_for(std::chrono::seconds(2));  // compactions finish
     bool done = false;
     world_.io->post([&] {
-      world_.member->v3().hash_kv(world_.context(), {}, Revision(0),
-                                  [&](absl::StatusOr<std::unique_ptr<pb::HashKVResponse>> answer) {
+      world_.member->v3().hash_kv(world_.context(), limits::kOwnRequest, Revision(0),
+                                  [&](const absl::StatusOr<std::string>& bytes) {
+                                    const auto answer = parse_answer<pb::HashKVResponse>(bytes);
                                     ASSERT_TRUE(answer.ok()) << answer.status();
-                                    EXPECT_EQ((*answer)->hash(), oracle_.store.hash(oracle_.revision()));
+                                    EXPECT_EQ(answer->hash(), oracle_.store.hash(oracle_.revision()));
                                     done = true;
                                   });
     });

@@ -445,8 +445,8 @@ TEST_F(MemberPeers, LongApplyDelaysNoHeartbeatAndNoSerializableRead) {
   ASSERT_LT(world->member->info().applied(), world->member->info().committed());
   EXPECT_GE(phantoms->count(MessageType::heartbeat), 2 * 9u);
   bool read = false;
-  world->member->v3().range(world->context(), {.key = "k", .serializable = true}, {},
-                            [&](absl::StatusOr<std::string> answer) { read = answer.ok(); });
+  world->member->v3().range(world->context(), {.key = "k", .serializable = true}, limits::kOwnRequest,
+                            [&](absl::StatusOr<api::Answer>&& answer) { read = answer.ok(); });
   EXPECT_TRUE(read);
 }
 

@@ -3,6 +3,7 @@
 #include "raft/raftpb.h"
 #include "rpc.pb.h"
 #include "test/server/member_world.h"
+#include "test/server/reply.h"
 
 namespace holdfast::server {
 namespace {
@@ -86,11 +87,10 @@ TEST_F(MemberRequests, RemovesFieldsThatOlderMembersCannotRead) {
   world_.boot();
   std::string bytes = "\x0a\x01k\x12\x01v";
   for (int i = 0; i < 1000; ++i) bytes += "\x08\x01\x7b\x7c";
-  std::unique_ptr<apply::Result> result;
-  world_.member->v3().put(world_.context(), *api::parse_put(bytes),
-                          [&](std::unique_ptr<apply::Result> applied) { result = std::move(applied); });
-  ASSERT_TRUE(world_.run_until([&] { return result != nullptr; }));
-  EXPECT_TRUE(result->status.ok()) << result->status;
+  Reply<etcdserverpb::PutResponse> reply;
+  world_.member->v3().put(world_.context(), *api::parse_put(bytes), reply.done());
+  ASSERT_TRUE(world_.run_until([&] { return reply.arrived(); }));
+  EXPECT_TRUE(reply.get().ok()) << reply.get().status();
 }
 
 // PUT-06, ERR-25
@@ -281,8 +281,8 @@ TEST_F(MemberRequests, PutsThatCopyValuesAreLimited) {
     for (int i = 0; i < 2100; ++i) {
       consensus::CallContext context = world_.context();
       context.deadline = world_.clock.now() + milliseconds(1);  // giving up makes no room
-      world_.member->v3().put(context, *api::parse_put(bytes), [&](std::unique_ptr<apply::Result> result) {
-        rejected += is(result->status, EtcdError::too_many_requests);
+      world_.member->v3().put(context, *api::parse_put(bytes), [&](const absl::StatusOr<std::string>& answer) {
+        rejected += is(answer.status(), EtcdError::too_many_requests);
       });
       world_.run_for(milliseconds(1));
     }

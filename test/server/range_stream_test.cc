@@ -1,10 +1,11 @@
 // Tests RangeStream, which returns a large range in chunks (RS-01..08).
+#include "server/range_stream.h"
+
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include "fmt/format.h"
-#include "server/v3_server.h"
-#include "test/server/v3_world.h"
+#include "test/server/server_world.h"
 
 namespace holdfast::server {
 namespace {
@@ -14,25 +15,29 @@ using testing::ElementsAre;
 
 class RangeStreamTest : public testing::Test {
  protected:
-  std::unique_ptr<RangeStream> open(const pb::RangeRequest& request, absl::Status* status = nullptr) {
+  std::unique_ptr<api::ResponseStream> open(const pb::RangeRequest& request, absl::Status* status = nullptr) {
     bytes = request.SerializeAsString();
-    std::unique_ptr<RangeStream> stream;
-    w.v3->range_stream(w.context(), *api::parse_range(bytes), {}, [&](absl::StatusOr<std::unique_ptr<RangeStream>> s) {
-      if (status) *status = s.status();
-      if (s.ok()) stream = *std::move(s);
-    });
+    std::unique_ptr<api::ResponseStream> stream;
+    server.v3.range_stream(w.context(), *api::parse_range(bytes), limits::kOwnRequest,
+                           [&](absl::StatusOr<std::unique_ptr<api::ResponseStream>> s) {
+                             if (status) *status = s.status();
+                             if (s.ok()) stream = *std::move(s);
+                           });
     w.world.run_ready();
     return stream;
   }
+  static absl::StatusOr<pb::RangeStreamResponse> read(api::ResponseStream& stream) {
+    Reply<pb::RangeStreamResponse> reply;
+    stream.next(reply.done());
+    return reply.get();
+  }
+  static pb::RangeResponse next(api::ResponseStream& stream) { return read(stream).value().range_response(); }
   static pb::RangeResponse next(RangeStream& stream) {
-    auto bytes = stream.next();
-    EXPECT_TRUE(bytes.ok()) << bytes.status();
-    pb::RangeStreamResponse response;
-    EXPECT_TRUE(response.ParseFromString(*bytes));
-    return response.range_response();
+    return parse_answer<pb::RangeStreamResponse>(stream.next()).value().range_response();
   }
   std::string bytes;
   V3World w;
+  ServerWorld server{w};
 };
 
 TEST_F(RangeStreamTest, LargeValuesEndAChunkEarly) {
@@ -47,7 +52,7 @@ TEST_F(RangeStreamTest, LargeValuesEndAChunkEarly) {
       merged.MergeFrom(chunk);
     }
     EXPECT_EQ(merged.kvs_size(), limit > 0 ? limit : 7);
-    EXPECT_TRUE(merged.SerializeAsString() == ask_range(w, request)->SerializeAsString()) << limit;
+    EXPECT_TRUE(merged.SerializeAsString() == server.range(request)->SerializeAsString()) << limit;
   }
 }
 
@@ -64,7 +69,7 @@ TEST_F(RangeStreamTest, ChunksMergeToTheRange) {  // RS-01, RS-03, RS-05, VD-16
     merged.MergeFrom(chunk);
   }
   EXPECT_THAT(sizes, ElementsAre(10, 20, 40, 25));
-  EXPECT_EQ(merged.SerializeAsString(), ask_range(w, request)->SerializeAsString());
+  EXPECT_EQ(merged.SerializeAsString(), server.range(request)->SerializeAsString());
   EXPECT_TRUE(stream->final_status().ok());
 }
 
@@ -85,7 +90,7 @@ TEST_F(RangeStreamTest, CompactionInBetween) {  // RS-04
   next(*stream);
   w.put("x", "y");
   ASSERT_TRUE(w.member.store_now->compact(Revision(17), {}).ok());
-  EXPECT_TRUE(is(stream->next().status(), EtcdError::compacted));
+  EXPECT_TRUE(is(read(*stream).status(), EtcdError::compacted));
 }
 
 TEST_F(RangeStreamTest, LimitAndCount) {  // RS-05
@@ -119,7 +124,8 @@ TEST_F(RangeStreamTest, CountOnlyAndEmpty) {  // RS-06
 
 TEST_F(RangeStreamTest, ChunksShrinkWithBigValues) {  // RS-03
   for (int i = 0; i < 30; ++i) w.put(fmt::format("k{:02}", i), std::string(40'000, 'x'));
-  RangeStream stream(w.member, w.access, {}, {.key = "k", .range_end = "l"}, {}, {.target_chunk_bytes = 150'000});
+  RangeStream stream(w.member, w.access, {}, {.key = "k", .range_end = "l"}, limits::kOwnRequest,
+                     {.target_chunk_bytes = 150'000});
   EXPECT_EQ(next(stream).kvs_size(), 10);  // 400 KB: more than twice the target
   EXPECT_EQ(next(stream).kvs_size(), 5);   // 200 KB: near enough
   EXPECT_EQ(next(stream).kvs_size(), 5);

@@ -4,7 +4,8 @@
 #include <gtest/gtest.h>
 
 #include "fmt/format.h"
-#include "test/server/v3_world.h"
+#include "test/limits/fake_requester.h"
+#include "test/server/server_world.h"
 
 namespace holdfast::server {
 namespace {
@@ -15,18 +16,18 @@ using testing::HasSubstr;
 
 class V3ServerTest : public testing::Test {
  protected:
-  absl::StatusOr<pb::RangeResponse> range(const pb::RangeRequest& request, api::Requester client = {}) {
-    return ask_range(w, request, client);
-  }
-  std::unique_ptr<apply::Result> put(const pb::PutRequest& request) {
-    const std::string bytes = request.SerializeAsString();
-    std::unique_ptr<apply::Result> result;
-    w.v3->put(w.context(), *api::parse_put(bytes), [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
+  absl::StatusOr<pb::RangeResponse> range(const pb::RangeRequest& request) { return server.range(request); }
+  absl::StatusOr<pb::PutResponse> put(const std::string& bytes) {
+    Reply<pb::PutResponse> reply;
+    v3.put(w.context(), *api::parse_put(bytes), reply.done());
     w.world.run_ready();
-    return result;
+    return reply.get();
   }
-
+  absl::StatusOr<pb::PutResponse> put(const pb::PutRequest& request) { return put(request.SerializeAsString()); }
   V3World w;
+  ServerWorld server{w};
+  V3Server& v3 = server.v3;
+  limits::FakeRequester client;
 };
 
 TEST_F(V3ServerTest, RangeOfOneKey) {
@@ -60,7 +61,7 @@ TEST_F(V3ServerTest, RangeIsWrittenAsGoWritesIt) {
   request.set_serializable(true);
   const std::string bytes = request.SerializeAsString();
   std::string answer;
-  w.v3->range(w.context(), *api::parse_range(bytes), {}, [&](absl::StatusOr<std::string> a) { answer = *a; });
+  v3.range(w.context(), *api::parse_range(bytes), client, [&](absl::StatusOr<api::Answer>&& a) { answer = a->bytes; });
   pb::RangeResponse response;
   ASSERT_TRUE(response.ParseFromString(answer));
   EXPECT_EQ(response.SerializeAsString(), answer);  // same order of fields, nothing superfluous
@@ -130,8 +131,8 @@ TEST_F(V3ServerTest, CancelledRangeStops) {  // KV-15
   w.put("a", "1");
   pb::RangeRequest request;
   request.set_key("a");
-  const bool gone = true;
-  auto response = range(request, client_that_leaves(gone));
+  client.leave();
+  auto response = server.range(request, client);
   EXPECT_EQ(response.status().code(), absl::StatusCode::kCancelled);
 }
 
@@ -139,52 +140,36 @@ TEST_F(V3ServerTest, CancelledRangeStops) {  // KV-15
 TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   for (int i = 0; i < 2 * int{Thresholds().short_read_steps}; ++i) w.put(fmt::format("k{:06}", i), "v");
   ManualExecutor readers{w.world.clock};
-  w.v3.emplace(V3Server::Parts{w.proposer,
-                               w.reader,
-                               w.member,
-                               w.member,
-                               w.access,
-                               w.passwords,
-                               w.ids,
-                               w.world.clock,
-                               w.metrics,
-                               w.log,
-                               {&readers}},
-               V3Server::Options{});
+  ServerWorld threaded(w, {.readers = {&readers}});
   pb::RangeRequest all = all_keys();
   all.set_serializable(true);
-  std::vector<std::string> requests;  // must live until the answer
-  const auto ask = [&](const pb::RangeRequest& request, api::Requester client = {}) {
-    auto answer = std::make_shared<std::optional<absl::StatusOr<std::string>>>();
-    requests.push_back(request.SerializeAsString());
-    w.v3->range(w.context(), *api::parse_range(requests.back()), client,
-                [answer](absl::StatusOr<std::string> a) { *answer = std::move(a); });
-    return answer;
+  std::deque<std::string> requests;  // must live until the answer
+  const auto ask = [&](const pb::RangeRequest& request, const limits::Requester& who = limits::kOwnRequest) {
+    Reply<pb::RangeResponse> reply;
+    threaded.v3.range(w.context(), *api::parse_range(requests.emplace_back(request.SerializeAsString())), who,
+                      reply.done());
+    return reply;
   };
-  requests.reserve(10);
+
   const auto whole = ask(all);
-  EXPECT_FALSE(whole->has_value());
+  EXPECT_FALSE(whole.arrived());
   EXPECT_EQ(readers.waiting(), 1u);
   pb::RangeRequest page = all;
   page.set_limit(100);
-  EXPECT_TRUE(ask(page)->has_value());
+  EXPECT_TRUE(ask(page).arrived());
   pb::RangeRequest one;
   one.set_key("k000007");
   one.set_serializable(true);
-  EXPECT_TRUE(ask(one)->has_value());
+  EXPECT_TRUE(ask(one).arrived());
   ASSERT_TRUE(readers.run_one());
-  EXPECT_FALSE(whole->has_value()) << "answered where it was asked";
+  EXPECT_FALSE(whole.arrived()) << "answered where it was asked";
   w.world.run_ready();
-  ASSERT_TRUE(whole->has_value() && (*whole)->ok());
-  pb::RangeResponse response;
-  ASSERT_TRUE(response.ParseFromString(***whole));
-  EXPECT_EQ(response.kvs_size(), 2 * int{Thresholds().short_read_steps});
+  EXPECT_EQ(whole.get().value().kvs_size(), 2 * int{Thresholds().short_read_steps});
   EXPECT_EQ(w.metrics.value("etcd_server_request_duration_seconds{type=Range,success=true,}"), 3);
 
   // KV-15: whoever is gone is asked there too. Sorted ones, and linearizable ones, go the same way.
-  bool gone = false;
-  const auto cancelled = ask(all, client_that_leaves(gone));
-  gone = true;
+  const auto cancelled = ask(all, client);
+  client.leave();
   pb::RangeRequest sorted = all_keys();
   sorted.set_sort_target(pb::RangeRequest::MOD);
   sorted.set_sort_order(pb::RangeRequest::DESCEND);
@@ -193,22 +178,18 @@ TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   while (readers.run_one()) {
   }
   w.world.run_ready();
-  ASSERT_TRUE(cancelled->has_value() && newest->has_value());
-  EXPECT_EQ((*cancelled)->status().code(), absl::StatusCode::kCancelled);
-  ASSERT_TRUE((*newest)->ok() && response.ParseFromString(***newest));
-  EXPECT_EQ(response.kvs(0).key(), fmt::format("k{:06}", 2 * int{Thresholds().short_read_steps} - 1));
+  EXPECT_EQ(cancelled.get().status().code(), absl::StatusCode::kCancelled);
+  EXPECT_EQ(newest.get().value().kvs(0).key(), fmt::format("k{:06}", 2 * int{Thresholds().short_read_steps} - 1));
 
   auto txn = std::make_unique<pb::TxnRequest>();
   *txn->add_success()->mutable_request_range() = all;
   const std::string bytes = txn->SerializeAsString();
-  std::unique_ptr<apply::Result> result;
-  w.v3->txn(w.context(), std::move(txn), bytes, {}, [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
-  EXPECT_EQ(result, nullptr);
+  Reply<pb::TxnResponse> reply;
+  threaded.v3.txn(w.context(), std::move(txn), bytes, limits::kOwnRequest, reply.done());
+  EXPECT_FALSE(reply.arrived());
   ASSERT_TRUE(readers.run_one());
   w.world.run_ready();
-  ASSERT_NE(result, nullptr);
-  EXPECT_EQ(result->as<pb::TxnResponse>().responses(0).response_range().kvs_size(),
-            2 * int{Thresholds().short_read_steps});
+  EXPECT_EQ(reply.get().value().responses(0).response_range().kvs_size(), 2 * int{Thresholds().short_read_steps});
 }
 
 TEST_F(V3ServerTest, SlowReadIsLoggedWithoutValues) {  // RD-11
@@ -217,7 +198,7 @@ TEST_F(V3ServerTest, SlowReadIsLoggedWithoutValues) {  // RD-11
   pb::RangeRequest request;
   request.set_key("a");
   const std::string bytes = request.SerializeAsString();
-  w.v3->range(w.context(), *api::parse_range(bytes), {}, [](absl::StatusOr<std::string>) {});
+  v3.range(w.context(), *api::parse_range(bytes), client, [](absl::StatusOr<api::Answer>&&) {});
   w.world.clock.advance(std::chrono::milliseconds(150));  // the read index took that long
   w.world.run_ready();
   ASSERT_FALSE(w.log.lines().empty());
@@ -232,11 +213,7 @@ TEST_F(V3ServerTest, PutProposesTheOriginalBytes) {
   request.set_value("v");
   std::string bytes = request.SerializeAsString();
   bytes += std::string("\xa0\x06\x01", 3);  // a field that we don't know stays in the entry
-  std::unique_ptr<apply::Result> result;
-  w.v3->put(w.context(), *api::parse_put(bytes), [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
-  w.world.run_ready();
-  ASSERT_TRUE(result->status.ok());
-  EXPECT_EQ(result->as<pb::PutResponse>().header().revision(), 2);
+  EXPECT_EQ(put(bytes).value().header().revision(), 2);
   ASSERT_EQ(w.proposer.proposals.size(), 1u);
   EXPECT_EQ(w.proposer.proposals[0].command, api::Command::put);
   EXPECT_EQ(w.proposer.proposals[0].request, bytes);
@@ -245,14 +222,14 @@ TEST_F(V3ServerTest, PutProposesTheOriginalBytes) {
 TEST_F(V3ServerTest, PutChecks) {
   pb::PutRequest request;
   request.set_value("v");
-  EXPECT_TRUE(is(put(request)->status, EtcdError::empty_key));  // KV-01
+  EXPECT_TRUE(is(put(request).status(), EtcdError::empty_key));  // KV-01
   request.set_key("k");
   request.set_ignore_value(true);
-  EXPECT_TRUE(is(put(request)->status, EtcdError::value_provided));  // KV-23
+  EXPECT_TRUE(is(put(request).status(), EtcdError::value_provided));  // KV-23
   request.set_ignore_value(false);
   request.set_ignore_lease(true);
   request.set_lease(1);
-  EXPECT_TRUE(is(put(request)->status, EtcdError::lease_provided));  // KV-24
+  EXPECT_TRUE(is(put(request).status(), EtcdError::lease_provided));  // KV-24
   EXPECT_TRUE(w.proposer.proposals.empty());
 }
 
@@ -260,9 +237,9 @@ TEST_F(V3ServerTest, NoRoomRaisesTheAlarmFirst) {  // GEN-15, PUT-15, MNT-02, TR
   w.member.size = (int64_t{2} << 30) - 256 - 2;
   pb::PutRequest request;
   request.set_key("k");
-  EXPECT_TRUE(put(request)->status.ok());  // 257 bytes fit
+  EXPECT_TRUE(put(request).status().ok());  // 257 bytes fit
   request.set_value("v");
-  EXPECT_TRUE(is(put(request)->status, EtcdError::no_space));
+  EXPECT_TRUE(is(put(request).status(), EtcdError::no_space));
   ASSERT_EQ(w.proposer.proposals.size(), 2u);
   EXPECT_EQ(w.proposer.proposals[1].command, api::Command::alarm);
   pb::AlarmRequest raised;
@@ -273,7 +250,7 @@ TEST_F(V3ServerTest, NoRoomRaisesTheAlarmFirst) {  // GEN-15, PUT-15, MNT-02, TR
   // Room comes before the fields, and an alarm that is there is not raised again.
   request.clear_key();
   w.member.size = int64_t{2} << 30;
-  EXPECT_TRUE(is(put(request)->status, EtcdError::no_space));
+  EXPECT_TRUE(is(put(request).status(), EtcdError::no_space));
   EXPECT_EQ(w.proposer.proposals.size(), 2u);
 }
 
@@ -283,17 +260,16 @@ TEST_F(V3ServerTest, NoSpaceAlsoIfTheAlarmCannotBeRaised) {
   w.proposer.next->status = error(EtcdError::timeout);
   pb::PutRequest request;
   request.set_key("k");
-  EXPECT_TRUE(is(put(request)->status, EtcdError::no_space));
+  EXPECT_TRUE(is(put(request).status(), EtcdError::no_space));
 }
 
-TEST(V3ServerQuota, NegativeValueDisablesQuota) {
-  V3World w({.quota_backend_bytes = -1});
+TEST_F(V3ServerTest, NegativeValueDisablesQuota) {
+  ServerWorld unlimited(w, {.v3 = {.quota_backend_bytes = -1}});
   w.member.size = int64_t{100} << 30;
-  const std::string bytes("\x0a\x01k", 3);
-  std::unique_ptr<apply::Result> result;
-  w.v3->put(w.context(), *api::parse_put(bytes), [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
+  Reply<pb::PutResponse> reply;
+  unlimited.v3.put(w.context(), *api::parse_put("\x0a\x01k"), reply.done());
   w.world.run_ready();
-  EXPECT_TRUE(result->status.ok());
+  EXPECT_TRUE(reply.get().ok());
 }
 
 TEST_F(V3ServerTest, PhysicalCompactionWaitsAndCommits) {  // KV-29, KV-31
@@ -305,17 +281,16 @@ TEST_F(V3ServerTest, PhysicalCompactionWaitsAndCommits) {  // KV-29, KV-31
   pb::CompactionRequest request;
   request.set_revision(2);
   request.set_physical(true);
-  std::unique_ptr<apply::Result> result;
-  w.v3->compact(w.context(), request, request.SerializeAsString(),
-                [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
+  Reply<pb::CompactionResponse> reply;
+  v3.compact(w.context(), request, request.SerializeAsString(), reply.done());
   w.world.run_ready();
   EXPECT_TRUE(barrier->awaited());
-  EXPECT_EQ(result, nullptr);
+  EXPECT_FALSE(reply.arrived());
   barrier->open();
   w.world.run_ready();
-  ASSERT_NE(result, nullptr);
+  ASSERT_TRUE(reply.arrived());
   EXPECT_EQ(w.member.commits, 1);
-  EXPECT_EQ(result->as<pb::CompactionResponse>().header().revision(), 2);
+  EXPECT_EQ(reply.get().value().header().revision(), 2);
 }
 
 TEST_F(V3ServerTest, CompactedErrorAlsoWaitsForTheBarrier) {  // KV-29
@@ -325,30 +300,28 @@ TEST_F(V3ServerTest, CompactedErrorAlsoWaitsForTheBarrier) {  // KV-29
   w.proposer.next->compaction = barrier;
   pb::CompactionRequest request;
   request.set_physical(true);
-  std::unique_ptr<apply::Result> result;
-  w.v3->compact(w.context(), request, request.SerializeAsString(),
-                [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
+  Reply<pb::CompactionResponse> reply;
+  v3.compact(w.context(), request, request.SerializeAsString(), reply.done());
   w.world.run_ready();
-  EXPECT_EQ(result, nullptr);
+  EXPECT_FALSE(reply.arrived());
   barrier->open();
   w.world.run_ready();
-  EXPECT_TRUE(is(result->status, EtcdError::compacted));
+  EXPECT_TRUE(is(reply.get().status(), EtcdError::compacted));
 }
 
 TEST_F(V3ServerTest, LeaseIdIsChosenAndAppended) {  // LEA-01
   pb::LeaseGrantRequest request;
   request.set_ttl(10);
-  std::unique_ptr<apply::Result> result;
-  w.v3->lease_grant(w.context(), request, request.SerializeAsString(),
-                    [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
+  Reply<pb::LeaseGrantResponse> reply;
+  v3.grant(w.context(), request, request.SerializeAsString(), reply.done());
   w.world.run_ready();
-  EXPECT_GT(result->as<pb::LeaseGrantResponse>().id(), 0);
-  EXPECT_EQ(result->as<pb::LeaseGrantResponse>().ttl(), 10);
+  EXPECT_GT(reply.get().value().id(), 0);
+  EXPECT_EQ(reply.get().value().ttl(), 10);
   request.set_id(-5);
   const std::string bytes = request.SerializeAsString();
-  w.v3->lease_grant(w.context(), request, bytes, [&](std::unique_ptr<apply::Result> r) { result = std::move(r); });
+  v3.grant(w.context(), request, bytes, reply.done());
   w.world.run_ready();
-  EXPECT_EQ(result->as<pb::LeaseGrantResponse>().id(), -5);
+  EXPECT_EQ(reply.get().value().id(), -5);
   EXPECT_EQ(w.proposer.proposals.back().request, bytes);
 }
 
@@ -356,9 +329,9 @@ TEST_F(V3ServerTest, Status) {  // MNT-04, TRP-36
   w.put("a", "1");
   w.member.alarms_now = {{MemberId(5), apply::AlarmType::nospace}};
   w.member.leader_id = 0;
-  auto status = w.v3->status(w.context());
-  ASSERT_TRUE(status.ok());
-  const pb::StatusResponse& s = **status;
+  Reply<pb::StatusResponse> reply;
+  v3.status(w.context(), reply.done());
+  const pb::StatusResponse s = reply.get().value();
   EXPECT_EQ(s.header().revision(), 2);
   EXPECT_EQ(s.version(), "3.7.4");
   EXPECT_EQ(s.raftindex(), 12u);
@@ -373,10 +346,12 @@ TEST_F(V3ServerTest, Status) {  // MNT-04, TRP-36
 }
 
 TEST_F(V3ServerTest, MemberList) {  // CLU-10, GEN-06, VD-06, RD-09, TRP-36
-  std::unique_ptr<pb::MemberListResponse> list;
-  const auto take = [&](absl::StatusOr<std::unique_ptr<pb::MemberListResponse>> r) { list = *std::move(r); };
-  w.v3->member_list(w.context(), V3Server::Consistency::local, take);
-  ASSERT_NE(list, nullptr);
+  std::optional<pb::MemberListResponse> list;
+  const auto take = [&](const absl::StatusOr<std::string>& r) {
+    list = parse_answer<pb::MemberListResponse>(r).value();
+  };
+  v3.member_list(w.context(), api::Consistency::local, take);
+  ASSERT_NE(list, std::nullopt);
   EXPECT_EQ(w.reader.reads, 0);
   EXPECT_EQ(list->header().revision(), 0);
   EXPECT_EQ(list->header().member_id(), 0xabcu);
@@ -385,94 +360,84 @@ TEST_F(V3ServerTest, MemberList) {  // CLU-10, GEN-06, VD-06, RD-09, TRP-36
   EXPECT_EQ(list->members(0).clienturls(0), "http://c1");
   EXPECT_TRUE(list->members(1).islearner());
   list.reset();
-  w.v3->member_list(w.context(), V3Server::Consistency::linearizable, take);
+  v3.member_list(w.context(), api::Consistency::linearizable, take);
   w.world.run_ready();
   EXPECT_EQ(w.reader.reads, 1);
-  EXPECT_NE(list, nullptr);
+  EXPECT_NE(list, std::nullopt);
 }
 
 TEST_F(V3ServerTest, HealthReadNeedsNoKey) {  // HTTP-04
   absl::Status status = absl::UnknownError("none");
-  w.v3->health_read(w.context(), V3Server::Consistency::local, [&](absl::Status s) { status = s; });
+  v3.health_read(w.context(), api::Consistency::local, [&](absl::Status s) { status = s; });
   EXPECT_TRUE(status.ok());
   w.reader.set(error(EtcdError::timeout));
-  w.v3->health_read(w.context(), V3Server::Consistency::linearizable, [&](absl::Status s) { status = s; });
+  v3.health_read(w.context(), api::Consistency::linearizable, [&](absl::Status s) { status = s; });
   w.world.run_ready();
   EXPECT_TRUE(is(status, EtcdError::timeout));
 }
 
 TEST_F(V3ServerTest, HashAndDefragment) {  // MNT-06, MNT-07, VD-05
   w.put("a", "1");
-  std::unique_ptr<pb::HashKVResponse> hash;
-  w.v3->hash_kv(w.context(), {}, Revision(0),
-                [&](absl::StatusOr<std::unique_ptr<pb::HashKVResponse>> r) { hash = *std::move(r); });
+  Reply<pb::HashKVResponse> now, future;
+  Reply<pb::HashResponse> whole;
+  v3.hash_kv(w.context(), client, Revision(0), now.done());
+  v3.hash_kv(w.context(), client, Revision(9), future.done());
+  v3.hash(w.context(), client, whole.done());
   w.world.run_ready();
-  EXPECT_EQ(hash->hash_revision(), 2);
-  EXPECT_EQ(hash->compact_revision(), -1);
-  EXPECT_EQ(hash->header().revision(), 2);
-  absl::Status status;
-  w.v3->hash_kv(w.context(), {}, Revision(9),
-                [&](absl::StatusOr<std::unique_ptr<pb::HashKVResponse>> r) { status = r.status(); });
-  w.world.run_ready();
-  EXPECT_TRUE(is(status, EtcdError::future_rev));
-  std::unique_ptr<pb::HashResponse> whole;
-  w.v3->hash(w.context(), {}, [&](absl::StatusOr<std::unique_ptr<pb::HashResponse>> r) { whole = *std::move(r); });
-  w.world.run_ready();
-  EXPECT_EQ(whole->hash(), 42u);
-  EXPECT_EQ(whole->header().revision(), 5);
+  EXPECT_EQ(now.get().value().hash_revision(), 2);
+  EXPECT_EQ(now.get().value().compact_revision(), -1);
+  EXPECT_EQ(now.get().value().header().revision(), 2);
+  EXPECT_TRUE(is(future.get().status(), EtcdError::future_rev));
+  EXPECT_EQ(whole.get().value().hash(), 42u);
+  EXPECT_EQ(whole.get().value().header().revision(), 5);
 }
 
 // Calls wait while one runs. They share the next run, unless their clients have gone.
 TEST_F(V3ServerTest, EqualCallsShareARun) {
   w.put("a", "1");
-  bool gone = false;
   int answers = 0;
-  const auto hash = [&](api::Requester client, int revision) {
-    w.v3->hash_kv(w.context(), client, Revision(revision),
-                  [&](absl::StatusOr<std::unique_ptr<pb::HashKVResponse>> r) { answers += r.ok(); });
+  const auto hash = [&](const limits::Requester& client, int revision) {
+    v3.hash_kv(w.context(), client, Revision(revision),
+               [&](const absl::StatusOr<std::string>& r) { answers += r.ok(); });
   };
-  for (int i = 0; i < 100; ++i) hash({}, 0);
-  for (int i = 0; i < 5; ++i) hash(client_that_leaves(gone), 2);
-  gone = true;
+  for (int i = 0; i < 100; ++i) hash(limits::kOwnRequest, 0);
+  for (int i = 0; i < 5; ++i) hash(client, 2);
+  client.leave();
   w.world.run_ready();
   EXPECT_EQ(answers, 100);
   EXPECT_EQ(w.member.hashes, 2);
 
-  for (int i = 0; i < 500; ++i) w.v3->defragment(w.context(), client_that_leaves(gone), [](const absl::Status&) {});
+  for (int i = 0; i < 500; ++i) v3.defragment(w.context(), client, [](const absl::StatusOr<std::string>&) {});
   w.world.run_ready();
   EXPECT_EQ(w.member.defragmentations, 0);
 }
 
 TEST_F(V3ServerTest, RunsOfAClientAreLimited) {
-  const bool gone = false;
   int refused = 0;
   for (int i = 0; i < 100; ++i)
-    w.v3->hash_kv(w.context(), client_that_leaves(gone), Revision(i + 1),
-                  [&](absl::StatusOr<std::unique_ptr<pb::HashKVResponse>> r) {
-                    refused += is(r.status(), EtcdError::too_many_requests);
-                  });
+    v3.hash_kv(w.context(), client, Revision(i + 1),
+               [&](const absl::StatusOr<std::string>& r) { refused += is(r.status(), EtcdError::too_many_requests); });
   w.world.run_ready();
   EXPECT_EQ(refused, 100 - 1 - SharedRuns<absl::Status>::kRunsPerHostMax);
 }
 
 TEST_F(V3ServerTest, OpenSnapshotsAreLimited) {
-  const bool gone = false;
-  std::vector<V3Server::ClientSnapshot> open;
+  std::vector<std::unique_ptr<api::DatabaseSnapshot>> open;
   size_t refused = 0;
-  const auto snapshot = [&](api::Requester client) {
-    w.v3->snapshot(w.context(), client, [&](absl::StatusOr<V3Server::ClientSnapshot> s) {
+  const auto snapshot = [&](const limits::Requester& client) {
+    v3.snapshot(w.context(), client, [&](absl::StatusOr<std::unique_ptr<api::DatabaseSnapshot>> s) {
       if (s.ok()) open.push_back(*std::move(s));
       refused += is(s.status(), EtcdError::too_many_requests);
     });
   };
   constexpr size_t kCalls = 20, kOfAConnection = 8;
-  for (size_t i = 0; i < kCalls; ++i) snapshot(client_that_leaves(gone));
+  for (size_t i = 0; i < kCalls; ++i) snapshot(client);
   w.world.run_ready();
   EXPECT_EQ(open.size(), kOfAConnection);
   EXPECT_EQ(refused, kCalls - kOfAConnection);
   EXPECT_EQ(w.member.snapshots, 2);  // opened for all of them
   open.clear();
-  snapshot(client_that_leaves(gone));
+  snapshot(client);
   w.world.run_ready();
   EXPECT_EQ(open.size(), 1u);
 }

@@ -1,4 +1,5 @@
-// Test fixture for V3Server with a real store. The test sets the member's state, and proposals are applied at once.
+// V3World has what V3Server's parts need, with a real store.
+// The test sets the member's state, and proposals are applied at once.
 #pragma once
 
 #include <map>
@@ -338,14 +339,12 @@ class FakeReader : public consensus::LinearizableReader {
 };
 
 struct V3World {
-  explicit V3World(V3Server::Options options = {})
+  V3World()
       : backend(backend::make_memory_engine(std::make_shared<backend::MemoryImage>()), {},
                 world.backend_environment()) {
     auto opened = mvcc::Store::open(backend, leases, {}, {world.background, world.metrics, world.log});
     member.store_now = *std::move(opened);
     member.feed = std::make_shared<mvcc::WatchFeed>(member.store_now, metrics);
-    v3.emplace(V3Server::Parts{proposer, reader, member, member, access, passwords, ids, world.clock, metrics, log},
-               options);
   }
 
   consensus::CallContext context() {
@@ -373,35 +372,6 @@ struct V3World {
   FakeMember member;
   FakeProposer proposer{member};
   FakeReader reader;
-  std::optional<V3Server> v3;
 };
-
-// A client that has gone once `gone` is true.
-inline api::Requester client_that_leaves(const bool& gone) {
-  static constexpr api::Requester::Methods kMethods = {[](const void* gone) { return *static_cast<const bool*>(gone); },
-                                                       [](const void*) -> std::string_view { return "10.0.0.1:4000"; }};
-  return {&kMethods, &gone};
-}
-
-inline etcdserverpb::RangeRequest all_keys() {
-  etcdserverpb::RangeRequest request;
-  request.set_key(std::string(1, '\0'));
-  request.set_range_end(std::string(1, '\0'));
-  return request;
-}
-
-inline absl::StatusOr<etcdserverpb::RangeResponse> ask_range(V3World& w, const etcdserverpb::RangeRequest& request,
-                                                             api::Requester client = {}) {
-  std::optional<absl::StatusOr<std::string>> answer;
-  const std::string bytes = request.SerializeAsString();
-  w.v3->range(w.context(), *api::parse_range(bytes), client,
-              [&](absl::StatusOr<std::string> a) { answer = std::move(a); });
-  w.world.run_ready();
-  if (!answer) return absl::InternalError("no answer");
-  if (!answer->ok()) return answer->status();
-  etcdserverpb::RangeResponse response;
-  if (!response.ParseFromString(**answer)) return absl::InternalError("malformed");
-  return response;
-}
 
 }  // namespace holdfast::server

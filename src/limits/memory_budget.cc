@@ -1,8 +1,8 @@
-#include "net/memory_budget.h"
+#include "limits/memory_budget.h"
 
 #include <utility>
 
-namespace holdfast::net {
+namespace holdfast::limits {
 MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, const std::string& ports)
     : limits_(limits),
       held_metric_(metrics.gauge("holdfast_connections_memory_bytes",
@@ -23,7 +23,7 @@ MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, co
   publish_limit("all", limits.total);
 }
 
-MemoryShare::MemoryShare(MemoryBudget* budget, const std::string& host) : budget_(budget) {
+MemoryShare::MemoryShare(MemoryBudget* budget, HostId host) : budget_(budget) {
   if (budget_ == nullptr) return;
   std::lock_guard lock(budget_->mutex_);
   host_ = budget_->hosts_.try_emplace(host).first;
@@ -57,4 +57,4 @@ void MemoryShare::report(int64_t bytes) {
   budget_->held_metric_.add(static_cast<double>(growth));
 }
 
-}  // namespace holdfast::net
+}  // namespace holdfast::limits

@@ -12,8 +12,9 @@
 
 #include "env/clock.h"
 #include "env/metrics.h"
+#include "limits/client_id.h"
 
-namespace holdfast::net {
+namespace holdfast::limits {
 
 struct MemoryLimits {
   // Enough for a hundred of the largest requests. It limits requests and unread answers separately; a single answer may
@@ -48,7 +49,7 @@ class MemoryBudget {
     std::atomic<int64_t> held{0};
     size_t connections = 0;
   };
-  using Hosts = std::map<std::string, Host>;
+  using Hosts = std::map<HostId, Host>;
 
   const MemoryLimits limits_;
   std::atomic<int64_t> held_{0};
@@ -62,7 +63,7 @@ class MemoryBudget {
 // One connection's share of the budget. Belongs to the connection's I/O thread.
 class MemoryShare {
  public:
-  MemoryShare(MemoryBudget* budget, const std::string& host);  // null: only the limit for a connection applies
+  MemoryShare(MemoryBudget* budget, HostId host);  // null: only the limit for a connection applies
   MemoryShare(const MemoryShare&) = delete;
   MemoryShare& operator=(const MemoryShare&) = delete;
   ~MemoryShare();
@@ -96,4 +97,4 @@ class MemoryShare {
   int64_t reported_ = 0;
 };
 
-}  // namespace holdfast::net
+}  // namespace holdfast::limits

@@ -1,0 +1,44 @@
+// A Requester tells work that takes long who waits for its result, and whether it should stop. gRPC calls and HTTP
+// exchanges are Requesters.
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+
+#include "limits/client_id.h"
+
+namespace holdfast::limits {
+
+enum class StopReason : uint8_t {
+  none,
+  gone,          // the client has cancelled the call, or its deadline has passed
+  held_back,     // the client has too many unread answers; the read is repeated later
+  budget_spent,  // the read takes too long for this thread; it is repeated on another one
+  enough,        // whoever visits the pairs needs no further ones
+};
+
+// Thread-safe. Must exist until its request is answered.
+class Requester {
+ public:
+  // Returns none, gone or held_back.
+  virtual StopReason stop_reason() const = 0;
+  virtual ClientId client_id() const = 0;
+  // For logs: "10.0.0.1:40312".
+  virtual std::string_view address() const = 0;
+
+  bool gone() const { return stop_reason() == StopReason::gone; }
+
+ protected:
+  ~Requester() = default;
+};
+
+// The requester of the member's own work. It always waits.
+class OwnRequest final : public Requester {
+ public:
+  StopReason stop_reason() const override { return StopReason::none; }
+  ClientId client_id() const override { return {}; }
+  std::string_view address() const override { return {}; }
+};
+inline constexpr OwnRequest kOwnRequest{};
+
+}  // namespace holdfast::limits

@@ -1,0 +1,1 @@
+holdfast_test(limits_test SOURCES limits_test.cc DEPENDS limits)

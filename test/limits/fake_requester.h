@@ -1,0 +1,24 @@
+// FakeRequester is a client whose address and patience a test sets.
+#pragma once
+
+#include <string>
+
+#include "limits/requester.h"
+
+namespace holdfast::limits {
+
+struct FakeRequester final : Requester {
+  explicit FakeRequester(const std::string& host = "10.0.0.1", uint64_t port = 1)
+      : id{HostId(host), port}, text(host + ":" + std::to_string(port)) {}
+
+  StopReason stop_reason() const override { return reason; }
+  ClientId client_id() const override { return id; }
+  std::string_view address() const override { return text; }
+  void leave() { reason = StopReason::gone; }
+
+  ClientId id;
+  std::string text;
+  StopReason reason = StopReason::none;
+};
+
+}  // namespace holdfast::limits
