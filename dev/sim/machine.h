@@ -173,7 +173,7 @@ class Machine {
   env::Duration read_time_max{0};
   // See WatchHub::Options. Set them before the first call of watch_hub().
   size_t fragment_bytes_max = 2 << 20;
-  int watch_scans_max = mvcc::WatchHub::kScansMax;
+  int watch_scans_max = mvcc::kWatchScansMax;
 
  private:
   class Link;

@@ -1,0 +1,51 @@
+// WatchScans sends past changes from the store to the watchers of a WatchHub that are behind. A few scans run at the same
+// time, in small slices. One scan serves many watchers, and takes in others when it reaches their revisions. When it has
+// caught up, its watchers are synced. Private to mvcc/.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <memory>
+#include <optional>
+
+#include "mvcc/store.h"
+#include "mvcc/watch_fanout.h"
+#include "mvcc/watch_sender.h"
+#include "mvcc/watcher_table.h"
+
+namespace holdfast::mvcc {
+
+class WatchScans {
+ public:
+  WatchScans(WatcherTable& table, WatchSender& sender, const WatchHubOptions& options)
+      : table_(table), sender_(sender), options_(options) {}
+
+  // Whether a scan that has caught up may add its watchers to the synced ones. It may not during their fan-out.
+  enum class Joining : uint8_t { allowed, later };
+  // Starts scans for waiting watchers, and runs one slice of each scan. Returns false if there was none.
+  bool run(Store& store, Joining joining);
+  // Makes the synced watchers read the changes after the table's position, up to `to`, from the store.
+  void take_over_synced(Revision to);
+  // True while a scan's fan-out ends at the table's position. Live events must wait for it, or the scan might never catch up.
+  bool is_finishing() const;
+  // Ends all scans. There must be no watchers.
+  void clear() {
+    scan_next_ = {};
+    fanouts_ = {};
+  }
+
+ private:
+  std::optional<uint8_t> free_group() const;
+  bool start_scan();
+  bool run_slice(uint8_t group, Store& store);
+  void finish_scan(uint8_t group);
+  void cancel_compacted(uint8_t group, Revision compacted);
+
+  WatcherTable& table_;
+  WatchSender& sender_;
+  const WatchHubOptions& options_;
+  std::array<int64_t, kGroups> scan_next_{};                   // each scan's first revision not yet read; 0: no scan
+  std::array<std::unique_ptr<WatchFanout>, kGroups> fanouts_;  // null for most groups
+};
+
+}  // namespace holdfast::mvcc

@@ -1,0 +1,100 @@
+// WatchSender matches events against a group of watchers, and encodes and sends the responses of one WatchHub. It counts
+// the matches and bytes of a turn of the event loop. A response of megabytes is first measured, in several turns, and
+// then encoded while the client reads it. Private to mvcc/.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/container/btree_map.h"
+#include "mvcc/watch_events.h"
+#include "mvcc/watch_feed.h"
+#include "mvcc/watcher_table.h"
+
+namespace holdfast::mvcc {
+
+class LargeWatchResponse;
+
+class WatchSender {
+ public:
+  struct Parts {
+    WatcherTable& table;
+    const WatchFeed& feed;
+    const env::Executor& executor;
+    WatchMetrics& metrics;
+    const WatchHubOptions& options;
+    std::function<void()> wake;  // continue_large_response() must follow
+  };
+  explicit WatchSender(Parts parts);
+  ~WatchSender();
+
+  // --- matches ---
+  struct Hit {
+    uint32_t watcher;
+    uint32_t event;
+    auto operator<=>(const Hit&) const = default;
+  };
+  // Starts to count the matches of a turn.
+  void reset_matches() { matches_left_ = static_cast<int64_t>(options_.thresholds.watch_turn_matches); }
+  void clear_hits() { hits_.clear(); }
+  size_t hits() const { return hits_.size(); }
+  // Adds a hit for each watcher of `matcher` that wants this event. Returns false if there are none. After too many
+  // matches, it adds nothing and returns true. The first `free_matches` don't count.
+  bool collect(const WatchMatcher& matcher, std::string_view key, bool deleted, Revision revision, uint32_t event,
+               int64_t free_matches = 0);
+  // If true, the hits are incomplete, and the events need a WatchFanout.
+  bool has_too_many_matches() const { return matches_left_ < 0; }
+
+  // --- responses ---
+  // Sends the hits, which are among `count` events from `first` on. A watcher gets all its events in one response. If
+  // its stream's outbox is full, it gets none of them now and is parked.
+  void tell_hits(const WatchEvents& events, size_t first, size_t count, WatchResponses::Header header);
+  // Sends events to one watcher. Returns false if its stream's outbox is full.
+  bool tell(uint32_t watcher, std::span<const uint32_t> list, WatchResponses& responses);
+  WatchResponses::FindPair pair_finder() {
+    return [this](std::string_view key, Revision at) { return find_pair(key, at); };
+  }
+  // Sends a response without events. `fields` follow the header and the id.
+  void send_control(WatchStream& stream, Revision revision, int64_t id, std::string_view fields);
+  // Cancels a watcher whose next revision was compacted. The response header has revision 0 (WAT-11, TRP-16).
+  void cancel_compacted(uint32_t watcher, Revision compacted);
+  size_t turn_bytes() const { return turn_bytes_; }
+  void reset_turn_bytes() { turn_bytes_ = 0; }
+  size_t take_events_sent() { return std::exchange(events_sent_, 0); }
+
+  // --- large responses ---
+  // Returns the first hit of each watcher that has many of `events` among the hits and can get them in pieces.
+  std::vector<Hit> find_large_responses(const WatchEvents& events);
+  // Takes the watcher out of its group. It must have received everything before `from`.
+  void start_large_response(uint32_t watcher, Revision from, Revision to);
+  bool has_large_responses() const { return !large_.empty(); }
+  // Measures the next one for a turn, and sends it if its size is then known.
+  void continue_large_response();
+  // Must be called before a watcher is removed.
+  void drop_large_response(uint32_t watcher);
+
+ private:
+  std::string find_pair(std::string_view key, Revision at);
+  void end_measuring(WatchStream& stream);
+
+  WatcherTable& table_;
+  const WatchFeed& feed_;
+  const env::Executor& executor_;
+  WatchMetrics& metrics_;
+  const WatchHubOptions& options_;
+  const std::function<void()> wake_;
+  std::vector<Hit> hits_;
+  std::vector<uint32_t> list_;
+  int64_t matches_left_ = 0;
+  size_t turn_bytes_ = 0;
+  size_t events_sent_ = 0;
+  absl::btree_map<uint32_t, std::unique_ptr<LargeWatchResponse>> large_;  // being measured, by watcher
+  uint32_t large_turn_ = 0;                                               // the watcher that had the last turn
+};
+
+}  // namespace holdfast::mvcc

@@ -1,0 +1,76 @@
+// These types connect a WatchHub to its user. A WatchSink receives the responses of one stream, WatchOptions describes
+// one watcher, and all hubs share WatchMetrics.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "base/pieces.h"
+#include "base/shared_bytes.h"
+#include "base/thresholds.h"
+#include "base/types.h"
+#include "env/clock.h"
+#include "env/metrics.h"
+
+namespace holdfast::mvcc {
+
+// The metrics of watches (MET-27, MET-31), shared by all hubs.
+struct WatchMetrics {
+  explicit WatchMetrics(env::Metrics& metrics);
+
+  env::Gauge& streams;
+  env::Gauge& watchers;
+  env::Gauge& slow_watchers;
+  env::Counter& events;
+  // Time to send one revision, or one slice of a scan, to all its watchers in a hub. etcd measures each response.
+  env::Histogram& events_seconds;
+  env::Histogram& seconds_per_event;
+  env::Histogram& control_seconds;
+  env::Histogram& progress_seconds;
+};
+
+// Receives the responses of one stream. `head` and `tail` together are one serialized WatchResponse; the tail is shared
+// with other streams.
+class WatchSink {
+ public:
+  virtual ~WatchSink() = default;
+  // Must not call the hub.
+  virtual void send(std::string head, SharedBytes tail) = 0;
+  // A sink that returns true gets large responses through send_pieces(). If they fail, it must end the stream.
+  virtual bool takes_pieces() const { return false; }
+  virtual void send_pieces(std::unique_ptr<Pieces> response) {}
+  // Bytes that were sent but not yet accepted by the client's connection. When this has dropped enough, the owner must
+  // call WatchHub::on_drained.
+  virtual size_t waiting_bytes() const = 0;
+  // The client's address, for statistics.
+  virtual std::string_view client() const { return {}; }
+};
+
+struct WatchOptions {
+  std::string_view key;  // not empty
+  std::string_view end;  // end of the range, as in RangeOptions; "\0": no end
+  int64_t id = 0;        // 0: the hub chooses one
+  Revision start;        // 0: only new changes
+  bool prev_kv = false;
+  bool fragment = false;
+  bool progress_notify = false;
+  bool no_put = false;
+  bool no_delete = false;
+};
+
+inline constexpr int kWatchScansMax = 4;
+
+struct WatchHubOptions {
+  // Appends the response header (field 1) with this revision.
+  std::function<void(std::string&, Revision)> append_header;
+  // Responses of at least this size are split if the client asked for fragments (WAT-15).
+  size_t fragment_bytes_max = 0;
+  env::Duration progress_interval = std::chrono::minutes(10);
+  Thresholds thresholds = {};
+  int scans_max = kWatchScansMax;  // from 1 to kWatchScansMax
+};
+
+}  // namespace holdfast::mvcc
