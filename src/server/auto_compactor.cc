@@ -12,40 +12,27 @@ constexpr int kSamplesPerInterval = 10;
 constexpr env::Duration kRevisionInterval = std::chrono::minutes(5);
 constexpr env::Duration kLongestInterval = std::chrono::hours(1);
 
+env::Duration interval_of(const startup::AutoCompaction& options) {
+  using Mode = startup::AutoCompaction::Mode;
+  if (options.mode == Mode::periodic) return std::min(options.period, kLongestInterval) / kSamplesPerInterval;
+  return options.mode == Mode::off ? env::Duration::zero() : kRevisionInterval;
+}
+
 }  // namespace
 
 AutoCompactor::AutoCompactor(Parts parts, startup::AutoCompaction options)
-    : parts_(std::move(parts)),
+    : PeriodicJob(parts.executor, interval_of(options), FirstRun::after_interval),
+      parts_(std::move(parts)),
       options_(options),
       compact_interval_(std::min(options.period, kLongestInterval)),
       wait_(options.period) {}
 
-AutoCompactor::~AutoCompactor() { parts_.executor.cancel(timer_); }
-
-env::Duration AutoCompactor::interval() const {
-  return options_.mode == startup::AutoCompaction::Mode::periodic ? compact_interval_ / kSamplesPerInterval
-                                                                  : kRevisionInterval;
+void AutoCompactor::on_start() {
+  last_success_ = parts_.executor.now();
+  if (options_.mode == startup::AutoCompaction::Mode::periodic) sample();
 }
 
-void AutoCompactor::start() {
-  if (options_.mode == startup::AutoCompaction::Mode::off) return;
-  parts_.executor.post([this] {
-    last_success_ = parts_.executor.now();
-    if (options_.mode == startup::AutoCompaction::Mode::periodic) sample();
-    timer_ = parts_.executor.post_after(interval(), [this] { step(); });
-  });
-}
-
-void AutoCompactor::stop() {
-  parts_.executor.post([this] {
-    stopped_ = true;
-    parts_.executor.cancel(std::exchange(timer_, 0));
-  });
-}
-
-void AutoCompactor::step() {
-  if (stopped_) return;
-  timer_ = parts_.executor.post_after(interval(), [this] { step(); });
+void AutoCompactor::run() {
   if (options_.mode == startup::AutoCompaction::Mode::periodic) {
     step_periodic();
     sample();
@@ -56,7 +43,7 @@ void AutoCompactor::step() {
 
 void AutoCompactor::sample() {
   samples_.push_back(parts_.current_revision());
-  const size_t kept = static_cast<size_t>(options_.period / interval()) + 1;
+  const size_t kept = static_cast<size_t>(options_.period / interval_of(options_)) + 1;
   if (samples_.size() > kept) samples_.pop_front();
 }
 

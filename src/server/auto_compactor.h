@@ -12,12 +12,12 @@
 #include "base/log.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
-#include "server/background_job.h"
+#include "server/periodic_job.h"
 #include "startup/member_config.h"
 
 namespace holdfast::server {
 
-class AutoCompactor : public BackgroundJob {
+class AutoCompactor : public PeriodicJob {
  public:
   struct Parts {
     env::Executor& executor;
@@ -27,27 +27,20 @@ class AutoCompactor : public BackgroundJob {
     Logger& log;
   };
   AutoCompactor(Parts parts, startup::AutoCompaction options);
-  ~AutoCompactor() override;
-
-  std::string_view name() const override { return "auto-compaction"; }
-  void start() override;
-  void stop() override;
 
  private:
-  void step();
+  void on_start() override;
+  void run() override;
   void step_periodic();
   void step_revision();
   void compact(Revision revision);
   void on_compacted(Revision revision, const absl::Status& status, env::Instant began);
   void sample();
-  env::Duration interval() const;
 
   Parts parts_;
   const startup::AutoCompaction options_;
   const env::Duration compact_interval_;  // between two periodic compactions
-  bool stopped_ = false;
   bool compacting_ = false;
-  env::TimerId timer_ = 0;
   std::deque<Revision> samples_;  // oldest first; the front is the next one to compact to
   Revision last_;
   env::Instant last_success_;

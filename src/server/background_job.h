@@ -4,7 +4,6 @@
 // AfterReplayJob is the base class of jobs that wait until the member has replayed its committed log entries.
 #pragma once
 
-#include <string_view>
 #include <utility>
 
 #include "consensus/listeners.h"
@@ -16,7 +15,6 @@ namespace holdfast::server {
 class BackgroundJob {
  public:
   virtual ~BackgroundJob() = default;
-  virtual std::string_view name() const = 0;
   // Called once, on any thread, when the member starts.
   virtual void start() = 0;
   // Called once, on any thread. The job starts no new work afterwards, but work that is already running may finish.

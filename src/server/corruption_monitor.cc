@@ -65,31 +65,24 @@ CompactionVerdict judge(MemberId self, const mvcc::CompactionHash& own, const st
 }
 
 CorruptionMonitor::CorruptionMonitor(Parts parts, startup::CorruptionChecks checks, env::Duration request_timeout)
-    : parts_(std::move(parts)), checks_(checks), request_timeout_(request_timeout) {}
-
-CorruptionMonitor::~CorruptionMonitor() {
-  parts_.executor.cancel(data_timer_);
-  parts_.executor.cancel(compaction_timer_);
-}
+    : parts_(std::move(parts)),
+      checks_(checks),
+      request_timeout_(request_timeout),
+      data_checks_(parts_.executor, checks.interval, PeriodicJob::FirstRun::after_interval, [this] { check_data(); }),
+      compaction_checks_(parts_.executor, checks.compactions ? checks.compaction_interval : env::Duration::zero(),
+                         PeriodicJob::FirstRun::after_interval, [this] { check_compactions(); }) {}
 
 void CorruptionMonitor::start() {
-  parts_.executor.post([this] {
-    if (checks_.interval > env::Duration::zero()) {
-      parts_.log.info("enabled corruption checking",
-                      {{"local-member-id", parts_.member.member_id()}, {"interval", go_duration(checks_.interval)}});
-      data_timer_ = parts_.executor.post_after(checks_.interval, [this] { check_data(); });
-    }
-    if (checks_.compactions)
-      compaction_timer_ = parts_.executor.post_after(checks_.compaction_interval, [this] { check_compactions(); });
-  });
+  if (checks_.interval > env::Duration::zero())
+    parts_.log.info("enabled corruption checking",
+                    {{"local-member-id", parts_.member.member_id()}, {"interval", go_duration(checks_.interval)}});
+  data_checks_.start();
+  compaction_checks_.start();
 }
 
 void CorruptionMonitor::stop() {
-  parts_.executor.post([this] {
-    stopped_ = true;
-    parts_.executor.cancel(std::exchange(data_timer_, 0));
-    parts_.executor.cancel(std::exchange(compaction_timer_, 0));
-  });
+  data_checks_.stop();
+  compaction_checks_.stop();
 }
 
 void CorruptionMonitor::ask_others(Revision revision, WithHashes then) {
@@ -152,7 +145,7 @@ void CorruptionMonitor::check_initially(UniqueFunction<void(absl::Status)> done)
 void CorruptionMonitor::own_hash(WithHash then) {
   parts_.operations.hash_kv(parts_.executor, Revision(0),
                             [this, then = std::move(then)](absl::StatusOr<mvcc::HashResult> hash) mutable {
-                              if (stopped_) return;
+                              if (stopped()) return;
                               if (hash.ok()) return then(*hash);
                               checking_data_ = false;
                               parts_.log.warn("failed to check hash KV", {{"error", message(hash.status())}});
@@ -160,18 +153,16 @@ void CorruptionMonitor::own_hash(WithHash then) {
 }
 
 void CorruptionMonitor::check_data() {
-  if (stopped_) return;
-  data_timer_ = parts_.executor.post_after(checks_.interval, [this] { check_data(); });
   if (checking_data_ || !leads()) return;
   checking_data_ = true;
   own_hash([this](const mvcc::HashResult& before) {
     ask_others(before.hash_revision, [this, before](PeerHashes others) {
-      if (stopped_) return;
+      if (stopped()) return;
       // After this linearizable read, this member has applied everything that the others had applied when they
       // answered.
       parts_.reader.wait_read({.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
                               [this, before, others = std::move(others)](const absl::Status& read) mutable {
-                                if (stopped_) return;
+                                if (stopped()) return;
                                 if (read.ok()) return compare_data(before, others);
                                 checking_data_ = false;
                                 parts_.log.warn("failed to check hash KV", {{"error", message(read)}});
@@ -200,8 +191,6 @@ void CorruptionMonitor::compare_data(const mvcc::HashResult& before, const PeerH
 // --- check by compaction hashes ---
 
 void CorruptionMonitor::check_compactions() {
-  if (stopped_) return;
-  compaction_timer_ = parts_.executor.post_after(checks_.compaction_interval, [this] { check_compactions(); });
   if (checking_compactions_ || !leads()) return;
   parts_.log.info("starting compact hash check",
                   {{"local-member-id", parts_.member.member_id()}, {"timeout", go_duration(request_timeout_)}});
@@ -221,7 +210,7 @@ void CorruptionMonitor::check_compaction(std::vector<mvcc::CompactionHash> newes
   if (next >= newest_first.size()) return finish(newest_first.size());
   const Revision revision = newest_first[next].revision;
   ask_others(revision, [this, finish, next, newest_first = std::move(newest_first)](const PeerHashes& others) mutable {
-    if (stopped_) return;
+    if (stopped()) return;
     if (!others.empty() && judge_compaction(newest_first[next], others)) return finish(next + 1);
     check_compaction(std::move(newest_first), next + 1);
   });
@@ -258,7 +247,7 @@ bool CorruptionMonitor::judge_compaction(const mvcc::CompactionHash& own, const 
 void CorruptionMonitor::report(MemberId member) {
   raise_alarm(
       parts_.proposer, parts_.executor, member, etcdserverpb::CORRUPT, [this, member](const absl::Status& status) {
-        if (stopped_ || status.ok()) return;
+        if (stopped() || status.ok()) return;
         parts_.log.warn("failed to raise the alarm CORRUPT", {{"member-id", member}, {"error", message(status)}});
       });
 }

@@ -19,7 +19,7 @@
 #include "env/executor.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
-#include "server/background_job.h"
+#include "server/periodic_job.h"
 #include "startup/member_config.h"
 #include "startup/remote_cluster.h"
 
@@ -72,14 +72,12 @@ class CorruptionMonitor : public BackgroundJob {
     Logger& log;
   };
   CorruptionMonitor(Parts parts, startup::CorruptionChecks checks, env::Duration request_timeout);
-  ~CorruptionMonitor() override;
 
   // Thread-safe; must be called before start(). Returns DataLoss if another member has different data at the same
   // revision. Returns OK if no other member answers, for example when the whole cluster starts. `done` runs on the
   // executor.
   void check_initially(UniqueFunction<void(absl::Status)> done);
 
-  std::string_view name() const override { return "corruption"; }
   void start() override;
   void stop() override;
 
@@ -97,17 +95,16 @@ class CorruptionMonitor : public BackgroundJob {
   bool judge_compaction(const mvcc::CompactionHash& own, const PeerHashes& others);
   void report(MemberId member);  // raises the alarm CORRUPT
   void own_hash(WithHash then);
+  bool stopped() const { return data_checks_.stopped(); }
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
 
   const Parts parts_;
   const startup::CorruptionChecks checks_;
   const env::Duration request_timeout_;
-  bool stopped_ = false;
   bool checking_data_ = false;
   bool checking_compactions_ = false;
   Revision newest_equal_;  // newest compaction whose hashes were equal on all members
-  env::TimerId data_timer_ = 0;
-  env::TimerId compaction_timer_ = 0;
+  PeriodicTask data_checks_, compaction_checks_;
 };
 
 // raise_alarm() raises an alarm for a member through raft: out of space, or corrupt data (etcd server.go, corrupt.go;

@@ -100,29 +100,11 @@ bool all_run(const startup::MemberVersions& versions, const Version& target) {
 }
 
 DowngradeMonitor::DowngradeMonitor(Parts parts, env::Duration interval, env::Duration request_timeout)
-    : parts_(std::move(parts)), interval_(interval), request_timeout_(request_timeout) {}
+    : PeriodicJob(parts.executor, interval, FirstRun::after_interval),
+      parts_(std::move(parts)),
+      request_timeout_(request_timeout) {}
 
-DowngradeMonitor::~DowngradeMonitor() { parts_.executor.cancel(timer_); }
-
-void DowngradeMonitor::start() {
-  if (interval_ <= env::Duration::zero()) return;
-  parts_.executor.post([this] { arm(); });
-}
-
-void DowngradeMonitor::stop() {
-  parts_.executor.post([this] {
-    stopped_ = true;
-    parts_.executor.cancel(std::exchange(timer_, 0));
-  });
-}
-
-void DowngradeMonitor::arm() {
-  timer_ = parts_.executor.post_after(interval_, [this] { check(); });
-}
-
-void DowngradeMonitor::check() {
-  if (stopped_) return;
-  arm();
+void DowngradeMonitor::run() {
   const auto cluster = parts_.member.cluster();
   if (busy_ || !cluster->downgrade().enabled || parts_.member.leader() != parts_.member.member_id()) return;
   const auto target = membership::parse_version(cluster->downgrade().target_version);
@@ -130,7 +112,7 @@ void DowngradeMonitor::check() {
   busy_ = true;
   parts_.ask([this, target = *target](const startup::MemberVersions& versions) {
     busy_ = false;
-    if (stopped_ || !all_run(versions, target)) return;
+    if (stopped() || !all_run(versions, target)) return;
     parts_.log.info("the cluster has been downgraded", {{"cluster-version", target.to_string()}});
     end();
   });

@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
-#include "server/background_job.h"
+#include "server/periodic_job.h"
 #include "server/version_monitor.h"
 
 namespace holdfast::server {
@@ -44,7 +44,7 @@ class Downgrades {
 
 // Ends a downgrade once all members run the target version. Checks this every `interval` while this member is the
 // leader.
-class DowngradeMonitor : public BackgroundJob {
+class DowngradeMonitor : public PeriodicJob {
  public:
   struct Parts {
     env::Executor& executor;
@@ -55,23 +55,14 @@ class DowngradeMonitor : public BackgroundJob {
   };
   // `interval`: --downgrade-check-time; 0: off.
   DowngradeMonitor(Parts parts, env::Duration interval, env::Duration request_timeout);
-  ~DowngradeMonitor() override;
-
-  std::string_view name() const override { return "downgrade"; }
-  void start() override;
-  void stop() override;
 
  private:
-  void arm();
-  void check();
+  void run() override;
   void end();
 
   const Parts parts_;
-  const env::Duration interval_;
   const env::Duration request_timeout_;
-  bool stopped_ = false;
   bool busy_ = false;
-  env::TimerId timer_ = 0;
 };
 
 // Returns whether every member runs `target`. Ignores patch versions.

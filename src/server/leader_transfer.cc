@@ -92,20 +92,6 @@ void LeaderTransfer::hand_over(env::Executor& executor, Done done) {
   begin(executor, executor.now() + options_.request_timeout, longest, Patience::while_connected, std::move(done));
 }
 
-void StallMonitor::start() {
-  parts_.executor.post([this] {
-    since_ = parts_.executor.now();
-    check();
-  });
-}
-
-void StallMonitor::stop() {
-  parts_.executor.post([this] {
-    stopped_ = true;
-    parts_.executor.cancel(std::exchange(timer_, 0));
-  });
-}
-
 bool StallMonitor::is_stalled() {
   const env::Instant now = parts_.executor.now();
   const Index applied = parts_.member.applied();
@@ -131,9 +117,7 @@ bool StallMonitor::disk_hangs() {
   return false;
 }
 
-void StallMonitor::check() {
-  if (stopped_) return;
-  timer_ = parts_.executor.post_after(options_.interval, [this] { check(); });
+void StallMonitor::run() {
   const bool stalled = is_stalled();
   if (parts_.member.leader() != parts_.member.member_id() || parts_.member.cluster()->voters().size() <= 1) return;
   if (!disk_hangs() && !stalled) return;

@@ -15,7 +15,7 @@
 #include "consensus/peers.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
-#include "server/background_job.h"
+#include "server/periodic_job.h"
 
 namespace holdfast::server {
 
@@ -58,7 +58,7 @@ class LeaderTransfer {
 // StallMonitor hands leadership over if this member leads while a disk hangs, or while committed entries aren't
 // applied. Clients would wait for this leader, while another member could serve them. A long entry is no reason: the
 // apply thread is busy then, and it would be as busy on any other member.
-class StallMonitor : public BackgroundJob {
+class StallMonitor : public PeriodicJob {
  public:
   struct Parts {
     env::Executor& executor;
@@ -72,15 +72,14 @@ class StallMonitor : public BackgroundJob {
     env::Duration interval;
     env::Duration patience;  // two election timeouts
   };
-  StallMonitor(Parts parts, Options options) : parts_(std::move(parts)), options_(options) {}
-  ~StallMonitor() override { parts_.executor.cancel(timer_); }
-
-  std::string_view name() const override { return "stall"; }
-  void start() override;
-  void stop() override;
+  StallMonitor(Parts parts, Options options)
+      : PeriodicJob(parts.executor, options.interval, FirstRun::at_start),
+        parts_(std::move(parts)),
+        options_(options) {}
 
  private:
-  void check();
+  void on_start() override { since_ = parts_.executor.now(); }
+  void run() override;
   bool is_stalled();
   bool disk_hangs();
 
@@ -91,8 +90,6 @@ class StallMonitor : public BackgroundJob {
   env::Duration cpu_time_{};            // at that time
   std::atomic<size_t> unanswered_ = 0;  // probes of the disk writers
   env::Instant probed_;
-  bool stopped_ = false;
-  env::TimerId timer_ = 0;
 };
 
 }  // namespace holdfast::server

@@ -14,20 +14,10 @@ constexpr env::Duration kCheckpointInterval = std::chrono::milliseconds(500);
 constexpr size_t kCheckpointsPerEntry = 1000;
 }  // namespace
 
-void LeaseCheckpointer::start() {
-  parts_.executor.post([this] { check(); });
-}
+LeaseCheckpointer::LeaseCheckpointer(Parts parts)
+    : PeriodicJob(parts.executor, kCheckpointInterval, FirstRun::at_start), parts_(parts) {}
 
-void LeaseCheckpointer::stop() {
-  parts_.executor.post([this] {
-    stopped_ = true;
-    parts_.executor.cancel(std::exchange(timer_, 0));
-  });
-}
-
-void LeaseCheckpointer::check() {
-  if (stopped_) return;
-  timer_ = parts_.executor.post_after(kCheckpointInterval, [this] { check(); });
+void LeaseCheckpointer::run() {
   if (under_way_) return;
   auto due = parts_.leases.with(
       [this](lease::Lessor& lessor) { return lessor.checkpoints_due(parts_.executor.now(), kCheckpointsPerEntry); });
@@ -62,7 +52,8 @@ constexpr env::Duration kExpiryInterval = std::chrono::milliseconds(500);
 LeaseExpirer::LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::AuthStore& auth,
                            const consensus::Leadership& leadership, consensus::Proposer& proposer, Logger& log,
                            env::Metrics& metrics, env::Duration election_timeout, const Thresholds& thresholds)
-    : executor_(executor),
+    : PeriodicJob(executor, kExpiryInterval, FirstRun::at_start),
+      executor_(executor),
       leases_(leases),
       auth_(auth),
       leadership_(leadership),
@@ -73,36 +64,20 @@ LeaseExpirer::LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases
       due_max_(thresholds.expired_leases),
       under_way_max_(thresholds.lease_revokes) {}
 
-LeaseExpirer::~LeaseExpirer() { executor_.cancel(timer_); }
-
-void LeaseExpirer::start() {
-  executor_.post([this] { check(); });
-}
-
-void LeaseExpirer::stop() {
-  executor_.post([this] {
-    stopped_ = true;
-    due_.clear();
-    leases_.demote();
-    executor_.cancel(std::exchange(timer_, 0));
-  });
-}
-
 void LeaseExpirer::on_first_commit_in_term(bool leading) {
   if (leading) leases_.promote(election_timeout_, executor_.now());
 }
 
 void LeaseExpirer::on_leadership(MemberId, raft::StateType state) {
-  if (state == raft::StateType::leader) return;
-  executor_.post([this] {
-    due_.clear();
-    leases_.demote();
-  });
+  if (state != raft::StateType::leader) executor_.post([this] { demote(); });
 }
 
-void LeaseExpirer::check() {
-  if (stopped_) return;
-  timer_ = executor_.post_after(kExpiryInterval, [this] { check(); });
+void LeaseExpirer::demote() {
+  due_.clear();
+  leases_.demote();
+}
+
+void LeaseExpirer::run() {
   if (!due_.empty()) return;
   const std::vector<LeaseId> expired = leases_.with([this](lease::Lessor& lessor) {
     return lessor.is_primary() ? lessor.expired(executor_.now(), due_max_) : std::vector<LeaseId>();

@@ -13,14 +13,14 @@
 #include "consensus/request_path.h"
 #include "env/executor.h"
 #include "env/metrics.h"
-#include "server/background_job.h"
+#include "server/periodic_job.h"
 
 namespace holdfast::server {
 
 // Writes the remaining TTL of long leases to the log periodically, so that a new leader doesn't restart them with their
 // full TTL (etcd checkpointScheduledLeases; LEA-15). Only the leader does this, and only with the gate LeaseCheckpoint;
 // otherwise the lessor returns no checkpoints. Runs on the apply owner's executor.
-class LeaseCheckpointer : public BackgroundJob {
+class LeaseCheckpointer : public PeriodicJob {
  public:
   struct Parts {
     env::Executor& executor;
@@ -29,43 +29,33 @@ class LeaseCheckpointer : public BackgroundJob {
     consensus::Proposer& proposer;
     Logger& log;
   };
-  explicit LeaseCheckpointer(Parts parts) : parts_(parts) {}
-  ~LeaseCheckpointer() override { parts_.executor.cancel(timer_); }
-
-  std::string_view name() const override { return "lease-checkpoint"; }
-  void start() override;
-  void stop() override;
+  explicit LeaseCheckpointer(Parts parts);
 
  private:
-  void check();
+  void run() override;
   void propose(const std::vector<lease::Checkpoint>& checkpoints);
 
   const Parts parts_;
-  env::TimerId timer_ = 0;
   bool under_way_ = false;
-  bool stopped_ = false;
 };
 
 // Revokes expired leases while this member is the leader (etcd revokeExpiredLeases; LEA-13, LEA-14, TRP-25). It
 // proposes a LeaseRevoke through the log, so that all members delete the lease and its keys at the same revision. It
 // also promotes the lessor when this member becomes leader, and demotes it when it loses leadership. Runs on the apply
 // owner's executor.
-class LeaseExpirer : public BackgroundJob, public consensus::ApplyListener, public consensus::LeadershipListener {
+class LeaseExpirer : public PeriodicJob, public consensus::ApplyListener, public consensus::LeadershipListener {
  public:
   LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::AuthStore& auth,
                const consensus::Leadership& leadership, consensus::Proposer& proposer, Logger& log,
                env::Metrics& metrics, env::Duration election_timeout, const Thresholds& thresholds = {});
-  ~LeaseExpirer() override;
-
-  std::string_view name() const override { return "lease-expiry"; }
-  void start() override;
-  void stop() override;
 
   void on_first_commit_in_term(bool leading) override;
   void on_leadership(MemberId lead, raft::StateType state) override;
 
  private:
-  void check();
+  void run() override;
+  void on_stop() override { demote(); }
+  void demote();
   void revoke_next();
   void revoke(LeaseId id);
 
@@ -80,8 +70,6 @@ class LeaseExpirer : public BackgroundJob, public consensus::ApplyListener, publ
   const size_t due_max_, under_way_max_;
   std::deque<LeaseId> due_;
   size_t under_way_ = 0;
-  env::TimerId timer_ = 0;
-  bool stopped_ = false;
 };
 
 }  // namespace holdfast::server

@@ -9,9 +9,9 @@
 #include "consensus/raft_owner.h"
 #include "membership/cluster.h"
 #include "server/auto_compactor.h"
-#include "server/background_job.h"
 #include "server/leader_transfer.h"
 #include "server/lease_jobs.h"
+#include "server/periodic_job.h"
 #include "server/publisher.h"
 #include "server/purger.h"
 #include "server/space_monitor.h"
@@ -29,7 +29,6 @@ class SingleVoterElection : public AfterReplayJob {
   SingleVoterElection(consensus::RaftOwner& raft, const consensus::MemberInfo& member, int election_ticks)
       : AfterReplayJob(raft.executor(), member), raft_(raft), election_ticks_(election_ticks) {}
 
-  std::string_view name() const override { return "single-voter-election"; }
   void stop() override {}
 
  private:
@@ -42,7 +41,7 @@ class SingleVoterElection : public AfterReplayJob {
 // TickAdvance shortens the first election timeout of a member that starts in a larger cluster (etcd adjustTicks;
 // OPS-09, --initial-election-tick-advance). Once two other members are connected, it skips all but two election ticks.
 // That leaves an existing leader enough time to send a heartbeat. It gives up after five seconds.
-class TickAdvance : public BackgroundJob {
+class TickAdvance : public PeriodicJob {
  public:
   struct Parts {
     consensus::RaftOwner& raft;
@@ -50,40 +49,20 @@ class TickAdvance : public BackgroundJob {
     const consensus::Peers& peers;
     Logger& log;
   };
-  TickAdvance(Parts parts, int election_ticks) : parts_(parts), election_ticks_(election_ticks) {}
-  ~TickAdvance() override { parts_.raft.executor().cancel(timer_); }
-
-  std::string_view name() const override { return "tick-advance"; }
-  void start() override;
-  void stop() override;
+  TickAdvance(Parts parts, int election_ticks)
+      : PeriodicJob(parts.raft.executor(), std::chrono::milliseconds(50), FirstRun::at_start),
+        parts_(parts),
+        election_ticks_(election_ticks) {}
 
  private:
-  void look(int looks_left);
+  void run() override;
 
   const Parts parts_;
   const int election_ticks_;
-  bool stopped_ = false;
-  env::TimerId timer_ = 0;
+  int runs_left_ = 100;  // five seconds, the time that a connection may take
 };
 
-namespace {
-constexpr env::Duration kTickCheckInterval = std::chrono::milliseconds(50);
-constexpr int kLooks = 100;  // over five seconds, the time that a connection may take
-}  // namespace
-
-void TickAdvance::start() {
-  parts_.raft.executor().post([this] { look(kLooks); });
-}
-
-void TickAdvance::stop() {
-  parts_.raft.executor().post([this] {
-    stopped_ = true;
-    parts_.raft.executor().cancel(std::exchange(timer_, 0));
-  });
-}
-
-void TickAdvance::look(int looks_left) {
-  if (stopped_) return;
+void TickAdvance::run() {
   const auto cluster = parts_.member.cluster();
   const auto active = std::count_if(cluster->members().begin(), cluster->members().end(), [&](const auto& member) {
     return member.first != parts_.member.member_id() && parts_.peers.active_since(member.first) != env::Instant{};
@@ -95,10 +74,9 @@ void TickAdvance::look(int looks_left) {
                      {"forward-ticks", ticks},
                      {"election-ticks", election_ticks_},
                      {"active-remote-members", static_cast<int64_t>(active)}});
-    return parts_.raft.advance_ticks(ticks);
+    parts_.raft.advance_ticks(ticks);
   }
-  if (looks_left > 0)
-    timer_ = parts_.raft.executor().post_after(kTickCheckInterval, [this, looks_left] { look(looks_left - 1); });
+  if (active > 1 || runs_left_-- == 0) finish();
 }
 
 namespace {
@@ -109,7 +87,6 @@ class FirstCommit : public BackgroundJob, public consensus::ApplyListener {
  public:
   FirstCommit(VersionMonitor& versions, Task removed) : versions_(versions), removed_(std::move(removed)) {}
 
-  std::string_view name() const override { return "first-commit"; }
   void start() override {}
   void stop() override {}
   void on_first_commit_in_term(bool leading) override {
@@ -122,36 +99,6 @@ class FirstCommit : public BackgroundJob, public consensus::ApplyListener {
  private:
   VersionMonitor& versions_;
   Task removed_;
-};
-
-// Deletes expired tokens.
-class TokenExpiry : public BackgroundJob {
- public:
-  TokenExpiry(env::Executor& executor, auth::TokenProvider& tokens) : executor_(executor), tokens_(tokens) {}
-  ~TokenExpiry() override { executor_.cancel(timer_); }
-
-  std::string_view name() const override { return "token-expiry"; }
-  void start() override {
-    executor_.post([this] { run(); });
-  }
-  void stop() override {
-    executor_.post([this] {
-      stopped_ = true;
-      executor_.cancel(std::exchange(timer_, 0));
-    });
-  }
-
- private:
-  void run() {
-    if (stopped_) return;
-    tokens_.remove_expired();
-    timer_ = executor_.post_after(std::chrono::seconds(1), [this] { run(); });
-  }
-
-  env::Executor& executor_;
-  auth::TokenProvider& tokens_;
-  env::TimerId timer_ = 0;
-  bool stopped_ = false;
 };
 
 }  // namespace
@@ -247,7 +194,8 @@ void MemberJobs::listen(Member::Events events) {
         StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
   add(std::make_unique<LeaseCheckpointer>(LeaseCheckpointer::Parts{
       executors.apply, state_.machine->leases(), services_.leadership, services_.proposer, world.log}));
-  add(std::make_unique<TokenExpiry>(executors.background, *state_.tokens));
+  add(std::make_unique<PeriodicTask>(executors.background, std::chrono::seconds(1), PeriodicJob::FirstRun::at_start,
+                                     [this] { state_.tokens->remove_expired(); }));
   add(std::make_unique<Purger>(
       executors.background, world.files, world.process, world.log,
       Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),

@@ -36,7 +36,6 @@ class Publisher : public AfterReplayJob {
   // `published` runs once, on the executor.
   Publisher(Parts parts, Attributes attributes, env::Duration request_timeout, Task published);
 
-  std::string_view name() const override { return "publish"; }
   void stop() override;
   void on_installed(Index index) override;
 

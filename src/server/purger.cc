@@ -10,23 +10,13 @@ constexpr env::Duration kPurgeInterval = std::chrono::seconds(30);
 }
 
 Purger::Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log, Options options)
-    : executor_(executor), files_(files), process_(process), log_(log), options_(std::move(options)) {}
+    : PeriodicJob(executor, kPurgeInterval, FirstRun::at_start),
+      files_(files),
+      process_(process),
+      log_(log),
+      options_(std::move(options)) {}
 
-Purger::~Purger() { executor_.cancel(timer_); }
-
-void Purger::start() {
-  executor_.post([this] { purge(); });
-}
-
-void Purger::stop() {
-  executor_.post([this] {
-    stopped_ = true;
-    executor_.cancel(std::exchange(timer_, 0));
-  });
-}
-
-void Purger::purge() {
-  if (stopped_) return;
+void Purger::run() {
   struct Target {
     const std::string& directory;
     wal::PurgeRule rule;
@@ -38,10 +28,9 @@ void Purger::purge() {
       {options_.snap_dir, {".snap", options_.keep_snaps, wal::Locks::ignored}},
   };
   for (const Target& target : targets) {
-    const absl::StatusOr<size_t> gone = wal::purge(files_, log_, target.directory, target.rule);
+    const absl::StatusOr<size_t> gone = wal::run(files_, log_, target.directory, target.rule);
     if (!gone.ok()) process_.die(message(gone.status()));
   }
-  timer_ = executor_.post_after(kPurgeInterval, [this] { purge(); });
 }
 
 }  // namespace holdfast::server

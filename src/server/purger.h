@@ -1,6 +1,6 @@
 // Purger deletes the oldest log and snapshot files every 30 seconds, except for the configured number to keep (DIR-04).
 // Log files that are still in use are locked, and stay. wal::Snapshotter deletes received databases. An I/O error ends
-// the process. Runs on the background executor.
+// the process. Runs on the bulk executor.
 #pragma once
 
 #include <string>
@@ -9,11 +9,11 @@
 #include "env/executor.h"
 #include "env/file_system.h"
 #include "env/process.h"
-#include "server/background_job.h"
+#include "server/periodic_job.h"
 
 namespace holdfast::server {
 
-class Purger : public BackgroundJob {
+class Purger : public PeriodicJob {
  public:
   struct Options {
     std::string wal_dir;
@@ -22,22 +22,14 @@ class Purger : public BackgroundJob {
     size_t keep_snaps;  // 0: all
   };
   Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log, Options options);
-  ~Purger() override;
-
-  std::string_view name() const override { return "purge"; }
-  void start() override;
-  void stop() override;
 
  private:
-  void purge();
+  void run() override;
 
-  env::Executor& executor_;
   env::FileSystem& files_;
   env::Process& process_;
   Logger& log_;
   const Options options_;
-  env::TimerId timer_ = 0;
-  bool stopped_ = false;
 };
 
 }  // namespace holdfast::server

@@ -28,7 +28,8 @@ constexpr env::Duration kAskInterval = std::chrono::seconds(5);
 }  // namespace
 
 SpaceMonitor::SpaceMonitor(Parts parts, Options options)
-    : parts_(std::move(parts)),
+    : PeriodicJob(parts.executor, options.interval, FirstRun::at_start),
+      parts_(std::move(parts)),
       options_(std::move(options)),
       quota_(options_.quota_backend_bytes),
       used_ratio_(parts_.metrics.gauge("holdfast_server_quota_used_ratio",
@@ -36,22 +37,7 @@ SpaceMonitor::SpaceMonitor(Parts parts, Options options)
       warning_(parts_.metrics.gauge("holdfast_server_space_warning",
                                     "1 from 80 % of the backend quota on, or if a disk is full. 0 otherwise.")) {}
 
-SpaceMonitor::~SpaceMonitor() { parts_.executor.cancel(timer_); }
-
-void SpaceMonitor::start() {
-  parts_.executor.post([this] { check(); });
-}
-
-void SpaceMonitor::stop() {
-  parts_.executor.post([this] {
-    stopped_ = true;
-    parts_.executor.cancel(std::exchange(timer_, 0));
-  });
-}
-
-void SpaceMonitor::check() {
-  if (stopped_) return;
-  timer_ = parts_.executor.post_after(options_.interval, [this] { check(); });
+void SpaceMonitor::run() {
   const double used = used_part_of_quota();
   used_ratio_.set(used);
   warn_about_quota(used);
@@ -150,7 +136,7 @@ void SpaceMonitor::clear_alarm_without_etcd() {
   busy_ = true;
   parts_.ask_versions([this](const startup::MemberVersions& versions) {
     busy_ = false;
-    if (stopped_) return;
+    if (stopped()) return;
     // A member that doesn't answer stays what it was.
     for (const auto& [id, version] : versions)
       if (version && version->is_holdfast)

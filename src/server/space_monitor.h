@@ -22,13 +22,13 @@
 #include "env/file_system.h"
 #include "env/metrics.h"
 #include "env/process.h"
-#include "server/background_job.h"
 #include "server/leader_transfer.h"
+#include "server/periodic_job.h"
 #include "server/version_monitor.h"
 
 namespace holdfast::server {
 
-class SpaceMonitor : public BackgroundJob {
+class SpaceMonitor : public PeriodicJob {
  public:
   struct Parts {
     env::Executor& executor;
@@ -49,14 +49,9 @@ class SpaceMonitor : public BackgroundJob {
     std::vector<std::string> directories;  // of the database and of the log
   };
   SpaceMonitor(Parts parts, Options options);
-  ~SpaceMonitor() override;
-
-  std::string_view name() const override { return "space"; }
-  void start() override;
-  void stop() override;
 
  private:
-  void check();
+  void run() override;
   double used_part_of_quota() const;
   bool has_room_again(double used) const;
   void warn_about_quota(double used);
@@ -78,8 +73,6 @@ class SpaceMonitor : public BackgroundJob {
   bool disk_was_full_ = false;
   bool gave_up_leadership_ = false;  // since the disk is full
   bool busy_ = false;                // an alarm is being changed
-  bool stopped_ = false;
-  env::TimerId timer_ = 0;
   env::Instant ask_again_;           // when to look for members of etcd again
   std::set<MemberId> etcd_members_;  // as far as they have answered
 };

@@ -114,34 +114,20 @@ absl::StatusOr<std::optional<Version>> next_cluster_version(const membership::Ra
 }
 
 VersionMonitor::VersionMonitor(Parts parts, env::Duration request_timeout)
-    : parts_(std::move(parts)), request_timeout_(request_timeout) {}
-
-VersionMonitor::~VersionMonitor() { parts_.executor.cancel(timer_); }
-
-void VersionMonitor::start() {
-  parts_.executor.post([this] { timer_ = parts_.executor.post_after(kVersionCheckInterval, [this] { check(); }); });
-}
-
-void VersionMonitor::stop() {
-  parts_.executor.post([this] {
-    stopped_ = true;
-    parts_.executor.cancel(std::exchange(timer_, 0));
-  });
-}
+    : PeriodicJob(parts.executor, kVersionCheckInterval, FirstRun::after_interval),
+      parts_(std::move(parts)),
+      request_timeout_(request_timeout) {}
 
 void VersionMonitor::check_soon() {
-  parts_.executor.post([this] { check(); });
+  parts_.executor.post([this] { run_now(); });
 }
 
-void VersionMonitor::check() {
-  if (stopped_) return;
-  parts_.executor.cancel(timer_);
-  timer_ = parts_.executor.post_after(kVersionCheckInterval, [this] { check(); });
+void VersionMonitor::run() {
   if (busy_ || parts_.member.leader() != parts_.member.member_id()) return;
   busy_ = true;
   parts_.ask([this](startup::MemberVersions versions) {
     busy_ = false;
-    if (!stopped_) decide(versions);
+    if (!stopped()) decide(versions);
   });
 }
 
@@ -159,11 +145,7 @@ void VersionMonitor::decide(const startup::MemberVersions& versions) {
       !cluster->version() && doubt != MissingVersion::none) {
     const env::Instant now = parts_.executor.now();
     if (!guessing_since_) guessing_since_ = now;
-    if (ask_again(doubt, now - *guessing_since_)) {
-      parts_.executor.cancel(timer_);
-      timer_ = parts_.executor.post_after(kSilencePause, [this] { check(); });
-      return;
-    }
+    if (ask_again(doubt, now - *guessing_since_)) return run_after(kSilencePause);
   }
   const auto next = next_cluster_version(*cluster, lowest_version(versions));
   if (!next.ok()) return parts_.log.error("Failed to monitor cluster version", {{"error", message(next.status())}});

@@ -20,7 +20,7 @@
 #include "consensus/request_path.h"
 #include "env/executor.h"
 #include "membership/v2_store.h"
-#include "server/background_job.h"
+#include "server/periodic_job.h"
 #include "startup/remote_cluster.h"
 
 namespace holdfast::server {
@@ -66,7 +66,7 @@ class ClusterAttributes {
 using AskMemberVersions = std::function<void(UniqueFunction<void(startup::MemberVersions)>)>;
 AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, startup::VersionSurvey survey);
 
-class VersionMonitor : public BackgroundJob {
+class VersionMonitor : public PeriodicJob {
  public:
   struct Parts {
     env::Executor& executor;
@@ -77,25 +77,19 @@ class VersionMonitor : public BackgroundJob {
     Logger& log;
   };
   VersionMonitor(Parts parts, env::Duration request_timeout);
-  ~VersionMonitor() override;
 
-  std::string_view name() const override { return "cluster-version"; }
-  void start() override;
-  void stop() override;
   // Any thread. Checks the version now, without waiting for the next interval.
   void check_soon();
 
  private:
-  void check();
+  void run() override;
   void decide(const startup::MemberVersions& versions);
   void propose(const membership::Version& version, AttributeForm form);
 
   Parts parts_;
   const env::Duration request_timeout_;
-  bool stopped_ = false;
   bool busy_ = false;
   std::optional<env::Instant> guessing_since_;
-  env::TimerId timer_ = 0;
 };
 
 // Returns the lowest server version; nullopt if one is missing or malformed.
