@@ -5,6 +5,7 @@
 #include <atomic>
 #include <condition_variable>
 #include <deque>
+#include <future>
 #include <mutex>
 
 #include "apps/holdfast/client_ports.h"
@@ -107,7 +108,8 @@ struct RunningServer::Wiring {
         wal("wal", clock),
         apply("apply", clock),
         backend("backend", clock),
-        background("background", clock),
+        bulk("bulk", clock),
+        timers("timers", clock),
         inspector("inspector", clock),
         io(clock, io_threads(config, cpus)) {
     // One reader thread never takes the longest reads (LongReads).
@@ -136,7 +138,9 @@ struct RunningServer::Wiring {
   os::ThreadExecutor wal;
   os::ThreadExecutor apply;
   os::ThreadExecutor backend;
-  os::ThreadExecutor background;
+  os::ThreadExecutor bulk;
+  os::ThreadExecutor timers;
+  std::optional<os::ThreadExecutor> audit_writer;              // only with --audit-log
   os::ThreadExecutor inspector;                                // measures the disk, which must delay nothing else
   std::vector<std::unique_ptr<os::ThreadExecutor>> readers;    // one per I/O thread, but at least two
   std::vector<std::unique_ptr<os::ThreadExecutor>> passwords;  // one per I/O thread
@@ -199,9 +203,9 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   if (config_.memory_mlock)
     if (absl::Status s = lock_memory(); !s.ok()) return s;
   report_quota(log_, config_.quota_backend_bytes);
-  wiring_->background.post([&w = *wiring_, this] {
-    watch_descriptors(w.background, log_);
-    return_freed_memory(w.background, w.client_memory, w.peer_memory);
+  wiring_->timers.post([&w = *wiring_, this] {
+    watch_descriptors(w.timers, log_);
+    return_freed_memory(w.timers, w.client_memory, w.peer_memory);
   });
   if (absl::Status s = open_span_output(); !s.ok()) return s;
   if (absl::Status s = find_names(interrupted); !s.ok()) return s;
@@ -239,16 +243,15 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
     log_.warn("discovery token is ignored since cluster already initialized; valid logs are found",
               {{"wal-dir", w.settings.wal_path()}});
   if (w.has_log || config_.discovery.srv_domain.empty()) return absl::OkStatus();
-  absl::Status status;
-  Latch found;
-  w.background.post([&, done = found.opener()]() mutable {
-    status = find_initial_cluster_by_dns(config_, w.names, log_, w.settings, w.dialling.tls_name);
-    done();
-  });
-  while (!found.wait_for(kAskInterval))
+  // The task owns its result, because it may outlive this call.
+  std::packaged_task<absl::Status()> find(
+      [&w, this] { return find_initial_cluster_by_dns(config_, w.names, log_, w.settings, w.dialling.tls_name); });
+  std::future<absl::Status> found = find.get_future();
+  w.bulk.post(std::move(find));
+  while (found.wait_for(kAskInterval) != std::future_status::ready)
     // Leaves the thread blocked in DNS: the process exits.
     if (interrupted()) return absl::CancelledError("interrupted while waiting for DNS");
-  return status;
+  return found.get();
 }
 
 // DIR-05. Waits while another process uses the database, for example this member's previous process, which still stops.
@@ -305,8 +308,8 @@ absl::Status RunningServer::find_cluster(const std::function<bool()>& interrupte
   if (!config_.discovery.endpoints.empty())
     w.meeting = std::make_unique<DiscoveryMeeting>(config_.discovery, clock_, log_);
   w.finder = std::make_unique<startup::ClusterFinder>(
-      startup::ClusterFinder::Parts{w.background, &w.peers->remote(), w.names,
-                                    w.meeting ? &w.meeting->discovery() : nullptr, log_},
+      startup::ClusterFinder::Parts{w.bulk, &w.peers->remote(), w.names, w.meeting ? &w.meeting->discovery() : nullptr,
+                                    log_},
       w.settings);
   absl::Status status;
   Latch found;
@@ -317,10 +320,10 @@ absl::Status RunningServer::find_cluster(const std::function<bool()>& interrupte
   });
   while (!found.wait_for(kAskInterval)) {
     if (!interrupted()) continue;
-    w.background.stop();  // so the callback can't run any more
+    w.bulk.stop();  // so the callback can't run any more
     return absl::CancelledError("interrupted while waiting for other members");
   }
-  w.background.post([&w] { w.meeting.reset(); });  // not from its own callback
+  w.bulk.post([&w] { w.meeting.reset(); });  // not from its own callback
   return status;
 }
 
@@ -336,7 +339,7 @@ absl::Status RunningServer::open_member() {
   w.apply.post([&, done = opened.opener()]() mutable {
     auto member = server::Member::open(
         w.settings, {clock_, w.random, w.secrets, w.files, process_, w.faults, w.metrics, log_},
-        {w.raft, w.wal, w.apply, w.backend, w.background, readers, passwords, [&w] { return w.apply.cpu_time(); }},
+        {w.raft, w.wal, w.apply, w.backend, w.bulk, w.timers, readers, passwords, [&w] { return w.apply.cpu_time(); }},
         [&](const std::string& path) {
           return backend::open_lmdb_engine(
               {.path = path, .sync = w.settings.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes}, w.files,
@@ -400,7 +403,7 @@ absl::Status RunningServer::open_audit_log() {
   auto output = os::log_to_file(config_.audit_log);
   if (!output.ok()) return output.status();
   wiring_->audit = std::make_unique<rpc::AuditLog>(
-      wiring_->background,
+      wiring_->audit_writer.emplace("audit", clock_),
       [output = std::shared_ptr<os::LogOutput>(*std::move(output))](std::string_view lines) { output->write(lines); });
   return absl::OkStatus();
 }
@@ -453,7 +456,7 @@ void RunningServer::open_services() {
   options.traffic = w.traffic.get();
   options.common_name = config_.client_tls.client_cert_auth ? rpc::CommonName::is_user : rpc::CommonName::ignored;
   w.services =
-      std::make_unique<rpc::GrpcServices>(rpc::GrpcServices::Parts{w.member->services(), w.member->info(), w.background,
+      std::make_unique<rpc::GrpcServices>(rpc::GrpcServices::Parts{w.member->services(), w.member->info(), w.timers,
                                                                    w.metrics, log_, &w.member->authenticator()},
                                           std::move(options));
   if (w.spans)
@@ -515,7 +518,7 @@ void RunningServer::on_removed() {
   Wiring& w = *wiring_;
   if (w.removed.exchange(true)) return;
   constexpr auto kDelay = std::chrono::seconds(1);
-  w.background.post_after(kDelay, [this] {
+  w.timers.post_after(kDelay, [this] {
     log_.warn("server error", {{"error", "the member has been permanently removed from the cluster"}});
     log_.warn("data-dir used by this member must be removed");
     request_stop_();
@@ -558,7 +561,7 @@ void RunningServer::stop() {
   const env::Duration patience = std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
   // Enough for the last line of the gateway's streams.
   constexpr env::Duration kLastLine = std::chrono::milliseconds(200);
-  if (w.gateway) w.background.post_after(patience - kLastLine, [&w] { w.gateway->end_streams(); });
+  if (w.gateway) w.timers.post_after(patience - kLastLine, [&w] { w.gateway->end_streams(); });
   if (w.profiles) w.profiles->stop();
   std::deque<Latch> closed;
   for (auto* listeners : {&w.listeners, &w.metrics_listeners})
@@ -575,7 +578,8 @@ void RunningServer::stop() {
   w.listeners.clear();
   w.metrics_listeners.clear();
   w.io.stop();
-  for (os::ThreadExecutor* executor : {&w.background, &w.raft, &w.wal, &w.backend, &w.apply}) executor->stop();
+  for (os::ThreadExecutor* executor : {&w.timers, &w.bulk, &w.raft, &w.wal, &w.backend, &w.apply}) executor->stop();
+  if (w.audit_writer) w.audit_writer->stop();
   w.http.reset();
   w.metrics_http.reset();
   w.gateway.reset();

@@ -87,7 +87,7 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos) {
   knobs.chaos = chaos.count() > 0 ? chaos : drawn_chaos;
   knobs.between_faults = milliseconds(pick(random, {300, 1'000, 3'000, 10'000}));
   knobs.wiring =
-      pick(random, {Wiring::five_executors, Wiring::five_executors, Wiring::raft_and_log_share, Wiring::all_share});
+      pick(random, {Wiring::own_executors, Wiring::own_executors, Wiring::raft_and_log_share, Wiring::all_share});
   draw_settings(random, knobs);
   draw_clients(random, knobs.clients);
   knobs.snapshot_piece_bytes = pick<size_t>(random, {1'000, 10'000, 65'536, 1 << 20});

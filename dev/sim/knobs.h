@@ -51,7 +51,7 @@ struct Knobs {
   bool learners_stay = false;        // members join only as learners and aren't promoted
   bool address_mistakes = false;     // members are added with the address of a running one, and removed again
   startup::MemberConfig config;      // common settings; name and data_dir are set per member
-  Wiring wiring = Wiring::five_executors;
+  Wiring wiring = Wiring::own_executors;
   SimProcess::Options process;  // of the members, without the seed
   LinkQuality link;
   env::Duration chaos{0};           // length of the phase with faults

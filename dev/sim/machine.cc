@@ -202,15 +202,17 @@ void Machine::start() {
     return shares ? *raft_ : process_->add_executor(name);
   };
   const bool all = wiring_ == Wiring::all_share;
-  SimExecutor& log = executor("log", wiring_ != Wiring::five_executors);
+  SimExecutor& log = executor("log", wiring_ != Wiring::own_executors);
   apply_ = &executor("apply", all);
   SimExecutor& backend = executor("backend", all);
-  background_ = &executor("background", all);
+  bulk_ = &executor("bulk", all);
+  timers_ = &executor("timers", all);
+  database_reads_ = image_->reads;
   rpc_ = &process_->add_executor("rpc");
   link_ = std::make_unique<Link>(*this, *process_);
   calls_ = std::make_unique<SimRemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);
   executors_ = std::make_unique<server::Member::Executors>(
-      server::Member::Executors{*raft_, log, *apply_, backend, *background_, {&executor("reader", all), background_}});
+      server::Member::Executors{*raft_, log, *apply_, backend, *bulk_, *timers_, {&executor("reader", all), bulk_}});
   apply_->post([this] { open(); });
 }
 
@@ -232,7 +234,7 @@ void Machine::open() {
 void Machine::find_cluster() {
   config_.initial_cluster = world_.initial_cluster();
   finder_ = std::make_unique<startup::ClusterFinder>(
-      startup::ClusterFinder::Parts{*background_, calls_.get(), addresses, nullptr, world_.log}, config_);
+      startup::ClusterFinder::Parts{*bulk_, calls_.get(), addresses, nullptr, world_.log}, config_);
   finder_->find([this](absl::StatusOr<startup::ClusterOrigin> origin) {
     if (!origin.ok()) process_->die(fmt::format("does not start: {}", message(origin.status())));
     // A member that lags behind may still list this address under an earlier id, whose disk was wiped. An id must not
@@ -293,6 +295,9 @@ void Machine::told_of_removal() {
 }
 
 void Machine::inspect(const SimExecutor& executor) {
+  const uint64_t reads = image_->reads;
+  if (std::exchange(database_reads_, reads) != reads && &executor == timers_ && timers_ != raft_)
+    world_.violation(fmt::format("a task on the timers executor of {} has read the database", name()));
   if (member_ == nullptr) return;
   if (world_.ends_after_loss && member_->has_missed_entries() && !std::exchange(lacks_entries_, true))
     end_after(kEndAfterLoss, std::string(kLostEntries));

@@ -58,7 +58,7 @@ class SimMetrics final : public env::NullMetrics {
 class SimRemoteCalls;
 
 // Which parts of the member share a thread (docs/decisions/0080). All variants must work.
-enum class Wiring : uint8_t { five_executors, raft_and_log_share, all_share };
+enum class Wiring : uint8_t { own_executors, raft_and_log_share, all_share };
 
 inline constexpr std::string_view kLostEntries = "it lacks entries that it has acknowledged";
 
@@ -146,7 +146,7 @@ class Machine {
   // The hub of all watch streams, on rpc(). It ends with the process; it is shared only as a weak pointer.
   const std::shared_ptr<mvcc::WatchHub>& watch_hub();
   const Thresholds& thresholds() const { return config_.thresholds; }
-  env::Executor& background() { return *background_; }
+  env::Executor& bulk() { return *bulk_; }
   std::string snap_dir() const { return config_.snap_dir(); }
   std::string wal_dir() const { return config_.wal_path(); }
   SimClock& clock() { return clock_; }
@@ -219,7 +219,9 @@ class Machine {
   SimExecutor* rpc_ = nullptr;
   SimExecutor* raft_ = nullptr;
   SimExecutor* apply_ = nullptr;
-  SimExecutor* background_ = nullptr;
+  SimExecutor* bulk_ = nullptr;
+  SimExecutor* timers_ = nullptr;
+  uint64_t database_reads_ = 0;  // after the last task
   std::unique_ptr<server::Member::Executors> executors_;
   std::unique_ptr<startup::ClusterFinder> finder_;
   std::unique_ptr<server::Member> member_;

@@ -220,7 +220,7 @@ SnapshotStream::SnapshotStream(SimScheduler& scheduler, SimNetwork& network, Mac
 template <class Act>
 void SnapshotStream::on_sender(Act act) {
   if (over_ || from_.starts() != from_start_ || !from_.running()) return;
-  from_.background().post([self = shared_from_this(), act = std::move(act)]() mutable {
+  from_.bulk().post([self = shared_from_this(), act = std::move(act)]() mutable {
     if (!self->over_) act(*self);
   });
 }
@@ -228,7 +228,7 @@ void SnapshotStream::on_sender(Act act) {
 template <class Act>
 void SnapshotStream::on_receiver(Act act) {
   if (to_.starts() != to_start_ || !to_.running()) return;
-  to_.background().post([self = shared_from_this(), act = std::move(act)]() mutable { act(*self); });
+  to_.bulk().post([self = shared_from_this(), act = std::move(act)]() mutable { act(*self); });
 }
 
 void SnapshotStream::start() {

@@ -12,21 +12,24 @@ class MemoryReader : public Engine::Reader {
   explicit MemoryReader(const MemoryEngine& engine) : engine_(engine) {}
 
   void begin() override;
-  void end() override { state_.reset(); }
+  void end() override {
+    state_.reset();
+    image_.reset();
+  }
   bool get(Bucket bucket, std::string_view key, std::string_view& value) override {
-    const auto& map = state_->buckets[static_cast<size_t>(bucket)];
+    const auto& map = read(bucket);
     auto it = map.find(key);
     if (it == map.end()) return false;
     value = it->second;
     return true;
   }
   void scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) override {
-    const auto& map = state_->buckets[static_cast<size_t>(bucket)];
+    const auto& map = read(bucket);
     for (auto it = map.lower_bound(from); it != map.end() && (to.empty() || it->first < to); ++it)
       if (!visit(it->first, it->second)) return;
   }
   void scan_back(Bucket bucket, std::string_view before, Visitor visit) override {
-    const auto& map = state_->buckets[static_cast<size_t>(bucket)];
+    const auto& map = read(bucket);
     auto it = before.empty() ? map.end() : map.lower_bound(before);
     while (it != map.begin()) {
       --it;
@@ -35,7 +38,13 @@ class MemoryReader : public Engine::Reader {
   }
 
  private:
+  const std::map<std::string, std::string, std::less<>>& read(Bucket bucket) {
+    image_->reads.fetch_add(1, std::memory_order_relaxed);
+    return state_->buckets[static_cast<size_t>(bucket)];
+  }
+
   const MemoryEngine& engine_;
+  std::shared_ptr<MemoryImage> image_;
   std::shared_ptr<State> state_;  // the snapshot, shared with the image until its next commit
 };
 
@@ -101,13 +110,16 @@ class MemoryEngine : public Engine {
     ++image_->successions;
     return absl::OkStatus();
   }
-  const std::shared_ptr<State>& state() const { return image_->state; }
+  const std::shared_ptr<MemoryImage>& image() const { return image_; }
 
  private:
   std::shared_ptr<MemoryImage> image_;  // the simulator's disk
 };
 
-void MemoryReader::begin() { state_ = engine_.state(); }
+void MemoryReader::begin() {
+  image_ = engine_.image();
+  state_ = image_->state;
+}
 
 }  // namespace
 

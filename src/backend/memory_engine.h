@@ -4,6 +4,7 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <functional>
 #include <map>
 #include <memory>
@@ -22,6 +23,7 @@ class MemoryImage {
   };
   // Readers share this state with the image. If a reader holds it, the next commit writes to a copy.
   std::shared_ptr<State> state = std::make_shared<State>();
+  std::atomic<uint64_t> reads = 0;  // calls of the readers
   uint64_t commits = 0;
   uint64_t successions = 0;  // how often another engine took over (installed snapshots)
   // Called before each commit if set. An error makes the commit fail (to simulate a full or broken disk).

@@ -96,15 +96,15 @@ absl::Status Consensus::open_raft() {
 void Consensus::open_apply() {
   const auto& [config, world, executors, peers, log] = dependencies_;
   snapshot_installer_ = std::make_unique<SnapshotInstaller>(
-      SnapshotInstaller::Parts{executors.apply, executors.background, world.files, world.process, world.log,
-                               world.metrics, state_, config.thresholds},
+      SnapshotInstaller::Parts{executors.apply, executors.bulk, world.files, world.process, world.log, world.metrics,
+                               state_, config.thresholds},
       config.snap_dir(), config.backend_path());
   apply = std::make_unique<ApplyOwner>(
       ApplyOwner::Parts{executors.apply, *state_.machine, *snapshot_installer_, *raft, *reads, shared_.waits,
                         shared_.raft_state, peers, world.log, world.metrics, config.thresholds},
       log.member, log.snapshot.index);
-  writer_ = std::make_unique<LogWriter>(LogWriter::Parts{executors.log, executors.background, *log.wal, snapshotter_,
-                                                         *raft, *apply, peers, world.process, world.log},
+  writer_ = std::make_unique<LogWriter>(LogWriter::Parts{executors.log, executors.bulk, *log.wal, snapshotter_, *raft,
+                                                         *apply, peers, world.process, world.log},
                                         log.member);
   // Entries may be applied before they are in the log, but the backend on disk must never be ahead of it.
   if (!mutant("server.backend_commits_before_the_log"))

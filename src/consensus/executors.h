@@ -9,15 +9,16 @@
 namespace holdfast::consensus {
 
 struct Executors {
-  env::Executor& raft;        // raft owner, read index, proposal timeouts
-  env::Executor& log;         // log writer
-  env::Executor& apply;       // apply owner and the state it changes, leases
-  env::Executor& backend;     // commits
-  env::Executor& background;  // compaction, hashes, purge, other background jobs
+  env::Executor& raft;     // raft owner, read index, proposal timeouts
+  env::Executor& log;      // log writer
+  env::Executor& apply;    // apply owner and the state it changes, leases
+  env::Executor& backend;  // commits
+  env::Executor& bulk;     // jobs that read or write much: compaction, hashes, import of snapshots, purge
+  env::Executor& timers;   // short jobs that must run on time; they neither read the database nor write files
   // For long reads of clients (LongReads). Stop these executors before you call stop(), the others only after it has
   // finished.
   std::vector<env::Executor*> readers = {};
-  // For bcrypt (auth::Passwords). Empty: `background`.
+  // For bcrypt (auth::Passwords). Empty: `bulk`.
   std::vector<env::Executor*> passwords = {};
   // CPU time that the thread of `apply` has used. Empty: unknown, and server::StallMonitor doesn't run.
   std::function<env::Duration()> apply_cpu_time = {};

@@ -64,8 +64,8 @@ struct MemberShared {
         ids(dependencies.log.member, dependencies.world.clock.unix_nanoseconds()),
         raft_log(dependencies.world.log),
         view(dependencies.log.member, dependencies.log.cluster, raft_state),
-        backend_snapshots(dependencies.executors.background, dependencies.world.metrics),
-        operations(dependencies.executors.apply, dependencies.executors.background, view, backend_snapshots) {}
+        backend_snapshots(dependencies.executors.bulk, dependencies.world.metrics),
+        operations(dependencies.executors.apply, dependencies.executors.bulk, view, backend_snapshots) {}
 
   PublishedRaftState raft_state;
   RequestMetrics request_metrics;

@@ -108,6 +108,7 @@ class AppliedWaits : public ApplyListener {
   void wait(env::Executor& reply_on, Done done);
 
   void on_applied(Index index, Term term) override;
+  void on_installed(Index index) override { on_applied(index, Term()); }
   // Must be called on the apply executor. Fails all waits, and all later ones, with `stopped`.
   void stop();
 

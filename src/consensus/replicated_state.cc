@@ -65,7 +65,7 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
   auto opened = apply::StateMachine::open(
       *backend, membership::RaftCluster::provisional(dependencies_.log.cluster, dependencies_.log.known_members),
       machine_options(dependencies_.config, dependencies_.log.member),
-      {dependencies_.executors.apply, dependencies_.executors.background, world.process, world.metrics, world.log, auth,
+      {dependencies_.executors.apply, dependencies_.executors.bulk, world.process, world.metrics, world.log, auth,
        *tokens});
   if (!opened.ok()) return opened.status();
   machine = *std::move(opened);

@@ -76,9 +76,9 @@ void Member::start(Events events) {
 
 void Member::stop(Task stopped) {
   Parts& p = *parts_;
-  env::Executor& background = p.dependencies.executors.background;
-  background.post([&p, &background, stopped = std::move(stopped)]() mutable {
-    p.services->transfer.hand_over(background, [&p, stopped = std::move(stopped)](const absl::Status& status) mutable {
+  env::Executor& timers = p.dependencies.executors.timers;
+  timers.post([&p, &timers, stopped = std::move(stopped)]() mutable {
+    p.services->transfer.hand_over(timers, [&p, stopped = std::move(stopped)](const absl::Status& status) mutable {
       if (!status.ok())
         p.dependencies.world.log.warn("leadership transfer failed",
                                       {{"local-member-id", p.dependencies.log.member}, {"error", message(status)}});

@@ -1,7 +1,7 @@
 // A Member is one running member of a cluster. It opens the data directory, creates the member's parts (consensus,
 // replicated state, request handling, background jobs), and starts and stops them in order.
 //
-// Threads: the parts run on five executors, and long reads on a few more. The caller (apps/, sim/) may back them with a
+// Threads: the parts run on six executors, and long reads on a few more. The caller (apps/, sim/) may back them with a
 // thread each, with fewer threads, or with one simulated scheduler. The member must outlive every task on them: stop
 // the executors before you destroy it.
 #pragma once
@@ -57,10 +57,10 @@ class Member final : public consensus::PeerListener {
   Member& operator=(const Member&) = delete;
 
   // Compares a restarted member's data with the other members' (OPS-14, --feature-gates=InitialCorruptCheck=true).
-  // Returns an error if they differ, and OK if the check is off. Call it before start(). `done` runs on the background
+  // Returns an error if they differ, and OK if the check is off. Call it before start(). `done` runs on the timers
   // executor.
   void check_for_corruption(UniqueFunction<void(absl::Status)> done);
-  // Any thread. `ready` runs on the background executor once the member has published its name and URLs (TRP-65).
+  // Any thread. `ready` runs on the timers executor once the member has published its name and URLs (TRP-65).
   // `removed` runs on the apply executor if the cluster has removed this member (MEM-15); the caller should then stop
   // it soon.
   struct Events {

@@ -120,13 +120,13 @@ MemberJobs::MemberJobs(const Member::Links& links, const consensus::MemberDepend
       consensus_(consensus),
       services_(services),
       corruption_(add(std::make_unique<CorruptionMonitor>(
-          CorruptionMonitor::Parts{dependencies.executors.background, shared.view, shared.operations, services.proposer,
+          CorruptionMonitor::Parts{dependencies.executors.timers, shared.view, shared.operations, services.proposer,
                                    services.proposer, links.remote, dependencies.world.log},
           dependencies.config.corruption_checks, dependencies.config.request_timeout()))) {}
 
 AskMemberVersions MemberJobs::ask_versions(env::Duration timeout, LogLevel failures) {
   return ask_member_versions(shared_.view,
-                             {dependencies_.executors.background, remote_, dependencies_.world.log, timeout, failures});
+                             {dependencies_.executors.timers, remote_, dependencies_.world.log, timeout, failures});
 }
 
 std::function<void(LeaderTransfer::Done)> MemberJobs::hand_over(env::Executor& executor) {
@@ -136,13 +136,13 @@ std::function<void(LeaderTransfer::Done)> MemberJobs::hand_over(env::Executor& e
 void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
   if (dependencies_.config.corruption_checks.initial && dependencies_.log.reopened)
     return corruption_.check_initially(std::move(done));
-  dependencies_.executors.background.post([done = std::move(done)]() mutable { done(absl::OkStatus()); });
+  dependencies_.executors.timers.post([done = std::move(done)]() mutable { done(absl::OkStatus()); });
 }
 
 void MemberJobs::listen(Member::Events events) {
   const auto& [config, world, executors, peers, log] = dependencies_;
   auto& versions = add(std::make_unique<VersionMonitor>(
-      VersionMonitor::Parts{executors.background, services_.cluster_attributes, shared_.view, peers,
+      VersionMonitor::Parts{executors.timers, services_.cluster_attributes, shared_.view, peers,
                             ask_versions(config.request_timeout()), world.log},
       config.request_timeout()));
   auto& leases = add(std::make_unique<LeaseExpirer>(executors.apply, state_.machine->leases(), state_.auth,
@@ -155,11 +155,11 @@ void MemberJobs::listen(Member::Events events) {
   // warning.
   constexpr env::Duration kPublishAskTimeout = std::chrono::seconds(1);
   consensus_.apply->add_listener(add(std::make_unique<Publisher>(
-      Publisher::Parts{executors.background, services_.cluster_attributes, shared_.view, peers,
+      Publisher::Parts{executors.timers, services_.cluster_attributes, shared_.view, peers,
                        ask_versions(kPublishAskTimeout, LogLevel::debug), world.log},
       Publisher::Attributes{log.member, log.cluster, config.name, config.advertise_client_urls},
       config.request_timeout(), std::move(events.ready))));
-  add(std::make_unique<DowngradeMonitor>(DowngradeMonitor::Parts{executors.background, services_.proposer, shared_.view,
+  add(std::make_unique<DowngradeMonitor>(DowngradeMonitor::Parts{executors.timers, services_.proposer, shared_.view,
                                                                  ask_versions(config.request_timeout()), world.log},
                                          config.downgrade_check_time, config.request_timeout()));
   if (state_.machine->cluster()->members().size() <= 1) {
@@ -170,15 +170,15 @@ void MemberJobs::listen(Member::Events events) {
                                       config.election_ticks));
   }
   add(std::make_unique<AutoCompactor>(
-      AutoCompactor::Parts{executors.background, services_.proposer,
+      AutoCompactor::Parts{executors.timers, services_.proposer,
                            [this] { return shared_.view.store()->current_revision(); },
                            [this] { return shared_.raft_state.is_leader(); }, world.log},
       config.auto_compaction));
   if (config.space_check_interval > env::Duration::zero())
     add(std::make_unique<SpaceMonitor>(
-        SpaceMonitor::Parts{executors.background, services_.proposer, shared_.view, peers,
-                            hand_over(executors.background), world.files, world.process,
-                            ask_versions(config.request_timeout()), world.metrics, world.log},
+        SpaceMonitor::Parts{executors.timers, services_.proposer, shared_.view, peers, hand_over(executors.timers),
+                            world.files, world.process, ask_versions(config.request_timeout()), world.metrics,
+                            world.log},
         SpaceMonitor::Options{config.space_check_interval,
                               config.quota_backend_bytes,
                               config.quota_like_etcd,
@@ -194,10 +194,10 @@ void MemberJobs::listen(Member::Events events) {
         StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
   add(std::make_unique<LeaseCheckpointer>(LeaseCheckpointer::Parts{
       executors.apply, state_.machine->leases(), services_.leadership, services_.proposer, world.log}));
-  add(std::make_unique<PeriodicTask>(executors.background, std::chrono::seconds(1), PeriodicJob::FirstRun::at_start,
+  add(std::make_unique<PeriodicTask>(executors.timers, std::chrono::seconds(1), PeriodicJob::FirstRun::at_start,
                                      [this] { state_.tokens->remove_expired(); }));
   add(std::make_unique<Purger>(
-      executors.background, world.files, world.process, world.log,
+      executors.bulk, world.files, world.process, world.log,
       Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),
                       static_cast<size_t>(config.max_snapshots)}));
 }

@@ -7,7 +7,7 @@ namespace holdfast::server {
 namespace {
 
 std::vector<env::Executor*> password_workers(const consensus::Executors& executors) {
-  return executors.passwords.empty() ? std::vector<env::Executor*>{&executors.background} : executors.passwords;
+  return executors.passwords.empty() ? std::vector<env::Executor*>{&executors.bulk} : executors.passwords;
 }
 
 // AUT-21.

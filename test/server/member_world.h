@@ -56,8 +56,9 @@ struct MemberWorld {
     process->on_death(on_death);
     io = &process->add_executor("io");
     apply_ = &process->add_executor("apply");
-    const Member::Executors executors{process->add_executor("raft"), process->add_executor("log"), *apply_,
-                                      process->add_executor("backend"), process->add_executor("background")};
+    const Member::Executors executors{
+        process->add_executor("raft"),    process->add_executor("log"),  *apply_,
+        process->add_executor("backend"), process->add_executor("bulk"), process->add_executor("timers")};
     apply_->post([this, executors] {
       auto opened = Member::open(
           config, {clock, process->random(), process->secrets(), *files, *process, process->faults(), metrics, log},

@@ -179,7 +179,8 @@ void Machine::start() {
   auto& backend = process_->add_executor("backend");
   auto& background = process_->add_executor("background");
   client_ = &process_->add_executor("client");
-  executors_ = std::make_unique<Member::Executors>(Member::Executors{raft, raft, *apply_, backend, background});
+  executors_ =
+      std::make_unique<Member::Executors>(Member::Executors{raft, raft, *apply_, backend, background, background});
   apply_->post([this] { open(); });
 }
 

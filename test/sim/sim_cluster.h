@@ -46,7 +46,7 @@ class SimCluster {
     for (int i = 0; i < knobs.machines; ++i)
       machines.push_back(std::make_unique<Machine>(world, Address{static_cast<uint32_t>(i)},
                                                    i < knobs.members ? Machine::Role::founder : Machine::Role::spare,
-                                                   config_of(knobs, i), Wiring::five_executors, 2'000));
+                                                   config_of(knobs, i), Wiring::own_executors, 2'000));
   }
   ~SimCluster() { end(); }
   // Ends all processes. Call it before destroying objects that the machines call and that were created after the
