@@ -1,4 +1,4 @@
 holdfast_library(json
-  SOURCES reader.cc scanner.cc
+  SOURCES cursor.cc reader.cc scanner.cc
   DEPENDS base
   PACKAGES absl::function_ref absl::strings fmt::fmt)

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "json/cursor.h"
 
 namespace holdfast::json {
 
@@ -21,7 +22,7 @@ void append_strings(std::string& out, const std::vector<std::string>& texts);
 // another type, and from then on all methods return false. A JSON null leaves the result unchanged, but empties a list.
 class JsonReader {
  public:
-  explicit JsonReader(std::string_view input) : rest_(input) {}
+  explicit JsonReader(std::string_view input);
 
   // Calls `member` with the decoded name of each member. `member` must read the value.
   bool object(absl::FunctionRef<bool(std::string_view name, JsonReader&)> member);
@@ -47,19 +48,14 @@ class JsonReader {
     ok_ = false;
     return false;
   }
-  void skip_space();
-  bool take(char c);
-  bool take_word(std::string_view word);
-  bool take_null() { return take_word("null"); }
-  bool quoted(std::string& to);
-  bool escape(std::string& to);
-  bool hex4(uint32_t& to);
-  bool skip_number();
+  bool take_null();
   template <class Number>
   bool parse_number(Number& to);
-  bool list(absl::FunctionRef<bool()> element);
+  // Reads an object or a list, and calls `read_one` for each member or element.
+  bool sequence(char begin, char end, absl::FunctionRef<bool()> read_one);
 
-  std::string_view rest_;
+  Cursor cursor_{{}};
+  std::string_view after_;  // the input after its first value
   int depth_ = 0;
   bool ok_ = true;
 };

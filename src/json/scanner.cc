@@ -259,6 +259,14 @@ Scanner::Event Scanner::consume(std::string_view& bytes) {
   return Event::need_more;
 }
 
+size_t Scanner::measure(std::string_view text) {
+  Scanner scanner;
+  std::string_view rest = text;
+  Event event = scanner.consume(rest);
+  if (event == Event::need_more) event = scanner.finish();
+  return event == Event::value ? text.size() - rest.size() : 0;
+}
+
 Scanner::Event Scanner::finish() {
   if (!error_.empty()) return Event::failed;
   if (complete_ || value_.empty()) return Event::need_more;

@@ -1,4 +1,5 @@
-// Splits a byte stream into JSON values. Grammar and error texts are those of Go's encoding/json (json.Decoder),
+// Scanner checks the syntax of JSON, and splits a byte stream into values.
+// Grammar and error texts are those of Go's encoding/json (json.Decoder),
 // because the texts reach clients (GW-08). No I/O. The caller must limit how much it feeds.
 #pragma once
 
@@ -16,6 +17,9 @@ class Scanner {
     value,      // value() is complete; the bytes after it are left
     failed      // error() has the reason; all later calls fail, too
   };
+  // Returns the length of the value at the front of `text`, with the white space before it, or 0 if it isn't valid.
+  static size_t measure(std::string_view text);
+
   // Consumes bytes from the front of `bytes`.
   Event consume(std::string_view& bytes);
   // Marks the end of the stream. Completes a number; any other incomplete value fails with "unexpected EOF". Returns

@@ -11,6 +11,8 @@
 #include "fmt/format.h"
 #include "google/protobuf/descriptor.h"
 #include "google/protobuf/reflection.h"
+#include "json/cursor.h"
+#include "json/scanner.h"
 
 namespace holdfast::rpc {
 
@@ -116,28 +118,12 @@ std::optional<T> to_integer(std::string_view number) {
   return value;
 }
 
+// Checks the JSON grammar, for numbers that are sent as strings.
 bool is_number(std::string_view text) {
-  // Checks the JSON grammar, for numbers that are sent as strings.
-  size_t i = text.starts_with('-') ? 1 : 0;
-  const auto digits = [&] {
-    const size_t from = i;
-    while (i < text.size() && text[i] >= '0' && text[i] <= '9') ++i;
-    return i - from;
-  };
-  const bool zero = i < text.size() && text[i] == '0';
-  const size_t whole = digits();
-  if (whole == 0 || (zero && whole > 1)) return false;
-  if (i < text.size() && text[i] == '.') {
-    ++i;
-    if (digits() == 0) return false;
-  }
-  if (i < text.size() && (text[i] == 'e' || text[i] == 'E')) {
-    ++i;
-    if (i < text.size() && (text[i] == '+' || text[i] == '-')) ++i;
-    if (digits() == 0) return false;
-  }
-  return i == text.size();
+  return text.find_first_of("-0123456789") == 0 && json::Scanner::measure(text) == text.size();
 }
+
+std::optional<std::string> unquote(std::string_view token) { return json::unquote(token, json::BadUnicode::refused); }
 
 const char* kind_name(const FieldDescriptor& field) {
   return field.type_name();  // protobuf-go's kinds have the same names
@@ -146,29 +132,13 @@ const char* kind_name(const FieldDescriptor& field) {
 // Parses a JSON text whose syntax is known to be valid.
 class Reader {
  public:
-  explicit Reader(std::string_view json) : json_(json) {}
+  explicit Reader(std::string_view json) : json_(json), cursor_(json) {}
 
   // Returns false on failure; error() has the reason.
   bool read_message(gpb::Message& message, int depth);
   std::string error() const { return error_; }
 
  private:
-  char peek() {
-    while (at_ < json_.size() && (json_[at_] == ' ' || json_[at_] == '\t' || json_[at_] == '\r' || json_[at_] == '\n'))
-      ++at_;
-    CHECK(at_ < json_.size(), "a JSON text that ends too early");
-    return json_[at_];
-  }
-  bool take(char c) {
-    if (peek() != c) return false;
-    ++at_;
-    return true;
-  }
-  // Consumes a string, number or literal and returns its text.
-  std::string_view take_token();
-  void skip_value();
-  std::optional<std::string> unquote(std::string_view token);
-
   bool read_field(gpb::Message& message, const FieldDescriptor& field, int depth);
   bool read_list(gpb::Message& message, const FieldDescriptor& field, int depth);
   bool read_scalar(gpb::Message& message, const FieldDescriptor& field);
@@ -180,17 +150,15 @@ class Reader {
     return false;
   }
   bool unexpected() {
-    const size_t at = (peek(), at_);
-    const char c = json_[at];
-    const bool mark = c == '{' || c == '[' || c == ']' || c == '}';
-    const std::string_view token = mark ? json_.substr(at, 1) : take_token();
+    const size_t at = cursor_.offset();
+    const std::string_view token = cursor_.take_token();
     error_ = fmt::format("proto: syntax error ({}): unexpected token {}", position(at), token);
     return false;
   }
   std::string position(size_t at) const;
 
   const std::string_view json_;
-  size_t at_ = 0;
+  json::Cursor cursor_;
   std::string error_;
 };
 
@@ -207,117 +175,39 @@ std::string Reader::position(size_t at) const {
   return fmt::format("line {}:{}", line, column);
 }
 
-std::string_view Reader::take_token() {
-  const size_t from = (peek(), at_);
-  if (json_[at_] == '"') {
-    for (++at_; json_[at_] != '"'; ++at_)
-      if (json_[at_] == '\\') ++at_;
-    ++at_;
-  } else {
-    at_ = json_.find_first_of(" \t\r\n,:]}", at_);
-    if (at_ == std::string_view::npos) at_ = json_.size();
-  }
-  return json_.substr(from, at_ - from);
-}
-
-// Not recursive, because an unknown value may be nested as deeply as the scanner allows.
-void Reader::skip_value() {
-  size_t depth = 0;
-  do {
-    switch (peek()) {
-      case '{':
-      case '[':
-        ++depth;
-        ++at_;
-        break;
-      case '}':
-      case ']':
-        --depth;
-        ++at_;
-        break;
-      case ',':
-      case ':':
-        ++at_;
-        break;
-      default:
-        (void)take_token();
-    }
-  } while (depth != 0);
-}
-
-std::optional<std::string> Reader::unquote(std::string_view token) {
-  std::string out;
-  out.reserve(token.size());
-  const auto hex = [&](size_t at) {
-    uint32_t value = 0;
-    (void)std::from_chars(token.data() + at, token.data() + at + 4, value, 16);
-    return value;
-  };
-  for (size_t i = 1; i + 1 < token.size();) {
-    if (token[i] != '\\') {
-      const size_t size = utf8_length(token.substr(i, token.size() - 1 - i));
-      if (size == 0) return std::nullopt;
-      out.append(token.substr(i, size));
-      i += size;
-      continue;
-    }
-    const char c = token[i + 1];
-    i += 2;
-    if (c != 'u') {
-      static constexpr std::string_view kCodes = "bfnrt", kMeaning = "\b\f\n\r\t";
-      const size_t code = kCodes.find(c);
-      out += code == std::string_view::npos ? c : kMeaning[code];
-      continue;
-    }
-    uint32_t unit = hex(i);
-    i += 4;
-    if (unit >= 0xdc00 && unit < 0xe000) return std::nullopt;
-    if (unit >= 0xd800 && unit < 0xdc00) {
-      if (i + 6 >= token.size() || token[i] != '\\' || token[i + 1] != 'u') return std::nullopt;
-      const uint32_t low = hex(i + 2);
-      if (low < 0xdc00 || low >= 0xe000) return std::nullopt;
-      unit = 0x10000 + ((unit - 0xd800) << 10 | (low - 0xdc00));
-      i += 6;
-    }
-    append_utf8(out, unit);
-  }
-  return out;
-}
-
 bool Reader::read_message(gpb::Message& message, int depth) {
   if (depth > kDepthMax) {
     error_ = "proto: exceeded max recursion depth";
     return false;
   }
-  if (peek() != '{') return unexpected();
-  ++at_;
+  if (!cursor_.take('{')) return unexpected();
   const gpb::Descriptor& type = *message.GetDescriptor();
   std::set<int> seen, seen_oneofs;
-  if (take('}')) return true;
+  if (cursor_.take('}')) return true;
   while (true) {
-    const size_t name_at = (peek(), at_);
-    const std::string_view token = take_token();
+    const size_t name_at = cursor_.offset();
+    const std::string_view token = cursor_.take_token();
     const auto name = unquote(token);
     if (!name) return fail(name_at, fmt::format("invalid UTF-8 in string {}", token));
-    take(':');
+    cursor_.take(':');
     const FieldDescriptor* field = nullptr;
     for (int i = 0; i < type.field_count() && field == nullptr; ++i)
       if (type.field(i)->json_name() == *name) field = type.field(i);
     if (field == nullptr) field = type.FindFieldByName(*name);
     if (field == nullptr) {
-      skip_value();
+      cursor_.take_value();
     } else if (!seen.insert(field->number()).second) {
       return fail(name_at, fmt::format("duplicate field {}", token));
-    } else if (peek() == 'n') {
-      (void)take_token();  // null: same as a missing field
+    } else if (cursor_.peek() == 'n') {
+      cursor_.take_token();  // null: same as a missing field
     } else {
       const gpb::OneofDescriptor* oneof = field->real_containing_oneof();
       if (oneof != nullptr && !seen_oneofs.insert(oneof->index()).second)
         return fail(name_at, fmt::format("error parsing {}, oneof {} is already set", token, oneof->full_name()));
       if (!read_field(message, *field, depth)) return false;
     }
-    if (take('}')) return true;
-    take(',');
+    if (cursor_.take('}')) return true;
+    cursor_.take(',');
   }
 }
 
@@ -329,17 +219,16 @@ bool Reader::read_field(gpb::Message& message, const FieldDescriptor& field, int
 }
 
 bool Reader::read_list(gpb::Message& message, const FieldDescriptor& field, int depth) {
-  if (peek() != '[') return unexpected();
-  ++at_;
-  if (take(']')) return true;
+  if (!cursor_.take('[')) return unexpected();
+  if (cursor_.take(']')) return true;
   while (true) {
     if (field.cpp_type() == FieldDescriptor::CPPTYPE_MESSAGE) {
       if (!read_message(*message.GetReflection()->AddMessage(&message, &field), depth + 1)) return false;
     } else if (!read_scalar(message, field)) {
       return false;
     }
-    if (take(']')) return true;
-    take(',');
+    if (cursor_.take(']')) return true;
+    cursor_.take(',');
   }
 }
 
@@ -394,14 +283,14 @@ bool Reader::set_enum(gpb::Message& message, const FieldDescriptor& field, std::
 }
 
 bool Reader::read_scalar(gpb::Message& message, const FieldDescriptor& field) {
-  const size_t token_at = (peek(), at_);
-  const char first = json_[at_];
+  const size_t token_at = cursor_.offset();
+  const char first = cursor_.peek();
   const gpb::Reflection& r = *message.GetReflection();
   const auto invalid = [&](std::string_view token) {
     return fail(token_at, fmt::format("invalid value for {} field {}: {}", kind_name(field), field.json_name(), token));
   };
   if (first == '{' || first == '[') return invalid(json_.substr(token_at, 1));
-  const std::string_view token = take_token();
+  const std::string_view token = cursor_.take_token();
   const bool is_string = first == '"';
   const bool is_numeric = first == '-' || (first >= '0' && first <= '9');
   bool fits = false;

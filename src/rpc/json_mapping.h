@@ -12,7 +12,7 @@
 
 namespace holdfast::rpc {
 
-// Parses `json`, which must be one complete value from a JsonScanner. Returns nothing on success, otherwise protojson's
+// Parses `json`, which must be one complete value from a json::Scanner. Returns nothing on success, otherwise protojson's
 // error text ("proto: (line 1:8): invalid value for bytes field key: ..."); `message` is then incomplete.
 std::optional<std::string> from_json(std::string_view json, google::protobuf::Message& message);
 
