@@ -1,25 +1,14 @@
 #include "apps/holdfast-bench/bench_options.h"
 
-#include <charconv>
-#include <functional>
+#include <algorithm>
 
 #include "base/errors.h"
-#include "config/go_values.h"
+#include "cli/flags.h"
 #include "fmt/format.h"
 
 namespace holdfast::bench {
 
 namespace {
-
-// Limits that protect the machine against typing errors.
-constexpr uint64_t kConnectionsMax = 10'000;
-constexpr uint64_t kStreamsMax = 10'000;
-constexpr uint64_t kThreadsMax = 256;
-constexpr uint64_t kKeyBytesMin = 16;  // room for the digits of any key space
-constexpr uint64_t kKeyBytesMax = 64 * 1024;
-constexpr uint64_t kValueBytesMax = 16 * 1024 * 1024;
-constexpr uint64_t kWatchersMax = 100'000'000;
-constexpr uint64_t kKeySpaceMax = 10'000'000'000;
 
 constexpr std::pair<std::string_view, Operation> kOperations[] = {
     {"put", Operation::put},
@@ -35,24 +24,8 @@ constexpr std::pair<std::string_view, Operation> kOperations[] = {
     {"watch", Operation::watch},
 };
 
-absl::Status wrong(std::string text) { return make_status(absl::StatusCode::kInvalidArgument, text); }
-
-absl::StatusOr<uint64_t> number(std::string_view text, uint64_t low, uint64_t high) {
-  uint64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end != text.data() + text.size() || value < low || value > high)
-    return wrong(fmt::format("must be a number from {} to {}", low, high));
-  return value;
-}
-
-absl::StatusOr<env::Duration> duration(std::string_view text) {
-  auto parsed = config::parse_go_duration(text);
-  if (!parsed.ok() || *parsed < env::Duration(0)) return wrong("must be a duration such as 500ms or 10s");
-  return *parsed;
-}
-
 // Parses host:port, with or without http:// or https://.
-absl::Status endpoint(std::string_view text, BenchOptions& options) {
+absl::Status set_endpoint(std::string_view text, BenchOptions& options) {
   if (text.starts_with("https://")) {
     text.remove_prefix(8);
     if (!options.tls) options.tls.emplace();
@@ -60,148 +33,80 @@ absl::Status endpoint(std::string_view text, BenchOptions& options) {
     text.remove_prefix(7);
   }
   const size_t colon = text.rfind(':');
-  if (colon == std::string_view::npos || colon == 0) return wrong("must be ADDRESS:PORT");
+  const uint64_t port = cli::parse_uint(text.substr(colon + 1), 10).value_or(0);
+  if (colon == std::string_view::npos || colon == 0 || port < 1 || port > UINT16_MAX)
+    return invalid_argument("--endpoint must be ADDRESS:PORT with a port from 1 to 65535");
   std::string_view host = text.substr(0, colon);
   if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
-  auto port = number(text.substr(colon + 1), 1, 65535);
-  if (!port.ok()) return wrong("must be ADDRESS:PORT with a port from 1 to 65535");
   options.address = host == "localhost" ? "127.0.0.1" : std::string(host);
-  options.port = static_cast<uint16_t>(*port);
+  options.port = static_cast<uint16_t>(port);
   return absl::OkStatus();
 }
 
-struct Flag {
-  enum class Kind : uint8_t { value, toggle };
-  std::string_view name;
-  Kind kind;
-  std::string_view form;  // placeholder for the value in the usage text
-  std::string_view help;
-  std::function<absl::Status(std::string_view, BenchOptions&)> take;
+// The values of the flags that BenchOptions stores in another form.
+struct GivenFlags {
+  std::string endpoint = "127.0.0.1:2379";
+  uint64_t connections = BenchOptions().connections, streams = BenchOptions().streams, threads = 1, requests = 0;
+  uint64_t key_bytes = BenchOptions().key_bytes, value_bytes = BenchOptions().value_bytes, value_bytes_max = 0;
+  uint64_t ttl = BenchOptions().ttl_seconds;
+  env::Duration duration{0}, hold{0};
+  BenchTls tls;
+  bool sequential = false, serializable = false, json = false, help = false;
 };
 
-template <class T>
-auto store_number(T BenchOptions::* field, uint64_t low, uint64_t high) {
-  return [=](std::string_view text, BenchOptions& options) -> absl::Status {
-    auto value = number(text, low, high);
-    if (value.ok()) options.*field = static_cast<T>(*value);
-    return value.status();
-  };
+// The limits protect the machine against typing errors.
+std::vector<cli::Flag> flags(BenchOptions& o, GivenFlags& g) {
+  constexpr uint64_t kKeyBytesMin = 16;  // room for the digits of any key space
+  constexpr uint64_t kValueBytesMax = 16 << 20;
+  return {{"endpoint", &g.endpoint, "`ADDRESS:PORT` on which the server listens"},
+          {"connections", &g.connections, 1, 10'000, "`N` connections"},
+          {"streams", &g.streams, 1, 10'000, "`N` calls under way on each connection"},
+          {"threads", &g.threads, 1, 256, "`N` threads of this program"},
+          {"requests", &g.requests, 1, UINT64_MAX, "end after `N` calls"},
+          {"duration", &g.duration, "end after this `TIME` (5s without --requests)"},
+          {"rate", &o.rate, 1, 100'000'000, "`N` calls a second; latency then counts from when a call was due"},
+          {"warm-up", &o.warm_up, "don't count the calls of the first `TIME`"},
+          {"timeout", &o.timeout, "a call without an answer fails after this `TIME`"},
+          {"watchers", &o.watchers, 0, 100'000'000, "watch: `N` watchers, over all streams"},
+          {"hold", &g.hold, "watch: keep the watchers for this `TIME`, without puts"},
+          {"listen", &o.listen, "watch: no puts either; end when every watched key is deleted"},
+          {"check", &o.check, "watch: fail if a watcher doesn't get every event once and in order"},
+          {"attach", &o.attach, "put: key N belongs to lease N + 1, as lease-grant --sequential made them"},
+          {"key-space", &o.key_space, 1, 10'000'000'000, "`N` different keys"},
+          {"key-size", &g.key_bytes, kKeyBytesMin, 64 << 10, "length of a key in `BYTES`"},
+          {"value-size", &g.value_bytes, 0, kValueBytesMax, "length of a value in `BYTES`"},
+          {"value-size-max", &g.value_bytes_max, 0, kValueBytesMax, "random lengths, from --value-size up to `BYTES`"},
+          {"ttl", &g.ttl, 1, 9'000'000'000, "lease-grant: `SECONDS` that the leases live"},
+          {"sequential", &g.sequential, "keys in order instead of at random; lease-grant: ids from 1"},
+          {"seed", &o.seed, "`N` chooses the random keys"},
+          {"serializable", &g.serializable, "range: what this member has, without asking the others"},
+          {"cacert", &g.tls.ca, "TLS: trust servers with certificates of the CA in `FILE`"},
+          {"cert", &g.tls.certificate, "TLS: `FILE` with this client's certificate"},
+          {"key", &g.tls.key, "TLS: `FILE` with this client's key"},
+          {"insecure-skip-tls-verify", &g.tls.skip_verification, "TLS: trust any server"},
+          {"folder", &o.folder, "sync: `PATH` in which the file is written"},
+          {"svg", &o.svg_file, "plot the latency over time into `FILE`"},
+          {"json", &g.json, "print one JSON object"},
+          {"help", &g.help, "print this text", 'h'}};
 }
 
-template <class T>
-auto store_duration(T BenchOptions::* field) {
-  return [=](std::string_view text, BenchOptions& options) -> absl::Status {
-    auto value = duration(text);
-    if (value.ok()) options.*field = *value;
-    return value.status();
-  };
-}
-
-auto store_tls(std::string BenchTls::* field) {
-  return [=](std::string_view text, BenchOptions& options) -> absl::Status {
-    if (!options.tls) options.tls.emplace();
-    (*options.tls).*field = std::string(text);
-    return absl::OkStatus();
-  };
-}
-
-const std::vector<Flag>& flags() {
-  using Kind = Flag::Kind;
-  static const std::vector<Flag> table = {
-      {"endpoint", Kind::value, "ADDRESS:PORT", "where the server listens (127.0.0.1:2379)", endpoint},
-      {"connections", Kind::value, "N", "connections (10)",
-       store_number(&BenchOptions::connections, 1, kConnectionsMax)},
-      {"streams", Kind::value, "N", "calls under way on each connection (50)",
-       store_number(&BenchOptions::streams, 1, kStreamsMax)},
-      {"threads", Kind::value, "N", "threads of this program (1)",
-       store_number(&BenchOptions::threads, 1, kThreadsMax)},
-      {"requests", Kind::value, "N", "end after so many calls", store_number(&BenchOptions::requests, 1, UINT64_MAX)},
-      {"duration", Kind::value, "TIME", "end after this time (5s if neither is given)",
-       store_duration(&BenchOptions::duration)},
-      {"rate", Kind::value, "N", "calls a second; latency then counts from when a call was due",
-       store_number(&BenchOptions::rate, 1, 100'000'000)},
-      {"warm-up", Kind::value, "TIME", "do not count the calls of the first TIME (0s)",
-       store_duration(&BenchOptions::warm_up)},
-      {"timeout", Kind::value, "TIME", "a call without an answer fails after it (10s)",
-       store_duration(&BenchOptions::timeout)},
-      {"watchers", Kind::value, "N", "watch: how many, over all streams (1000)",
-       store_number(&BenchOptions::watchers, 0, kWatchersMax)},
-      {"hold", Kind::value, "TIME", "watch: keep the watchers for this time, without puts",
-       [](std::string_view text, BenchOptions& o) {
-         auto value = duration(text);
-         if (value.ok()) o.hold = *value;
-         return value.status();
-       }},
-      {"listen", Kind::toggle, "", "watch: no puts either; end when every watched key is deleted",
-       [](std::string_view, BenchOptions& o) {
-         o.listen = o.check = true;
-         return absl::OkStatus();
-       }},
-      {"check", Kind::toggle, "", "watch: fail if a watcher isn't told everything once and in order",
-       [](std::string_view, BenchOptions& o) {
-         o.check = true;
-         return absl::OkStatus();
-       }},
-      {"attach", Kind::toggle, "", "put: key N belongs to lease N + 1, as lease-grant --sequential made them",
-       [](std::string_view, BenchOptions& o) {
-         o.attach = true;
-         return absl::OkStatus();
-       }},
-      {"key-space", Kind::value, "N", "how many different keys (10000)",
-       store_number(&BenchOptions::key_space, 1, kKeySpaceMax)},
-      {"key-size", Kind::value, "BYTES", "length of a key (32)",
-       store_number(&BenchOptions::key_bytes, kKeyBytesMin, kKeyBytesMax)},
-      {"value-size", Kind::value, "BYTES", "length of a value (128)",
-       store_number(&BenchOptions::value_bytes, 0, kValueBytesMax)},
-      {"value-size-max", Kind::value, "BYTES", "random lengths, from --value-size up to this",
-       store_number(&BenchOptions::value_bytes_max, 0, kValueBytesMax)},
-      {"ttl", Kind::value, "SECONDS", "lease-grant: how long the leases live (3600)",
-       store_number(&BenchOptions::ttl_seconds, 1, 9'000'000'000)},
-      {"sequential", Kind::toggle, "",
-       "keys one after the other instead of at random;\n                                    lease-grant: ids from 1 "
-       "instead of the server's choice",
-       [](std::string_view, BenchOptions& o) {
-         o.order = KeyOrder::sequential;
-         return absl::OkStatus();
-       }},
-      {"seed", Kind::value, "N", "of the random keys (1)", store_number(&BenchOptions::seed, 0, UINT64_MAX)},
-      {"serializable", Kind::toggle, "", "range: what this member has, without asking the others",
-       [](std::string_view, BenchOptions& o) {
-         o.consistency = Consistency::serializable;
-         return absl::OkStatus();
-       }},
-      {"cacert", Kind::value, "FILE", "TLS: trust servers with certificates of this CA", store_tls(&BenchTls::ca)},
-      {"cert", Kind::value, "FILE", "TLS: this client's certificate", store_tls(&BenchTls::certificate)},
-      {"key", Kind::value, "FILE", "TLS: this client's key", store_tls(&BenchTls::key)},
-      {"insecure-skip-tls-verify", Kind::toggle, "", "TLS: trust any server",
-       [](std::string_view, BenchOptions& o) {
-         if (!o.tls) o.tls.emplace();
-         o.tls->skip_verification = true;
-         return absl::OkStatus();
-       }},
-      {"folder", Kind::value, "PATH", "sync: where the file is written (.)",
-       [](std::string_view text, BenchOptions& o) {
-         o.folder = std::string(text);
-         return absl::OkStatus();
-       }},
-      {"svg", Kind::value, "FILE", "plot the latency over time",
-       [](std::string_view text, BenchOptions& o) {
-         o.svg_file = std::string(text);
-         return absl::OkStatus();
-       }},
-      {"json", Kind::toggle, "", "print one JSON object",
-       [](std::string_view, BenchOptions& o) {
-         o.format = ReportFormat::json;
-         return absl::OkStatus();
-       }},
-  };
-  return table;
-}
-
-const Flag* find_flag(std::string_view name) {
-  for (const Flag& flag : flags())
-    if (flag.name == name) return &flag;
-  return nullptr;
+void take_over(const GivenFlags& g, const cli::Flags& flags, BenchOptions& o) {
+  const auto is_set = [&](std::string_view name) { return cli::find_flag(flags, name)->changed; };
+  o.connections = static_cast<uint32_t>(g.connections);
+  o.streams = static_cast<uint32_t>(g.streams);
+  o.threads = static_cast<uint32_t>(std::min(g.threads, g.connections));
+  o.key_bytes = static_cast<uint32_t>(g.key_bytes);
+  o.value_bytes = static_cast<uint32_t>(g.value_bytes);
+  o.value_bytes_max = static_cast<uint32_t>(g.value_bytes_max);
+  o.ttl_seconds = static_cast<int64_t>(g.ttl);
+  if (is_set("requests")) o.requests = g.requests;
+  if (is_set("duration") || !o.requests) o.duration = is_set("duration") ? g.duration : std::chrono::seconds(5);
+  if (is_set("hold")) o.hold = g.hold;
+  if (is_set("cacert") || is_set("cert") || is_set("key") || g.tls.skip_verification) o.tls = g.tls;
+  o.check = o.check || o.listen;
+  if (g.sequential) o.order = KeyOrder::sequential;
+  if (g.serializable) o.consistency = Consistency::serializable;
+  if (g.json) o.format = ReportFormat::json;
 }
 
 }  // namespace
@@ -214,46 +119,26 @@ std::string_view name_of(Operation operation) {
 
 absl::StatusOr<CommandLine> parse(const std::vector<std::string>& arguments) {
   CommandLine line;
-  std::optional<Operation> operation;
-  for (size_t i = 0; i < arguments.size(); ++i) {
-    std::string_view argument = arguments[i];
-    if (argument == "-h" || argument == "--help" || argument == "help") {
-      line.help = true;
-      return line;
-    }
-    if (!argument.starts_with("--")) {
-      if (operation) return wrong(fmt::format("one operation at a time, but there is \"{}\" too", argument));
-      for (const auto& [name, value] : kOperations)
-        if (name == argument) operation = value;
-      if (!operation) return wrong(fmt::format("no operation \"{}\"", argument));
-      continue;
-    }
-    argument.remove_prefix(2);
-    const size_t equals = argument.find('=');
-    const std::string_view name = argument.substr(0, equals);
-    const Flag* flag = find_flag(name);
-    if (flag == nullptr) return wrong(fmt::format("no flag --{}", name));
-    std::string_view value;
-    if (equals != std::string_view::npos) {
-      if (flag->kind == Flag::Kind::toggle) return wrong(fmt::format("--{} takes no value", name));
-      value = argument.substr(equals + 1);
-    } else if (flag->kind == Flag::Kind::value) {
-      if (++i == arguments.size()) return wrong(fmt::format("--{} needs {}", name, flag->form));
-      value = arguments[i];
-    }
-    if (absl::Status status = flag->take(value, line.options); !status.ok())
-      return wrong(fmt::format("--{} {}: {}", name, value, message(status)));
-  }
-  if (!operation) return wrong("which operation?");
-  line.options.operation = *operation;
+  GivenFlags given;
+  std::vector<cli::Flag> declared = flags(line.options, given);
+  const auto words = cli::parse_flags(cli::pointers_to(declared), arguments);
+  if (!words.ok()) return words.status();
+  line.help = given.help || (!words->empty() && words->front() == "help");
+  if (line.help) return line;
+  if (words->empty()) return invalid_argument("which operation?");
+  if (words->size() > 1)
+    return invalid_argument(fmt::format("one operation at a time, but there is \"{}\" too", (*words)[1]));
+  const auto* named = std::ranges::find(kOperations, words->front(), &std::pair<std::string_view, Operation>::first);
+  if (named == std::end(kOperations)) return invalid_argument(fmt::format("no operation \"{}\"", words->front()));
+  const Operation operation = line.options.operation = named->second;
+  take_over(given, cli::pointers_to(declared), line.options);
+  if (absl::Status status = set_endpoint(given.endpoint, line.options); !status.ok()) return status;
   if (line.options.tls && line.options.tls->certificate.empty() != line.options.tls->key.empty())
-    return wrong("--cert and --key go together");
+    return invalid_argument("--cert and --key go together");
   const bool has_own_loop =
       operation == Operation::watch || operation == Operation::sync || operation == Operation::lease_keep_alive;
   if (has_own_loop && (line.options.rate > 0 || !line.options.svg_file.empty()))
-    return wrong(fmt::format("{} has neither --rate nor --svg", name_of(*operation)));
-  if (!line.options.requests && !line.options.duration) line.options.duration = std::chrono::seconds(5);
-  line.options.threads = std::min(line.options.threads, line.options.connections);
+    return invalid_argument(fmt::format("{} has neither --rate nor --svg", name_of(operation)));
   return line;
 }
 
@@ -271,8 +156,10 @@ std::string usage() {
       "  lease-grant       grant leases\n"
       "  lease-keep-alive  keep leases 1 to --key-space alive, which were granted before\n"
       "  sync      no server: write --value-size bytes and fdatasync, one after the other\n\n";
-  for (const Flag& flag : flags())
-    text += fmt::format("  {:<34}{}\n", fmt::format("--{} {}", flag.name, flag.form), flag.help);
+  BenchOptions options;
+  GivenFlags given;
+  std::vector<cli::Flag> declared = flags(options, given);
+  text += cli::describe_flags(cli::pointers_to(declared));
   text +=
       "\nCtrl-C ends the calls and prints the results so far (not for watch and sync).\n"
       "Exit status: 0, 1 if a call failed, 2 if the command line is wrong.\n";

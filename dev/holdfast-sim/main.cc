@@ -19,6 +19,7 @@
 #include "base/errors.h"
 #include "base/mark.h"
 #include "base/random.h"
+#include "cli/flags.h"
 #include "fmt/format.h"
 #include "sim/history_file.h"
 #include "sim/lease_simulation.h"
@@ -34,30 +35,15 @@ constexpr const char* kUsage =
     R"(usage: holdfast-sim (--seed=N | --seeds=A..B) [--members=N] [--hours=H] [--until=T] [--jobs=N]
                     [--leases] [--direct] [--auth] [--all-modes] [--require-marks] [--trace]
        holdfast-sim --check-history=FILE
-
-  --seed=N       one run
-  --seeds=A..B   all from A to B
-  --members=N    1 to 7; otherwise the seed says
-  --hours=H      virtual hours with faults, fractions too; otherwise the seed says
-  --until=T      stop at virtual second T without judging, to look at a beginning with --trace
-  --jobs=N       processes at once (1)
-  --leases       clients with leases instead of keys: none may end early
-  --direct       clients send each request to one member, once, instead of using the client library
-  --auth         clients log in, and their rights change; not with --leases or --direct
-  --all-modes    the seed chooses among --leases, --direct and --auth
-  --require-marks  lists how many runs reached each rare path (src/base/mark.h), and fails if none reached one
-  --trace        what happens, on stderr
-  --check-history=FILE  no run: judges what clients of a real cluster recorded (dev/sim/history_file.h)
-
 Prints a line a run. Exits 1 if something was violated.
+
 )";
 
 struct Flags {
   SimOptions options;
   uint64_t first = 0;
   uint64_t last = 0;
-  bool has_seeds = false;
-  unsigned jobs = 1;
+  uint64_t jobs = 1;
   bool leases = false;
   bool all_modes = false;
   bool require_marks = false;
@@ -73,7 +59,6 @@ bool parse(std::string_view text, T& value) {
 
 bool parse_seeds(std::string_view text, Flags& flags) {
   const size_t dots = text.find("..");
-  flags.has_seeds = true;
   if (dots == std::string_view::npos) {
     if (!parse(text, flags.first)) return false;
     flags.last = flags.first;
@@ -92,43 +77,47 @@ bool parse_time(std::string_view text, double unit_seconds, holdfast::env::Durat
   return true;
 }
 
-// Applies one flag. Returns false if the flag or its value is invalid.
-bool take_flag(std::string_view arg, Flags& flags) {
-  constexpr unsigned kMostJobs = 1024;
-  constexpr double kSecond = 1, kHour = 3600;
-  const size_t equals = arg.find('=');
-  const std::string_view name = arg.substr(0, equals);
-  const std::string_view value = equals == std::string_view::npos ? "" : arg.substr(equals + 1);
-  if (name == "--members" || name == "--hours" || arg == "--leases" || arg == "--direct" || arg == "--auth" ||
-      arg == "--all-modes")
-    flags.repeated += " " + std::string(arg);
-  if (name == "--seed" || name == "--seeds") return parse_seeds(value, flags);
-  if (name == "--members")
-    return parse(value, flags.options.members) && flags.options.members >= 1 && flags.options.members <= 7;
-  if (name == "--hours") return parse_time(value, kHour, flags.options.chaos);
-  if (name == "--until") return parse_time(value, kSecond, flags.options.until);
-  if (name == "--jobs") return parse(value, flags.jobs) && flags.jobs >= 1 && flags.jobs <= kMostJobs;
-  if (arg == "--leases") return flags.leases = true;
-  if (arg == "--direct") return flags.options.direct = true;
-  if (arg == "--auth") return flags.options.auth = true;
-  if (arg == "--all-modes") return flags.all_modes = true;
-  if (arg == "--require-marks") return flags.require_marks = true;
-  if (arg == "--trace") return flags.options.trace = true;
-  if (name != "--check-history") return false;
-  flags.history = value;
-  return !value.empty();
+// The values of the flags that Flags stores in another form.
+struct GivenTexts {
+  std::string seeds, hours, until;
+  uint64_t members = 0;
+  bool help = false;
+};
+
+std::vector<holdfast::cli::Flag> declare(Flags& f, GivenTexts& given) {
+  return {{"seed", &given.seeds, "one run with the seed `N`"},
+          {"seeds", &given.seeds, "all seeds in `A..B`"},
+          {"members", &given.members, 1, 7, "`N` members; otherwise the seed says"},
+          {"hours", &given.hours, "`H` virtual hours with faults, fractions too; otherwise the seed says"},
+          {"until", &given.until, "stop at virtual second `T` without judging, to look at a beginning with --trace"},
+          {"jobs", &f.jobs, 1, 1024, "`N` processes at once"},
+          {"leases", &f.leases, "clients with leases instead of keys: none may end early"},
+          {"direct", &f.options.direct, "clients send each request to one member, once, without the client library"},
+          {"auth", &f.options.auth, "clients log in, and their rights change; not with --leases or --direct"},
+          {"all-modes", &f.all_modes, "the seed chooses among --leases, --direct and --auth"},
+          {"require-marks", &f.require_marks, "list how many runs reached each mark (src/base/mark.h); each needs one"},
+          {"trace", &f.options.trace, "print what happens on stderr"},
+          {"check-history", &f.history, "no run: judge what real clients recorded in `FILE` (dev/sim/history_file.h)"},
+          {"help", &given.help, "print this text", 'h'}};
 }
 
-// Parses all flags. Returns an error message, or an empty string.
-std::string parse_flags(int argc, char** argv, Flags& flags) {
-  for (int i = 1; i < argc; ++i)
-    if (!take_flag(argv[i], flags)) return std::string(argv[i]) + " is not a flag, or not a value of it";
-  if (!flags.history.empty()) return argc == 2 ? "" : "--check-history stands alone";
+// Completes `flags` after the `declared` ones were parsed. Returns an error message, or an empty string.
+std::string take_over(const GivenTexts& given, const holdfast::cli::Flags& declared, Flags& flags) {
+  constexpr double kSecond = 1, kHour = 3600;
+  if (!flags.history.empty())
+    return std::ranges::count(declared, true, &holdfast::cli::Flag::changed) == 1 ? "" : "--check-history stands alone";
+  if (!parse_seeds(given.seeds, flags)) return "which seed?";
+  if (!given.hours.empty() && !parse_time(given.hours, kHour, flags.options.chaos)) return "--hours is out of range";
+  if (!given.until.empty() && !parse_time(given.until, kSecond, flags.options.until)) return "--until is out of range";
+  flags.options.members = static_cast<decltype(flags.options.members)>(given.members);
+  for (const char* name : {"members", "hours", "leases", "direct", "auth", "all-modes"})
+    if (const holdfast::cli::Flag& flag = *holdfast::cli::find_flag(declared, name); flag.changed)
+      flags.repeated += " --" + flag.name + (flag.value() == "true" ? "" : "=" + flag.value());
   if (flags.options.auth && (flags.leases || flags.options.direct))
     return "--auth can't be used with --leases or --direct";
   if (flags.all_modes && (flags.leases || flags.options.direct || flags.options.auth))
     return "--all-modes can't be used with --leases, --direct or --auth";
-  return flags.has_seeds ? "" : "which seed?";
+  return "";
 }
 
 // Printed if the program itself crashes: a memory error ends the whole process, not only a simulated member.
@@ -255,12 +244,18 @@ int check_history(const std::string& path) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  for (int i = 1; i < argc; ++i)
-    if (std::string_view(argv[i]) == "--help" || std::string_view(argv[i]) == "-h")
-      return std::fputs(kUsage, stdout) < 0;
   Flags flags;
-  if (const std::string wrong = parse_flags(argc, argv, flags); !wrong.empty()) {
-    std::fputs(("holdfast-sim: " + wrong + "\n" + kUsage).c_str(), stderr);
+  GivenTexts given;
+  std::vector<holdfast::cli::Flag> table = declare(flags, given);
+  const holdfast::cli::Flags declared = holdfast::cli::pointers_to(table);
+  const std::string usage = kUsage + holdfast::cli::describe_flags(declared);
+  const auto words = holdfast::cli::parse_flags(declared, {argv + 1, argv + argc});
+  if (given.help) return std::fputs(usage.c_str(), stdout) < 0;
+  const std::string wrong = !words.ok()      ? std::string(holdfast::message(words.status()))
+                            : words->empty() ? take_over(given, declared, flags)
+                                             : words->front() + " is not a flag";
+  if (!wrong.empty()) {
+    std::fputs(("holdfast-sim: " + wrong + "\n" + usage).c_str(), stderr);
     return 2;
   }
   if (!flags.history.empty()) return check_history(flags.history);

@@ -151,27 +151,38 @@ Flag::Flag(std::string flag_name, Variable flag_variable, std::string flag_help,
   default_value = value();
 }
 
+Flag::Flag(std::string name, uint64_t* variable, uint64_t min, uint64_t max, std::string help)
+    : Flag(std::move(name), variable, std::move(help)) {
+  this->min = min;
+  this->max = max;
+}
+
 absl::Status Flag::set(const std::string& text) {
   const absl::Status status = std::visit(
-      Overloaded{
-          [&](std::string* to) {
-            *to = text;
-            return absl::OkStatus();
-          },
-          [&](bool* to) { return store(with_go_error(config::parse_go_bool(text), "ParseBool", text), to); },
-          [&](int64_t* to) { return store(with_go_error(config::parse_go_int(text), "ParseInt", text), to); },
-          [&](uint64_t* to) { return store(with_go_error(config::parse_go_uint(text, 64), "ParseUint", text), to); },
-          [&](env::Duration* to) {
-            const auto duration = config::parse_go_duration(text);
-            if (duration.ok() && *duration < env::Duration::zero()) return invalid_argument("must not be negative");
-            return store(duration, to);
-          },
-          [&](std::vector<std::string>* to) {
-            if (!changed) to->clear();
-            if (text.empty()) return absl::OkStatus();
-            for (absl::string_view part : absl::StrSplit(text, ',')) to->emplace_back(part);
-            return absl::OkStatus();
-          }},
+      Overloaded{[&](std::string* to) {
+                   *to = text;
+                   return absl::OkStatus();
+                 },
+                 [&](bool* to) { return store(with_go_error(config::parse_go_bool(text), "ParseBool", text), to); },
+                 [&](int64_t* to) { return store(with_go_error(config::parse_go_int(text), "ParseInt", text), to); },
+                 [&](uint64_t* to) {
+                   const auto number = with_go_error(config::parse_go_uint(text, 64), "ParseUint", text);
+                   if (number.ok() && (*number < min || *number > max))
+                     return invalid_argument(fmt::format("must be a number from {} to {}", min, max));
+                   return store(number, to);
+                 },
+                 [&](env::Duration* to) {
+                   const auto duration = config::parse_go_duration(text);
+                   if (duration.ok() && *duration < env::Duration::zero())
+                     return invalid_argument("must not be negative");
+                   return store(duration, to);
+                 },
+                 [&](std::vector<std::string>* to) {
+                   if (!changed) to->clear();
+                   if (text.empty()) return absl::OkStatus();
+                   for (absl::string_view part : absl::StrSplit(text, ',')) to->emplace_back(part);
+                   return absl::OkStatus();
+                 }},
       variable);
   if (!status.ok()) {
     return invalid_argument(fmt::format("invalid argument {} for \"{}--{}\" flag: {}", go_quote(text),
@@ -188,6 +199,12 @@ std::string Flag::value() const {
                  [](const std::vector<std::string>* list) { return fmt::format("[{}]", fmt::join(*list, ",")); },
                  [](const auto* other) { return fmt::format("{}", *other); }},
       variable);
+}
+
+Flags pointers_to(std::vector<Flag>& flags) {
+  Flags pointers;
+  for (Flag& flag : flags) pointers.push_back(&flag);
+  return pointers;
 }
 
 Flag* find_flag(const Flags& flags, std::string_view name) {

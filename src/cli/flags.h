@@ -23,6 +23,9 @@ class Flag {
   // `help` may name the value in backquotes: "`FILE` to write". `letter` is the short form, or 0.
   Flag(std::string name, Variable variable, std::string help, char letter = 0);
 
+  // An unsigned number from `min` to `max`.
+  Flag(std::string name, uint64_t* variable, uint64_t min, uint64_t max, std::string help);
+
   // Sets the value. A list replaces its default at the first call, and grows after that. Returns InvalidArgument with
   // Go's text.
   absl::Status set(const std::string& value);
@@ -34,16 +37,18 @@ class Flag {
   Variable variable;
   std::string help;
   char letter;
-  std::vector<std::string> choices;  // for the completion in a shell
-  bool hidden = false;               // the help leaves it out
-  bool required = false;             // the command doesn't run without it
-  bool changed = false;              // set() was called
+  uint64_t min = 0, max = UINT64_MAX;  // of an unsigned number
+  std::vector<std::string> choices;    // for the completion in a shell
+  bool hidden = false;                 // the help leaves it out
+  bool required = false;               // the command doesn't run without it
+  bool changed = false;                // set() was called
   std::string default_value;
 };
 
 // The flags that are valid for one command. They belong to it and to its parents.
 using Flags = std::vector<Flag*>;
 
+Flags pointers_to(std::vector<Flag>& flags);
 Flag* find_flag(const Flags& flags, std::string_view name);
 Flag* find_flag(const Flags& flags, char letter);
 

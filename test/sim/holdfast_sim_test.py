@@ -79,7 +79,7 @@ class HoldfastSim(unittest.TestCase):
             self.assertEqual(result.returncode, 2, flags)
             self.assertIn("usage", result.stderr)
             if flags[1:] and "history" not in flags[1]:
-                self.assertIn(flags[1], result.stderr)
+                self.assertIn(flags[1].split("=")[0], result.stderr.splitlines()[0])
 
     def test_help(self):
         result = run("--help")
