@@ -2,6 +2,7 @@
 
 #include <optional>
 
+#include "base/text.h"
 #include "fmt/format.h"
 
 namespace holdfast::transcript {
@@ -10,12 +11,6 @@ namespace {
 
 constexpr std::string_view kSeparator = "----";
 constexpr std::string_view kSpace = " \t\r\n\v\f";
-
-std::string_view trim(std::string_view text) {
-  const size_t begin = text.find_first_not_of(kSpace);
-  if (begin == std::string_view::npos) return {};
-  return text.substr(begin, text.find_last_not_of(kSpace) + 1 - begin);
-}
 
 class Lines {
  public:
@@ -67,7 +62,7 @@ bool parse_list(std::string_view& text, std::vector<std::string>& values) {
 }
 
 bool parse_arguments(std::string_view text, std::vector<Argument>& arguments) {
-  for (text = trim(text); !text.empty(); text = trim(text)) {
+  for (text = trim(text, kSpace); !text.empty(); text = trim(text, kSpace)) {
     Argument argument;
     argument.key = std::string(until(text, " ="));
     if (argument.key.empty()) return false;
@@ -93,14 +88,14 @@ class Parser {
     Section section;
     while (const auto line = lines_.next()) {
       keep(*line, section);
-      std::string text(trim(*line));
+      std::string text(trim(*line, kSpace));
       if (text.empty() || text[0] == '#') continue;
       const int number = lines_.number();
       while (text.back() == '\\') {
         const auto more = lines_.next();
         if (!more) break;
         keep(*more, section);
-        text = text.substr(0, text.size() - 1) + " " + std::string(trim(*more));
+        text = text.substr(0, text.size() - 1) + " " + std::string(trim(*more, kSpace));
       }
       Directive directive;
       directive.line = number;
@@ -137,14 +132,14 @@ class Parser {
       input += *line;
       input += '\n';
     }
-    directive.input = std::string(trim(input));
+    directive.input = std::string(trim(input, kSpace));
     return separator;
   }
 
   void read_expected(Directive& directive) {
     auto line = lines_.next();
     if (line && *line == kSeparator) return read_expected_with_blank_lines(directive);
-    for (; line && !trim(*line).empty(); line = lines_.next()) {
+    for (; line && !trim(*line, kSpace).empty(); line = lines_.next()) {
       directive.expected += *line;
       directive.expected += '\n';
     }
@@ -179,7 +174,7 @@ class Parser {
 bool has_blank_line(std::string_view text) {
   while (!text.empty()) {
     const size_t end = text.find('\n');
-    if (trim(text.substr(0, end)).empty()) return true;
+    if (trim(text.substr(0, end), kSpace).empty()) return true;
     text = end == std::string_view::npos ? std::string_view() : text.substr(end + 1);
   }
   return false;

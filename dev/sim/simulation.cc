@@ -306,9 +306,8 @@ std::string describe(const SimReport& r) {
   return fmt::format(
       "seed {} members {} virtual {:.1f} s events {} operations {} acknowledged {} unknown {} faults {} snapshots "
       "{}/{} members +{}/-{}{} digest {:016x}{}",
-      r.seed, r.members, static_cast<double>(r.virtual_time.count()) / 1e9, r.events, r.operations, r.acknowledged,
-      r.unknown, r.faults, r.snapshots_sent, r.snapshots_installed, r.joined, r.left, rights, r.digest,
-      r.undecided ? " UNDECIDED" : "");
+      r.seed, r.members, env::in_seconds(r.virtual_time), r.events, r.operations, r.acknowledged, r.unknown, r.faults,
+      r.snapshots_sent, r.snapshots_installed, r.joined, r.left, rights, r.digest, r.undecided ? " UNDECIDED" : "");
 }
 
 }  // namespace holdfast::sim

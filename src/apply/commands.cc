@@ -139,7 +139,6 @@ void apply_lease_revoke(State& state, const Invocation& call, Result& result) {
   state.leases.revoke(id);
   state.backend->erase(Bucket::lease, lease::record_key(id));
   state.end(txn);
-  if (state.observer != nullptr) state.observer->on_lease_revoked(id);
   result.response = answer<pb::LeaseRevokeResponse>(call.has_waiter, *state.store);
 }
 

@@ -64,7 +64,6 @@ class StateObserver {
   virtual void on_changes(Revision revision, const std::vector<mvcc::Change>& changes) {}
   // install() replaced the store. The new store is shared with its readers.
   virtual void on_store_installed(const std::shared_ptr<mvcc::Store>& store) {}
-  virtual void on_lease_revoked(LeaseId id) {}  // LEA-08
   virtual void on_cluster_changed(const std::shared_ptr<const membership::RaftCluster>& cluster) {}
   // The cluster's version was lowered. The observer should take a snapshot, so that the older version doesn't have to
   // read newer entries (VER-08).

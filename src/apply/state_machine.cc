@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/mutant.h"
+#include "base/text.h"
 #include "fmt/format.h"
 
 namespace holdfast::apply {
@@ -227,14 +228,11 @@ void StateMachine::report(const api::ParsedRequest& request, env::Duration took,
 
   const std::string text = api::loggable(request);
   const std::string response = result.response ? fmt::format("size:{}", result.response->ByteSizeLong()) : "";
-  const auto milliseconds = [](env::Duration d) {
-    return fmt::format("{:.3f}ms", std::chrono::duration<double, std::milli>(d).count());
-  };
-  std::vector<LogField> fields = {{"took", milliseconds(took)}, {"request", text}, {"response", response}};
+  std::vector<LogField> fields = {{"took", go_duration(took)}, {"request", text}, {"response", response}};
   if (!result.status.ok()) fields.emplace_back("error", message(result.status));
   if (!success) state_.environment.log.write(LogLevel::warn, "failed to apply request", fields, __FILE__, __LINE__);
   if (!slow) return;
-  fields.emplace_back("expected-duration", milliseconds(state_.options.warning_apply_duration));
+  fields.emplace_back("expected-duration", go_duration(state_.options.warning_apply_duration));
   fields.emplace_back("prefix", "");
   state_.environment.log.write(LogLevel::warn, "apply request took too long", fields, __FILE__, __LINE__);
 }

@@ -36,12 +36,13 @@ char* Batch::append(const RevisionKey& key, size_t value_bytes) {
   CHECK(i == 0 || record(i - 1).revision < key.revision, "revision {}.{} is not above the last", key.revision.main,
         key.revision.sub);
   CHECK(value_bytes <= UINT32_MAX);
+  // Each segment is twice as large as the one before it. Records never move, so readers need no lock.
   const size_t segment = std::bit_width(i / kFirstSegment + 1) - 1;
+  const size_t records_before = kFirstSegment * ((size_t{1} << segment) - 1);
   auto& records = segments_[segment];
   if (!records) records.reset(new Record[kFirstSegment << segment]);
   char* value = allocate(value_bytes);
-  records[i - kFirstSegment * ((size_t{1} << segment) - 1)] = {key.revision, value, static_cast<uint32_t>(value_bytes),
-                                                               key.tombstone};
+  records[i - records_before] = {key.revision, value, static_cast<uint32_t>(value_bytes), key.tombstone};
   count_.store(i + 1, std::memory_order_release);
   ++operations_;
   record_bytes_ += value_bytes;

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <charconv>
 #include <cstring>
 #include <limits>
@@ -84,7 +85,9 @@ Engine::Released FreePages::release(const LmdbEnv& env, MDB_txn* txn) {
         --first;
       const auto offset = static_cast<off_t>(first * stat.ms_psize);
       const auto bytes = static_cast<off_t>((end - first) * stat.ms_psize);
-      supported_ = supported_ && fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, bytes) == 0;
+      // After another error, such as ENOSPC, these pages stay allocated until they are reused.
+      if (supported_ && fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, bytes) != 0)
+        supported_ = errno != EOPNOTSUPP && errno != ENOSYS;
       ++holes;
     }
     if (pages_done_ < count) break;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
+#include <ctime>
 #include <iterator>
 
 #include "absl/strings/ascii.h"
@@ -94,6 +95,20 @@ std::string encode_base64(std::string_view bytes) {
   std::string text = absl::Base64Escape({bytes.data(), bytes.size()});
   while (text.ends_with('=')) text.pop_back();
   return text;
+}
+
+std::string_view trim(std::string_view text, std::string_view which) {
+  const size_t begin = text.find_first_not_of(which);
+  return begin == std::string_view::npos ? text.substr(text.size())
+                                         : text.substr(begin, text.find_last_not_of(which) + 1 - begin);
+}
+
+std::string utc_text(int64_t unix_nanoseconds) {
+  const std::time_t seconds = unix_nanoseconds / 1'000'000'000;
+  std::tm tm{};
+  gmtime_r(&seconds, &tm);
+  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:06}Z", tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday,
+                     tm.tm_hour, tm.tm_min, tm.tm_sec, unix_nanoseconds % 1'000'000'000 / 1000);
 }
 
 std::string human_bytes(int64_t bytes) {

@@ -22,6 +22,10 @@ enum class Html : uint8_t { plain, escaped };
 // Appends `text` as a JSON string literal. Bytes that aren't valid UTF-8 become U+FFFD.
 void append_json_string(std::string& out, std::string_view text, Html html = Html::plain);
 
+// Returns `text` without the leading and trailing characters that are in `which`.
+inline constexpr std::string_view kWhiteSpace = " \t\r\n\v\f", kBlanks = " \t";
+std::string_view trim(std::string_view text, std::string_view which = kWhiteSpace);
+
 // Converts A to Z to lower case, in every locale.
 std::string ascii_lower(std::string_view text);
 
@@ -42,6 +46,9 @@ std::string human_bytes(int64_t bytes);
 // that aren't valid UTF-8.
 std::string go_quote(std::string_view text);
 void append_go_quoted(std::string& out, std::string_view text);
+
+// Formats a time in UTC with microseconds, like etcd's logs: "2026-12-25T10:00:00.000123Z".
+std::string utc_text(int64_t unix_nanoseconds);
 
 // Formats a duration like Go's Duration.String(): "1m30s", "312.5ms", "0s".
 std::string go_duration(std::chrono::nanoseconds duration);

@@ -45,7 +45,6 @@ using Term = Strong<struct TermTag, uint64_t>;
 using Index = Strong<struct IndexTag, uint64_t>;
 using MemberId = Strong<struct MemberIdTag, uint64_t>;  // 0 = none
 using ClusterId = Strong<struct ClusterIdTag, uint64_t>;
-using RequestId = Strong<struct RequestIdTag, uint64_t>;
 using Revision = Strong<struct RevisionTag, int64_t>;  // main revision of the store
 using LeaseId = Strong<struct LeaseIdTag, int64_t>;    // 0 = no lease
 

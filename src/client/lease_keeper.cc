@@ -43,7 +43,11 @@ uint64_t LeaseKeeper::add(int64_t lease, std::shared_ptr<Listener> listener) {
   }
   entry->second.listeners.emplace(number, std::move(listener));
   lease_of_[number] = lease;
-  if (is_new) renew_due();
+  if (is_new && timer_ == 0) {
+    renew_due();
+  } else if (is_new) {
+    renew(lease, entry->second);  // without a look at all the others
+  }
   return number;
 }
 
@@ -74,12 +78,8 @@ void LeaseKeeper::renew_due() {
     end(id, make_status(absl::StatusCode::kDeadlineExceeded, "etcdclient: the lease wasn't renewed within its TTL"));
   // The server may be stopped or cut off. The next stream goes to another endpoint.
   if (stuck || leases_.empty()) drop_stream();
-  for (auto& [id, lease] : leases_) {
-    if (lease.awaited || lease.renew_at > now) continue;
-    lease.awaited = true;
-    lease.renew_at = now;
-    send(id);
-  }
+  for (auto& [id, lease] : leases_)
+    if (!lease.awaited && lease.renew_at <= now) renew(id, lease);
   client_.executor().cancel(std::exchange(timer_, 0));
   if (leases_.empty()) return;
   timer_ = client_.executor().post_after(kRenewalTick, [this] {
@@ -93,9 +93,11 @@ void LeaseKeeper::drop_stream() {
   for (auto& [id, lease] : leases_) lease.awaited = false;
 }
 
-void LeaseKeeper::send(int64_t lease) {
+void LeaseKeeper::renew(int64_t id, Lease& lease) {
+  lease.awaited = true;
+  lease.renew_at = client_.executor().now();
   pb::LeaseKeepAliveRequest request;
-  request.set_id(lease);
+  request.set_id(id);
   if (stream_) return stream_->write(serialize_small(request));
   stream_ =
       client_.start({"/etcdserverpb.Lease/LeaseKeepAlive", Retry::if_not_sent, serialize_small(request),

@@ -49,7 +49,7 @@ class LeaseKeeper {
 
   void renew_due();
   void drop_stream();
-  void send(int64_t lease);
+  void renew(int64_t id, Lease& lease);
   void on_message(std::string_view bytes);
   void on_stream_end(const absl::Status& status);
   void end(int64_t lease, const absl::Status& status);

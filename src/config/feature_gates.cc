@@ -27,12 +27,6 @@ constexpr std::array<FeatureSpec, kFeatureCount> kFeatures = {{
     {Feature::priority_request, "PriorityRequest", FeatureStage::alpha, false},
 }};
 
-std::string_view trim_blanks(std::string_view text) {
-  while (!text.empty() && (text.front() == ' ' || text.front() == '\t')) text.remove_prefix(1);
-  while (!text.empty() && (text.back() == ' ' || text.back() == '\t')) text.remove_suffix(1);
-  return text;
-}
-
 bool is_known(std::string_view name) {
   if (name == kAllAlpha || name == kAllBeta) return true;
   return std::any_of(kFeatures.begin(), kFeatures.end(), [&](const FeatureSpec& spec) { return spec.name == name; });
@@ -46,10 +40,10 @@ absl::StatusOr<std::map<std::string, bool, std::less<>>> parse_pairs(std::string
     text.remove_prefix(comma == std::string_view::npos ? text.size() : comma + 1);
     if (pair.empty()) continue;
     const size_t equal = pair.find('=');
-    const std::string_view name = trim_blanks(pair.substr(0, equal));
+    const std::string_view name = trim(pair.substr(0, equal), kBlanks);
     if (equal == std::string_view::npos)
       return absl::InvalidArgumentError(fmt::format("missing bool value for {}", name));
-    const std::string_view value = trim_blanks(pair.substr(equal + 1));
+    const std::string_view value = trim(pair.substr(equal + 1), kBlanks);
     const auto on = parse_go_bool(value);
     if (!on.ok())
       return absl::InvalidArgumentError(fmt::format(

@@ -13,13 +13,6 @@
 namespace holdfast::config {
 namespace {
 
-std::string_view trim(std::string_view text) {
-  const auto is_space = [](char c) { return c == ' ' || (c >= '\t' && c <= '\r'); };
-  while (!text.empty() && is_space(text.front())) text.remove_prefix(1);
-  while (!text.empty() && is_space(text.back())) text.remove_suffix(1);
-  return text;
-}
-
 absl::Status parse_failure(std::string_view text, std::string_view why) {
   return absl::InvalidArgumentError(fmt::format("parse {}: {}", go_quote(text), why));
 }

@@ -86,8 +86,8 @@ void RaftOwner::tick() {
   if (raft_state_.is_leader() && !alone && now - last_tick_ > 2 * options_.heartbeat_interval) {
     metrics_.heartbeat_failures->increment();
     log_.warn("leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
-              {{"heartbeat-interval", static_cast<double>(options_.heartbeat_interval.count()) / 1e9},
-               {"took", static_cast<double>((now - last_tick_).count()) / 1e9}});
+              {{"heartbeat-interval", env::in_seconds(options_.heartbeat_interval)},
+               {"took", env::in_seconds(now - last_tick_)}});
   }
   last_tick_ = now;
   raft_state_.set_ticked(now);

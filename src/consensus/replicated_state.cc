@@ -18,7 +18,7 @@ apply::StateMachine::Options machine_options(const startup::MemberConfig& config
   options.warning_apply_duration = config.warning_apply_duration;
   options.max_learners = config.max_learners;
   // LEA-02.
-  const double election_seconds = static_cast<double>(config.election_timeout().count()) / 1e9;
+  const double election_seconds = env::in_seconds(config.election_timeout());
   options.lease.ttl_min = static_cast<int64_t>(std::ceil(1.5 * election_seconds));
   options.lease.expired_retry_interval = config.request_timeout();
   options.lease.checkpoints = config.lease_checkpoints;

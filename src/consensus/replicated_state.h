@@ -44,9 +44,6 @@ class StateObservers : public apply::StateObserver {
   void on_store_installed(const std::shared_ptr<mvcc::Store>& store) override {
     for (auto* observer : observers_) observer->on_store_installed(store);
   }
-  void on_lease_revoked(LeaseId id) override {
-    for (auto* observer : observers_) observer->on_lease_revoked(id);
-  }
   // The copy is shared with its readers.
   void on_cluster_changed(const std::shared_ptr<const membership::RaftCluster>& cluster) override {
     for (auto* observer : observers_) observer->on_cluster_changed(cluster);

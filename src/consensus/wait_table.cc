@@ -42,7 +42,7 @@ void RequestMetrics::on_answered(api::Command command, env::Duration took, bool 
   if (outcome == Outcome::gave_up) failed_.increment();
   const auto it = durations_.find(command);
   if (it == durations_.end()) return;
-  const double seconds = static_cast<double>(took.count()) / 1e9;
+  const double seconds = env::in_seconds(took);
   (success ? it->second.success : it->second.failure)->observe(seconds);
 }
 

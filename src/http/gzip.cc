@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/text.h"
 #include "fmt/format.h"
 
 namespace holdfast::http {
@@ -13,15 +14,9 @@ namespace {
 
 constexpr int kWindowBitsOfGzip = 15 + 16;
 
-std::string_view trim(std::string_view text) {
-  while (!text.empty() && (text.front() == ' ' || text.front() == '\t')) text.remove_prefix(1);
-  while (!text.empty() && (text.back() == ' ' || text.back() == '\t')) text.remove_suffix(1);
-  return text;
-}
-
 // True for "q=0" and "q=0.0".
 bool is_refused(std::string_view parameters) {
-  parameters = trim(parameters);
+  parameters = trim(parameters, kBlanks);
   if (!parameters.starts_with("q=")) return false;
   return parameters.find_first_not_of("0.", 2) == std::string_view::npos;
 }
@@ -35,7 +30,7 @@ bool accepts_gzip(std::string_view accept_encoding) {
     const std::string_view part = accept_encoding.substr(0, comma);
     accept_encoding = comma == std::string_view::npos ? std::string_view() : accept_encoding.substr(comma + 1);
     const size_t semicolon = part.find(';');
-    const std::string_view name = trim(part.substr(0, semicolon));
+    const std::string_view name = trim(part.substr(0, semicolon), kBlanks);
     const bool refused = semicolon != std::string_view::npos && is_refused(part.substr(semicolon + 1));
     if (name == "gzip") return !refused;
     if (name == "*") any = !refused;

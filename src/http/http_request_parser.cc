@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "base/text.h"
 #include "http/websocket.h"
 
 namespace holdfast::http {
@@ -23,12 +24,6 @@ constexpr int64_t kChunkHeaderAllowance = 16;
 constexpr int64_t kExcessMax = 16 * 1024;
 
 bool is_blank(char c) { return c == ' ' || c == '\t'; }
-
-std::string_view trim_blanks(std::string_view text) {
-  while (!text.empty() && is_blank(text.front())) text.remove_prefix(1);
-  while (!text.empty() && is_blank(text.back())) text.remove_suffix(1);
-  return text;
-}
 
 bool is_letter_or_digit(char c) { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 
@@ -191,7 +186,7 @@ Event HttpRequestParser::read_field(std::string_view line) {
   if (has_control_character(line)) return bad_request();
   if (is_blank(line.front())) {  // continues the previous line
     if (request_.fields.empty()) return bad_request();
-    line = trim_blanks(line);
+    line = trim(line, kBlanks);
     std::string& value = request_.fields.back().second;
     if (!value.empty()) value += ' ';
     value += line;
@@ -200,7 +195,7 @@ Event HttpRequestParser::read_field(std::string_view line) {
   }
   const size_t colon = line.find(':');
   if (colon == std::string_view::npos || !is_http_token(line.substr(0, colon))) return bad_request();
-  request_.fields.emplace_back(line.substr(0, colon), trim_blanks(line.substr(colon + 1)));
+  request_.fields.emplace_back(line.substr(0, colon), trim(line.substr(colon + 1), kBlanks));
   field_bytes_ += line.size() + sizeof(HttpFields::value_type);
   return Event::need_more;
 }

@@ -11,13 +11,6 @@ namespace holdfast::membership {
 
 namespace {
 
-std::string_view trimmed(std::string_view text) {
-  constexpr std::string_view kSpace = " \t\r\n\v\f";
-  const size_t from = text.find_first_not_of(kSpace);
-  if (from == std::string_view::npos) return {};
-  return text.substr(from, text.find_last_not_of(kSpace) - from + 1);
-}
-
 absl::Status invalid(std::string_view text) { return make_status(absl::StatusCode::kInvalidArgument, text); }
 
 // Like Go's net.SplitHostPort: one colon outside of brackets.
@@ -63,7 +56,7 @@ absl::StatusOr<std::vector<std::string>> parse_urls(const std::vector<std::strin
   if (urls.empty()) return invalid("no valid URLs given");
   std::vector<std::string> parsed;
   for (const std::string& url : urls) {
-    const std::string_view text = trimmed(url);
+    const std::string_view text = trim(url);
     if (absl::Status status = check_url(text); !status.ok()) return status;
     const std::string scheme = scheme_of(text);
     parsed.push_back(scheme + std::string(text.substr(scheme.size())));

@@ -228,14 +228,14 @@ void Prober::on_answer(const DialAddress& address, env::Instant asked, const abs
 
 void Prober::report() {
   report_timer_ = world_.thread.post_after(healthy_ ? kReportWell : kReportUnwell, [this] { report(); });
-  const double seconds = static_cast<double>(round_trip_.count()) / 1e9;
+  const double seconds = env::in_seconds(round_trip_);
   if (!healthy_)
     world_.log.warn("prober detected unhealthy status",
                     {{"round-tripper-name", name_}, {"remote-peer-id", remote_}, {"rtt", seconds}, {"error", error_}});
   if (clock_drift_ > kClockDriftMax)
     world_.log.warn("prober found high clock drift", {{"round-tripper-name", name_},
                                                       {"remote-peer-id", remote_},
-                                                      {"clock-drift", static_cast<double>(clock_drift_.count()) / 1e9},
+                                                      {"clock-drift", env::in_seconds(clock_drift_)},
                                                       {"rtt", seconds}});
   series_.round_trip_seconds.observe(seconds);
 }

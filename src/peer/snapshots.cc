@@ -205,7 +205,7 @@ void SnapshotUpload::finished(const std::shared_ptr<Transfer>& transfer, const a
       {{"snapshot-index", transfer->index()}, {"remote-peer-id", remote_}, {"bytes", transfer->total_bytes()}});
   series_.sent_bytes.add(static_cast<double>(transfer->total_bytes()));
   snapshots_.success.increment();
-  snapshots_.seconds.observe(static_cast<double>(transfer->took().count()) / 1e9);
+  snapshots_.seconds.observe(env::in_seconds(transfer->took()));
 }
 
 namespace {

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <array>
-#include <ctime>
 #include <memory>
 #include <utility>
 
@@ -33,14 +32,6 @@ bool contains(const std::array<std::string_view, n>& names, std::string_view nam
 
 bool is_login(const grpc::MethodInfo& method) {
   return method.service == "etcdserverpb.Auth" && method.name == "Authenticate";
-}
-
-std::string utc_text(int64_t unix_nanoseconds) {
-  const std::time_t seconds = unix_nanoseconds / 1'000'000'000;
-  std::tm tm{};
-  gmtime_r(&seconds, &tm);
-  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:06}Z", tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday,
-                     tm.tm_hour, tm.tm_min, tm.tm_sec, unix_nanoseconds % 1'000'000'000 / 1000);
 }
 
 // Returns the request without its secrets, or null if it can't be parsed.

@@ -101,7 +101,7 @@ void GrpcMetrics::call_handled(const grpc::Call& call, const grpc::CallSummary& 
   const Method& method = methods_[call.method().index];
   const auto code = static_cast<size_t>(summary.code);
   method.handled[code < kCodes ? code : 2]->increment();
-  if (method.seconds) method.seconds->observe(static_cast<double>(summary.duration.count()) / 1e9);
+  if (method.seconds) method.seconds->observe(env::in_seconds(summary.duration));
 
   const Counting counting = method.counting;
   if (!counting.counted) return;

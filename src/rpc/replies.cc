@@ -1,7 +1,5 @@
 #include "rpc/replies.h"
 
-#include <ctime>
-
 #include "api/go_protobuf.h"
 #include "api/request_text.h"
 #include "api/request_views.h"
@@ -91,15 +89,6 @@ Stats stats_of(const grpc::UnaryCall& call, std::string_view response) {
   return {};
 }
 
-// Formats a time in UTC like etcd's zap encoder.
-std::string time_text(int64_t unix_nanoseconds) {
-  const std::time_t seconds = static_cast<std::time_t>(unix_nanoseconds / 1'000'000'000);
-  std::tm tm{};
-  gmtime_r(&seconds, &tm);
-  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:06}Z", tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday,
-                     tm.tm_hour, tm.tm_min, tm.tm_sec, unix_nanoseconds % 1'000'000'000 / 1000);
-}
-
 }  // namespace
 
 absl::Status malformed_request(std::string_view why) {
@@ -154,7 +143,7 @@ void Replies::log_request(const grpc::UnaryCall& call, std::string_view response
   const LogLevel level = log_.enabled(LogLevel::debug) ? LogLevel::debug : LogLevel::warn;
   const int64_t started = call.executor().clock().unix_nanoseconds() - took.count();
   log_.write(level, "request stats",
-             {{"start time", time_text(started)},
+             {{"start time", utc_text(started)},
               {"time spent", go_duration(took)},
               {"remote", call.peer().address},
               {"response type", call.method().path},

@@ -47,11 +47,10 @@ void LeaderTransfer::begin(env::Executor& executor, env::Instant deadline, Membe
 void LeaderTransfer::look(Transfer transfer) {
   const env::Instant now = transfer.executor.now();
   if (parts_.member.leader() == transfer.to) {
-    parts_.log.info("leadership transfer finished",
-                    {{"local-member-id", parts_.member.member_id()},
-                     {"old-leader-member-id", parts_.member.member_id()},
-                     {"new-leader-member-id", transfer.to},
-                     {"took-seconds", static_cast<double>((now - transfer.started).count()) / 1e9}});
+    parts_.log.info("leadership transfer finished", {{"local-member-id", parts_.member.member_id()},
+                                                     {"old-leader-member-id", parts_.member.member_id()},
+                                                     {"new-leader-member-id", transfer.to},
+                                                     {"took-seconds", env::in_seconds(now - transfer.started)}});
     return transfer.done(absl::OkStatus());
   }
   if (now >= transfer.deadline) return transfer.done(error(EtcdError::leader_transfer_timeout));

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
@@ -135,13 +136,6 @@ std::string join_path(std::string_view base, std::string_view tail) {
   return fmt::format("/{}", fmt::join(parts, "/"));
 }
 
-std::string_view trimmed(std::string_view text) {
-  constexpr std::string_view kSpace = " \t\r\n\v\f";
-  const size_t from = text.find_first_not_of(kSpace);
-  if (from == std::string_view::npos) return {};
-  return text.substr(from, text.find_last_not_of(kSpace) - from + 1);
-}
-
 // Returns 0 if `text` isn't a valid size.
 size_t parse_size(std::string_view text) {
   if (text.starts_with('+')) text.remove_prefix(1);
@@ -240,7 +234,7 @@ bool V3Discovery::is_full_without_self() const {
 }
 
 void V3Discovery::add(const DiscoveryStore::Pair& pair) {
-  const std::string key(trimmed(pair.key)), urls(trimmed(pair.value));
+  const std::string key(trim(pair.key)), urls(trim(pair.value));
   const auto say = [&](LogLevel level, std::string_view text) {
     if (log_.enabled(level)) log_.write(level, text, {{"memberKey", key}, {"memberInfo", urls}}, __FILE__, __LINE__);
   };

@@ -5,16 +5,14 @@
 namespace holdfast::apply {
 namespace {
 
-class Leases : public ApplyTest, protected StateObserver {
+class Leases : public ApplyTest {
  protected:
-  void on_lease_revoked(LeaseId id) override { revoked_.push_back(id.value); }
   void on_changes(Revision, const std::vector<mvcc::Change>& changes) override {
     for (const mvcc::Change& change : changes)
       changes_ += std::string(change.pair.key) + (change.deleted ? "-" : "+") + std::to_string(change.revision.main) +
                   "." + std::to_string(change.revision.sub) + " ";
   }
   std::vector<std::string> keys_of(int64_t id) { return machine->leases().keys_of(LeaseId(id)); }
-  std::vector<int64_t> revoked_;
   std::string changes_;
 };
 
@@ -31,7 +29,6 @@ TEST_F(Leases, Grant) {
 
 // LEA-04, TRP-28
 TEST_F(Leases, RevokeDeletesKeysInOrderInOneRevision) {
-  machine->set_observer(this);
   say("lease_grant { ID: 5 TTL: 60 }");
   for (const char* key : {"m", "a", "z", "b"}) say(std::string("put { key: '") + key + "' lease: 5 }");
   say("put { key: 'b' }");           // detached
@@ -40,14 +37,12 @@ TEST_F(Leases, RevokeDeletesKeysInOrderInOneRevision) {
   changes_.clear();
   expect("lease_revoke { ID: 5 }", "header { revision: 8 }");
   EXPECT_EQ(changes_, "a-8.0 m-8.1 ");
-  EXPECT_EQ(revoked_, std::vector<int64_t>{5});
   EXPECT_EQ(get("b"), "");
   expect("lease_revoke { ID: 5 }", "etcdserver: requested lease not found");
   expect("lease_revoke { ID: 0 }", "etcdserver: requested lease not found");
   // Without keys there is no new revision.
   say("lease_grant { ID: 6 TTL: 60 }");
   expect("lease_revoke { ID: 6 }", "header { revision: 8 }");
-  machine->set_observer(nullptr);
 }
 
 // KV-21
