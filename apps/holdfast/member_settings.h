@@ -17,7 +17,7 @@
 #include "http/http.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
-#include "peer/transport_world.h"
+#include "peer/transport_environment.h"
 #include "startup/discovery.h"
 #include "startup/member_config.h"
 

@@ -10,28 +10,28 @@
 namespace holdfast::app {
 
 PeerSide::PeerSide(const config::ServerConfig& config, const startup::MemberConfig& member, config::TlsFiles tls,
-                   const PeerDialling& dialling, const World& world)
+                   const PeerDialling& dialling, const Parts& parts)
     : config_(config),
       member_config_(member),
       tls_(std::move(tls)),
-      world_(world),
-      io_(world.clock, 1, "peer"),
-      transfers_("transfer", world.clock),
-      settings_(transport_settings(config, member, tls_, dialling, world.log)),
+      parts_(parts),
+      io_(parts.clock, 1, "peer"),
+      transfers_("transfer", parts.clock),
+      settings_(transport_settings(config, member, tls_, dialling, parts.log)),
       remote_(io_.at(0), settings_),
-      transport_({io_.at(0), transfers_, world.files, world.metrics, world.log}, settings_),
-      endpoints_(transport_, world.log),
+      transport_({io_.at(0), transfers_, parts.files, parts.metrics, parts.log}, settings_),
+      endpoints_(transport_, parts.log),
       lease_forwarder_(io_.at(0), settings_) {}
 
 absl::Status PeerSide::bind() {
   for (const config::Url& url : config_.listen_peer_urls) {
     auto options = peer_listener_settings(config_, url, tls_);
     if (!options.ok()) return options.status();
-    options->memory = &world_.memory;
-    options->connections = &world_.connections;
-    if (absl::Status s = remove_socket_file(world_.files, *options); !s.ok()) return s;
+    options->memory = &parts_.memory;
+    options->connections = &parts_.connections;
+    if (absl::Status s = remove_socket_file(parts_.files, *options); !s.ok()) return s;
     ports_.push_back(*options);
-    listeners_.push_back(std::make_unique<net::Listener>(io_, *std::move(options), world_.log));
+    listeners_.push_back(std::make_unique<net::Listener>(io_, *std::move(options), parts_.log));
     if (absl::Status s = listeners_.back()->bind(); !s.ok()) return s;
   }
   io_.start();
@@ -49,12 +49,12 @@ absl::Status PeerSide::serve(server::Member& member) {
                        return users.identify(
                            {.token = token.empty() ? std::nullopt : std::optional(token), .common_name = std::nullopt});
                      },
-                     world_.log));
+                     parts_.log));
   endpoints_.use({info, member.operations(), member.proposer()});
   const auto choose = grpc::choose_protocol({.http = &endpoints_, .http_options = peer_http_settings(config_)});
   for (size_t i = 0; i < listeners_.size(); ++i) {
     if (absl::Status s = listeners_[i]->start(choose); !s.ok()) return s;
-    world_.log.info(
+    parts_.log.info(
         "serving peer traffic",
         {{"address", config_.listen_peer_urls[i].is_unix() ? ports_[i].unix_path : config_.listen_peer_urls[i].host}});
   }
@@ -69,7 +69,7 @@ void PeerSide::stop() {
   });
   stopped.get_future().wait();
   listeners_.clear();
-  for (const net::ListenerOptions& port : ports_) remove_socket_file(world_.files, port).IgnoreError();
+  for (const net::ListenerOptions& port : ports_) remove_socket_file(parts_.files, port).IgnoreError();
   io_.stop();
   transfers_.stop();
 }

@@ -23,7 +23,7 @@ namespace holdfast::app {
 
 class PeerSide {
  public:
-  struct World {
+  struct Parts {
     const env::Clock& clock;
     env::FileSystem& files;
     env::Metrics& metrics;
@@ -33,7 +33,7 @@ class PeerSide {
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.
   PeerSide(const config::ServerConfig& config, const startup::MemberConfig& member, config::TlsFiles tls,
-           const PeerDialling& dialling, const World& world);
+           const PeerDialling& dialling, const Parts& parts);
 
   // Binds the ports and starts the thread. Call it before the member is opened.
   absl::Status bind();
@@ -51,7 +51,7 @@ class PeerSide {
   const config::ServerConfig& config_;
   const startup::MemberConfig& member_config_;
   const config::TlsFiles tls_;
-  const World world_;
+  const Parts parts_;
   net::IoPool io_;                // one separate thread, so that bursts of client requests don't delay heartbeats
   os::ThreadExecutor transfers_;  // reads and writes snapshots, which may take minutes
   const peer::TransportSettings settings_;

@@ -100,8 +100,8 @@ struct SpanOutput {
 
 // All parts of the server. Members are destroyed in reverse order: ports, then the member, then its threads. See
 // stop().
-struct RunningServer::Wiring {
-  Wiring(const config::ServerConfig& config, const env::Clock& clock)
+struct RunningServer::Parts {
+  Parts(const config::ServerConfig& config, const env::Clock& clock)
       : client_connections(connection_shares(config.io_threads).clients),
         peer_connections(connection_shares(config.io_threads).peers),
         raft("raft", clock),
@@ -188,22 +188,22 @@ RunningServer::RunningServer(const config::ServerConfig& config, const env::Cloc
       log_(log),
       process_(process),
       request_stop_(std::move(request_stop)),
-      wiring_(std::make_unique<Wiring>(config, clock)) {
+      parts_(std::make_unique<Parts>(config, clock)) {
   if (config.enable_pprof || config.resolved.log_level == LogLevel::debug)
-    wiring_->profiles = std::make_unique<ProfileEndpoints>(clock);
+    parts_->profiles = std::make_unique<ProfileEndpoints>(clock);
   std::vector<env::Executor*> threads;
-  for (size_t i = 0; i < wiring_->io.size(); ++i) threads.push_back(&wiring_->io.at(i));
-  wiring_->traffic = std::make_unique<rpc::Traffic>(threads, config.traffic_prefix_depth);
+  for (size_t i = 0; i < parts_->io.size(); ++i) threads.push_back(&parts_->io.at(i));
+  parts_->traffic = std::make_unique<rpc::Traffic>(threads, config.traffic_prefix_depth);
 }
 
 RunningServer::~RunningServer() = default;
 
 absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
-  os::add_process_metrics(wiring_->metrics);
+  os::add_process_metrics(parts_->metrics);
   if (config_.memory_mlock)
     if (absl::Status s = lock_memory(); !s.ok()) return s;
   report_quota(log_, config_.quota_backend_bytes);
-  wiring_->timers.post([&w = *wiring_, this] {
+  parts_->timers.post([&w = *parts_, this] {
     watch_descriptors(w.timers, log_);
     return_freed_memory(w.timers, w.client_memory, w.peer_memory);
   });
@@ -212,7 +212,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   if (absl::Status s = open_peer_side(); !s.ok()) return s;
   if (absl::Status s = bind_client_ports(); !s.ok()) return s;
   if (absl::Status s = bind_metrics_ports(); !s.ok()) return s;
-  wiring_->io.start();
+  parts_->io.start();
   if (absl::Status s = open_audit_log(); !s.ok()) return s;
   if (absl::Status s = wait_for_database(interrupted); !s.ok()) return s;
   report_settings();
@@ -220,11 +220,11 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   if (absl::Status s = open_member(); !s.ok()) return s;
   if (absl::Status s = open_metrics_ports(); !s.ok()) return s;
   open_services();
-  export_constant_metrics(config_, wiring_->member->info().member_id(), wiring_->metrics);
+  export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
   if (absl::Status s = check_for_corruption(); !s.ok()) return s;
-  if (absl::Status s = wiring_->peers->serve(*wiring_->member); !s.ok()) return s;
-  wiring_->probes.set_step("applying the log and waiting for a leader");
-  wiring_->member->start({.ready = [this] { on_ready(); }, .removed = [this] { on_removed(); }});
+  if (absl::Status s = parts_->peers->serve(*parts_->member); !s.ok()) return s;
+  parts_->probes.set_step("applying the log and waiting for a leader");
+  parts_->member->start({.ready = [this] { on_ready(); }, .removed = [this] { on_removed(); }});
   return absl::OkStatus();
 }
 
@@ -232,7 +232,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
 constexpr auto kAskInterval = std::chrono::milliseconds(100);
 
 absl::Status RunningServer::find_names(const std::function<bool()>& interrupted) {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   auto settings = member_settings(config_);
   if (!settings.ok()) return settings.status();
   w.settings = *std::move(settings);
@@ -256,7 +256,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
 
 // DIR-05. Waits while another process uses the database, for example this member's previous process, which still stops.
 absl::Status RunningServer::wait_for_database(const std::function<bool()>& interrupted) {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   const std::string path = w.settings.backend_path();
   if (!backend::is_in_use(w.files, path)) return absl::OkStatus();
   w.probes.set_step("waiting for another process to close the database");
@@ -270,7 +270,7 @@ absl::Status RunningServer::wait_for_database(const std::function<bool()>& inter
 }
 
 absl::Status RunningServer::open_peer_side() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   auto tls = self_signed_files(w.files, log_, config_.peer_tls, net::SelfSignedUse::peers,
                                config_.data_dir + "/fixtures/peer", config_.listen_peer_urls,
                                clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
@@ -278,7 +278,7 @@ absl::Status RunningServer::open_peer_side() {
   w.dialling.local_address = config::find_local_address(config_, log_);
   w.peers =
       std::make_unique<PeerSide>(config_, w.settings, *std::move(tls), w.dialling,
-                                 PeerSide::World{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections});
+                                 PeerSide::Parts{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections});
   log_.info("configuring peer listeners", {{"listen-peer-urls", config::url_texts(config_.listen_peer_urls)}});
   absl::Status bound = w.peers->bind();
   if (!bound.ok()) log_.error("creating peer listener failed", {{"error", message(bound)}});
@@ -286,7 +286,7 @@ absl::Status RunningServer::open_peer_side() {
 }
 
 void RunningServer::report_settings() {
-  const Wiring& w = *wiring_;
+  const Parts& w = *parts_;
   config::StartFacts facts{.member_initialized = w.has_log,
                            .local_address = w.dialling.local_address,
                            .member_dir = w.settings.member_dir(),
@@ -302,7 +302,7 @@ void RunningServer::report_settings() {
 }
 
 absl::Status RunningServer::find_cluster(const std::function<bool()>& interrupted) {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   if (w.has_log) return absl::OkStatus();
   w.probes.set_step("looking for the other members");
   if (!config_.discovery.endpoints.empty())
@@ -328,7 +328,7 @@ absl::Status RunningServer::find_cluster(const std::function<bool()>& interrupte
 }
 
 absl::Status RunningServer::open_member() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   absl::Status status;
   Latch opened;
   w.probes.set_step("reading the log and loading the key index");
@@ -357,8 +357,8 @@ absl::Status RunningServer::open_member() {
 absl::Status RunningServer::check_for_corruption() {
   absl::Status status;
   Latch checked;
-  wiring_->probes.set_step("comparing the data with the other members");
-  wiring_->member->check_for_corruption([&, done = checked.opener()](absl::Status s) mutable {
+  parts_->probes.set_step("comparing the data with the other members");
+  parts_->member->check_for_corruption([&, done = checked.opener()](absl::Status s) mutable {
     status = std::move(s);
     done();
   });
@@ -370,18 +370,18 @@ absl::Status RunningServer::check_for_corruption() {
 absl::Status RunningServer::find_certificates() {
   std::vector<config::Url> urls = config_.listen_client_urls;
   urls.insert(urls.end(), config_.listen_client_http_urls.begin(), config_.listen_client_http_urls.end());
-  auto files = self_signed_files(wiring_->files, log_, config_.client_tls, net::SelfSignedUse::server,
+  auto files = self_signed_files(parts_->files, log_, config_.client_tls, net::SelfSignedUse::server,
                                  config_.data_dir + "/fixtures/client", urls, clock_.unix_nanoseconds() / 1'000'000'000,
                                  config_.self_signed_cert_validity_years);
   if (!files.ok()) return files.status();
-  wiring_->client_tls = *std::move(files);
+  parts_->client_tls = *std::move(files);
   return absl::OkStatus();
 }
 
 // Binds the ports early, so that an error is reported before a data directory is created. They answer only probes
 // until the member is ready.
 absl::Status RunningServer::bind_client_ports() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   log_.info("configuring client listeners", {{"listen-client-urls", config::url_texts(config_.listen_client_urls)}});
   if (absl::Status s = find_certificates(); !s.ok()) return s;
   auto ports = client_ports(config_, w.client_tls, log_);
@@ -402,8 +402,8 @@ absl::Status RunningServer::open_audit_log() {
   if (config_.audit_log.empty()) return absl::OkStatus();
   auto output = os::log_to_file(config_.audit_log);
   if (!output.ok()) return output.status();
-  wiring_->audit = std::make_unique<rpc::AuditLog>(
-      wiring_->audit_writer.emplace("audit", clock_),
+  parts_->audit = std::make_unique<rpc::AuditLog>(
+      parts_->audit_writer.emplace("audit", clock_),
       [output = std::shared_ptr<os::LogOutput>(*std::move(output))](std::string_view lines) { output->write(lines); });
   return absl::OkStatus();
 }
@@ -412,12 +412,12 @@ absl::Status RunningServer::open_span_output() {
   if (!config_.enable_distributed_tracing) return absl::OkStatus();
   if (const auto parsed = client::parse_endpoint(config_.distributed_tracing_address, {}); !parsed.ok())
     return invalid_argument("--distributed-tracing-address: " + std::string(message(parsed.status())));
-  wiring_->spans = std::make_unique<SpanOutput>(config_, clock_, wiring_->metrics, log_);
+  parts_->spans = std::make_unique<SpanOutput>(config_, clock_, parts_->metrics, log_);
   return absl::OkStatus();
 }
 
 absl::Status RunningServer::open_metrics_ports() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   w.metrics_http = std::make_unique<gateway::HttpEndpoints>(
       gateway::HttpEndpoints::Parts{
           w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::separate); }, {}, nullptr},
@@ -428,7 +428,7 @@ absl::Status RunningServer::open_metrics_ports() {
 }
 
 absl::Status RunningServer::bind_metrics_ports() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   auto ports = metrics_ports(config_, w.client_tls);
   if (!ports.ok()) return ports.status();
   for (Port& port : *ports) {
@@ -443,7 +443,7 @@ absl::Status RunningServer::bind_metrics_ports() {
 }
 
 void RunningServer::open_services() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   rpc::GrpcServices::Options options;
   options.election_timeout = std::chrono::milliseconds(config_.election_timeout_ms);
   options.warning_unary_request_duration = config_.warning_unary_request_duration;
@@ -493,7 +493,7 @@ void RunningServer::open_services() {
 }
 
 void RunningServer::open_monitor() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   auto inspect = [inspection = Inspection(config_, w.settings.wal_path(), log_, w.files, clock_)](
                      holdfastpb::InspectResponse& response) mutable { inspection.describe(response); };
   w.monitor = std::make_unique<rpc::MonitorService>(rpc::MonitorService::Parts{
@@ -504,7 +504,7 @@ void RunningServer::open_monitor() {
 
 // /metrics asks nobody for a password. So by default, it names prefixes only on a port that gives all keys to anybody.
 std::string RunningServer::metrics_page(MetricsPort port) {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   const bool keys_are_public = port == MetricsPort::client && !w.member->authenticator().enabled() &&
                                (config_.enable_grpc_gateway || config_.listen_client_http_urls.empty());
   os::PrometheusMetrics traffic;
@@ -515,7 +515,7 @@ std::string RunningServer::metrics_page(MetricsPort port) {
 
 // MEM-15. Continues for a second, so that the others can still learn from this member that the removal was committed.
 void RunningServer::on_removed() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   if (w.removed.exchange(true)) return;
   constexpr auto kDelay = std::chrono::seconds(1);
   w.timers.post_after(kDelay, [this] {
@@ -526,7 +526,7 @@ void RunningServer::on_removed() {
 }
 
 void RunningServer::on_ready() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   std::lock_guard lock(w.serving);
   if (w.stopping) return;
   w.services->start();
@@ -552,7 +552,7 @@ void RunningServer::on_ready() {
 // The order is important: first the ports, so that no new work arrives, then the member, then all threads. The objects
 // that tasks use are destroyed last.
 void RunningServer::stop() {
-  Wiring& w = *wiring_;
+  Parts& w = *parts_;
   os::notify_systemd("STOPPING=1");
   {
     std::lock_guard lock(w.serving);

@@ -35,7 +35,7 @@ class RunningServer {
   void stop();
 
  private:
-  struct Wiring;
+  struct Parts;
   absl::Status find_names(const std::function<bool()>& interrupted);
   absl::Status wait_for_database(const std::function<bool()>& interrupted);
   absl::Status open_peer_side();
@@ -61,7 +61,7 @@ class RunningServer {
   os::ZapLogger& log_;
   os::ProcessExit& process_;
   Task request_stop_;
-  std::unique_ptr<Wiring> wiring_;
+  std::unique_ptr<Parts> parts_;
 };
 
 }  // namespace holdfast::app

@@ -245,7 +245,7 @@ void Machine::find_cluster() {
 }
 
 void Machine::open_member(std::optional<startup::ClusterOrigin> origin) {
-  const server::Member::World world{
+  const startup::Environment world{
       clock_, process_->random(), process_->secrets(), disk_, *process_, process_->faults(), metrics_, world_.log};
   auto opened = server::Member::open(
       config_, world, *executors_, [this](const std::string& path) { return open_engine(path); },

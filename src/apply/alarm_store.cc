@@ -47,12 +47,12 @@ absl::Status AlarmStore::restore(backend::ReadView& view) {
   std::lock_guard lock(mutex_);
   for (const Alarm& alarm : alarms_) {
     count(alarm.type, -1);
-    show(alarm, 0);
+    export_metric(alarm, 0);
   }
   alarms_ = std::move(alarms);
   for (const Alarm& alarm : alarms_) {
     count(alarm.type, 1);
-    show(alarm, 1);
+    export_metric(alarm, 1);
   }
   return absl::OkStatus();
 }
@@ -64,7 +64,7 @@ void AlarmStore::activate(const Alarm& alarm, backend::Backend& backend) {
   }
   backend.put(backend::Bucket::alarm, record_key(alarm), {});
   count(alarm.type, 1);
-  show(alarm, 1);
+  export_metric(alarm, 1);
 }
 
 bool AlarmStore::deactivate(const Alarm& alarm, backend::Backend& backend) {
@@ -74,7 +74,7 @@ bool AlarmStore::deactivate(const Alarm& alarm, backend::Backend& backend) {
   }
   backend.erase(backend::Bucket::alarm, record_key(alarm));
   count(alarm.type, -1);
-  show(alarm, 0);
+  export_metric(alarm, 0);
   return true;
 }
 
@@ -83,7 +83,7 @@ void AlarmStore::count(AlarmType type, int change) {
   if (type == AlarmType::corrupt) corrupt_.fetch_add(change, std::memory_order_acq_rel);
 }
 
-void AlarmStore::show(const Alarm& alarm, double value) {
+void AlarmStore::export_metric(const Alarm& alarm, double value) {
   metrics_
       .gauge("etcd_debugging_server_alarms", "Alarms of the cluster's members; 1 while raised.",
              {{"server_id", hex_id(alarm.member.value)}, {"alarm_type", alarm_label(alarm.type)}})

@@ -51,7 +51,7 @@ class AlarmStore {
     }
   };
   void count(AlarmType type, int change);
-  void show(const Alarm& alarm, double value);  // MET-30
+  void export_metric(const Alarm& alarm, double value);  // MET-30
 
   env::Metrics& metrics_;
   mutable std::mutex mutex_;  // guards alarms_

@@ -39,12 +39,12 @@ void ApplyMetrics::observe_range(bool success, env::Duration took) {
       .observe(env::in_seconds(took));
 }
 
-void ApplyMetrics::show(const auth::AuthStore& auth) {
+void ApplyMetrics::export_metrics(const auth::AuthStore& auth) {
   metrics.gauge("etcd_debugging_auth_revision", "Revision of the users and roles.")
       .set(static_cast<double>(auth.revision()));
 }
 
-void ApplyMetrics::show(const membership::RaftCluster& cluster, MemberId self) {
+void ApplyMetrics::export_metrics(const membership::RaftCluster& cluster, MemberId self) {
   const std::string version = cluster.version() ? cluster.version()->major_minor() : "";
   const auto version_gauge = [&](const std::string& which) -> env::Gauge& {
     return metrics.gauge("etcd_cluster_version",
@@ -58,14 +58,14 @@ void ApplyMetrics::show(const membership::RaftCluster& cluster, MemberId self) {
     shown_version_ = version;
   }
   if (!self) return;
-  const auto show_peer = [&](MemberId id, double known) {
+  const auto export_peer = [&](MemberId id, double known) {
     metrics
         .gauge("etcd_network_known_peers", "The current number of known peers.",
                {{"Local", hex_id(self.value)}, {"Remote", hex_id(id.value)}})
         .set(known);
   };
-  for (const auto& [id, member] : cluster.members()) show_peer(id, 1);
-  for (MemberId id : cluster.removed()) show_peer(id, 0);
+  for (const auto& [id, member] : cluster.members()) export_peer(id, 1);
+  for (MemberId id : cluster.removed()) export_peer(id, 0);
   const membership::MemberRecord* me = cluster.find(self);
   metrics.gauge("etcd_server_is_learner", "Whether or not this member is a learner. 1 if is, 0 otherwise.")
       .set(me != nullptr && me->is_learner ? 1 : 0);
@@ -129,7 +129,7 @@ std::shared_ptr<const membership::RaftCluster> State::published_cluster() const 
 
 void State::publish_cluster() {
   auto copy = std::make_shared<const membership::RaftCluster>(cluster);
-  metrics->show(*copy, options.self);
+  metrics->export_metrics(*copy, options.self);
   {
     std::lock_guard lock(published_mutex_);
     published_ = copy;
@@ -141,7 +141,7 @@ void State::write(const membership::RecordChanges& records) { write_records(*bac
 
 void State::write(const auth::RecordChanges& records) {
   new_auth_records.clear();  // each later change has its own revision
-  if (!records.empty()) metrics->show(environment.auth);
+  if (!records.empty()) metrics->export_metrics(environment.auth);
   write_records(*backend, records);
 }
 

@@ -39,8 +39,8 @@ struct ApplyMetrics {
   // etcd_server_apply_duration_seconds{version="v3",op,success}
   void observe_apply(api::Command kind, bool success, env::Duration took);
   void observe_range(bool success, env::Duration took);
-  void show(const membership::RaftCluster& cluster, MemberId self);
-  void show(const auth::AuthStore& auth);
+  void export_metrics(const membership::RaftCluster& cluster, MemberId self);
+  void export_metrics(const auth::AuthStore& auth);
 
   env::Metrics& metrics;
   env::Counter& slow;

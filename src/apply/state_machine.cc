@@ -140,7 +140,7 @@ absl::Status StateMachine::load_auth(backend::Backend& backend) {
   auto changes = state_.environment.auth.load(records);
   if (!changes.ok()) return changes.status();
   state_.new_auth_records = *std::move(changes);
-  state_.metrics->show(state_.environment.auth);
+  state_.metrics->export_metrics(state_.environment.auth);
   // A snapshot may replace entries that would have made tokens invalid (AUT-02, AUT-11, AUT-12).
   const auto after = state_.environment.auth.state();
   if (!after->enabled) state_.environment.tokens.clear();

@@ -26,11 +26,11 @@ ApplyOwner::ApplyOwner(Parts parts, MemberId self, Index applied)
   parts_.raft_state.set_applied(applied_);
 }
 
-void ApplyOwner::apply(raft::Message order) {
+void ApplyOwner::apply(raft::Message request) {
   // One put takes less time than a thread switch. Raft waits meanwhile, so only a member without peers does this.
   const bool here =
-      order.entries.size() == 1 && is_put(order.entries[0]) && parts_.raft_state.has_applied_all_answered();
-  Task task = [this, order = std::move(order)]() mutable { enqueue(std::move(order)); };
+      request.entries.size() == 1 && is_put(request.entries[0]) && parts_.raft_state.has_applied_all_answered();
+  Task task = [this, request = std::move(request)]() mutable { enqueue(std::move(request)); };
   here ? parts_.executor.dispatch(std::move(task)) : parts_.executor.post(std::move(task));
 }
 
@@ -38,9 +38,9 @@ void ApplyOwner::install(std::shared_ptr<const raft::Snapshot> snapshot) {
   parts_.executor.post([this, snapshot = std::move(snapshot)] { enqueue(snapshot->metadata); });
 }
 
-void ApplyOwner::enqueue(Order order) {
+void ApplyOwner::enqueue(Order request) {
   if (stopped_) return;
-  orders_.push_back(std::move(order));
+  requests_.push_back(std::move(request));
   if (!running_) run();
 }
 
@@ -53,30 +53,30 @@ void ApplyOwner::removed_by_peers() {
 
 void ApplyOwner::stop() {
   stopped_ = true;
-  orders_.clear();
+  requests_.clear();
 }
 
 void ApplyOwner::run() {
   running_ = false;
-  while (!orders_.empty() && !stopped_) {
+  while (!requests_.empty() && !stopped_) {
     backend::Backend& backend = parts_.machine.backend();
     if (backend.congested()) {
-      // The disk is behind with batches that are already applied. The next orders wait here, and clients wait for them
+      // The disk is behind with batches that are already applied. The next requests wait here, and clients wait for them
       // (PUT-02).
       mark<"consensus.apply_waits_for_backend">();
       running_ = true;
       backend.when_uncongested([this] { run(); });
       return;
     }
-    Order order = std::move(orders_.front());
-    orders_.pop_front();
-    if (const auto* snapshot = std::get_if<raft::SnapshotMetadata>(&order)) return begin_install(*snapshot);
-    auto& entries = std::get<raft::Message>(order);
+    Order request = std::move(requests_.front());
+    requests_.pop_front();
+    if (const auto* snapshot = std::get_if<raft::SnapshotMetadata>(&request)) return begin_install(*snapshot);
+    auto& entries = std::get<raft::Message>(request);
     if (execute(entries)) {
       finish(std::move(entries));
     } else {
       mark<"consensus.order_applied_in_parts">();
-      orders_.push_front(std::move(order));
+      requests_.push_front(std::move(request));
     }
   }
 }
@@ -103,12 +103,12 @@ void ApplyOwner::finish_install(const raft::SnapshotMetadata& snapshot) {
 }
 
 // Returns false if it stops early because the backend is congested: small entries can write much.
-bool ApplyOwner::execute(raft::Message& order) {
+bool ApplyOwner::execute(raft::Message& request) {
   bool congested = false;
-  const raft::Entry* expected = order.entries.begin();  // the first entry not passed to expect() yet
-  for (const raft::Entry& entry : order.entries) {
+  const raft::Entry* expected = request.entries.begin();  // the first entry not passed to expect() yet
+  for (const raft::Entry& entry : request.entries) {
     if (&entry == expected) {
-      const auto left = static_cast<size_t>(order.entries.end() - expected);
+      const auto left = static_cast<size_t>(request.entries.end() - expected);
       const size_t count = std::min(left, apply::StateMachine::kExpectedMax);
       parts_.machine.expect(expected, count);
       expected += count;
@@ -134,11 +134,11 @@ void ApplyOwner::answer() {
   if (!answers_.empty()) parts_.waits.trigger_all(answers_);
 }
 
-// Reports that the order is applied, in this sequence: first raft, then waiting reads, then the callers that proposed
+// Reports that the request is applied, in this sequence: first raft, then waiting reads, then the callers that proposed
 // membership changes (CLU-11: raft must have finished this change before it gets the next one).
-void ApplyOwner::finish(raft::Message order) {
+void ApplyOwner::finish(raft::Message request) {
   parts_.raft.executor().dispatch(
-      [this, responses = std::move(order.responses), conf = std::move(conf_results_)]() mutable {
+      [this, responses = std::move(request.responses), conf = std::move(conf_results_)]() mutable {
         parts_.raft.on_apply_done(std::move(responses));
         for (ConfResult& c : conf) parts_.waits.trigger(c.id, std::move(c.result));
       });

@@ -1,5 +1,5 @@
 // Applies committed entries to the state machine in log order, and sends the results to the callers that proposed them
-// (steps 9 and 10 of the Put path; etcd applyAll, applyEntryNormal, applyConfChange). Runs on one executor. Only this
+// (etcd applyAll, applyEntryNormal, applyConfChange). Runs on one executor. Only this
 // executor may change the state machine or write to the store and the backend.
 #pragma once
 
@@ -47,13 +47,13 @@ class ApplyOwner : public ApplySink {
   void on_no_space(std::function<void(Task answer)> raise) { raise_no_space_ = std::move(raise); }
   void add_listener(ApplyListener& listener) { listeners_.push_back(&listener); }
   // Thread-safe.
-  void apply(raft::Message order) override;
-  // Thread-safe. Snapshots, which are shared with raft's messages, and apply() orders are processed in the order of the
+  void apply(raft::Message request) override;
+  // Thread-safe. Snapshots, which are shared with raft's messages, and apply() requests are processed in the order of the
   // calls.
   void install(std::shared_ptr<const raft::Snapshot> snapshot) override;
   // Thread-safe. Notifies the listeners that other members have rejected this one, because it was removed.
   void removed_by_peers();
-  // Must be called on the executor. Drops the queued orders and ignores later ones.
+  // Must be called on the executor. Drops the queued requests and ignores later ones.
   void stop();
 
  private:
@@ -64,24 +64,24 @@ class ApplyOwner : public ApplySink {
   // Committed entries to apply, or a snapshot to install.
   using Order = std::variant<raft::Message, raft::SnapshotMetadata>;
 
-  void enqueue(Order order);
+  void enqueue(Order request);
   void run();
   void begin_install(const raft::SnapshotMetadata& snapshot);
   void finish_install(const raft::SnapshotMetadata& snapshot);
-  bool execute(raft::Message& order);
+  bool execute(raft::Message& request);
   void apply_entry(const raft::Entry& entry);
   void apply_normal(const raft::Entry& entry);
   void apply_conf_change(const raft::Entry& entry);
   void answer();
   void tell_peers(const apply::ConfChangeOutcome& outcome);
-  void finish(raft::Message order);
+  void finish(raft::Message request);
 
   Parts parts_;
   const MemberId self_;
   env::Gauge& applied_total_;
   std::function<void(Task)> raise_no_space_;
   std::vector<ApplyListener*> listeners_;
-  std::deque<Order> orders_;
+  std::deque<Order> requests_;
   // Processing is paused until the backend has room or a snapshot is installed; run() then continues.
   bool running_ = false;
   Term term_begun_{0};  // the latest term whose first entry is applied
@@ -89,7 +89,7 @@ class ApplyOwner : public ApplySink {
   Index applied_;
   Term applied_term_;
   std::vector<WaitTable::Answer> answers_;  // results of applied entries, not sent yet
-  std::vector<ConfResult> conf_results_;    // of the current order
+  std::vector<ConfResult> conf_results_;    // of the current request
 };
 
 }  // namespace holdfast::consensus

@@ -60,7 +60,7 @@ absl::Status Consensus::open() {
   } else {
     raft->connect(*writer_, *apply, *snapshot_sender, *reads);
   }
-  raft->publish_status_to([this](raft::Status status) { shared_.view.show_raft_status(std::move(status)); });
+  raft->publish_status_to([this](raft::Status status) { shared_.view.set_raft_status(std::move(status)); });
   timeouts_ = std::make_unique<ProposalTimeouts>(
       *raft, shared_.waits, shared_.raft_state, dependencies_.peers,
       ProposalTimeouts::Options{dependencies_.config.election_timeout(), dependencies_.log.member,

@@ -62,7 +62,7 @@ class Consensus {
   absl::Status open();
   // Thread-safe.
   void start();
-  // Must be called once, on the background executor. Stops the parts in the order in which a proposal passes them.
+  // Must be called once, on the timers executor. Stops the parts in the order in which a proposal passes them.
   // Everything applied is committed to the backend. Then `stopped` runs on an executor of the backend.
   void stop(Task stopped);
 

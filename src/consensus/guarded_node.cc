@@ -37,16 +37,16 @@ bool has_conf_change(const raft::Message& message) {
 }
 
 // Delays vote requests until the candidate's own vote is on disk (Raft paper 5.2, 5.6): they become responses of the
-// order to the log writer. etcd's members also send messages only after saving, unless they lead. With asynchronous
+// request to the log writer. etcd's members also send messages only after saving, unless they lead. With asynchronous
 // storage writes, raft itself would send the requests at once and delay only its own vote. Then a candidate could be
 // elected, forget the term in a crash, and be elected in the same term again, with other entries.
 void ask_for_votes_when_saved(std::vector<raft::Message>& messages) {
-  const auto order = std::find_if(messages.begin(), messages.end(),
-                                  [](const raft::Message& m) { return m.to == raft::kLocalAppendThread; });
-  if (order == messages.end()) return;
+  const auto request = std::find_if(messages.begin(), messages.end(),
+                                    [](const raft::Message& m) { return m.to == raft::kLocalAppendThread; });
+  if (request == messages.end()) return;
   const auto is_request = [](const raft::Message& m) { return m.type == raft::MessageType::vote; };
   for (raft::Message& message : messages)
-    if (is_request(message)) order->responses.push_back(std::move(message));
+    if (is_request(message)) request->responses.push_back(std::move(message));
   std::erase_if(messages, is_request);
 }
 
@@ -130,7 +130,7 @@ void GuardedNode::step_from_peer(raft::Message message) {
 }
 
 void GuardedNode::step_from_storage(raft::Message response) {
-  // All orders that were given during one sync report the same last entry. Raft would log a line for each.
+  // All requests that were given during one sync report the same last entry. Raft would log a line for each.
   if (response.type == raft::MessageType::storage_append_resp && response.index < raft().log().unstable().offset())
     response.index = Index(0);
   (void)step(std::move(response));

@@ -35,12 +35,12 @@ class ApplyListener {
 class AppendSink {
  public:
   virtual ~AppendSink() = default;
-  virtual void append(raft::Message order) = 0;
+  virtual void append(raft::Message request) = 0;
 };
 class ApplySink {
  public:
   virtual ~ApplySink() = default;
-  virtual void apply(raft::Message order) = 0;
+  virtual void apply(raft::Message request) = 0;
   // Replaces the state with a received snapshot, which is shared with raft's message and already durable. Called by the
   // append sink, in order with apply().
   virtual void install(std::shared_ptr<const raft::Snapshot> snapshot) = 0;

@@ -9,14 +9,14 @@ namespace holdfast::consensus {
 
 LogWriter::LogWriter(Parts parts, MemberId self) : parts_(parts), self_(self) {}
 
-void LogWriter::append(raft::Message order) {
-  parts_.executor.post([this, order = std::move(order)]() mutable {
+void LogWriter::append(raft::Message request) {
+  parts_.executor.post([this, request = std::move(request)]() mutable {
     if (stopped_) return;
-    bytes_since_snapshot_.fetch_add(raft::payload_size(order.entries), std::memory_order_relaxed);
-    orders_.push_back(std::move(order));
+    bytes_since_snapshot_.fetch_add(raft::payload_size(request.entries), std::memory_order_relaxed);
+    requests_.push_back(std::move(request));
     if (scheduled_) return;
     scheduled_ = true;
-    // Flushes in a separate task, so that orders that are already queued join the same write.
+    // Flushes in a separate task, so that requests that are already queued join the same write.
     parts_.executor.post([this] {
       scheduled_ = false;
       flush();
@@ -42,32 +42,32 @@ void LogWriter::require(const absl::Status& status) {
 }
 
 void LogWriter::flush() {
-  std::vector<raft::Message> orders = std::exchange(orders_, {});
-  if (orders.empty() || stopped_) return;
+  std::vector<raft::Message> requests = std::exchange(requests_, {});
+  if (requests.empty() || stopped_) return;
   size_t begin = 0;
-  while (begin < orders.size()) {
-    // An order with a snapshot is written separately, because the snapshot must be on disk before the log refers to it.
-    if (orders[begin].has_snapshot()) {
-      install(orders[begin++]);
+  while (begin < requests.size()) {
+    // A request with a snapshot is written separately, because the snapshot must be on disk before the log refers to it.
+    if (requests[begin].has_snapshot()) {
+      install(requests[begin++]);
       continue;
     }
     size_t end = begin + 1;
-    while (end < orders.size() && !orders[end].has_snapshot()) ++end;
-    write(std::span(orders).subspan(begin, end - begin));
+    while (end < requests.size() && !requests[end].has_snapshot()) ++end;
+    write(std::span(requests).subspan(begin, end - begin));
     begin = end;
   }
-  deliver(std::move(orders));
+  deliver(std::move(requests));
 }
 
 namespace {
-raft::HardState state_of(const raft::Message& order) { return {order.term, order.vote, order.commit}; }
+raft::HardState state_of(const raft::Message& request) { return {request.term, request.vote, request.commit}; }
 
-// Joins the entries of the first orders as long as their indexes are consecutive, and returns the number of orders. If
-// a new leader overwrites the entries of an earlier order, the log needs both, in two writes.
-size_t consecutive(std::span<const raft::Message> orders, std::vector<raft::Entry>& entries) {
+// Joins the entries of the first requests as long as their indexes are consecutive, and returns the number of requests. If
+// a new leader overwrites the entries of an earlier request, the log needs both, in two writes.
+size_t consecutive(std::span<const raft::Message> requests, std::vector<raft::Entry>& entries) {
   size_t taken = 0;
-  for (; taken < orders.size(); ++taken) {
-    const raft::Entries& more = orders[taken].entries;
+  for (; taken < requests.size(); ++taken) {
+    const raft::Entries& more = requests[taken].entries;
     if (more.empty()) continue;
     if (!entries.empty() && more.front().index != entries.back().index + 1) break;
     entries.insert(entries.end(), more.begin(), more.end());
@@ -76,23 +76,23 @@ size_t consecutive(std::span<const raft::Message> orders, std::vector<raft::Entr
 }
 }  // namespace
 
-void LogWriter::write(std::span<const raft::Message> orders) {
-  while (!orders.empty()) {
+void LogWriter::write(std::span<const raft::Message> requests) {
+  while (!requests.empty()) {
     std::vector<raft::Entry> joined;
     std::span<const raft::Entry> entries;
     size_t taken = 1;
-    if (orders.size() == 1) {
-      entries = {orders[0].entries.begin(), orders[0].entries.size()};
+    if (requests.size() == 1) {
+      entries = {requests[0].entries.begin(), requests[0].entries.size()};
     } else {
-      taken = consecutive(orders, joined);
-      if (taken < orders.size()) mark<"consensus.overwritten_entries_in_one_flush">();
+      taken = consecutive(requests, joined);
+      if (taken < requests.size()) mark<"consensus.overwritten_entries_in_one_flush">();
       entries = joined;
     }
     raft::HardState state;
-    for (const raft::Message& order : orders.first(taken))
-      if (!state_of(order).empty()) state = state_of(order);
+    for (const raft::Message& request : requests.first(taken))
+      if (!state_of(request).empty()) state = state_of(request);
     require(parts_.wal.save(state, entries));
-    orders = orders.subspan(taken);
+    requests = requests.subspan(taken);
   }
   if (parts_.wal.wants_segment())
     parts_.background.post([preparer = parts_.wal.preparer()] {
@@ -101,14 +101,14 @@ void LogWriter::write(std::span<const raft::Message> orders) {
     });
 }
 
-void LogWriter::install(const raft::Message& order) {
-  const raft::SnapshotMetadata& metadata = order.snapshot->metadata;
-  require(parts_.snapshotter.save_snap(*order.snapshot));
-  require(parts_.wal.save_received({metadata.index, metadata.term, metadata.conf_state}, state_of(order),
-                                   {order.entries.begin(), order.entries.size()}));
+void LogWriter::install(const raft::Message& request) {
+  const raft::SnapshotMetadata& metadata = request.snapshot->metadata;
+  require(parts_.snapshotter.save_snap(*request.snapshot));
+  require(parts_.wal.save_received({metadata.index, metadata.term, metadata.conf_state}, state_of(request),
+                                   {request.entries.begin(), request.entries.size()}));
   parts_.wal.release_lock_to(metadata.index);
   received_ = metadata.index;
-  parts_.apply.install(order.snapshot);
+  parts_.apply.install(request.snapshot);
 }
 
 void LogWriter::release_databases(Index index) {
@@ -132,20 +132,20 @@ void keep_last_acknowledgement(std::vector<raft::Message>& outgoing) {
 }
 }  // namespace
 
-void LogWriter::deliver(std::vector<raft::Message> orders) {
+void LogWriter::deliver(std::vector<raft::Message> requests) {
   std::vector<raft::Message> outgoing;
   bool for_raft = false;
-  for (raft::Message& order : orders) {
-    for (raft::Message& response : order.responses)
+  for (raft::Message& request : requests) {
+    for (raft::Message& response : request.responses)
       if (response.to != self_) outgoing.push_back(std::move(response));
-    std::erase_if(order.responses, [this](const raft::Message& m) { return m.to != self_; });
-    for_raft = for_raft || !order.responses.empty() || !order.entries.empty();
+    std::erase_if(request.responses, [this](const raft::Message& m) { return m.to != self_; });
+    for_raft = for_raft || !request.responses.empty() || !request.entries.empty();
   }
   keep_last_acknowledgement(outgoing);
   if (!outgoing.empty()) parts_.peers.send(std::move(outgoing));
   if (!for_raft) return;
-  parts_.raft.executor().dispatch([raft = &parts_.raft, orders = std::move(orders)]() mutable {
-    for (raft::Message& order : orders) raft->on_append_done(std::move(order));
+  parts_.raft.executor().dispatch([raft = &parts_.raft, requests = std::move(requests)]() mutable {
+    for (raft::Message& request : requests) raft->on_append_done(std::move(request));
   });
 }
 

@@ -1,4 +1,4 @@
-// Writes raft's entries and state to the write-ahead log. Append orders that are queued together share one write and
+// Writes raft's entries and state to the write-ahead log. Append requests that are queued together share one write and
 // one sync where possible (group commit). Their responses are sent only after the sync: those for this member to the
 // raft owner, votes and acknowledgements to the other members (Raft 5.1: persist before answering; PUT-22, RAFT-27). If
 // a write or a sync fails, the process exits, because it can't know what is on the disk.
@@ -34,9 +34,9 @@ class LogWriter : public AppendSink {
   };
   LogWriter(Parts parts, MemberId self);
 
-  // Thread-safe. Orders are written in the order of the calls.
-  void append(raft::Message order) override;
-  // Thread-safe. Runs `done` on the executor when the entries of all earlier orders are durable, also after stop().
+  // Thread-safe. Requests are written in call order.
+  void append(raft::Message request) override;
+  // Thread-safe. Runs `done` on the executor when the entries of all earlier requests are durable, also after stop().
   void after_appends(Task done);
 
   // Thread-safe. Writes the snapshot file on the caller's thread, so that appends don't wait for it. Then records the
@@ -51,19 +51,19 @@ class LogWriter : public AppendSink {
   // Thread-safe. Deletes the received database files with a smaller index than `index` (SNP-03).
   void release_databases(Index index);
 
-  // Must be called on the executor. Writes the queued orders, closes the log and ignores later calls.
+  // Must be called on the executor. Writes the queued requests, closes the log and ignores later calls.
   void stop();
 
  private:
   void flush();
-  void write(std::span<const raft::Message> orders);
-  void install(const raft::Message& order);
-  void deliver(std::vector<raft::Message> orders);
+  void write(std::span<const raft::Message> requests);
+  void install(const raft::Message& request);
+  void deliver(std::vector<raft::Message> requests);
   void require(const absl::Status& status);
 
   Parts parts_;
   const MemberId self_;
-  std::vector<raft::Message> orders_;
+  std::vector<raft::Message> requests_;
   Index received_;  // index of the last received snapshot
   std::atomic<uint64_t> bytes_since_snapshot_ = 0;
   bool scheduled_ = false;

@@ -47,7 +47,7 @@ class RaftLog : public raft::TextLogger {
 };
 
 struct MemberDependencies {
-  wal::World wal_world() const { return {world.files, world.clock, world.log, world.metrics, world.faults}; }
+  wal::WalEnvironment wal_world() const { return {world.files, world.clock, world.log, world.metrics, world.faults}; }
 
   const startup::MemberConfig config;
   const startup::Environment world;

@@ -5,18 +5,18 @@
 
 namespace holdfast::consensus {
 
-void MemberView::show(const apply::StateMachine& machine, std::shared_ptr<const backend::Backend> backend) {
+void MemberView::use_backend(const apply::StateMachine& machine, std::shared_ptr<const backend::Backend> backend) {
   if (machine_ == nullptr) machine_ = &machine;  // it stays the same, and other threads read it
   store_.store(machine.store(), std::memory_order_release);
   backend_.store(std::move(backend), std::memory_order_release);
 }
 
-void MemberView::show_storage_version(std::string version) {
+void MemberView::set_storage_version(std::string version) {
   std::lock_guard lock(mutex_);
   storage_version_ = std::move(version);
 }
 
-void MemberView::show_raft_status(raft::Status status) {
+void MemberView::set_raft_status(raft::Status status) {
   std::lock_guard lock(mutex_);
   raft_status_ = std::move(status);
 }

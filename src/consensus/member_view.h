@@ -24,9 +24,9 @@ class MemberView : public MemberInfo {
       : member_(member), cluster_(cluster), raft_state_(raft_state) {}
 
   // Sets the state to read from. Call it on the apply executor, at startup and after a snapshot was installed.
-  void show(const apply::StateMachine& machine, std::shared_ptr<const backend::Backend> backend);
-  void show_storage_version(std::string version);
-  void show_raft_status(raft::Status status);
+  void use_backend(const apply::StateMachine& machine, std::shared_ptr<const backend::Backend> backend);
+  void set_storage_version(std::string version);
+  void set_raft_status(raft::Status status);
 
   MemberId member_id() const override { return member_; }
   ClusterId cluster_id() const override { return cluster_; }

@@ -46,14 +46,14 @@ void ProposalTimer::on_proposed(const env::Executor& reply_on, uint64_t id) {
   times_[id].proposed = clock_.now();
 }
 
-void ProposalTimer::append(raft::Message order) {
-  record(order.entries, &ProposalTimes::appended);
-  append_.append(std::move(order));
+void ProposalTimer::append(raft::Message request) {
+  record(request.entries, &ProposalTimes::appended);
+  append_.append(std::move(request));
 }
 
-void ProposalTimer::apply(raft::Message order) {
-  record(order.entries, &ProposalTimes::committed);
-  apply_.apply(std::move(order));
+void ProposalTimer::apply(raft::Message request) {
+  record(request.entries, &ProposalTimes::committed);
+  apply_.apply(std::move(request));
 }
 
 void ProposalTimer::record(const raft::Entries& entries, env::Instant ProposalTimes::* step) {

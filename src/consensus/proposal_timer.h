@@ -43,8 +43,8 @@ class ProposalTimer final : public AppendSink, public ApplySink, public ApplyLis
   // Must be called for each proposal before raft gets it.
   void on_proposed(const env::Executor& reply_on, uint64_t id);
 
-  void append(raft::Message order) override;
-  void apply(raft::Message order) override;
+  void append(raft::Message request) override;
+  void apply(raft::Message request) override;
   void install(std::shared_ptr<const raft::Snapshot> snapshot) override { apply_.install(std::move(snapshot)); }
   void before_answers() override;
 

@@ -274,7 +274,7 @@ void RaftOwner::submit_proposals() {
 }
 
 // The messages themselves keep the order that safety requires: a message that depends on a durable write is one of the
-// responses in the order to the log writer, which delivers them after the sync.
+// responses in the request to the log writer, which delivers them after the sync.
 void RaftOwner::run_ready() {
   if (stopped_) return;
   node_.propose_delayed_changes();
@@ -289,7 +289,7 @@ void RaftOwner::run_ready() {
       raft_state_.set_committed(ready.hard_state->commit);
       metrics_.committed->set(static_cast<double>(ready.hard_state->commit.value));
     }
-    // 2. Send orders to the log writer and the apply owner, and messages to the other members. A leader sends its
+    // 2. Send requests to the log writer and the apply owner, and messages to the other members. A leader sends its
     //    appends while its own disk is still writing (PUT-22).
     dispatch(std::move(ready.messages));
     // 3. Pass on the confirmed read indexes.
@@ -330,18 +330,18 @@ void RaftOwner::publish(const raft::SoftState& state) {
   for (LeadershipListener* listener : listeners_) listener->on_leadership(state.lead, state.state);
 }
 
-void RaftOwner::on_append_done(raft::Message order) {
+void RaftOwner::on_append_done(raft::Message request) {
   // The entries are durable now. Add them to the storage first: the node may read them there from the first response
   // on.
-  if (order.snapshot && !order.snapshot->empty()) {
-    const bool newer = storage_.apply_snapshot(*order.snapshot);
-    CHECK(newer, "snapshot at index {} is older than the log", order.snapshot->metadata.index.value);
-    node_.on_snapshot_saved(order.snapshot->metadata);
+  if (request.snapshot && !request.snapshot->empty()) {
+    const bool newer = storage_.apply_snapshot(*request.snapshot);
+    CHECK(newer, "snapshot at index {} is older than the log", request.snapshot->metadata.index.value);
+    node_.on_snapshot_saved(request.snapshot->metadata);
     raft_state_.set_is_learner(node_.is_learner());
   }
-  if (!order.entries.empty()) storage_.append(order.entries);
-  retention_.on_appended(order.entries);
-  for (raft::Message& response : order.responses) {
+  if (!request.entries.empty()) storage_.append(request.entries);
+  retention_.on_appended(request.entries);
+  for (raft::Message& response : request.responses) {
     if (response.to == node_.id()) node_.step_from_storage(std::move(response));
   }
   schedule_ready();

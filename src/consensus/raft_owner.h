@@ -66,7 +66,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void post_conf_change(const raft::ConfChange& change);
   void begin_transfer(MemberId to) override;
   void ask_match(MemberId id, env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<Match>)> done) override;
-  void on_append_done(raft::Message order);
+  void on_append_done(raft::Message request);
   // Passes the responses to raft, and compacts the log in memory.
   void on_apply_done(std::vector<raft::Message> responses);
   void apply_conf_change(const raft::ConfChange& change, Index entry);

@@ -72,7 +72,7 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
   // At another auth revision, passwords may have changed: by a snapshot, or before a power cut brought the file back.
   if (const std::string head = head_of_tokens(auth); saved_tokens.starts_with(head))
     tokens->restore(std::string_view(saved_tokens).substr(head.size()));
-  show(backend);
+  use_backend(backend);
   storage_version_ =
       std::make_unique<StorageVersion>(*machine, shared_.view, world.log, [this] { version_lowered_(); });
   watch_feed = std::make_shared<mvcc::WatchFeed>(machine->store(), world.metrics);  // shared with the hubs
@@ -113,11 +113,11 @@ void ReplicatedState::set_commit_barrier(backend::CommitBarrier barrier) {
   backend->set_commit_barrier(commit_barrier_);
 }
 
-void ReplicatedState::show(std::shared_ptr<backend::Backend> now) {
+void ReplicatedState::use_backend(std::shared_ptr<backend::Backend> now) {
   backend = std::move(now);
   backend->set_commit_barrier(commit_barrier_);
   shared_.operations.use(backend);
-  shared_.view.show(*machine, backend);
+  shared_.view.use_backend(*machine, backend);
 }
 
 }  // namespace holdfast::consensus

@@ -79,7 +79,7 @@ class StorageVersion : public apply::StateObserver {
   void on_cluster_version_lowered() override { on_lowered_(); }
   void on_cluster_changed(const std::shared_ptr<const membership::RaftCluster>& cluster) override {
     const std::string current = stored_version();
-    view_.show_storage_version(current);
+    view_.set_storage_version(current);
     if (!cluster->version()) return;
     static constexpr int kFirstMinor = 6;
     const bool stored = cluster->version()->major > 3 || cluster->version()->minor >= kFirstMinor;
@@ -90,7 +90,7 @@ class StorageVersion : public apply::StateObserver {
     } else {
       machine_.backend().erase(backend::Bucket::meta, backend::kStorageVersionKey);
     }
-    view_.show_storage_version(wanted);
+    view_.set_storage_version(wanted);
     // etcd may have to wait here until its log has no newer entries. Holdfast doesn't: `holdfastutl migrate` writes a
     // snapshot that is newer than all entries.
     if (cluster->downgrade().enabled)
@@ -144,7 +144,7 @@ class ReplicatedState {
   // Creates a backend for `engine` with this member's settings, shared with its readers.
   std::shared_ptr<backend::Backend> make_backend(std::unique_ptr<backend::Engine> engine) const;
   // Makes `now` the current backend, shared with MemberInfo and MemberOperations.
-  void show(std::shared_ptr<backend::Backend> now);
+  void use_backend(std::shared_ptr<backend::Backend> now);
   // Sets the barrier of the current backend and of later ones. Call it before entries are applied.
   void set_commit_barrier(backend::CommitBarrier barrier);
   // Sets the function to call when the cluster version goes down. Call it before entries are applied.

@@ -33,8 +33,8 @@ using ReadDone = UniqueFunction<void(absl::Status)>;
 class Proposer {
  public:
   virtual ~Proposer() = default;
-  // Proposes a write and returns its result. These are steps 3 to 10 of the Put path (etcd
-  // processInternalRaftRequestOnce): back-pressure, request id, size limit, wait table, proposal, apply. `request` is
+  // Proposes a write and returns its result. The steps are those of etcd's
+  // processInternalRaftRequestOnce: back-pressure, request id, size limit, wait table, proposal, apply. `request` is
   // the serialized request message; its bytes are copied into the raft entry. Fields that older members can't read are
   // removed first. The result's status is etcd's:
   // too_many_requests, request_too_large, timeout*, canceled, stopped, or what apply returned.

@@ -1,5 +1,5 @@
 // RequestProposer proposes a member's writes to raft, and adds its linearizable reads to the next read-index round. It
-// implements the interfaces of request_path.h. For a write, it executes steps 3 to 7 of the Put path (etcd
+// implements the interfaces of request_path.h. For a write, it executes the steps up to the proposal (etcd
 // processInternalRaftRequestOnce), up to the hand-over to the raft owner. Thread-safe.
 //
 // ProposalTimeouts fails proposals whose deadline has passed. It runs on the raft executor. TimedProposer proposes like

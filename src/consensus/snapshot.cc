@@ -408,17 +408,17 @@ void SnapshotInstaller::hand_over(std::shared_ptr<Job> job) {
   backend::Engine& successor = *job->successor;
   current.hand_over(successor, [this, job = std::move(job)](const absl::Status& status) mutable {
     if (failed(status, *job)) return;
-    parts_.apply.post([this, job = std::move(job)]() mutable { go_over(std::move(job)); });
+    parts_.apply.post([this, job = std::move(job)]() mutable { switch_backend(std::move(job)); });
   });
 }
 
-void SnapshotInstaller::go_over(std::shared_ptr<Job> job) {
+void SnapshotInstaller::switch_backend(std::shared_ptr<Job> job) {
   if (failed(absl::OkStatus(), *job)) return;
   std::shared_ptr<backend::Backend> backend = parts_.state.make_backend(std::move(job->successor));
   if (failed(parts_.state.machine->install(*backend), *job)) return;
   job->current.reset();
   mark<"consensus.snapshot_installed">();
-  parts_.state.show(std::move(backend));
+  parts_.state.use_backend(std::move(backend));
   in_progress_.set(0);
   parts_.log.info("applied snapshot", {{"incoming-leader-snapshot-index", job->snapshot.index},
                                        {"incoming-leader-snapshot-term", job->snapshot.term}});

@@ -246,7 +246,7 @@ class SnapshotInstaller {
   struct Job;
   void build(std::shared_ptr<Job> job);
   void hand_over(std::shared_ptr<Job> job);
-  void go_over(std::shared_ptr<Job> job);
+  void switch_backend(std::shared_ptr<Job> job);
   bool failed(const absl::Status& status, const Job& job);
 
   Parts parts_;

@@ -102,12 +102,12 @@ struct Http2Session::Callbacks {
   }
 };
 
-Http2Session::Http2Session(const Wiring& wiring)
-    : connection_(wiring.connection),
-      grpc_(wiring.grpc),
-      http_(wiring.http),
-      http_options_(wiring.http_options),
-      unread_limit_(wiring.connection.memory().limits().connection),
+Http2Session::Http2Session(const Parts& parts)
+    : connection_(parts.connection),
+      grpc_(parts.grpc),
+      http_(parts.http),
+      http_options_(parts.http_options),
+      unread_limit_(parts.connection.memory().limits().connection),
       delayed_(*this),
       our_resets_(grpc_options().reset_burst, grpc_options().reset_rate_per_second),
       empty_frames_(kEmptyFramesBurst, kEmptyFramesPerSecond) {

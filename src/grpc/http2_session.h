@@ -44,13 +44,13 @@ class RateLimit {
 
 class Http2Session final : public net::Protocol {
  public:
-  struct Wiring {
+  struct Parts {
     net::Connection& connection;
     const GrpcServer* grpc;   // null: no gRPC
     http::HttpHandler* http;  // null: gRPC only
     const http::HttpOptions& http_options;
   };
-  explicit Http2Session(const Wiring& wiring);
+  explicit Http2Session(const Parts& parts);
   ~Http2Session() override;
 
   // Protocol

@@ -17,7 +17,7 @@ std::unique_ptr<net::Protocol> open_http2(net::Connection& connection, const Pro
   const Http2Requests requests = connection.tls() ? protocols.http2_tls : protocols.http2_plain_text;
   http::HttpHandler* const handler = requests == Http2Requests::all ? protocols.http : nullptr;
   if (protocols.grpc == nullptr && handler == nullptr) return nullptr;
-  return std::make_unique<Http2Session>(Http2Session::Wiring{
+  return std::make_unique<Http2Session>(Http2Session::Parts{
       .connection = connection, .grpc = protocols.grpc, .http = handler, .http_options = protocols.http_options});
 }
 

@@ -75,14 +75,14 @@ int released(StreamSocket& socket) {
 
 }  // namespace
 
-Connection::Connection(Wiring wiring, StreamSocket socket)
-    : thread_(wiring.thread),
-      counters_(wiring.counters),
-      on_gone_(std::move(wiring.on_gone)),
-      on_refused_(std::move(wiring.on_refused)),
+Connection::Connection(Parts parts, StreamSocket socket)
+    : thread_(parts.thread),
+      counters_(parts.counters),
+      on_gone_(std::move(parts.on_gone)),
+      on_refused_(std::move(parts.on_refused)),
       socket_(released(socket)),
       remote_address_(remote_address_of(socket_)),
-      memory_(wiring.memory, limits::HostId(remote_address_)) {
+      memory_(parts.memory, limits::HostId(remote_address_)) {
   auto peer = std::make_shared<PeerInfo>();
   peer->address = text_of(tcp_end(socket_, ::getpeername));
   peer->id = {limits::HostId(remote_address_), static_cast<uint64_t>(socket_)};

@@ -66,14 +66,14 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   // `on_gone` runs on the I/O thread when the connection is closed. The creator must keep the connection alive until
   // then. `thread` and `counters` must outlive it. `on_refused` runs when the peer is rejected by TLS or by its
   // certificate.
-  struct Wiring {
+  struct Parts {
     IoThread& thread;
     TrafficCounters& counters;
     std::function<void(Connection&)> on_gone;
     std::function<void(const TlsRefusal&)> on_refused = {};
     limits::MemoryBudget* memory = nullptr;  // must outlive the connection; null: see MemoryShare
   };
-  Connection(Wiring wiring, StreamSocket socket);
+  Connection(Parts parts, StreamSocket socket);
   ~Connection() override;
 
   // Puts TLS between socket and protocol. Must be called before start().

@@ -21,15 +21,15 @@ constexpr const char* kRefused = "holdfast.net/refused";  // marks the status of
 class Attempt : public std::enable_shared_from_this<Attempt> {
  public:
   using Done = std::function<void(absl::Status, std::shared_ptr<Connection>)>;
-  Attempt(const ConnectTarget& target, Connection::Wiring wiring, Done done)
+  Attempt(const ConnectTarget& target, Connection::Parts parts, Done done)
       : target_(target),
-        wiring_(std::move(wiring)),
+        parts_(std::move(parts)),
         done_(std::move(done)),
-        resolver_(wiring_.thread.context()),
-        socket_(wiring_.thread.context()) {}
+        resolver_(parts_.thread.context()),
+        socket_(parts_.thread.context()) {}
 
   void begin() {
-    timer_ = wiring_.thread.post_after(target_.timeout, [self = shared_from_this()] {
+    timer_ = parts_.thread.post_after(target_.timeout, [self = shared_from_this()] {
       self->timer_ = 0;
       self->finish(self->unavailable("connect: i/o timeout"), nullptr);
     });
@@ -77,7 +77,7 @@ class Attempt : public std::enable_shared_from_this<Attempt> {
       finish(std::move(status), nullptr);
       return;
     }
-    socket_ = StreamSocket(wiring_.thread.context());
+    socket_ = StreamSocket(parts_.thread.context());
     const StreamSocket::endpoint_type& endpoint = endpoints_[next_++];
     if (const error_code refused = bind_to_local_address(endpoint); refused) return try_next(refused);
     socket_.async_connect(endpoint, [self = shared_from_this()](const error_code& result) {
@@ -86,7 +86,7 @@ class Attempt : public std::enable_shared_from_this<Attempt> {
         self->try_next(result);
         return;
       }
-      auto connection = std::make_shared<Connection>(self->wiring_, std::move(self->socket_));
+      auto connection = std::make_shared<Connection>(self->parts_, std::move(self->socket_));
       if (self->target_.tls) connection->use_tls(self->target_.tls, self->target_.timeout);
       self->finish(absl::OkStatus(), std::move(connection));
     });
@@ -107,7 +107,7 @@ class Attempt : public std::enable_shared_from_this<Attempt> {
   }
 
   void finish(absl::Status status, std::shared_ptr<Connection> connection) {
-    wiring_.thread.cancel(std::exchange(timer_, 0));
+    parts_.thread.cancel(std::exchange(timer_, 0));
     error_code ignored;
     if (!connection) socket_.close(ignored);
     resolver_.cancel();
@@ -115,7 +115,7 @@ class Attempt : public std::enable_shared_from_this<Attempt> {
   }
 
   const ConnectTarget target_;
-  const Connection::Wiring wiring_;
+  const Connection::Parts parts_;
   Done done_;
   tcp::resolver resolver_;
   StreamSocket socket_;
@@ -128,9 +128,9 @@ class Attempt : public std::enable_shared_from_this<Attempt> {
 
 bool is_refused(const absl::Status& status) { return status.GetPayload(kRefused).has_value(); }
 
-void connect(const ConnectTarget& target, Connection::Wiring wiring,
+void connect(const ConnectTarget& target, Connection::Parts parts,
              std::function<void(absl::Status, std::shared_ptr<Connection>)> done) {
-  std::make_shared<Attempt>(target, std::move(wiring), std::move(done))->begin();
+  std::make_shared<Attempt>(target, std::move(parts), std::move(done))->begin();
 }
 
 void ClientLink::open(std::shared_ptr<void> owner, UniqueFunction<void(const absl::Status&)> opened) {

@@ -29,7 +29,7 @@ struct ConnectTarget {
 // Must be called on the wiring's thread, where `done` runs too. A host name is resolved on a separate thread. `done`
 // gets a connection on which start() must be called, or UNAVAILABLE with the system's error text. It may run before
 // connect() returns if the address is unusable.
-void connect(const ConnectTarget& target, Connection::Wiring wiring,
+void connect(const ConnectTarget& target, Connection::Parts parts,
              std::function<void(absl::Status, std::shared_ptr<Connection>)> done);
 
 // True if connect() failed because the host refused the connection: no process listens on the port.

@@ -334,15 +334,15 @@ void Listener::Core::serve(size_t thread_index, StreamSocket socket, limits::Hos
     socket.set_option(Interval(static_cast<int>(seconds)), ignored);
   }
   auto connection = std::make_shared<Connection>(
-      Connection::Wiring{.thread = pool_.at(thread_index),
-                         .counters = counters_,
-                         .on_gone =
-                             [self = shared_from_this(), thread_index, host](Connection& c) {
-                               self->release(host);
-                               self->remove(thread_index, c);
-                             },
-                         .on_refused = [this](const TlsRefusal& refusal) { log_refusal(refusal); },
-                         .memory = options_.memory},
+      Connection::Parts{.thread = pool_.at(thread_index),
+                        .counters = counters_,
+                        .on_gone =
+                            [self = shared_from_this(), thread_index, host](Connection& c) {
+                              self->release(host);
+                              self->remove(thread_index, c);
+                            },
+                        .on_refused = [this](const TlsRefusal& refusal) { log_refusal(refusal); },
+                        .memory = options_.memory},
       std::move(socket));
   connection->set_write_timeout(options_.write_timeout);
   if (tls_ && options_.plain_text_beside_tls == ListenerOptions::PlainText::served) {

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "http/http_client.h"
-#include "peer/transport_world.h"
+#include "peer/transport_environment.h"
 
 namespace holdfast::peer {
 

@@ -15,7 +15,7 @@
 #include "http/http_client.h"
 #include "net/io_thread.h"
 #include "peer/peer_endpoints.h"
-#include "peer/transport_world.h"
+#include "peer/transport_environment.h"
 #include "server/lease_requests.h"
 
 namespace holdfast::peer {

@@ -24,7 +24,7 @@ struct Pipeline::Lane {
   bool is_snapshot = false;
 };
 
-Pipeline::Pipeline(const TransportWorld& world, MemberId remote, UrlPicker& picker, PeerStatus& status,
+Pipeline::Pipeline(const TransportEnvironment& world, MemberId remote, UrlPicker& picker, PeerStatus& status,
                    PeerSeries& series)
     : world_(world), remote_(remote), picker_(picker), status_(status), series_(series) {
   for (auto& lane : lanes_) lane = std::make_shared<Lane>(Lane{.pipeline = this});
@@ -105,7 +105,7 @@ void Pipeline::finish(const std::shared_ptr<Lane>& lane, const absl::Status& sta
   start(lane);
 }
 
-absl::Status check_post_response(const TransportWorld& world, MemberId remote, const http::HttpResponse& response,
+absl::Status check_post_response(const TransportEnvironment& world, MemberId remote, const http::HttpResponse& response,
                                  const std::string& url) {
   const auto failed = [](std::string_view text) { return make_status(absl::StatusCode::kUnavailable, text); };
   switch (response.status) {
@@ -131,7 +131,7 @@ absl::Status check_post_response(const TransportWorld& world, MemberId remote, c
   }
 }
 
-Peer::Peer(const TransportWorld& world, MemberId id, const std::vector<std::string>& urls, PeerSeries& series,
+Peer::Peer(const TransportEnvironment& world, MemberId id, const std::vector<std::string>& urls, PeerSeries& series,
            PeerStatus& status)
     : world_(world),
       id_(id),
@@ -199,7 +199,7 @@ void Peer::flush() {
   message_writer_.flush();
 }
 
-Remote::Remote(const TransportWorld& world, MemberId id, const std::vector<std::string>& urls)
+Remote::Remote(const TransportEnvironment& world, MemberId id, const std::vector<std::string>& urls)
     : world_(world),
       id_(id),
       series_(world.metrics, world.self.member, id),

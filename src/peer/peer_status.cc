@@ -166,7 +166,7 @@ struct Prober::Probe {
   std::unique_ptr<http::HttpClient> client;
 };
 
-Prober::Prober(const TransportWorld& world, MemberId remote, UrlPicker picker, PeerSeries& series,
+Prober::Prober(const TransportEnvironment& world, MemberId remote, UrlPicker picker, PeerSeries& series,
                std::string_view name)
     : world_(world), remote_(remote), picker_(std::move(picker)), series_(series), name_(name) {
   report_timer_ = world_.thread.post_after(kReportUnwell, [this] { report(); });

@@ -15,7 +15,7 @@
 #include "env/metrics.h"
 #include "http/http_client.h"
 #include "peer/dialer.h"
-#include "peer/transport_world.h"
+#include "peer/transport_environment.h"
 
 namespace holdfast::peer {
 
@@ -101,7 +101,8 @@ std::optional<int64_t> parse_health(std::string_view json);
 // probers, one for each type of connection; `name` identifies them in the log.
 class Prober {
  public:
-  Prober(const TransportWorld& world, MemberId remote, UrlPicker picker, PeerSeries& series, std::string_view name);
+  Prober(const TransportEnvironment& world, MemberId remote, UrlPicker picker, PeerSeries& series,
+         std::string_view name);
   ~Prober();
 
  private:
@@ -112,7 +113,7 @@ class Prober {
                  const http::HttpResponse& response);
   void report();
 
-  const TransportWorld& world_;
+  const TransportEnvironment& world_;
   const MemberId remote_;
   UrlPicker picker_;  // own copy: a URL that fails here may still work for messages
   PeerSeries& series_;

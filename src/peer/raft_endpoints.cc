@@ -37,7 +37,7 @@ void RaftEndpoints::handle(http::HttpExchangeRef exchange) {
   }
   if (path == kProbingPath) return serve_probing(*exchange);
   if (path.starts_with(kStreamPrefix)) return serve_stream(std::move(exchange), path);
-  const TransportWorld& world = transport_.world();
+  const TransportEnvironment& world = transport_.world();
   if (path == kSnapshotPath) {
     // Only a request without a body gets here: receive() handles the others.
     if (http::HttpReply(exchange, {}).require_method("POST") && admit(*exchange))
@@ -75,7 +75,7 @@ std::unique_ptr<http::HttpBodySink> RaftEndpoints::receive(const http::HttpExcha
   const std::string_view path = exchange->request().path();
   const bool snapshot = path == kSnapshotPath;
   if ((!snapshot && path != kMessagePath) || exchange->request().method != "POST") return nullptr;
-  const TransportWorld& world = transport_.world();
+  const TransportEnvironment& world = transport_.world();
   // Discards the body of a request that was rejected.
   class Nothing final : public http::HttpBodySink {
     void on_piece(std::string_view) override {}
@@ -91,7 +91,7 @@ std::unique_ptr<http::HttpBodySink> RaftEndpoints::receive(const http::HttpExcha
 }
 
 bool RaftEndpoints::admit(http::HttpExchange& exchange) {
-  const TransportWorld& world = transport_.world();
+  const TransportEnvironment& world = transport_.world();
   if (const auto why = refusal(exchange.request(), world.self, world.log)) {
     reply_error(exchange, world.self, 412, *why);
     return false;
@@ -101,7 +101,7 @@ bool RaftEndpoints::admit(http::HttpExchange& exchange) {
 }
 
 void RaftEndpoints::serve_message(const http::HttpExchangeRef& exchange, std::string_view body) {
-  const TransportWorld& world = transport_.world();
+  const TransportEnvironment& world = transport_.world();
   auto message = raft::decode_message(body);
   if (message.ok() && raft::is_local_target(message->from))
     message = make_status(absl::StatusCode::kInvalidArgument, "from one of our own threads");
@@ -122,7 +122,7 @@ void RaftEndpoints::serve_message(const http::HttpExchangeRef& exchange, std::st
 }
 
 void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_view path) {
-  const TransportWorld& world = transport_.world();
+  const TransportEnvironment& world = transport_.world();
   const Identity& self = world.self;
   if (!http::HttpReply(exchange, {}).require_method("GET")) return;
   const http::HttpFields version = {{"X-Server-Version", std::string(membership::kEtcdVersion)}};
@@ -165,7 +165,7 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
 }
 
 void RaftEndpoints::serve_probing(http::HttpExchange& exchange) {
-  const TransportWorld& world = transport_.world();
+  const TransportEnvironment& world = transport_.world();
   exchange.respond(200, {{"Content-Type", "text/plain; charset=utf-8"}},
                    health_json(world.thread.clock().unix_nanoseconds()) + "\n");
 }

@@ -14,7 +14,7 @@ constexpr size_t kRemotesMax = 64;
 }  // namespace
 
 struct RaftTransport::Standing {
-  Standing(const TransportWorld& world, MemberId id)
+  Standing(const TransportEnvironment& world, MemberId id)
       : series(world.metrics, world.self.member, id), status(world.thread.clock(), world.log, series, id) {}
   PeerSeries series;
   PeerStatus status;
@@ -28,8 +28,8 @@ RaftTransport::~RaftTransport() = default;
 
 void RaftTransport::start(Identity self, consensus::PeerListener& member) {
   self_ = std::move(self);
-  world_ = std::make_unique<TransportWorld>(TransportWorld{parts_.thread, parts_.background, parts_.files,
-                                                           parts_.metrics, parts_.log, settings_, self_, member});
+  world_ = std::make_unique<TransportEnvironment>(TransportEnvironment{
+      parts_.thread, parts_.background, parts_.files, parts_.metrics, parts_.log, settings_, self_, member});
 }
 
 void RaftTransport::stop(Task stopped) {

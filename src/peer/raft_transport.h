@@ -12,7 +12,7 @@
 
 #include "consensus/peers.h"
 #include "peer/peer.h"
-#include "peer/transport_world.h"
+#include "peer/transport_environment.h"
 
 namespace holdfast::peer {
 
@@ -45,7 +45,7 @@ class RaftTransport final : public consensus::Peers {
   env::Instant active_since(MemberId id) const override;
 
   // For the handlers of the peer port, on the I/O thread.
-  const TransportWorld& world() const { return *world_; }
+  const TransportEnvironment& world() const { return *world_; }
   Peer* find(MemberId id);
   // Returns the metrics label for the sender of a message: its id if it is a known member, otherwise "unknown". Series
   // are never removed, so a stranger with changing ids must not create new ones.
@@ -64,7 +64,7 @@ class RaftTransport final : public consensus::Peers {
   const Parts parts_;
   const TransportSettings settings_;
   Identity self_;
-  std::unique_ptr<TransportWorld> world_;
+  std::unique_ptr<TransportEnvironment> world_;
 
   mutable std::mutex mutex_;  // guards standings_; the entries are atomic
   std::map<MemberId, std::unique_ptr<Standing>> standings_;

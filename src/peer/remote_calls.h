@@ -8,7 +8,7 @@
 
 #include "http/http_client.h"
 #include "net/io_thread.h"
-#include "peer/transport_world.h"
+#include "peer/transport_environment.h"
 #include "startup/remote_cluster.h"
 
 namespace holdfast::peer {

@@ -33,7 +33,7 @@ constexpr env::Duration kAnswerMax = std::chrono::minutes(10);
 
 class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
  public:
-  Transfer(SnapshotUpload& sender, const TransportWorld& world, consensus::OutgoingSnapshot snapshot)
+  Transfer(SnapshotUpload& sender, const TransportEnvironment& world, consensus::OutgoingSnapshot snapshot)
       : sender_(&sender),
         world_(world),
         index_(snapshot.message.snapshot ? snapshot.message.snapshot->metadata.index : Index(0)),
@@ -58,7 +58,7 @@ class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
   void finish(const absl::Status& outcome);
 
   SnapshotUpload* sender_;  // null after give_up()
-  const TransportWorld& world_;
+  const TransportEnvironment& world_;
   const Index index_;
   const uint64_t body_bytes_;
   std::shared_ptr<consensus::SnapshotBody> body_;  // shared with the pending read
@@ -149,8 +149,8 @@ void SnapshotUpload::Transfer::give_up() {
   dispose(world_.thread, std::move(client_));
 }
 
-SnapshotUpload::SnapshotUpload(const TransportWorld& world, MemberId remote, UrlPicker& picker, PeerStatus& status,
-                               PeerSeries& series)
+SnapshotUpload::SnapshotUpload(const TransportEnvironment& world, MemberId remote, UrlPicker& picker,
+                               PeerStatus& status, PeerSeries& series)
     : world_(world),
       remote_(remote),
       picker_(picker),
@@ -245,7 +245,7 @@ class Reception : public std::enable_shared_from_this<Reception> {
   void fail(int status, std::string_view text);
 
   const RaftTransport& transport_;
-  const TransportWorld& world_;
+  const TransportEnvironment& world_;
   http::HttpExchangeRef exchange_;
   const env::Instant began_;
   BufferedBytes head_;  // kept until the end, to account for the decoded message

@@ -12,7 +12,7 @@
 #include "http/http.h"
 #include "peer/dialer.h"
 #include "peer/peer_status.h"
-#include "peer/transport_world.h"
+#include "peer/transport_environment.h"
 
 namespace holdfast::peer {
 
@@ -60,7 +60,7 @@ class BufferedBytes {
 // the transport's thread only.
 class SnapshotUpload {
  public:
-  SnapshotUpload(const TransportWorld& world, MemberId remote, UrlPicker& picker, PeerStatus& status,
+  SnapshotUpload(const TransportEnvironment& world, MemberId remote, UrlPicker& picker, PeerStatus& status,
                  PeerSeries& series);
   // Reports unfinished snapshots as failed.
   ~SnapshotUpload();
@@ -71,7 +71,7 @@ class SnapshotUpload {
   class Transfer;
   void finished(const std::shared_ptr<Transfer>& transfer, const absl::Status& outcome);
 
-  const TransportWorld& world_;
+  const TransportEnvironment& world_;
   const MemberId remote_;
   UrlPicker& picker_;
   PeerStatus& status_;

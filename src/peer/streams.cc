@@ -36,7 +36,7 @@ size_t footprint(const raft::Message& message) {
          (message.snapshot ? message.snapshot->data.size() : 0);
 }
 
-std::optional<std::string_view> rejection(const TransportWorld& world, const raft::Message& message) {
+std::optional<std::string_view> rejection(const TransportEnvironment& world, const raft::Message& message) {
   if (world.member.is_removed(message.from)) {
     world.log.warn("rejected Raft message from removed member",
                    {{"local-member-id", world.self.member}, {"removed-member-id", message.from}});
@@ -50,7 +50,7 @@ std::optional<std::string_view> rejection(const TransportWorld& world, const raf
   return std::nullopt;
 }
 
-Inbox::Inbox(const TransportWorld& world, MemberId remote, PeerSeries& series)
+Inbox::Inbox(const TransportEnvironment& world, MemberId remote, PeerSeries& series)
     : world_(world), remote_(remote), series_(series), backlog_(std::make_shared<Backlog>()) {}
 
 Inbox::~Inbox() {
@@ -112,7 +112,7 @@ std::string_view stream_path(StreamType type) {
   return type == StreamType::msgapp ? "/raft/stream/msgapp" : "/raft/stream/message";
 }
 
-StreamWriter::StreamWriter(const TransportWorld& world, MemberId remote, StreamType type, PeerStatus& status,
+StreamWriter::StreamWriter(const TransportEnvironment& world, MemberId remote, StreamType type, PeerStatus& status,
                            PeerSeries& series)
     : world_(world), remote_(remote), type_(type), status_(status), series_(series) {
   world_.log.info("started stream writer with remote peer",
@@ -237,7 +237,7 @@ class StreamReader::Sink final : public http::HttpClient::Sink {
   std::shared_ptr<Dial> dial_;
 };
 
-StreamReader::StreamReader(const TransportWorld& world, MemberId remote, StreamType type, Parts parts)
+StreamReader::StreamReader(const TransportEnvironment& world, MemberId remote, StreamType type, Parts parts)
     : world_(world), remote_(remote), type_(type), parts_(parts) {
   world_.log.info("started stream reader with remote peer", {{"stream-reader-type", stream_name(type_)},
                                                              {"local-member-id", world_.self.member},

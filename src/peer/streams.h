@@ -16,7 +16,7 @@
 #include "peer/dialer.h"
 #include "peer/peer_status.h"
 #include "peer/stream_codec.h"
-#include "peer/transport_world.h"
+#include "peer/transport_environment.h"
 
 namespace holdfast::peer {
 
@@ -25,7 +25,7 @@ namespace holdfast::peer {
 // instead. Used on the transport's thread only.
 class Inbox {
  public:
-  Inbox(const TransportWorld& world, MemberId remote, PeerSeries& series);
+  Inbox(const TransportEnvironment& world, MemberId remote, PeerSeries& series);
   ~Inbox();
 
   // Drops link heartbeats and messages that aren't for this member (RAFT-12, RAFT-21).
@@ -38,7 +38,7 @@ class Inbox {
  private:
   struct Backlog;
 
-  const TransportWorld& world_;
+  const TransportEnvironment& world_;
   const MemberId remote_;
   PeerSeries& series_;
   std::shared_ptr<Backlog> backlog_;  // shared with the batches that raft hasn't processed yet
@@ -56,7 +56,8 @@ std::string_view stream_path(StreamType type);  // "/raft/stream/message", "/raf
 // transport's thread only.
 class StreamWriter {
  public:
-  StreamWriter(const TransportWorld& world, MemberId remote, StreamType type, PeerStatus& status, PeerSeries& series);
+  StreamWriter(const TransportEnvironment& world, MemberId remote, StreamType type, PeerStatus& status,
+               PeerSeries& series);
   ~StreamWriter();
 
   // Answers `exchange` with 200 and starts a body that doesn't end.
@@ -77,7 +78,7 @@ class StreamWriter {
   void pump();
   void beat();
 
-  const TransportWorld& world_;
+  const TransportEnvironment& world_;
   const MemberId remote_;
   const StreamType type_;
   PeerStatus& status_;
@@ -101,7 +102,7 @@ class StreamReader {
     PeerSeries& series;
     Inbox& inbox;
   };
-  StreamReader(const TransportWorld& world, MemberId remote, StreamType type, Parts parts);
+  StreamReader(const TransportEnvironment& world, MemberId remote, StreamType type, Parts parts);
   ~StreamReader();
 
  private:
@@ -121,7 +122,7 @@ class StreamReader {
   void watch_silence();
   void wait_for_room();
 
-  const TransportWorld& world_;
+  const TransportEnvironment& world_;
   const MemberId remote_;
   const StreamType type_;
   Parts parts_;

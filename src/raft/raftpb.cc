@@ -144,7 +144,7 @@ bool merge(std::string_view bytes, Entry& entry) {
     const bool number = field.type == Type::varint;
     if (field.number == 1 && number) {
       if (!read_enum(field, EntryType::conf_change_v2, entry.type)) return false;
-      entry.type_stands = entry.type == EntryType::normal;
+      entry.type_is_encoded = entry.type == EntryType::normal;
     } else if (field.number == 2 && number) {
       entry.term = Term(field.varint);
     } else if (field.number == 3 && number) {

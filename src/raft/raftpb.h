@@ -33,7 +33,7 @@ struct Entry {
   EntryType type = EntryType::normal;
   // True if the encoding contains the type although it is the default, `normal`. That is so in all entries of etcd 3.4
   // to 3.6 and in entries that replace a rejected conf change. These two bytes count where entries are cut into pages.
-  bool type_stands = false;
+  bool type_is_encoded = false;
   SharedBytes data;  // nil in a new leader's first entry
 
   bool operator==(const Entry&) const = default;
@@ -298,7 +298,7 @@ bool operator==(const Message& a, const Message& b);
 // message makes us allocate is bounded by a small multiple of its size.
 
 // Returns true if the encoding contains the entry's type.
-inline bool has_type(const Entry& entry) { return entry.type != EntryType::normal || entry.type_stands; }
+inline bool has_type(const Entry& entry) { return entry.type != EntryType::normal || entry.type_is_encoded; }
 
 // Returns the number of bytes that encode() appends.
 size_t encoded_size(const Entry& entry);

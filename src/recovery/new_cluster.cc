@@ -39,7 +39,8 @@ absl::StatusOr<Founding> found(const startup::MemberConfig& config) {
   return founding;
 }
 
-absl::Status write_log(const wal::World& world, const startup::MemberConfig& config, const Founding& founding) {
+absl::Status write_log(const wal::WalEnvironment& world, const startup::MemberConfig& config,
+                       const Founding& founding) {
   if (absl::Status s = world.files.create_directories(config.wal_path()); !s.ok()) return s;
   const raft::HardState state{founding.at.term, founding.at.conf_state.voters.front(), founding.at.index};
   auto log = wal::Wal::create(world, {}, config.wal_path(), wal::encode(founding.self), state, founding.entries);
@@ -87,8 +88,8 @@ absl::Status write_database(backend::Engine& database, const Founding& founding,
 
 }  // namespace
 
-absl::Status create_cluster(const wal::World& world, const startup::MemberConfig& config, backend::Engine& database,
-                            Revision revision) {
+absl::Status create_cluster(const wal::WalEnvironment& world, const startup::MemberConfig& config,
+                            backend::Engine& database, Revision revision) {
   const auto founding = found(config);
   if (!founding.ok()) return founding.status();
   if (absl::Status s = write_database(database, *founding, revision); !s.ok()) return s;

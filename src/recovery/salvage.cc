@@ -113,8 +113,8 @@ Salvage apply_entries(apply::StateMachine& machine, TaskQueue& tasks, const Plan
 
 }  // namespace
 
-absl::StatusOr<Salvage> salvage(const wal::World& world, env::Process& process, const startup::OpenEngine& open_engine,
-                                const Plan& plan, const std::string& path) {
+absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& world, env::Process& process,
+                                const startup::OpenEngine& open_engine, const Plan& plan, const std::string& path) {
   auto engine = open_engine(path);
   if (!engine.ok()) return engine.status();
   if (plan.database != nullptr) {

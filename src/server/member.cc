@@ -19,7 +19,8 @@ namespace holdfast::server {
 
 // The parts in the order of their construction. Each may use those above it.
 struct Member::Parts {
-  Parts(const startup::MemberConfig& c, const World& w, const Executors& e, Links l, startup::StoredLog started)
+  Parts(const startup::MemberConfig& c, const startup::Environment& w, const Executors& e, Links l,
+        startup::StoredLog started)
       : links(l),
         dependencies{c, w, e, l.peers, std::move(started)},
         shared(dependencies),
@@ -42,9 +43,10 @@ bool Member::has_log(env::FileSystem& files, const startup::MemberConfig& config
 Member::Member(std::unique_ptr<Parts> parts) : parts_(std::move(parts)) {}
 Member::~Member() = default;
 
-absl::StatusOr<std::unique_ptr<Member>> Member::open(const startup::MemberConfig& config, const World& world,
-                                                     const Executors& executors, const startup::OpenEngine& open_engine,
-                                                     Links links, std::optional<startup::ClusterOrigin> origin) {
+absl::StatusOr<std::unique_ptr<Member>> Member::open(const startup::MemberConfig& config,
+                                                     const startup::Environment& world, const Executors& executors,
+                                                     const startup::OpenEngine& open_engine, Links links,
+                                                     std::optional<startup::ClusterOrigin> origin) {
   auto origins = startup::find_origins(config, world, open_engine, std::move(origin));
   if (!origins.ok()) return origins.status();
   auto parts = std::make_unique<Parts>(config, world, executors, links, std::move(origins->log));

@@ -34,7 +34,6 @@ namespace holdfast::server {
 
 class Member final : public consensus::PeerListener {
  public:
-  using World = startup::Environment;
   using Executors = consensus::Executors;
   struct Links {
     consensus::Peers& peers;
@@ -46,8 +45,8 @@ class Member final : public consensus::PeerListener {
   // Creates a new member or reopens an existing one. Call it on the apply executor. Nothing runs before start().
   // `origin` is what a ClusterFinder found for a new member; without it, the flags alone must describe a new cluster.
   // It is ignored if the member already has a log.
-  static absl::StatusOr<std::unique_ptr<Member>> open(const startup::MemberConfig& config, const World& world,
-                                                      const Executors& executors,
+  static absl::StatusOr<std::unique_ptr<Member>> open(const startup::MemberConfig& config,
+                                                      const startup::Environment& world, const Executors& executors,
                                                       const startup::OpenEngine& open_engine, Links links,
                                                       std::optional<startup::ClusterOrigin> origin = {});
   // True if the member already has a log, and so needs no ClusterFinder.

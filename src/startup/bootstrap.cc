@@ -98,7 +98,8 @@ absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config) {
   return ClusterOrigin{.self = self->id, .cluster = membership::cluster_id(ids), .members = *std::move(members)};
 }
 
-absl::StatusOr<StoredLog> begin_log(const wal::World& world, const MemberConfig& config, const ClusterOrigin& origin) {
+absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& world, const MemberConfig& config,
+                                    const ClusterOrigin& origin) {
   StoredLog log;
   log.member = origin.self;
   log.cluster = origin.cluster;
@@ -118,7 +119,7 @@ absl::StatusOr<StoredLog> begin_log(const wal::World& world, const MemberConfig&
   return log;
 }
 
-absl::StatusOr<StoredLog> reopen_log(const wal::World& world, const MemberConfig& config) {
+absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& world, const MemberConfig& config) {
   auto opened = wal::Wal::open_newest(world, wal_options(config), config.wal_path(),
                                       wal::newest_snapshot_file(world.files, config.snap_dir()));
   if (!opened.ok()) return with_prefix("failed to open WAL", opened.status());
@@ -244,7 +245,7 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
     if (!by_flags.ok()) return by_flags.status();
     origin = *std::move(by_flags);
   }
-  const wal::World wal_world{world.files, world.clock, world.log, world.metrics, world.faults};
+  const wal::WalEnvironment wal_world{world.files, world.clock, world.log, world.metrics, world.faults};
   absl::StatusOr<std::unique_ptr<backend::Engine>> engine = nullptr;
   if (directory->has_log && directory->has_backend && directory->has_etcd_database) {
     engine = open_engine(config.backend_path());

@@ -42,7 +42,7 @@ absl::Status check_log_reaches(const StoredLog& log, Index consistent_index) {
 }
 
 // Reads the log like reopen_log(), but without repairing or locking it.
-absl::StatusOr<StoredLog> read_log(const wal::World& world, const MemberConfig& config) {
+absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& world, const MemberConfig& config) {
   const auto from = wal::newest_snapshot_entry(world, config.wal_path());
   if (!from.ok()) return from.status();
   auto state = wal::verify(world, config.wal_path(), *from);
@@ -76,7 +76,7 @@ absl::StatusOr<backend::ConsistentIndex> read_backend(backend::Engine& engine, c
 }
 
 // Reads the database that a start would use, and describes it in `check`.
-absl::Status read_database(const wal::World& world, const MemberConfig& config, const OpenEngine& open_engine,
+absl::Status read_database(const wal::WalEnvironment& world, const MemberConfig& config, const OpenEngine& open_engine,
                            const DataDirectory& directory, DataCheck& check) {
   if (directory.has_backend) {
     const auto engine = open_engine(config.backend_path());
@@ -143,7 +143,7 @@ absl::Status check_log_matches(const StoredLog& log, Index consistent_index, con
   return check_log_reaches(log, consistent_index);
 }
 
-absl::StatusOr<DataCheck> check_data_directory(const wal::World& world, const MemberConfig& config,
+absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& world, const MemberConfig& config,
                                                const OpenEngine& open_engine) {
   const auto directory = look_at_data_directory(world.files, config);
   if (!directory.ok()) return directory.status();
@@ -151,7 +151,7 @@ absl::StatusOr<DataCheck> check_data_directory(const wal::World& world, const Me
   return read_data_directory(world, config, open_engine);
 }
 
-absl::StatusOr<DataCheck> read_data_directory(const wal::World& world, const MemberConfig& config,
+absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& world, const MemberConfig& config,
                                               const OpenEngine& open_engine) {
   auto directory = look_for_databases(world.files, config);
   if (directory.ok() && !directory->has_backend && !directory->has_etcd_database) {

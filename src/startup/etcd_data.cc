@@ -222,7 +222,7 @@ absl::Status refused(const MemberConfig& config, std::string_view why) {
 }
 
 // etcd locks its log files in the same way as Holdfast.
-absl::Status check_not_in_use(const wal::World& world, const MemberConfig& config) {
+absl::Status check_not_in_use(const wal::WalEnvironment& world, const MemberConfig& config) {
   auto segments = wal::list_segments(world.files, world.logger, config.wal_path());
   if (!segments.ok()) return segments.status();
   const std::string path = config.wal_path() + "/" + segments->back().text();
@@ -262,7 +262,8 @@ absl::Status check_versions(BboltFile& database, const MemberConfig& config) {
 }
 
 // Reads the .snap file of the log's newest snapshot. Returns nothing if it is missing or damaged.
-absl::StatusOr<std::optional<raft::Snapshot>> read_snap_file(const wal::World& world, const MemberConfig& config,
+absl::StatusOr<std::optional<raft::Snapshot>> read_snap_file(const wal::WalEnvironment& world,
+                                                             const MemberConfig& config,
                                                              const wal::SnapshotRecord& snapshot) {
   if (snapshot.index == Index(0)) return std::nullopt;
   constexpr uint64_t kFileBytesMax = uint64_t{1} << 30;
@@ -279,7 +280,7 @@ absl::StatusOr<std::optional<raft::Snapshot>> read_snap_file(const wal::World& w
 
 // Rejects a directory that holds keys of the v2 API, as etcd does since 3.6, because they would be lost. Until 3.5,
 // etcd kept them in a second store, which is in the .snap file and in the log entries after it.
-absl::Status check_v2_keys(const wal::World& world, const MemberConfig& config, const EtcdData& data) {
+absl::Status check_v2_keys(const wal::WalEnvironment& world, const MemberConfig& config, const EtcdData& data) {
   static constexpr std::string_view kAdvice =
       "Copy what is needed to v3 keys, delete the v2 keys, and start that etcd once more with --snapshot-count=1";
   if (data.snapshot && membership::holds_v2_user_data(data.snapshot->data.view()))
@@ -312,7 +313,7 @@ absl::StatusOr<bool> has_empty_database(env::FileSystem& files, const MemberConf
   return number_of(*consistent) == 0;
 }
 
-absl::StatusOr<bool> set_aside_empty_database(const wal::World& world, const MemberConfig& config) {
+absl::StatusOr<bool> set_aside_empty_database(const wal::WalEnvironment& world, const MemberConfig& config) {
   const std::string path = config.snap_dir() + "/db";
   if (absl::Status s = check_not_in_use(world, config); !s.ok()) return s;
   if (auto empty = has_empty_database(world.files, config); !empty.value_or(false)) return empty;
@@ -324,7 +325,7 @@ absl::StatusOr<bool> set_aside_empty_database(const wal::World& world, const Mem
   return true;
 }
 
-absl::StatusOr<EtcdData> examine_etcd_data(const wal::World& world, const MemberConfig& config) {
+absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& world, const MemberConfig& config) {
   EtcdData data;
   data.database = config.snap_dir() + "/db";
   data.source = data.database;
@@ -377,7 +378,7 @@ Term term_at(const EtcdData& data, const StoredLog& log) {
   return Term(0);
 }
 
-absl::Status check_members(const EtcdData& data, const wal::World& world, const MemberConfig& config,
+absl::Status check_members(const EtcdData& data, const wal::WalEnvironment& world, const MemberConfig& config,
                            const StoredLog& log, backend::Engine& engine) {
   if (!data.snapshot) return absl::OkStatus();
   auto corrected = correct_members(engine, *data.snapshot, log, data.consistent);
@@ -388,7 +389,7 @@ absl::Status check_members(const EtcdData& data, const wal::World& world, const 
   return absl::OkStatus();
 }
 
-absl::Status keep_database_aside(const EtcdData& data, const wal::World& world, const MemberConfig& config) {
+absl::Status keep_database_aside(const EtcdData& data, const wal::WalEnvironment& world, const MemberConfig& config) {
   const std::string aside = fmt::format("{}.etcd-{:016x}", data.database, data.consistent.value);
   if (absl::Status s = world.files.rename(data.database, aside); !s.ok()) return s;
   if (absl::Status s = world.files.sync_directory(config.snap_dir()); !s.ok()) return s;
@@ -399,7 +400,8 @@ absl::Status keep_database_aside(const EtcdData& data, const wal::World& world, 
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<backend::Engine>> take_over_etcd_data(const EtcdData& data, const wal::World& world,
+absl::StatusOr<std::unique_ptr<backend::Engine>> take_over_etcd_data(const EtcdData& data,
+                                                                     const wal::WalEnvironment& world,
                                                                      const MemberConfig& config, const StoredLog& log,
                                                                      std::unique_ptr<backend::Engine> engine) {
   const Index present = consistent_index_of(*engine);

@@ -265,8 +265,8 @@ absl::Status find_tear(Decoder& decoder, absl::Status& torn) {
   }
 }
 
-absl::Status cut_off(const World& world, const std::string& directory, const std::string& path, env::File& file,
-                     uint64_t offset) {
+absl::Status cut_off(const WalEnvironment& world, const std::string& directory, const std::string& path,
+                     env::File& file, uint64_t offset) {
   if (absl::Status s = copy(world.files, file, path + ".broken"); !s.ok()) return s;
   if (absl::Status s = file.truncate(offset); !s.ok()) return s;
   const env::Instant start = world.clock.now();
@@ -278,14 +278,14 @@ absl::Status cut_off(const World& world, const std::string& directory, const std
   return world.files.sync_directory(directory);
 }
 
-absl::Status failed(const World& world, const std::string& path, absl::Status status) {
+absl::Status failed(const WalEnvironment& world, const std::string& path, absl::Status status) {
   world.logger.warn("failed to repair", {{"path", path}, {"error", message(status)}});
   return status;
 }
 
 }  // namespace
 
-absl::Status cut_tail_off(const World& world, const std::string& directory, const TornTail& tail) {
+absl::Status cut_tail_off(const WalEnvironment& world, const std::string& directory, const TornTail& tail) {
   world.logger.info("repairing", {{"path", tail.path}});
   if (absl::Status s = cut_off(world, directory, tail.path, tail.file, tail.offset); !s.ok())
     return failed(world, tail.path, std::move(s));
@@ -293,7 +293,7 @@ absl::Status cut_tail_off(const World& world, const std::string& directory, cons
   return absl::OkStatus();
 }
 
-absl::Status repair(const World& world, const std::string& directory) {
+absl::Status repair(const WalEnvironment& world, const std::string& directory) {
   const auto names = list_segments(world.files, world.logger, directory);
   if (!names.ok()) return names.status();
   const std::string path = directory + "/" + names->back().text();

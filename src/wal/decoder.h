@@ -83,7 +83,7 @@ class Decoder {
 
 // Removes a torn tail, which an interrupted write has left at the end of the last segment (WAL-10).
 
-struct World;
+struct WalEnvironment;
 
 struct TornTail {
   std::string path;
@@ -92,6 +92,6 @@ struct TornTail {
   absl::Status tear;
 };
 // Truncates the segment at the torn record and syncs it. A copy of the whole segment is kept as "{path}.broken".
-absl::Status cut_tail_off(const World& world, const std::string& directory, const TornTail& tail);
+absl::Status cut_tail_off(const WalEnvironment& world, const std::string& directory, const TornTail& tail);
 
 }  // namespace holdfast::wal

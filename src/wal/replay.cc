@@ -269,7 +269,8 @@ absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& directory
   return std::any_of(names->begin(), names->end(), [](const std::string& name) { return name.ends_with(".wal"); });
 }
 
-absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const World& world, const std::string& directory) {
+absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvironment& world,
+                                                                   const std::string& directory) {
   if (absl::Status s = settle_tail(world.files, world.logger, directory); !s.ok()) return s;
   const auto names = list_segments(world.files, world.logger, directory);
   if (!names.ok()) return names.status();
@@ -282,7 +283,7 @@ absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const World& 
   return replay.valid_snapshots(run.front());
 }
 
-absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const World& world, const std::string& directory) {
+absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& world, const std::string& directory) {
   const auto snapshots = valid_snapshot_entries(world, directory);
   if (!snapshots.ok()) return snapshots.status();
   return newest_of(*snapshots);
@@ -291,8 +292,8 @@ absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const World& world, const s
 namespace {
 
 // Replays the log from the segment that contains `from`.
-absl::StatusOr<Replay> replay_from(const World& world, const std::string& directory, const SnapshotRecord& from,
-                                   Replay::Entries entries) {
+absl::StatusOr<Replay> replay_from(const WalEnvironment& world, const std::string& directory,
+                                   const SnapshotRecord& from, Replay::Entries entries) {
   const auto names = segments_from(world.files, world.logger, directory, from.index);
   if (!names.ok()) return names.status();
   const auto open = open_for_read(world.files, directory, *names);
@@ -305,20 +306,21 @@ absl::StatusOr<Replay> replay_from(const World& world, const std::string& direct
 
 }  // namespace
 
-absl::StatusOr<raft::HardState> verify(const World& world, const std::string& directory, const SnapshotRecord& from) {
+absl::StatusOr<raft::HardState> verify(const WalEnvironment& world, const std::string& directory,
+                                       const SnapshotRecord& from) {
   const auto replay = replay_from(world, directory, from, Replay::Entries::skipped);
   if (!replay.ok()) return replay.status();
   return replay->hard_state();
 }
 
-absl::StatusOr<std::vector<raft::Entry>> read_entries(const World& world, const std::string& directory,
+absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& world, const std::string& directory,
                                                       const SnapshotRecord& from) {
   auto replay = replay_from(world, directory, from, Replay::Entries::kept);
   if (!replay.ok()) return replay.status();
   return replay->take_entries();
 }
 
-absl::StatusOr<Metadata> read_metadata(const World& world, const std::string& directory) {
+absl::StatusOr<Metadata> read_metadata(const WalEnvironment& world, const std::string& directory) {
   const auto names = list_segments(world.files, world.logger, directory);
   if (!names.ok()) return names.status();
   for (const SegmentName& name : *names) {

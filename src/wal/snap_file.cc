@@ -73,7 +73,7 @@ std::string snapshot_file_name(Term term, Index index) {
 
 std::string database_file_name(Index index) { return fmt::format("{:016x}{}", index.value, kDatabaseSuffix); }
 
-Snapshotter::Snapshotter(const World& world, std::string directory)
+Snapshotter::Snapshotter(const WalEnvironment& world, std::string directory)
     : world_(world),
       directory_(std::move(directory)),
       instruments_(

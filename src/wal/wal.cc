@@ -50,7 +50,7 @@ struct Wal::Instruments {
   env::Gauge& write_bytes;
 };
 
-Wal::Wal(const World& world, const WalOptions& options, std::string directory, std::string metadata)
+Wal::Wal(const WalEnvironment& world, const WalOptions& options, std::string directory, std::string metadata)
     : world_(world),
       options_(options),
       directory_(std::move(directory)),
@@ -69,7 +69,7 @@ Wal::~Wal() {
   if (health_.ok()) preparer_->close();
 }
 
-absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const World& world, const WalOptions& options,
+absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const WalEnvironment& world, const WalOptions& options,
                                                  const std::string& directory, std::string_view metadata,
                                                  const raft::HardState& state, std::span<const raft::Entry> entries) {
   const std::string path = without_trailing_slashes(directory);
@@ -116,8 +116,8 @@ absl::Status Wal::create_in(const std::string& temporary, const raft::HardState&
   return sync_directory_timed(parent_of(directory_));
 }
 
-absl::StatusOr<Wal::Opened> Wal::open(const World& world, const WalOptions& options, const std::string& directory,
-                                      const SnapshotRecord& from) {
+absl::StatusOr<Wal::Opened> Wal::open(const WalEnvironment& world, const WalOptions& options,
+                                      const std::string& directory, const SnapshotRecord& from) {
   std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
   if (absl::Status s = wal->settle_tail(); !s.ok()) return s;
   const auto names = segments_from(world.files, world.logger, wal->directory_, from.index);
@@ -128,7 +128,7 @@ absl::StatusOr<Wal::Opened> Wal::open(const World& world, const WalOptions& opti
   return Opened{std::move(wal), {from.index, from.term, {}}, *std::move(contents)};
 }
 
-absl::StatusOr<Wal::Opened> Wal::open_repairing(const World& world, const WalOptions& options,
+absl::StatusOr<Wal::Opened> Wal::open_repairing(const WalEnvironment& world, const WalOptions& options,
                                                 const std::string& directory, const SnapshotRecord& from) {
   absl::StatusOr<Opened> opened = open(world, options, directory, from);
   if (opened.ok() || fault_of(opened.status()) != Fault::torn_tail) return opened;
@@ -137,7 +137,7 @@ absl::StatusOr<Wal::Opened> Wal::open_repairing(const World& world, const WalOpt
   return open(world, options, directory, from);
 }
 
-absl::StatusOr<Wal::Opened> Wal::open_newest(const World& world, const WalOptions& options,
+absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& world, const WalOptions& options,
                                              const std::string& directory, Index guess) {
   std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
   if (absl::Status s = wal->settle_tail(); !s.ok()) return s;
@@ -165,7 +165,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const World& world, const WalOption
     mark<"wal.torn_tail_repaired">();
     world.logger.info("repaired WAL", {{"error", message(replay.tear())}});
   }
-  absl::StatusOr<Contents> contents = wal->go_on_behind(replay, decoder, *std::move(entries));
+  absl::StatusOr<Contents> contents = wal->resume_appending(replay, decoder, *std::move(entries));
   if (!contents.ok()) return contents.status();
   return Opened{std::move(wal), from, *std::move(contents)};
 }
@@ -199,11 +199,11 @@ absl::StatusOr<Contents> Wal::read(const SnapshotRecord& from) {
   Decoder decoder(sources_of(directory_, segments_));
   Replay replay(from, Replay::Entries::kept);
   if (absl::Status s = replay.run(decoder); !s.ok()) return s;
-  return go_on_behind(replay, decoder, replay.take_entries());
+  return resume_appending(replay, decoder, replay.take_entries());
 }
 
-absl::StatusOr<Contents> Wal::go_on_behind(const Replay& replay, const Decoder& decoder,
-                                           std::vector<raft::Entry> entries) {
+absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decoder& decoder,
+                                               std::vector<raft::Entry> entries) {
   metadata_ = replay.metadata();
   state_ = replay.hard_state();
   last_index_ = replay.last_index();

@@ -37,7 +37,7 @@
 namespace holdfast::wal {
 
 // The interfaces that the log uses. All must outlive the Wal.
-struct World {
+struct WalEnvironment {
   env::FileSystem& files;
   const env::Clock& clock;
   Logger& logger;
@@ -79,24 +79,24 @@ class Wal {
   // Creates a log in `directory`, either completely or not at all: it is written to "{directory}.tmp", which is then
   // renamed. An empty directory is replaced. Returns AlreadyExists if there are segments. The log begins with `entries`
   // and `state`, which start at index 1 and may be empty.
-  static absl::StatusOr<std::unique_ptr<Wal>> create(const World& world, const WalOptions& options,
+  static absl::StatusOr<std::unique_ptr<Wal>> create(const WalEnvironment& world, const WalOptions& options,
                                                      const std::string& directory, std::string_view metadata,
                                                      const raft::HardState& state = {},
                                                      std::span<const raft::Entry> entries = {});
   // Reads the log from the segment that contains `from`, and prepares it for appending: everything after the last valid
   // record is overwritten with zeros. {0, 0} is the beginning of the log. After an error with Fault::torn_tail, call
   // repair() and try again.
-  static absl::StatusOr<Opened> open(const World& world, const WalOptions& options, const std::string& directory,
-                                     const SnapshotRecord& from);
+  static absl::StatusOr<Opened> open(const WalEnvironment& world, const WalOptions& options,
+                                     const std::string& directory, const SnapshotRecord& from);
   // Like open(), but repairs a torn tail once (WAL-10).
-  static absl::StatusOr<Opened> open_repairing(const World& world, const WalOptions& options,
+  static absl::StatusOr<Opened> open_repairing(const WalEnvironment& world, const WalOptions& options,
                                                const std::string& directory, const SnapshotRecord& from);
   // Opens the log from its newest committed snapshot, as a member does when it starts. The result is that of
   // open_repairing() from newest_snapshot_entry(), but the log is read only once (replay.h). Older segments are
   // locked too while it reads. `guess`: the probable index of the snapshot, which saves work. If it is too high, the
   // log may have to be read again.
-  static absl::StatusOr<Opened> open_newest(const World& world, const WalOptions& options, const std::string& directory,
-                                            Index guess = Index(0));
+  static absl::StatusOr<Opened> open_newest(const WalEnvironment& world, const WalOptions& options,
+                                            const std::string& directory, Index guess = Index(0));
   ~Wal();  // closes the files without writing
 
   // Appends the entries, and the state if it is not empty, with one write and at most one sync. Then starts the next
@@ -130,7 +130,7 @@ class Wal {
 
  private:
   struct Instruments;
-  Wal(const World& world, const WalOptions& options, std::string directory, std::string metadata);
+  Wal(const WalEnvironment& world, const WalOptions& options, std::string directory, std::string metadata);
 
   absl::Status create_in(const std::string& temporary, const raft::HardState& state,
                          std::span<const raft::Entry> entries);
@@ -139,7 +139,8 @@ class Wal {
   absl::Status open_segments(const std::vector<SegmentName>& names);
   bool release_before(Index index);
   absl::StatusOr<Contents> read(const SnapshotRecord& from);
-  absl::StatusOr<Contents> go_on_behind(const Replay& replay, const Decoder& decoder, std::vector<raft::Entry> entries);
+  absl::StatusOr<Contents> resume_appending(const Replay& replay, const Decoder& decoder,
+                                            std::vector<raft::Entry> entries);
   absl::Status begin_append(uint64_t offset, uint32_t crc);
   absl::Status cut();
   absl::Status flush();
@@ -148,7 +149,7 @@ class Wal {
   absl::Status sync_directory_timed(const std::string& path);
   absl::Status poison(absl::Status status);
 
-  const World world_;
+  const WalEnvironment world_;
   const WalOptions options_;
   const std::string directory_;
   std::unique_ptr<Instruments> instruments_;
@@ -174,15 +175,17 @@ struct Wal::Opened {
 absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& directory);
 
 // Returns the committed snapshot records, in the order of the log (WAL-14). Takes no locks and accepts a torn tail.
-absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const World& world, const std::string& directory);
+absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvironment& world,
+                                                                   const std::string& directory);
 // Returns the newest of them (newest_of() in replay.h).
-absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const World& world, const std::string& directory);
+absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& world, const std::string& directory);
 // Checks the log from `from` on and returns the last hard state. Takes no locks and accepts a torn tail.
-absl::StatusOr<raft::HardState> verify(const World& world, const std::string& directory, const SnapshotRecord& from);
+absl::StatusOr<raft::HardState> verify(const WalEnvironment& world, const std::string& directory,
+                                       const SnapshotRecord& from);
 // Returns the entries after `from`, committed or not. Takes no locks and accepts a torn tail.
-absl::StatusOr<std::vector<raft::Entry>> read_entries(const World& world, const std::string& directory,
+absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& world, const std::string& directory,
                                                       const SnapshotRecord& from);
 // Removes a torn tail from the last segment, after copying the segment to "{name}.broken". Returns OK if there is none.
-absl::Status repair(const World& world, const std::string& directory);
+absl::Status repair(const WalEnvironment& world, const std::string& directory);
 
 }  // namespace holdfast::wal

@@ -40,7 +40,7 @@ struct Service {
 void feed(net::IoThread& thread, Service& service, uint8_t choice, std::string_view bytes) {
   net::TrafficCounters counters;
   auto connection = std::make_shared<net::Connection>(
-      net::Connection::Wiring{.thread = thread, .counters = counters, .on_gone = nullptr},
+      net::Connection::Parts{.thread = thread, .counters = counters, .on_gone = nullptr},
       boost::asio::ip::tcp::socket(thread.context()));
   http::HttpOptions options{.max_header_bytes = 4096, .max_body_bytes = 4096};
   std::unique_ptr<net::Protocol> protocol;
@@ -48,10 +48,10 @@ void feed(net::IoThread& thread, Service& service, uint8_t choice, std::string_v
     protocol = std::make_unique<http::Http1Session>(*connection, service.http, options);
   } else {
     protocol =
-        std::make_unique<grpc::Http2Session>(grpc::Http2Session::Wiring{.connection = *connection,
-                                                                        .grpc = &service.grpc,
-                                                                        .http = choice & 2 ? &service.http : nullptr,
-                                                                        .http_options = options});
+        std::make_unique<grpc::Http2Session>(grpc::Http2Session::Parts{.connection = *connection,
+                                                                       .grpc = &service.grpc,
+                                                                       .http = choice & 2 ? &service.http : nullptr,
+                                                                       .http_options = options});
     protocol->on_input("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
   }
   size_t step = (choice >> 2) + 1;

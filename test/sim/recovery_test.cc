@@ -55,7 +55,7 @@ struct Wreck {
   std::shared_ptr<backend::MemoryImage> image(const std::string& path) {
     return images.emplace(path, std::make_shared<backend::MemoryImage>()).first->second;
   }
-  wal::World world_on(SimDisk& files) { return {files, clock, log, metrics, faults}; }
+  wal::WalEnvironment world_on(SimDisk& files) { return {files, clock, log, metrics, faults}; }
 
   SimDisk disk{1};
   std::vector<Directory> directories;

@@ -127,7 +127,7 @@ TEST(EntryRecord, RejectsInvalidEntries) {
   const auto old = decode_entry(bytes({0x08, 0, 0x10, 2, 0x18, 5, 0x22, 1, 'v'}));  // etcd <= 3.6
   ASSERT_TRUE(old.ok());
   raft::Entry expected = entry(5, 2, "v");
-  expected.type_stands = true;
+  expected.type_is_encoded = true;
   EXPECT_EQ(*old, expected);
 }
 

@@ -123,9 +123,9 @@ TEST_F(WalErrorTest, FailedWriteEndsTheLogAndLosesNothingAcknowledged) {
 // WAL-10: a read error is neither the end of the log nor damage, and an interrupted repair can be repeated.
 TEST_F(WalErrorTest, FailedOpenCanBeRepeated) {
   write_torn_log();
-  const std::function<absl::StatusOr<Wal::Opened>(const World&)> ways[] = {
-      [&](const World& world) { return Wal::open_newest(world, options_, kDir); },
-      [&](const World& world) { return Wal::open_repairing(world, options_, kDir, snapshot(4, 1)); }};
+  const std::function<absl::StatusOr<Wal::Opened>(const WalEnvironment&)> ways[] = {
+      [&](const WalEnvironment& world) { return Wal::open_newest(world, options_, kDir); },
+      [&](const WalEnvironment& world) { return Wal::open_repairing(world, options_, kDir, snapshot(4, 1)); }};
   for (const auto& open_log : ways) {
     for_each_failure([&](Failure& failure) {
       FailingDisk copy(disk_, failure);
@@ -149,7 +149,7 @@ TEST_F(WalErrorTest, ReadersReturnTheErrorOrTheRightResult) {
   };
   for_each_failure([&](Failure& failure) {
     FailingDisk copy(disk_, failure);
-    const World& world = copy.failing.world;
+    const WalEnvironment& world = copy.failing.world;
     failure.begin();
     expect(newest_snapshot_entry(world, kDir), SnapshotRecord{Index(4), Term(1), {}});
     expect(verify(world, kDir, snapshot(4, 1)), state(1, 1, 6));
@@ -297,7 +297,7 @@ TEST_F(SnapshotterErrorTest, MalformedSnapshotWithAValidChecksumIsRejected) {
 // DIR-03, DIR-04
 TEST_F(SnapshotterErrorTest, FailedDeletionsAreReportedAndCanBeRepeated) {
   add_files({"tmp1", database_file_name(Index(1)), database_file_name(Index(2)), "1.wal", "2.wal", "3.wal"});
-  const auto clean = [&](const World& world) {
+  const auto clean = [&](const WalEnvironment& world) {
     Snapshotter snapshotter(world, dir_);
     absl::Status status = snapshotter.remove_leftovers();
     status.Update(snapshotter.release_databases(Index(2)));

@@ -45,7 +45,7 @@ struct TestWorld {
   LinesLogger logger;
   env::NullMetrics metrics;
   env::NoFaults faults;
-  World world;
+  WalEnvironment world;
 };
 
 inline raft::Entry entry(uint64_t index, uint64_t term, std::string_view data) {

@@ -24,7 +24,7 @@ struct Outcome {
   std::string text() const { return opened.ok() ? held : std::string(opened.status().message()); }
 };
 
-absl::StatusOr<Wal::Opened> open_in_two_readings(const World& world, const WalOptions& options) {
+absl::StatusOr<Wal::Opened> open_in_two_readings(const WalEnvironment& world, const WalOptions& options) {
   const auto newest = newest_snapshot_entry(world, kLogDir);
   if (!newest.ok()) return newest.status();
   return Wal::open_repairing(world, options, kLogDir, *newest);

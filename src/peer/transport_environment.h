@@ -33,7 +33,7 @@ struct TransportSettings {
 };
 
 // Dependencies of the transport's parts. Everything in it must outlive them.
-struct TransportWorld {
+struct TransportEnvironment {
   net::IoThread& thread;      // runs all parts of the transport
   env::Executor& background;  // for files and snapshot bodies; may block
   env::FileSystem& files;
@@ -46,6 +46,6 @@ struct TransportWorld {
 
 // Returns the reason to reject a message that was sent to this member, and logs it; nothing if raft may have the
 // message. Rejects messages from removed members and messages for another member (etcd: EtcdServer.Process).
-std::optional<std::string_view> rejection(const TransportWorld& world, const raft::Message& message);
+std::optional<std::string_view> rejection(const TransportEnvironment& world, const raft::Message& message);
 
 }  // namespace holdfast::peer
