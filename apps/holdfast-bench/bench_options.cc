@@ -132,7 +132,7 @@ absl::StatusOr<CommandLine> parse(const std::vector<std::string>& arguments) {
   if (named == std::end(kOperations)) return invalid_argument(fmt::format("no operation \"{}\"", words->front()));
   const Operation operation = line.options.operation = named->second;
   take_over(given, cli::pointers_to(declared), line.options);
-  if (absl::Status status = set_endpoint(given.endpoint, line.options); !status.ok()) return status;
+  RETURN_IF_ERROR(set_endpoint(given.endpoint, line.options));
   if (line.options.tls && line.options.tls->certificate.empty() != line.options.tls->key.empty())
     return invalid_argument("--cert and --key go together");
   const bool has_own_loop =

@@ -424,8 +424,8 @@ absl::StatusOr<LoadResult> run_syncs(const BenchOptions& options, env::FileSyste
   env::File& file = **opened;
   LoadResult outcome;
   const auto run = [&]() -> absl::Status {
-    if (absl::Status s = file.preallocate(kFileBytes); !s.ok()) return s;
-    if (absl::Status s = file.sync(); !s.ok()) return s;
+    RETURN_IF_ERROR(file.preallocate(kFileBytes));
+    RETURN_IF_ERROR(file.sync());
     const std::string bytes(std::max<size_t>(options.value_bytes, 1), 'x');
     const env::Instant counted_from = clock.now() + options.warm_up;
     const env::Instant until = counted_from + options.duration.value_or(env::Duration(0));
@@ -434,8 +434,8 @@ absl::StatusOr<LoadResult> run_syncs(const BenchOptions& options, env::FileSyste
     for (uint64_t n = 0; !options.requests || n < *options.requests; ++n) {
       if (options.duration && before >= until) break;
       if (at + bytes.size() > kFileBytes) at = 0;
-      if (absl::Status s = file.write_at(at, bytes); !s.ok()) return s;
-      if (absl::Status s = file.sync_data(); !s.ok()) return s;
+      RETURN_IF_ERROR(file.write_at(at, bytes));
+      RETURN_IF_ERROR(file.sync_data());
       at += bytes.size();
       const env::Instant after = clock.now();
       if (before >= counted_from) {

@@ -15,8 +15,8 @@ namespace {
 absl::Status write_file(env::FileSystem& files, const std::string& path, std::string_view bytes) {
   auto file = files.open(path, env::OpenMode::create_or_open);
   if (!file.ok()) return file.status();
-  if (absl::Status s = (*file)->truncate(0); !s.ok()) return s;
-  if (absl::Status s = (*file)->write_at(0, bytes); !s.ok()) return s;
+  RETURN_IF_ERROR((*file)->truncate(0));
+  RETURN_IF_ERROR((*file)->write_at(0, bytes));
   return (*file)->sync();
 }
 
@@ -78,14 +78,14 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
   if (!has_certificate.ok()) return has_certificate.status();
   if (!has_key.ok()) return has_key.status();
   if (*has_certificate && *has_key) return made;
-  if (absl::Status s = files.create_directories(directory); !s.ok()) return s;
+  RETURN_IF_ERROR(files.create_directories(directory));
   std::vector<std::string> hosts;
   for (const config::Url& url : listen_urls) hosts.push_back(url.hostname());
   const net::SelfSigned pair = net::make_self_signed(hosts, use, unix_seconds, static_cast<int64_t>(years));
   log.warn("automatically generate certificates", {{"validity-years", years}});
-  if (absl::Status s = write_file(files, made.cert_file, pair.certificate_pem); !s.ok()) return s;
+  RETURN_IF_ERROR(write_file(files, made.cert_file, pair.certificate_pem));
   log.info("created cert file", {{"path", made.cert_file}});
-  if (absl::Status s = write_file(files, made.key_file, pair.key_pem); !s.ok()) return s;
+  RETURN_IF_ERROR(write_file(files, made.key_file, pair.key_pem));
   log.info("created key file", {{"path", made.key_file}});
   return made;
 }
@@ -176,12 +176,10 @@ absl::StatusOr<Port> port_of(const config::ServerConfig& config, const config::U
 absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& config, const config::TlsFiles& tls,
                                                Logger& log) {
   for (const auto* urls : {&config.listen_client_urls, &config.listen_client_http_urls})
-    for (const config::Url& url : *urls)
-      if (absl::Status s = check_certificates(tls, url, log); !s.ok()) return s;
+    for (const config::Url& url : *urls) RETURN_IF_ERROR(check_certificates(tls, url, log));
 
   std::vector<Port> ports;
-  for (const config::Url& url : config.listen_client_urls)
-    if (absl::Status s = add(config, tls, url, ports); !s.ok()) return s;
+  for (const config::Url& url : config.listen_client_urls) RETURN_IF_ERROR(add(config, tls, url, ports));
   if (config.listen_client_http_urls.empty()) return ports;
 
   for (Port& port : ports) port.http = false;
@@ -190,7 +188,7 @@ absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& confi
     if (find(ports, url) != nullptr)
       return invalid_argument(fmt::format(
           "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {}", url.text()));
-    if (absl::Status s = add(config, tls, url, http_ports); !s.ok()) return s;
+    RETURN_IF_ERROR(add(config, tls, url, http_ports));
   }
   for (Port& port : http_ports) {
     port.grpc = false;
@@ -204,7 +202,7 @@ absl::StatusOr<std::vector<Port>> metrics_ports(const config::ServerConfig& conf
   for (const config::Url& url : config.listen_metrics_urls) {
     if (url.is_tls() && tls.empty())
       return invalid_argument("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url");
-    if (absl::Status s = add(config, tls, url, ports); !s.ok()) return s;
+    RETURN_IF_ERROR(add(config, tls, url, ports));
     ports.back().grpc = false;
   }
   return ports;

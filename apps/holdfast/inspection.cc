@@ -105,7 +105,7 @@ absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files,
                                                          const std::string& path, size_t count, env::Duration limit) {
   const auto file = files.open(path, env::OpenMode::create);
   if (!file.ok()) return file.status();
-  if (absl::Status status = files.remove(path); !status.ok()) return status;  // at once, so that nothing is left
+  RETURN_IF_ERROR(files.remove(path));  // at once, so that nothing is left
   const std::string block(4096, 'x');
   const env::Instant end = clock.now() + limit;
   std::vector<env::Duration> syncs;

@@ -3,6 +3,7 @@
 #include <future>
 
 #include "apps/holdfast/client_ports.h"
+#include "base/errors.h"
 #include "grpc/protocol_choice.h"
 #include "peer/lease_forwarder.h"
 #include "peer/peer_endpoints.h"
@@ -29,10 +30,10 @@ absl::Status PeerSide::bind() {
     if (!options.ok()) return options.status();
     options->memory = &parts_.memory;
     options->connections = &parts_.connections;
-    if (absl::Status s = remove_socket_file(parts_.files, *options); !s.ok()) return s;
+    RETURN_IF_ERROR(remove_socket_file(parts_.files, *options));
     ports_.push_back(*options);
     listeners_.push_back(std::make_unique<net::Listener>(io_, *std::move(options), parts_.log));
-    if (absl::Status s = listeners_.back()->bind(); !s.ok()) return s;
+    RETURN_IF_ERROR(listeners_.back()->bind());
   }
   io_.start();
   return absl::OkStatus();
@@ -53,7 +54,7 @@ absl::Status PeerSide::serve(server::Member& member) {
   endpoints_.use({info, member.operations(), member.proposer()});
   const auto choose = grpc::choose_protocol({.http = &endpoints_, .http_options = peer_http_settings(config_)});
   for (size_t i = 0; i < listeners_.size(); ++i) {
-    if (absl::Status s = listeners_[i]->start(choose); !s.ok()) return s;
+    RETURN_IF_ERROR(listeners_[i]->start(choose));
     parts_.log.info(
         "serving peer traffic",
         {{"address", config_.listen_peer_urls[i].is_unix() ? ports_[i].unix_path : config_.listen_peer_urls[i].host}});

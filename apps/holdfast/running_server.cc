@@ -200,29 +200,28 @@ RunningServer::~RunningServer() = default;
 
 absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   os::add_process_metrics(parts_->metrics);
-  if (config_.memory_mlock)
-    if (absl::Status s = lock_memory(); !s.ok()) return s;
+  if (config_.memory_mlock) RETURN_IF_ERROR(lock_memory());
   report_quota(log_, config_.quota_backend_bytes);
   parts_->timers.post([&w = *parts_, this] {
     watch_descriptors(w.timers, log_);
     return_freed_memory(w.timers, w.client_memory, w.peer_memory);
   });
-  if (absl::Status s = open_span_output(); !s.ok()) return s;
-  if (absl::Status s = find_names(interrupted); !s.ok()) return s;
-  if (absl::Status s = open_peer_side(); !s.ok()) return s;
-  if (absl::Status s = bind_client_ports(); !s.ok()) return s;
-  if (absl::Status s = bind_metrics_ports(); !s.ok()) return s;
+  RETURN_IF_ERROR(open_span_output());
+  RETURN_IF_ERROR(find_names(interrupted));
+  RETURN_IF_ERROR(open_peer_side());
+  RETURN_IF_ERROR(bind_client_ports());
+  RETURN_IF_ERROR(bind_metrics_ports());
   parts_->io.start();
-  if (absl::Status s = open_audit_log(); !s.ok()) return s;
-  if (absl::Status s = wait_for_database(interrupted); !s.ok()) return s;
+  RETURN_IF_ERROR(open_audit_log());
+  RETURN_IF_ERROR(wait_for_database(interrupted));
   report_settings();
-  if (absl::Status s = find_cluster(interrupted); !s.ok()) return s;
-  if (absl::Status s = open_member(); !s.ok()) return s;
-  if (absl::Status s = open_metrics_ports(); !s.ok()) return s;
+  RETURN_IF_ERROR(find_cluster(interrupted));
+  RETURN_IF_ERROR(open_member());
+  RETURN_IF_ERROR(open_metrics_ports());
   open_services();
   export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
-  if (absl::Status s = check_for_corruption(); !s.ok()) return s;
-  if (absl::Status s = parts_->peers->serve(*parts_->member); !s.ok()) return s;
+  RETURN_IF_ERROR(check_for_corruption());
+  RETURN_IF_ERROR(parts_->peers->serve(*parts_->member));
   parts_->probes.set_step("applying the log and waiting for a leader");
   parts_->member->start({.ready = [this] { on_ready(); }, .removed = [this] { on_removed(); }});
   return absl::OkStatus();
@@ -236,8 +235,8 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   auto settings = member_settings(config_);
   if (!settings.ok()) return settings.status();
   w.settings = *std::move(settings);
-  if (absl::Status s = read_auth_settings(config_, w.files, log_, w.settings); !s.ok()) return s;
-  if (absl::Status s = read_test_thresholds(log_, w.settings); !s.ok()) return s;
+  RETURN_IF_ERROR(read_auth_settings(config_, w.files, log_, w.settings));
+  RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
   w.has_log = server::Member::has_log(w.files, w.settings);
   if (w.has_log && !config_.discovery.endpoints.empty())
     log_.warn("discovery token is ignored since cluster already initialized; valid logs are found",
@@ -383,16 +382,16 @@ absl::Status RunningServer::find_certificates() {
 absl::Status RunningServer::bind_client_ports() {
   Parts& w = *parts_;
   log_.info("configuring client listeners", {{"listen-client-urls", config::url_texts(config_.listen_client_urls)}});
-  if (absl::Status s = find_certificates(); !s.ok()) return s;
+  RETURN_IF_ERROR(find_certificates());
   auto ports = client_ports(config_, w.client_tls, log_);
   if (!ports.ok()) return ports.status();
   w.client_ports = *std::move(ports);
   for (Port& port : w.client_ports) {
     port.options.memory = &w.client_memory;
     port.options.connections = &w.client_connections;
-    if (absl::Status s = remove_socket_file(w.files, port.options); !s.ok()) return s;
+    RETURN_IF_ERROR(remove_socket_file(w.files, port.options));
     w.listeners.push_back(std::make_unique<net::Listener>(w.io, port.options, log_));
-    if (absl::Status s = w.listeners.back()->bind(); !s.ok()) return s;
+    RETURN_IF_ERROR(w.listeners.back()->bind());
     if (port.http) w.listeners.back()->start_early(w.probes.choose_protocol());
   }
   return absl::OkStatus();
@@ -423,7 +422,7 @@ absl::Status RunningServer::open_metrics_ports() {
           w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::separate); }, {}, nullptr},
       gateway::HttpEndpoints::Options{.port = gateway::HttpEndpoints::Port::metrics});
   for (const auto& listener : w.metrics_listeners)
-    if (absl::Status s = listener->start(grpc::choose_protocol({.http = w.metrics_http.get()})); !s.ok()) return s;
+    RETURN_IF_ERROR(listener->start(grpc::choose_protocol({.http = w.metrics_http.get()})));
   return absl::OkStatus();
 }
 
@@ -435,7 +434,7 @@ absl::Status RunningServer::bind_metrics_ports() {
     port.options.memory = &w.client_memory;
     port.options.connections = &w.client_connections;
     w.metrics_listeners.push_back(std::make_unique<net::Listener>(w.io, std::move(port.options), log_));
-    if (absl::Status s = w.metrics_listeners.back()->bind(); !s.ok()) return s;
+    RETURN_IF_ERROR(w.metrics_listeners.back()->bind());
     w.metrics_listeners.back()->start_early(w.probes.choose_protocol());
     log_.info("serving metrics", {{"address", port.address}});
   }

@@ -74,14 +74,14 @@ absl::StatusOr<std::unique_ptr<env::File>> lock_log(Console& console, const Data
 }
 
 absl::Status write_database(Console& console, backend::Engine::Reader& state, const std::string& path) {
-  if (absl::Status s = console.files.remove_all(path); !s.ok()) return s;
+  RETURN_IF_ERROR(console.files.remove_all(path));
   auto file = console.files.open(path, env::OpenMode::create);
   if (!file.ok()) return file.status();
   backend::BboltWriter writer(state);
   std::string piece(1 << 20, '\0');
   uint64_t written = 0;
   while (const size_t n = writer.read(piece)) {
-    if (absl::Status s = (*file)->write_at(written, std::string_view(piece).substr(0, n)); !s.ok()) return s;
+    RETURN_IF_ERROR((*file)->write_at(written, std::string_view(piece).substr(0, n)));
     written += n;
   }
   return (*file)->sync();
@@ -100,8 +100,8 @@ absl::Status write_database(Console& console, backend::Engine& engine, const std
 absl::Status replace_etcd_database(Console& console, const DataDir& dir, backend::Engine& engine) {
   // If this is interrupted, the next start of etcd or Holdfast deletes the file (DIR-03).
   const std::string temporary = dir.etcd_database() + ".tmp-holdfast";
-  if (absl::Status s = write_database(console, engine, temporary); !s.ok()) return s;
-  if (absl::Status s = console.files.rename(temporary, dir.etcd_database()); !s.ok()) return s;
+  RETURN_IF_ERROR(write_database(console, engine, temporary));
+  RETURN_IF_ERROR(console.files.rename(temporary, dir.etcd_database()));
   return console.files.sync_directory(dir.snap());
 }
 
@@ -110,7 +110,7 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> copy_etcd_database(Console& con
   const auto source = open_database(console, dir.etcd_database());
   if (!source.ok()) return source.status();
   const std::string path = dir.etcd_database() + ".tmp-lmdb";
-  if (absl::Status s = console.files.remove_all(path); !s.ok()) return s;
+  RETURN_IF_ERROR(console.files.remove_all(path));
   auto engine = open_lmdb(console, {.path = path, .sync = backend::Sync::no});
   const absl::Status status = engine.ok() ? backend::import_bbolt(**source, **engine) : engine.status();
   console.files.remove_all(path).IgnoreError();
@@ -170,12 +170,12 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
   at.conf_state = cluster->conf_state();
   raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(*cluster)), at};
   wal::Snapshotter snapshotter(console.wal_world(), dir.snap());
-  if (absl::Status s = snapshotter.save_snap(snapshot); !s.ok()) return s;
-  if (absl::Status s = opened->wal->save_snapshot({at.index, at.term, at.conf_state}); !s.ok()) return s;
+  RETURN_IF_ERROR(snapshotter.save_snap(snapshot));
+  RETURN_IF_ERROR(opened->wal->save_snapshot({at.index, at.term, at.conf_state}));
   // A snapshot is valid only up to the log's commit index. All applied entries are committed.
   raft::HardState hard_state = opened->contents.hard_state;
   hard_state.commit = std::max(hard_state.commit, at.index);
-  if (absl::Status s = opened->wal->save(hard_state, {}, wal::Sync::always); !s.ok()) return s;
+  RETURN_IF_ERROR(opened->wal->save(hard_state, {}, wal::Sync::always));
   return opened->wal->close();
 }
 
@@ -241,16 +241,16 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
 
 absl::Status set_backend_aside(Console& console, const DataDir& dir, Index applied) {
   const std::string kept = fmt::format("{}.kept-{:016x}", dir.backend(), applied.value);
-  if (absl::Status s = console.files.rename(dir.backend(), kept); !s.ok()) return s;
+  RETURN_IF_ERROR(console.files.rename(dir.backend(), kept));
   remove_lock_files(console, dir.backend());
-  if (absl::Status s = console.files.sync_directory(dir.snap()); !s.ok()) return s;
+  RETURN_IF_ERROR(console.files.sync_directory(dir.snap()));
   fmt::print("{} is etcd's now; holdfast's own file is kept as {}\n", dir.path, kept);
   return absl::OkStatus();
 }
 
 absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabase database, Index applied) {
-  if (absl::Status s = note_snapshot(console, dir, *database.engine); !s.ok()) return s;
-  if (absl::Status s = replace_etcd_database(console, dir, *database.engine); !s.ok()) return s;
+  RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
+  RETURN_IF_ERROR(replace_etcd_database(console, dir, *database.engine));
   database.engine.reset();
   return set_backend_aside(console, dir, applied);
 }
@@ -258,7 +258,7 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
 // The log can't be opened while it is locked. The database is read again afterwards, because etcd may have run between.
 absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, LockedDatabase& database) {
   database.etcd_log.reset();
-  if (absl::Status s = note_snapshot(console, dir, *database.engine); !s.ok()) return s;
+  RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
   database.engine.reset();
   auto again = lock_database(console, dir);
   if (again.ok()) database = *std::move(again);
@@ -283,7 +283,7 @@ absl::StatusOr<std::unique_ptr<backend::BboltFile>> open_database(Console& conso
     const auto engine = open_lmdb(console, {.path = path});
     if (!engine.ok()) return engine.status();
     const std::string copy = path + ".tmp-bbolt";
-    if (absl::Status s = write_database(console, **engine, copy); !s.ok()) return s;
+    RETURN_IF_ERROR(write_database(console, **engine, copy));
     file = console.files.open(copy, env::OpenMode::read);
     console.files.remove(copy).IgnoreError();
   }

@@ -179,7 +179,7 @@ absl::StatusOr<SnapshotStatus> snapshot_status(Console& console, const std::stri
       if (bucket == backend::Bucket::meta && cursor->key() == backend::kStorageVersionKey)
         status.version = cursor->value();
       if (bucket != backend::Bucket::key) continue;
-      if (absl::Status s = add_record(cursor->key(), cursor->value(), live, status); !s.ok()) return s;
+      RETURN_IF_ERROR(add_record(cursor->key(), cursor->value(), live, status));
     }
   }
   status.total_keys = static_cast<int64_t>(live.size());
@@ -267,7 +267,7 @@ absl::StatusOr<startup::MemberConfig> founding_config(const RestoreOptions& opti
   if (!cluster.ok()) return cluster.status();
   config.initial_cluster = *std::move(cluster);
   os::SystemNameResolver names;
-  if (absl::Status s = startup::verify_founding(names, config); !s.ok()) return s;
+  RETURN_IF_ERROR(startup::verify_founding(names, config));
   return config;
 }
 
@@ -296,12 +296,12 @@ Revision last_stored_revision(backend::Engine& engine) {
 absl::Status write_member(Console& console, const startup::MemberConfig& config, const RestoreOptions& options) {
   auto source = open_database(console, options.file);
   if (!source.ok()) return source.status();
-  if (absl::Status s = console.files.create_directories(config.snap_dir()); !s.ok()) return s;
+  RETURN_IF_ERROR(console.files.create_directories(config.snap_dir()));
   // Synced once at the end. Until the log exists, no member starts in this directory.
   auto engine = backend::open_lmdb_engine({.path = config.backend_path(), .sync = backend::Sync::no}, console.files,
                                           console.process, console.log);
   if (!engine.ok()) return engine.status();
-  if (absl::Status s = backend::import_bbolt(**source, **engine); !s.ok()) return s;
+  RETURN_IF_ERROR(backend::import_bbolt(**source, **engine));
   const auto bump = static_cast<int64_t>(options.bump_revision);
   return recovery::create_cluster(console.wal_world(), config, **engine,
                                   bump > 0 ? last_stored_revision(**engine) + bump : Revision(0));
@@ -317,9 +317,9 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   if (options.dir.path.empty()) options.dir.path = options.name + ".etcd";
   auto config = founding_config(options);
   if (!config.ok()) return config.status();
-  if (absl::Status s = check_target(console, *config); !s.ok()) return s;
-  if (absl::Status s = check_digest(console, options); !s.ok()) return s;
-  if (absl::Status s = write_member(console, *config, options); !s.ok()) return s;
+  RETURN_IF_ERROR(check_target(console, *config));
+  RETURN_IF_ERROR(check_digest(console, options));
+  RETURN_IF_ERROR(write_member(console, *config, options));
   if (options.bump_revision == 0)
     console.log.warn(
         "The revision is that of the snapshot. If clients such as Kubernetes have cached later ones, restore with "

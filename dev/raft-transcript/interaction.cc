@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 
+#include "base/errors.h"
 #include "fmt/format.h"
 #include "raft/describe.h"
 #include "raft/raftpb.h"
@@ -74,7 +75,7 @@ absl::Status Interaction::add_nodes(int count, const raft::Config& config, const
     own.storage = storage.get();
     own.logger = &output_;
     own.random_seed = own.id.value;
-    if (absl::Status status = own.validate(); !status.ok()) return status;
+    RETURN_IF_ERROR(own.validate());
     nodes_.push_back(std::make_unique<Node>(std::move(storage), own));
   }
   return absl::OkStatus();
@@ -175,7 +176,7 @@ absl::Status Interaction::process_apply_thread(size_t i) {
   std::vector<Message> responses;
   responses.swap(work.responses);
   print_work(work);
-  if (absl::Status status = apply(node, work.entries); !status.ok()) return status;
+  RETURN_IF_ERROR(apply(node, work.entries));
   answer(std::move(responses));
   return absl::OkStatus();
 }

@@ -2,6 +2,7 @@
 // (`simple`, `enter-joint`, `leave-joint`).
 #include <map>
 
+#include "base/errors.h"
 #include "fmt/format.h"
 #include "raft-transcript/script.h"
 #include "raft-transcript/transcript.h"
@@ -112,7 +113,7 @@ absl::StatusOr<Case> read_case(const Directive& directive) {
   Case c;
   for (const Argument& argument : directive.arguments) {
     for (const std::string& value : argument.values) {
-      if (absl::Status status = read_value(argument.key, value, c); !status.ok()) return status;
+      RETURN_IF_ERROR(read_value(argument.key, value, c));
     }
   }
   return c;

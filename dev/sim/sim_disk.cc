@@ -84,7 +84,7 @@ void SimDisk::change_names(NameChange change) {
 }
 
 absl::StatusOr<std::unique_ptr<env::File>> SimDisk::open(const std::string& path, env::OpenMode mode) {
-  if (absl::Status s = begin({DiskAction::open, path}); !s.ok()) return s;
+  RETURN_IF_ERROR(begin({DiskAction::open, path}));
   std::lock_guard lock(mutex_);
   std::string name;
   const NodePointer parent = parent_of(path, name);
@@ -103,7 +103,7 @@ absl::StatusOr<std::unique_ptr<env::File>> SimDisk::open(const std::string& path
 }
 
 absl::Status SimDisk::rename(const std::string& from, const std::string& to) {
-  if (absl::Status s = begin({DiskAction::rename, from}); !s.ok()) return s;
+  RETURN_IF_ERROR(begin({DiskAction::rename, from}));
   std::lock_guard lock(mutex_);
   std::string from_name, to_name;
   const NodePointer from_parent = parent_of(from, from_name);
@@ -121,7 +121,7 @@ absl::Status SimDisk::rename(const std::string& from, const std::string& to) {
 }
 
 absl::Status SimDisk::remove(const std::string& path) {
-  if (absl::Status s = begin({DiskAction::remove, path}); !s.ok()) return s;
+  RETURN_IF_ERROR(begin({DiskAction::remove, path}));
   std::lock_guard lock(mutex_);
   std::string name;
   const NodePointer parent = parent_of(path, name);
@@ -141,14 +141,14 @@ absl::Status SimDisk::remove_all(const std::string& path) {
     for (const auto& [name, child] : node->entries) children.push_back(name);
   }
   for (const std::string& child : children) {
-    if (absl::Status s = remove_all(path + "/" + child); !s.ok()) return s;
+    RETURN_IF_ERROR(remove_all(path + "/" + child));
   }
   const absl::Status status = remove(path);
   return absl::IsNotFound(status) ? absl::OkStatus() : status;
 }
 
 absl::Status SimDisk::create_directories(const std::string& path) {
-  if (absl::Status s = begin({DiskAction::create_directory, path}); !s.ok()) return s;
+  RETURN_IF_ERROR(begin({DiskAction::create_directory, path}));
   std::lock_guard lock(mutex_);
   NodePointer node = root_;
   for (const std::string& part : split(path)) {
@@ -164,7 +164,7 @@ absl::Status SimDisk::create_directories(const std::string& path) {
 }
 
 absl::Status SimDisk::sync_directory(const std::string& path) {
-  if (absl::Status s = begin({DiskAction::sync_directory, path}); !s.ok()) return s;
+  RETURN_IF_ERROR(begin({DiskAction::sync_directory, path}));
   std::lock_guard lock(mutex_);
   const NodePointer node = find(path);
   if (!node || !node->directory) return not_found("fsync", path);
@@ -209,7 +209,7 @@ void SimDisk::commit_names(const Node* directory) {
 }
 
 absl::StatusOr<std::vector<std::string>> SimDisk::list(const std::string& path) {
-  if (absl::Status s = begin({DiskAction::list, path}); !s.ok()) return s;
+  RETURN_IF_ERROR(begin({DiskAction::list, path}));
   std::lock_guard lock(mutex_);
   const NodePointer node = find(path);
   if (!node || !node->directory) return not_found("list", path);

@@ -6,6 +6,7 @@
 #include <string_view>
 #include <utility>
 
+#include "base/errors.h"
 #include "sim/disk_node.h"
 #include "sim/sim_disk.h"
 
@@ -21,9 +22,9 @@ class SimFile final : public env::File {
   }
 
   absl::StatusOr<size_t> read_at(uint64_t offset, char* buffer, size_t size) override {
-    if (absl::Status s = disk_.begin({DiskAction::read, path_, offset, size}); !s.ok()) return s;
+    RETURN_IF_ERROR(disk_.begin({DiskAction::read, path_, offset, size}));
     std::lock_guard lock(disk_.mutex_);
-    if (absl::Status s = alive("read"); !s.ok()) return s;
+    RETURN_IF_ERROR(alive("read"));
     if (disk_.strikes(disk_.faults_.read_error_ppm)) return io_error("read", path_);
     if (offset >= node_->size) return size_t{0};
     size = std::min<uint64_t>(size, node_->size - offset);
@@ -32,9 +33,9 @@ class SimFile final : public env::File {
   }
 
   absl::Status write_at(uint64_t offset, std::string_view data) override {
-    if (absl::Status s = disk_.begin({DiskAction::write, path_, offset, data.size()}); !s.ok()) return s;
+    RETURN_IF_ERROR(disk_.begin({DiskAction::write, path_, offset, data.size()}));
     std::lock_guard lock(disk_.mutex_);
-    if (absl::Status s = alive("write"); !s.ok()) return s;
+    RETURN_IF_ERROR(alive("write"));
     if (!writable_) return failure(absl::StatusCode::kUnknown, "write", path_, "Bad file descriptor");
     if (disk_.strikes(disk_.faults_.write_error_ppm)) {
       // A failed write ends at a sector boundary.
@@ -56,22 +57,22 @@ class SimFile final : public env::File {
 
   absl::StatusOr<uint64_t> size() override {
     std::lock_guard lock(disk_.mutex_);
-    if (absl::Status s = alive("stat"); !s.ok()) return s;
+    RETURN_IF_ERROR(alive("stat"));
     return node_->size;
   }
 
   absl::Status truncate(uint64_t size) override {
-    if (absl::Status s = disk_.begin({DiskAction::truncate, path_, 0, size}); !s.ok()) return s;
+    RETURN_IF_ERROR(disk_.begin({DiskAction::truncate, path_, 0, size}));
     std::lock_guard lock(disk_.mutex_);
-    if (absl::Status s = alive("truncate"); !s.ok()) return s;
+    RETURN_IF_ERROR(alive("truncate"));
     node_->resize(size);
     return absl::OkStatus();
   }
 
   absl::Status preallocate(uint64_t size) override {
-    if (absl::Status s = disk_.begin({DiskAction::preallocate, path_, 0, size}); !s.ok()) return s;
+    RETURN_IF_ERROR(disk_.begin({DiskAction::preallocate, path_, 0, size}));
     std::lock_guard lock(disk_.mutex_);
-    if (absl::Status s = alive("fallocate"); !s.ok()) return s;
+    RETURN_IF_ERROR(alive("fallocate"));
     if (size <= node_->size) return absl::OkStatus();
     if (size - node_->size > disk_.room())
       return failure(absl::StatusCode::kResourceExhausted, "fallocate", path_, "No space left on device");
@@ -84,7 +85,7 @@ class SimFile final : public env::File {
 
   absl::Status try_lock() override {
     std::lock_guard lock(disk_.mutex_);
-    if (absl::Status s = alive("lock"); !s.ok()) return s;
+    RETURN_IF_ERROR(alive("lock"));
     if (node_->lock_holder != nullptr && node_->lock_holder != this)
       return failure(absl::StatusCode::kUnavailable, "lock", path_, "file already locked");
     node_->lock_holder = this;
@@ -92,7 +93,7 @@ class SimFile final : public env::File {
   }
 
   absl::Status settle() override {
-    if (absl::Status s = persist("fsync"); !s.ok()) return s;
+    RETURN_IF_ERROR(persist("fsync"));
     std::lock_guard lock(disk_.mutex_);
     node_->drop_forgotten();
     return absl::OkStatus();
@@ -105,9 +106,9 @@ class SimFile final : public env::File {
   }
 
   absl::Status persist(std::string_view operation) {
-    if (absl::Status s = disk_.begin({DiskAction::sync, path_, 0, 0}); !s.ok()) return s;
+    RETURN_IF_ERROR(disk_.begin({DiskAction::sync, path_, 0, 0}));
     std::lock_guard lock(disk_.mutex_);
-    if (absl::Status s = alive(operation); !s.ok()) return s;
+    RETURN_IF_ERROR(alive(operation));
     if (disk_.loses_sync(node_)) return absl::OkStatus();
     if (disk_.strikes(disk_.faults_.sync_error_ppm)) {
       // The pages are clean now but never reached the disk, and a later sync doesn't write them. They stay readable

@@ -117,8 +117,7 @@ absl::Status check_txn_fields(const pb::TxnRequest& request, int max_ops) {
   for (const pb::Compare& compare : request.compare())
     if (compare.key().empty()) return error(EtcdError::empty_key);
   for (const Operations* branch : {&request.success(), &request.failure()})
-    for (const pb::RequestOp& operation : *branch)
-      if (absl::Status status = check_operation(operation, max_ops - ops); !status.ok()) return status;
+    for (const pb::RequestOp& operation : *branch) RETURN_IF_ERROR(check_operation(operation, max_ops - ops));
   return absl::OkStatus();
 }
 
@@ -146,7 +145,7 @@ absl::Status check_range_request(const RangeView& request) {
 }
 
 absl::Status check_range_stream_request(const RangeView& request) {
-  if (absl::Status status = check_range_request(request); !status.ok()) return status;
+  RETURN_IF_ERROR(check_range_request(request));
   if (!request.has_default_order()) return error(EtcdError::range_stream_custom_sort);
   if (request.has_revision_filters()) return error(EtcdError::range_stream_revision_filters);
   return absl::OkStatus();
@@ -176,7 +175,7 @@ int count_value_copies(const pb::TxnRequest& request) {
 }
 
 absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops) {
-  if (absl::Status status = check_txn_fields(request, max_ops); !status.ok()) return status;
+  RETURN_IF_ERROR(check_txn_fields(request, max_ops));
   // As many as a txn without nested ones can have. etcd allows hundreds of times more, which stop all members for
   // minutes.
   if (count_scans(request) > int64_t{3} * max_ops || count_value_copies(request) > max_ops)
@@ -202,9 +201,7 @@ absl::Status check_operation(const auth::Permissions& permissions, const FirstLe
     case pb::RequestOp::kRequestDeleteRange: {
       // Not in the order of check_delete(): clients can see which error comes first.
       const pb::DeleteRangeRequest& request = operation.request_delete_range();
-      if (request.prev_kv())
-        if (absl::Status status = permissions.may_range(caller, request.key(), request.range_end()); !status.ok())
-          return status;
+      if (request.prev_kv()) RETURN_IF_ERROR(permissions.may_range(caller, request.key(), request.range_end()));
       return permissions.may_delete(caller, request.key(), request.range_end());
     }
     case pb::RequestOp::kRequestTxn:
@@ -219,28 +216,25 @@ absl::Status check_operation(const auth::Permissions& permissions, const FirstLe
 
 absl::Status check_put(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const PutView& put) {
-  if (absl::Status status = permissions.may_put(caller, put.key); !status.ok()) return status;
+  RETURN_IF_ERROR(permissions.may_put(caller, put.key));
   // Attaching a key requires the permission to revoke the lease, that is, to write all its keys.
-  if (put.lease)
-    if (absl::Status status = check_lease_keys(permissions, first_key, caller, put.lease); !status.ok()) return status;
+  if (put.lease) RETURN_IF_ERROR(check_lease_keys(permissions, first_key, caller, put.lease));
   return put.prev_kv ? permissions.may_range(caller, put.key, {}) : absl::OkStatus();
 }
 
 absl::Status check_delete(const auth::Permissions& permissions, const auth::Caller& caller,
                           const pb::DeleteRangeRequest& request) {
-  if (absl::Status status = permissions.may_delete(caller, request.key(), request.range_end()); !status.ok())
-    return status;
+  RETURN_IF_ERROR(permissions.may_delete(caller, request.key(), request.range_end()));
   return request.prev_kv() ? permissions.may_range(caller, request.key(), request.range_end()) : absl::OkStatus();
 }
 
 absl::Status check_txn(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const pb::TxnRequest& txn) {
   for (const pb::Compare& compare : txn.compare())
-    if (absl::Status status = permissions.may_range(caller, compare.key(), compare.range_end()); !status.ok())
-      return status;
+    RETURN_IF_ERROR(permissions.may_range(caller, compare.key(), compare.range_end()));
   for (const auto* branch : {&txn.success(), &txn.failure()})
     for (const pb::RequestOp& operation : *branch)
-      if (absl::Status status = check_operation(permissions, first_key, caller, operation); !status.ok()) return status;
+      RETURN_IF_ERROR(check_operation(permissions, first_key, caller, operation));
   return absl::OkStatus();
 }
 

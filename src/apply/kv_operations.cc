@@ -255,9 +255,7 @@ absl::Status read_branch(mvcc::TxnRead& txn, const pb::TxnRequest& request, Path
   response.set_succeeded(walk.succeeded());
   for (const pb::RequestOp& operation : operations) {
     auto& answer = *response.add_responses()->mutable_response_range();
-    if (absl::Status status = execute_range(txn, api::view_of(operation.request_range()), stop, answer, &room);
-        !status.ok())
-      return status;
+    RETURN_IF_ERROR(execute_range(txn, api::view_of(operation.request_range()), stop, answer, &room));
   }
   return absl::OkStatus();
 }
@@ -329,10 +327,10 @@ absl::StatusOr<std::unique_ptr<pb::TxnResponse>> read_txn(mvcc::TxnRead& txn, co
   append_path(txn, request, stop, path);
   if (stop != nullptr && stop->step()) return stop->status();  // the path may be wrong
   const auto no_lease = [](LeaseId) { return false; };
-  if (absl::Status status = check_txn_path(txn, no_lease, request, path); !status.ok()) return status;
+  RETURN_IF_ERROR(check_txn_path(txn, no_lease, request, path));
   auto response = std::make_unique<pb::TxnResponse>();
   PathWalk walk(path);
-  if (absl::Status status = read_branch(txn, request, walk, stop, *response, room); !status.ok()) return status;
+  RETURN_IF_ERROR(read_branch(txn, request, walk, stop, *response, room));
   response->mutable_header()->set_revision(txn.revision().value);
   return response;
 }

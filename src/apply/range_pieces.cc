@@ -9,6 +9,7 @@
 #include "apply/range.h"
 #include "apply/serialize.h"
 #include "base/check.h"
+#include "base/errors.h"
 #include "base/mark.h"
 #include "base/wire.h"
 #include "mvcc/pin.h"
@@ -205,7 +206,7 @@ bool RangePieces::select(limits::StopToken* stop, SelectedPairs& selected) {
 
 absl::Status RangePieces::produce(std::string& out) {
   Pin::Reader reader(*pin_);
-  if (absl::Status status = reader.status(); !status.ok()) return status;
+  RETURN_IF_ERROR(reader.status());
   const size_t end = out.size() + left_;
   const size_t full = std::min(end, out.size() + reader.thresholds().piece_bytes);
   bool more = true;

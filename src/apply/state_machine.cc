@@ -46,27 +46,24 @@ absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::open(backend::Backen
                                                                  const Options& options,
                                                                  const Environment& environment) {
   auto machine = std::unique_ptr<StateMachine>(new StateMachine(std::move(members), options, environment));
-  if (absl::Status status = machine->load(backend); !status.ok()) return status;
+  RETURN_IF_ERROR(machine->load(backend));
   return machine;
 }
 
 absl::Status StateMachine::install(backend::Backend& backend) {
   state_.backend->set_commit_hook({});
-  if (absl::Status status = load(backend); !status.ok()) return status;
+  RETURN_IF_ERROR(load(backend));
   if (state_.observer != nullptr) state_.observer->on_store_installed(state_.store);
   return absl::OkStatus();
 }
 
 // Loads the leases first, because the store attaches keys to them (BKT-16).
 absl::Status StateMachine::load(backend::Backend& backend) {
-  if (absl::Status status =
-          [&] {
-            backend::ReadView view = backend.view();
-            state_.consistent = backend::read_consistent_index(view);
-            return load_leases(view);
-          }();
-      !status.ok())
-    return status;
+  RETURN_IF_ERROR([&] {
+    backend::ReadView view = backend.view();
+    state_.consistent = backend::read_consistent_index(view);
+    return load_leases(view);
+  }());
   auto store = mvcc::Store::open(backend, state_.leases, state_.options.store,
                                  {.background = state_.environment.background,
                                   .metrics = state_.environment.metrics,
@@ -76,10 +73,10 @@ absl::Status StateMachine::load(backend::Backend& backend) {
   state_.backend = &backend;
   {
     backend::ReadView view = backend.view();
-    if (absl::Status status = state_.alarms.restore(view); !status.ok()) return status;
-    if (absl::Status status = load_members(view); !status.ok()) return status;
+    RETURN_IF_ERROR(state_.alarms.restore(view));
+    RETURN_IF_ERROR(load_members(view));
   }
-  if (absl::Status status = load_auth(backend); !status.ok()) return status;
+  RETURN_IF_ERROR(load_auth(backend));
   state_.conf_state_changed = false;
   backend.set_commit_hook([this](backend::Backend& b) { save_progress(b); });
   state_.publish_cluster();

@@ -49,8 +49,8 @@ absl::Status BboltFile::damaged(uint64_t page, std::string_view what) const {
 
 absl::StatusOr<std::unique_ptr<BboltFile>> BboltFile::open(std::unique_ptr<env::File> file, std::string path) {
   auto self = std::unique_ptr<BboltFile>(new BboltFile(std::move(file), std::move(path)));
-  if (absl::Status s = self->read_meta(); !s.ok()) return s;
-  if (absl::Status s = self->read_buckets(); !s.ok()) return s;
+  RETURN_IF_ERROR(self->read_meta());
+  RETURN_IF_ERROR(self->read_buckets());
   return self;
 }
 
@@ -59,7 +59,7 @@ absl::StatusOr<bool> BboltFile::try_meta(uint64_t offset, MetaFault& fault) {
   constexpr size_t kBytes = kPageHeaderBytes + kMetaBytes;
   if (offset + kBytes > file_bytes_) return false;
   char head[kBytes];
-  if (absl::Status s = read_exactly(*file_, offset, head, kBytes, path_); !s.ok()) return s;
+  RETURN_IF_ERROR(read_exactly(*file_, offset, head, kBytes, path_));
   Meta meta;
   const MetaFault found = decode_meta(std::string_view(head + kPageHeaderBytes, kMetaBytes), meta);
   if (offset == 0) fault = found;
@@ -123,7 +123,7 @@ absl::Status BboltFile::read_buckets() {
     if (!root.ok()) return root.status();
     Named named{std::string(cursor.key()), *std::move(root)};
     if (std::none_of(kBucketsByName.begin(), kBucketsByName.end(), [&](Bucket b) { return name(b) == named.name; })) {
-      if (absl::Status s = refuse_unknown(named); !s.ok()) return s;
+      RETURN_IF_ERROR(refuse_unknown(named));
       continue;
     }
     buckets_.push_back(std::move(named));
@@ -143,7 +143,7 @@ absl::Status BboltFile::read_run(uint64_t id, std::string& run) {
   if (id < 2 || id >= meta_.pages) return damaged(id, "lies outside of the file");
   run.resize(meta_.page_bytes);
   const uint64_t offset = id * meta_.page_bytes;
-  if (absl::Status s = read_exactly(*file_, offset, run.data(), run.size(), path_); !s.ok()) return s;
+  RETURN_IF_ERROR(read_exactly(*file_, offset, run.data(), run.size(), path_));
   const PageHeader header = decode_header(run.data());
   if (header.id != id) return damaged(id, fmt::format("says that it is page {}", header.id));
   if (header.overflow >= meta_.pages - id)
@@ -194,7 +194,7 @@ absl::Status BboltFile::check(absl::FunctionRef<bool(Bucket, std::string_view, s
 absl::Status BboltCursor::descend(uint64_t page) {
   Frame frame;
   frame.page = page;
-  if (absl::Status s = file_->read_run(page, frame.run); !s.ok()) return s;
+  RETURN_IF_ERROR(file_->read_run(page, frame.run));
   return enter(std::move(frame));
 }
 
@@ -270,12 +270,12 @@ absl::StatusOr<bool> BboltCursor::next() {
       continue;
     }
     if (frame.header.flags == kLeafPage) {
-      if (absl::Status s = take_leaf_element(frame); !s.ok()) return s;
+      RETURN_IF_ERROR(take_leaf_element(frame));
       return true;
     }
     auto child = take_child(frame);
     if (!child.ok()) return child.status();
-    if (absl::Status s = descend(*child); !s.ok()) return s;
+    RETURN_IF_ERROR(descend(*child));
   }
   return false;
 }
@@ -301,7 +301,7 @@ absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket,
     });
     if (!committed.ok()) return committed;
     if (more.ok() && *more) mark<"backend.import_in_several_commits">();
-    if (absl::Status s = after_commit(); !s.ok()) return s;
+    RETURN_IF_ERROR(after_commit());
   }
   return more.status();
 }
@@ -311,7 +311,7 @@ absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket,
 absl::Status import_bbolt(BboltFile& file, Engine& engine, absl::FunctionRef<absl::Status()> after_commit,
                           size_t commit_bytes) {
   for (const Bucket bucket : kBucketsByName)
-    if (absl::Status s = import_bucket(file, engine, bucket, after_commit, commit_bytes); !s.ok()) return s;
+    RETURN_IF_ERROR(import_bucket(file, engine, bucket, after_commit, commit_bytes));
   return absl::OkStatus();
 }
 

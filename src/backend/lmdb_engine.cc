@@ -436,7 +436,7 @@ absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEngine::make_compact_copy(const std
   if (options_.sync == Sync::yes) {
     auto file = files_.open(copy_path, env::OpenMode::read_write);
     if (!file.ok()) return file.status();
-    if (absl::Status status = (*file)->sync(); !status.ok()) return status;
+    RETURN_IF_ERROR((*file)->sync());
   }
   LmdbOptions options = options_;
   options.path = copy_path;
@@ -491,7 +491,7 @@ absl::Status LmdbEngine::defragment() {
 // --- successor ---
 
 absl::Status remove_file(env::FileSystem& files, const std::string& path) {
-  if (absl::Status status = files.remove_all(path); !status.ok()) return status;
+  RETURN_IF_ERROR(files.remove_all(path));
   return files.remove_all(path + std::string(kLockSuffix));
 }
 
@@ -499,7 +499,7 @@ absl::StatusOr<std::unique_ptr<Engine>> LmdbEngine::make_successor() {
   LmdbOptions options = options_;
   options.path += kSuccessorSuffix;
   options.sync = Sync::no;
-  if (absl::Status status = remove_file(files_, options.path); !status.ok()) return status;
+  RETURN_IF_ERROR(remove_file(files_, options.path));
   auto env = LmdbEnv::open(options);
   if (!env.ok()) return env.status();
   // The successor needs no lock of its own: this engine's lock protects its file too.
@@ -514,13 +514,13 @@ absl::Status LmdbEngine::sync() {
 absl::Status LmdbEngine::take_place_of(Engine& predecessor) {
   auto& before = static_cast<LmdbEngine&>(predecessor);
   if (before.options_.sync == Sync::yes) {
-    if (absl::Status status = sync(); !status.ok()) return status;
+    RETURN_IF_ERROR(sync());
     constexpr int kOff = 0;
     const int rc = mdb_env_set_flags(env_->env(), MDB_NOSYNC, kOff);
     if (rc != 0) return lmdb_status(rc, "set flags of", options_.path);
   }
   const std::string& path = before.options_.path;
-  if (absl::Status status = files_.rename(options_.path, path); !status.ok()) return status;
+  RETURN_IF_ERROR(files_.rename(options_.path, path));
   // Our file has replaced the predecessor's. From here on, an error can't be undone.
   const std::string lock_suffix(kLockSuffix);
   (void)files_.rename(options_.path + lock_suffix, path + lock_suffix);
@@ -553,14 +553,14 @@ absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& opti
     if (status.code() != absl::StatusCode::kUnavailable) return status;
     return make_status(status.code(), fmt::format("backend: {} is in use by another process", options.path));
   }
-  if (absl::Status status = look_at_file(options.path, files); !status.ok()) return status;
+  RETURN_IF_ERROR(look_at_file(options.path, files));
   for (const std::string_view suffix : {kDefragmentSuffix, kSuccessorSuffix})
     (void)remove_file(files, options.path + std::string(suffix));
   auto env = LmdbEnv::open(options);
   if (!env.ok()) return env.status();
   // Makes the directory entry of a new file durable.
   if (options.sync == Sync::yes) {
-    if (absl::Status status = files.sync_directory(parent_of(options.path)); !status.ok()) return status;
+    RETURN_IF_ERROR(files.sync_directory(parent_of(options.path)));
   }
   return std::make_unique<LmdbEngine>(options, files, process, log, *std::move(guard), *std::move(env));
 }

@@ -85,7 +85,7 @@ absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& option
   }
   int dead = 0;
   mdb_reader_check(self->env_, &dead);
-  if (absl::Status status = self->open_buckets(); !status.ok()) return status;
+  RETURN_IF_ERROR(self->open_buckets());
   return self;
 }
 

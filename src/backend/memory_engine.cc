@@ -1,5 +1,7 @@
 #include "backend/memory_engine.h"
 
+#include "base/errors.h"
+
 namespace holdfast::backend {
 namespace {
 
@@ -81,7 +83,7 @@ class MemoryEngine : public Engine {
   std::unique_ptr<Reader> make_reader() override { return std::make_unique<MemoryReader>(*this); }
   absl::Status commit(absl::FunctionRef<void(Writer&)> fill) override {
     if (image_->before_commit) {
-      if (absl::Status status = image_->before_commit(); !status.ok()) return status;
+      RETURN_IF_ERROR(image_->before_commit());
     }
     // If a reader uses the state, write to a copy.
     if (image_->state.use_count() > 1) image_->state = std::make_shared<State>(*image_->state);
@@ -100,7 +102,7 @@ class MemoryEngine : public Engine {
   absl::Status take_place_of(Engine& predecessor) override {
     auto& before = static_cast<MemoryEngine&>(predecessor);
     if (before.image_->before_commit) {
-      if (absl::Status status = before.image_->before_commit(); !status.ok()) return status;
+      RETURN_IF_ERROR(before.image_->before_commit());
     }
     // The predecessor's image is the simulator's disk. This engine takes it over, with its own state in it. The
     // predecessor keeps its old state in the other image.

@@ -111,3 +111,9 @@ absl::Status invalid_argument(std::string_view message);
 absl::Status failed_precondition(std::string_view message);
 
 }  // namespace holdfast
+
+// Evaluates an absl::Status, and returns it from the calling function unless it is OK.
+#define RETURN_IF_ERROR(...)                                                                         \
+  do {                                                                                               \
+    if (absl::Status returned_status = (__VA_ARGS__); !returned_status.ok()) return returned_status; \
+  } while (false)

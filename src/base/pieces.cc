@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "base/errors.h"
+
 namespace holdfast {
 
 absl::Status answer_has_changed() { return absl::InternalError("the answer has changed while it was being sent"); }
@@ -17,8 +19,7 @@ absl::Status Pieces::read(std::string& out) {
 absl::StatusOr<std::string> read_whole(Pieces& pieces) {
   std::string whole;
   whole.reserve(pieces.size());
-  while (pieces.size() != 0)
-    if (absl::Status status = pieces.read(whole); !status.ok()) return status;
+  while (pieces.size() != 0) RETURN_IF_ERROR(pieces.read(whole));
   return whole;
 }
 

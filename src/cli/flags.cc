@@ -122,7 +122,7 @@ class Parser {
       } else if (!take_value(*flag, value)) {
         return invalid_argument(fmt::format("flag needs an argument: '{}' in -{}", group[0], group));
       }
-      if (absl::Status set = flag->set(value); !set.ok()) return set;
+      RETURN_IF_ERROR(flag->set(value));
       group = rest;
     }
     return absl::OkStatus();

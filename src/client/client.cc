@@ -188,7 +188,7 @@ absl::StatusOr<std::string> Client::Core::encode(const google::protobuf::Message
 }
 
 absl::Status Client::Core::decode(std::string_view bytes, google::protobuf::MessageLite& response) const {
-  if (absl::Status parsed = parse_response(bytes, response); !parsed.ok()) return parsed;
+  RETURN_IF_ERROR(parse_response(bytes, response));
   remove_prefix(key_prefix, response);
   return absl::OkStatus();
 }

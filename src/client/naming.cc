@@ -49,14 +49,14 @@ absl::Status Naming::check(const std::string& key) const {
 
 absl::Status Naming::add(const std::string& key, const ServiceEndpoint& endpoint, int64_t lease,
                          const CallOptions& options) {
-  if (absl::Status status = check(key); !status.ok()) return status;
+  RETURN_IF_ERROR(check(key));
   const auto value = encode_endpoint(endpoint);
   if (!value.ok()) return value.status();
   return client_.call(op::put(key, *value, lease).request_put(), options).status();
 }
 
 absl::Status Naming::remove(const std::string& key, const CallOptions& options) {
-  if (absl::Status status = check(key); !status.ok()) return status;
+  RETURN_IF_ERROR(check(key));
   return client_.erase(key, options).status();
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/errors.h"
 #include "base/mutant.h"
 #include "startup/bootstrap.h"
 
@@ -48,10 +49,10 @@ RaftOwner::Options owner_options(const startup::MemberConfig& config, raft::Conf
 }  // namespace
 
 absl::Status Consensus::open() {
-  if (absl::Status s = snapshotter_.remove_leftovers(); !s.ok()) return s;
+  RETURN_IF_ERROR(snapshotter_.remove_leftovers());
   // Deletes received databases that were installed, but not yet deleted, before a crash.
-  if (absl::Status s = snapshotter_.release_databases(state_.machine->consistent_index() + 1); !s.ok()) return s;
-  if (absl::Status s = open_raft(); !s.ok()) return s;
+  RETURN_IF_ERROR(snapshotter_.release_databases(state_.machine->consistent_index() + 1));
+  RETURN_IF_ERROR(open_raft());
   open_apply();
   if (dependencies_.config.time_proposals) {
     proposal_timer = std::make_unique<ProposalTimer>(dependencies_.world.clock, *writer_, *apply, *state_.machine);
@@ -79,8 +80,7 @@ absl::Status Consensus::open_raft() {
       cluster->is_established() ? cluster->conf_state() : raft::ConfState{.voters = log.founders};
   const Index applied_before = state_.machine->consistent_index();
   if (config.force_new_cluster && log.reopened)
-    if (absl::Status s = startup::force_new_cluster(dependencies_.log, world.log, conf_state, applied_before); !s.ok())
-      return s;
+    RETURN_IF_ERROR(startup::force_new_cluster(dependencies_.log, world.log, conf_state, applied_before));
   auto made = startup::make_raft_storage(dependencies_.log, conf_state, applied_before, config.backend_path());
   if (!made.ok()) return made.status();
   storage_ = *std::move(made);

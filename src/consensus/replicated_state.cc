@@ -61,7 +61,7 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
   tokens = *std::move(provider);
   const std::string saved_tokens = take_saved_tokens();
   backend = make_backend(std::move(engine));
-  if (absl::Status s = StorageVersion::check(*backend); !s.ok()) return s;
+  RETURN_IF_ERROR(StorageVersion::check(*backend));
   auto opened = apply::StateMachine::open(
       *backend, membership::RaftCluster::provisional(dependencies_.log.cluster, dependencies_.log.known_members),
       machine_options(dependencies_.config, dependencies_.log.member),

@@ -209,7 +209,7 @@ absl::Status place(env::FileSystem& files, const std::string& snap_dir, const st
     if (!file.ok()) return file.status();
     auto database = backend::BboltFile::open(*std::move(file), received_path);
     if (!database.ok()) return database.status();
-    if (absl::Status s = apply::check_database(**database); !s.ok()) return s;
+    RETURN_IF_ERROR(apply::check_database(**database));
   }
   const std::string target = snap_dir + "/" + wal::database_file_name(index);
   auto present = files.exists(target);

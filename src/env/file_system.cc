@@ -1,12 +1,13 @@
 #include "env/file_system.h"
 
+#include "base/errors.h"
 #include "fmt/format.h"
 
 namespace holdfast::env {
 
 absl::Status write_gradually(File& file, uint64_t offset, std::string_view data) {
   constexpr uint64_t kSyncBytes = 2 << 20;
-  if (absl::Status status = file.write_at(offset, data); !status.ok()) return status;
+  RETURN_IF_ERROR(file.write_at(offset, data));
   return offset / kSyncBytes == (offset + data.size()) / kSyncBytes ? absl::OkStatus() : file.sync_data();
 }
 

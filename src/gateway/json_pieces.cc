@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "base/errors.h"
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "rpc/json_mapping.h"
@@ -24,7 +25,7 @@ absl::Status JsonPieces::read(std::string& out) {
   const auto needs_input = [this] { return input_.size() < 2 * wire::kVarintBytesMax && message_->size() != 0; };
   if (needs_input()) {
     buffer_.erase(0, buffer_.size() - input_.size());
-    if (absl::Status status = message_->read(buffer_); !status.ok()) return status;
+    RETURN_IF_ERROR(message_->read(buffer_));
     input_ = buffer_;
   }
   const size_t full = out.size() + kPieceBytesUsual;

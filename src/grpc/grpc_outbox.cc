@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/errors.h"
 
 namespace holdfast::grpc {
 namespace {
@@ -33,7 +34,7 @@ void GrpcOutbox::push(OutMessage&& message) {
 absl::Status GrpcOutbox::read_piece() {
   OutMessage& message = messages_[first_].message;
   pieces_memory_ -= message.pieces->memory_bytes();
-  if (absl::Status status = message.pieces->read(message.head); !status.ok()) return status;
+  RETURN_IF_ERROR(message.pieces->read(message.head));
   unread_ -= message.head.size();
   if (message.pieces->size() == 0) {
     message.pieces = nullptr;

@@ -57,7 +57,7 @@ absl::StatusOr<std::vector<std::string>> parse_urls(const std::vector<std::strin
   std::vector<std::string> parsed;
   for (const std::string& url : urls) {
     const std::string_view text = trim(url);
-    if (absl::Status status = check_url(text); !status.ok()) return status;
+    RETURN_IF_ERROR(check_url(text));
     const std::string scheme = scheme_of(text);
     parsed.push_back(scheme + std::string(text.substr(scheme.size())));
   }

@@ -138,7 +138,7 @@ absl::StatusOr<std::unique_ptr<Store>> Store::open(backend::Backend& backend, Le
                                                    const StoreOptions& options, const StoreEnvironment& environment) {
   // Shared with steps on the background executor.
   auto core = std::make_shared<StoreCore>(backend, leases, options, environment);
-  if (absl::Status status = core->restore(); !status.ok()) return status;
+  RETURN_IF_ERROR(core->restore());
   return std::unique_ptr<Store>(new Store(std::move(core)));
 }
 

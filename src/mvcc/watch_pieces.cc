@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/errors.h"
 #include "base/mark.h"
 #include "mvcc/key_index.h"
 
@@ -31,7 +32,7 @@ std::string_view previous_pair(const Selection& selection, Pin::Reader& reader, 
 absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& position, std::string& out,
                                  absl::FunctionRef<bool(RevisionPair event, size_t bytes)> appended) {
   Pin::Reader reader(*selection.pin);
-  if (absl::Status status = reader.status(); !status.ok()) return status;
+  RETURN_IF_ERROR(reader.status());
   const Thresholds& thresholds = reader.thresholds();
   const size_t full = out.size() + thresholds.piece_bytes;
   WatchEvents one;

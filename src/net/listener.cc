@@ -212,7 +212,7 @@ absl::Status Listener::Core::prepare() {
 }
 
 absl::Status Listener::Core::start(ChooseProtocol choose) {
-  if (absl::Status prepared = prepare(); !prepared.ok()) return prepared;
+  RETURN_IF_ERROR(prepare());
   choose_ = std::move(choose);
   started_ = true;
   const auto resume = [](Shard& shard) {

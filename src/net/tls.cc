@@ -144,7 +144,7 @@ absl::Status TlsContext::fill_client(SSL_CTX* context, const TlsClientOptions& o
   if (options.verify == TlsClientOptions::Verify::peer) {
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
     SSL_CTX_set_cert_verify_callback(context, &TlsContext::verify, nullptr);
-    if (absl::Status loaded = load_authorities(context, options.trusted_ca_file); !loaded.ok()) return loaded;
+    RETURN_IF_ERROR(load_authorities(context, options.trusted_ca_file));
   }
   if (options.protocols == TlsClientOptions::Protocols::http2) {
     SSL_CTX_set_alpn_protos(context, reinterpret_cast<const unsigned char*>("\x02h2"), 3);
@@ -173,8 +173,8 @@ TlsFileCache::Made TlsContext::load_files() const {
   return files_->get([&] {
     return make_context(TLS_server_method(), [&](SSL_CTX* holder) {
       SSL_CTX_set_security_level(holder, kSecurityLevel);
-      if (absl::Status pair = load_pair(holder, server_.certificate_file, server_.key_file); !pair.ok()) return pair;
-      if (absl::Status loaded = load_authorities(holder, server_.trusted_ca_file); !loaded.ok()) return loaded;
+      RETURN_IF_ERROR(load_pair(holder, server_.certificate_file, server_.key_file));
+      RETURN_IF_ERROR(load_authorities(holder, server_.trusted_ca_file));
       if (!server_.trusted_ca_file.empty())
         SSL_CTX_set_client_CA_list(holder, SSL_load_client_CA_file(server_.trusted_ca_file.c_str()));
       return absl::OkStatus();
@@ -236,10 +236,9 @@ absl::Status TlsContext::check_revocation(SSL* ssl) const {
     return make_status(absl::StatusCode::kUnauthenticated,
                        fmt::format("transport: certificate serial {} revoked", serial_of(one)));
   };
-  if (absl::Status s = check(certificate.get()); !s.ok()) return s;
+  RETURN_IF_ERROR(check(certificate.get()));
   const STACK_OF(X509)* chain = SSL_get_peer_cert_chain(ssl);
-  for (int i = 0; chain != nullptr && i < sk_X509_num(chain); ++i)
-    if (absl::Status s = check(sk_X509_value(chain, i)); !s.ok()) return s;
+  for (int i = 0; chain != nullptr && i < sk_X509_num(chain); ++i) RETURN_IF_ERROR(check(sk_X509_value(chain, i)));
   return absl::OkStatus();
 }
 

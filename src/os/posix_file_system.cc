@@ -118,7 +118,7 @@ class PosixFile final : public env::File {
   }
 
   absl::Status settle() override {
-    if (absl::Status s = sync(); !s.ok()) return s;
+    RETURN_IF_ERROR(sync());
     // This is only advice: a file system in memory keeps its cache.
     (void)::posix_fadvise(fd_, 0, 0, POSIX_FADV_DONTNEED);
     return absl::OkStatus();

@@ -91,7 +91,7 @@ absl::Status StreamDecoder::feed(std::string_view bytes, std::vector<raft::Messa
   size_t read = 0;
   for (;;) {
     size_t used = 0;
-    if (absl::Status s = step(input.substr(read), used, messages); !s.ok()) return s;
+    RETURN_IF_ERROR(step(input.substr(read), used, messages));
     if (used == 0) break;
     read += used;
   }

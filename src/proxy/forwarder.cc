@@ -61,7 +61,7 @@ void add_touched(const pb::TxnRequest& txn, KeyRanges& to) {
 }
 
 absl::StatusOr<std::string> with_prefix(const std::string& prefix, google::protobuf::MessageLite&& request) {
-  if (absl::Status status = client::add_prefix(prefix, request); !status.ok()) return status;
+  RETURN_IF_ERROR(client::add_prefix(prefix, request));
   return client::serialize(request);
 }
 

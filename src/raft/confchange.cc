@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "base/errors.h"
 #include "fmt/format.h"
 #include "raft/raftpb.h"
 
@@ -49,7 +50,7 @@ absl::Status check_invariants(const Configuration& c) {
 }
 
 absl::StatusOr<Configuration> checked_configuration(Configuration c) {
-  if (absl::Status status = check_invariants(c); !status.ok()) return status;
+  RETURN_IF_ERROR(check_invariants(c));
   return c;
 }
 
@@ -154,7 +155,7 @@ absl::StatusOr<Configuration> Changer::simple(absl::Span<const ConfChangeSingle>
   absl::StatusOr<Configuration> to = copy();
   if (!to.ok()) return to;
   if (to->config.joint()) return refuse("can't apply simple config change in joint config");
-  if (absl::Status status = apply(*to, changes); !status.ok()) return status;
+  RETURN_IF_ERROR(apply(*to, changes));
   if (symmetric_difference(tracker_.config.voters.incoming, to->config.voters.incoming) > 1)
     return refuse("more than one voter changed without entering joint config");
   return checked_configuration(*std::move(to));
@@ -169,7 +170,7 @@ absl::StatusOr<Configuration> Changer::enter_joint(AutoLeave auto_leave,
   // one.
   if (to->config.voters.incoming.empty()) return refuse("can't make a zero-voter config joint");
   to->config.voters.outgoing = to->config.voters.incoming;
-  if (absl::Status status = apply(*to, changes); !status.ok()) return status;
+  RETURN_IF_ERROR(apply(*to, changes));
   to->config.auto_leave = auto_leave == AutoLeave::yes;
   return checked_configuration(*std::move(to));
 }
@@ -277,7 +278,7 @@ absl::StatusOr<Configuration> restore_configuration(const ProgressTracker& empty
   // all members and adds the remaining and new ones, which gives the right learners_next.
   for (MemberId id : state.voters_outgoing) {
     const ConfChangeSingle change = single(ConfChangeType::add_node, id);
-    if (absl::Status status = take(Changer(tracker, last_index).simple({&change, 1})); !status.ok()) return status;
+    RETURN_IF_ERROR(take(Changer(tracker, last_index).simple({&change, 1})));
     incoming.push_back(single(ConfChangeType::remove_node, id));
   }
   for (MemberId id : state.voters) incoming.push_back(single(ConfChangeType::add_node, id));

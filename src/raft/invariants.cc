@@ -5,6 +5,7 @@
 #include <string_view>
 #include <utility>
 
+#include "base/errors.h"
 #include "fmt/format.h"
 #include "raft/confchange.h"
 #include "raft/describe.h"
@@ -91,7 +92,7 @@ absl::Status check_members(const Raft& raft) {
     const bool learner = config.learners.contains(id);
     if (learner == config.voters.contains(id) || learner != progress.is_learner)
       return broken(raft, "{:x} has no single role in {}", id.value, describe(config));
-    if (absl::Status status = check_progress(raft, id, progress); !status.ok()) return status;
+    RETURN_IF_ERROR(check_progress(raft, id, progress));
   }
   const size_t members = config.voters.size() + config.learners.size();
   if (members != raft.tracker().progress.size())

@@ -314,7 +314,7 @@ absl::StatusOr<Cache> Cache::open(client::Client& client, const std::string& pre
 
 absl::StatusOr<pb::RangeResponse> Cache::get(const pb::RangeRequest& request, const client::CallOptions& options) {
   if (request.key().empty()) return error(EtcdError::empty_key);
-  if (absl::Status refused = state_->check_range(request.key(), request.range_end()); !refused.ok()) return refused;
+  RETURN_IF_ERROR(state_->check_range(request.key(), request.range_end()));
   if (sorts_or_filters(request))
     return absl::UnimplementedError("cache: sorting and filters by revision aren't supported");
   const CachedKeys& keys = state_->keys();

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/errors.h"
 #include "client/txn.h"
 
 namespace holdfast::recipes {
@@ -78,7 +79,7 @@ absl::StatusOr<pb::TxnResponse> run_stm(client::Client& client, const std::funct
   while (true) {
     stm.reads_.clear();
     stm.writes_.clear();
-    if (const absl::Status status = function(stm); !status.ok()) return status;
+    RETURN_IF_ERROR(function(stm));
     auto committed = stm.commit();
     if (!committed.ok()) return committed.status();
     if (*committed) return **std::move(committed);

@@ -1,5 +1,6 @@
 #include "recovery/new_cluster.h"
 
+#include "base/errors.h"
 #include "base/wire.h"
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
@@ -41,15 +42,14 @@ absl::StatusOr<Founding> found(const startup::MemberConfig& config) {
 
 absl::Status write_log(const wal::WalEnvironment& world, const startup::MemberConfig& config,
                        const Founding& founding) {
-  if (absl::Status s = world.files.create_directories(config.wal_path()); !s.ok()) return s;
+  RETURN_IF_ERROR(world.files.create_directories(config.wal_path()));
   const raft::HardState state{founding.at.term, founding.at.conf_state.voters.front(), founding.at.index};
   auto log = wal::Wal::create(world, {}, config.wal_path(), wal::encode(founding.self), state, founding.entries);
   if (!log.ok()) return log.status();
   wal::Snapshotter snapshotter(world, config.snap_dir());
   const raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(founding.cluster)), founding.at};
-  if (absl::Status s = snapshotter.save_snap(snapshot); !s.ok()) return s;
-  if (absl::Status s = (*log)->save_snapshot({founding.at.index, founding.at.term, founding.at.conf_state}); !s.ok())
-    return s;
+  RETURN_IF_ERROR(snapshotter.save_snap(snapshot));
+  RETURN_IF_ERROR((*log)->save_snapshot({founding.at.index, founding.at.term, founding.at.conf_state}));
   return (*log)->close();
 }
 
@@ -92,8 +92,8 @@ absl::Status create_cluster(const wal::WalEnvironment& world, const startup::Mem
                             backend::Engine& database, Revision revision) {
   const auto founding = found(config);
   if (!founding.ok()) return founding.status();
-  if (absl::Status s = write_database(database, *founding, revision); !s.ok()) return s;
-  if (absl::Status s = world.files.sync_directory(config.snap_dir()); !s.ok()) return s;
+  RETURN_IF_ERROR(write_database(database, *founding, revision));
+  RETURN_IF_ERROR(world.files.sync_directory(config.snap_dir()));
   return write_log(world, config, *founding);
 }
 

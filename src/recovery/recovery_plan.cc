@@ -123,7 +123,7 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& world, const startup
 }
 
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
-  if (absl::Status s = check_one_cluster(survivors); !s.ok()) return s;
+  RETURN_IF_ERROR(check_one_cluster(survivors));
   const std::vector<Candidate> candidates = candidates_among(survivors);
   if (candidates.empty()) return absl::DataLossError("no directory has data that can be used; restore a snapshot");
   const Candidate& chosen = *std::ranges::max_element(candidates, {}, &Candidate::rank);

@@ -3,6 +3,7 @@
 #include <deque>
 
 #include "apply/state_machine.h"
+#include "base/errors.h"
 #include "startup/etcd_data.h"
 
 namespace holdfast::recovery {
@@ -118,7 +119,7 @@ absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& world, env::Process& 
   auto engine = open_engine(path);
   if (!engine.ok()) return engine.status();
   if (plan.database != nullptr) {
-    if (absl::Status s = copy_database(world.files, open_engine, *plan.database, **engine); !s.ok()) return s;
+    RETURN_IF_ERROR(copy_database(world.files, open_engine, *plan.database, **engine));
     if (startup::consistent_index_of(**engine) != plan.database->data.applied)
       return absl::AbortedError(plan.database->paths.data_dir + " has changed since it was examined");
   }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "api/checks.h"
+#include "base/errors.h"
 #include "base/mark.h"
 #include "base/wire.h"
 #include "server/leader_call.h"
@@ -24,10 +25,8 @@ bool is_lease_not_found(const absl::Status& status) { return is(status, EtcdErro
 absl::Status LeaseRequests::check_renew(const auth::Caller& who, LeaseId id) const {
   if (parts_.permissions.require_admin(who).ok()) return absl::OkStatus();  // also while auth is off
   const uint64_t revision = parts_.permissions.revision();
-  if (absl::Status status = parts_.permissions.require_user(who); !status.ok()) return status;
-  if (absl::Status status = api::check_lease_keys(parts_.permissions, parts_.lessor.key_finder(), who, id);
-      !status.ok())
-    return status;
+  RETURN_IF_ERROR(parts_.permissions.require_user(who));
+  RETURN_IF_ERROR(api::check_lease_keys(parts_.permissions, parts_.lessor.key_finder(), who, id));
   return parts_.permissions.check_revision(revision);
 }
 
@@ -262,11 +261,10 @@ absl::StatusOr<std::vector<LeaseId>> LeaseRequests::list(const consensus::CallCo
   const auth::Caller& who = context.caller;
   if (parts_.permissions.require_admin(who).ok()) return parts_.lessor.list();
   const uint64_t revision = parts_.permissions.revision();
-  if (absl::Status status = parts_.permissions.require_user(who); !status.ok()) return status;
+  RETURN_IF_ERROR(parts_.permissions.require_user(who));
   std::vector<LeaseId> ids = parts_.lessor.list();
-  for (const LeaseId id : ids)
-    if (absl::Status status = check_keys_readable(who, id); !status.ok()) return status;
-  if (absl::Status status = parts_.permissions.check_revision(revision); !status.ok()) return status;
+  for (const LeaseId id : ids) RETURN_IF_ERROR(check_keys_readable(who, id));
+  RETURN_IF_ERROR(parts_.permissions.check_revision(revision));
   return ids;
 }
 

@@ -50,8 +50,8 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const startup::MemberConfig
   auto origins = startup::find_origins(config, world, open_engine, std::move(origin));
   if (!origins.ok()) return origins.status();
   auto parts = std::make_unique<Parts>(config, world, executors, links, std::move(origins->log));
-  if (absl::Status s = parts->state.open(std::move(origins->engine)); !s.ok()) return s;
-  if (absl::Status s = parts->consensus.open(); !s.ok()) return s;
+  RETURN_IF_ERROR(parts->state.open(std::move(origins->engine)));
+  RETURN_IF_ERROR(parts->consensus.open());
   parts->services = std::make_unique<MemberServices>(parts->links, parts->dependencies, parts->shared, parts->state,
                                                      parts->consensus);
   parts->jobs = std::make_unique<MemberJobs>(parts->links, parts->dependencies, parts->shared, parts->state,
@@ -126,10 +126,8 @@ void Member::receive(std::vector<raft::Message> messages, Task taken) {
 absl::Status Member::receive_snapshot(raft::Message message, const std::string& received_path) {
   const consensus::MemberDependencies& dependencies = parts_->dependencies;
   const Index index = message.snapshot ? message.snapshot->metadata.index : Index(0);
-  if (absl::Status s = consensus::place_received_database(dependencies.world.files, dependencies.config.snap_dir(),
-                                                          received_path, index);
-      !s.ok())
-    return s;
+  RETURN_IF_ERROR(consensus::place_received_database(dependencies.world.files, dependencies.config.snap_dir(),
+                                                     received_path, index));
   if (membership::holds_v2_user_data(message.snapshot->data.view()))
     dependencies.world.log.warn("keys of etcd's v2 API are not supported; those in a received snapshot are skipped",
                                 {{"from", message.from}, {"snapshot-index", index}});

@@ -156,11 +156,10 @@ void V3Server::execute(std::unique_ptr<WaitingRange> waiting) {
 absl::StatusOr<api::Answer> V3Server::read_range(const api::CallContext& context, const api::RangeView& request,
                                                  limits::StopToken& stop, Authorization authorization) const {
   if (authorization == Authorization::root) return encode_range(request, stop);
-  if (absl::Status status = parts_.permissions.may_range(context.caller, request.key, request.range_end); !status.ok())
-    return status;
+  RETURN_IF_ERROR(parts_.permissions.may_range(context.caller, request.key, request.range_end));
   auto answer = encode_range(request, stop);
   // KV-14: the permissions may have changed during the read.
-  if (absl::Status status = parts_.permissions.check_revision(context.caller); !status.ok()) return status;
+  RETURN_IF_ERROR(parts_.permissions.check_revision(context.caller));
   return answer;
 }
 
@@ -228,9 +227,7 @@ void V3Server::range_stream(const api::CallContext& context, const api::RangeVie
   const auto open = [this, &client](
                         const api::CallContext& context,
                         const api::RangeView& request) -> absl::StatusOr<std::unique_ptr<api::ResponseStream>> {
-    if (absl::Status status = parts_.permissions.may_range(context.caller, request.key, request.range_end);
-        !status.ok())
-      return status;
+    RETURN_IF_ERROR(parts_.permissions.may_range(context.caller, request.key, request.range_end));
     auto chunks = std::make_unique<RangeStream>(
         parts_.member, parts_.permissions, context.caller, request, client,
         RangeStream::Options{.target_chunk_bytes = static_cast<int64_t>(options_.max_request_bytes)});

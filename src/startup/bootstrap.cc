@@ -25,7 +25,7 @@ absl::Status with_prefix(std::string_view prefix, const absl::Status& status) {
 
 // Creates the directory if it is missing and checks that it is writable, as etcd's fileutil.TouchDirAll does.
 absl::Status touch_directory(env::FileSystem& files, const std::string& path) {
-  if (absl::Status s = files.create_directories(path); !s.ok()) return s;
+  RETURN_IF_ERROR(files.create_directories(path));
   const std::string probe = path + "/.touch";
   auto file = files.open(probe, env::OpenMode::create_or_open);
   if (!file.ok()) return file.status();
@@ -43,7 +43,7 @@ std::string parent_of(std::string path) {
 // Syncs the directory entries. Otherwise a power failure could remove a directory together with the synced files in it.
 absl::Status sync_names(env::FileSystem& files, const MemberConfig& config) {
   for (const std::string& directory : {config.snap_dir(), config.member_dir(), config.data_dir})
-    if (absl::Status s = files.sync_directory(directory); !s.ok()) return s;
+    RETURN_IF_ERROR(files.sync_directory(directory));
   // The parent of the data directory may not be readable for this process.
   const absl::Status around = files.sync_directory(parent_of(config.data_dir));
   return absl::IsPermissionDenied(around) ? absl::OkStatus() : around;
@@ -218,7 +218,7 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
                                                                        const raft::ConfState& conf_state,
                                                                        Index consistent_index,
                                                                        const std::string& backend_path) {
-  if (absl::Status s = check_log_matches(log, consistent_index, backend_path); !s.ok()) return s;
+  RETURN_IF_ERROR(check_log_matches(log, consistent_index, backend_path));
   auto storage = std::make_unique<raft::MemoryStorage>();
   raft::Snapshot snapshot;
   snapshot.metadata = {conf_state, log.snapshot.index, log.snapshot.term};
@@ -266,15 +266,14 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
   if (*engine == nullptr) engine = open_engine(config.backend_path());
   if (!engine.ok()) return engine.status();
   // A log without a backend is rejected at startup, so the backend's name must be durable before the log exists.
-  if (absl::Status s = world.files.sync_directory(config.snap_dir()); !s.ok()) return s;
+  RETURN_IF_ERROR(world.files.sync_directory(config.snap_dir()));
   auto log = directory->has_log ? reopen_log(wal_world, config) : begin_log(wal_world, config, *origin);
   if (!log.ok()) return log.status();
   if (etcd_data) engine = take_over_etcd_data(*etcd_data, wal_world, config, *log, *std::move(engine));
   if (!engine.ok()) return engine.status();
   engine = recover_snapshot_backend(world.files, config.snap_dir(), log->snapshot, *std::move(engine), world.log);
   if (!engine.ok()) return engine.status();
-  if (absl::Status s = defragment_at_start(**engine, config.bootstrap_defragment_threshold_bytes, world.log); !s.ok())
-    return s;
+  RETURN_IF_ERROR(defragment_at_start(**engine, config.bootstrap_defragment_threshold_bytes, world.log));
   return MemberOrigins{*std::move(log), *std::move(engine)};
 }
 

@@ -139,7 +139,7 @@ std::string describe(const RemoteCluster::Membership& cluster) {
 }  // namespace
 
 absl::Status verify_founding(env::NameResolver& names, const MemberConfig& config) {
-  if (absl::Status s = check_initial_cluster(config); !s.ok()) return s;
+  RETURN_IF_ERROR(check_initial_cluster(config));
   absl::Status equal = urls_equal(names, config.advertise_peer_urls, config.initial_cluster.at(config.name));
   return equal.ok() ? equal : not_advertised(config, equal);
 }

@@ -178,11 +178,9 @@ absl::Status import_snapshot(env::FileSystem& files, const std::string& path, co
   if (!opened.ok()) return opened.status();
   // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
   const auto sync = [&] { return cancelled() ? absl::CancelledError("the import was cancelled") : successor.sync(); };
-  if (absl::Status s = backend::import_bbolt(**opened, successor, sync, thresholds.import_commit_bytes); !s.ok())
-    return s;
-  if (mutant("server.snapshot_received_without_last_entries"))
-    if (absl::Status s = without_last_key(successor); !s.ok()) return s;
-  if (absl::Status s = complete(snapshot, successor); !s.ok()) return s;
+  RETURN_IF_ERROR(backend::import_bbolt(**opened, successor, sync, thresholds.import_commit_bytes));
+  if (mutant("server.snapshot_received_without_last_entries")) RETURN_IF_ERROR(without_last_key(successor));
+  RETURN_IF_ERROR(complete(snapshot, successor));
   return successor.sync();
 }
 
@@ -202,8 +200,8 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
            {{"path", path}, {"snapshot-index", snapshot.index}, {"consistent-index", consistent}});
   auto successor = engine->make_successor();
   if (!successor.ok()) return successor.status();
-  if (absl::Status s = import_snapshot(files, path, snapshot, **successor, [] { return false; }); !s.ok()) return s;
-  if (absl::Status s = (*successor)->take_place_of(*engine); !s.ok()) return s;
+  RETURN_IF_ERROR(import_snapshot(files, path, snapshot, **successor, [] { return false; }));
+  RETURN_IF_ERROR((*successor)->take_place_of(*engine));
   if (absl::Status s = files.remove(path); !s.ok())
     log.warn("failed to remove a snapshot that was taken over", {{"path", path}, {"error", message(s)}});
   return *std::move(successor);
@@ -315,11 +313,11 @@ absl::StatusOr<bool> has_empty_database(env::FileSystem& files, const MemberConf
 
 absl::StatusOr<bool> set_aside_empty_database(const wal::WalEnvironment& world, const MemberConfig& config) {
   const std::string path = config.snap_dir() + "/db";
-  if (absl::Status s = check_not_in_use(world, config); !s.ok()) return s;
+  RETURN_IF_ERROR(check_not_in_use(world, config));
   if (auto empty = has_empty_database(world.files, config); !empty.value_or(false)) return empty;
   const std::string aside = path + ".empty";
-  if (absl::Status s = world.files.rename(path, aside); !s.ok()) return s;
-  if (absl::Status s = world.files.sync_directory(config.snap_dir()); !s.ok()) return s;
+  RETURN_IF_ERROR(world.files.rename(path, aside));
+  RETURN_IF_ERROR(world.files.sync_directory(config.snap_dir()));
   world.logger.warn("an etcd was started on this data directory and left an empty database, which is not used",
                     {{"data-dir", config.data_dir}, {"renamed-to", aside}});
   return true;
@@ -333,7 +331,7 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& world, con
   if (!has_log.ok()) return has_log.status();
   if (!*has_log)
     return refused(config, fmt::format("it has a database ({}) but no log in {}", data.database, config.wal_path()));
-  if (absl::Status s = check_not_in_use(world, config); !s.ok()) return s;
+  RETURN_IF_ERROR(check_not_in_use(world, config));
   auto newest = wal::newest_snapshot_entry(world, config.wal_path());
   if (!newest.ok()) return newest.status();
   const wal::SnapshotRecord last = *std::move(newest);
@@ -358,13 +356,13 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& world, con
     database = open_database(world.files, received);
     if (!database.ok()) return database.status();
   }
-  if (absl::Status s = check_versions(**database, config); !s.ok()) return s;
+  RETURN_IF_ERROR(check_versions(**database, config));
   auto snapshot = read_snap_file(world, config, last);
   if (!snapshot.ok()) return snapshot.status();
   data.snapshot = *std::move(snapshot);
-  if (absl::Status s = check_v2_keys(world, config, data); !s.ok()) return s;
+  RETURN_IF_ERROR(check_v2_keys(world, config, data));
   // Checks the whole database before anything is written.
-  if (absl::Status s = apply::check_database(**database); !s.ok()) return s;
+  RETURN_IF_ERROR(apply::check_database(**database));
   return data;
 }
 
@@ -391,8 +389,8 @@ absl::Status check_members(const EtcdData& data, const wal::WalEnvironment& worl
 
 absl::Status keep_database_aside(const EtcdData& data, const wal::WalEnvironment& world, const MemberConfig& config) {
   const std::string aside = fmt::format("{}.etcd-{:016x}", data.database, data.consistent.value);
-  if (absl::Status s = world.files.rename(data.database, aside); !s.ok()) return s;
-  if (absl::Status s = world.files.sync_directory(config.snap_dir()); !s.ok()) return s;
+  RETURN_IF_ERROR(world.files.rename(data.database, aside));
+  RETURN_IF_ERROR(world.files.sync_directory(config.snap_dir()));
   world.logger.info("took over a data directory of etcd; its database is kept",
                     {{"data-dir", config.data_dir}, {"kept-path", aside}, {"consistent-index", data.consistent}});
   return absl::OkStatus();
@@ -416,13 +414,12 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> take_over_etcd_data(const EtcdD
     raft::SnapshotMetadata at;
     at.index = data.consistent;
     at.term = term_at(data, log);
-    if (absl::Status s = import_snapshot(world.files, data.source, at, **successor, [] { return false; }); !s.ok())
-      return s;
-    if (absl::Status s = check_members(data, world, config, log, **successor); !s.ok()) return s;
-    if (absl::Status s = (*successor)->take_place_of(*engine); !s.ok()) return s;
+    RETURN_IF_ERROR(import_snapshot(world.files, data.source, at, **successor, [] { return false; }));
+    RETURN_IF_ERROR(check_members(data, world, config, log, **successor));
+    RETURN_IF_ERROR((*successor)->take_place_of(*engine));
     engine = *std::move(successor);
   }
-  if (absl::Status s = keep_database_aside(data, world, config); !s.ok()) return s;
+  RETURN_IF_ERROR(keep_database_aside(data, world, config));
   return engine;
 }
 

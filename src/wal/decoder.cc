@@ -248,7 +248,7 @@ absl::Status copy(env::FileSystem& files, env::File& from, const std::string& to
     const auto n = from.read_at(offset, chunk.data(), chunk.size());
     if (!n.ok()) return n.status();
     if (*n == 0) return (*target)->sync();
-    if (absl::Status s = (*target)->write_at(offset, {chunk.data(), *n}); !s.ok()) return s;
+    RETURN_IF_ERROR((*target)->write_at(offset, {chunk.data(), *n}));
   }
 }
 
@@ -267,10 +267,10 @@ absl::Status find_tear(Decoder& decoder, absl::Status& torn) {
 
 absl::Status cut_off(const WalEnvironment& world, const std::string& directory, const std::string& path,
                      env::File& file, uint64_t offset) {
-  if (absl::Status s = copy(world.files, file, path + ".broken"); !s.ok()) return s;
-  if (absl::Status s = file.truncate(offset); !s.ok()) return s;
+  RETURN_IF_ERROR(copy(world.files, file, path + ".broken"));
+  RETURN_IF_ERROR(file.truncate(offset));
   const env::Instant start = world.clock.now();
-  if (absl::Status s = file.sync(); !s.ok()) return s;
+  RETURN_IF_ERROR(file.sync());
   world.metrics
       .histogram("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.",
                  env::exponential_buckets(0.001, 2, 14))
@@ -299,7 +299,7 @@ absl::Status repair(const WalEnvironment& world, const std::string& directory) {
   const std::string path = directory + "/" + names->back().text();
   auto file = world.files.open(path, env::OpenMode::read_write);
   if (!file.ok()) return file.status();
-  if (absl::Status s = (*file)->try_lock(); !s.ok()) return s;
+  RETURN_IF_ERROR((*file)->try_lock());
   Decoder decoder({{path, file->get()}});
   absl::Status tear;
   if (absl::Status s = find_tear(decoder, tear); !s.ok()) return failed(world, path, std::move(s));

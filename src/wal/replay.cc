@@ -124,7 +124,7 @@ absl::Status Replay::read_all(Decoder& decoder) {
     const absl::StatusOr<bool> more = decoder.next(record);
     if (!more.ok()) return more.status();
     if (!*more) return absl::OkStatus();
-    if (absl::Status s = apply(record, decoder); !s.ok()) return s;
+    RETURN_IF_ERROR(apply(record, decoder));
   }
 }
 
@@ -135,7 +135,7 @@ absl::Status Replay::found() const {
 }
 
 absl::Status Replay::run(Decoder& decoder) {
-  if (absl::Status s = read_all(decoder); !s.ok()) return s;
+  RETURN_IF_ERROR(read_all(decoder));
   return found();
 }
 
@@ -147,7 +147,7 @@ absl::Status Replay::scan(Decoder& decoder) {
 }
 
 absl::Status Replay::run_to_tear(Decoder& decoder) {
-  if (absl::Status s = scan(decoder); !s.ok()) return s;
+  RETURN_IF_ERROR(scan(decoder));
   return found();
 }
 
@@ -271,7 +271,7 @@ absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& directory
 
 absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvironment& world,
                                                                    const std::string& directory) {
-  if (absl::Status s = settle_tail(world.files, world.logger, directory); !s.ok()) return s;
+  RETURN_IF_ERROR(settle_tail(world.files, world.logger, directory));
   const auto names = list_segments(world.files, world.logger, directory);
   if (!names.ok()) return names.status();
   const std::vector<SegmentName> run = newest_run(*names);
@@ -279,7 +279,7 @@ absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvi
   if (!open.ok()) return open.status();
   Decoder decoder(open->sources);
   Replay replay(SnapshotRecord{}, Replay::Entries::skipped);
-  if (absl::Status s = replay.scan(decoder); !s.ok()) return s;
+  RETURN_IF_ERROR(replay.scan(decoder));
   return replay.valid_snapshots(run.front());
 }
 
@@ -300,7 +300,7 @@ absl::StatusOr<Replay> replay_from(const WalEnvironment& world, const std::strin
   if (!open.ok()) return open.status();
   Decoder decoder(open->sources);
   Replay replay(from, entries);
-  if (absl::Status s = replay.run_to_tear(decoder); !s.ok()) return s;
+  RETURN_IF_ERROR(replay.run_to_tear(decoder));
   return replay;
 }
 

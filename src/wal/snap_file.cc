@@ -92,9 +92,9 @@ Snapshotter::~Snapshotter() = default;
 absl::Status Snapshotter::write_file(const std::string& path, std::string_view bytes) {
   auto file = world_.files.open(path, env::OpenMode::create_or_open);
   if (!file.ok()) return file.status();
-  if (absl::Status s = (*file)->truncate(0); !s.ok()) return s;
-  if (absl::Status s = (*file)->write_at(0, bytes); !s.ok()) return s;
-  if (absl::Status s = (*file)->sync(); !s.ok()) return s;
+  RETURN_IF_ERROR((*file)->truncate(0));
+  RETURN_IF_ERROR((*file)->write_at(0, bytes));
+  RETURN_IF_ERROR((*file)->sync());
   return world_.files.sync_directory(directory_);
 }
 

@@ -94,35 +94,35 @@ absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const WalEnvironment& world, co
 absl::Status Wal::create_in(const std::string& temporary, const raft::HardState& state,
                             std::span<const raft::Entry> entries) {
   env::FileSystem& files = world_.files;
-  if (absl::Status s = files.remove_all(temporary); !s.ok()) return s;
-  if (absl::Status s = files.create_directories(temporary); !s.ok()) return s;
+  RETURN_IF_ERROR(files.remove_all(temporary));
+  RETURN_IF_ERROR(files.create_directories(temporary));
   const SegmentName name{0, Index(0)};
   const std::string path = temporary + "/" + name.text();
   auto file = files.open(path, env::OpenMode::create);
   if (!file.ok()) return file.status();
-  if (absl::Status s = lock_segment(**file, path); !s.ok()) return s;
-  if (absl::Status s = (*file)->preallocate(options_.segment_bytes); !s.ok()) return s;
+  RETURN_IF_ERROR(lock_segment(**file, path));
+  RETURN_IF_ERROR((*file)->preallocate(options_.segment_bytes));
   segments_.push_back({name, *std::move(file)});
 
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
   writer_.put(RecordType::snapshot, encode(SnapshotRecord{}));
   buffer(state, entries);
-  if (absl::Status s = flush_and_sync(); !s.ok()) return s;
+  RETURN_IF_ERROR(flush_and_sync());
 
-  if (absl::Status s = sync_directory_timed(temporary); !s.ok()) return s;
-  if (absl::Status s = files.remove_all(directory_); !s.ok()) return s;
-  if (absl::Status s = files.rename(temporary, directory_); !s.ok()) return s;
+  RETURN_IF_ERROR(sync_directory_timed(temporary));
+  RETURN_IF_ERROR(files.remove_all(directory_));
+  RETURN_IF_ERROR(files.rename(temporary, directory_));
   return sync_directory_timed(parent_of(directory_));
 }
 
 absl::StatusOr<Wal::Opened> Wal::open(const WalEnvironment& world, const WalOptions& options,
                                       const std::string& directory, const SnapshotRecord& from) {
   std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
-  if (absl::Status s = wal->settle_tail(); !s.ok()) return s;
+  RETURN_IF_ERROR(wal->settle_tail());
   const auto names = segments_from(world.files, world.logger, wal->directory_, from.index);
   if (!names.ok()) return names.status();
-  if (absl::Status s = wal->open_segments(*names); !s.ok()) return s;
+  RETURN_IF_ERROR(wal->open_segments(*names));
   absl::StatusOr<Contents> contents = wal->read(from);
   if (!contents.ok()) return contents.status();
   return Opened{std::move(wal), {from.index, from.term, {}}, *std::move(contents)};
@@ -132,7 +132,7 @@ absl::StatusOr<Wal::Opened> Wal::open_repairing(const WalEnvironment& world, con
                                                 const std::string& directory, const SnapshotRecord& from) {
   absl::StatusOr<Opened> opened = open(world, options, directory, from);
   if (opened.ok() || fault_of(opened.status()) != Fault::torn_tail) return opened;
-  if (absl::Status s = repair(world, directory); !s.ok()) return s;
+  RETURN_IF_ERROR(repair(world, directory));
   world.logger.info("repaired WAL", {{"error", message(opened.status())}});
   return open(world, options, directory, from);
 }
@@ -140,14 +140,14 @@ absl::StatusOr<Wal::Opened> Wal::open_repairing(const WalEnvironment& world, con
 absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& world, const WalOptions& options,
                                              const std::string& directory, Index guess) {
   std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
-  if (absl::Status s = wal->settle_tail(); !s.ok()) return s;
+  RETURN_IF_ERROR(wal->settle_tail());
   const auto names = list_segments(world.files, world.logger, wal->directory_);
   if (!names.ok()) return names.status();
   const std::vector<SegmentName> run = newest_run(*names);
-  if (absl::Status s = wal->open_segments(run); !s.ok()) return s;
+  RETURN_IF_ERROR(wal->open_segments(run));
   Decoder decoder(sources_of(wal->directory_, wal->segments_));
   Replay replay(run, guess);
-  if (absl::Status s = replay.scan(decoder); !s.ok()) return s;
+  RETURN_IF_ERROR(replay.scan(decoder));
   const auto snapshots = replay.valid_snapshots(run.front());
   if (!snapshots.ok()) return snapshots.status();
   const SnapshotRecord from = newest_of(*snapshots);
@@ -161,7 +161,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& world, const 
   if (!replay.tear().ok()) {
     const LockedSegment& tail = wal->segments_.back();
     const TornTail torn{wal->directory_ + "/" + tail.name.text(), *tail.file, decoder.last_offset(), replay.tear()};
-    if (absl::Status s = cut_tail_off(world, wal->directory_, torn); !s.ok()) return s;
+    RETURN_IF_ERROR(cut_tail_off(world, wal->directory_, torn));
     mark<"wal.torn_tail_repaired">();
     world.logger.info("repaired WAL", {{"error", message(replay.tear())}});
   }
@@ -180,7 +180,7 @@ absl::Status Wal::open_segments(const std::vector<SegmentName>& names) {
     const std::string path = directory_ + "/" + name.text();
     auto file = world_.files.open(path, env::OpenMode::read_write);
     if (!file.ok()) return file.status();
-    if (absl::Status s = lock_segment(**file, path); !s.ok()) return s;
+    RETURN_IF_ERROR(lock_segment(**file, path));
     segments_.push_back({name, *std::move(file)});
   }
   return absl::OkStatus();
@@ -198,7 +198,7 @@ bool Wal::release_before(Index index) {
 absl::StatusOr<Contents> Wal::read(const SnapshotRecord& from) {
   Decoder decoder(sources_of(directory_, segments_));
   Replay replay(from, Replay::Entries::kept);
-  if (absl::Status s = replay.run(decoder); !s.ok()) return s;
+  RETURN_IF_ERROR(replay.run(decoder));
   return resume_appending(replay, decoder, replay.take_entries());
 }
 
@@ -207,11 +207,10 @@ absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decod
   metadata_ = replay.metadata();
   state_ = replay.hard_state();
   last_index_ = replay.last_index();
-  if (absl::Status s = begin_append(decoder.last_offset(), decoder.crc()); !s.ok()) return s;
+  RETURN_IF_ERROR(begin_append(decoder.last_offset(), decoder.crc()));
   // Sync both directories: the names that a killed process has created may not be on disk yet, and without them
   // everything that is saved from here on would be lost.
-  for (const std::string& path : {directory_, parent_of(directory_)})
-    if (absl::Status s = sync_directory_timed(path); !s.ok()) return s;
+  for (const std::string& path : {directory_, parent_of(directory_)}) RETURN_IF_ERROR(sync_directory_timed(path));
   return Contents{metadata_, state_, std::move(entries)};
 }
 
@@ -222,10 +221,10 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   env::File& tail = *segments_.back().file;
   const absl::StatusOr<uint64_t> size = tail.size();
   if (!size.ok()) return size.status();
-  if (absl::Status s = tail.truncate(offset); !s.ok()) return s;
-  if (absl::Status s = tail.preallocate(std::max(*size, options_.segment_bytes)); !s.ok()) return s;
+  RETURN_IF_ERROR(tail.truncate(offset));
+  RETURN_IF_ERROR(tail.preallocate(std::max(*size, options_.segment_bytes)));
   if (options_.fsync == Fsync::yes) {
-    if (absl::Status s = tail.sync(); !s.ok()) return s;
+    RETURN_IF_ERROR(tail.sync());
   }
   written_ = zeroed_ = offset;
   writer_ = RecordWriter(crc);
@@ -268,12 +267,12 @@ absl::Status Wal::save_snapshot(const SnapshotRecord& snapshot) {
 
 absl::Status Wal::save_received(const SnapshotRecord& snapshot, const raft::HardState& state,
                                 std::span<const raft::Entry> entries) {
-  if (absl::Status s = save_snapshot(snapshot); !s.ok()) return s;
+  RETURN_IF_ERROR(save_snapshot(snapshot));
   raft::HardState first = state;
   if (!state.empty()) first.commit = std::min(state.commit, snapshot.index);
   // Always sync, even if only the commit index has changed: a response follows, and it promises that the snapshot is
   // committed on disk.
-  if (absl::Status s = save(first, {}, Sync::always); !s.ok()) return s;
+  RETURN_IF_ERROR(save(first, {}, Sync::always));
   if (entries.empty() && first == state) return absl::OkStatus();
   return save(state, entries, Sync::always);
 }
@@ -320,7 +319,7 @@ absl::Status Wal::zero_ahead() {
 }
 
 absl::Status Wal::flush_and_sync() {
-  if (absl::Status s = flush(); !s.ok()) return s;
+  RETURN_IF_ERROR(flush());
   if (options_.fsync == Fsync::unsafe_no) return absl::OkStatus();
   if (FAULT_POINT(world_.faults, "wal.before_sync")) return poison(absl::AbortedError("fault point wal.before_sync"));
   if (mutant("wal.ack_before_sync")) return absl::OkStatus();
@@ -349,9 +348,9 @@ absl::Status Wal::sync_directory_timed(const std::string& path) {
 // crash there is either the complete old tail alone, or both segments.
 absl::Status Wal::cut() {
   mark<"wal.segment_cut">();
-  if (absl::Status s = flush(); !s.ok()) return s;
+  RETURN_IF_ERROR(flush());
   if (absl::Status s = segments_.back().file->truncate(written_); !s.ok()) return poison(s);
-  if (absl::Status s = flush_and_sync(); !s.ok()) return s;
+  RETURN_IF_ERROR(flush_and_sync());
 
   absl::StatusOr<SegmentPreparer::Prepared> next = preparer_->take();
   if (!next.ok()) return poison(next.status());
@@ -362,7 +361,7 @@ absl::Status Wal::cut() {
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
   if (!state_.empty()) writer_.put(RecordType::state, encode(state_));
-  if (absl::Status s = flush_and_sync(); !s.ok()) return s;
+  RETURN_IF_ERROR(flush_and_sync());
 
   if (absl::Status s = world_.files.rename(next->path, path); !s.ok()) return poison(s);
   if (absl::Status s = sync_directory_timed(directory_); !s.ok()) return poison(s);
