@@ -50,6 +50,7 @@ target_compile_options(holdfast_flags INTERFACE -Wall -Wextra -Wno-unused-parame
                                                 "$<$<CONFIG:Release>:${optimization};-g1>")
 # False warnings of g++ 12: for "text" + std::string, and for source files that a unity build includes.
 target_compile_options(holdfast_flags INTERFACE "$<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-restrict;-Wno-subobject-linkage>")
+target_compile_options(holdfast_flags INTERFACE "$<$<COMPILE_LANG_AND_ID:CXX,Clang>:-Werror=thread-safety>")
 if(HOLDFAST_SANITIZE STREQUAL "address")
   add_compile_options(-fsanitize=address,undefined -fno-sanitize-recover=undefined)
   add_link_options(-fsanitize=address,undefined)

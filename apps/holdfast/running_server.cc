@@ -3,10 +3,8 @@
 #include <sys/resource.h>
 
 #include <atomic>
-#include <condition_variable>
 #include <deque>
 #include <future>
-#include <mutex>
 
 #include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/inspection.h"
@@ -17,6 +15,7 @@
 #include "apps/holdfast/web_console.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "client_grpc/network_transport.h"
 #include "config/config.h"
 #include "config/settings_report.h"
@@ -53,24 +52,24 @@ class Latch {
  public:
   Task opener() {
     return [this] {
-      std::lock_guard lock(mutex_);
+      MutexLock lock(mutex_);
       open_ = true;
       opened_.notify_all();
     };
   }
   bool wait_for(std::chrono::milliseconds time) {
-    std::unique_lock lock(mutex_);
-    return opened_.wait_for(lock, time, [this] { return open_; });
+    MutexLock lock(mutex_);
+    return opened_.wait_for(lock, time, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return open_; });
   }
   void wait() {
-    std::unique_lock lock(mutex_);
-    opened_.wait(lock, [this] { return open_; });
+    MutexLock lock(mutex_);
+    while (!open_) opened_.wait(lock);
   }
 
  private:
-  std::mutex mutex_;
-  std::condition_variable opened_;
-  bool open_ = false;
+  Mutex mutex_;
+  CondVar opened_;
+  bool open_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace
@@ -177,8 +176,8 @@ struct RunningServer::Parts {
   std::vector<std::unique_ptr<net::Listener>> listeners;
   std::vector<std::unique_ptr<net::Listener>> metrics_listeners;
 
-  std::mutex serving;     // held while the client ports are opened
-  bool stopping = false;  // guarded by `serving`
+  Mutex serving;  // held while the client ports are opened
+  bool stopping ABSL_GUARDED_BY(serving) = false;
 };
 
 RunningServer::RunningServer(const config::ServerConfig& config, const env::Clock& clock, os::ZapLogger& log,
@@ -526,7 +525,7 @@ void RunningServer::on_removed() {
 
 void RunningServer::on_ready() {
   Parts& w = *parts_;
-  std::lock_guard lock(w.serving);
+  MutexLock lock(w.serving);
   if (w.stopping) return;
   w.services->start();
   for (size_t i = 0; i < w.client_ports.size(); ++i) {
@@ -554,7 +553,7 @@ void RunningServer::stop() {
   Parts& w = *parts_;
   os::notify_systemd("STOPPING=1");
   {
-    std::lock_guard lock(w.serving);
+    MutexLock lock(w.serving);
     w.stopping = true;
   }
   const env::Duration patience = std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);

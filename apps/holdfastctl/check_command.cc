@@ -5,7 +5,6 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <thread>
 
@@ -14,6 +13,7 @@
 #include "apps/holdfastctl/kv_requests.h"
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "base/random.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -107,7 +107,7 @@ Statistics put_all(CommandContext& session, const Puts& puts) {
   client::Client& client = session.client();
   const std::string value(puts.value_bytes, '\0');
   std::atomic<int64_t> taken{0};
-  std::mutex mutex;
+  Mutex mutex;
   Statistics all;  // guarded by `mutex`
   const auto run = [&](uint64_t seed) {
     Random random(seed);
@@ -118,7 +118,7 @@ Statistics put_all(CommandContext& session, const Puts& puts) {
       const absl::Status put = client.put(key, value).status();
       own.add(put, std::chrono::duration<double>(Clock::now() - began).count());
     }
-    const std::lock_guard lock(mutex);
+    const MutexLock lock(mutex);
     all.add(own);
   };
   std::vector<std::thread> threads;
@@ -180,13 +180,13 @@ bool report_errors(const Statistics& statistics) {
 Statistics put_all_at_rate(CommandContext& session, const std::string& prefix, const PerfLoad& load,
                            const Interruption& interruption) {
   ProgressLine progress;
-  std::mutex mutex;  // of `progress`
+  Mutex mutex;  // of `progress`
   const Clock::time_point began = Clock::now();
   const auto next = [&](int64_t n) {
     const auto due = std::chrono::nanoseconds(1'000'000'000 * n / load.puts_per_second);
     if (due >= kPerfDuration) return false;
     if (const auto left = began + due - Clock::now(); left > Clock::duration::zero()) wait_for(left);
-    const std::lock_guard lock(mutex);
+    const MutexLock lock(mutex);
     progress.show(fmt::format("{} of {} s", due / std::chrono::seconds(1), kPerfDuration.count()));
     return !interruption.requested();
   };
@@ -243,13 +243,13 @@ void check_data_scale(CommandContext& session, const CheckOptions& options) {
   Statistics statistics;
   {
     ProgressLine progress;
-    std::mutex mutex;
+    Mutex mutex;
     statistics = put_all(session, {.prefix = options.prefix,
                                    .key_bytes = 512,
                                    .value_bytes = 512,
                                    .clients = load.clients,
                                    .next = [&](int64_t n) {
-                                     const std::lock_guard lock(mutex);
+                                     const MutexLock lock(mutex);
                                      progress.show(fmt::format("{} of {} keys", n, load.puts));
                                      return n < load.puts && !interruption.requested();
                                    }});

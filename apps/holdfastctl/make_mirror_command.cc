@@ -1,13 +1,12 @@
 #include <algorithm>
 #include <atomic>
-#include <condition_variable>
 #include <memory>
-#include <mutex>
 #include <thread>
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "fmt/format.h"
 #include "recipes/mirror.h"
 
@@ -52,7 +51,7 @@ class Report {
  public:
   ~Report() {
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       stopped_ = true;
     }
     changed_.notify_all();
@@ -63,15 +62,16 @@ class Report {
 
  private:
   void run() {
-    std::unique_lock lock(mutex_);
-    while (!changed_.wait_for(lock, kReportInterval, [this] { return stopped_; }))
+    MutexLock lock(mutex_);
+    while (
+        !changed_.wait_for(lock, kReportInterval, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return stopped_; }))
       write(fmt::format("{}\n", total_.load()));
   }
 
   std::atomic<int64_t> total_{0};
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  bool stopped_ = false;  // guarded by mutex_
+  Mutex mutex_;
+  CondVar changed_;
+  bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread thread_{[this] { run(); }};
 };
 

@@ -195,6 +195,7 @@ void Machine::start() {
   process_ = std::make_unique<SimProcess>(world_.scheduler, clock_, process_options_);
   disk_.set_return_time([this] { return process_ != nullptr ? process_->effect_time() : world_.scheduler.now(); });
   process_->set_busy_time([this] { return disk_.take_busy_time(); });
+  process_->set_before_task([this] { database_reads_ = image_->reads; });
   process_->set_after_task([this](SimExecutor& e) { inspect(e); });
   process_->on_death([this](std::string message) { end_after({}, std::move(message)); });
   raft_ = &process_->add_executor("raft");
@@ -207,7 +208,6 @@ void Machine::start() {
   SimExecutor& backend = executor("backend", all);
   bulk_ = &executor("bulk", all);
   timers_ = &executor("timers", all);
-  database_reads_ = image_->reads;
   rpc_ = &process_->add_executor("rpc");
   link_ = std::make_unique<Link>(*this, *process_);
   calls_ = std::make_unique<SimRemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);

@@ -221,7 +221,7 @@ class Machine {
   SimExecutor* apply_ = nullptr;
   SimExecutor* bulk_ = nullptr;
   SimExecutor* timers_ = nullptr;
-  uint64_t database_reads_ = 0;  // after the last task
+  uint64_t database_reads_ = 0;  // before the current task
   std::unique_ptr<server::Member::Executors> executors_;
   std::unique_ptr<startup::ClusterFinder> finder_;
   std::unique_ptr<server::Member> member_;

@@ -35,7 +35,7 @@ SimDisk::~SimDisk() = default;
 absl::Status SimDisk::begin(const DiskOperation& operation) {
   DiskHook hook;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (halted_) return make_status(absl::StatusCode::kUnavailable, "the process has ended");
     if (latency_) busy_.fetch_add(latency_(operation).count(), std::memory_order_relaxed);
     hook = hook_;
@@ -85,7 +85,7 @@ void SimDisk::change_names(NameChange change) {
 
 absl::StatusOr<std::unique_ptr<env::File>> SimDisk::open(const std::string& path, env::OpenMode mode) {
   RETURN_IF_ERROR(begin({DiskAction::open, path}));
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   std::string name;
   const NodePointer parent = parent_of(path, name);
   if (!parent) return not_found("open", path);
@@ -104,7 +104,7 @@ absl::StatusOr<std::unique_ptr<env::File>> SimDisk::open(const std::string& path
 
 absl::Status SimDisk::rename(const std::string& from, const std::string& to) {
   RETURN_IF_ERROR(begin({DiskAction::rename, from}));
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   std::string from_name, to_name;
   const NodePointer from_parent = parent_of(from, from_name);
   const NodePointer to_parent = parent_of(to, to_name);
@@ -122,7 +122,7 @@ absl::Status SimDisk::rename(const std::string& from, const std::string& to) {
 
 absl::Status SimDisk::remove(const std::string& path) {
   RETURN_IF_ERROR(begin({DiskAction::remove, path}));
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   std::string name;
   const NodePointer parent = parent_of(path, name);
   if (!parent || !parent->entries.contains(name)) return not_found("remove", path);
@@ -135,7 +135,7 @@ absl::Status SimDisk::remove(const std::string& path) {
 absl::Status SimDisk::remove_all(const std::string& path) {
   std::vector<std::string> children;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     const NodePointer node = find(path);
     if (!node) return absl::OkStatus();
     for (const auto& [name, child] : node->entries) children.push_back(name);
@@ -149,7 +149,7 @@ absl::Status SimDisk::remove_all(const std::string& path) {
 
 absl::Status SimDisk::create_directories(const std::string& path) {
   RETURN_IF_ERROR(begin({DiskAction::create_directory, path}));
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   NodePointer node = root_;
   for (const std::string& part : split(path)) {
     if (!node->entries.contains(part)) {
@@ -165,7 +165,7 @@ absl::Status SimDisk::create_directories(const std::string& path) {
 
 absl::Status SimDisk::sync_directory(const std::string& path) {
   RETURN_IF_ERROR(begin({DiskAction::sync_directory, path}));
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const NodePointer node = find(path);
   if (!node || !node->directory) return not_found("fsync", path);
   if (loses_sync(node)) return absl::OkStatus();
@@ -210,7 +210,7 @@ void SimDisk::commit_names(const Node* directory) {
 
 absl::StatusOr<std::vector<std::string>> SimDisk::list(const std::string& path) {
   RETURN_IF_ERROR(begin({DiskAction::list, path}));
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const NodePointer node = find(path);
   if (!node || !node->directory) return not_found("list", path);
   std::vector<std::string> names;
@@ -219,12 +219,12 @@ absl::StatusOr<std::vector<std::string>> SimDisk::list(const std::string& path) 
 }
 
 absl::StatusOr<bool> SimDisk::exists(const std::string& path) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return find(path) != nullptr;
 }
 
 absl::StatusOr<bool> SimDisk::is_directory(const std::string& path) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const NodePointer node = find(path);
   return node && node->directory;
 }
@@ -236,7 +236,7 @@ bool SimDisk::loses_sync(const NodePointer& node) {
 }
 
 void SimDisk::write_back(env::Instant at) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   undo_sync(at);
   for (const NodePointer& node : lied_about_) node->directory ? commit_names(node.get()) : (void)node->persist();
   under_way_.reset();
@@ -244,12 +244,12 @@ void SimDisk::write_back(env::Instant at) {
 }
 
 void SimDisk::halt() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   halted_ = true;
 }
 
 void SimDisk::crash(Unsynced unsynced, env::Instant at) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   halted_ = false;
   drop_handles();
   undo_sync(at);
@@ -300,7 +300,7 @@ void SimDisk::crash_names(uint64_t keep_of_four) {
 void SimDisk::drop_handles() { ++generation_; }
 
 void SimDisk::end_process() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   halted_ = false;
   drop_handles();
   std::vector<Node*> reachable{root_.get()};
@@ -313,7 +313,7 @@ void SimDisk::end_process() {
 }
 
 std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   auto copy = std::make_unique<SimDisk>(seed);
   std::map<const Node*, NodePointer> copies;
   const std::function<NodePointer(const NodePointer&)> copy_node = [&](const NodePointer& node) -> NodePointer {
@@ -326,6 +326,7 @@ std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
     for (auto& [name, child] : made->durable_entries) child = copy_node(child);
     return made;
   };
+  MutexLock copy_lock(copy->mutex_);
   copy->root_ = copy_node(root_);
   for (const NameChange& change : pending_names_) {
     NameChange copied;
@@ -336,7 +337,7 @@ std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
 }
 
 void SimDisk::wipe() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   drop_handles();
   pending_names_.clear();
   under_way_.reset();
@@ -346,22 +347,22 @@ void SimDisk::wipe() {
 }
 
 void SimDisk::set_faults(const DiskFaults& faults) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   faults_ = faults;
 }
 
 void SimDisk::set_latency(DiskLatency latency) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   latency_ = std::move(latency);
 }
 
 void SimDisk::set_return_time(std::function<env::Instant()> returns) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   returns_ = std::move(returns);
 }
 
 void SimDisk::set_hook(DiskHook hook) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   hook_ = std::move(hook);
 }
 
@@ -372,14 +373,14 @@ env::Duration SimDisk::take_busy_time() {
 }
 
 void SimDisk::flip_bit(const std::string& path, uint64_t offset, int bit) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const NodePointer node = find(path);
   CHECK(node && !node->directory && offset < node->size, "no byte {} in {}", offset, path);
   node->flip_bit(offset, bit);
 }
 
 std::vector<std::string> SimDisk::files_under(const std::string& directory) const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   std::vector<std::string> files;
   const std::function<void(const Node&, const std::string&)> walk = [&](const Node& node, const std::string& path) {
     for (const auto& [name, child] : node.entries) {
@@ -416,12 +417,12 @@ uint64_t SimDisk::room() const {
 }
 
 uint64_t SimDisk::used_bytes() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return used();
 }
 
 uint64_t SimDisk::syncs() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return syncs_;
 }
 

@@ -20,13 +20,13 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <set>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "base/mutex.h"
 #include "base/random.h"
 #include "env/clock.h"
 #include "env/file_system.h"
@@ -124,8 +124,8 @@ class SimDisk final : public env::FileSystem {
   using Node = DiskNode;
   using NodePointer = DiskNode::Pointer;
   absl::Status begin(const DiskOperation& operation);
-  NodePointer find(const std::string& path) const;
-  NodePointer parent_of(const std::string& path, std::string& name) const;
+  NodePointer find(const std::string& path) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  NodePointer parent_of(const std::string& path, std::string& name) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   struct Entry {
     NodePointer directory;
     std::string name;
@@ -144,30 +144,30 @@ class SimDisk final : public env::FileSystem {
     NodePointer lied_before;  // an earlier sync of this node was lost, and this one made up for it
   };
 
-  void change_names(NameChange change);
-  void commit_names(const Node* directory);
+  void change_names(NameChange change) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void commit_names(const Node* directory) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   static void set_entry(std::map<std::string, NodePointer>& entries, const Entry& entry);
-  env::Instant returns() const { return returns_ ? returns_() : env::Instant{}; }
-  void undo_sync(env::Instant not_returned_by);
+  env::Instant returns() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return returns_ ? returns_() : env::Instant{}; }
+  void undo_sync(env::Instant not_returned_by) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Draws whether this sync is lost, and remembers the node if so.
-  bool loses_sync(const NodePointer& node);
-  void crash_names(uint64_t keep_of_four);
-  void drop_handles();
-  bool strikes(uint32_t ppm);
-  uint64_t used() const;
-  uint64_t room() const;
+  bool loses_sync(const NodePointer& node) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void crash_names(uint64_t keep_of_four) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void drop_handles() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool strikes(uint32_t ppm) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  uint64_t used() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  uint64_t room() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   std::atomic<int64_t> busy_{0};  // nanoseconds
-  mutable std::mutex mutex_;      // guards all below
-  Random random_;
-  DiskFaults faults_;
-  DiskLatency latency_;
-  DiskHook hook_;
-  std::function<env::Instant()> returns_;
-  uint64_t generation_ = 1;  // open files of an older generation are invalid
-  bool halted_ = false;
-  uint64_t syncs_ = 0;
-  NodePointer root_;
+  mutable Mutex mutex_;
+  Random random_ ABSL_GUARDED_BY(mutex_);
+  DiskFaults faults_ ABSL_GUARDED_BY(mutex_);
+  DiskLatency latency_ ABSL_GUARDED_BY(mutex_);
+  DiskHook hook_ ABSL_GUARDED_BY(mutex_);
+  std::function<env::Instant()> returns_ ABSL_GUARDED_BY(mutex_);
+  uint64_t generation_ ABSL_GUARDED_BY(mutex_) = 1;  // open files of an older generation are invalid
+  bool halted_ ABSL_GUARDED_BY(mutex_) = false;
+  uint64_t syncs_ ABSL_GUARDED_BY(mutex_) = 0;
+  NodePointer root_ ABSL_GUARDED_BY(mutex_);
   std::vector<NameChange> pending_names_;  // not yet durable, in order
   std::optional<Sync> under_way_;
   std::set<NodePointer> lied_about_;  // nodes whose sync was lost

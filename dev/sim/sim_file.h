@@ -1,7 +1,6 @@
 // Open file of a SimDisk. It becomes invalid at a crash or at the end of the process.
 #pragma once
 
-#include <mutex>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -17,13 +16,13 @@ class SimFile final : public env::File {
   SimFile(SimDisk& disk, DiskNode::Pointer node, std::string path, bool writable, uint64_t generation)
       : disk_(disk), node_(std::move(node)), path_(std::move(path)), writable_(writable), generation_(generation) {}
   ~SimFile() override {
-    std::lock_guard lock(disk_.mutex_);
+    MutexLock lock(disk_.mutex_);
     if (node_->lock_holder == this) node_->lock_holder = nullptr;
   }
 
   absl::StatusOr<size_t> read_at(uint64_t offset, char* buffer, size_t size) override {
     RETURN_IF_ERROR(disk_.begin({DiskAction::read, path_, offset, size}));
-    std::lock_guard lock(disk_.mutex_);
+    MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("read"));
     if (disk_.strikes(disk_.faults_.read_error_ppm)) return io_error("read", path_);
     if (offset >= node_->size) return size_t{0};
@@ -34,7 +33,7 @@ class SimFile final : public env::File {
 
   absl::Status write_at(uint64_t offset, std::string_view data) override {
     RETURN_IF_ERROR(disk_.begin({DiskAction::write, path_, offset, data.size()}));
-    std::lock_guard lock(disk_.mutex_);
+    MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("write"));
     if (!writable_) return failure(absl::StatusCode::kUnknown, "write", path_, "Bad file descriptor");
     if (disk_.strikes(disk_.faults_.write_error_ppm)) {
@@ -56,14 +55,14 @@ class SimFile final : public env::File {
   }
 
   absl::StatusOr<uint64_t> size() override {
-    std::lock_guard lock(disk_.mutex_);
+    MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("stat"));
     return node_->size;
   }
 
   absl::Status truncate(uint64_t size) override {
     RETURN_IF_ERROR(disk_.begin({DiskAction::truncate, path_, 0, size}));
-    std::lock_guard lock(disk_.mutex_);
+    MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("truncate"));
     node_->resize(size);
     return absl::OkStatus();
@@ -71,7 +70,7 @@ class SimFile final : public env::File {
 
   absl::Status preallocate(uint64_t size) override {
     RETURN_IF_ERROR(disk_.begin({DiskAction::preallocate, path_, 0, size}));
-    std::lock_guard lock(disk_.mutex_);
+    MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("fallocate"));
     if (size <= node_->size) return absl::OkStatus();
     if (size - node_->size > disk_.room())
@@ -84,7 +83,7 @@ class SimFile final : public env::File {
   absl::Status sync_data() override { return persist("fdatasync"); }
 
   absl::Status try_lock() override {
-    std::lock_guard lock(disk_.mutex_);
+    MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("lock"));
     if (node_->lock_holder != nullptr && node_->lock_holder != this)
       return failure(absl::StatusCode::kUnavailable, "lock", path_, "file already locked");
@@ -94,20 +93,20 @@ class SimFile final : public env::File {
 
   absl::Status settle() override {
     RETURN_IF_ERROR(persist("fsync"));
-    std::lock_guard lock(disk_.mutex_);
+    MutexLock lock(disk_.mutex_);
     node_->drop_forgotten();
     return absl::OkStatus();
   }
 
  private:
-  absl::Status alive(std::string_view operation) const {
+  absl::Status alive(std::string_view operation) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(disk_.mutex_) {
     if (generation_ == disk_.generation_) return absl::OkStatus();
     return failure(absl::StatusCode::kUnavailable, operation, path_, "opened before the crash");
   }
 
   absl::Status persist(std::string_view operation) {
     RETURN_IF_ERROR(disk_.begin({DiskAction::sync, path_, 0, 0}));
-    std::lock_guard lock(disk_.mutex_);
+    MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive(operation));
     if (disk_.loses_sync(node_)) return absl::OkStatus();
     if (disk_.strikes(disk_.faults_.sync_error_ppm)) {

@@ -216,6 +216,7 @@ void SimExecutor::run() {
   Task task;
   if (!take(task)) return arm();
   CHECK(process.running_ == nullptr);
+  if (process.before_task_) process.before_task_();
   process.running_ = this;
   in_task_ = true;
   process.elapsed_ = env::Duration(0);

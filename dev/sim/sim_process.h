@@ -169,6 +169,8 @@ class SimProcess final : public env::Process {
 
   // Sets the function that returns the disk time since its last call (SimDisk::take_busy_time).
   void set_busy_time(std::function<env::Duration()> take) { take_busy_time_ = std::move(take); }
+  // Called before every task that the scheduler starts.
+  void set_before_task(std::function<void()> before) { before_task_ = std::move(before); }
   // Called after every task of the executors while the process is alive.
   void set_after_task(std::function<void(SimExecutor&)> after) { after_task_ = std::move(after); }
   // Called after a death by die(), outside of the process's tasks.
@@ -213,6 +215,7 @@ class SimProcess final : public env::Process {
   Random timing_;
   std::vector<std::unique_ptr<SimExecutor>> executors_;
   std::function<env::Duration()> take_busy_time_;
+  std::function<void()> before_task_;
   std::function<void(SimExecutor&)> after_task_;
   std::function<void(std::string)> on_death_;
   SimExecutor* running_ = nullptr;

@@ -28,7 +28,7 @@ std::string alarm_label(AlarmType type) {
 
 std::vector<Alarm> AlarmStore::list(AlarmType type) const {
   std::vector<Alarm> alarms;
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   for (const Alarm& alarm : alarms_)
     if (type == AlarmType::none || alarm.type == type) alarms.push_back(alarm);
   return alarms;
@@ -44,7 +44,7 @@ absl::Status AlarmStore::restore(backend::ReadView& view) {
     return understood;
   });
   if (!understood) return make_status(absl::StatusCode::kDataLoss, "an alarm record is damaged");
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   for (const Alarm& alarm : alarms_) {
     count(alarm.type, -1);
     export_metric(alarm, 0);
@@ -59,7 +59,7 @@ absl::Status AlarmStore::restore(backend::ReadView& view) {
 
 void AlarmStore::activate(const Alarm& alarm, backend::Backend& backend) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (!alarms_.insert(alarm).second) return;
   }
   backend.put(backend::Bucket::alarm, record_key(alarm), {});
@@ -69,7 +69,7 @@ void AlarmStore::activate(const Alarm& alarm, backend::Backend& backend) {
 
 bool AlarmStore::deactivate(const Alarm& alarm, backend::Backend& backend) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (alarms_.erase(alarm) == 0) return false;
   }
   backend.erase(backend::Bucket::alarm, record_key(alarm));

@@ -4,12 +4,12 @@
 
 #include <atomic>
 #include <compare>
-#include <mutex>
 #include <optional>
 #include <set>
 #include <vector>
 
 #include "backend/backend.h"
+#include "base/mutex.h"
 #include "base/types.h"
 #include "env/metrics.h"
 
@@ -54,8 +54,8 @@ class AlarmStore {
   void export_metric(const Alarm& alarm, double value);  // MET-30
 
   env::Metrics& metrics_;
-  mutable std::mutex mutex_;  // guards alarms_
-  std::set<Alarm, Order> alarms_;
+  mutable Mutex mutex_;
+  std::set<Alarm, Order> alarms_ ABSL_GUARDED_BY(mutex_);
   std::atomic<int> nospace_ = 0;
   std::atomic<int> corrupt_ = 0;
 };

@@ -2,12 +2,12 @@
 
 #include <algorithm>
 #include <iterator>
-#include <mutex>
 #include <vector>
 
 #include "api/checks.h"
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "raft_internal.pb.h"
 
 namespace holdfast::apply {
@@ -166,7 +166,7 @@ class Barrier : public CompactionBarrier {
  public:
   void on_done(env::Executor& executor, Task done) override {
     {
-      std::lock_guard lock(mutex_);
+      MutexLock lock(mutex_);
       if (!open_) {
         waiters_.push_back({&executor, std::move(done)});
         return;
@@ -178,7 +178,7 @@ class Barrier : public CompactionBarrier {
   void open() {
     std::vector<Waiter> waiters;
     {
-      std::lock_guard lock(mutex_);
+      MutexLock lock(mutex_);
       open_ = true;
       waiters.swap(waiters_);
     }
@@ -190,9 +190,9 @@ class Barrier : public CompactionBarrier {
     env::Executor* executor;
     Task done;
   };
-  std::mutex mutex_;
-  bool open_ = false;
-  std::vector<Waiter> waiters_;
+  Mutex mutex_;
+  bool open_ ABSL_GUARDED_BY(mutex_) = false;
+  std::vector<Waiter> waiters_ ABSL_GUARDED_BY(mutex_);
 };
 
 // A task that opens the barrier when it is destroyed: after the store has finished the deletion, or when the store is

@@ -31,7 +31,7 @@ void GuardedLessor::wait_for_revocation(LeaseId id, env::Executor& reply_on, Uni
   std::vector<Waiter> now;
   Fate fate = Fate::revoked;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     const bool waits = lessor_.is_primary() && lessor_.contains(id);
     if (!lessor_.is_primary()) fate = Fate::not_primary;
     (waits ? waiters_[id] : now).push_back({&reply_on, std::move(done)});
@@ -54,7 +54,7 @@ void GuardedLessor::promote(env::Duration extend, env::Instant now) {
 void GuardedLessor::demote() {
   std::map<LeaseId, std::vector<Waiter>> waiters;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     lessor_.demote();
     waiters.swap(waiters_);
   }
@@ -73,7 +73,7 @@ absl::StatusOr<lease::LeaseRecord> GuardedLessor::grant(LeaseId id, int64_t ttl,
 bool GuardedLessor::revoke(LeaseId id) {
   std::vector<Waiter> waiters;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (!lessor_.revoke(id)) return false;
     if (auto node = waiters_.extract(id)) waiters = std::move(node.mapped());
   }

@@ -4,10 +4,10 @@
 #pragma once
 
 #include <map>
-#include <mutex>
 #include <utility>
 #include <vector>
 
+#include "base/mutex.h"
 #include "base/task.h"
 #include "env/executor.h"
 #include "env/metrics.h"
@@ -24,12 +24,12 @@ class GuardedLessor : public mvcc::LeaseAttacher {
   // that change leases or keys (the first group in lease::Lessor).
   template <class Use>
   auto with(Use&& use) {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     return use(lessor_);
   }
   template <class Use>
   auto with(Use&& use) const {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     return use(static_cast<const lease::Lessor&>(lessor_));
   }
 
@@ -63,11 +63,12 @@ class GuardedLessor : public mvcc::LeaseAttacher {
 
   absl::StatusOr<lease::LeaseRecord> grant(LeaseId id, int64_t ttl, env::Instant now);
   bool revoke(LeaseId id);
-  bool contains(LeaseId id) const { return lessor_.contains(id); }  // no lock: only this thread changes leases
+  // contains() and lease_of() take no lock, because only this thread changes the leases.
+  bool contains(LeaseId id) const ABSL_NO_THREAD_SAFETY_ANALYSIS { return lessor_.contains(id); }
 
   void attach(LeaseId lease, std::string_view key) override;
   void detach(LeaseId lease, std::string_view key) override;
-  LeaseId lease_of(std::string_view key) const override { return lessor_.lease_of(key); }
+  LeaseId lease_of(std::string_view key) const override ABSL_NO_THREAD_SAFETY_ANALYSIS { return lessor_.lease_of(key); }
 
  private:
   struct Waiter {
@@ -80,9 +81,9 @@ class GuardedLessor : public mvcc::LeaseAttacher {
   env::Counter& revoked_;
   env::Counter& renewed_;
   env::Histogram& ttls_;
-  mutable std::mutex mutex_;  // guards the members below; the apply owner may read lessor_ without it
-  lease::Lessor lessor_;
-  std::map<LeaseId, std::vector<Waiter>> waiters_;  // of expired leases
+  mutable Mutex mutex_;  // guards the members below; the apply owner may read lessor_ without it
+  lease::Lessor lessor_ ABSL_GUARDED_BY(mutex_);
+  std::map<LeaseId, std::vector<Waiter>> waiters_ ABSL_GUARDED_BY(mutex_);  // of expired leases
 };
 
 }  // namespace holdfast::apply

@@ -123,7 +123,7 @@ State::State(membership::RaftCluster members, const Options& options, const Envi
 State::~State() = default;
 
 std::shared_ptr<const membership::RaftCluster> State::published_cluster() const {
-  std::lock_guard lock(published_mutex_);
+  MutexLock lock(published_mutex_);
   return published_;
 }
 
@@ -131,7 +131,7 @@ void State::publish_cluster() {
   auto copy = std::make_shared<const membership::RaftCluster>(cluster);
   metrics->export_metrics(*copy, options.self);
   {
-    std::lock_guard lock(published_mutex_);
+    MutexLock lock(published_mutex_);
     published_ = copy;
   }
   if (observer != nullptr) observer->on_cluster_changed(copy);

@@ -10,7 +10,6 @@
 #include <cstdint>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <string>
 #include <vector>
 
@@ -22,6 +21,7 @@
 #include "auth/tokens.h"
 #include "backend/backend.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "env/executor.h"
 #include "env/metrics.h"
 #include "env/process.h"
@@ -121,8 +121,8 @@ struct State {
   backend::ConsistentIndex consistent;   // of the current entry, or of the last one applied
 
  private:
-  mutable std::mutex published_mutex_;                        // guards published_
-  std::shared_ptr<const membership::RaftCluster> published_;  // shared with readers
+  mutable Mutex published_mutex_;
+  std::shared_ptr<const membership::RaftCluster> published_ ABSL_GUARDED_BY(published_mutex_);  // shared with readers
 };
 
 }  // namespace holdfast::apply

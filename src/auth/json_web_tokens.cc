@@ -334,7 +334,7 @@ absl::StatusOr<std::string> JsonWebTokens::complete(std::string, const Caller& c
 
 std::optional<Caller> JsonWebTokens::identify(std::string_view token, uint64_t) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     for (const Claims* cache : {&recent_, &older_})
       if (const auto found = cache->find(absl::string_view(token.data(), token.size())); found != cache->end()) {
         if (!found->second.valid_at(unix_seconds())) return std::nullopt;
@@ -346,7 +346,7 @@ std::optional<Caller> JsonWebTokens::identify(std::string_view token, uint64_t) 
       !key_->verify(parsed->signed_part, std::move(parsed->signature)))
     return std::nullopt;
   Caller caller{parsed->claims.username, parsed->claims.revision};
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   if (recent_.size() >= kCached) older_ = std::exchange(recent_, {});
   recent_.emplace(token, std::move(parsed->claims));
   return caller;

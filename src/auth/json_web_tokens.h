@@ -7,13 +7,13 @@
 
 #include <cstdint>
 #include <memory>
-#include <mutex>
 #include <string>
 #include <string_view>
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/statusor.h"
 #include "auth/tokens.h"
+#include "base/mutex.h"
 #include "env/clock.h"
 
 namespace holdfast::auth {
@@ -72,10 +72,10 @@ class JsonWebTokens final : public TokenProvider {
   const env::Duration ttl_;
   const env::Clock& clock_;
 
-  std::mutex mutex_;
-  // Verified tokens. When `recent_` is full, it replaces `older_`. Both are guarded by mutex_.
-  Claims recent_;
-  Claims older_;
+  Mutex mutex_;
+  // Verified tokens. When `recent_` is full, it replaces `older_`.
+  Claims recent_ ABSL_GUARDED_BY(mutex_);
+  Claims older_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::auth

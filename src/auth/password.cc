@@ -93,7 +93,7 @@ bool Passwords::is_too_costly(std::string_view hash) const {
 }
 
 void Passwords::hash(std::string password, env::Executor& reply_on, Hashed done) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   if (waiting_ >= limits_.waiting) {
     wipe(password);
     reply_on.post([done = std::move(done)]() mutable { done(error(EtcdError::too_many_requests)); });
@@ -110,7 +110,7 @@ void Passwords::hash(std::string password, env::Executor& reply_on, Hashed done)
 void Passwords::check(std::string user, std::string hash, std::string password, const limits::Requester& client,
                       env::Executor& reply_on, Checked done) {
   const Digest wanted = digest(hash, password);
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const auto of_host = waiting_by_host_.find(client.client_id().host);
   const bool has_many = of_host != waiting_by_host_.end() && of_host->second >= limits_.waiting_of_host;
   if (remembered(user, wanted) || waiting_ >= limits_.waiting || has_many) {
@@ -139,12 +139,12 @@ void Passwords::check(std::string user, std::string hash, std::string password, 
 
 bool Passwords::remembers(const std::string& user, std::string_view hash, std::string_view password) const {
   const Digest wanted = digest(hash, password);
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return remembered(user, wanted);
 }
 
 void Passwords::forget(const std::string& user) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   remembered_.erase(user);
 }
 
@@ -189,7 +189,7 @@ std::optional<Passwords::Job> Passwords::take_job() {
 
 // Does one job. The next one is a task of its own, so that the worker can be stopped between them.
 void Passwords::work(size_t worker) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   std::optional<Job> job = take_job();
   if (!job) return idle_.push_back(worker);
   lock.unlock();
@@ -240,7 +240,7 @@ env::Duration delay_after(int failures) {
 }  // namespace
 
 std::optional<env::Duration> LoginDelays::next(limits::HostId host, env::Instant now) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const auto found = clients_.find(host);
   if (found == clients_.end()) return env::Duration::zero();
   Client& client = found->second;
@@ -256,7 +256,7 @@ std::optional<env::Duration> LoginDelays::next(limits::HostId host, env::Instant
 
 void LoginDelays::on_failure(limits::HostId host, env::Instant now) {
   if (host.is_local()) return;
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   // Which address is forgotten doesn't matter: an attacker with so many addresses isn't slowed down by this anyway.
   if (clients_.size() >= addresses_max_ && !clients_.contains(host)) clients_.erase(clients_.begin());
   Client& client = clients_[host];

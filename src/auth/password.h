@@ -10,7 +10,6 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -19,6 +18,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "base/mutex.h"
 #include "base/task.h"
 #include "env/clock.h"
 #include "env/executor.h"
@@ -100,11 +100,11 @@ class Passwords {
   };
 
   Digest digest(std::string_view hash, std::string_view password) const;
-  bool remembered(const std::string& user, const Digest& digest) const;  // needs mutex_
-  void add(limits::ClientId client, Job job);                            // needs mutex_
-  std::optional<Job> take_job();                                         // needs mutex_
+  bool remembered(const std::string& user, const Digest& digest) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void add(limits::ClientId client, Job job) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  std::optional<Job> take_job() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void work(size_t worker);
-  void finish_check(const Job& job, const absl::StatusOr<bool>& correct);  // needs mutex_
+  void finish_check(const Job& job, const absl::StatusOr<bool>& correct) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const std::vector<env::Executor*> workers_;
   env::SecretRandom& random_;
@@ -112,14 +112,14 @@ class Passwords {
   const Limits limits_;
   std::array<uint8_t, 32> key_;
 
-  mutable std::mutex mutex_;
-  // All guarded by mutex_.
-  limits::FairQueue<Job> jobs_;
-  absl::flat_hash_map<limits::HostId, size_t> waiting_by_host_;   // callbacks of checks; has no zeros
-  std::vector<size_t> idle_;                                      // indices in workers_
-  size_t waiting_ = 0;                                            // callbacks
-  absl::flat_hash_map<Digest, std::vector<CheckWaiter>> checks_;  // unfinished, by digest
-  absl::flat_hash_map<std::string, Digest> remembered_;           // by user
+  mutable Mutex mutex_;
+  limits::FairQueue<Job> jobs_ ABSL_GUARDED_BY(mutex_);
+  absl::flat_hash_map<limits::HostId, size_t> waiting_by_host_
+      ABSL_GUARDED_BY(mutex_);                        // callbacks of checks; has no zeros
+  std::vector<size_t> idle_ ABSL_GUARDED_BY(mutex_);  // indices in workers_
+  size_t waiting_ ABSL_GUARDED_BY(mutex_) = 0;        // callbacks
+  absl::flat_hash_map<Digest, std::vector<CheckWaiter>> checks_ ABSL_GUARDED_BY(mutex_);  // unfinished, by digest
+  absl::flat_hash_map<std::string, Digest> remembered_ ABSL_GUARDED_BY(mutex_);           // by user
 };
 
 // LoginDelays slows down clients whose logins fail. The first failures of an address are free. Each further one doubles
@@ -146,8 +146,8 @@ class LoginDelays {
     env::Instant next_login;
   };
   const size_t addresses_max_;
-  std::mutex mutex_;
-  absl::flat_hash_map<limits::HostId, Client> clients_;  // guarded by mutex_; only those with failures
+  Mutex mutex_;
+  absl::flat_hash_map<limits::HostId, Client> clients_ ABSL_GUARDED_BY(mutex_);  // only those with failures
 };
 
 }  // namespace holdfast::auth

@@ -73,7 +73,7 @@ std::string SimpleTokens::assign(const std::string& user, std::string_view prefi
   const auto packed = pack(prefix);
   if (!packed) return token;
 
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   add(number, *packed, user, now());
   report_size();
   return token;
@@ -95,7 +95,7 @@ uint64_t SimpleTokens::entry_of(std::string_view token) const {
 
 std::optional<Caller> SimpleTokens::identify(std::string_view token, uint64_t revision) {
   if (token.size() < kPrefixLetters) return std::nullopt;
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const uint32_t time = now();
   Recent& recent = recent_[static_cast<size_t>((token[0] & 31) << 5 | (token[1] & 31))];
   if (recent.second == time && recent.text == token) return Caller{users_[recent.user].name, revision};
@@ -118,7 +118,7 @@ std::optional<Caller> SimpleTokens::identify(std::string_view token, uint64_t re
 }
 
 void SimpleTokens::remove_user(const std::string& user) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const auto found = user_indices_.find(user);
   if (found == user_indices_.end()) return;
   User& removed = users_[found->second];
@@ -130,7 +130,7 @@ void SimpleTokens::remove_user(const std::string& user) {
 }
 
 void SimpleTokens::clear() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   tokens_.clear();
   forget_recent();
   users_.clear();
@@ -143,12 +143,12 @@ void SimpleTokens::clear() {
 void SimpleTokens::remove_expired() {
   size_t left;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     left = tokens_.size() / kRoundSeconds + 1;
   }
   while (left > 0) {
     const size_t count = std::min(left, kVisitsPerLock);
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     visit(count);
     left -= count;
   }
@@ -157,7 +157,7 @@ void SimpleTokens::remove_expired() {
 // The time, and then for each token: number, prefix, user and seconds without use.
 std::string SimpleTokens::save() const {
   std::string saved;
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const uint32_t time = now();
   for (const auto& [number, token] : tokens_) {
     if (!is_valid(token, time)) continue;
@@ -178,7 +178,7 @@ void SimpleTokens::restore(std::string_view saved) {
   const auto wall_time = static_cast<uint64_t>(clock_.unix_nanoseconds() / 1'000'000'000);
   uint64_t saved_at = 0;
   if (!next(saved_at) || saved_at > wall_time || wall_time - saved_at > ttl_) return;
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   uint64_t number = 0, parts[3] = {}, user_size = 0, unused = 0;
   while (next(number) && next(parts[0]) && next(parts[1]) && next(parts[2]) && next(user_size) && user_size > 0 &&
          user_size <= saved.size()) {
@@ -195,7 +195,7 @@ void SimpleTokens::restore(std::string_view saved) {
 }
 
 size_t SimpleTokens::size() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return size_;
 }
 

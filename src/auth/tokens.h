@@ -10,7 +10,6 @@
 #include <atomic>
 #include <cstdint>
 #include <map>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -22,6 +21,7 @@
 #include "absl/status/statusor.h"
 #include "auth/permissions.h"
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "env/clock.h"
 #include "env/metrics.h"
 #include "env/process.h"
@@ -136,14 +136,14 @@ class SimpleTokens final : public TokenProvider {
   static std::optional<ParsedToken> parse(std::string_view token);
   uint32_t now() const;
 
-  // These need mutex_.
-  void add(uint64_t number, const Prefix& prefix, const std::string& user, uint32_t last_used);
-  uint32_t user_index(const std::string& name);
-  bool is_valid(const Token& token, uint32_t now) const;
-  Tokens::iterator erase(Tokens::iterator token);
-  void visit(size_t count);
-  void forget_recent();
-  void report_size();
+  void add(uint64_t number, const Prefix& prefix, const std::string& user, uint32_t last_used)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  uint32_t user_index(const std::string& name) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool is_valid(const Token& token, uint32_t now) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  Tokens::iterator erase(Tokens::iterator token) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void visit(size_t count) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void forget_recent() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void report_size() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const env::Clock& clock_;
   env::SecretRandom& random_;
@@ -151,15 +151,15 @@ class SimpleTokens final : public TokenProvider {
   const uint32_t ttl_;  // seconds
   env::Gauge& count_metric_;
 
-  mutable std::mutex mutex_;
-  // All guarded by mutex_.
-  Tokens tokens_;
-  std::vector<Recent> recent_{1024};  // by the first two letters; saves most searches in tokens_
-  uint64_t visited_ = 0;              // remove_expired() continues after this number
-  size_t size_ = 0;
-  std::vector<User> users_;
-  std::vector<uint32_t> free_users_;
-  absl::flat_hash_map<std::string, uint32_t> user_indices_;
+  mutable Mutex mutex_;
+  Tokens tokens_ ABSL_GUARDED_BY(mutex_);
+  // By the first two letters. It saves most searches in tokens_.
+  std::vector<Recent> recent_ ABSL_GUARDED_BY(mutex_){1024};
+  uint64_t visited_ ABSL_GUARDED_BY(mutex_) = 0;  // remove_expired() continues after this number
+  size_t size_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::vector<User> users_ ABSL_GUARDED_BY(mutex_);
+  std::vector<uint32_t> free_users_ ABSL_GUARDED_BY(mutex_);
+  absl::flat_hash_map<std::string, uint32_t> user_indices_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::auth

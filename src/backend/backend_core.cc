@@ -50,7 +50,7 @@ char* Batch::append(const RevisionKey& key, size_t value_bytes) {
 }
 
 void Batch::put(Bucket bucket, std::string_view key, std::optional<std::string_view> value) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   Changes& changes = changes_[static_cast<size_t>(bucket)];
   auto it = changes.lower_bound(key);
   if (it == changes.end() || it->first != key) it = changes.emplace_hint(it, key, std::nullopt);
@@ -87,7 +87,7 @@ const Batch::Record* Batch::find(RevisionPair revision) const {
 }
 
 bool Batch::find(Bucket bucket, std::string_view key, std::optional<std::string>& value) const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const Changes& changes = changes_[static_cast<size_t>(bucket)];
   auto it = changes.find(key);
   if (it == changes.end()) return false;
@@ -96,7 +96,7 @@ bool Batch::find(Bucket bucket, std::string_view key, std::optional<std::string>
 }
 
 void Batch::overlay(Bucket bucket, std::string_view from, std::string_view to, Changes& changes) const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const Changes& own = changes_[static_cast<size_t>(bucket)];
   for (auto it = own.lower_bound(from); it != own.end() && (to.empty() || it->first < to); ++it)
     changes[it->first] = it->second;
@@ -108,7 +108,7 @@ void Batch::write_to(Engine::Writer& writer) const {
     const Record& r = record(i);
     writer.put(Bucket::key, RevisionKeyBytes({r.revision, r.tombstone}), r.view());
   }
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   for (size_t b = 0; b < kBucketCount; ++b) {
     for (const auto& [key, value] : changes_[b]) {
       if (value) {
@@ -179,7 +179,7 @@ BackendCore::~BackendCore() {
 
 void BackendCore::submit(Work work, const CommitBarrier& barrier) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (work.batch) sealed_waiting_.fetch_add(1, std::memory_order_acq_rel);
     work.held = barrier != nullptr;
     queue_.push_back(std::move(work));
@@ -191,7 +191,7 @@ void BackendCore::submit(Work work, const CommitBarrier& barrier) {
 void BackendCore::release_first_held() {
   size_t runs = 1;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     // wait_for_space() may have dropped the job.
     if (const auto first = std::ranges::find_if(queue_, &Work::held); first != queue_.end()) first->held = false;
     runs += std::exchange(postponed_runs_, 0);
@@ -202,7 +202,7 @@ void BackendCore::release_first_held() {
 void BackendCore::run_one() {
   Work work;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (queue_.empty()) return;  // see wait_for_space()
     if (waits_for_space || queue_.front().held) {
       ++postponed_runs_;
@@ -252,7 +252,7 @@ void BackendCore::wait_for_space(Work work) {
   constexpr env::Duration kInterval = std::chrono::seconds(1);
   std::deque<Work> dropped;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     queue_.push_front(std::move(work));
     const auto closes = [](const Work& w) { return w.close == Work::Close::yes; };
     const auto last = std::find_if(queue_.begin(), queue_.end(), closes);
@@ -272,7 +272,7 @@ void BackendCore::wait_for_space(Work work) {
 void BackendCore::try_again() {
   size_t runs = 1;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     waits_for_space = false;
     runs += std::exchange(postponed_runs_, 0);
   }
@@ -378,7 +378,7 @@ void BackendCore::release_space_later() {
 // --- the set of batches ---
 
 void BackendCore::add_batch(std::shared_ptr<const Batch> pending) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   auto next = std::make_unique<BatchSet>();
   next->batches.reserve(owned_current_->batches.size() + 1);
   next->batches.push_back(std::move(pending));
@@ -389,7 +389,7 @@ void BackendCore::add_batch(std::shared_ptr<const Batch> pending) {
 void BackendCore::drop_batch(const std::shared_ptr<const Batch>& batch) {
   std::function<void()> room_call;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     auto next = std::make_unique<BatchSet>();
     for (const auto& other : owned_current_->batches)
       if (other != batch) next->batches.push_back(other);
@@ -402,7 +402,7 @@ void BackendCore::drop_batch(const std::shared_ptr<const Batch>& batch) {
 
 void BackendCore::call_when_room(std::function<void()> call) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (queue_is_full()) {
       room_call_ = std::move(call);
       return;
@@ -447,10 +447,10 @@ ReaderSlot* BackendCore::take_slot() {
     return nullptr;
   };
   if (ReaderSlot* slot = try_all()) return slot;
-  std::unique_lock lock(slot_mutex_);
+  MutexLock lock(slot_mutex_);
   slot_waiters_.fetch_add(1, std::memory_order_seq_cst);
   ReaderSlot* slot = nullptr;
-  slot_left_.wait(lock, [&] { return (slot = try_all()) != nullptr; });
+  while ((slot = try_all()) == nullptr) slot_left_.wait(lock);
   slot_waiters_.fetch_sub(1, std::memory_order_seq_cst);
   return slot;
 }
@@ -459,7 +459,7 @@ void BackendCore::leave_slot(ReaderSlot* slot) {
   slot->batches.store(nullptr, std::memory_order_release);
   slot->busy.store(false, std::memory_order_seq_cst);
   if (slot_waiters_.load(std::memory_order_seq_cst) > 0) {
-    std::lock_guard lock(slot_mutex_);
+    MutexLock lock(slot_mutex_);
     slot_left_.notify_one();
   }
 }

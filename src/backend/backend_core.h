@@ -5,12 +5,10 @@
 #include <array>
 #include <atomic>
 #include <bit>
-#include <condition_variable>
 #include <deque>
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -18,6 +16,7 @@
 
 #include "backend/backend.h"
 #include "backend/engine.h"
+#include "base/mutex.h"
 
 namespace holdfast::backend {
 
@@ -80,8 +79,8 @@ class Batch {
   size_t operations_ = 0;
   size_t record_bytes_ = 0;
 
-  mutable std::mutex mutex_;  // guards changes_
-  std::array<Changes, kBucketCount> changes_;
+  mutable Mutex mutex_;
+  std::array<Changes, kBucketCount> changes_ ABSL_GUARDED_BY(mutex_);
 };
 
 // The batches in memory that a reader must search before the engine, newest first: the pending batch, then the sealed
@@ -155,7 +154,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   void begin_defragmentation(std::function<void(absl::Status)> done);
   void continue_defragmentation(env::Instant begin, std::function<void(absl::Status)> done);
   void drop_batch(const std::shared_ptr<const Batch>& batch);
-  void replace_set(std::unique_ptr<const BatchSet> next);  // mutex_ must be held
+  void replace_set(std::unique_ptr<const BatchSet> next) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void publish_sizes();
   void check_disk_later();
   void release_space_later();
@@ -181,20 +180,21 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   std::atomic<const BatchSet*> current_;
   std::atomic<size_t> sealed_waiting_ = 0;
 
-  std::mutex mutex_;  // guards the members down to retired_
-  std::deque<Work> queue_;
-  size_t postponed_runs_ = 0;  // calls of run_one() while the first job had to wait
-  std::function<void()> room_call_;
-  std::unique_ptr<const BatchSet> owned_current_;
-  std::vector<std::unique_ptr<const BatchSet>> retired_;  // replaced sets that a slot still pointed to
+  Mutex mutex_;
+  std::deque<Work> queue_ ABSL_GUARDED_BY(mutex_);
+  size_t postponed_runs_ ABSL_GUARDED_BY(mutex_) = 0;  // calls of run_one() while the first job had to wait
+  std::function<void()> room_call_ ABSL_GUARDED_BY(mutex_);
+  std::unique_ptr<const BatchSet> owned_current_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::unique_ptr<const BatchSet>> retired_
+      ABSL_GUARDED_BY(mutex_);  // replaced sets that a slot still pointed to
 
   std::array<ReaderSlot, kReadersMax> slots_;
   // One bit for each slot, set before the slot's first holder stores a set in it. If replace_set() doesn't see the bit
   // yet, that holder will see the new set.
   std::array<std::atomic<uint64_t>, (kReadersMax + 63) / 64> slots_used_ = {};
   std::atomic<int> slot_waiters_ = 0;
-  std::mutex slot_mutex_;
-  std::condition_variable slot_left_;
+  Mutex slot_mutex_;
+  CondVar slot_left_;
 };
 
 }  // namespace holdfast::backend

@@ -11,12 +11,12 @@
 #include <cerrno>
 #include <charconv>
 #include <cstring>
-#include <mutex>
 
 #include "backend/free_pages.h"
 #include "backend/lmdb_env.h"
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "base/text.h"
 #include "fmt/format.h"
 
@@ -137,7 +137,7 @@ class LmdbEngine : public Engine {
     current_ = env_.get();
     own_reader_ = std::make_unique<LmdbReader>(*this);
     read_last_key();
-    find_map();
+    find_map() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   }
 
   std::unique_ptr<Reader> make_reader() override { return std::make_unique<LmdbReader>(*this); }
@@ -152,13 +152,15 @@ class LmdbEngine : public Engine {
 
   bool is_current(const LmdbEnv* env) const { return current_.load(std::memory_order_acquire) == env; }
   std::shared_ptr<LmdbEnv> current() {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     return env_;
   }
   void die(const absl::Status& status) { process_.die(status.ToString()); }
   const std::string& path() const { return options_.path; }
 
  private:
+  // For the writer's thread, which needs no lock, because only it replaces env_.
+  LmdbEnv& own_env() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return *env_; }
   void read_last_key();
   bool reserve_space();
   void commit_without_changes();
@@ -177,9 +179,9 @@ class LmdbEngine : public Engine {
   uint64_t reserved_to_ = 0;  // offset in the file up to which it has disk space
   std::unique_ptr<LmdbReader> own_reader_;
 
-  std::mutex mutex_;  // guards the members below
-  std::shared_ptr<LmdbEnv> env_;
-  char* map_begin_ = nullptr;
+  Mutex mutex_;
+  std::shared_ptr<LmdbEnv> env_ ABSL_GUARDED_BY(mutex_);
+  char* map_begin_ ABSL_GUARDED_BY(mutex_) = nullptr;
 };
 
 // --- reader ---
@@ -311,9 +313,9 @@ void LmdbWriter::erase(Bucket bucket, std::string_view key) {
 
 absl::Status LmdbEngine::commit(absl::FunctionRef<void(Writer&)> fill) {
   MDB_txn* txn = nullptr;
-  if (int rc = mdb_txn_begin(env_->env(), nullptr, 0, &txn); rc != 0)
+  if (int rc = mdb_txn_begin(own_env().env(), nullptr, 0, &txn); rc != 0)
     return lmdb_status(rc, "begin write of", options_.path);
-  LmdbWriter writer(*env_, txn, last_key_);
+  LmdbWriter writer(own_env(), txn, last_key_);
   fill(writer);
   writer.close();
   if (writer.error() != 0) {
@@ -329,11 +331,11 @@ absl::Status LmdbEngine::commit(absl::FunctionRef<void(Writer&)> fill) {
 bool LmdbEngine::reserve_space() {
   constexpr uint64_t kPart = 32;  // of the database
   constexpr uint64_t kBytesMin = 4 << 20, kBytesMax = 16 << 20;
-  const uint64_t used = env_->counted_bytes();
+  const uint64_t used = own_env().counted_bytes();
   const uint64_t reserve = std::clamp(used / kPart, kBytesMin, kBytesMax);
   if (used + reserve / 2 <= reserved_to_) return true;
   mdb_filehandle_t file = 0;
-  if (mdb_env_get_fd(env_->env(), &file) != 0) return true;
+  if (mdb_env_get_fd(own_env().env(), &file) != 0) return true;
   if (fallocate(file, FALLOC_FL_KEEP_SIZE, static_cast<off_t>(used), static_cast<off_t>(reserve)) != 0)
     return errno != ENOSPC && errno != EDQUOT;  // some file systems can't reserve space
   reserved_to_ = used + reserve;
@@ -342,14 +344,14 @@ bool LmdbEngine::reserve_space() {
 
 EngineSizes LmdbEngine::sizes() {
   MDB_txn* txn = nullptr;
-  if (mdb_txn_begin(env_->env(), nullptr, MDB_RDONLY, &txn) != 0) return {};
-  EngineSizes sizes = env_->sizes(txn);
+  if (mdb_txn_begin(own_env().env(), nullptr, MDB_RDONLY, &txn) != 0) return {};
+  EngineSizes sizes = own_env().sizes(txn);
   mdb_txn_abort(txn);
   sizes.disk_full = !reserve_space();
   // Free pages may have been returned to the file system. The reserve behind the last page isn't part of the database.
-  const uint64_t counted = env_->counted_bytes();
+  const uint64_t counted = own_env().counted_bytes();
   const uint64_t reserve = reserved_to_ > counted ? reserved_to_ - counted : 0;
-  const uint64_t allocated = env_->allocated_bytes();
+  const uint64_t allocated = own_env().allocated_bytes();
   if (allocated > reserve)
     sizes.file_bytes =
         std::max(sizes.in_use_bytes, std::min(sizes.file_bytes, static_cast<int64_t>(allocated - reserve)));
@@ -357,20 +359,21 @@ EngineSizes LmdbEngine::sizes() {
 }
 
 Engine::Released LmdbEngine::release_space(FreeSpace which) {
-  if (which == FreeSpace::excess) return free_pages_.release(*env_, which);
+  if (which == FreeSpace::excess) return free_pages_.release(own_env(), which);
   // Those that the last transaction has freed can't be returned before the next one.
   if (!std::exchange(releases_all_, true)) commit_without_changes();
-  const Released released = free_pages_.release(*env_, which);
+  const Released released = free_pages_.release(own_env(), which);
   releases_all_ = released == Released::more;
   return released;
 }
 
 void LmdbEngine::commit_without_changes() {
   MDB_txn* txn = nullptr;
-  if (mdb_txn_begin(env_->env(), nullptr, 0, &txn) != 0) return;
+  if (mdb_txn_begin(own_env().env(), nullptr, 0, &txn) != 0) return;
   MDB_val key = to_val("~");
   MDB_val value = key;
-  if (mdb_put(txn, env_->long_keys(), &key, &value, 0) == 0 && mdb_del(txn, env_->long_keys(), &key, nullptr) == 0) {
+  if (mdb_put(txn, own_env().long_keys(), &key, &value, 0) == 0 &&
+      mdb_del(txn, own_env().long_keys(), &key, nullptr) == 0) {
     (void)mdb_txn_commit(txn);
   } else {
     mdb_txn_abort(txn);
@@ -389,7 +392,7 @@ void LmdbEngine::read_last_key() {
 // Finds the start of LMDB's memory map in /proc/self/maps. LMDB has no function for this.
 void LmdbEngine::find_map() {
   map_begin_ = nullptr;
-  auto inside = env_->mapped_address();
+  auto inside = own_env().mapped_address();
   if (!inside.ok()) return;
   auto file = files_.open("/proc/self/maps", env::OpenMode::read);
   if (!file.ok()) return;
@@ -421,7 +424,7 @@ void LmdbEngine::find_map() {
 // Unmaps the pages from this process only. They stay in the page cache, and a reader simply maps them again.
 void LmdbEngine::release_pages() {
   constexpr uint64_t kStepBytes = 8 << 20;  // other threads can't map memory during a step
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   const std::shared_ptr<LmdbEnv> env = env_;  // shared, because a defragmentation may replace it
   char* const begin = map_begin_;
   lock.unlock();
@@ -431,7 +434,7 @@ void LmdbEngine::release_pages() {
 }
 
 absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEngine::make_compact_copy(const std::string& copy_path) {
-  if (int rc = mdb_env_copy2(env_->env(), copy_path.c_str(), MDB_CP_COMPACT); rc != 0)
+  if (int rc = mdb_env_copy2(own_env().env(), copy_path.c_str(), MDB_CP_COMPACT); rc != 0)
     return lmdb_status(rc, "copy to", copy_path);
   if (options_.sync == Sync::yes) {
     auto file = files_.open(copy_path, env::OpenMode::read_write);
@@ -474,7 +477,7 @@ absl::Status LmdbEngine::defragment() {
   }
   std::shared_ptr<LmdbEnv> old;  // closed by the last reader that began on it
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     old = std::exchange(env_, *std::move(copy));
     reserved_to_ = 0;
     free_pages_ = {};
@@ -508,7 +511,7 @@ absl::StatusOr<std::unique_ptr<Engine>> LmdbEngine::make_successor() {
 
 absl::Status LmdbEngine::sync() {
   constexpr int kForce = 1;
-  return lmdb_status(mdb_env_sync(env_->env(), kForce), "sync", options_.path);
+  return lmdb_status(mdb_env_sync(own_env().env(), kForce), "sync", options_.path);
 }
 
 absl::Status LmdbEngine::take_place_of(Engine& predecessor) {
@@ -516,7 +519,7 @@ absl::Status LmdbEngine::take_place_of(Engine& predecessor) {
   if (before.options_.sync == Sync::yes) {
     RETURN_IF_ERROR(sync());
     constexpr int kOff = 0;
-    const int rc = mdb_env_set_flags(env_->env(), MDB_NOSYNC, kOff);
+    const int rc = mdb_env_set_flags(own_env().env(), MDB_NOSYNC, kOff);
     if (rc != 0) return lmdb_status(rc, "set flags of", options_.path);
   }
   const std::string& path = before.options_.path;

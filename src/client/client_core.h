@@ -4,11 +4,11 @@
 
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <utility>
 
+#include "base/mutex.h"
 #include "client/async_client.h"
 #include "client/client.h"
 #include "client/lease_keeper.h"
@@ -23,17 +23,17 @@ class ClientTasks {
  public:
   explicit ClientTasks(env::Executor& executor) : executor_(&executor) {}
   void post(Task task) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (executor_ != nullptr) executor_->post(std::move(task));
   }
   void close() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     executor_ = nullptr;
   }
 
  private:
-  std::mutex mutex_;
-  env::Executor* executor_;
+  Mutex mutex_;
+  env::Executor* executor_ ABSL_GUARDED_BY(mutex_);
 };
 
 struct Client::Core {

@@ -2,16 +2,15 @@
 #pragma once
 
 #include <chrono>
-#include <condition_variable>
 #include <cstddef>
 #include <deque>
 #include <functional>
-#include <mutex>
 #include <optional>
 #include <utility>
 
 #include "absl/status/status.h"
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "base/task.h"
 #include "client/stream.h"
 
@@ -30,35 +29,35 @@ class ResponseQueue final : public MessageSource {
   // Returns false if the queue has just become full. The producer must then stop, apart from what is on its way.
   bool push(Response response) {
     const size_t size = response.ByteSizeLong();
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     if (ended_) return true;
     bytes_ += size;
     responses_.emplace_back(std::move(response), size);
     const bool room = full_ || !(full_ = bytes_ > most_bytes_);
-    wake_reader(std::move(lock));
+    wake_reader(lock);
     return room;
   }
   // Drops the oldest response if there are `most` already.
   void push_latest(Response response, size_t most) {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     if (ended_) return;
     if (responses_.size() >= most) responses_.pop_front();
     responses_.emplace_back(std::move(response), 0);
-    wake_reader(std::move(lock));
+    wake_reader(lock);
   }
   // The reader still gets the responses that are in the queue. Later calls have no effect.
   void end(absl::Status status) {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     if (std::exchange(ended_, true)) return;
     status_ = std::move(status);
-    wake_reader(std::move(lock));
+    wake_reader(lock);
   }
 
   bool next(google::protobuf::MessageLite& message, std::optional<std::chrono::nanoseconds> timeout) override {
-    std::unique_lock lock(mutex_);
-    const auto has_news = [this] { return ended_ || !responses_.empty(); };
+    MutexLock lock(mutex_);
+    const auto has_news = [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return ended_ || !responses_.empty(); };
     if (!timeout) {
-      readable_.wait(lock, has_news);
+      while (!has_news()) readable_.wait(lock);
     } else if (!readable_.wait_for(lock, *timeout, has_news)) {
       lock.unlock();
       end(error(EtcdError::deadline_exceeded));
@@ -77,18 +76,18 @@ class ResponseQueue final : public MessageSource {
     return true;
   }
   bool call_when_ready(std::function<void()> ready) override {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (ended_ || !responses_.empty()) return false;
     ready_ = std::move(ready);
     return true;
   }
   absl::Status status() const override {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return status_;
   }
   void cancel() override {
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       responses_.clear();
       if (std::exchange(cancelled_, true)) return;
     }
@@ -97,7 +96,8 @@ class ResponseQueue final : public MessageSource {
   }
 
  private:
-  void wake_reader(std::unique_lock<std::mutex> lock) {
+  // Releases the lock.
+  void wake_reader(MutexLock& lock) ABSL_NO_THREAD_SAFETY_ANALYSIS {
     const auto ready = std::exchange(ready_, nullptr);
     readable_.notify_all();
     lock.unlock();
@@ -106,15 +106,15 @@ class ResponseQueue final : public MessageSource {
 
   const size_t most_bytes_;
   Hooks hooks_;
-  mutable std::mutex mutex_;
-  std::condition_variable readable_;
-  std::function<void()> ready_;                        // instead of a thread that waits
-  std::deque<std::pair<Response, size_t>> responses_;  // with their sizes
-  size_t bytes_ = 0;
-  bool full_ = false;
-  bool ended_ = false;
-  bool cancelled_ = false;
-  absl::Status status_;
+  mutable Mutex mutex_;
+  CondVar readable_;
+  std::function<void()> ready_ ABSL_GUARDED_BY(mutex_);                        // instead of a thread that waits
+  std::deque<std::pair<Response, size_t>> responses_ ABSL_GUARDED_BY(mutex_);  // with their sizes
+  size_t bytes_ ABSL_GUARDED_BY(mutex_) = 0;
+  bool full_ ABSL_GUARDED_BY(mutex_) = false;
+  bool ended_ ABSL_GUARDED_BY(mutex_) = false;
+  bool cancelled_ ABSL_GUARDED_BY(mutex_) = false;
+  absl::Status status_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::client

@@ -12,22 +12,22 @@ void MemberView::use_backend(const apply::StateMachine& machine, std::shared_ptr
 }
 
 void MemberView::set_storage_version(std::string version) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   storage_version_ = std::move(version);
 }
 
 void MemberView::set_raft_status(raft::Status status) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   raft_status_ = std::move(status);
 }
 
 std::string MemberView::storage_version() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return storage_version_;
 }
 
 std::string MemberView::raft_status_json() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return raft_status_ ? raft::to_json(*raft_status_) : "null";
 }
 

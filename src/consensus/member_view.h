@@ -4,12 +4,12 @@
 
 #include <atomic>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 
 #include "apply/state_machine.h"
 #include "backend/backend.h"
+#include "base/mutex.h"
 #include "consensus/member_info.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/snapshot.h"
@@ -58,9 +58,9 @@ class MemberView : public MemberInfo {
 
   std::atomic<std::shared_ptr<const backend::Backend>> backend_;  // shared with its owner
 
-  mutable std::mutex mutex_;  // guards what follows
-  std::string storage_version_;
-  std::optional<raft::Status> raft_status_;  // converted to JSON only on request
+  mutable Mutex mutex_;
+  std::string storage_version_ ABSL_GUARDED_BY(mutex_);
+  std::optional<raft::Status> raft_status_ ABSL_GUARDED_BY(mutex_);  // converted to JSON only on request
 };
 
 // Runs maintenance operations on the backend: defragment, commit, snapshot and hash. Implements MemberOperations by

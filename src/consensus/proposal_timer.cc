@@ -22,24 +22,24 @@ uint64_t request_id_of(const raft::Entry& entry) {
 uint64_t ProposalTimer::time(const env::Executor& executor, absl::FunctionRef<void()> work) {
   uint64_t id = 0;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     timing_[&executor] = &id;
   }
   work();
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   timing_.erase(&executor);
   return id;
 }
 
 ProposalTimes ProposalTimer::take(uint64_t id) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto node = times_.extract(id);
   return node ? node.mapped() : ProposalTimes();
 }
 
 void ProposalTimer::on_proposed(const env::Executor& reply_on, uint64_t id) {
   if (!reply_on.running_here()) return;
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto node = timing_.extract(&reply_on);
   if (!node) return;
   *node.mapped() = id;
@@ -57,7 +57,7 @@ void ProposalTimer::apply(raft::Message request) {
 }
 
 void ProposalTimer::record(const raft::Entries& entries, env::Instant ProposalTimes::* step) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (times_.empty()) return;
   const env::Instant now = clock_.now();
   for (const raft::Entry& entry : entries) {
@@ -69,7 +69,7 @@ void ProposalTimer::record(const raft::Entries& entries, env::Instant ProposalTi
 }
 
 void ProposalTimer::before_answers() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   for (; !committed_.empty() && committed_.front().first <= machine_.consistent_index(); committed_.pop_front())
     if (const auto found = times_.find(committed_.front().second); found != times_.end())
       found->second.applied = clock_.now();

@@ -5,11 +5,11 @@
 #include <cstdint>
 #include <deque>
 #include <memory>
-#include <mutex>
 #include <utility>
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/functional/function_ref.h"
+#include "base/mutex.h"
 #include "consensus/listeners.h"
 #include "env/executor.h"
 
@@ -56,11 +56,10 @@ class ProposalTimer final : public AppendSink, public ApplySink, public ApplyLis
   ApplySink& apply_;
   const apply::StateMachine& machine_;
 
-  std::mutex mutex_;
-  // All guarded by mutex_.
-  absl::flat_hash_map<const env::Executor*, uint64_t*> timing_;  // where time() expects the id
-  absl::flat_hash_map<uint64_t, ProposalTimes> times_;           // by request id
-  std::deque<std::pair<Index, uint64_t>> committed_;             // not applied yet, in the log's order
+  Mutex mutex_;
+  absl::flat_hash_map<const env::Executor*, uint64_t*> timing_ ABSL_GUARDED_BY(mutex_);  // where time() expects the id
+  absl::flat_hash_map<uint64_t, ProposalTimes> times_ ABSL_GUARDED_BY(mutex_);           // by request id
+  std::deque<std::pair<Index, uint64_t>> committed_ ABSL_GUARDED_BY(mutex_);  // not applied yet, in the log's order
 };
 
 }  // namespace holdfast::consensus

@@ -102,7 +102,7 @@ void RaftOwner::tick() {
 // share the next one, and one message to each follower.
 void RaftOwner::post(Proposal proposal) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     arrived_.push_back(std::move(proposal));
     if (arrived_.size() > 1) return;
   }
@@ -115,7 +115,7 @@ void RaftOwner::post(Proposal proposal) {
 }
 
 void RaftOwner::take_arrived() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   if (proposals_.empty()) return proposals_.swap(arrived_);
   std::move(arrived_.begin(), arrived_.end(), std::back_inserter(proposals_));
   arrived_.clear();

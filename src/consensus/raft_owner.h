@@ -5,10 +5,10 @@
 
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <vector>
 
 #include "base/log.h"
+#include "base/mutex.h"
 #include "consensus/guarded_node.h"
 #include "consensus/listeners.h"
 #include "consensus/peers.h"
@@ -124,9 +124,9 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::vector<LeadershipListener*> listeners_;
   std::function<void(raft::Status)> publish_status_;
 
-  Index alone_since_;              // as in PublishedRaftState
-  std::mutex mutex_;               // guards arrived_
-  std::vector<Proposal> arrived_;  // not yet moved to proposals_
+  Index alone_since_;  // as in PublishedRaftState
+  Mutex mutex_;
+  std::vector<Proposal> arrived_ ABSL_GUARDED_BY(mutex_);  // not yet moved to proposals_
   std::vector<Proposal> proposals_;
   bool ready_scheduled_ = false;
   bool started_ = false;

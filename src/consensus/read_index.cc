@@ -28,7 +28,7 @@ ReadIndex::~ReadIndex() { executor_.cancel(retry_timer_); }
 void ReadIndex::add(Reader reader) {
   bool first = false;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     first = arrived_.empty();
     arrived_.push_back(std::move(reader));
   }
@@ -38,7 +38,7 @@ void ReadIndex::add(Reader reader) {
 
 void ReadIndex::take_arrived() {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (next_.empty()) {
       next_.swap(arrived_);
     } else {

@@ -11,12 +11,12 @@
 #pragma once
 
 #include <deque>
-#include <mutex>
 #include <vector>
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/status/status.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "base/task.h"
 #include "consensus/listeners.h"
 #include "consensus/published_raft_state.h"
@@ -86,9 +86,9 @@ class ReadIndex {
   env::Counter& failed_;
   const Options options_;
 
-  std::mutex mutex_;             // guards arrived_
-  std::vector<Reader> arrived_;  // not yet moved to next_
-  std::vector<Reader> next_;     // wait for the next round
+  Mutex mutex_;
+  std::vector<Reader> arrived_ ABSL_GUARDED_BY(mutex_);  // not yet moved to next_
+  std::vector<Reader> next_;                             // wait for the next round
   bool in_round_ = false;
   Round round_;
   std::deque<Confirmed> confirmed_;  // rising by index; wait for apply

@@ -14,6 +14,7 @@
 #include "base/errors.h"
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "base/mutex.h"
 #include "consensus/log_writer.h"
 #include "consensus/raft_owner.h"
 #include "consensus/replicated_state.h"
@@ -33,24 +34,24 @@ class BackendSnapshots::State {
 
   // Must be called on the committer.
   void begin() {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (backend_) view_.emplace(backend_->committed_view());
   }
   absl::StatusOr<uint64_t> count() {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (!view_) return error(EtcdError::stopped);
     first_ = std::make_unique<backend::BboltWriter>(view_->reader());
     return first_->size();
   }
   // `writer` belongs to one Body, which creates it with its first read.
   absl::StatusOr<size_t> read(std::unique_ptr<backend::BboltWriter>& writer, std::span<char> buffer) {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (!view_) return error(EtcdError::stopped);
     if (!writer) writer = std::make_unique<backend::BboltWriter>(view_->reader(), *first_);
     return writer->read(buffer);
   }
   void end() {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     first_.reset();
     if (view_) seconds_.observe(std::chrono::duration<double>(clock_.now() - began_).count());
     view_.reset();
@@ -61,10 +62,11 @@ class BackendSnapshots::State {
   const env::Clock& clock_;
   env::Histogram& seconds_;
   const env::Instant began_;
-  std::mutex mutex_;                           // guards what follows
-  std::shared_ptr<backend::Backend> backend_;  // shared with the member, which may switch to another backend
-  std::optional<backend::CommittedView> view_;
-  std::unique_ptr<backend::BboltWriter> first_;  // knows the size
+  Mutex mutex_;
+  std::shared_ptr<backend::Backend> backend_
+      ABSL_GUARDED_BY(mutex_);  // shared with the member, which may switch to another backend
+  std::optional<backend::CommittedView> view_ ABSL_GUARDED_BY(mutex_);
+  std::unique_ptr<backend::BboltWriter> first_ ABSL_GUARDED_BY(mutex_);  // knows the size
 };
 
 class BackendSnapshots::Body : public SnapshotBody {
@@ -86,7 +88,7 @@ BackendSnapshots::BackendSnapshots(env::Executor& background, env::Metrics& metr
 BackendSnapshots::~BackendSnapshots() { close(); }
 
 bool BackendSnapshots::enter(const std::shared_ptr<State>& state) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   std::erase_if(states_, [](const std::weak_ptr<State>& s) { return s.expired(); });
   if (closed_) return false;
   states_.push_back(state);
@@ -116,7 +118,7 @@ void BackendSnapshots::open(std::shared_ptr<backend::Backend> backend,
 void BackendSnapshots::close() {
   std::vector<std::weak_ptr<State>> states;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     closed_ = true;
     states.swap(states_);
   }

@@ -23,7 +23,6 @@
 #include <cstdint>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <set>
 #include <string>
 #include <string_view>
@@ -32,6 +31,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "base/task.h"
 #include "base/thresholds.h"
 #include "base/types.h"
@@ -89,9 +89,10 @@ class BackendSnapshots {
 
   env::Executor& background_;
   env::Histogram& seconds_;
-  std::mutex mutex_;  // guards what follows
-  bool closed_ = false;
-  std::vector<std::weak_ptr<State>> states_;  // shared with the bodies; enter() removes expired ones
+  Mutex mutex_;
+  bool closed_ ABSL_GUARDED_BY(mutex_) = false;
+  std::vector<std::weak_ptr<State>> states_
+      ABSL_GUARDED_BY(mutex_);  // shared with the bodies; enter() removes expired ones
 };
 
 // SnapshotPieces reads a snapshot for a client in pieces, on the background executor, so that the I/O threads never

@@ -71,7 +71,7 @@ void WaitTable::give_up(Waiter waiter, absl::Status status) {
 void WaitTable::add(uint64_t id, Waiter waiter) {
   absl::Status refused;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (closed_.ok()) {
       const Due due{waiter.deadline, id};
       const bool inserted = waiters_.try_emplace(id, std::move(waiter)).second;
@@ -90,14 +90,14 @@ void WaitTable::add(uint64_t id, Waiter waiter) {
 }
 
 bool WaitTable::contains(uint64_t id) const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return waiters_.contains(id);
 }
 
 bool WaitTable::trigger(uint64_t id, std::unique_ptr<apply::Result> result) {
   Waiter waiter;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     auto it = waiters_.find(id);
     if (it == waiters_.end()) return false;
     waiter = std::move(it->second);
@@ -113,7 +113,7 @@ void WaitTable::trigger_all(std::vector<Answer>& answers) {
   Deliveries<One> deliveries(answers.size());
   const env::Instant now = clock_.now();
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     for (Answer& answer : answers) {
       auto it = waiters_.find(answer.id);
       if (it == waiters_.end()) continue;
@@ -141,8 +141,8 @@ void WaitTable::drop_finished_locked() {
 
 std::vector<WaitTable::Waiter> WaitTable::take_due(env::Instant now) {
   std::vector<Waiter> due;
-  std::lock_guard lock(mutex_);
-  const auto take = [&](uint64_t id) {
+  MutexLock lock(mutex_);
+  const auto take = [&](uint64_t id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     auto it = waiters_.find(id);
     if (it == waiters_.end()) return;
     due.push_back(std::move(it->second));
@@ -162,7 +162,7 @@ std::vector<WaitTable::Waiter> WaitTable::take_due(env::Instant now) {
 void WaitTable::close(const absl::Status& status) {
   std::vector<std::pair<uint64_t, Waiter>> waiting;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     closed_ = status;
     for (auto& [id, waiter] : waiters_) waiting.emplace_back(id, std::move(waiter));
     waiters_.clear();
@@ -175,7 +175,7 @@ void WaitTable::close(const absl::Status& status) {
 }
 
 size_t WaitTable::size() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return waiters_.size();
 }
 

@@ -8,13 +8,13 @@
 #include <cstdint>
 #include <deque>
 #include <memory>
-#include <mutex>
 #include <queue>
 #include <utility>
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
 #include "apply/result.h"
+#include "base/mutex.h"
 #include "base/types.h"
 #include "consensus/request_path.h"
 #include "env/clock.h"
@@ -149,18 +149,18 @@ class WaitTable {
     uint64_t id;
     bool operator>(const Due& other) const { return deadline > other.deadline; }
   };
-  void drop_finished_locked();
+  void drop_finished_locked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void count(const Waiter& waiter, bool success, RequestMetrics::Outcome outcome);
 
   const env::Clock& clock_;
   RequestMetrics& metrics_;
-  mutable std::mutex mutex_;
-  absl::flat_hash_map<uint64_t, Waiter> waiters_;
+  mutable Mutex mutex_;
+  absl::flat_hash_map<uint64_t, Waiter> waiters_ ABSL_GUARDED_BY(mutex_);
   // Deadlines mostly arrive in ascending order (now + ReqTimeout). These go into a queue, and add() removes finished
   // requests from its front to keep it short. Earlier deadlines, which clients set, go into a heap.
-  std::deque<Due> rising_;
-  std::priority_queue<Due, std::vector<Due>, std::greater<>> others_;
-  absl::Status closed_;
+  std::deque<Due> rising_ ABSL_GUARDED_BY(mutex_);
+  std::priority_queue<Due, std::vector<Due>, std::greater<>> others_ ABSL_GUARDED_BY(mutex_);
+  absl::Status closed_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::consensus

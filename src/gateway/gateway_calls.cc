@@ -512,17 +512,17 @@ class StreamSink : public http::HttpBodySink {
 }  // namespace
 
 void OpenStreams::add(std::shared_ptr<GatewayStream> stream, net::IoThread& thread) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   open_[stream.get()] = {stream, &thread};
 }
 
 void OpenStreams::remove(const GatewayStream& stream) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   open_.erase(&stream);
 }
 
 void OpenStreams::end_all(const absl::Status& status) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   for (const auto& [key, open] : open_)
     open.thread->post([weak = open.stream, status] {
       if (const auto stream = weak.lock()) stream->end_with(status);

@@ -4,13 +4,13 @@
 #pragma once
 
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
 
 #include "absl/container/flat_hash_map.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "gateway/gateway.h"
 #include "grpc/grpc_server.h"
 #include "http/http.h"
@@ -41,8 +41,8 @@ class OpenStreams {
     std::weak_ptr<GatewayStream> stream;
     net::IoThread* thread;
   };
-  std::mutex mutex_;  // guards open_
-  absl::flat_hash_map<const GatewayStream*, Open> open_;
+  Mutex mutex_;
+  absl::flat_hash_map<const GatewayStream*, Open> open_ ABSL_GUARDED_BY(mutex_);
 };
 
 struct GatewayTarget {

@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/text.h"
 #include "fmt/format.h"
 #include "grpc/call_pool.h"
 #include "grpc/grpc_client.h"

@@ -25,7 +25,7 @@ MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, co
 
 MemoryShare::MemoryShare(MemoryBudget* budget, HostId host) : budget_(budget) {
   if (budget_ == nullptr) return;
-  std::lock_guard lock(budget_->mutex_);
+  MutexLock lock(budget_->mutex_);
   host_ = budget_->hosts_.try_emplace(host).first;
   ++host_->second.connections;
 }
@@ -33,7 +33,7 @@ MemoryShare::MemoryShare(MemoryBudget* budget, HostId host) : budget_(budget) {
 MemoryShare::~MemoryShare() {
   if (budget_ == nullptr) return;
   report(0);
-  std::lock_guard lock(budget_->mutex_);
+  MutexLock lock(budget_->mutex_);
   if (--host_->second.connections == 0) budget_->hosts_.erase(host_);
 }
 

@@ -7,9 +7,9 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
-#include <mutex>
 #include <string>
 
+#include "base/mutex.h"
 #include "env/clock.h"
 #include "env/metrics.h"
 #include "limits/client_id.h"
@@ -56,8 +56,8 @@ class MemoryBudget {
   std::atomic<int64_t> highest_{0};  // since the last take_released()
   env::Gauge& held_metric_;
   env::Counter& closed_metric_;
-  std::mutex mutex_;  // guards hosts_, except for `held`
-  Hosts hosts_;
+  Mutex mutex_;  // guards hosts_, except for `held`
+  Hosts hosts_ ABSL_GUARDED_BY(mutex_);
 };
 
 // One connection's share of the budget. Belongs to the connection's I/O thread.

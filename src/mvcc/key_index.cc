@@ -1,34 +1,23 @@
 #include "mvcc/key_index.h"
 
-#include <mutex>
-#include <shared_mutex>
-
 #include "base/check.h"
 #include "base/mark.h"
 
 namespace holdfast::mvcc {
 
-FairSharedMutex::FairSharedMutex() {
-  pthread_rwlockattr_t attributes;
-  CHECK(pthread_rwlockattr_init(&attributes) == 0);
-  CHECK(pthread_rwlockattr_setkind_np(&attributes, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP) == 0);
-  CHECK(pthread_rwlock_init(&lock_, &attributes) == 0);
-  pthread_rwlockattr_destroy(&attributes);
-}
-
 bool KeyIndex::get(std::string_view key, int64_t at, KeyVersions::State& state) const {
-  std::shared_lock lock(mutex_);
+  ReadLock lock(mutex_);
   const KeyVersions* entry = tree_.find(key);
   return entry != nullptr && entry->get(at, state);
 }
 
 void KeyIndex::prefetch(const std::string_view* keys, size_t count) const {
-  std::shared_lock lock(mutex_);
+  ReadLock lock(mutex_);
   if (tree_.size() >= prefetch_keys_) tree_.prefetch(keys, count);
 }
 
 KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision) {
-  std::lock_guard lock(mutex_);
+  WriteLock lock(mutex_);
   KeyVersions& entry = *tree_.find_or_insert(key);
   Before before;
   KeyVersions::State state;
@@ -40,7 +29,7 @@ KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision) {
 }
 
 bool KeyIndex::tombstone(std::string_view key, RevisionPair revision) {
-  std::lock_guard lock(mutex_);
+  WriteLock lock(mutex_);
   KeyVersions* entry = tree_.find(key);
   if (entry == nullptr || !entry->tombstone(revision)) return false;
   alive_.fetch_sub(1, std::memory_order_relaxed);
@@ -60,7 +49,7 @@ void continue_behind(std::string& from, std::string_view key) {
 KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t at, Found found) const {
   Step step = Step::end;
   size_t visited = 0;
-  std::shared_lock lock(mutex_);
+  ReadLock lock(mutex_);
   tree_.visit(from, [&](KeyVersions& entry) {
     if (!before_end(entry.key(), end)) return false;
     KeyVersions::State state;
@@ -77,7 +66,7 @@ KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<Revi
   Step step = Step::end;
   size_t visited = 0;
   std::vector<std::string> dead;
-  std::lock_guard lock(mutex_);
+  WriteLock lock(mutex_);
   tree_.visit(from, [&](KeyVersions& entry) {
     std::optional<RevisionPair> stays;
     if (entry.compact(at, stays) == KeyVersions::Left::nothing) dead.emplace_back(entry.key());
@@ -94,7 +83,7 @@ KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<Revi
 KeyIndex::Step KeyIndex::keep(std::string& from, int64_t at, std::vector<RevisionPair>& kept) const {
   Step step = Step::end;
   size_t visited = 0;
-  std::shared_lock lock(mutex_);
+  ReadLock lock(mutex_);
   tree_.visit(from, [&](KeyVersions& entry) {
     if (auto stays = entry.keep(at)) kept.push_back(*stays);
     if (++visited < step_keys_) return true;
@@ -107,7 +96,7 @@ KeyIndex::Step KeyIndex::keep(std::string& from, int64_t at, std::vector<Revisio
 
 void KeyIndex::restore(const std::string_view* keys, const Record* records, size_t count,
                        absl::FunctionRef<void(const Record&)> ignored) {
-  std::lock_guard lock(mutex_);
+  WriteLock lock(mutex_);
   tree_.prefetch(keys, count);
   for (size_t i = 0; i < count; ++i)
     if (!restore_one(keys[i], records[i])) ignored(records[i]);
@@ -136,17 +125,17 @@ bool KeyIndex::restore_one(std::string_view key, const Record& record) {
 }
 
 size_t KeyIndex::size() const {
-  std::shared_lock lock(mutex_);
+  ReadLock lock(mutex_);
   return tree_.size();
 }
 
 void KeyIndex::check() const {
-  std::shared_lock lock(mutex_);
+  ReadLock lock(mutex_);
   tree_.check();
 }
 
 void KeyIndex::visit_entries(absl::FunctionRef<bool(KeyVersions&)> visit) const {
-  std::shared_lock lock(mutex_);
+  ReadLock lock(mutex_);
   tree_.visit({}, visit);
 }
 

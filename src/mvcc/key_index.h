@@ -5,11 +5,7 @@
 // most one step of keys. Longer scans release it after each step and continue after the last key. A reader at a
 // fixed revision still sees a consistent snapshot: later changes have higher revisions, and the store compacts the
 // index only when no reader of older revisions is left.
-//
-// FairSharedMutex is that lock. It lets a waiting writer go before new readers.
 #pragma once
-
-#include <pthread.h>
 
 #include <atomic>
 #include <cstdint>
@@ -19,28 +15,12 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "base/mutex.h"
 #include "base/thresholds.h"
 #include "mvcc/key_tree.h"
 #include "mvcc/key_versions.h"
 
 namespace holdfast::mvcc {
-
-// A reader-writer lock that prefers writers: a waiting writer goes before new readers. std::shared_mutex doesn't
-// guarantee this.
-class FairSharedMutex {
- public:
-  FairSharedMutex();
-  ~FairSharedMutex() { pthread_rwlock_destroy(&lock_); }
-  FairSharedMutex(const FairSharedMutex&) = delete;
-  FairSharedMutex& operator=(const FairSharedMutex&) = delete;
-  void lock() { pthread_rwlock_wrlock(&lock_); }
-  void unlock() { pthread_rwlock_unlock(&lock_); }
-  void lock_shared() { pthread_rwlock_rdlock(&lock_); }
-  void unlock_shared() { pthread_rwlock_unlock(&lock_); }
-
- private:
-  pthread_rwlock_t lock_;
-};
 
 class KeyIndex {
  public:
@@ -97,12 +77,12 @@ class KeyIndex {
   void visit_entries(absl::FunctionRef<bool(KeyVersions&)> visit) const;
 
  private:
-  bool restore_one(std::string_view key, const Record& record);
+  bool restore_one(std::string_view key, const Record& record) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const size_t step_keys_;
   const size_t prefetch_keys_;
   mutable FairSharedMutex mutex_;
-  KeyTree tree_;  // guarded by mutex_
+  KeyTree tree_ ABSL_GUARDED_BY(mutex_);
   std::atomic<int64_t> alive_ = 0;
 };
 

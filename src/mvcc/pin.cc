@@ -14,7 +14,7 @@ Pin::Pin(StoreCore& core, Revision revision)
     : revision_(revision), last_read_(core.environment.background.now()), core_(&core) {}
 
 void Pin::revoke() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   core_ = nullptr;
 }
 
@@ -86,7 +86,7 @@ absl::Status Pin::Reader::scan_changes(RevisionPair from, Revision to,
 
 std::shared_ptr<Pin> Pins::add(StoreCore& core, Revision revision) {
   auto pin = std::make_shared<Pin>(core, revision);  // shared by the parts of an answer
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (pins_.size() >= prune_at_) {
     std::erase_if(pins_, [](const std::weak_ptr<Pin>& weak) { return weak.expired(); });
     prune_at_ = 2 * pins_.size();
@@ -97,7 +97,7 @@ std::shared_ptr<Pin> Pins::add(StoreCore& core, Revision revision) {
 
 bool Pins::clear_below(Revision at, env::Instant requested, env::Instant now, const Thresholds& thresholds) {
   const std::chrono::milliseconds delay_max(thresholds.compaction_delay_ms), idle_max(thresholds.pin_idle_ms);
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   bool clear = true;
   for (std::weak_ptr<Pin>& weak : pins_) {
     const auto pin = weak.lock();
@@ -115,7 +115,7 @@ bool Pins::clear_below(Revision at, env::Instant requested, env::Instant now, co
 }
 
 void Pins::revoke_all() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   for (const std::weak_ptr<Pin>& weak : pins_)
     if (const auto pin = weak.lock()) pin->revoke();
 }

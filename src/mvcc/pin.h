@@ -9,12 +9,12 @@
 
 #include <atomic>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "base/mutex.h"
 #include "mvcc/store.h"
 
 namespace holdfast::mvcc {
@@ -56,7 +56,7 @@ class Pin {
    private:
     backend::ReadView& view();
 
-    const std::lock_guard<std::mutex> lock_;
+    const MutexLock lock_;
     StoreCore* const core_;
     std::optional<backend::ReadView> view_;
     int64_t expected_ = 0;
@@ -69,8 +69,8 @@ class Pin {
 
   const Revision revision_;
   std::atomic<env::Instant> last_read_;
-  std::mutex mutex_;  // guards core_
-  StoreCore* core_;   // null once revoked
+  Mutex mutex_;
+  StoreCore* core_ ABSL_GUARDED_BY(mutex_);  // null once revoked
 };
 
 // The pins of a store. Thread-safe. Private to mvcc/.
@@ -84,9 +84,9 @@ class Pins {
   void revoke_all();
 
  private:
-  std::mutex mutex_;  // guards what follows
-  std::vector<std::weak_ptr<Pin>> pins_;
-  size_t prune_at_ = 0;  // size of pins_ at which the expired ones are removed
+  Mutex mutex_;
+  std::vector<std::weak_ptr<Pin>> pins_ ABSL_GUARDED_BY(mutex_);
+  size_t prune_at_ ABSL_GUARDED_BY(mutex_) = 0;  // size of pins_ at which the expired ones are removed
 };
 
 }  // namespace holdfast::mvcc

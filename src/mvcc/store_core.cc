@@ -46,13 +46,13 @@ void StoreCore::post_step(void (Compactor::*step)()) {
 
 void StoreCore::post_step_after(env::Duration delay, void (Compactor::*step)()) {
   environment.background.post_after(delay, [self = shared_from_this(), step] {
-    std::lock_guard lock(self->step_mutex_);
+    MutexLock lock(self->step_mutex_);
     if (!self->stopped_) (self->compactor.*step)();
   });
 }
 
 void StoreCore::stop() {
-  std::lock_guard lock(step_mutex_);
+  MutexLock lock(step_mutex_);
   stopped_ = true;
   pins.revoke_all();
 }
@@ -268,7 +268,7 @@ void StoreCore::add_hash(const CompactionHash& hash) {
   environment.log.info("storing new hash", {{"hash", static_cast<uint64_t>(hash.hash)},
                                             {"revision", hash.revision},
                                             {"compact-revision", hash.compact_revision}});
-  std::lock_guard lock(hash_mutex_);
+  MutexLock lock(hash_mutex_);
   auto at = hashes_.begin();
   while (at != hashes_.end() && at->revision < hash.revision) ++at;
   hashes_.insert(at, hash);
@@ -276,7 +276,7 @@ void StoreCore::add_hash(const CompactionHash& hash) {
 }
 
 std::vector<CompactionHash> StoreCore::hashes() {
-  std::lock_guard lock(hash_mutex_);
+  MutexLock lock(hash_mutex_);
   return hashes_;
 }
 

@@ -8,9 +8,9 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
-#include <mutex>
 #include <vector>
 
+#include "base/mutex.h"
 #include "env/metrics.h"
 #include "mvcc/compactor.h"
 #include "mvcc/key_index.h"
@@ -123,7 +123,7 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   template <class Call>
   void post_call(Call call) {
     environment.background.post([self = shared_from_this(), call = std::move(call)]() mutable {
-      std::lock_guard lock(self->step_mutex_);
+      MutexLock lock(self->step_mutex_);
       if (!self->stopped_) call(self->compactor);
     });
   }
@@ -154,10 +154,10 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
                                          PairVisitor visit);
 
   uint64_t uncovered_bytes_ = 0;
-  std::mutex step_mutex_;  // held by every background step
-  bool stopped_ = false;
-  std::mutex hash_mutex_;               // guards hashes_
-  std::vector<CompactionHash> hashes_;  // by revision, at most kCompactionHashesMax
+  Mutex step_mutex_;  // held by every background step
+  bool stopped_ ABSL_GUARDED_BY(step_mutex_) = false;
+  Mutex hash_mutex_;
+  std::vector<CompactionHash> hashes_ ABSL_GUARDED_BY(hash_mutex_);  // by revision, at most kCompactionHashesMax
 };
 
 }  // namespace holdfast::mvcc

@@ -24,7 +24,7 @@ constexpr size_t kBytesMin = 1024;
 constexpr size_t kSpares = 4;
 constexpr size_t kSpareBytesMax = 256 * 1024;
 
-constexpr uint32_t kPrevKv = 3;  // of Event
+constexpr uint32_t kPrevKvField = 3;  // of Event
 
 size_t bytes_field_size(size_t size) { return 1 + wire::varint_size(size) + size; }
 
@@ -113,7 +113,7 @@ void WatchEvents::append_to(std::string& out, size_t i, std::string_view previou
   writer.tag(watch_field::kEvents, wire::Type::bytes);
   writer.varint(events_[i].body_size + bytes_field_size(previous.size()));
   out.append(body(events_[i]));
-  writer.put_bytes(kPrevKv, previous);
+  writer.put_bytes(kPrevKvField, previous);
 }
 
 // --- index ---
@@ -140,7 +140,7 @@ std::span<const uint32_t> EventsByKey::find(std::span<const uint32_t> sorted, st
 std::shared_ptr<WatchEvents> WatchEventsPool::take() {
   std::unique_ptr<WatchEvents> events;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (!free_.empty()) {
       events = std::move(free_.back());
       free_.pop_back();
@@ -155,7 +155,7 @@ std::shared_ptr<WatchEvents> WatchEventsPool::take() {
 void WatchEventsPool::give_back(std::unique_ptr<WatchEvents> events) {
   if (events->capacity_bytes() > kSpareBytesMax) return;
   events->clear();
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   if (free_.size() < kSpares) free_.push_back(std::move(events));
 }
 

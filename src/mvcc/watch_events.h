@@ -6,7 +6,6 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <span>
 #include <string>
 #include <string_view>
@@ -14,6 +13,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/functional/function_ref.h"
+#include "base/mutex.h"
 #include "base/shared_bytes.h"
 #include "mvcc/store.h"
 
@@ -105,8 +105,8 @@ class WatchEventsPool : public std::enable_shared_from_this<WatchEventsPool> {
  private:
   void give_back(std::unique_ptr<WatchEvents> events);
 
-  std::mutex mutex_;  // guards the members below
-  std::vector<std::unique_ptr<WatchEvents>> free_;
+  Mutex mutex_;
+  std::vector<std::unique_ptr<WatchEvents>> free_ ABSL_GUARDED_BY(mutex_);
 };
 
 // Field numbers of WatchResponse.

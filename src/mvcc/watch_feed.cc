@@ -19,7 +19,7 @@ void WatchInbox::drop_queue() {
 }
 
 bool WatchInbox::take(Next& next) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   next.missed_to = std::exchange(missed_to_, std::nullopt);
   next.events = nullptr;
   if (!queue_.empty()) {
@@ -34,7 +34,7 @@ bool WatchInbox::take(Next& next) {
 
 void WatchInbox::push(const std::shared_ptr<const WatchEvents>& events, Revision to) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     bytes_ += events->memory_bytes();
     if (bytes_ > bytes_max_) {
       mark<"mvcc.watch_inbox_full">();
@@ -52,7 +52,7 @@ void WatchInbox::push(const std::shared_ptr<const WatchEvents>& events, Revision
 void WatchInbox::skip_to(Revision to) {
   mark<"mvcc.watch_across_snapshot">();
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     drop_queue();
     missed_to_ = to;
     if (std::exchange(awake_, true)) return;
@@ -70,7 +70,7 @@ WatchFeed::WatchFeed(std::shared_ptr<Store> store, env::Metrics& metrics)
 
 void WatchFeed::publish(Revision revision, const std::vector<Change>& changes) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (inboxes_.empty()) {
       published_ = revision;
       gathered_ = nullptr;
@@ -84,37 +84,37 @@ void WatchFeed::publish(Revision revision, const std::vector<Change>& changes) {
 void WatchFeed::flush() {
   if (gathered_ == nullptr) return;
   const std::shared_ptr<const WatchEvents> events = std::exchange(gathered_, nullptr);  // shared by the hubs
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   published_ = events->revisions().back().revision;
   for (const auto& inbox : inboxes_) inbox->push(events, published_);
 }
 
 void WatchFeed::restore(std::shared_ptr<Store> store) {
   gathered_ = nullptr;
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   store_ = std::move(store);
   published_ = store_->current_revision();
   for (const auto& inbox : inboxes_) inbox->skip_to(published_);
 }
 
 void WatchFeed::close() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   store_ = nullptr;
 }
 
 std::shared_ptr<Store> WatchFeed::store() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return store_;
 }
 
 Revision WatchFeed::subscribe(std::shared_ptr<WatchInbox> inbox) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   inboxes_.push_back(std::move(inbox));
   return published_;
 }
 
 void WatchFeed::unsubscribe(const std::shared_ptr<WatchInbox>& inbox) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   std::erase(inboxes_, inbox);
 }
 

@@ -9,10 +9,10 @@
 #include <deque>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <vector>
 
+#include "base/mutex.h"
 #include "env/metrics.h"
 #include "mvcc/store.h"
 #include "mvcc/watch_events.h"
@@ -39,16 +39,16 @@ class WatchInbox {
   friend class WatchFeed;
   void push(const std::shared_ptr<const WatchEvents>& events, Revision to);
   void skip_to(Revision to);
-  void drop_queue();
+  void drop_queue() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const size_t bytes_max_;
   const std::function<void()> wake_;
   env::Gauge& pending_events_;
-  std::mutex mutex_;                                      // guards the members below
-  std::deque<std::shared_ptr<const WatchEvents>> queue_;  // shared with the other hubs
-  size_t bytes_ = 0;
-  std::optional<Revision> missed_to_;
-  bool awake_ = false;  // the hub was woken and hasn't found the queue empty since
+  Mutex mutex_;
+  std::deque<std::shared_ptr<const WatchEvents>> queue_ ABSL_GUARDED_BY(mutex_);  // shared with the other hubs
+  size_t bytes_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::optional<Revision> missed_to_ ABSL_GUARDED_BY(mutex_);
+  bool awake_ ABSL_GUARDED_BY(mutex_) = false;  // the hub was woken and hasn't found the queue empty since
 };
 
 // Collects the changes and pushes them to the subscribed hubs.
@@ -83,10 +83,10 @@ class WatchFeed {
   std::shared_ptr<WatchEvents> gathered_;
   const std::shared_ptr<WatchEventsPool> pool_ = std::make_shared<WatchEventsPool>();  // shared with its batches
 
-  mutable std::mutex mutex_;                          // guards the members below
-  std::shared_ptr<Store> store_;                      // shared with readers
-  Revision published_;                                // new subscribers get the changes after this revision
-  std::vector<std::shared_ptr<WatchInbox>> inboxes_;  // shared with their hubs
+  mutable Mutex mutex_;
+  std::shared_ptr<Store> store_ ABSL_GUARDED_BY(mutex_);  // shared with readers
+  Revision published_ ABSL_GUARDED_BY(mutex_);            // new subscribers get the changes after this revision
+  std::vector<std::shared_ptr<WatchInbox>> inboxes_ ABSL_GUARDED_BY(mutex_);  // shared with their hubs
 };
 
 }  // namespace holdfast::mvcc

@@ -10,7 +10,6 @@
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
-#include <mutex>
 #include <optional>
 #include <thread>
 #include <unordered_map>
@@ -18,6 +17,7 @@
 
 #include "base/check.h"
 #include "base/heap.h"
+#include "base/mutex.h"
 
 namespace holdfast::net {
 
@@ -100,36 +100,36 @@ class IoThread::Inbox {
   enum class Wake : uint8_t { no, yes };
 
   Wake put(Task task) {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (closed_) return Wake::no;
     tasks_.push_back(std::move(task));
     return std::exchange(sleeping_, false) ? Wake::yes : Wake::no;
   }
   // Returns false if there are tasks: the loop must not sleep then.
   bool try_sleep() {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     sleeping_ = tasks_.empty() && !closed_;
     return sleeping_;
   }
   void awake() {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     sleeping_ = false;
   }
   void take(std::vector<Task>& batch) {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     tasks_.swap(batch);
   }
   std::vector<Task> close() {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     closed_ = true;
     return std::move(tasks_);
   }
 
  private:
-  std::mutex mutex_;
-  std::vector<Task> tasks_;
-  bool sleeping_ = false;
-  bool closed_ = false;
+  Mutex mutex_;
+  std::vector<Task> tasks_ ABSL_GUARDED_BY(mutex_);
+  bool sleeping_ ABSL_GUARDED_BY(mutex_) = false;
+  bool closed_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 // An indexed binary heap. Every gRPC call with a deadline sets and cancels a timer, so cancelled timers must be removed

@@ -11,7 +11,6 @@
 #include <boost/asio/socket_base.hpp>
 #include <cstring>
 #include <future>
-#include <mutex>
 #include <set>
 #include <utility>
 
@@ -65,7 +64,7 @@ std::string address_of(const StreamProtocol::endpoint& client) {
 }  // namespace
 
 bool ConnectionLimit::acquire(limits::HostId host) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const size_t reserve = max_ / 8;
   const auto found = by_host_.find(host);
   const bool has_many = found != by_host_.end() && found->second > reserve / 2;
@@ -76,7 +75,7 @@ bool ConnectionLimit::acquire(limits::HostId host) {
 }
 
 void ConnectionLimit::release(limits::HostId host) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   --open_;
   if (--by_host_.at(host) == 0) by_host_.erase(host);
 }

@@ -9,7 +9,6 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -17,6 +16,7 @@
 
 #include "absl/status/status.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "limits/memory_budget.h"
 #include "net/io_thread.h"
 #include "net/tls.h"
@@ -38,9 +38,9 @@ class ConnectionLimit {
 
  private:
   const size_t max_;
-  std::mutex mutex_;  // guards what follows
-  size_t open_ = 0;
-  std::map<limits::HostId, size_t> by_host_;
+  Mutex mutex_;
+  size_t open_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::map<limits::HostId, size_t> by_host_ ABSL_GUARDED_BY(mutex_);
 };
 
 class Connection;

@@ -173,7 +173,7 @@ std::vector<TlsFileCache::Stamp> TlsFileCache::stamps() const {
 }
 
 TlsFileCache::Made TlsFileCache::get(absl::FunctionRef<Made()> make) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   // Read before the files, so that a change while they are read is noticed next time.
   std::vector<Stamp> now = stamps();
   if (context_ == nullptr || now != seen_) {
@@ -194,7 +194,7 @@ TlsFileCache::Made TlsFileCache::get(absl::FunctionRef<Made()> make) {
 }
 
 uint64_t TlsFileCache::times_made() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return times_made_;
 }
 

@@ -8,7 +8,6 @@
 #include <sys/types.h>
 
 #include <cstdint>
-#include <mutex>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -16,6 +15,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "base/log.h"
+#include "base/mutex.h"
 
 typedef struct ssl_ctx_st SSL_CTX;
 typedef struct ssl_st SSL;
@@ -72,11 +72,11 @@ class TlsFileCache {
 
   const std::vector<std::string> files_;
   Logger* const log_;
-  mutable std::mutex mutex_;
-  std::vector<Stamp> seen_;
-  std::vector<Stamp> reported_;  // the files that the last warning was about
-  SSL_CTX* context_ = nullptr;
-  uint64_t times_made_ = 0;
+  mutable Mutex mutex_;
+  std::vector<Stamp> seen_ ABSL_GUARDED_BY(mutex_);
+  std::vector<Stamp> reported_ ABSL_GUARDED_BY(mutex_);  // the files that the last warning was about
+  SSL_CTX* context_ ABSL_GUARDED_BY(mutex_) = nullptr;
+  uint64_t times_made_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 
 // Creates self-signed certificates for a server (TLS-06; etcd client/pkg/transport/listener.go SelfCert).

@@ -140,7 +140,7 @@ template <class T>
 T& PrometheusMetrics::series(const std::string& name, const std::string& help, const std::vector<double>& buckets,
                              const env::Labels& labels) {
   constexpr size_t kType = std::is_same_v<T, CounterSeries> ? 0 : std::is_same_v<T, GaugeSeries> ? 1 : 2;
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const auto [found, added] = families_.try_emplace(name, Family{help, kType, buckets, {}});
   Family& family = found->second;
   CHECK(family.type == kType, "metric {} is asked for with two types", name);
@@ -195,7 +195,7 @@ void PrometheusMetrics::print(std::string& out, const std::string& name, const s
 std::string PrometheusMetrics::render() {
   for (const auto& refresh : refreshes_) refresh();
   std::string out;
-  std::lock_guard lock(mutex_);  // keeps new series out; updates continue
+  MutexLock lock(mutex_);  // keeps new series out; updates continue
   for (const auto& [name, family] : families_) {
     out += fmt::format("# HELP {} ", name);
     append_escaped(out, family.help, false);

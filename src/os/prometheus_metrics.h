@@ -11,12 +11,12 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <string>
 #include <string_view>
 #include <variant>
 #include <vector>
 
+#include "base/mutex.h"
 #include "env/clock.h"
 #include "env/metrics.h"
 
@@ -64,8 +64,8 @@ class PrometheusMetrics final : public env::Metrics {
             const env::Labels& labels);
   static void print(std::string& out, const std::string& name, const std::string& labels, const Series& series);
 
-  std::mutex mutex_;
-  std::map<std::string, Family> families_;  // guarded by mutex_; series are never moved or removed
+  Mutex mutex_;
+  std::map<std::string, Family> families_ ABSL_GUARDED_BY(mutex_);  // series are never moved or removed
   std::vector<std::function<void()>> refreshes_;
 };
 

@@ -48,7 +48,7 @@ uint64_t kernel_seed() {
 SystemRandom::SystemRandom() : random_(kernel_seed()) {}
 
 uint64_t SystemRandom::next() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return random_.next();
 }
 

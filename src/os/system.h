@@ -3,10 +3,10 @@
 #pragma once
 
 #include <functional>
-#include <mutex>
 #include <string_view>
 
 #include "base/log.h"
+#include "base/mutex.h"
 #include "base/random.h"
 #include "env/clock.h"
 #include "env/process.h"
@@ -29,8 +29,8 @@ class SystemRandom final : public env::RandomSource {
   uint64_t next() override;
 
  private:
-  std::mutex mutex_;
-  Random random_;  // guarded by mutex_
+  Mutex mutex_;
+  Random random_ ABSL_GUARDED_BY(mutex_);
 };
 
 class SystemSecretRandom final : public env::SecretRandom {

@@ -33,7 +33,7 @@ ThreadExecutor::~ThreadExecutor() { stop(); }
 void ThreadExecutor::stop() {
   CHECK(!running_here(), "executor {} stopped by its own task", name_);
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     stopping_.store(true, std::memory_order_relaxed);
   }
   wake_.notify_one();
@@ -43,7 +43,7 @@ void ThreadExecutor::stop() {
 void ThreadExecutor::post(Task task) {
   bool wake;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (stopping_.load(std::memory_order_relaxed)) return;  // `task` is destroyed after the lock is released
     queue_.push_back(std::move(task));
     wake = !dispatching_ && std::exchange(asleep_, false);
@@ -52,7 +52,7 @@ void ThreadExecutor::post(Task task) {
 }
 
 void ThreadExecutor::dispatch(Task task) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   if (stopping_.load(std::memory_order_relaxed)) return;
   queue_.push_back(std::move(task));
   if (!asleep_ || dispatching_) return;
@@ -74,7 +74,7 @@ env::TimerId ThreadExecutor::post_at(env::Instant when, Task task) {
   bool wake;
   env::TimerId id;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     id = ++last_timer_;
     if (stopping_.load(std::memory_order_relaxed)) return id;
     timers_.emplace(id, std::move(task));
@@ -89,7 +89,7 @@ env::TimerId ThreadExecutor::post_at(env::Instant when, Task task) {
 
 void ThreadExecutor::cancel(env::TimerId id) {
   Task dropped;
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const auto it = timers_.find(id);
   if (it == timers_.end()) return;
   std::swap(dropped, it->second);
@@ -97,7 +97,6 @@ void ThreadExecutor::cancel(env::TimerId id) {
   forget_cancelled_deadlines();
 }
 
-// Requires mutex_.
 void ThreadExecutor::forget_cancelled_deadlines() {
   if (deadlines_.size() < kSweepDeadlines || deadlines_.size() < 2 * timers_.size()) return;
   std::erase_if(deadlines_, [this](const Deadline& d) { return !timers_.contains(d.id); });
@@ -112,7 +111,7 @@ void ThreadExecutor::run() {
   std::vector<Task> batch;
   for (;;) {
     {
-      std::unique_lock lock(mutex_);
+      MutexLock lock(mutex_);
       if (!wait_for_work(lock, batch)) break;
     }
     run_batch(batch);
@@ -122,7 +121,7 @@ void ThreadExecutor::run() {
 }
 
 // Returns false when stopping. Otherwise `batch` holds the queued tasks, or is empty if a timer may be due.
-bool ThreadExecutor::wait_for_work(std::unique_lock<std::mutex>& lock, std::vector<Task>& batch) {
+bool ThreadExecutor::wait_for_work(MutexLock& lock, std::vector<Task>& batch) {
   for (;;) {
     if (stopping_.load(std::memory_order_relaxed)) return false;
     if (!queue_.empty()) {
@@ -139,7 +138,7 @@ bool ThreadExecutor::wait_for_work(std::unique_lock<std::mutex>& lock, std::vect
       wake_.wait_for(lock, left);
     }
     asleep_ = false;
-    wake_.wait(lock, [this] { return !dispatching_; });
+    while (dispatching_) wake_.wait(lock);
   }
 }
 
@@ -162,7 +161,7 @@ void ThreadExecutor::run_due_timers() {
   for (;;) {
     Task task;
     {
-      std::lock_guard lock(mutex_);
+      MutexLock lock(mutex_);
       if (deadlines_.empty()) return;
       if (newest == 0) {
         now = clock_.now();
@@ -188,7 +187,7 @@ void ThreadExecutor::destroy_leftovers() {
   std::vector<Task> queue;
   absl::flat_hash_map<env::TimerId, Task> timers;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     queue.swap(queue_);
     timers.swap(timers_);
     deadlines_.clear();

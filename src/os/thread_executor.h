@@ -12,14 +12,13 @@
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <cstdint>
-#include <mutex>
 #include <string>
 #include <thread>
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "base/mutex.h"
 #include "env/executor.h"
 
 namespace holdfast::os {
@@ -55,25 +54,25 @@ class ThreadExecutor final : public env::Executor {
   };
 
   void run();
-  bool wait_for_work(std::unique_lock<std::mutex>& lock, std::vector<Task>& batch);
+  bool wait_for_work(MutexLock& lock, std::vector<Task>& batch) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void run_batch(std::vector<Task>& batch);
   void run_due_timers();
-  void forget_cancelled_deadlines();
+  void forget_cancelled_deadlines() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void destroy_leftovers();
 
   const env::Clock& clock_;
   const std::string name_;
 
-  std::mutex mutex_;
-  std::condition_variable wake_;
-  bool asleep_ = false;                             // guarded by mutex_
-  bool dispatching_ = false;                        // guarded by mutex_; another thread runs the tasks
-  std::vector<Task> dispatched_;                    // the batch of that thread
-  std::atomic<bool> stopping_{false};               // written under mutex_; read without it between tasks
-  std::vector<Task> queue_;                         // guarded by mutex_
-  std::vector<Deadline> deadlines_;                 // guarded by mutex_; a heap; may contain cancelled ids
-  absl::flat_hash_map<env::TimerId, Task> timers_;  // guarded by mutex_; neither started nor cancelled
-  env::TimerId last_timer_ = 0;                     // guarded by mutex_
+  Mutex mutex_;
+  CondVar wake_;
+  bool asleep_ ABSL_GUARDED_BY(mutex_) = false;
+  bool dispatching_ ABSL_GUARDED_BY(mutex_) = false;  // another thread runs the tasks
+  std::vector<Task> dispatched_;                      // the batch of that thread
+  std::atomic<bool> stopping_{false};                 // written under mutex_; read without it between tasks
+  std::vector<Task> queue_ ABSL_GUARDED_BY(mutex_);
+  std::vector<Deadline> deadlines_ ABSL_GUARDED_BY(mutex_);                 // a heap; may contain cancelled ids
+  absl::flat_hash_map<env::TimerId, Task> timers_ ABSL_GUARDED_BY(mutex_);  // neither started nor cancelled
+  env::TimerId last_timer_ ABSL_GUARDED_BY(mutex_) = 0;
 
   std::thread thread_;
 };

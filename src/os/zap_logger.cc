@@ -253,7 +253,7 @@ ZapLogger::ZapLogger(ZapLoggerOptions options, std::vector<std::unique_ptr<LogOu
 
 ZapLogger::~ZapLogger() {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     stopping_ = true;
   }
   has_lines_.notify_one();
@@ -317,7 +317,7 @@ std::string ZapLogger::encode(LogLevel level, std::string_view message, const st
 void ZapLogger::append(std::string line) {
   bool wake = false;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (pending_.size() + line.size() > kPendingBytesMax) {
       ++dropped_lines_;
       return;
@@ -330,9 +330,9 @@ void ZapLogger::append(std::string line) {
 }
 
 void ZapLogger::flush() {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   const uint64_t goal = appended_;
-  has_written_.wait_for(lock, kFlushTimeout, [&] { return written_ >= goal; });
+  has_written_.wait_for(lock, kFlushTimeout, [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return written_ >= goal; });
 }
 
 namespace {
@@ -344,15 +344,15 @@ std::string_view last_lines(std::string_view lines, size_t bytes_max) {
 }  // namespace
 
 std::string ZapLogger::tail() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return std::string(last_lines(tail_, kTailBytes));
 }
 
 void ZapLogger::run() {
   std::string batch;
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   while (true) {
-    has_lines_.wait(lock, [&] { return !pending_.empty() || stopping_; });
+    while (pending_.empty() && !stopping_) has_lines_.wait(lock);
     if (pending_.empty()) return;
     batch.swap(pending_);
     const size_t size = batch.size();

@@ -13,10 +13,8 @@
 
 #include <array>
 #include <atomic>
-#include <condition_variable>
 #include <cstdint>
 #include <memory>
-#include <mutex>
 #include <string>
 #include <string_view>
 #include <thread>
@@ -24,6 +22,7 @@
 
 #include "absl/status/statusor.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "env/clock.h"
 
 namespace holdfast::os {
@@ -107,15 +106,15 @@ class ZapLogger final : public Logger {
   const std::vector<std::unique_ptr<LogOutput>> outputs_;  // used by thread_ only
   const std::unique_ptr<std::array<SampleSlot, kSampleSlots>> samples_;
 
-  std::mutex mutex_;
-  std::condition_variable has_lines_;
-  std::condition_variable has_written_;
-  std::string pending_;         // the buffer; guarded by mutex_
-  std::string tail_;            // up to twice kTailBytes; guarded by mutex_
-  uint64_t appended_ = 0;       // total bytes; guarded by mutex_
-  uint64_t written_ = 0;        // total bytes; guarded by mutex_
-  uint64_t dropped_lines_ = 0;  // not yet reported; guarded by mutex_
-  bool stopping_ = false;       // guarded by mutex_
+  Mutex mutex_;
+  CondVar has_lines_;
+  CondVar has_written_;
+  std::string pending_ ABSL_GUARDED_BY(mutex_);         // the buffer
+  std::string tail_ ABSL_GUARDED_BY(mutex_);            // up to twice kTailBytes
+  uint64_t appended_ ABSL_GUARDED_BY(mutex_) = 0;       // total bytes
+  uint64_t written_ ABSL_GUARDED_BY(mutex_) = 0;        // total bytes
+  uint64_t dropped_lines_ ABSL_GUARDED_BY(mutex_) = 0;  // not yet reported
+  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
 
   std::thread thread_;
 };

@@ -85,7 +85,7 @@ std::string RaftTransport::series_name(MemberId from) const {
 
 void RaftTransport::add(MemberId id, const std::vector<std::string>& urls) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     auto& standing = standings_[id];
     if (!standing) standing = std::make_unique<Standing>(*world_, id);
   }
@@ -97,7 +97,7 @@ void RaftTransport::add_now(MemberId id, const std::vector<std::string>& urls) {
   remotes_.erase(id);
   Standing* standing = nullptr;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     standing = standings_.at(id).get();
   }
   parts_.log.info("starting remote peer", {{"remote-peer-id", id}});
@@ -128,7 +128,7 @@ void RaftTransport::remove_now(MemberId id) {
                     {{"local-member-id", self_.member}, {"removed-remote-peer-id", id}});
     return;
   }
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   standings_.at(id)->status.forget();
   parts_.log.info("removed remote peer", {{"local-member-id", self_.member}, {"removed-remote-peer-id", id}});
 }
@@ -151,7 +151,7 @@ void RaftTransport::update(MemberId id, const std::vector<std::string>& urls) {
 }
 
 env::Instant RaftTransport::active_since(MemberId id) const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const auto found = standings_.find(id);
   return found == standings_.end() ? env::Instant{} : found->second->status.active_since();
 }

@@ -5,11 +5,11 @@
 
 #include <map>
 #include <memory>
-#include <mutex>
 #include <set>
 #include <string>
 #include <vector>
 
+#include "base/mutex.h"
 #include "consensus/peers.h"
 #include "peer/peer.h"
 #include "peer/transport_environment.h"
@@ -66,8 +66,8 @@ class RaftTransport final : public consensus::Peers {
   Identity self_;
   std::unique_ptr<TransportEnvironment> world_;
 
-  mutable std::mutex mutex_;  // guards standings_; the entries are atomic
-  std::map<MemberId, std::unique_ptr<Standing>> standings_;
+  mutable Mutex mutex_;  // the entries are atomic
+  std::map<MemberId, std::unique_ptr<Standing>> standings_ ABSL_GUARDED_BY(mutex_);
 
   // Used on the I/O thread only:
   std::map<MemberId, std::unique_ptr<Peer>> peers_;

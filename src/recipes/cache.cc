@@ -4,11 +4,11 @@
 #include <deque>
 #include <list>
 #include <map>
-#include <shared_mutex>
 #include <utility>
 #include <vector>
 
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "client/client_core.h"
 #include "client/response_queue.h"
 
@@ -48,7 +48,7 @@ class CachedKeys {
   };
 
   void load(pb::RangeResponse& all) {
-    const std::lock_guard lock(mutex_);
+    const WriteLock lock(mutex_);
     keys_.clear();
     history_.clear();
     for (mvccpb::KeyValue& kv : *all.mutable_kvs()) keys_[kv.key()].Swap(&kv);
@@ -58,7 +58,7 @@ class CachedKeys {
 
   // Returns false, and changes nothing, if the events aren't newer than the keys (CCH-06).
   bool apply(pb::WatchResponse& response) {
-    const std::lock_guard lock(mutex_);
+    const WriteLock lock(mutex_);
     if (response.events().empty()) {
       if (response.header().revision() > header_.revision()) header_ = response.header();
       return true;
@@ -77,12 +77,12 @@ class CachedKeys {
   }
 
   void trim(size_t most) {
-    const std::lock_guard lock(mutex_);
+    const WriteLock lock(mutex_);
     for (; history_.size() > most; history_.pop_front()) oldest_ = history_.front().revision;
   }
 
   absl::StatusOr<pb::RangeResponse> read(const pb::RangeRequest& request) const {
-    const std::shared_lock lock(mutex_);
+    const ReadLock lock(mutex_);
     const int64_t revision = request.revision() > 0 ? request.revision() : header_.revision();
     if (revision > header_.revision()) return error(EtcdError::future_rev);
     if (revision < oldest_) return error(EtcdError::compacted);
@@ -104,17 +104,19 @@ class CachedKeys {
   }
 
   int64_t revision() const {
-    const std::shared_lock lock(mutex_);
+    const ReadLock lock(mutex_);
     return header_.revision();
   }
-  const pb::ResponseHeader& header() const { return header_; }
+
+  // The next four are for the writer's thread, which needs no lock to read.
+  const pb::ResponseHeader& header() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return header_; }
   // The history has all changes after this revision.
-  int64_t oldest() const { return oldest_; }
-  std::deque<Change>::const_iterator changes_from(int64_t revision) const {
+  int64_t oldest() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return oldest_; }
+  std::deque<Change>::const_iterator changes_from(int64_t revision) const ABSL_NO_THREAD_SAFETY_ANALYSIS {
     return std::partition_point(history_.begin(), history_.end(),
                                 [&](const Change& change) { return change.revision < revision; });
   }
-  std::deque<Change>::const_iterator changes_end() const { return history_.end(); }
+  std::deque<Change>::const_iterator changes_end() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return history_.end(); }
 
  private:
   static void add(const pb::RangeRequest& request, const mvccpb::KeyValue& kv, pb::RangeResponse& response) {
@@ -125,11 +127,11 @@ class CachedKeys {
     if (request.keys_only()) copy.clear_value();
   }
 
-  mutable std::shared_mutex mutex_;
-  std::map<std::string, mvccpb::KeyValue> keys_;
-  std::deque<Change> history_;
-  pb::ResponseHeader header_;
-  int64_t oldest_ = 0;
+  mutable FairSharedMutex mutex_;
+  std::map<std::string, mvccpb::KeyValue> keys_ ABSL_GUARDED_BY(mutex_);
+  std::deque<Change> history_ ABSL_GUARDED_BY(mutex_);
+  pb::ResponseHeader header_ ABSL_GUARDED_BY(mutex_);
+  int64_t oldest_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 
 // Feeds the keys from the server, and the watches from the keys. The const methods are thread-safe; all others run on

@@ -44,7 +44,7 @@ absl::StatusOr<Kubernetes::Written> Kubernetes::write(const std::string& key, in
   const auto response = client_.call(client::Txn()
                                          .when(client::mod_revision_of(key) == expected_revision)
                                          .then(std::move(operation))
-                                         .otherwise(op::get(key))
+                                         .otherwise(client::op::get(key))
                                          .request(),
                                      options);
   if (!response.ok()) return response.status();
@@ -57,12 +57,12 @@ absl::StatusOr<Kubernetes::Written> Kubernetes::write(const std::string& key, in
 absl::StatusOr<Kubernetes::Written> Kubernetes::put(const std::string& key, const std::string& value,
                                                     int64_t expected_revision, int64_t lease,
                                                     const client::CallOptions& options) {
-  return write(key, expected_revision, op::put(key, value, lease), options);
+  return write(key, expected_revision, client::op::put(key, value, lease), options);
 }
 
 absl::StatusOr<Kubernetes::Written> Kubernetes::erase(const std::string& key, int64_t expected_revision,
                                                       const client::CallOptions& options) {
-  return write(key, expected_revision, op::erase(key), options);
+  return write(key, expected_revision, client::op::erase(key), options);
 }
 
 }  // namespace holdfast::recipes

@@ -28,7 +28,7 @@ absl::StatusOr<int64_t> create_unique_key(client::Client& client, const std::str
                                           int64_t lease, const Deadline& deadline, std::string& key) {
   while (true) {
     key = fmt::format("{}/{}", prefix, client.core().transport->executor().clock().unix_nanoseconds());
-    auto revision = create_key(client, op::put(key, value, lease), deadline.left());
+    auto revision = create_key(client, client::op::put(key, value, lease), deadline.left());
     if (!absl::IsAlreadyExists(revision.status())) return revision;
   }
 }
@@ -85,12 +85,12 @@ absl::StatusOr<std::string> take_first(client::Client& client, const pb::RangeRe
 // ---- Barriers
 
 absl::Status Barrier::hold(const client::CallOptions& options) {
-  return create_key(client_, op::put(key_, ""), options).status();
+  return create_key(client_, client::op::put(key_, ""), options).status();
 }
 
 absl::Status Barrier::wait(const client::CallOptions& options) {
   const Deadline deadline(client_, options);
-  pb::RangeRequest request = op::get(key_).request_range();
+  pb::RangeRequest request = client::op::get(key_).request_range();
   request.set_range_end(key_ + '\0');  // a single key could be answered by leasing, with an old revision
   while (true) {
     const auto found = client_.call(request, deadline.left());
@@ -113,14 +113,15 @@ absl::Status DoubleBarrier::enter(const client::CallOptions& options) {
 absl::Status DoubleBarrier::wait_until_ready(int64_t revision, const client::CallOptions& options) {
   client::Client& client = session_.client();
   const Deadline deadline(client, options);
-  pb::RangeRequest waiters = op::get_prefix(name_ + "/waiters/").request_range();
+  pb::RangeRequest waiters = client::op::get_prefix(name_ + "/waiters/").request_range();
   waiters.set_revision(revision);
   waiters.set_count_only(true);
   const auto entered = client.call(waiters, options);
   if (!entered.ok()) return entered.status();
   if (entered->count() > count_) return absl::ResourceExhaustedError("too many clients");
   if (entered->count() == count_) return client.put(name_ + "/ready", "", deadline.left()).status();
-  return wait_for_event(client, op::get(name_ + "/ready").request_range(), revision, mvccpb::Event::PUT, deadline);
+  return wait_for_event(client, client::op::get(name_ + "/ready").request_range(), revision, mvccpb::Event::PUT,
+                        deadline);
 }
 
 absl::Status DoubleBarrier::leave(const client::CallOptions& options) {
@@ -128,7 +129,8 @@ absl::Status DoubleBarrier::leave(const client::CallOptions& options) {
   client::Client& client = session_.client();
   const Deadline deadline(client, options);
   // All have entered, so their watches have the event of "ready" even if the key is gone.
-  const auto left = client.call(client::Txn().then(op::erase(key_), op::erase(name_ + "/ready")).request(), options);
+  const auto left =
+      client.call(client::Txn().then(client::op::erase(key_), client::op::erase(name_ + "/ready")).request(), options);
   if (!left.ok()) return left.status();
   absl::Status status = wait_for_older(client, name_ + "/waiters/", left->header().revision(), deadline.left());
   if (status.ok()) key_.clear();
@@ -150,7 +152,7 @@ absl::Status PriorityQueue::push(const std::string& value, uint16_t priority, co
   const Deadline deadline(client_, options);
   const std::string level = fmt::format("{}/{:05}", name_, priority);
   const std::string guard = "__" + level;  // each push changes it
-  pb::RangeRequest last = op::get_prefix(level + "/").request_range();
+  pb::RangeRequest last = client::op::get_prefix(level + "/").request_range();
   last.set_sort_order(pb::RangeRequest::DESCEND);
   last.set_limit(1);
   while (true) {
@@ -163,16 +165,17 @@ absl::Status PriorityQueue::push(const std::string& value, uint16_t priority, co
         return failed_precondition(fmt::format("the key \"{}\" doesn't belong to the queue", found->kvs(0).key()));
       ++number;
     }
-    const client::Txn txn = client::Txn()
-                                .when(client::mod_revision_of(guard) < found->header().revision() + 1)
-                                .then(op::put(guard, ""), op::put(fmt::format("{}/{:016}", level, number), value));
+    const client::Txn txn =
+        client::Txn()
+            .when(client::mod_revision_of(guard) < found->header().revision() + 1)
+            .then(client::op::put(guard, ""), client::op::put(fmt::format("{}/{:016}", level, number), value));
     const auto pushed = client_.call(txn.request(), deadline.left());
     if (!pushed.ok() || pushed->succeeded()) return pushed.status();
   }
 }
 
 absl::StatusOr<std::string> PriorityQueue::pop(const client::CallOptions& options) {
-  pb::RangeRequest first = op::get_prefix(name_ + "/").request_range();
+  pb::RangeRequest first = client::op::get_prefix(name_ + "/").request_range();
   first.set_limit(1);
   return take_first(client_, first, options);
 }

@@ -51,11 +51,11 @@ absl::StatusOr<std::optional<pb::TxnResponse>> Stm::commit() {
   for (const auto& [key, read] : reads_) {
     first_revision = std::min(first_revision, read.header_revision);
     if (isolation_ != Isolation::read_committed) txn.when(client::mod_revision_of(key) == read.mod_revision);
-    txn.otherwise(op::get(key));
+    txn.otherwise(client::op::get(key));
   }
   for (const auto& [key, value] : writes_) {
     if (isolation_ == Isolation::serializable_snapshot) txn.when(client::mod_revision_of(key) < first_revision + 1);
-    txn.then(value ? op::put(key, *value) : op::erase(key));
+    txn.then(value ? client::op::put(key, *value) : client::op::erase(key));
   }
   auto response = client_.call(txn.request(), deadline_.left());
   if (!response.ok()) return response.status();

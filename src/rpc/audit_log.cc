@@ -60,7 +60,7 @@ bool AuditLog::is_change(const grpc::MethodInfo& method) {
 }
 
 void AuditLog::accepted(const grpc::Call& call, const std::string& user) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   users_[&call] = user;
 }
 
@@ -78,7 +78,7 @@ void AuditLog::call_handled(const grpc::Call& call, const grpc::CallSummary& sum
 
   std::string user;
   if (change) {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (const auto found = users_.find(&call); found != users_.end()) {
       user = std::move(found->second);
       users_.erase(found);
@@ -109,7 +109,7 @@ void AuditLog::record(const grpc::Call& call, const std::string& user, absl::Sta
 }
 
 void AuditLog::append(std::string line) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   if (pending_.size() + line.size() > kPendingBytesMax) {
     ++dropped_;
     return;
@@ -123,7 +123,7 @@ void AuditLog::append(std::string line) {
 void AuditLog::flush() {
   std::string lines;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     lines.swap(pending_);
     scheduled_ = false;
   }

@@ -9,11 +9,11 @@
 #pragma once
 
 #include <functional>
-#include <mutex>
 #include <optional>
 #include <string>
 
 #include "absl/container/flat_hash_map.h"
+#include "base/mutex.h"
 #include "env/clock.h"
 #include "env/executor.h"
 #include "grpc/grpc_server.h"
@@ -59,12 +59,12 @@ class AuditLog final : public grpc::GrpcObserver {
   grpc::GrpcObserver* next_ = nullptr;
   UserOf user_of_;
 
-  std::mutex mutex_;
-  // All guarded by mutex_.
-  absl::flat_hash_map<const grpc::Call*, std::string> users_;  // of accepted calls that change something
-  std::string pending_;
-  size_t dropped_ = 0;  // lines, not yet reported
-  bool scheduled_ = false;
+  Mutex mutex_;
+  absl::flat_hash_map<const grpc::Call*, std::string> users_
+      ABSL_GUARDED_BY(mutex_);  // of accepted calls that change something
+  std::string pending_ ABSL_GUARDED_BY(mutex_);
+  size_t dropped_ ABSL_GUARDED_BY(mutex_) = 0;  // lines, not yet reported
+  bool scheduled_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace holdfast::rpc

@@ -28,7 +28,7 @@ ClientVersions::Series* ClientVersions::find(std::string_view version) const {
 }
 
 ClientVersions::Series* ClientVersions::add(std::string_view version) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (Series* series = find(version)) return series;
   for (size_t i = 0; i < series_.size(); ++i) {
     if (series_[i].load(std::memory_order_relaxed) != nullptr) continue;

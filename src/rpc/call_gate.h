@@ -7,7 +7,6 @@
 #include <array>
 #include <atomic>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -15,6 +14,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "api/call.h"
+#include "base/mutex.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "env/metrics.h"
@@ -53,7 +53,7 @@ class ClientVersions {
   const std::string type_;
   // Filled from the front. A slot never changes once it is set.
   std::array<std::atomic<Series*>, kClientVersionsMax> series_{};
-  std::mutex mutex_;  // locked to add a series
+  Mutex mutex_;  // locked to add a series
 };
 
 // Same result as Go's utf8.ValidString.

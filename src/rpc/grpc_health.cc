@@ -12,7 +12,7 @@ namespace holdfast::rpc {
 
 namespace {
 
-namespace health_pb = grpc::health::v1;
+namespace health_pb = ::grpc::health::v1;
 
 std::string health_response(health_pb::HealthCheckResponse::ServingStatus status) {
   health_pb::HealthCheckResponse response;
@@ -59,12 +59,12 @@ std::unique_ptr<grpc::StreamSession> open_watch(const Rpc& rpc, grpc::StreamCall
 }  // namespace
 
 GrpcHealth::Serving GrpcHealth::serving() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return serving_;
 }
 
 void GrpcHealth::set(Serving serving) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (serving == serving_) return;
   serving_ = serving;
   for (const auto& [id, call] : watchers_)
@@ -72,7 +72,7 @@ void GrpcHealth::set(Serving serving) {
 }
 
 uint64_t GrpcHealth::add(grpc::StreamCallRef call, Service service) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (service == Service::unknown) {
     call->write(health_response(health_pb::HealthCheckResponse::SERVICE_UNKNOWN));
     return 0;
@@ -85,7 +85,7 @@ uint64_t GrpcHealth::add(grpc::StreamCallRef call, Service service) {
 
 void GrpcHealth::remove(uint64_t id) {
   std::map<uint64_t, grpc::StreamCallRef>::node_type removed;  // destroyed after the lock is released
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   removed = watchers_.extract(id);
 }
 

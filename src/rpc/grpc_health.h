@@ -4,8 +4,8 @@
 
 #include <cstdint>
 #include <map>
-#include <mutex>
 
+#include "base/mutex.h"
 #include "grpc/grpc_call.h"
 
 namespace holdfast::rpc {
@@ -26,10 +26,10 @@ class GrpcHealth {
   void remove(uint64_t id);
 
  private:
-  mutable std::mutex mutex_;
-  Serving serving_ = Serving::yes;
-  uint64_t last_id_ = 0;
-  std::map<uint64_t, grpc::StreamCallRef> watchers_;
+  mutable Mutex mutex_;
+  Serving serving_ ABSL_GUARDED_BY(mutex_) = Serving::yes;
+  uint64_t last_id_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::map<uint64_t, grpc::StreamCallRef> watchers_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::rpc

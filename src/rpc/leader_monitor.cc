@@ -1,9 +1,9 @@
 #include "rpc/leader_monitor.h"
 
 #include <map>
-#include <mutex>
 
 #include "base/errors.h"
+#include "base/mutex.h"
 
 namespace holdfast::rpc {
 
@@ -23,19 +23,19 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
   }
 
   uint64_t add(grpc::StreamCallRef call) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     calls_.emplace(++last_id_, std::move(call));
     return last_id_;
   }
 
   void remove(uint64_t id) {
     std::map<uint64_t, grpc::StreamCallRef>::node_type removed;  // destroyed after the lock is released
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     removed = calls_.extract(id);
   }
 
   void stop() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     stopped_ = true;
   }
 
@@ -44,7 +44,7 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
     std::map<uint64_t, grpc::StreamCallRef> lost;
     {
       // The lock is held while member_ is used, so that nothing uses it after stop() has returned.
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       if (stopped_) return;
       looks_without_leader_ = member_.leader() ? 0 : looks_without_leader_ + 1;
       if (looks_without_leader_ >= kLooksWithoutLeaderMax) lost.swap(calls_);
@@ -60,10 +60,10 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
   env::Executor& executor_;
   const env::Duration interval_;
   int looks_without_leader_ = 0;  // used on the executor only
-  std::mutex mutex_;
-  bool stopped_ = false;
-  uint64_t last_id_ = 0;
-  std::map<uint64_t, grpc::StreamCallRef> calls_;
+  Mutex mutex_;
+  bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
+  uint64_t last_id_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::map<uint64_t, grpc::StreamCallRef> calls_ ABSL_GUARDED_BY(mutex_);
 };
 
 LeaderMonitor::LeaderMonitor(const consensus::MemberInfo& member, env::Executor& executor,

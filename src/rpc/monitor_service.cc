@@ -172,7 +172,7 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
 
 // Returns the last answers unless they are old, and asks again. So a member that doesn't answer delays no call.
 MonitorService::Contacts MonitorService::contacts() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const env::Duration age = contacts_ ? parts_.first_thread.now() - contacts_->time : env::Duration::max();
   if (age >= kContactInterval && !std::exchange(asking_, true)) {
     const consensus::MemberInfo& self = parts_.member;
@@ -182,7 +182,7 @@ MonitorService::Contacts MonitorService::contacts() {
       if (id != self.member_id()) others.push_back(member);
     startup::VersionSurvey{parts_.first_thread, &parts_.remote, parts_.log, kContactTimeout, LogLevel::debug}.ask(
         others, [this, committed = self.committed()](startup::MemberVersions answers) {
-          const std::lock_guard answered(mutex_);
+          const MutexLock answered(mutex_);
           contacts_ = {parts_.first_thread.now(), std::move(answers), committed};
           asking_ = false;
         });

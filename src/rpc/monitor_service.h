@@ -7,11 +7,11 @@
 
 #include <atomic>
 #include <functional>
-#include <mutex>
 #include <optional>
 
 #include "apply/guarded_lessor.h"
 #include "auth/permissions.h"
+#include "base/mutex.h"
 #include "consensus/member_info.h"
 #include "env/metrics.h"
 #include "rpc/rpc.h"
@@ -65,9 +65,9 @@ class MonitorService {
   const Parts parts_;
   std::atomic<int> inspections_{0};  // running or waiting
 
-  std::mutex mutex_;  // guards what follows
-  std::optional<Contacts> contacts_;
-  bool asking_ = false;
+  Mutex mutex_;
+  std::optional<Contacts> contacts_ ABSL_GUARDED_BY(mutex_);
+  bool asking_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 // Writes a report as the metrics holdfast_prefix_* and holdfast_client_*. Names come and go, so `metrics` must be a new

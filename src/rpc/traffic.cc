@@ -283,7 +283,7 @@ void Traffic::collect(size_t index) {
 }
 
 void Traffic::merge(Shard& shard) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   for (const ThreadTable::Slot& slot : shard.clients.slots()) round_.add(slot.counts);
   for (const auto& [from, to] : {std::pair(&shard.prefixes, &prefixes_), std::pair(&shard.clients, &clients_)}) {
     for (ThreadTable::Slot& slot : from->slots()) {
@@ -320,7 +320,7 @@ Traffic::Entry& Traffic::entry_for(Table& table, std::string_view name, uint64_t
 }
 
 void Traffic::finish_round(env::Instant now) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (history_.size() == kHistorySeconds) history_.pop_front();
   history_.push_back({.end = now,
                       .duration = now - round_start_,
@@ -358,7 +358,7 @@ std::vector<Traffic::Row> Traffic::rows_of(const Table& table) {
 }
 
 Traffic::Report Traffic::report() const {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   Report report{std::max(round_start_ - previous_start_, kRoundInterval), rows_of(prefixes_), rows_of(clients_)};
   lock.unlock();
   for (std::vector<Row>* rows : {&report.prefixes, &report.clients})
@@ -368,7 +368,7 @@ Traffic::Report Traffic::report() const {
 }
 
 std::vector<Traffic::Sample> Traffic::history() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return {history_.begin(), history_.end()};
 }
 

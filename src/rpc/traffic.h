@@ -13,12 +13,12 @@
 #include <deque>
 #include <functional>
 #include <map>
-#include <mutex>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "base/mutex.h"
 #include "env/executor.h"
 
 namespace holdfast::rpc {
@@ -137,11 +137,12 @@ class Traffic {
   std::vector<Shard> shards_;
   Survey survey_;
 
-  mutable std::mutex mutex_;  // guards what follows
-  Table prefixes_, clients_;
-  RequestCounts round_;  // all requests of the running round
-  env::Instant round_start_, current_start_, previous_start_;
-  std::deque<Sample> history_;
+  mutable Mutex mutex_;
+  Table prefixes_ ABSL_GUARDED_BY(mutex_), clients_ ABSL_GUARDED_BY(mutex_);
+  RequestCounts round_ ABSL_GUARDED_BY(mutex_);  // all requests of the running round
+  env::Instant round_start_ ABSL_GUARDED_BY(mutex_), current_start_ ABSL_GUARDED_BY(mutex_),
+      previous_start_ ABSL_GUARDED_BY(mutex_);
+  std::deque<Sample> history_ ABSL_GUARDED_BY(mutex_);
 };
 
 // Returns the key of a serialized request that has it in field 1, or nothing. For statistics: it reads only the first

@@ -209,12 +209,12 @@ std::unique_ptr<WatchRequests> WatchService::open(env::Executor& executor, Watch
 }
 
 env::Duration WatchService::jitter() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return env::Duration(random_.below(static_cast<uint64_t>(options_.progress_interval.count()) / 10));
 }
 
 std::shared_ptr<mvcc::WatchHub> WatchService::hub(env::Executor& executor) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   std::shared_ptr<mvcc::WatchHub>& hub = hubs_[&executor];  // shared by its streams
   if (hub == nullptr) {
     mvcc::WatchHub::Options options;

@@ -5,11 +5,11 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 
 #include "absl/status/statusor.h"
 #include "api/services.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "base/random.h"
 #include "env/clock.h"
 #include "env/metrics.h"
@@ -89,9 +89,9 @@ class WatchService {
   const Options options_;
   mvcc::WatchMetrics metrics_;
 
-  std::mutex mutex_;  // guards what follows
-  Random random_;
-  std::map<env::Executor*, std::shared_ptr<mvcc::WatchHub>> hubs_;  // shared by their streams
+  Mutex mutex_;
+  Random random_ ABSL_GUARDED_BY(mutex_);
+  std::map<env::Executor*, std::shared_ptr<mvcc::WatchHub>> hubs_ ABSL_GUARDED_BY(mutex_);  // shared by their streams
 };
 
 }  // namespace holdfast::rpc

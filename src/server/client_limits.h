@@ -7,7 +7,6 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -17,6 +16,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "api/call.h"
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "consensus/request_path.h"
 
 namespace holdfast::server {
@@ -50,7 +50,7 @@ class ClientLimits {
   // Returns nothing if a limit is reached.
   std::optional<Ticket> take(limits::ClientId client) {
     const uint64_t connection = client.connection, host = client.host.number();
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (all_ >= limits_.all || held(connections_, connection) >= limits_.connection ||
         held(hosts_, host) >= limits_.host)
       return std::nullopt;
@@ -71,17 +71,17 @@ class ClientLimits {
     if (--found->second == 0) counts.erase(found);
   }
   void give_back(limits::ClientId client) {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     --all_;
     decrease(connections_, client.connection);
     decrease(hosts_, client.host.number());
   }
 
   const Limits limits_;
-  std::mutex mutex_;  // guards what follows
-  size_t all_ = 0;
-  Counts connections_;
-  Counts hosts_;
+  Mutex mutex_;
+  size_t all_ ABSL_GUARDED_BY(mutex_) = 0;
+  Counts connections_ ABSL_GUARDED_BY(mutex_);
+  Counts hosts_ ABSL_GUARDED_BY(mutex_);
 };
 
 // SharedRuns executes a long operation for clients, such as HashKV. Equal calls share a run: a call joins the next run
@@ -103,7 +103,7 @@ class SharedRuns {
   void join(int64_t key, const consensus::CallContext& context, const limits::Requester& client, Done done) {
     Caller caller{context.reply_on, &client, std::move(done)};
     {
-      std::lock_guard lock(mutex_);
+      MutexLock lock(mutex_);
       auto run = std::find_if(runs_.begin(), runs_.end(), [&](const Run& r) { return r.key == key; });
       if (run == runs_.end()) {
         const limits::HostId host = client.client_id().host;
@@ -133,7 +133,7 @@ class SharedRuns {
     Run run;
     while (run.callers.empty()) {
       {
-        std::lock_guard lock(mutex_);
+        MutexLock lock(mutex_);
         if (runs_.empty()) {
           running_ = false;
           return;
@@ -159,9 +159,9 @@ class SharedRuns {
   }
 
   const Start start_;
-  std::mutex mutex_;      // guards what follows
-  std::deque<Run> runs_;  // not begun yet
-  bool running_ = false;
+  Mutex mutex_;
+  std::deque<Run> runs_ ABSL_GUARDED_BY(mutex_);  // not begun yet
+  bool running_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace holdfast::server

@@ -2,9 +2,9 @@
 
 #include <array>
 #include <atomic>
-#include <mutex>
 
 #include "base/mark.h"
+#include "base/mutex.h"
 #include "limits/fair_queue.h"
 
 namespace holdfast::server {
@@ -17,13 +17,20 @@ struct LongReads::Shared {
   };
 
   // The first worker never takes the longest reads, unless it is the only one.
-  bool serves(size_t worker, Length length) const {
+  bool serves(size_t worker, Length length) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex) {
     return length == Length::medium || worker > 0 || workers.size() == 1;
   }
-  limits::FairQueue<Task>& queue(Length length) { return queues[static_cast<size_t>(length)]; }
+  limits::FairQueue<Task>& queue(Length length) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex) {
+    return queues[static_cast<size_t>(length)];
+  }
+
+  env::Executor& executor(size_t worker) {
+    MutexLock lock(mutex);
+    return *workers[worker].executor;
+  }
 
   Task take(size_t index) {
-    std::lock_guard lock(mutex);
+    MutexLock lock(mutex);
     Worker& worker = workers[index];
     for (int i = 0; i < 2; ++i) {
       const Length length = worker.next;
@@ -38,9 +45,9 @@ struct LongReads::Shared {
 
   std::atomic<size_t> waiting = 0;  // tasks in `queues`
 
-  std::mutex mutex;  // guards what follows
-  std::vector<Worker> workers;
-  std::array<limits::FairQueue<Task>, 2> queues;
+  Mutex mutex;
+  std::vector<Worker> workers ABSL_GUARDED_BY(mutex);
+  std::array<limits::FairQueue<Task>, 2> queues ABSL_GUARDED_BY(mutex);
 };
 
 // Runs one task of the queues on a worker's executor, and then posts the next turn. If the executor stops first, all
@@ -52,7 +59,7 @@ class LongReads::Turn {
   ~Turn() {
     if (shared_ == nullptr) return;
     std::array<limits::FairQueue<Task>, 2> dropped;
-    std::lock_guard lock(shared_->mutex);
+    MutexLock lock(shared_->mutex);
     dropped.swap(shared_->queues);
     shared_->waiting = 0;
   }
@@ -61,7 +68,7 @@ class LongReads::Turn {
     Task task = shared->take(worker_);
     if (!task) return;
     task();
-    shared->workers[worker_].executor->post(Turn(shared, worker_));
+    shared->executor(worker_).post(Turn(shared, worker_));
   }
 
  private:
@@ -83,7 +90,7 @@ LongReads::~LongReads() = default;
 bool LongReads::has_many_waiting(const limits::Requester& client) const {
   if (!has_threads() || shared_->waiting.load(std::memory_order_relaxed) < many_waiting_) return false;
   const limits::ClientId id = client.client_id();
-  std::lock_guard lock(shared_->mutex);
+  MutexLock lock(shared_->mutex);
   return shared_->queue(Length::medium).count(id) + shared_->queue(Length::longest).count(id) >= many_waiting_;
 }
 
@@ -92,7 +99,7 @@ void LongReads::post(Length length, const limits::Requester& client, Task task) 
   env::Executor* idle = nullptr;
   size_t index = 0;
   {
-    std::lock_guard lock(shared_->mutex);
+    MutexLock lock(shared_->mutex);
     shared_->queue(length).push(client.client_id(), std::move(task));
     shared_->waiting.fetch_add(1, std::memory_order_relaxed);
     for (; index < shared_->workers.size(); ++index) {

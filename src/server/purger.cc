@@ -28,7 +28,7 @@ void Purger::run() {
       {options_.snap_dir, {".snap", options_.keep_snaps, wal::Locks::ignored}},
   };
   for (const Target& target : targets) {
-    const absl::StatusOr<size_t> gone = wal::run(files_, log_, target.directory, target.rule);
+    const absl::StatusOr<size_t> gone = wal::purge(files_, log_, target.directory, target.rule);
     if (!gone.ok()) process_.die(message(gone.status()));
   }
 }

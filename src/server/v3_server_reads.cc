@@ -176,7 +176,7 @@ absl::StatusOr<api::Answer> V3Server::encode_in_key_order(mvcc::ReadTxn& txn, co
                                                           limits::StopToken& stop) const {
   std::string out;
   out.reserve(kUsualAnswerBytes);
-  append_header(out, parts_.member, txn.revision());
+  append_header(out, txn.revision());
   const auto read =
       append_pairs(out, txn, request, {.bytes_max = options_.thresholds.answer_copied_bytes, .stop = &stop});
   if (!read.ok()) return read.status();

@@ -67,7 +67,7 @@ class CallTracer::Trace {
         .text("rpc.system.name", "grpc")
         .text("rpc.method", span.name())
         .text("rpc.response.status_code", absl::StatusCodeToString(code))
-        .text("client.address", api::host_of(call.peer().address));
+        .text("client.address", std::string_view(call.peer().address).substr(0, call.peer().address.rfind(':')));
     if (is_server_error(code)) span.mutable_status()->set_code(otlp::Status::STATUS_CODE_ERROR);
     emit(std::move(span), call_id_, parent_id_, call.started_at(), clock_.now());
   }
@@ -163,7 +163,7 @@ std::shared_ptr<CallTracer::Trace> CallTracer::trace_of(const grpc::Call& call) 
   const auto parent = parse_traceparent(call.metadata("traceparent").value_or(""));
   const bool sampled = parent ? parent->sampled : parts_.random.next() % 1'000'000 < samples_per_million_;
   if (!sampled || call.done()) return nullptr;
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   auto& trace = traces_[&call];
   if (!trace) trace = std::make_shared<Trace>(parts_, call, parent);
   return trace;
@@ -185,7 +185,7 @@ std::unique_ptr<grpc::StreamSession> CallTracer::open_stream(const grpc::StreamH
 
 void CallTracer::call_handled(const grpc::Call& call, const grpc::CallSummary& summary) {
   parts_.next.call_handled(call, summary);
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   const auto trace = traces_.extract(&call);
   lock.unlock();
   if (trace) trace.mapped()->end_call(call, summary.code);

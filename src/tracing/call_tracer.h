@@ -4,9 +4,9 @@
 
 #include <cstdint>
 #include <memory>
-#include <mutex>
 
 #include "absl/container/flat_hash_map.h"
+#include "base/mutex.h"
 #include "consensus/proposal_timer.h"
 #include "env/process.h"
 #include "grpc/grpc_server.h"
@@ -47,9 +47,9 @@ class CallTracer final : public grpc::GrpcObserver {
 
   const Parts parts_;
   const uint64_t samples_per_million_;
-  std::mutex mutex_;
-  // Guarded by mutex_. Each trace is shared with its call's handler, and is used on that thread.
-  absl::flat_hash_map<const grpc::Call*, std::shared_ptr<Trace>> traces_;
+  Mutex mutex_;
+  // Each trace is shared with its call's handler, and is used on that thread.
+  absl::flat_hash_map<const grpc::Call*, std::shared_ptr<Trace>> traces_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::tracing

@@ -43,7 +43,7 @@ void SpanExporter::send_periodically() {
 }
 
 void SpanExporter::add(otlp::Span span) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (queue_.size() == kQueuedSpansMax) return dropped_.increment();
   queue_.push_back(std::move(span));
   if (queue_.size() == kBatchSpans) executor_.post([this] { send_batch(); });
@@ -55,7 +55,7 @@ void SpanExporter::send_batch() {
   otlp::ResourceSpans& resource = *request.add_resource_spans();
   otlp::ScopeSpans& batch = *resource.add_scope_spans();
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     for (; !queue_.empty() && batch.spans_size() < kBatchSpans; queue_.pop_front())
       *batch.add_spans() = std::move(queue_.front());
   }
@@ -75,7 +75,7 @@ void SpanExporter::on_sent(const absl::Status& status, int spans) {
   (status.ok() ? exported_ : dropped_).add(spans);
   if (!status.ok() && !failing_) log_.warn("failed to export spans", {{"error", message(status)}});
   failing_ = !status.ok();
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (stopped_ || queue_.size() >= kBatchSpans) executor_.post([this] { send_batch(); });
 }
 

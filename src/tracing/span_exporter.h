@@ -4,10 +4,10 @@
 
 #include <deque>
 #include <memory>
-#include <mutex>
 #include <string>
 
 #include "base/log.h"
+#include "base/mutex.h"
 #include "base/task.h"
 #include "client/async_client.h"
 #include "env/metrics.h"
@@ -43,8 +43,8 @@ class SpanExporter {
   env::Counter& dropped_;
   otlp::Resource resource_;
 
-  std::mutex mutex_;
-  std::deque<otlp::Span> queue_;  // guarded by mutex_
+  Mutex mutex_;
+  std::deque<otlp::Span> queue_ ABSL_GUARDED_BY(mutex_);
 
   // Used on the executor.
   std::unique_ptr<client::AsyncClient> client_;  // null after close()

@@ -90,7 +90,7 @@ absl::Status SegmentPreparer::make() {
 }
 
 absl::Status SegmentPreparer::prepare() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   if (closed_ || prepared_) return absl::OkStatus();
   return make();
 }
@@ -98,12 +98,13 @@ absl::Status SegmentPreparer::prepare() {
 bool SegmentPreparer::ready() const {
   // A locked mutex means that a file is being created. Count that as ready, as another call of prepare() would be
   // useless.
-  std::unique_lock lock(mutex_, std::try_to_lock);
-  return !lock.owns_lock() || prepared_.has_value() || closed_;
+  if (!mutex_.try_lock()) return true;
+  MutexLock lock(mutex_, std::adopt_lock);
+  return prepared_.has_value() || closed_;
 }
 
 absl::StatusOr<SegmentPreparer::Prepared> SegmentPreparer::take() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   if (!prepared_) {
     const absl::Status status = make();
     if (!status.ok()) return status;
@@ -114,7 +115,7 @@ absl::StatusOr<SegmentPreparer::Prepared> SegmentPreparer::take() {
 }
 
 void SegmentPreparer::close() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   closed_ = true;
   if (!prepared_) return;
   files_.remove(prepared_->path).IgnoreError();

@@ -4,7 +4,6 @@
 
 #include <cstdint>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -12,6 +11,7 @@
 
 #include "absl/status/statusor.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "base/types.h"
 #include "env/file_system.h"
 
@@ -71,16 +71,16 @@ class SegmentPreparer {
   void close();
 
  private:
-  absl::Status make();
+  absl::Status make() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   env::FileSystem& files_;
   const std::string directory_;
   const uint64_t segment_bytes_;
 
-  mutable std::mutex mutex_;          // held while a file is created, so that take() waits for it
-  std::optional<Prepared> prepared_;  // guarded by mutex_
-  uint64_t made_ = 0;                 // guarded by mutex_
-  bool closed_ = false;               // guarded by mutex_
+  mutable Mutex mutex_;  // held while a file is created, so that take() waits for it
+  std::optional<Prepared> prepared_ ABSL_GUARDED_BY(mutex_);
+  uint64_t made_ ABSL_GUARDED_BY(mutex_) = 0;
+  bool closed_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace holdfast::wal

@@ -5,7 +5,7 @@
 namespace holdfast::apply {
 namespace {
 
-class Leases : public ApplyTest {
+class Leases : public ApplyTest, protected StateObserver {
  protected:
   void on_changes(Revision, const std::vector<mvcc::Change>& changes) override {
     for (const mvcc::Change& change : changes)
@@ -29,6 +29,7 @@ TEST_F(Leases, Grant) {
 
 // LEA-04, TRP-28
 TEST_F(Leases, RevokeDeletesKeysInOrderInOneRevision) {
+  machine->set_observer(this);
   say("lease_grant { ID: 5 TTL: 60 }");
   for (const char* key : {"m", "a", "z", "b"}) say(std::string("put { key: '") + key + "' lease: 5 }");
   say("put { key: 'b' }");           // detached
@@ -43,6 +44,7 @@ TEST_F(Leases, RevokeDeletesKeysInOrderInOneRevision) {
   // Without keys there is no new revision.
   say("lease_grant { ID: 6 TTL: 60 }");
   expect("lease_revoke { ID: 6 }", "header { revision: 8 }");
+  machine->set_observer(nullptr);
 }
 
 // KV-21

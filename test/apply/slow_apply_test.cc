@@ -42,9 +42,9 @@ TEST_F(SlowApply, IsLoggedWithoutTheValue) {
   slow.took = std::chrono::milliseconds(51);
   expect("put { key: 'a' value: 'secret' }", "header { revision: 3 }");
   EXPECT_EQ(lines.lines,
-            "apply request took too long\n  took \"51.000ms\"\n"
+            "apply request took too long\n  took \"51ms\"\n"
             "  request \"header:<ID:2> put:<key:\\\"a\\\" value_size:6>\"\n  response \"\"\n"
-            "  expected-duration \"50.000ms\"\n  prefix \"\"\n");
+            "  expected-duration \"50ms\"\n  prefix \"\"\n");
 }
 
 TEST_F(SlowApply, LogsFailuresExceptCompactedErrors) {
@@ -53,7 +53,7 @@ TEST_F(SlowApply, LogsFailuresExceptCompactedErrors) {
   EXPECT_EQ(lines.lines, "");
   expect("put { key: 'a' lease: 9 }", "etcdserver: requested lease not found");
   EXPECT_EQ(lines.lines,
-            "failed to apply request\n  took \"0.000ms\"\n"
+            "failed to apply request\n  took \"0s\"\n"
             "  request \"header:<ID:3> put:<key:\\\"a\\\" lease:9>\"\n  response \"\"\n"
             "  error \"etcdserver: requested lease not found\"\n");
 }

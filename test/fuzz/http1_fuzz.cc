@@ -11,7 +11,7 @@ namespace {
 constexpr size_t kHeaderLimit = 512;
 
 std::string parse(std::string_view bytes, size_t step) {
-  http::HttpRequestParser parser(kHeaderLimit);
+  holdfast::http::HttpRequestParser parser(kHeaderLimit);
   std::string out;
   while (!bytes.empty()) {
     std::string_view piece = bytes.substr(0, step);
@@ -19,12 +19,13 @@ std::string parse(std::string_view bytes, size_t step) {
     while (true) {
       const auto event = parser.consume(piece);
       CHECK(parser.buffered_bytes() <= 8 * kHeaderLimit + 4096 + step);
-      if (event == http::HttpRequestParser::Event::need_more) break;
-      if (event == http::HttpRequestParser::Event::failed) return out + "!" + std::to_string(parser.error().status);
-      if (event == http::HttpRequestParser::Event::piece) out += parser.piece();
-      if (event == http::HttpRequestParser::Event::end) out += "\nend\n";
-      if (event != http::HttpRequestParser::Event::head) continue;
-      const http::HttpRequest& request = parser.request();
+      if (event == holdfast::http::HttpRequestParser::Event::need_more) break;
+      if (event == holdfast::http::HttpRequestParser::Event::failed)
+        return out + "!" + std::to_string(parser.error().status);
+      if (event == holdfast::http::HttpRequestParser::Event::piece) out += parser.piece();
+      if (event == holdfast::http::HttpRequestParser::Event::end) out += "\nend\n";
+      if (event != holdfast::http::HttpRequestParser::Event::head) continue;
+      const holdfast::http::HttpRequest& request = parser.request();
       CHECK(!request.method.empty() && !request.target.empty());
       out += "\n" + request.method + " " + request.target + (parser.keep_alive() ? " keep\n" : " close\n");
       for (const auto& [name, value] : request.fields) out += name + ":" + value + "\n";

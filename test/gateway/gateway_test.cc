@@ -79,7 +79,7 @@ struct GatewayTest : testing::Test, rpc::RpcWorld {
   rpc::HttpAnswer post(const std::string& target, const std::string& body, const std::string& fields = kHost) {
     return http_request("POST", target, fields, body);
   }
-  void grant(int64_t id, int64_t ttl) { ASSERT_TRUE(leases.lessor.grant(LeaseId(id), ttl, clock.now()).ok()); }
+  void grant(int64_t id, int64_t ttl) { ASSERT_TRUE(server.leases.lessor.grant(LeaseId(id), ttl, clock.now()).ok()); }
   std::string header(int64_t revision) const {
     return fmt::format(R"("header":{{"cluster_id":"3567","member_id":"2748","revision":"{}","raft_term":"7"}})",
                        revision);

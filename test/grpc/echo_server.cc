@@ -7,7 +7,7 @@
 
 int main(int argc, char** argv) {
   using namespace holdfast::grpc;
-  net::ListenerOptions options;
+  holdfast::net::ListenerOptions options;
   if (argc > 1) options.port = static_cast<uint16_t>(std::atoi(argv[1]));
   EchoServer server(argc > 2 ? static_cast<size_t>(std::atoi(argv[2])) : 1, options);
   if (!server.started.ok()) {

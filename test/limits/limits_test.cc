@@ -39,7 +39,7 @@ TEST(FairQueue, HostsAndThenConnectionsTakeTurns) {
 }
 
 TEST(StopToken, KeepsItsFirstReason) {
-  Fakeconst limits::Requester& client;
+  FakeRequester client;
   StopToken token(client);
   EXPECT_FALSE(token.step());
   client.reason = StopReason::held_back;
@@ -51,7 +51,7 @@ TEST(StopToken, KeepsItsFirstReason) {
 }
 
 TEST(StopToken, IsCancelledOnlyIfTheClientHasGone) {  // KV-15
-  Fakeconst limits::Requester& client;
+  FakeRequester client;
   StopToken brief(client, 10), patient(client);
   EXPECT_FALSE(brief.step(9));
   EXPECT_TRUE(brief.step());

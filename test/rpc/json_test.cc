@@ -258,7 +258,7 @@ TEST(JsonMapping, EveryRouteHasKnownTypes) {
   EXPECT_EQ(gateway.find("/v3/kv/range/"), nullptr);
 }
 
-TEST(gateway::JsonPieces, WritesTheSameTextWhereverTheInputIsCut) {
+TEST(JsonPieces, WritesTheSameTextWhereverTheInputIsCut) {
   const std::string json =
       R"({"header":{"cluster_id":"18446744073709551615"},"succeeded":true,"responses":[{},)"
       R"({"response_range":{"header":{},"kvs":[{"key":"YQ==","lease":"-1"},{"value":")" +
