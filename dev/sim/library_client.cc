@@ -289,9 +289,10 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
 
   void serve_watch(const pb::WatchRequest& request, const absl::StatusOr<auth::Caller>& caller) {
     if (watch_ == nullptr) {
-      watch_ = std::make_shared<WatchStream>(
-          machine(), WatchStream::Client{[this](absl::StatusOr<std::string> response) { send(std::move(response)); },
-                                         [this] { return paused_ || in_flight_ >= window_; }});
+      watch_ = std::make_shared<SlowWatchStream>(
+          machine(),
+          SlowWatchStream::Client{[this](absl::StatusOr<std::string> response) { send(std::move(response)); },
+                                  [this] { return paused_ || in_flight_ >= window_; }});
       window_ = connection_->host.random.chance(1, 2) ? 1 : SIZE_MAX;
     }
     mvcc::WatchHub& hub = watch_->hub();
@@ -328,9 +329,9 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
 
   std::deque<std::string> requests_;
   int token_waits_ = 0;
-  std::shared_ptr<WatchStream> watch_;  // null for other calls
-  size_t in_flight_ = 0;                // watch responses
-  size_t window_ = SIZE_MAX;            // so many of them fill the outbox
+  std::shared_ptr<SlowWatchStream> watch_;  // null for other calls
+  size_t in_flight_ = 0;                    // watch responses
+  size_t window_ = SIZE_MAX;                // so many of them fill the outbox
 };
 
 void SimConnection::fail() {

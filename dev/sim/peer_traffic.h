@@ -58,7 +58,7 @@ class SimRemoteCalls final : public startup::RemoteCluster, public server::Leade
   const std::function<Machine*(const std::string&)> find_url_;
 };
 
-// Sends a snapshot from one machine to another over the simulated network. The sender's background executor reads the
+// Sends a snapshot from one machine to another over the simulated network. The sender's bulk executor reads the
 // body piece by piece; the receiver writes the pieces to its disk and passes the complete file to its member, as
 // peer/snapshots do. Only one piece is in flight at a time.
 //

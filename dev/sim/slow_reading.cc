@@ -39,14 +39,14 @@ void read_slowly(Machine& machine, std::unique_ptr<Pieces> pieces, Responded don
   read_rest(machine, std::move(pieces), {}, draw_read_time(machine), std::move(done));
 }
 
-WatchStream::WatchStream(Machine& machine, Client client)
+SlowWatchStream::SlowWatchStream(Machine& machine, Client client)
     : machine_(machine), client_(std::move(client)), hub_(machine.watch_hub()), stream_(hub().open(*this, {})) {}
 
-WatchStream::~WatchStream() {
+SlowWatchStream::~SlowWatchStream() {
   if (!hub_.expired() && machine_.running()) hub().close(stream_);
 }
 
-void WatchStream::send(std::string head, SharedBytes tail) {
+void SlowWatchStream::send(std::string head, SharedBytes tail) {
   // Only events have a tail. Answers to requests may be sent at any time, and so may the rest of a response.
   CHECK(tail.empty() || in_fragments_ || waiting_bytes() < machine_.thresholds().watch_outbox_bytes,
         "events were sent to a full outbox");
@@ -58,17 +58,17 @@ void WatchStream::send(std::string head, SharedBytes tail) {
   send_pieces(std::move(response));
 }
 
-void WatchStream::send_pieces(std::unique_ptr<Pieces> response) {
+void SlowWatchStream::send_pieces(std::unique_ptr<Pieces> response) {
   queued_bytes_ += response->size();
   queue_.push_back(std::move(response));
   if (queue_.size() == 1) read_first();
 }
 
-size_t WatchStream::waiting_bytes() const {
+size_t SlowWatchStream::waiting_bytes() const {
   return client_.is_full() ? machine_.thresholds().watch_outbox_bytes : queued_bytes_;
 }
 
-void WatchStream::read_first() {
+void SlowWatchStream::read_first() {
   read_slowly(machine_, std::move(queue_.front()), [weak = weak_from_this()](absl::StatusOr<std::string> response) {
     const auto self = weak.lock();
     if (self == nullptr) return;

@@ -1,5 +1,5 @@
 // Simulated clients read large answers as slowly as real connections may: read_slowly() reads one answer piece by
-// piece, and WatchStream does so for the responses of a watch stream, in their order. Use them on machine.rpc().
+// piece, and SlowWatchStream does so for the responses of a watch stream, in their order. Use them on machine.rpc().
 #pragma once
 
 #include <deque>
@@ -25,7 +25,7 @@ void read_slowly(Machine& machine, std::unique_ptr<Pieces> pieces, Responded don
 
 // The member's end of a watch stream, in the machine's hub. Must be owned by a shared_ptr, because its tasks keep weak
 // references. May be destroyed at any time outside its own callbacks, also after the end of the process.
-class WatchStream final : public mvcc::WatchSink, public std::enable_shared_from_this<WatchStream> {
+class SlowWatchStream final : public mvcc::WatchSink, public std::enable_shared_from_this<SlowWatchStream> {
  public:
   struct Client {
     // Gets each response, or the error that ends the stream. Must not call the hub.
@@ -33,8 +33,8 @@ class WatchStream final : public mvcc::WatchSink, public std::enable_shared_from
     // Returns true if the client takes no more for now. It must call on_drained() when that changes.
     std::function<bool()> is_full;
   };
-  WatchStream(Machine& machine, Client client);
-  ~WatchStream() override;
+  SlowWatchStream(Machine& machine, Client client);
+  ~SlowWatchStream() override;
 
   mvcc::WatchHub& hub() { return *hub_.lock(); }
   mvcc::WatchHub::Stream& stream() { return *stream_; }

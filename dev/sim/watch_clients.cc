@@ -149,9 +149,9 @@ class WatchClients::DirectWatch final : public Client {
     unread_ = 0;
     joined_.Clear();
     const size_t windows[] = {1, 4, SIZE_MAX};
-    watch_ = std::make_shared<WatchStream>(
-        machine, WatchStream::Client{[this](const auto& response) { receive(response); },
-                                     [this, window = windows[random_.below(3)]] { return unread_ >= window; }});
+    watch_ = std::make_shared<SlowWatchStream>(
+        machine, SlowWatchStream::Client{[this](const auto& response) { receive(response); },
+                                         [this, window = windows[random_.below(3)]] { return unread_ >= window; }});
     on_machine([this] {
       watch_->hub().create(watch_->stream(), {.key = record_.key,
                                               .end = record_.end,
@@ -164,12 +164,12 @@ class WatchClients::DirectWatch final : public Client {
 
   const bool prompt_ = random_.chance(1, 2);  // notices a compaction at once
   Machine* machine_ = nullptr;
-  uint64_t start_ = 0;                  // the machine's start count
-  std::shared_ptr<WatchStream> watch_;  // null: not connected
-  bool ended_ = false;                  // by the member
-  size_t unread_ = 0;                   // responses
-  etcdserverpb::WatchResponse joined_;  // the fragments of an incomplete response
-  int64_t compacted_ = 0;               // as last seen
+  uint64_t start_ = 0;                      // the machine's start count
+  std::shared_ptr<SlowWatchStream> watch_;  // null: not connected
+  bool ended_ = false;                      // by the member
+  size_t unread_ = 0;                       // responses
+  etcdserverpb::WatchResponse joined_;      // the fragments of an incomplete response
+  int64_t compacted_ = 0;                   // as last seen
 };
 
 // Leaves it to the library to find members and to resume. Only a compaction or a refused token may end the watch.

@@ -133,7 +133,7 @@ class RangePieces final : public Pieces {
     request_.bytes = request_.key = request_.range_end = {};
   }
 
-  // Must be called once, before the transaction continues. Returns false if it was stop.
+  // Must be called once, before the transaction continues. Returns false if it was stopped.
   bool select(limits::StopToken* stop, SelectedPairs& selected);
 
   size_t size() const override { return left_; }

@@ -75,7 +75,7 @@ class BackendSnapshots {
   ~BackendSnapshots();
 
   // Commits everything written so far and opens a snapshot of exactly that state. Must be called on the executor of the
-  // backend's owner, at an entry boundary. `done` runs on the background executor. Errors: `stopped`.
+  // backend's owner, at an entry boundary. `done` runs on the bulk executor. Errors: `stopped`.
   void open(std::shared_ptr<backend::Backend> backend, UniqueFunction<void(absl::StatusOr<Opened>)> done);
 
   // Ends all snapshots. Thread-safe; must be called before the backend is closed. After it returns, nothing reads the
@@ -95,7 +95,7 @@ class BackendSnapshots {
       ABSL_GUARDED_BY(mutex_);  // shared with the bodies; enter() removes expired ones
 };
 
-// SnapshotPieces reads a snapshot for a client in pieces, on the background executor, so that the I/O threads never
+// SnapshotPieces reads a snapshot for a client in pieces, on the bulk executor, so that the I/O threads never
 // block. It also computes the digest that clients check (MNT-08, SNP-05). For one caller, which must wait for each
 // piece before it requests the next. It may be destroyed while a piece is being read.
 class SnapshotPieces {

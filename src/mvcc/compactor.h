@@ -1,4 +1,4 @@
-// Runs compactions one after the other, in small steps on the background executor (KV-28..30; etcd
+// Runs compactions one after the other, in small steps on the bulk executor (KV-28..30; etcd
 // server/storage/mvcc/kvstore_compaction.go). Private to mvcc/.
 //
 // One compaction:
@@ -42,7 +42,7 @@ struct CompactionJob {
   env::Instant requested;
 };
 
-// All methods run on the background executor, with StoreCore's step mutex held.
+// All methods run on the bulk executor, with StoreCore's step mutex held.
 class Compactor {
  public:
   explicit Compactor(StoreCore& core) : core_(core) {}

@@ -136,7 +136,7 @@ void WriteTxn::end() {
 
 absl::StatusOr<std::unique_ptr<Store>> Store::open(backend::Backend& backend, LeaseAttacher& leases,
                                                    const StoreOptions& options, const StoreEnvironment& environment) {
-  // Shared with steps on the background executor.
+  // Shared with steps on the bulk executor.
   auto core = std::make_shared<StoreCore>(backend, leases, options, environment);
   RETURN_IF_ERROR(core->restore());
   return std::unique_ptr<Store>(new Store(std::move(core)));

@@ -5,8 +5,8 @@
 // its revision, whatever is written or compacted meanwhile. Readers and the writer block each other only for short,
 // bounded steps (Thresholds::index_step_keys).
 //
-// Errors that clients see are those of base/errors.h: `compacted`, `future_rev`. A read that RangeOptions::cancelled
-// ended returns absl::StatusCode::kCancelled.
+// Errors that clients see are those of base/errors.h: `compacted`, `future_rev`. A read that its StopToken has
+// ended returns the token's status.
 //
 // To install a snapshot, open a new Store on the new Backend and destroy the old one when its last reader is done
 // (BKT-16). A store can't be restored in place.
@@ -268,14 +268,14 @@ class Store {
   // Compacts the store at `revision`: removes all older changes that aren't needed to read at `revision` or later
   // (KV-27..31). Reads at older revisions fail immediately. The compaction is scheduled durably with the current
   // entry's batch; the deletion then runs in the background and is resumed after a restart.
-  // `physically_done` (may be empty) runs on the background executor when the deletion is finished and durable. If this
+  // `physically_done` (may be empty) runs on the bulk executor when the deletion is finished and durable. If this
   // call returns `compacted`, it runs after the previous compactions (KV-29). If this call returns `future_rev`, it is
   // never called.
   absl::Status compact(Revision revision, Task physically_done);
 
  private:
   explicit Store(std::shared_ptr<StoreCore> core);
-  std::shared_ptr<StoreCore> core_;  // shared with tasks on the background executor
+  std::shared_ptr<StoreCore> core_;  // shared with tasks on the bulk executor
 };
 
 // etcd hashStorageMaxSize.

@@ -116,7 +116,7 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   // Counts bytes that the index snapshot doesn't cover, and has it extended if they are many. Apply owner only.
   void add_uncovered_bytes(uint64_t bytes);
 
-  // Run a compactor step on the background executor. No step runs after stop() has returned.
+  // Run a compactor step on the bulk executor. No step runs after stop() has returned.
   void post_step(void (Compactor::*step)());
   void post_step_after(env::Duration delay, void (Compactor::*step)());
   // Runs `call(compactor)` as a step.

@@ -84,8 +84,11 @@ Connection::Connection(Parts parts, StreamSocket socket)
       remote_address_(remote_address_of(socket_)),
       memory_(parts.memory, limits::HostId(remote_address_)) {
   auto peer = std::make_shared<PeerInfo>();
-  peer->address = text_of(tcp_end(socket_, ::getpeername));
-  peer->id = {limits::HostId(remote_address_), static_cast<uint64_t>(socket_)};
+  const auto remote = tcp_end(socket_, ::getpeername);
+  peer->address = text_of(remote);
+  // The descriptor alone would be reused at once, while calls of the closed connection still wait in queues.
+  const uint64_t port = remote ? remote->port() : 0;
+  peer->id = {limits::HostId(remote_address_), port << 32 | static_cast<uint32_t>(socket_)};
   peer_ = std::move(peer);
   failed_ = !thread_.sockets().add(socket_, *this, peer_->id.host);
   thread_.count_connection(1);
