@@ -18,12 +18,17 @@ class Lint(unittest.TestCase):
         self.write(".clang-tidy", (self.lint.ROOT / ".clang-tidy").read_text())
         self.lint.ROOT, self.lint.BUILD = self.root, self.root / "build"
         self.write("build/compile_commands.json",
-                   json.dumps([{"directory": folder.name, "file": "src/a.cc", "command": "c++ -c src/a.cc"}]))
+                   json.dumps([{"directory": folder.name, "file": "src/a.cc", "command": "c++ -o a.o -c src/a.cc"}]))
         self.write("src/a.h", "#pragma once\n")
         self.write("src/b.h", '#include "a.h"\n')
         self.write("src/a.cc", '#include "b.h"\n' + FAULTY)
-        subprocess.run("git init -q && git add . && git -c user.name=t -c user.email=t@t -c commit.gpgsign=false commit -qm a",
-                       shell=True, cwd=self.root, check=True)
+        self.lint.git("init", "-q")
+        self.commit("a")
+        self.base = self.lint.git("rev-parse", "HEAD").strip()
+
+    def commit(self, message):
+        subprocess.run('git add src && git -c user.name=t -c user.email=t@t -c commit.gpgsign=false commit -qF -', input=message,
+                       text=True, shell=True, cwd=self.root, check=True)
 
     def write(self, path, text):
         (self.root / path).parent.mkdir(exist_ok=True)
@@ -32,7 +37,7 @@ class Lint(unittest.TestCase):
 
     def passes(self, seconds=600):
         texts = {path: (self.root / path).read_text() for path in self.lint.cpp_files("src")}
-        return self.lint.check_with_clang_tidy(self.lint.plan(self.lint.changed_lines("HEAD"), texts), seconds)
+        return self.lint.check_with_clang_tidy(self.lint.plan(self.lint.changed_lines(self.base), texts), seconds)
 
     def test_the_base_is_the_last_recorded_run(self):
         head = self.lint.git("rev-parse", "--short", "HEAD").strip()
@@ -43,6 +48,17 @@ class Lint(unittest.TestCase):
 
     def test_only_changed_lines_count(self):
         self.write("src/a.cc", "int one() { return 1; }\n")
+        self.assertTrue(self.passes())
+        self.write("src/a.cc", FAULTY.replace("divide", "again"))
+        self.assertFalse(self.passes())
+
+    def test_the_analyzer_sees_the_sources_of_a_batch(self):
+        self.write("src/a.cc", "int null() { int* p = nullptr; return *p; }\n")
+        self.assertFalse(self.passes())
+
+    def test_mechanical_commits_are_skipped(self):
+        self.write("src/a.cc", FAULTY.replace("divide", "moved"))
+        self.commit("move\n\nMechanical: yes")
         self.assertTrue(self.passes())
         self.write("src/a.cc", FAULTY.replace("divide", "again"))
         self.assertFalse(self.passes())
