@@ -131,6 +131,8 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
     groups_.merged_events_.add(static_cast<double>(subscribers_.size() - 1));
     for_each([&](Subscriber& subscriber) {
       if (subscriber.next_ >= first_) return;
+      // If it leaves now, it must not ask for earlier history, which may be compacted and has nothing for it.
+      subscriber.next_ = std::max(subscriber.next_, events.first_revision());
       if (!subscriber.on_events(events)) return leave(subscriber);
       subscriber.next_ = first_;
     });

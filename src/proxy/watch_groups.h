@@ -28,6 +28,7 @@ class EventBatch {
   // Returns WatchResponses without a watch id, with the events from `revision` on. There are several fragments if the
   // events exceed `bytes_max` (WAT-15).
   const std::vector<SharedBytes>& messages(int64_t revision, size_t bytes_max);
+  int64_t first_revision() const { return response_.events().begin()->kv().mod_revision(); }
   int64_t last_revision() const { return response_.events().rbegin()->kv().mod_revision(); }
 
  private:
