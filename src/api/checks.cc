@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <string_view>
+#include <vector>
 
 #include "absl/container/btree_map.h"
 #include "absl/container/flat_hash_set.h"
@@ -121,17 +122,38 @@ absl::Status check_txn_fields(const pb::TxnRequest& request, int max_ops) {
   return absl::OkStatus();
 }
 
-// Returns the number of compares and operations on more than one key, in all branches.
-int64_t count_scans(const pb::TxnRequest& request) {
-  int64_t scans = 0;
-  for (const pb::Compare& compare : request.compare()) scans += !compare.range_end().empty();
+using Scans = std::vector<std::pair<std::string_view, std::string_view>>;  // key and range end
+
+// Adds the compares and operations on more than one key, of all branches.
+void collect_scans(const pb::TxnRequest& request, Scans& scans) {
+  const auto add = [&](const auto& part) {
+    if (!part.range_end().empty()) scans.emplace_back(part.key(), part.range_end());
+  };
+  for (const pb::Compare& compare : request.compare()) add(compare);
   for (const Operations* branch : {&request.success(), &request.failure()}) {
     for (const pb::RequestOp& operation : *branch) {
-      scans += !operation.request_range().range_end().empty() || !operation.request_delete_range().range_end().empty();
-      if (operation.has_request_txn()) scans += count_scans(operation.request_txn());
+      if (operation.has_request_range()) add(operation.request_range());
+      if (operation.has_request_delete_range()) add(operation.request_delete_range());
+      if (operation.has_request_txn()) collect_scans(operation.request_txn(), scans);
     }
   }
-  return scans;
+}
+
+// True if some key lies in the ranges of more than `times` scans.
+bool scans_a_key_too_often(const pb::TxnRequest& request, int64_t times) {
+  Scans scans;
+  collect_scans(request, scans);
+  if (std::ssize(scans) <= times) return false;
+  std::vector<std::pair<std::string_view, int>> edges;  // where the number of ranges changes, and by how much
+  for (const auto& [key, end] : scans) {
+    const bool endless = end == std::string_view("\0", 1);
+    if (!endless && end <= key) continue;
+    edges.emplace_back(key, 1);
+    if (!endless) edges.emplace_back(end, -1);
+  }
+  std::sort(edges.begin(), edges.end());
+  int64_t ranges = 0;
+  return std::any_of(edges.begin(), edges.end(), [&](const auto& edge) { return (ranges += edge.second) > times; });
 }
 
 }  // namespace
@@ -175,10 +197,13 @@ int count_value_copies(const pb::TxnRequest& request) {
 }
 
 absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops) {
+  return check_txn_request(request, max_ops, max_ops);
+}
+
+absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops, int cost_ops) {
   RETURN_IF_ERROR(check_txn_fields(request, max_ops));
-  // As many as a txn without nested ones can have. etcd allows hundreds of times more, which stop all members for
-  // minutes.
-  if (count_scans(request) > int64_t{3} * max_ops || count_value_copies(request) > max_ops)
+  // etcd allows hundreds of times more work, which stops all members for minutes.
+  if (scans_a_key_too_often(request, int64_t{3} * cost_ops) || count_value_copies(request) > cost_ops)
     return error(EtcdError::too_many_ops);
   for (const Operations* branch : {&request.success(), &request.failure()}) {
     Writes writes;

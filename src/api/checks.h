@@ -27,6 +27,8 @@ absl::Status check_delete_request(const etcdserverpb::DeleteRangeRequest& reques
 // Checks first the number of operations and their fields, then whether one branch puts a key twice or puts and deletes
 // it (`duplicate_key`). The first check limits the cost of the second. `max_ops` is --max-txn-ops.
 absl::Status check_txn_request(const etcdserverpb::TxnRequest& request, int max_ops);
+// The same, but allows only as much work as a txn of `cost_ops` operations without nested ones can cause.
+absl::Status check_txn_request(const etcdserverpb::TxnRequest& request, int max_ops, int cost_ops);
 // Returns the largest number of puts with ignore_value that the txn can execute. Each of them copies a stored value.
 int count_value_copies(const etcdserverpb::TxnRequest& request);
 

@@ -229,14 +229,21 @@ TEST_F(Commands, OnlyValidEntriesAreProposedForOthers) {
   auto request = parse("put { key: 'a' }");
   request.mutable_put()->set_value(std::string(17 << 20, 'v'));
   const raft::Entry huge = append(request);
-  auto long_txn = parse("txn {}");
-  for (int i = 0; i < 2000; ++i) long_txn.mutable_txn()->add_compare()->set_key("a");
+  auto long_txn = parse("txn {}"), costly_txn = long_txn;
+  for (int i = 0; i < 4000; ++i) {
+    long_txn.mutable_txn()->add_compare()->set_key("a");
+    etcdserverpb::Compare& scan = *costly_txn.mutable_txn()->add_compare();
+    scan.set_key("a");
+    scan.set_range_end("z");
+  }
+  raft::Message of_higher_limit = proposal({append(long_txn)});
+  EXPECT_TRUE(keep_valid_entries(of_higher_limit, {}, lines));
   const auto long_name =
       parse("cluster_member_attr_set { member_attributes { name: '" + std::string(40'000, 'n') + "' } }");
   raft::Message mixed = proposal({newer, put, garbage, conf_change});
   EXPECT_TRUE(keep_valid_entries(mixed, {}, lines));
   EXPECT_EQ(mixed.entries, raft::Entries{put});
-  raft::Message bad = proposal({garbage, conf_change_v2, {}, huge, append(long_txn), append(long_name)});
+  raft::Message bad = proposal({garbage, conf_change_v2, {}, huge, append(costly_txn), append(long_name)});
   EXPECT_FALSE(keep_valid_entries(bad, {}, lines));
   EXPECT_NE(lines.lines.find("the cluster version is newer than this member"), std::string::npos);
 }

@@ -61,7 +61,7 @@ class Limits(unittest.TestCase):
         self.assertIn(b" 400 ", s.recv(100))
         self.assert_peak_below(200)
 
-    def test_one_host_leaves_connections_for_the_others(self):
+    def test_one_host_gives_connections_up_for_the_others(self):
         for port in self.server.client_port, self.server.peer_port:
             sockets = [self.connect(port) for _ in range(300)]
             self.assertEqual(sockets[-1].recv(1), b"")
@@ -102,6 +102,8 @@ class Limits(unittest.TestCase):
         self.client.Txn(success=[nested] * 6)
         with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
             self.client.Txn(success=[nested] * 7)
+        self.client.Txn(success=[{"request_txn": {"compare": [{"key": b"%d/%d/" % (m, n), "range_end": b"%d/%d0" % (m, n)}
+                                                              for n in range(64)]}} for m in range(64)])
 
     def test_copies_of_stored_values(self):
         puts = [{"request_put": {"key": b"%d" % n, "ignore_value": True}} for n in range(129)]
