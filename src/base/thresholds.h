@@ -112,8 +112,9 @@ struct Thresholds {
 
   // Expired leases that one check takes.
   size_t expired_leases = 500;
-  // Revokes in progress. Without a limit, hundreds of thousands of expired leases would delay clients' writes.
-  size_t lease_revokes = 16;
+  // Revokes in progress. Without a limit, hundreds of thousands of expired leases would delay clients' writes. This
+  // many keep up with the checks, 1,000 a second, if a commit takes 120 ms.
+  size_t lease_revokes = 128;
 };
 
 }  // namespace holdfast
