@@ -15,6 +15,7 @@
 #include "net/listener.h"
 #include "os/allocator.h"
 #include "os/prometheus_metrics.h"
+#include "os/resources.h"
 
 // jemalloc reads its options here, and then from the variable MALLOC_CONF. Sampling of allocations is prepared, but off
 // without --enable-pprof. Free pages go back to the system within three seconds instead of ten.
@@ -63,10 +64,10 @@ absl::Status check_descriptor_limit(size_t io_threads) {
                                  limit, reserved));
 }
 
-ConnectionShares connection_shares(size_t io_threads) {
+limits::Limits effective_limits(const limits::Limits& flags, size_t io_threads) {
   const size_t reserved = reserved_descriptors(io_threads);
   const size_t available = std::max<size_t>(os::descriptor_limit(), reserved) - reserved;
-  return {.clients = available - available / 8, .peers = available / 8 + net::kReservedFiles / 4};
+  return limits::with_defaults(flags, {.memory_bytes = os::available_memory(), .connections = available});
 }
 
 absl::Status lock_memory() {

@@ -7,6 +7,8 @@
 #include "base/log.h"
 #include "env/executor.h"
 #include "limits/memory_budget.h"
+#include "limits/limit_table.h"
+#include "net/listener.h"
 
 namespace holdfast::app {
 
@@ -21,11 +23,12 @@ constexpr size_t kDefaultIoThreadsMax = 8;
 // value of the flag, here and below.
 absl::Status check_descriptor_limit(size_t io_threads);
 
-// The number of connections that all client ports and all peer ports may have. The other descriptors are for files.
-struct ConnectionShares {
-  size_t clients, peers;
-};
-ConnectionShares connection_shares(size_t io_threads);
+// Returns the limits that the flags set, with the defaults for this machine or container.
+limits::Limits effective_limits(const limits::Limits& flags, size_t io_threads);
+
+// The peer ports have this many connections of their own, from the descriptors that are reserved for files. They borrow
+// up to an eighth of the clients' connections.
+constexpr size_t kPeerConnectionsReserved = net::kReservedFiles / 4;
 
 // Locks the process's memory as it is touched, so that the system never swaps it out (--memory-mlock). This includes
 // the pages of the database that were read, because it is mapped into memory. Returns FailedPrecondition if the process

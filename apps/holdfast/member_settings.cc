@@ -138,8 +138,7 @@ absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member) {
   log.warn("HOLDFAST_TEST_THRESHOLDS=small makes this member slow; use it only in tests");
   member.thresholds = Thresholds::small();
   // See rpc::WatchService::Options.
-  member.thresholds.watch_outbox_bytes +=
-      std::max(grpc::GrpcOptions().outbox_low_water_bytes, http::kHttpOutboxLowWater);
+  member.thresholds.watch_outbox_bytes += std::max(grpc::kOutboxLowWaterBytes, http::kHttpOutboxLowWater);
   // The settings that no flag can lower.
   member.raft_max_size_per_message = 4096;
   member.raft_max_inflight_messages = 16;
@@ -149,8 +148,10 @@ absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member) {
   return absl::OkStatus();
 }
 
-grpc::GrpcOptions grpc_settings(const config::ServerConfig& config) {
+grpc::GrpcOptions grpc_settings(const config::ServerConfig& config, const limits::Limits& limits) {
   grpc::GrpcOptions options;
+  options.unfinished_requests = limits.unfinished_requests;
+  options.cancelled_calls = limits.cancelled_calls;
   options.max_receive_message_bytes = config.max_request_bytes + kGrpcOverheadBytes;
   options.max_concurrent_streams = config.max_concurrent_streams;
   options.keepalive.min_ping_interval = config.grpc_keepalive_min_time;

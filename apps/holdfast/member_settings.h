@@ -29,7 +29,7 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
                                 startup::MemberConfig& member);
 // For tests: sets small thresholds and logs a warning if HOLDFAST_TEST_THRESHOLDS is "small". Another value is an error.
 absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member);
-grpc::GrpcOptions grpc_settings(const config::ServerConfig& config);
+grpc::GrpcOptions grpc_settings(const config::ServerConfig& config, const limits::Limits& limits);
 // How this member connects to its peers.
 struct PeerDialling {
   std::string tls_name;       // name that their certificates must contain; empty: each peer's own host name

@@ -22,7 +22,7 @@ PeerSide::PeerSide(const config::ServerConfig& config, const startup::MemberConf
       remote_(io_.at(0), settings_),
       transport_({io_.at(0), transfers_, parts.files, parts.metrics, parts.log}, settings_),
       endpoints_(transport_, parts.log),
-      lease_forwarder_(io_.at(0), settings_) {}
+      lease_forwarder_(io_.at(0), settings_, parts.lease_connections, parts.descriptors) {}
 
 absl::Status PeerSide::bind() {
   for (const config::Url& url : config_.listen_peer_urls) {

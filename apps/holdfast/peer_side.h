@@ -29,7 +29,9 @@ class PeerSide {
     env::Metrics& metrics;
     Logger& log;
     limits::MemoryBudget& memory;  // of the peer ports
-    net::ConnectionLimit& connections;
+    limits::ClientQuota& connections;  // to the peer ports
+    limits::ClientQuota& descriptors;  // lends them for connections to the leader
+    limits::Limit lease_connections;
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.
   PeerSide(const config::ServerConfig& config, const startup::MemberConfig& member, config::TlsFiles tls,

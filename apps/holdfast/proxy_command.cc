@@ -8,6 +8,7 @@
 #include <future>
 
 #include "apps/holdfast/client_ports.h"
+#include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/profile_endpoints.h"
 #include "apps/holdfast/tcp_gateway.h"
@@ -147,7 +148,7 @@ proxy::GrpcProxy::Options proxy_options(ProxySettings s, Logger& log) {
 
   s.server.max_request_bytes = cluster.max_request_bytes;
   if (s.max_streams > 0) s.server.max_concurrent_streams = std::min<uint64_t>(s.max_streams, UINT32_MAX);
-  s.proxy.server = grpc_settings(s.server);
+  s.proxy.server = grpc_settings(s.server, {});
   char host[HOST_NAME_MAX + 1] = {};
   if (gethostname(host, HOST_NAME_MAX) == 0) s.proxy.name = host;
   return s.proxy;
@@ -254,7 +255,8 @@ class RunningProxy final : http::HttpHandler {
 
   Logger& log_;
   os::PrometheusMetrics metrics_;
-  limits::MemoryBudget memory_{{}, metrics_, "client"};
+  limits::MemoryBudget memory_{
+      {.total = effective_limits({.client_memory = {0}}, 0).client_memory}, metrics_, "client"};
   net::IoPool io_;
   std::optional<ProfileEndpoints> profiles_;
   std::promise<absl::Status> ready_;

@@ -27,8 +27,8 @@
 #include "membership/version.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
-#include "os/cpus.h"
 #include "os/prometheus_metrics.h"
+#include "os/resources.h"
 #include "os/system.h"
 #include "os/system_name_resolver.h"
 #include "os/zap_logger.h"
@@ -101,8 +101,7 @@ struct SpanOutput {
 // stop().
 struct RunningServer::Parts {
   Parts(const config::ServerConfig& config, const env::Clock& clock)
-      : client_connections(connection_shares(config.io_threads).clients),
-        peer_connections(connection_shares(config.io_threads).peers),
+      : limits(limits::with_metrics(effective_limits(config.limits, config.io_threads), metrics)),
         raft("raft", clock),
         wal("wal", clock),
         apply("apply", clock),
@@ -128,10 +127,13 @@ struct RunningServer::Parts {
   os::SystemSecretRandom secrets;
   os::PosixFileSystem files;
   env::NoFaults faults;
-  limits::MemoryBudget client_memory{{}, metrics, "client"};
-  limits::MemoryBudget peer_memory{{}, metrics, "peer"};  // of its own, so that clients can't exhaust it
-  net::ConnectionLimit client_connections;
-  net::ConnectionLimit peer_connections;
+  const limits::Limits limits;
+  limits::MemoryBudget client_memory{{limits.connection_memory, limits.client_memory}, metrics, "client"};
+  // Of its own, so that clients can't exhaust it.
+  limits::MemoryBudget peer_memory{{limits.connection_memory, limits.peer_memory}, metrics, "peer"};
+  limits::ClientQuota client_connections{limits.client_connections};
+  limits::ClientQuota peer_connections{
+      {kPeerConnectionsReserved}, &client_connections, limits.client_connections.value / 8};
 
   os::ThreadExecutor raft;
   os::ThreadExecutor wal;
@@ -234,6 +236,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   auto settings = member_settings(config_);
   if (!settings.ok()) return settings.status();
   w.settings = *std::move(settings);
+  w.settings.limits = w.limits;
   RETURN_IF_ERROR(read_auth_settings(config_, w.files, log_, w.settings));
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
   w.has_log = server::Member::has_log(w.files, w.settings);
@@ -276,7 +279,8 @@ absl::Status RunningServer::open_peer_side() {
   w.dialling.local_address = config::find_local_address(config_, log_);
   w.peers =
       std::make_unique<PeerSide>(config_, w.settings, *std::move(tls), w.dialling,
-                                 PeerSide::Parts{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections});
+                                 PeerSide::Parts{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections,
+                                                 w.client_connections, w.limits.lease_connections});
   log_.info("configuring peer listeners", {{"listen-peer-urls", config::url_texts(config_.listen_peer_urls)}});
   absl::Status bound = w.peers->bind();
   if (!bound.ok()) log_.error("creating peer listener failed", {{"error", message(bound)}});
@@ -461,8 +465,8 @@ void RunningServer::open_services() {
     w.tracer = std::make_unique<tracing::CallTracer>(
         tracing::CallTracer::Parts{w.services->observer(), *w.member->proposal_timer(), w.spans->exporter, w.random},
         config_.distributed_tracing_sampling_rate);
-  w.grpc =
-      std::make_unique<grpc::GrpcServer>(grpc_settings(config_), w.tracer ? w.tracer.get() : &w.services->observer());
+  w.grpc = std::make_unique<grpc::GrpcServer>(grpc_settings(config_, w.limits),
+                                              w.tracer ? w.tracer.get() : &w.services->observer());
   w.watch = std::make_unique<rpc::WatchService>(
       w.services->rpc(), w.member->watch_feed(), w.metrics, log_,
       rpc::WatchService::Options{config_.max_request_bytes, config_.watch_progress_notify_interval, w.random.next(),

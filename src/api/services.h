@@ -119,6 +119,14 @@ class DatabaseSnapshot {
   virtual void next(size_t size, env::Executor& reply_on, Done done) = 0;
   // Returns the SHA-256 of everything read. Must be called once, after the last piece.
   virtual std::string digest() = 0;
+
+  // An open snapshot keeps the database from reusing its pages.
+  enum class Pressure : uint8_t {
+    none,
+    short_of_space,  // it must be closed if its client hardly reads
+    taken_back,      // it must be closed, because another host needs its place (Limits::open_snapshots)
+  };
+  virtual Pressure pressure() const = 0;
 };
 
 class Maintenance {

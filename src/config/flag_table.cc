@@ -29,6 +29,12 @@ using C = ServerConfig;
 using D = DiscoveryConfig;
 using T = TlsFiles;
 
+template <size_t kRow>
+constexpr ServerFlag limit_flag() {
+  constexpr limits::LimitRow row = limits::kLimitTable[kRow];
+  return {row.flag, at<&C::limits, row.limit, &limits::Limit::value>, "0", row.unit, built, member, "", row.help};
+}
+
 // Columns: name, field, default, unit, support, group, key in the configuration file, help.
 const ServerFlag kFlags[] = {
     // Member
@@ -93,6 +99,15 @@ const ServerFlag kFlags[] = {
      "Lock the member's memory, so that it is never swapped out."},
     {"feature-gates", at<&C::feature_gates>, "", "", built, member, "",
      "Features to turn on or off, such as Name=true,Other=false."},
+    limit_flag<0>(),
+    limit_flag<1>(),
+    limit_flag<2>(),
+    limit_flag<3>(),
+    limit_flag<4>(),
+    limit_flag<5>(),
+    limit_flag<6>(),
+    limit_flag<7>(),
+    limit_flag<8>(),
 
     // Clustering
     {"initial-advertise-peer-urls", at<&C::initial_advertise_peer_urls>, "http://localhost:2380", "", built, clustering,

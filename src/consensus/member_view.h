@@ -27,6 +27,7 @@ class MemberView : public MemberInfo {
   void use_backend(const apply::StateMachine& machine, std::shared_ptr<const backend::Backend> backend);
   void set_storage_version(std::string version);
   void set_raft_status(raft::Status status);
+  void set_slow_disk(bool slow) { slow_disk_ = slow; }
 
   MemberId member_id() const override { return member_; }
   ClusterId cluster_id() const override { return cluster_; }
@@ -44,6 +45,7 @@ class MemberView : public MemberInfo {
   int64_t db_size_in_use() const override { return backend()->size_in_use(); }
   bool disk_full() const override { return backend()->disk_full(); }
   bool waits_for_space() const override { return backend()->waits_for_space(); }
+  bool has_slow_disk() const override { return slow_disk_; }
   std::string storage_version() const override;
   std::string raft_status_json() const override;
 
@@ -57,6 +59,7 @@ class MemberView : public MemberInfo {
   std::atomic<std::shared_ptr<mvcc::Store>> store_;  // shared with readers
 
   std::atomic<std::shared_ptr<const backend::Backend>> backend_;  // shared with its owner
+  std::atomic<bool> slow_disk_ = false;
 
   mutable Mutex mutex_;
   std::string storage_version_ ABSL_GUARDED_BY(mutex_);

@@ -59,6 +59,14 @@ class CallLife {
   void deliver(std::string_view message) {
     count_received(message.size());
     session_->on_message(message);
+    if (stream_ && stream_->is_full()) stream_->update_input();
+  }
+
+  // Reports that the outbox has shrunk to kOutboxLowWaterBytes.
+  void drained() {
+    if (session_ == nullptr) return;
+    stream_->update_input();
+    session_->on_drained();
   }
   void count_sent(size_t bytes) {
     ++summary_.messages_sent;

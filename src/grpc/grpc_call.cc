@@ -151,11 +151,19 @@ void StreamCall::finish(const absl::Status& status) {
 }
 
 void StreamCall::pause() {
-  if (stream_ && !done_) stream_->pause();
+  paused_ = true;
+  update_input();
 }
 
 void StreamCall::resume() {
-  if (stream_ && !done_) stream_->resume();
+  paused_ = false;
+  update_input();
+}
+
+void StreamCall::update_input() {
+  if (stream_ == nullptr || done_) return;
+  if (paused_ || is_full()) return stream_->pause();
+  stream_->resume();
 }
 
 // The stream holds a reference until the call is over, so there is nothing to finish here.
@@ -164,6 +172,7 @@ void StreamCall::last_reference_gone() { recycle(); }
 void StreamCall::recycle() {
   reset_call();
   outbox_bytes_ = 0;
+  paused_ = false;
   CallPool<StreamCall>::give_back(this);
 }
 

@@ -49,6 +49,18 @@ class GrpcStream;
 class LocalCall;
 struct OutMessage;
 
+// A stream is full while more than this is queued for its client.
+inline constexpr size_t kOutboxFullBytes = 256 * 1024;
+// StreamSession::on_drained() is called when the queue has shrunk to this size.
+inline constexpr size_t kOutboxLowWaterBytes = 64 * 1024;
+
+// Says how much a stream may queue, depending on the memory of its connection and of the process.
+enum class OutboxRoom : uint8_t {
+  none,   // memory is short: nothing more until on_drained()
+  usual,  // up to kOutboxFullBytes, or the producer's own limit
+  spare,  // more than that, if the client could lose a message that had to be made again later
+};
+
 // Transports a call's messages: over an HTTP/2 stream (GrpcStream), or inside this process (LocalCall). The call's
 // methods call it.
 class CallCarrier {
@@ -61,6 +73,7 @@ class CallCarrier {
   virtual void resume() = 0;
   // See UnaryCall::repeat_if_held_back(). Only carriers that hold calls back need it.
   virtual void repeat_later() {}
+  virtual OutboxRoom outbox_room() const { return OutboxRoom::usual; }
 
  protected:
   ~CallCarrier() = default;
@@ -215,34 +228,42 @@ class StreamSession {
   virtual void on_message(std::string_view message) = 0;
   // The client will send no more messages.
   virtual void on_half_close() = 0;
-  // Called when outbox_bytes() falls to the low-water mark (GrpcOptions::outbox_low_water_bytes) after having been
-  // above it. The session should then produce more.
+  // Called when outbox_bytes() falls to kOutboxLowWaterBytes after having been above it. The session should then
+  // produce more.
   virtual void on_drained() {}
   // The client reset the stream, the connection was lost, the deadline passed or the server stops. Not called after
   // finish().
   virtual void on_cancel(const absl::Status& reason) {}
-  // Memory that the session keeps because of the client's messages. It counts towards the connection's limit.
-  virtual size_t memory_bytes() const { return 0; }
+  // Memory that the session keeps because of the client's messages. It counts towards the connection's limit. It has
+  // no default, so that a session that wraps another can't forget it.
+  virtual size_t memory_bytes() const = 0;
 };
 
 class StreamCall final : public Call {
  public:
-  // Queues one message. There is no limit: the caller must watch outbox_bytes().
+  // Queues one message. There is no limit: a producer must stop while is_full(), until on_drained().
   void write(std::string message) { write(OutMessage{std::move(message), {}}); }
   void write(OutMessage message);
   // Queued bytes that aren't written to the connection yet.
   size_t outbox_bytes() const { return outbox_bytes_; }
+  OutboxRoom outbox_room() const {
+    return outbox_bytes_ > kOutboxLowWaterBytes && stream_ != nullptr ? stream_->outbox_room() : OutboxRoom::usual;
+  }
+  // True if the client must read before more is written. If that is so after a request, the stream delivers no further
+  // one until it has drained.
+  bool is_full() const { return outbox_bytes_ > kOutboxFullBytes || outbox_room() == OutboxRoom::none; }
   // Sends the response headers now, before any message (grpc-go's SendHeader).
   void send_headers();
   // Ends the call after all queued messages are sent.
   void finish(const absl::Status& status);
 
   // Stops the delivery of messages. The client can then send at most one more stream window. Calls don't nest. resume()
-  // delivers the buffered messages in a posted task.
+  // delivers the buffered messages in a posted task, or once the stream is no longer full.
   void pause();
   void resume();
 
  private:
+  friend class CallLife;
   friend class GrpcStream;
   friend class LocalCall;
   template <class T>
@@ -250,7 +271,11 @@ class StreamCall final : public Call {
   void last_reference_gone() override;
   void recycle() override;
 
+  // Pauses or resumes the carrier.
+  void update_input();
+
   size_t outbox_bytes_ = 0;
+  bool paused_ = false;  // by the session
 };
 using StreamCallRef = Ref<StreamCall>;
 

@@ -17,7 +17,7 @@ constexpr size_t kIdleSlotsKept = 512;
 
 }  // namespace
 
-void GrpcOutbox::push(OutMessage&& message) {
+void GrpcOutbox::push(OutMessage&& message, limits::SharedCharge charge) {
   const size_t size = message.size();
   if (message.pieces != nullptr) {
     CHECK(size != 0);
@@ -27,11 +27,69 @@ void GrpcOutbox::push(OutMessage&& message) {
   Outgoing& last = messages_.emplace_back();
   write_message_prefix(last.prefix, size);
   last.prefix[0] = static_cast<char>(message.compressed);
+  if (charge) charged_ += message.tail.size();
   last.message = std::move(message);
+  last.charge = std::move(charge);
   bytes_ += sizeof last.prefix + size;
 }
 
+void GrpcOutbox::push_to_compress(OutMessage&& message, limits::SharedCharge charge) {
+  if (message.pieces == nullptr) {
+    unread_ += message.size();
+    pieces_memory_ += message.size();
+  }
+  push(std::move(message), std::move(charge));
+  messages_.back().to_compress = true;
+}
+
+void GrpcOutbox::avoid_costly_compression() {
+  Outgoing& first = messages_[first_];
+  if (!first.to_compress || compression_ != nullptr || (first.message.pieces == nullptr && !first.charge)) return;
+  first.to_compress = false;
+  if (first.message.pieces != nullptr) return;
+  unread_ -= first.message.size();
+  pieces_memory_ -= first.message.size();
+}
+
+absl::Status GrpcOutbox::compress_piece() {
+  Outgoing& first = messages_[first_];
+  OutMessage& message = first.message;
+  if (compression_ == nullptr) {
+    compression_ = std::make_unique<Compression>();
+    compression_->size = message.size();
+    compression_->part = std::move(message.head);
+    // The result may be as large as the message.
+    if (message.pieces != nullptr) pieces_memory_ += compression_->size - message.pieces->memory_bytes();
+  }
+  auto& [encoder, size, done, part, part_begin] = *compression_;
+  if (message.pieces != nullptr && done == part_begin + part.size()) {
+    part.clear();
+    part_begin = done;
+    RETURN_IF_ERROR(message.pieces->read(part));
+  }
+  const size_t at = done - part_begin;
+  const std::string_view rest =
+      at < part.size() ? std::string_view(part).substr(at) : message.tail.view().substr(at - part.size());
+  const std::string_view piece = rest.substr(0, kPieceBytesUsual);
+  encoder.add(piece);
+  done += piece.size();
+  if (done < size) return absl::OkStatus();
+
+  unread_ -= size;
+  pieces_memory_ -= size;
+  bytes_ -= size;
+  if (std::exchange(first.charge, {})) charged_ -= message.tail.size();
+  message = {.head = encoder.finish(), .compressed = true};
+  bytes_ += message.size();
+  write_message_prefix(first.prefix, message.size());
+  first.prefix[0] = 1;
+  first.to_compress = false;
+  compression_ = nullptr;
+  return absl::OkStatus();
+}
+
 absl::Status GrpcOutbox::read_piece() {
+  if (messages_[first_].to_compress) return compress_piece();
   OutMessage& message = messages_[first_].message;
   pieces_memory_ -= message.pieces->memory_bytes();
   RETURN_IF_ERROR(message.pieces->read(message.head));
@@ -46,7 +104,7 @@ absl::Status GrpcOutbox::read_piece() {
 
 size_t GrpcOutbox::bytes_before_piece(size_t enough) const {
   size_t bytes = messages_[first_].size() - first_offset_;
-  for (size_t i = first_; bytes < enough && messages_[i].message.pieces == nullptr;) bytes += messages_[++i].size();
+  for (size_t i = first_; bytes < enough && messages_[i].is_whole();) bytes += messages_[++i].size();
   return bytes;
 }
 
@@ -63,6 +121,7 @@ void GrpcOutbox::take(size_t size, std::string& out) {
       }
       std::string_view piece = part.substr(offset, left);
       out.append(piece);
+      if (first.charge && part.data() == first.message.tail.view().data()) charged_ -= piece.size();
       left -= piece.size();
       first_offset_ += piece.size();
       offset = 0;
@@ -73,6 +132,7 @@ void GrpcOutbox::take(size_t size, std::string& out) {
       first.message.head.clear();
       first_offset_ = sizeof first.prefix;
     } else {
+      first.charge = {};
       const OutMessage sent = std::move(first.message);  // assigning an empty message would keep the memory
       ++first_;
       first_offset_ = 0;
@@ -90,8 +150,10 @@ void GrpcOutbox::take(size_t size, std::string& out) {
 }
 
 void GrpcOutbox::drop() {
-  unread_ = pieces_memory_ = 0;
+  unread_ = pieces_memory_ = charged_ = 0;
+  compression_ = nullptr;
   if (announced_ != 0) {
+    for (Outgoing& outgoing : messages_) outgoing.charge = {};
     bytes_ = announced_;
     dropped_ = true;
     return;

@@ -6,33 +6,45 @@
 
 #include <algorithm>
 #include <cstddef>
+#include <memory>
 #include <string>
 #include <vector>
 
 #include "grpc/grpc_call.h"
 #include "grpc/grpc_wire.h"
+#include "http/gzip.h"
+#include "limits/memory_budget.h"
 
 namespace holdfast::grpc {
 
 class GrpcOutbox {
  public:
   size_t bytes() const { return bytes_; }  // including the messages' prefixes
-  // The memory to count for them, which is less for messages in pieces.
+  size_t messages() const { return messages_.size() - first_; }
+  // The memory to count for them, which is less for messages in pieces, and nothing for tails with a SharedCharge.
   size_t memory_bytes() const {
-    if (unread_ == 0) return bytes_;
-    return std::min(bytes_, bytes_ - unread_ + pieces_memory_ + kPieceBytesCounted);
+    const size_t own = charged_ == 0 ? bytes_ : bytes_ - charged_ + messages() * sizeof(Outgoing);
+    if (unread_ == 0) return own;
+    return std::min(own, own - unread_ + pieces_memory_ + kPieceBytesCounted);
   }
 
   // True if read_piece() must be called before anything can be sent.
   bool needs_piece() const {
-    return unread_ != 0 && messages_[first_].message.pieces != nullptr && messages_[first_].message.head.empty();
+    if (unread_ == 0) return false;
+    const Outgoing& first = messages_[first_];
+    return first.to_compress || (first.message.pieces != nullptr && first.message.head.empty());
   }
-  // After an error, the caller must drop().
+  // Reads or compresses the next piece of the first message. After an error, the caller must drop().
   absl::Status read_piece();
+  // Sends the first message as it is, if it is in pieces or has a charge, and its compression hasn't begun.
+  void avoid_costly_compression();
   // Returns how many bytes can be sent without another piece, at most `max`.
   size_t ready_bytes(size_t max) const { return std::min(max, unread_ == 0 ? bytes_ : bytes_before_piece(max)); }
 
-  void push(OutMessage&& message);
+  // `charge` is empty, or stands for the message's tail.
+  void push(OutMessage&& message, limits::SharedCharge charge = {});
+  // Compresses the message with gzip once it is the first. Until then, it counts with its full size.
+  void push_to_compress(OutMessage&& message, limits::SharedCharge charge = {});
   // Reserves the next `size` bytes for a DATA frame (at most ready_bytes()). The next take() must be for this frame.
   void announce(size_t size) { announced_ = size; }
   // Appends the announced `size` bytes to `out` and removes the messages that are sent completely.
@@ -45,17 +57,32 @@ class GrpcOutbox {
  private:
   struct Outgoing {
     char prefix[MessageReader::kPrefixBytes];
-    OutMessage message;  // if it is in pieces, `head` is the current one
-    size_t size() const { return sizeof prefix + message.head.size() + message.tail.size(); }
+    OutMessage message;           // if it is in pieces, `head` is the current one
+    limits::SharedCharge charge;  // must be destroyed before the tail is
+    bool to_compress = false;
+    // The bytes that can be sent now.
+    size_t size() const { return to_compress ? 0 : sizeof prefix + message.head.size() + message.tail.size(); }
+    bool is_whole() const { return !to_compress && message.pieces == nullptr; }
   };
+  struct Compression {
+    http::GzipEncoder encoder;
+    size_t size = 0;        // of the message
+    size_t done = 0;        // bytes of it that the encoder has
+    std::string part;       // its head, or its current piece
+    size_t part_begin = 0;  // in the message
+  };
+
   size_t bytes_before_piece(size_t enough) const;
+  absl::Status compress_piece();
 
   std::vector<Outgoing> messages_;
   size_t first_ = 0;         // the first message that isn't sent completely
   size_t first_offset_ = 0;  // sent bytes of it
   size_t bytes_ = 0;
-  size_t unread_ = 0;         // the part of bytes_ that is still in Pieces
-  size_t pieces_memory_ = 0;  // of those Pieces
+  size_t unread_ = 0;                         // the part of bytes_ that is still in Pieces, or must be compressed
+  size_t pieces_memory_ = 0;                  // of that part
+  size_t charged_ = 0;                        // the part of bytes_ that is in tails with a SharedCharge
+  std::unique_ptr<Compression> compression_;  // of the first message, once it has begun
   size_t announced_ = 0;
   bool dropped_ = false;  // drop what follows the announced bytes
 };

@@ -21,6 +21,7 @@
 
 #include "absl/status/status.h"
 #include "grpc/grpc_call.h"
+#include "limits/limit_table.h"
 
 namespace holdfast::grpc {
 
@@ -77,12 +78,8 @@ struct GrpcOptions {
   // 1 KiB. The only large field is a JWT token of a few KiB, so 64 KiB is ample. grpc-go's 16 MiB would let a single
   // frame occupy that much memory.
   size_t max_header_list_bytes = 64 * 1024;
-  // Low-water mark of a call's outbox: see StreamSession::on_drained().
-  size_t outbox_low_water_bytes = 64 * 1024;
-  // Rate limit for a client's RST_STREAM frames (CVE-2023-44487): a token bucket of `burst` tokens, refilled at `rate`
-  // tokens per second. Cancelled calls are normal, but not hundreds of them per second.
-  uint64_t reset_burst = 1000;
-  uint64_t reset_rate_per_second = 200;
+  limits::Limit unfinished_requests = limits::Limits().unfinished_requests;
+  limits::Limit cancelled_calls = limits::Limits().cancelled_calls;  // CVE-2023-44487
 };
 
 // Maximum of open streams on one connection, at about 1 KiB each. Further streams are refused; clients can retry them.

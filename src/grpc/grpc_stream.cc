@@ -209,6 +209,7 @@ void GrpcStream::deliver_waiting() {
   if (!input_done_) waiting_.append(rest);
   if (!input_done_ && !paused_ && !waiting_.empty()) deliver_waiting_soon();
   session_.give_window(id_, bytes.size() - waiting_.size());
+  if (missing_bytes() == 0) session_.on_message_completed(id_);
   if (half_closed_ && !input_done_ && !holds_window()) deliver_end();
   account();
   session_.flush_soon();

@@ -34,6 +34,9 @@ class GrpcStream final : public CallCarrier {
   void refuse(int http_status, const absl::Status& status);
   // Returns how many of the bytes aren't delivered yet. They must not be returned to the stream's window.
   size_t on_data(std::string_view bytes);
+  // Bytes that the current request message still lacks.
+  size_t missing_bytes() const { return input_done_ ? 0 : reader_.missing_bytes(); }
+  bool has_answered() const { return answer_ != Answer::none; }
   void on_end_of_input();
   // nghttp2 has closed the stream, or the connection is closed. The object may be reused afterwards.
   void on_closed();
@@ -50,6 +53,7 @@ class GrpcStream final : public CallCarrier {
   void pause() override;
   void resume() override;
   void repeat_later() override;
+  OutboxRoom outbox_room() const override;
 
   // Called by Http2DelayedCalls.
   // The first run of a unary method may be held back. A repeated one may give a small answer, the last one any.

@@ -7,16 +7,22 @@
 #include "grpc/grpc_stream.h"
 #include "grpc/http2_fields.h"
 #include "grpc/http2_session.h"
-#include "http/gzip.h"
 
 namespace holdfast::grpc {
 namespace {
 
 // Position of the flags in a frame's header.
 constexpr size_t kFrameFlagsAt = 4;
-// Compressing this much takes a millisecond. Larger answers are sent as they are, because they would delay the other
-// connections of the I/O thread.
-constexpr size_t kCompressedMax = 128 * 1024;
+// A message must be compressed completely before it is sent, and the connection's other streams wait meanwhile: about
+// 0.3 s for this size. Larger ones are sent as they are.
+constexpr size_t kCompressedMax = 32 << 20;
+// A smaller tail counts for each stream that sends it, because finding the others costs more than it saves.
+constexpr size_t kSharedTailMin = 16 * 1024;
+// etcd keeps 128 responses for a watch stream whose client doesn't read, and one more for each watcher.
+constexpr size_t kSpareMessagesMax = 256;
+// With one more response, this must stay below half of what makes Http2DelayedCalls hold reads back. Otherwise a stream
+// that isn't read could block them.
+constexpr size_t kSpareBytesMax = 12 << 20;
 
 absl::Status too_much_unread() {
   return make_status(absl::StatusCode::kResourceExhausted, "grpc: too many unread answers on one connection");
@@ -37,7 +43,7 @@ void GrpcStream::finish_unary(OutMessage&& message) {
     end_attempt();
     return session_.delayed().repeat_large(id_, UnaryCallRef(life_.unary()));
   }
-  if (session_.has_unread_limit_exceeded()) return finish_call(too_much_unread());
+  if (session_.refuses_answer()) return finish_call(too_much_unread());
   life_.count_sent(size);
   end_call(absl::StatusCode::kOk);
   push(std::move(message));
@@ -87,7 +93,7 @@ void GrpcStream::drop_message(absl::Status reason) {
 }
 
 void GrpcStream::write_message(OutMessage&& message) {
-  if (message_dropped_ || session_.has_unread_limit_exceeded()) return drop_message(too_much_unread());
+  if (message_dropped_ || session_.refuses_answer()) return drop_message(too_much_unread());
   const size_t limit = session_.grpc_options().max_send_message_bytes;
   if (message.size() > limit) return drop_message(too_large_to_send(message.size(), limit));
   life_.count_sent(message.size());
@@ -107,11 +113,23 @@ void GrpcStream::send_headers() {
 }
 
 void GrpcStream::push(OutMessage&& message) {
-  if (compressing_ && message.pieces == nullptr && message.size() != 0 && message.size() <= kCompressedMax)
-    message = {http::gzip(message.head.append(message.tail.view())), {}, true};
-  outbox_.push(std::move(message));
+  const std::string_view tail = message.tail.view();
+  limits::SharedCharge charge =
+      tail.size() >= kSharedTailMin ? limits::SharedCharge(session_.memory(), tail) : limits::SharedCharge();
+  if (compressing_ && message.size() != 0 && message.size() <= kCompressedMax) {
+    outbox_.push_to_compress(std::move(message), std::move(charge));
+  } else {
+    outbox_.push(std::move(message), std::move(charge));
+  }
   if (life_.stream()) life_.stream()->outbox_bytes_ = outbox_.bytes();
-  if (outbox_.bytes() > session_.grpc_options().outbox_low_water_bytes) above_low_water_ = true;
+  if (outbox_.bytes() > kOutboxLowWaterBytes) above_low_water_ = true;
+}
+
+OutboxRoom GrpcStream::outbox_room() const {
+  if (session_.memory().scarce() || session_.delayed().has_too_much_unread()) return OutboxRoom::none;
+  const bool spare = outbox_.messages() < kSpareMessagesMax && session_.unread_bytes() < kSpareBytesMax &&
+                     session_.memory().plentiful();
+  return spare ? OutboxRoom::spare : OutboxRoom::usual;
 }
 
 void GrpcStream::resume_output() {
@@ -165,6 +183,9 @@ void GrpcStream::submit_trailers() {
 bool GrpcStream::read_pieces() {
   while (outbox_.needs_piece()) {
     if (!session_.may_read_piece()) return false;
+    // Pieces and shared tails take little memory only as long as they aren't compressed.
+    if (session_.delayed().has_too_much_unread()) outbox_.avoid_costly_compression();
+    if (!outbox_.needs_piece()) break;
     const absl::Status status = outbox_.read_piece();
     if (status.ok()) continue;
     if (life_.call() != nullptr) cancel_call(status, Notify::none);
@@ -176,7 +197,11 @@ bool GrpcStream::read_pieces() {
 }
 
 ssize_t GrpcStream::produce(size_t max, uint32_t* flags) {
-  if (outbox_.needs_piece() && !read_pieces()) return NGHTTP2_ERR_PAUSE;
+  if (outbox_.needs_piece()) {
+    const bool ready = read_pieces();
+    account();
+    if (!ready) return NGHTTP2_ERR_PAUSE;
+  }
   size_t size = outbox_.ready_bytes(max);
   if (size == outbox_.bytes() && finishing_) {
     *flags |= NGHTTP2_DATA_FLAG_EOF;
@@ -207,12 +232,11 @@ void GrpcStream::write_frame(const uint8_t* frame_header, size_t size, std::stri
   account();
   if (!life_.stream()) return;
   life_.stream()->outbox_bytes_ = outbox_.bytes();
-  if (above_low_water_ && outbox_.bytes() <= session_.grpc_options().outbox_low_water_bytes) {
+  if (above_low_water_ && outbox_.bytes() <= kOutboxLowWaterBytes) {
     above_low_water_ = false;
     // Posted because the session may write or finish, while nghttp2 is sending.
     session_.thread().post([call = life_.stream()] {
-      GrpcStream* stream = of(call);
-      if (stream && stream->life_.session()) stream->life_.session()->on_drained();
+      if (GrpcStream* stream = of(call)) stream->life_.drained();
     });
   }
 }

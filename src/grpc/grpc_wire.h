@@ -61,6 +61,8 @@ class MessageReader {
   bool inside_message() const { return prefix_size_ != 0; }
   // Buffered bytes of an incomplete message.
   size_t buffered_bytes() const { return buffer_.size(); }
+  // Bytes that it still lacks; 0 between messages and inside a prefix.
+  size_t missing_bytes() const { return prefix_size_ == kPrefixBytes ? length_ - buffer_.size() : 0; }
 
  private:
   bool read_prefix(std::string_view& input);

@@ -17,8 +17,8 @@ constexpr size_t kRepeatingMax = 8;
 }  // namespace
 
 bool Http2DelayedCalls::has_too_much_unread() const {
-  const size_t unread = session_.held_.outgoing;
-  return unread > kUnreadMin && (unread > kUnreadMax || session_.connection_.memory().scarce());
+  const size_t unread = session_.unread_bytes();
+  return unread > kUnreadMin && (unread > kUnreadMax || session_.memory().scarce());
 }
 
 bool Http2DelayedCalls::turn_is_over() const { return session_.thread().now() - session_.last_read_ > kCallTime; }
@@ -45,7 +45,7 @@ void Http2DelayedCalls::answer_queued() {
 }
 
 void Http2DelayedCalls::output_written() {
-  if (!holding_back_ || session_.held_.outgoing > kUnreadMax / 2 || has_too_much_unread()) return;
+  if (!holding_back_ || session_.unread_bytes() > kUnreadMax / 2 || has_too_much_unread()) return;
   holding_back_ = false;
   if (!large_reads_.empty()) run_soon();
 }

@@ -36,6 +36,7 @@ class Http2DelayedCalls {
   void request_started() { ++requests_running_; }
   void request_answered();
 
+  bool has_too_much_unread() const;
   bool holds_back() const { return holding_back_; }
   // Runs a read's method again. `large`: its answer is known to be large.
   void repeat(int32_t stream, UnaryCallRef call) { delay(reads_, {stream, std::move(call)}); }
@@ -56,7 +57,6 @@ class Http2DelayedCalls {
   static constexpr uint32_t kStartsPerCheck = 8;
   static constexpr size_t kRequestsMax = 100;
 
-  bool has_too_much_unread() const;
   bool turn_is_over() const;
   void delay(std::deque<Delayed>& queue, Delayed call);
   void run_soon();

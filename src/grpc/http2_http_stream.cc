@@ -131,7 +131,7 @@ void Http2HttpStream::on_closed() {
 
 void Http2HttpStream::respond(int status, http::HttpFields fields, std::string body) {
   answered();
-  if (session_.has_unread_limit_exceeded()) {
+  if (session_.refuses_answer()) {
     forget_exchange();
     account();
     return abandon();

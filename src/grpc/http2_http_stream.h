@@ -24,6 +24,8 @@ class Http2HttpStream final : public http::HttpStream {
   void refuse(int status, std::string_view text);
   // Passes the complete request to the handler. Called by Http2DelayedCalls if that had to wait.
   void start_request();
+  // True while a body is collected for the handler.
+  bool is_collecting_body() const { return request_ && !sink_ && !body_complete_ && !refused_; }
   // Returns how many bytes of the last on_data() must not be returned to the client's window yet.
   size_t take_withheld() { return std::exchange(withheld_, 0); }
 

@@ -23,14 +23,15 @@ constexpr std::string_view kGracefulStop = "graceful_stop";
 // Above this size of the open calls' requests, a connection's window isn't extended any more. It is 20 times the
 // largest default message, so only a client far ahead of the server notices.
 constexpr size_t kCompleteBytesMax = 32 * 1024 * 1024;
-// Limit for the incomplete messages of a connection, over all streams. If max_receive_message_bytes is large,
-// kIncompleteMessages times that value applies.
-constexpr size_t kIncompleteBytesMax = 64 * 1024 * 1024;
-constexpr size_t kIncompleteMessages = 4;
 // Stream objects that a connection keeps for reuse.
 constexpr size_t kSpareStreams = 256;
 // Limit for DATA frames without data or end of stream. They cost time and have no purpose (CVE-2019-9518).
 constexpr uint64_t kEmptyFramesBurst = 1000, kEmptyFramesPerSecond = 100;
+// Limit for streams that the server must reset because of the client's errors (CVE-2025-8671).
+constexpr uint64_t kStreamErrorsBurst = 1000, kStreamErrorsPerSecond = 200;
+// A client may use up the cancellations of this many seconds at once. After that, its input pauses again and again.
+constexpr uint64_t kCancellationBurstSeconds = 5;
+constexpr env::Duration kCancellationPause = std::chrono::milliseconds(100);
 // Limit for SETTINGS and PING acknowledgements that are queued for a client that doesn't read (CVE-2019-9512, -9515).
 constexpr size_t kAcksWaitingMax = 1000;
 // A header block may have at most this many CONTINUATION frames of 16 KiB after its HEADERS frame (CVE-2024-28182).
@@ -107,10 +108,11 @@ Http2Session::Http2Session(const Parts& parts)
       grpc_(parts.grpc),
       http_(parts.http),
       http_options_(parts.http_options),
-      unread_limit_(parts.connection.memory().limits().connection),
       delayed_(*this),
-      our_resets_(grpc_options().reset_burst, grpc_options().reset_rate_per_second),
-      empty_frames_(kEmptyFramesBurst, kEmptyFramesPerSecond) {
+      our_resets_(kStreamErrorsBurst, kStreamErrorsPerSecond),
+      empty_frames_(kEmptyFramesBurst, kEmptyFramesPerSecond),
+      cancellations_(kCancellationBurstSeconds * grpc_options().cancelled_calls.value,
+                     grpc_options().cancelled_calls.value) {
   nghttp2_session_callbacks* callbacks = nullptr;
   nghttp2_session_callbacks_new(&callbacks);
   nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, Callbacks::begin_headers);
@@ -131,7 +133,8 @@ Http2Session::Http2Session(const Parts& parts)
   nghttp2_option_set_max_settings(option, kSettingsPerFrameMax);
   nghttp2_option_set_max_continuations(option, kContinuationsMax);
   const GrpcOptions& options = grpc_options();
-  nghttp2_option_set_stream_reset_rate_limit(option, options.reset_burst, options.reset_rate_per_second);
+  // nghttp2's own limit would end the connection of a client that cancels many watches. See count_cancellation().
+  nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX / 2, 0);
   int result = nghttp2_session_server_new3(&session_, callbacks, this, option, memory_.allocator());
   CHECK(result == 0, "nghttp2: {}", nghttp2_strerror(result));
   nghttp2_option_del(option);
@@ -198,6 +201,11 @@ bool Http2Session::may_read_piece() {
   return !pieces_paused_;
 }
 
+// Frames collect if the client reads nothing, even those of streams that it has reset.
+bool Http2Session::wants_input() const {
+  return pause_timer_ == 0 && nghttp2_session_get_outbound_queue_size(session_) < 2 * size_t{kStreamsPerConnectionMax};
+}
+
 bool Http2Session::finished() const {
   if (leaving_ == Leaving::now) return true;
   if (leaving_ == Leaving::last_stream_named && streams_.empty()) return true;
@@ -228,6 +236,7 @@ void Http2Session::stream_closed(Http2Stream& stream) {
   std::unique_ptr<Http2Stream> owned(&stream);
   if (pending_stream_ == &stream) pending_stream_ = nullptr;
   stream.on_closed();
+  throttle_.on_end(stream.id());
   give_connection_window();
   if (spare_.size() < kSpareStreams) spare_.push_back(std::move(owned));
 }
@@ -239,24 +248,53 @@ void Http2Session::on_frame(const nghttp2_frame& frame) {
       Http2Stream* stream = this->stream(frame.hd.stream_id);
       if (stream == nullptr) return;
       if (frame.headers.cat == NGHTTP2_HCAT_REQUEST) stream->on_headers_done();
-      if (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) stream->on_end_of_input();
+      if (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) end_input(*stream);
       return;
     }
     case NGHTTP2_DATA: {
       Http2Stream* stream = this->stream(frame.hd.stream_id);
       if (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) {
-        if (stream) stream->on_end_of_input();
+        if (stream) end_input(*stream);
       } else if (frame.hd.length == 0) {
         count_empty_frame();
       }
       return;
     }
+    case NGHTTP2_RST_STREAM:
+      if (Http2Stream* stream = this->stream(frame.hd.stream_id); stream && !stream->grpc().has_answered())
+        count_cancellation();
+      return;
+    case NGHTTP2_SETTINGS:
+      if (frame.hd.flags & NGHTTP2_FLAG_ACK) throttle_.on_settings_acknowledged();
+      return;
     case NGHTTP2_PING:
       on_ping(frame);
       return;
     default:
       return;
   }
+}
+
+void Http2Session::end_input(Http2Stream& stream) {
+  stream.on_end_of_input();
+  throttle_.on_end(stream.id());
+}
+
+// A cancelled call no longer counts towards the connection's limits, although its work may go on.
+void Http2Session::count_cancellation() {
+  if (cancellations_.take(last_read_) || pause_timer_ != 0) return;
+  grpc_options().cancelled_calls.count_action();
+  pause_timer_ = thread().post_after(kCancellationPause, [this] {
+    pause_timer_ = 0;
+    flush_soon();
+  });
+}
+
+bool Http2Session::refuses_answer() {
+  const limits::Limit& limit = memory().limits().connection;
+  if (unread_bytes() <= limit.value) return false;
+  limit.count_action();
+  return true;
 }
 
 void Http2Session::count_empty_frame() {
@@ -269,9 +307,9 @@ int Http2Session::on_body(int32_t id, std::string_view bytes) {
   size_t withheld = 0;
   if (stream != nullptr) {
     withheld = stream->on_data(bytes);
-    if (held_.incomplete > kIncompleteBytesMax &&
-        held_.incomplete > kIncompleteMessages * grpc_options().max_receive_message_bytes)
-      stream->drop_input();
+    const size_t missing = stream->missing_bytes();
+    if (!throttle_.on_data(id, bytes.size() - withheld, missing)) withheld = bytes.size();
+    if ((missing != 0 || withheld != 0) && throttle_.is_ignored()) stream->drop_input();
   }
   if (bytes.size() > withheld) nghttp2_session_consume_stream(session_, id, bytes.size() - withheld);
   give_connection_window();
@@ -418,7 +456,7 @@ void Http2Session::publish_counters() {
   };
   publish(counters.calls_open, published_calls_, static_cast<int64_t>(streams_.size()));
   publish(counters.request_bytes_held, published_in_, static_cast<int64_t>(held_.incomplete + held_.complete));
-  publish(counters.response_bytes_held, published_out_, static_cast<int64_t>(held_.outgoing));
+  publish(counters.response_bytes_held, published_out_, static_cast<int64_t>(unread_bytes()));
   connection_.set_protocol_memory(
       held_.incomplete + held_.complete + held_.sessions + head_bytes_ + streams_.size() * kStreamBytes,
       held_.outgoing);
@@ -426,7 +464,8 @@ void Http2Session::publish_counters() {
 
 void Http2Session::on_closed() {
   leaving_ = Leaving::now;
-  for (env::TimerId* timer : {&idle_timer_, &goaway_timer_, &headers_timer_}) thread().cancel(std::exchange(*timer, 0));
+  for (env::TimerId* timer : {&idle_timer_, &goaway_timer_, &headers_timer_, &pause_timer_})
+    thread().cancel(std::exchange(*timer, 0));
   while (!streams_.empty()) stream_closed(*streams_.back());
   retired_sessions_.clear();
   publish_counters();

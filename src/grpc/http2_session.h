@@ -15,6 +15,7 @@
 #include "grpc/call_pool.h"
 #include "grpc/grpc_server.h"
 #include "grpc/http2_delayed_calls.h"
+#include "grpc/http2_input_throttle.h"
 #include "http/http.h"
 #include "net/connection.h"
 
@@ -26,7 +27,7 @@ class Http2Stream;
 struct HeldBytes {
   size_t incomplete = 0;  // parts of requests
   size_t complete = 0;    // requests of open calls
-  size_t outgoing = 0;    // unread answers
+  size_t outgoing = 0;    // unread answers, without their SharedCharges
   size_t sessions = 0;    // see StreamSession::memory_bytes()
 };
 
@@ -57,6 +58,7 @@ class Http2Session final : public net::Protocol {
   void on_input(std::string_view bytes) override;
   bool produce(std::string& out, size_t limit) override;
   bool finished() const override;
+  bool wants_input() const override;
   bool take_progress() override { return std::exchange(sent_data_, false); }
   void drain() override;
   void on_closed() override;
@@ -75,8 +77,13 @@ class Http2Session final : public net::Protocol {
   void reset_stream(int32_t id, uint32_t code);
   // Returns `size` bytes to a stream's window after they were delivered.
   void give_window(int32_t id, size_t size);
-  // True if no further answer may be queued.
-  bool has_unread_limit_exceeded() const { return held_.outgoing > unread_limit_; }
+  // Must be called when a stream has completed a message with bytes that it had kept.
+  void on_message_completed(int32_t id) { throttle_.on_end(id); }
+  limits::MemoryShare& memory() { return connection_.memory(); }
+  size_t unfinished_bytes() const { return held_.incomplete; }
+  size_t unread_bytes() const { return held_.outgoing + connection_.memory().shared_bytes(); }
+  // True if no further answer may be queued. The caller must then refuse one.
+  bool refuses_answer();
   // Changes a stream's share of the connection's memory from `accounted` to `now`.
   void account(HeldBytes& accounted, const HeldBytes& now) {
     held_.incomplete += now.incomplete - accounted.incomplete;
@@ -84,7 +91,7 @@ class Http2Session final : public net::Protocol {
     held_.outgoing += now.outgoing - accounted.outgoing;
     held_.sessions += now.sessions - accounted.sessions;
     accounted = now;
-    if (held_.outgoing > Http2DelayedCalls::kUnreadMin) delayed_.answer_queued();
+    if (unread_bytes() > Http2DelayedCalls::kUnreadMin) delayed_.answer_queued();
   }
   // The same for header fields. Returns the bytes of all streams.
   size_t account_head(size_t& accounted, size_t now) { return head_bytes_ += now - std::exchange(accounted, now); }
@@ -106,6 +113,7 @@ class Http2Session final : public net::Protocol {
   Http2Stream& open_stream(int32_t id);
   void stream_closed(Http2Stream& stream);
   void on_frame(const nghttp2_frame& frame);
+  void end_input(Http2Stream& stream);
   void on_frame_sent(const nghttp2_frame& frame);
   int on_body(int32_t id, std::string_view bytes);
   void on_ping(const nghttp2_frame& frame);
@@ -117,6 +125,7 @@ class Http2Session final : public net::Protocol {
   void send_settings(const GrpcOptions& options);
   void watch_header_block();
   void count_empty_frame();
+  void count_cancellation();
   void publish_counters();
 
   net::Connection& connection_;
@@ -136,8 +145,8 @@ class Http2Session final : public net::Protocol {
   // Memory that the peer's requests occupy.
   HeldBytes held_;
   size_t head_bytes_ = 0;  // header fields of open calls
-  const size_t unread_limit_;
   Http2DelayedCalls delayed_;
+  Http2InputThrottle throttle_{*this};
   size_t connection_window_owed_ = 0;
   int64_t published_calls_ = 0, published_in_ = 0, published_out_ = 0;
 
@@ -154,6 +163,8 @@ class Http2Session final : public net::Protocol {
   // Rate limits against floods.
   RateLimit our_resets_;
   RateLimit empty_frames_;
+  RateLimit cancellations_;
+  env::TimerId pause_timer_ = 0;  // no input is read until it fires
 
   // Graceful shutdown.
   enum class Leaving : uint8_t { no, announced, last_stream_named, now };

@@ -78,6 +78,11 @@ size_t Http2Stream::on_data(std::string_view bytes) {
   return 0;
 }
 
+size_t Http2Stream::missing_bytes() const {
+  if (receiver_ == Receiver::grpc) return grpc_.missing_bytes();
+  return receiver_ == Receiver::http && http_->is_collecting_body() ? session_.http_options().max_body_bytes / 2 : 0;
+}
+
 void Http2Stream::on_end_of_input() {
   if (receiver_ == Receiver::grpc) return grpc_.on_end_of_input();
   if (receiver_ == Receiver::http) return http_->on_end();

@@ -25,6 +25,8 @@ class Http2Stream {
   void on_headers_done();
   // Returns how many of the bytes aren't delivered yet. They must not be returned to the stream's window.
   size_t on_data(std::string_view bytes);
+  // About how many bytes must still arrive before the buffered part of the request can be processed.
+  size_t missing_bytes() const;
   void on_end_of_input();
   // nghttp2 has closed the stream, or the connection is closed. The object may be reused afterwards.
   void on_closed();

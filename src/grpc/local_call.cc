@@ -179,13 +179,10 @@ void LocalCall::resume() {
 void LocalCall::report_outbox(size_t bytes) {
   if (over_ || !life_.stream()) return;
   life_.stream()->outbox_bytes_ = bytes;
-  const size_t low_water = server_.options().outbox_low_water_bytes;
-  if (bytes > low_water) above_low_water_ = true;
-  if (!above_low_water_ || bytes > low_water) return;
+  if (bytes > kOutboxLowWaterBytes) above_low_water_ = true;
+  if (!above_low_water_ || bytes > kOutboxLowWaterBytes) return;
   above_low_water_ = false;
-  post([](LocalCall& self) {
-    if (self.life_.session()) self.life_.session()->on_drained();
-  });
+  post([](LocalCall& self) { self.life_.drained(); });
 }
 
 void LocalCall::abort(const absl::Status& reason) {

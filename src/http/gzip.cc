@@ -38,20 +38,38 @@ bool accepts_gzip(std::string_view accept_encoding) {
   return any;
 }
 
-std::string gzip(std::string_view text) {
+GzipEncoder::GzipEncoder() : stream_(std::make_unique<z_stream>()) {
   // Z_BEST_SPEED, because this runs on an I/O thread. It still shrinks metrics to a tenth.
   constexpr int kMemoryLevel = 8;
-  z_stream stream{};
-  CHECK(deflateInit2(&stream, Z_BEST_SPEED, Z_DEFLATED, kWindowBitsOfGzip, kMemoryLevel, Z_DEFAULT_STRATEGY) == Z_OK);
-  std::string out(deflateBound(&stream, text.size()), '\0');
-  stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(text.data()));
-  stream.avail_in = static_cast<uInt>(text.size());
-  stream.next_out = reinterpret_cast<Bytef*>(out.data());
-  stream.avail_out = static_cast<uInt>(out.size());
-  CHECK(deflate(&stream, Z_FINISH) == Z_STREAM_END);
-  out.resize(stream.total_out);
-  deflateEnd(&stream);
-  return out;
+  CHECK(deflateInit2(stream_.get(), Z_BEST_SPEED, Z_DEFLATED, kWindowBitsOfGzip, kMemoryLevel, Z_DEFAULT_STRATEGY) ==
+        Z_OK);
+}
+
+GzipEncoder::~GzipEncoder() { deflateEnd(stream_.get()); }
+
+void GzipEncoder::add(std::string_view piece) { run(piece, Z_NO_FLUSH); }
+
+std::string GzipEncoder::finish() {
+  run({}, Z_FINISH);
+  return std::move(out_);
+}
+
+void GzipEncoder::run(std::string_view input, int flush) {
+  stream_->next_in = reinterpret_cast<Bytef*>(const_cast<char*>(input.data()));
+  stream_->avail_in = static_cast<uInt>(input.size());
+  do {
+    char buffer[16 * 1024];
+    stream_->next_out = reinterpret_cast<Bytef*>(buffer);
+    stream_->avail_out = sizeof buffer;
+    CHECK(deflate(stream_.get(), flush) != Z_STREAM_ERROR);
+    out_.append(buffer, sizeof buffer - stream_->avail_out);
+  } while (stream_->avail_out == 0);
+}
+
+std::string gzip(std::string_view text) {
+  GzipEncoder encoder;
+  encoder.add(text);
+  return encoder.finish();
 }
 
 std::string gunzip(std::string_view compressed, size_t max_bytes, std::string& out) {

@@ -1,5 +1,7 @@
 #include "limits/memory_budget.h"
 
+#include <algorithm>
+
 #include <utility>
 
 namespace holdfast::limits {
@@ -10,18 +12,26 @@ MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, co
                                  {{"port", ports}})),
       closed_metric_(metrics.counter("holdfast_connections_closed_for_memory_total",
                                      "Number of connections that were closed because of a memory limit.",
-                                     {{"port", ports}})) {
-  const auto publish_limit = [&](const char* scope, size_t bytes) {
-    metrics
-        .gauge("holdfast_connections_memory_limit_bytes",
-               "Limit for the memory of one connection, of one host, and of all together.",
-               {{"port", ports}, {"scope", scope}})
-        .set(static_cast<double>(bytes));
-  };
-  publish_limit("connection", limits.connection);
-  publish_limit("host", limits.host);
-  publish_limit("all", limits.total);
+                                     {{"port", ports}})) {}
+
+void MemoryBudget::add(int64_t bytes) {
+  const int64_t held = held_.fetch_add(bytes, std::memory_order_relaxed) + bytes;
+  // Two threads may overwrite each other's value here. Both are close to the highest one.
+  if (held > highest_.load(std::memory_order_relaxed)) highest_.store(held, std::memory_order_relaxed);
+  held_metric_.add(static_cast<double>(bytes));
 }
+
+void MemoryBudget::add(Host& host, int64_t bytes) {
+  const int64_t before = host.held.fetch_add(bytes, std::memory_order_relaxed);
+  if (before == 0) holding_hosts_.fetch_add(1, std::memory_order_relaxed);
+  if (before + bytes == 0) holding_hosts_.fetch_sub(1, std::memory_order_relaxed);
+}
+
+SharedCharge::SharedCharge(MemoryShare& share, std::string_view bytes) : share_(&share), bytes_(bytes) {
+  share.add_shared(bytes);
+}
+
+void SharedCharge::release() { share_->remove_shared(bytes_); }
 
 MemoryShare::MemoryShare(MemoryBudget* budget, HostId host) : budget_(budget) {
   if (budget_ == nullptr) return;
@@ -39,22 +49,50 @@ MemoryShare::~MemoryShare() {
 
 const MemoryLimits& MemoryShare::limits() const {
   static const MemoryLimits defaults;
-  return budget_ != nullptr ? budget_->limits() : defaults;
+  return budget_ != nullptr ? budget_->limits_ : defaults;
 }
 
-void MemoryShare::count_closed() {
+void MemoryShare::count_closed(const Limit& limit) {
+  limit.count_action();
   if (budget_ != nullptr) budget_->closed_metric_.increment();
+}
+
+// The last quarter of the budget is for the hosts that hold less than an equal share of the rest.
+bool MemoryShare::holds_more_than_its_share() const {
+  const auto total = static_cast<int64_t>(limits().total.value);
+  const int64_t rest = total - total / 4;
+  const int64_t held = budget_->held();
+  if (held <= rest) return false;
+  const int64_t hosts = std::max<int64_t>(1, budget_->holding_hosts_.load(std::memory_order_relaxed));
+  return held > total || host_->second.held.load(std::memory_order_relaxed) > rest / hosts;
 }
 
 void MemoryShare::report(int64_t bytes) {
   const int64_t growth = bytes - std::exchange(reported_, bytes);
   if (budget_ == nullptr || growth == 0) return;
-  host_->second.held.fetch_add(growth, std::memory_order_relaxed);
-  const int64_t held = budget_->held_.fetch_add(growth, std::memory_order_relaxed) + growth;
-  // Two threads may overwrite each other's value here. Both are close to the highest one.
-  if (held > budget_->highest_.load(std::memory_order_relaxed))
-    budget_->highest_.store(held, std::memory_order_relaxed);
-  budget_->held_metric_.add(static_cast<double>(growth));
+  budget_->add(host_->second, growth);
+  budget_->add(growth);
+}
+
+void MemoryShare::add_shared(std::string_view bytes) {
+  if (charges_[bytes.data()]++ != 0) return;
+  shared_ += std::ssize(bytes);
+  if (budget_ == nullptr) return;
+  budget_->add(host_->second, std::ssize(bytes));
+  const MutexLock lock(budget_->mutex_);
+  if (budget_->sharers_[bytes.data()]++ == 0) budget_->add(std::ssize(bytes));
+}
+
+void MemoryShare::remove_shared(std::string_view bytes) {
+  if (--charges_.at(bytes.data()) != 0) return;
+  charges_.erase(bytes.data());
+  shared_ -= std::ssize(bytes);
+  if (budget_ == nullptr) return;
+  budget_->add(host_->second, -std::ssize(bytes));
+  const MutexLock lock(budget_->mutex_);
+  if (--budget_->sharers_.at(bytes.data()) != 0) return;
+  budget_->sharers_.erase(bytes.data());
+  budget_->add(-std::ssize(bytes));
 }
 
 }  // namespace holdfast::limits

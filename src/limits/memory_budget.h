@@ -1,6 +1,6 @@
-// Limits the memory that connections make the process hold: input that isn't processed yet, and output that the peer
-// hasn't read. There are limits for each connection, for each host, and for all together. MemoryShare accounts for one
-// connection, and MemoryBudget for the total.
+// A MemoryBudget limits the memory that connections make the process hold: input that isn't processed yet, and output
+// that the peer hasn't read. A MemoryShare accounts for one connection. A SharedCharge accounts for bytes that several
+// streams send, so that they count only once. kLimitTable says what happens at the limits.
 #pragma once
 
 #include <atomic>
@@ -8,25 +8,20 @@
 #include <cstdint>
 #include <map>
 #include <string>
+#include <string_view>
+#include <unordered_map>
+#include <utility>
 
 #include "base/mutex.h"
-#include "env/clock.h"
 #include "env/metrics.h"
 #include "limits/client_id.h"
+#include "limits/limit_table.h"
 
 namespace holdfast::limits {
 
 struct MemoryLimits {
-  // Enough for a hundred of the largest requests. It limits requests and unread answers separately; a single answer may
-  // exceed it.
-  size_t connection = 256 * 1024 * 1024;
-  size_t host = 768 * 1024 * 1024;
-  size_t total = 1024 * 1024 * 1024;
-  // A connection that holds less isn't affected by the others.
-  size_t always_allowed = 256 * 1024;
-  // A connection with more unread output than this is closed if it accepts none for this long.
-  size_t unread_allowed = 1024 * 1024;
-  env::Duration unread_timeout = std::chrono::minutes(1);
+  Limit connection = Limits().connection_memory;
+  Limit total = Limits().client_memory;
 };
 
 // Shared by the connections of several ports. Thread-safe.
@@ -35,7 +30,6 @@ class MemoryBudget {
   // `ports` names them in the metrics: "client" or "peer".
   MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, const std::string& ports);
 
-  const MemoryLimits& limits() const { return limits_; }
   int64_t held() const { return held_.load(std::memory_order_relaxed); }
   // Returns how many bytes less are held than at the highest point since the last call.
   int64_t take_released() {
@@ -46,18 +40,49 @@ class MemoryBudget {
  private:
   friend class MemoryShare;
   struct Host {
-    std::atomic<int64_t> held{0};
+    std::atomic<int64_t> held{0};  // shared bytes count for each connection
     size_t connections = 0;
   };
   using Hosts = std::map<HostId, Host>;
 
+  void add(int64_t bytes);
+  void add(Host& host, int64_t bytes);
+
   const MemoryLimits limits_;
   std::atomic<int64_t> held_{0};
   std::atomic<int64_t> highest_{0};  // since the last take_released()
+  std::atomic<int64_t> holding_hosts_{0};
   env::Gauge& held_metric_;
   env::Counter& closed_metric_;
-  Mutex mutex_;  // guards hosts_, except for `held`
-  Hosts hosts_ ABSL_GUARDED_BY(mutex_);
+  Mutex mutex_;
+  Hosts hosts_ ABSL_GUARDED_BY(mutex_);                                      // except for Host::held
+  std::unordered_map<const char*, size_t> sharers_ ABSL_GUARDED_BY(mutex_);  // connections, by the bytes' address
+};
+
+class MemoryShare;
+
+// Belongs to the I/O thread of its MemoryShare, and must be destroyed before that.
+class SharedCharge {
+ public:
+  SharedCharge() = default;
+  // `bytes` must stay where they are as long as the charge exists.
+  SharedCharge(MemoryShare& share, std::string_view bytes);
+  SharedCharge(SharedCharge&& other) noexcept : share_(std::exchange(other.share_, nullptr)), bytes_(other.bytes_) {}
+  SharedCharge& operator=(SharedCharge&& other) noexcept {
+    std::swap(share_, other.share_);
+    std::swap(bytes_, other.bytes_);
+    return *this;
+  }
+  ~SharedCharge() {
+    if (share_ != nullptr) release();
+  }
+  explicit operator bool() const { return share_ != nullptr; }
+
+ private:
+  void release();
+
+  MemoryShare* share_ = nullptr;
+  std::string_view bytes_;
 };
 
 // One connection's share of the budget. Belongs to the connection's I/O thread.
@@ -68,33 +93,47 @@ class MemoryShare {
   MemoryShare& operator=(const MemoryShare&) = delete;
   ~MemoryShare();
 
+  // Sets the bytes that only this connection holds.
   void set(size_t bytes) {
     held_ = static_cast<int64_t>(bytes);
     if (held_ - reported_ >= kStep || reported_ - held_ >= kStep || (held_ == 0 && reported_ != 0)) report(held_);
   }
-  bool is_large() const { return held_ > kStep && held_ > static_cast<int64_t>(limits().always_allowed); }
+  // The different bytes that its SharedCharges stand for.
+  size_t shared_bytes() const { return static_cast<size_t>(shared_); }
+
+  // A connection that isn't large is never affected by the others.
+  bool is_large() const { return held_ + shared_ > kSmallBytesMax; }
+  // True if all connections together hold less than a quarter of the total. They may then keep what they could do without.
+  bool plentiful() const {
+    return budget_ == nullptr || budget_->held() < static_cast<int64_t>(limits().total.value / 4);
+  }
   // True if all connections together hold half of the total. They should then begin no further work whose result the
   // client may not read.
-  bool scarce() const { return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total / 2); }
-  // True if the total or the host's limit is exceeded and this connection isn't small.
-  bool exhausted() const {
-    if (!is_large() || budget_ == nullptr) return false;
-    return budget_->held() > static_cast<int64_t>(limits().total) ||
-           host_->second.held.load(std::memory_order_relaxed) > static_cast<int64_t>(limits().host);
-  }
+  bool scarce() const { return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total.value / 2); }
+  // True if memory must be taken back, and this connection is among those that hold most.
+  bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
+
   const MemoryLimits& limits() const;
-  void count_closed();
+  // Counts that the connection is closed because of `limit`, one of limits().
+  void count_closed(const Limit& limit);
 
  private:
+  friend class SharedCharge;
   // Smaller changes aren't reported, so that usual requests don't touch the shared counter.
   static constexpr int64_t kStep = 64 * 1024;
+  static constexpr int64_t kSmallBytesMax = 256 * 1024;
 
+  bool holds_more_than_its_share() const;
   void report(int64_t bytes);
+  void add_shared(std::string_view bytes);
+  void remove_shared(std::string_view bytes);
 
   MemoryBudget* const budget_;
   MemoryBudget::Hosts::iterator host_;  // only with a budget
   int64_t held_ = 0;
   int64_t reported_ = 0;
+  int64_t shared_ = 0;
+  std::unordered_map<const char*, size_t> charges_;  // by the bytes' address
 };
 
 }  // namespace holdfast::limits

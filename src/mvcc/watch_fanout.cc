@@ -39,7 +39,7 @@ size_t WatchFanout::serve(uint32_t watcher) {
   if ((w.flags & kNoPut) == 0) puts = by_key_.puts(key, end);
   if ((w.flags & kNoDelete) == 0) deletes = by_key_.deletes(key, end);
   if (puts.empty() && deletes.empty()) return 0;
-  if (table_.is_busy(table_.stream_of(w))) {
+  if (const WatchStream& stream = table_.stream_of(w); stream.measuring || !table_.takes_events(stream, w)) {
     mark<"mvcc.fanout_to_busy_stream">();
     table_.park(watcher, from);
     return 0;
@@ -48,7 +48,7 @@ size_t WatchFanout::serve(uint32_t watcher) {
   list_.insert(list_.end(), deletes.begin(), deletes.end());
   std::erase_if(list_, [&](uint32_t event) { return events_->revision_of(event) < from; });
   if (!std::ranges::is_sorted(list_)) std::ranges::sort(list_);
-  if (!list_.empty()) sender_.tell(watcher, list_, responses_);
+  if (!list_.empty() && !sender_.tell(watcher, list_, responses_)) table_.park(watcher, from);
   return puts.size() + deletes.size();
 }
 

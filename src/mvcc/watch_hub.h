@@ -7,8 +7,9 @@
 //   behind     It starts in the past, or its stream's outbox was full. The hub reads the missed changes from the store.
 //              The watcher waits for a scan, is parked until its stream has drained, or takes part in a scan. Up to
 //              kWatchScansMax scans run at the same time, in small slices. One scan serves many watchers.
-// A stream's outbox is limited to Thresholds::watch_outbox_bytes plus one response. Events that don't fit aren't
-// stored: their watcher falls behind and reads them later. So a slow client neither delays others nor uses more memory.
+// A stream's outbox is limited to Thresholds::watch_outbox_bytes plus one response, except for new events while its sink
+// has spare room. Events that don't fit aren't stored: their watcher falls behind and reads them later. So a slow client
+// doesn't delay others, and its memory is bounded.
 // A response of megabytes is encoded while the client reads it. Its watcher is behind until its size is known.
 // If events match too many watchers for one turn of the event loop, the hub serves those one by one in later turns.
 //

@@ -61,7 +61,7 @@ void WatchSender::tell_hits(const WatchEvents& events, size_t first, size_t coun
 bool WatchSender::tell(uint32_t watcher, std::span<const uint32_t> list, WatchResponses& responses) {
   WatcherSlot& w = table_[watcher];
   WatchStream& stream = table_.stream_of(w);
-  if (table_.is_full(stream)) return false;
+  if (!table_.takes_events(stream, w)) return false;
   const PreviousPairs previous = (w.flags & kPrevKv) != 0 ? PreviousPairs::yes : PreviousPairs::no;
   if (responses.is_large(list, previous) && stream.sink.takes_pieces()) {
     mark<"mvcc.large_response_of_events">();

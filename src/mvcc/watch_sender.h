@@ -55,7 +55,7 @@ class WatchSender {
   // its stream's outbox is full, it gets none of them now and is parked.
   void tell_hits(const WatchEvents& events, size_t first, size_t count, WatchResponses::Header header);
   // Sends events to one watcher. Returns false if its stream's outbox is full.
-  bool tell(uint32_t watcher, std::span<const uint32_t> list, WatchResponses& responses);
+  [[nodiscard]] bool tell(uint32_t watcher, std::span<const uint32_t> list, WatchResponses& responses);
   WatchResponses::FindPair pair_finder() {
     return [this](std::string_view key, Revision at) { return find_pair(key, at); };
   }

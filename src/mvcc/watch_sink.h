@@ -45,6 +45,10 @@ class WatchSink {
   // Bytes that were sent but not yet accepted by the client's connection. When this has dropped enough, the owner must
   // call WatchHub::on_drained.
   virtual size_t waiting_bytes() const = 0;
+  // True if the stream counts as full although less than Thresholds::watch_outbox_bytes wait. on_drained must follow.
+  virtual bool is_short_of_memory() const { return false; }
+  // True if it takes new events although it is full, so that a compaction can't take them from a client that pauses.
+  virtual bool has_spare_room() const { return false; }
   // The client's address, for statistics.
   virtual std::string_view client() const { return {}; }
 };

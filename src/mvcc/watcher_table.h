@@ -104,7 +104,13 @@ class WatcherTable {
   WatchStream& stream(uint32_t index) { return *streams_[index]; }
   WatchStream& stream_of(const WatcherSlot& w) { return *streams_[w.stream]; }
   bool is_full(const WatchStream& stream) const {
-    return stream.sink.waiting_bytes() >= thresholds_.watch_outbox_bytes;
+    const size_t waiting = stream.sink.waiting_bytes();
+    return waiting >= thresholds_.watch_outbox_bytes || (waiting != 0 && stream.sink.is_short_of_memory());
+  }
+  // True if a response with events may be sent now. Like is_full(), this can change between two calls, because it depends
+  // on the memory of other threads.
+  bool takes_events(const WatchStream& stream, const WatcherSlot& w) const {
+    return !is_full(stream) || (w.group == synced() && stream.sink.has_spare_room());
   }
   // Full, or about to get a large response.
   bool is_busy(const WatchStream& stream) const { return stream.measuring || is_full(stream); }

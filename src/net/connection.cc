@@ -354,8 +354,8 @@ void Connection::flush() {
 void Connection::account_memory() {
   memory_.set(input_memory_ + output_memory_ + unsent_.size() + unprocessed_.size() + held_input_.size());
   if (!memory_.is_large()) return;
-  if (input_memory_ > memory_.limits().connection) {
-    memory_.count_closed();
+  if (input_memory_ > memory_.limits().connection.value) {
+    memory_.count_closed(memory_.limits().connection);
     count_refused();
     close_now();
   } else if (memory_timer_ == 0) {
@@ -366,14 +366,12 @@ void Connection::account_memory() {
   }
 }
 
-// Closes a connection that holds much and whose peer reads nothing: after a timeout, or at once if all connections
-// together hold too much.
+// While memory is exhausted, closes a connection that holds much and whose peer reads nothing.
 void Connection::check_memory() {
   memory_timer_ = 0;
-  const bool stuck = !(protocol_->take_progress() && wrote_) && output_memory_ > memory_.limits().unread_allowed;
-  unread_for_ = stuck ? unread_for_ + kMemoryCheckInterval : env::Duration();
-  if ((memory_.exhausted() && !wrote_) || unread_for_ >= memory_.limits().unread_timeout) {
-    memory_.count_closed();
+  const bool progress = protocol_->take_progress() && wrote_;
+  if (!progress && memory_.exhausted()) {
+    memory_.count_closed(memory_.limits().total);
     count_refused();
     close_now();
   } else {

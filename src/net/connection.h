@@ -111,7 +111,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
     input_memory_ = input;
     output_memory_ = output;
   }
-  const limits::MemoryShare& memory() const { return memory_; }
+  limits::MemoryShare& memory() { return memory_; }
 
   IoThread& thread() { return thread_; }
   TrafficCounters& counters() { return counters_; }
@@ -175,7 +175,6 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   size_t input_memory_ = 0, output_memory_ = 0;  // of the protocol
   limits::MemoryShare memory_;
   bool wrote_ = false;          // since the last check_memory()
-  env::Duration unread_for_{};  // as of the last check_memory()
   env::Instant turn_end_{};     // of on_readable()
   size_t linger_budget_ = 0;
   std::string held_input_;  // decrypted input that waits for the address check; at most one read

@@ -63,23 +63,6 @@ std::string address_of(const StreamProtocol::endpoint& client) {
 
 }  // namespace
 
-bool ConnectionLimit::acquire(limits::HostId host) {
-  const MutexLock lock(mutex_);
-  const size_t reserve = max_ / 8;
-  const auto found = by_host_.find(host);
-  const bool has_many = found != by_host_.end() && found->second > reserve / 2;
-  if (open_ >= (has_many ? max_ - reserve : max_)) return false;
-  ++open_;
-  ++by_host_[host];
-  return true;
-}
-
-void ConnectionLimit::release(limits::HostId host) {
-  const MutexLock lock(mutex_);
-  --open_;
-  if (--by_host_.at(host) == 0) by_host_.erase(host);
-}
-
 // The listener's state, shared with its connections. Each I/O thread has its own list of connections and uses only
 // that.
 class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
@@ -115,10 +98,8 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   void accept_soon();
   void accept();
   void pause_accepting(const error_code& error);
-  void serve(size_t thread_index, StreamSocket socket, limits::HostId host);
-  void release(limits::HostId host) {
-    if (options_.connections != nullptr) options_.connections->release(host);
-  }
+  // `ticket` may be null. It is shared, because Connection::Parts::on_gone must be copyable.
+  void serve(size_t thread_index, StreamSocket socket, const std::shared_ptr<limits::ClientQuota::Ticket>& ticket);
   void log_refusal(const TlsRefusal& refusal);
   void remove(size_t thread_index, Connection& connection);
   void close_acceptor();
@@ -204,7 +185,7 @@ absl::Status Listener::Core::prepare() {
     if (!tls.ok()) return tls.status();
     tls_ = std::move(*tls);
   }
-  max_connections_ = options_.max_connections != 0 ? options_.max_connections : file_limit();
+  max_connections_ = options_.max_connections != 0 ? options_.max_connections : options_.connections != nullptr ? SIZE_MAX : file_limit();
   absl::Status bound = bind();
   bound_ = bound.ok();
   return bound;
@@ -293,16 +274,16 @@ void Listener::Core::accept() {
       return;
     }
     counters_.accepted.fetch_add(1, std::memory_order_relaxed);
-    const limits::HostId host(address_of(client));
-    if (options_.connections != nullptr && !options_.connections->acquire(host)) {
+    auto ticket = options_.connections != nullptr ? options_.connections->take(limits::HostId(address_of(client))) : nullptr;
+    if (options_.connections != nullptr && ticket == nullptr) {
       counters_.refused.fetch_add(1, std::memory_order_relaxed);
       if (!std::exchange(warned_of_limit_, true))
         log_.warn("closing new connections, because too many are open; raise the file descriptor limit",
                   {{"host", address_of(client)}});
       continue;
     }
-    thread.post([self = shared_from_this(), index, s = std::move(socket), host]() mutable {
-      self->serve(index, std::move(s), host);
+    thread.post([self = shared_from_this(), index, s = std::move(socket), ticket = std::move(ticket)]() mutable {
+      self->serve(index, std::move(s), std::move(ticket));
     });
   }
   accepting_ = true;
@@ -322,8 +303,8 @@ void Listener::Core::pause_accepting(const error_code& error) {
   });
 }
 
-void Listener::Core::serve(size_t thread_index, StreamSocket socket, limits::HostId host) {
-  if (state_ != State::open) return release(host);
+void Listener::Core::serve(size_t thread_index, StreamSocket socket, const std::shared_ptr<limits::ClientQuota::Ticket>& ticket) {
+  if (state_ != State::open) return;
   error_code ignored;
   if (auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.tcp_keepalive).count(); seconds > 0) {
     using Idle = boost::asio::detail::socket_option::integer<IPPROTO_TCP, TCP_KEEPIDLE>;
@@ -336,8 +317,7 @@ void Listener::Core::serve(size_t thread_index, StreamSocket socket, limits::Hos
       Connection::Parts{.thread = pool_.at(thread_index),
                         .counters = counters_,
                         .on_gone =
-                            [self = shared_from_this(), thread_index, host](Connection& c) {
-                              self->release(host);
+                            [self = shared_from_this(), thread_index, ticket](Connection& c) {
                               self->remove(thread_index, c);
                             },
                         .on_refused = [this](const TlsRefusal& refusal) { log_refusal(refusal); },
@@ -353,6 +333,15 @@ void Listener::Core::serve(size_t thread_index, StreamSocket socket, limits::Hos
   connection->index_in_owner = connections.size();
   connections.push_back(connection);
   connection->start(std::make_unique<Sniffer>(*this, shards_[thread_index], *connection));
+  if (ticket == nullptr) return;
+  ticket->on_taken_back([&thread = connection->thread(), weak = connection->weak_from_this()] {
+    thread.post([weak] {
+      const auto taken = weak.lock();
+      if (taken == nullptr) return;
+      taken->count_refused();
+      taken->close_now();
+    });
+  });
 }
 
 // The same fields as in etcd's embed/config_logging.go. Clients that only disconnect are logged at debug level.

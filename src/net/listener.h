@@ -1,13 +1,12 @@
 // Listens on one port, accepts connections and serves them. If TLS is configured, the first byte tells a ClientHello
 // from plain text. A ChooseProtocol then decides by the first bytes which protocol serves the connection. ListenerStats
-// holds a listener's counters. Several listeners can share a ConnectionLimit.
+// holds a listener's counters. Several listeners can share a quota of connections.
 #pragma once
 
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -16,32 +15,15 @@
 
 #include "absl/status/status.h"
 #include "base/log.h"
-#include "base/mutex.h"
 #include "limits/memory_budget.h"
 #include "net/io_thread.h"
 #include "net/tls.h"
+#include "limits/client_quota.h"
 
 namespace holdfast::net {
 
 // File descriptors that are reserved for the data and for peers: etcd's number (reservedInternalFDNum).
 inline constexpr size_t kReservedFiles = 150;
-
-// Limits the number of connections to several listeners. The last eighth is only for hosts that have few, so that one
-// host can't lock out the others. Thread-safe.
-class ConnectionLimit {
- public:
-  explicit ConnectionLimit(size_t max) : max_(max) {}
-
-  // Returns false if the connection must be closed. Otherwise, release() must follow.
-  bool acquire(limits::HostId host);
-  void release(limits::HostId host);
-
- private:
-  const size_t max_;
-  Mutex mutex_;
-  size_t open_ ABSL_GUARDED_BY(mutex_) = 0;
-  std::map<limits::HostId, size_t> by_host_ ABSL_GUARDED_BY(mutex_);
-};
 
 class Connection;
 class Protocol;
@@ -63,7 +45,8 @@ struct ListenerOptions {
   PlainText plain_text_beside_tls = PlainText::refused;
   bool reuse_port = false;
   bool reuse_address = true;
-  // Further connections wait in the kernel's backlog. 0: the process's file limit minus kReservedFiles.
+  // Further connections wait in the kernel's backlog. 0: the process's file limit minus kReservedFiles, or only
+  // `connections` if that is set.
   size_t max_connections = 0;
   std::string refusal_message;                                     // log message when TLS rejects a client; empty: none
   env::Duration tls_handshake_timeout = std::chrono::seconds(10);  // TLS-08
@@ -72,9 +55,9 @@ struct ListenerOptions {
   env::Duration write_timeout{};
   // Closes a connection whose protocol is still unknown after this time (HTTP-03).
   env::Duration first_bytes_timeout = std::chrono::minutes(5);
-  limits::MemoryBudget* memory =
-      nullptr;  // shared by listeners, and must outlive them; null: no limit for all connections
-  ConnectionLimit* connections = nullptr;  // likewise
+  // Shared by listeners, and must outlive them. Null: no limit for all connections.
+  limits::MemoryBudget* memory = nullptr;
+  limits::ClientQuota* connections = nullptr;  // likewise
 };
 
 // Counters and gauges over all connections of a listener. They aren't read atomically together.

@@ -23,7 +23,8 @@ inline constexpr std::string_view kClusterIdMismatch = "cluster ID mismatch";
 inline constexpr std::string_view kRemovedMember = "removed member";
 // In the answer to /version. Members of etcd don't send them.
 inline constexpr std::string_view kHoldfastField = "X-Holdfast";
-inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";  // the applied index, in hexadecimal
+inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";     // the applied index, in hexadecimal
+inline constexpr std::string_view kSlowDiskField = "X-Holdfast-Slow-Disk";  // "true" or "false"
 
 // This member, as its headers describe it.
 struct Identity {

@@ -123,11 +123,11 @@ std::optional<LookupAnswer> decode_lookup_answer(std::string_view bytes) {
 
 namespace {
 
-// A keep-alive occupies a connection for one round trip. With a round trip of 1 ms, 16 connections carry 16,000 a
-// second.
-constexpr size_t kConnectionsMax = 16;
-// Number of leader URLs whose connections are kept. Beyond it, the connections to another one are closed.
-constexpr size_t kLeadersMax = 16;
+// This many connections are opened as soon as they are needed. With a round trip of 1 ms, they carry 16,000 renewals a
+// second. More are opened if a request would wait longer than kWaitMax.
+constexpr size_t kFirstConnections = 16;
+constexpr env::Duration kWaitMax = std::chrono::milliseconds(20);
+constexpr env::Duration kIdleMax = std::chrono::seconds(30);
 
 absl::Status unreachable(std::string_view why) { return make_status(absl::StatusCode::kUnavailable, why); }
 
@@ -147,68 +147,99 @@ absl::StatusOr<std::string> read_answer(const absl::Status& status, http::HttpRe
 
 }  // namespace
 
-LeaseForwarder::LeaseForwarder(net::IoThread& thread, TransportSettings settings)
-    : thread_(thread), settings_(std::move(settings)) {}
+LeaseForwarder::LeaseForwarder(net::IoThread& thread, TransportSettings settings, limits::Limit connections,
+                               limits::ClientQuota& descriptors)
+    : thread_(thread), settings_(std::move(settings)), connections_max_(connections), descriptors_(descriptors) {}
 
 LeaseForwarder::~LeaseForwarder() = default;
 
 void LeaseForwarder::stop() {
   stopped_ = true;
-  for (auto& [url, leader] : leaders_)
-    for (Connection& connection : leader.connections) dispose(thread_, std::move(connection.client));
-  leaders_.clear();
-}
-
-LeaseForwarder::Connection* LeaseForwarder::connection_to(const std::string& url) {
-  const auto address = parse_address(url);
-  if (!address) return nullptr;
-  if (!leaders_.contains(url) && leaders_.size() >= kLeadersMax) {
-    for (Connection& old : leaders_.begin()->second.connections) dispose(thread_, std::move(old.client));
-    leaders_.erase(leaders_.begin());
+  thread_.cancel(std::exchange(close_timer_, 0));
+  for (auto& [url, leader] : std::exchange(leaders_, {})) {
+    for (Request& request : leader.waiting) request.answered(error(EtcdError::stopped));
+    for (Connection& connection : leader.idle) dispose(thread_, std::move(connection.client));
+    for (auto& [client, connection] : leader.busy) dispose(thread_, std::move(connection.client));
   }
-  std::vector<Connection>& connections = leaders_[url].connections;
-  const auto least =
-      std::min_element(connections.begin(), connections.end(),
-                       [](const Connection& a, const Connection& b) { return a.under_way < b.under_way; });
-  if (least != connections.end() && (least->under_way == 0 || connections.size() >= kConnectionsMax)) return &*least;
-  connections.reserve(kConnectionsMax);
-  connections.push_back({make_client(thread_, settings_, *address)});
-  return &connections.back();
-}
-
-void LeaseForwarder::ask_now(const std::string& url, const char* path, std::string body, env::Duration patience,
-                             Answered answered) {
-  if (stopped_) return answered(error(EtcdError::stopped));
-  Connection* connection = connection_to(url);
-  if (connection == nullptr) return answered(unreachable("no such URL can be dialled"));
-  ++connection->under_way;
-  http::HttpClientRequest request;
-  request.method = "POST";
-  request.target = path;
-  request.fields = {{"Content-Type", "application/protobuf"}};
-  request.body = std::move(body);
-  request.timeout = patience;
-  http::HttpClient* client = connection->client.get();
-  client->send(std::move(request), [this, url, client, answered = std::move(answered)](
-                                       const absl::Status& status, http::HttpResponse response) mutable {
-    // The connection may have been closed or replaced.
-    if (const auto leader = leaders_.find(url); leader != leaders_.end())
-      for (Connection& connection : leader->second.connections)
-        if (connection.client.get() == client) --connection.under_way;
-    answered(read_answer(status, std::move(response)));
-  });
 }
 
 void LeaseForwarder::ask(Question question, const char* path, std::string body, Answered answered) {
-  thread_.post([this, question = std::move(question), path, body = std::move(body),
-                answered = std::move(answered)]() mutable {
-    ask_now(question.url, path, std::move(body), question.patience,
-            [reply_on = question.reply_on, answered = std::move(answered)](absl::StatusOr<std::string> answer) mutable {
-              reply_on->post([answered = std::move(answered), answer = std::move(answer)]() mutable {
-                answered(std::move(answer));
-              });
-            });
+  Request request{
+      path, std::move(body), thread_.now() + question.patience,
+      [reply_on = question.reply_on, answered = std::move(answered)](absl::StatusOr<std::string> answer) mutable {
+        reply_on->post(
+            [answered = std::move(answered), answer = std::move(answer)]() mutable { answered(std::move(answer)); });
+      }};
+  thread_.post([this, url = std::move(question.url), request = std::move(request)]() mutable {
+    if (stopped_) return request.answered(error(EtcdError::stopped));
+    if (!parse_address(url)) return request.answered(unreachable("no such URL can be dialled"));
+    leaders_[url].waiting.push_back(std::move(request));
+    send_waiting(url);
+    if (close_timer_ == 0) close_timer_ = thread_.post_after(kIdleMax, [this] { close_unused(); });
   });
+}
+
+void LeaseForwarder::send_waiting(const std::string& url) {
+  const auto found = leaders_.find(url);
+  if (found == leaders_.end()) return;
+  Leader& leader = found->second;
+  while (!leader.waiting.empty()) {
+    const bool late = leader.waiting.front().deadline <= thread_.now();
+    if (!late && leader.idle.empty() && !connect(leader, url)) return;
+    Request request = std::move(leader.waiting.front());
+    leader.waiting.pop_front();
+    if (late) {
+      request.answered(make_status(absl::StatusCode::kDeadlineExceeded, "i/o timeout"));
+    } else {
+      send(url, leader, std::move(request));
+    }
+  }
+}
+
+bool LeaseForwarder::connect(Leader& leader, const std::string& url) {
+  const size_t open = leader.busy.size();
+  const bool is_extra = open >= std::min<size_t>(kFirstConnections, connections_max_.value);
+  if (is_extra && leader.round_trip * std::ssize(leader.waiting) <= kWaitMax * std::ssize(leader.busy)) return false;
+  limits::ClientQuota::Loan descriptor = is_extra && open < connections_max_.value ? descriptors_.lend() : nullptr;
+  if (is_extra && descriptor == nullptr) {
+    connections_max_.count_action();
+    return false;
+  }
+  leader.idle.push_back({make_client(thread_, settings_, *parse_address(url)), std::move(descriptor), {}});
+  return true;
+}
+
+void LeaseForwarder::send(const std::string& url, Leader& leader, Request request) {
+  http::HttpClient* const client = leader.idle.back().client.get();
+  leader.busy.emplace(client, std::move(leader.idle.back()));
+  leader.idle.pop_back();
+  const env::Instant sent = thread_.now();
+  client->send({.method = "POST",
+                .target = request.path,
+                .fields = {{"Content-Type", "application/protobuf"}},
+                .body = std::move(request.body),
+                .timeout = std::max<env::Duration>(request.deadline - sent, std::chrono::milliseconds(1))},
+               [this, url, client, sent, answered = std::move(request.answered)](const absl::Status& status,
+                                                                                 http::HttpResponse response) mutable {
+                 answered(read_answer(status, std::move(response)));
+                 if (stopped_) return;
+                 Leader& asked = leaders_.at(url);
+                 asked.idle.push_back(std::move(asked.busy.extract(client).mapped()));
+                 asked.idle.back().idle_since = thread_.now();
+                 if (status.ok()) asked.round_trip = thread_.now() - sent;
+                 if (!asked.waiting.empty()) thread_.post([this, url] { send_waiting(url); });
+               });
+}
+
+void LeaseForwarder::close_unused() {
+  const env::Instant now = thread_.now();
+  for (auto& [url, leader] : leaders_)
+    for (; !leader.idle.empty() && now - leader.idle.front().idle_since >= kIdleMax; leader.idle.pop_front())
+      dispose(thread_, std::move(leader.idle.front().client));
+  std::erase_if(leaders_, [](const auto& entry) {
+    return entry.second.waiting.empty() && entry.second.idle.empty() && entry.second.busy.empty();
+  });
+  close_timer_ = leaders_.empty() ? 0 : thread_.post_after(kIdleMax, [this] { close_unused(); });
 }
 
 void LeaseForwarder::renew(Question question, UniqueFunction<void(absl::StatusOr<int64_t>)> done) {

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <memory>
 #include <optional>
@@ -13,6 +14,7 @@
 #include "base/types.h"
 #include "http/http.h"
 #include "http/http_client.h"
+#include "limits/client_quota.h"
 #include "net/io_thread.h"
 #include "peer/peer_endpoints.h"
 #include "peer/transport_environment.h"
@@ -57,7 +59,9 @@ std::optional<LookupAnswer> decode_lookup_answer(std::string_view bytes);
 // any thread. Requests run on the transport's I/O thread.
 class LeaseForwarder final : public server::LeaderLessor {
  public:
-  LeaseForwarder(net::IoThread& thread, TransportSettings settings);
+  // `descriptors` lends those for more than a few connections, and must outlive the forwarder.
+  LeaseForwarder(net::IoThread& thread, TransportSettings settings, limits::Limit connections,
+                 limits::ClientQuota& descriptors);
   // Must run after the thread has ended, or after stop().
   ~LeaseForwarder() override;
   // Closes all connections. Must be called on the I/O thread. Later requests fail with EtcdError::stopped.
@@ -68,25 +72,41 @@ class LeaseForwarder final : public server::LeaderLessor {
                     UniqueFunction<void(absl::StatusOr<server::LeaseInfo>)> done) override;
 
  private:
-  // A connection to a URL. HTTP/1.1 carries one request at a time, so there are several for each leader.
+  using Answered = UniqueFunction<void(absl::StatusOr<std::string>)>;  // gets the body of an answer with status 200
+  struct Request {
+    const char* path;
+    std::string body;
+    env::Instant deadline;
+    Answered answered;
+  };
   struct Connection {
     std::unique_ptr<http::HttpClient> client;
-    int under_way = 0;
+    limits::ClientQuota::Loan descriptor;  // null for the first few
+    env::Instant idle_since;
   };
+  // HTTP/1.1 carries one request at a time, so the number of connections must grow with the round trip.
   struct Leader {
-    std::vector<Connection> connections;
+    std::deque<Request> waiting;
+    std::deque<Connection> idle;  // the one that was used last at the back
+    std::map<http::HttpClient*, Connection> busy;
+    env::Duration round_trip{};  // of the latest request that was answered
   };
-  using Answered = UniqueFunction<void(absl::StatusOr<std::string>)>;  // gets the body of an answer with status 200
 
   // Posts `body` to `path` on the I/O thread and calls `answered` on the question's `reply_on`.
   void ask(Question question, const char* path, std::string body, Answered answered);
-  void ask_now(const std::string& url, const char* path, std::string body, env::Duration patience, Answered answered);
-  Connection* connection_to(const std::string& url);
+  void send_waiting(const std::string& url);
+  // Adds an idle connection, and returns false if that isn't allowed or not worth it.
+  bool connect(Leader& leader, const std::string& url);
+  void send(const std::string& url, Leader& leader, Request request);
+  void close_unused();
 
   net::IoThread& thread_;
   const TransportSettings settings_;
+  const limits::Limit connections_max_;
+  limits::ClientQuota& descriptors_;
   // Used on the I/O thread only:
-  std::map<std::string, Leader> leaders_;  // by URL; members that have led since the start
+  std::map<std::string, Leader> leaders_;  // by URL; those with requests or connections
+  env::TimerId close_timer_ = 0;
   bool stopped_ = false;
 };
 

@@ -142,7 +142,8 @@ void PeerEndpoints::serve_version(const http::HttpExchangeRef& exchange) {
   exchange->respond(200,
                     {{"Content-Type", std::string(kJson)},
                      {std::string(kHoldfastField), "true"},
-                     {std::string(kAppliedField), hex_id(parts_->member.applied().value)}},
+                     {std::string(kAppliedField), hex_id(parts_->member.applied().value)},
+                     {std::string(kSlowDiskField), parts_->member.has_slow_disk() ? "true" : "false"}},
                     fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}})", membership::kEtcdVersion,
                                 version ? version->to_string() : "not_decided", storage.empty() ? "unknown" : storage));
 }

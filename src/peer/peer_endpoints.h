@@ -22,8 +22,8 @@
 #include "mvcc/store.h"
 #include "peer/headers.h"
 #include "peer/raft_endpoints.h"
-#include "server/client_limits.h"
 #include "server/membership_changes.h"
+#include "server/shared_runs.h"
 
 namespace holdfast::peer {
 

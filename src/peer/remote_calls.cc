@@ -75,6 +75,7 @@ void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
     if (!versions) return done(unavailable("failed to unmarshal version response"));
     versions->is_holdfast = response->field(kHoldfastField).has_value();
     versions->applied = Index(parse_hex_id(response->field(kAppliedField).value_or("")).value_or(0));
+    versions->has_slow_disk = response->field(kSlowDiskField) == "true";
     done(*std::move(versions));
   });
 }

@@ -14,8 +14,6 @@ namespace holdfast::proxy {
 
 namespace {
 
-// A stream from the cluster pauses while this much is queued for its client. Above the outbox's low-water mark.
-constexpr size_t kForwardedBytesMax = 256 * 1024;
 constexpr env::Duration kAuthCheckInterval = std::chrono::seconds(1);
 
 using client::path_of;
@@ -94,6 +92,7 @@ class ForwardedStream final : public grpc::StreamSession {
     source_ = upstream_.client.start({call_->method().path.c_str(), client::Retry::always, *std::move(request)},
                                      forwarding_options(*call_), std::make_shared<Events>(*this));
   }
+  size_t memory_bytes() const override { return 0; }
   void on_half_close() override {}
   void on_drained() override { source_->resume(); }
   void on_cancel(const absl::Status&) override {
@@ -112,7 +111,7 @@ class ForwardedStream final : public grpc::StreamSession {
     auto response = without_prefix(upstream_.key_prefix, response_type_, message);
     if (!response.ok()) return call_->finish(response.status());
     upstream_.write(*call_, {{}, *std::move(response)});
-    if (call_->outbox_bytes() > kForwardedBytesMax) source_->pause();
+    if (call_->is_full()) source_->pause();
   }
 
   const Upstream& upstream_;

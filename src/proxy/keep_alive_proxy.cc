@@ -12,9 +12,8 @@ namespace holdfast::proxy {
 
 namespace {
 
-// A stream isn't read while it has this many unanswered requests, or unread bytes.
+// A stream isn't read while it has this many unanswered requests.
 constexpr size_t kPendingRenewalsMax = 256;
-constexpr size_t kUnreadRenewalBytesMax = 128 * 1024;
 // Another member is asked if one answers nothing for this long. An election usually takes less.
 constexpr env::Duration kRenewalTimeout = std::chrono::seconds(3);
 constexpr env::Duration kPauseAfterBreak = std::chrono::milliseconds(50);
@@ -28,11 +27,11 @@ class KeepAliveProxy::Session final : public grpc::StreamSession {
   ~Session() override { on_cancel({}); }
 
   void on_message(std::string_view message) override;
+  size_t memory_bytes() const override { return 0; }
   void on_half_close() override {
     half_closed_ = true;
     update();
   }
-  void on_drained() override { update(); }
   void on_cancel(const absl::Status&) override;
 
   // Returns the leases to renew in the round that begins.
@@ -55,7 +54,7 @@ class KeepAliveProxy::Session final : public grpc::StreamSession {
  private:
   void update() {
     if (half_closed_ && leases_.empty()) return finish(absl::OkStatus());
-    if (leases_.size() >= kPendingRenewalsMax || call_->outbox_bytes() > kUnreadRenewalBytesMax) return call_->pause();
+    if (leases_.size() >= kPendingRenewalsMax) return call_->pause();
     call_->resume();
   }
 

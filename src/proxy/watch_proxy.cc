@@ -14,7 +14,8 @@ namespace holdfast::proxy {
 
 namespace {
 
-// A stream gets no events while this much is queued for it. It has room for a small event for each of 10,000 watchers.
+// A stream gets no events while this much is queued for it, unless it has spare room. That is enough for a small event
+// for each of 10,000 watchers.
 constexpr size_t kQueuedEventBytesMax = 4 << 20;
 // Memory for about a million watchers with short keys. Further ones are refused.
 constexpr size_t kAllWatchersBytesMax = size_t{1} << 30;
@@ -63,12 +64,11 @@ class WatchProxy::Session final : public grpc::StreamSession {
     if (request.has_cancel_request()) cancel(request.cancel_request().watch_id());
     if (request.has_progress_request() && progress_timer_ == 0)
       progress_timer_ = call_->executor().post_after(kProgressDelay, [this] { request_progress(); });
-    update_reading();
   }
-  void on_half_close() override {}  // WAT-20
+  void on_half_close() override {}                    // WAT-20
+  size_t memory_bytes() const override { return 0; }  // kAllWatchersBytesMax applies instead
   void on_drained() override {
     for (const int64_t id : std::exchange(behind_, {})) proxy_.groups_.add(watches_.at(id));
-    update_reading();
   }
   void on_cancel(const absl::Status&) override {
     if (progress_timer_ != 0) call_->executor().cancel(std::exchange(progress_timer_, 0));
@@ -90,15 +90,12 @@ class WatchProxy::Session final : public grpc::StreamSession {
     const int64_t id = request.watch_id() != 0 ? request.watch_id() : next_id_;
     const auto [watch, added] = watches_.try_emplace(id, *this, id, request);
     if (!added) return refuse("mvcc: duplicate watch ID provided on the WatchStream");
-    creating_ = true;
+    call_->pause();              // until the watcher is created
     awaiting_progress_.clear();  // the answer would also count for the new watcher
     proxy_.groups_.add(watch->second);
   }
 
-  void end_creation() {
-    creating_ = false;
-    update_reading();
-  }
+  void end_creation() { call_->resume(); }
 
   void refuse(std::string_view reason) {
     pb::WatchResponse response = response_for(-1, header_);
@@ -142,11 +139,10 @@ class WatchProxy::Session final : public grpc::StreamSession {
   }
 
   void send(const pb::WatchResponse& response) { proxy_.upstream_.write(*call_, {client::serialize_small(response)}); }
-  bool is_full() const { return call_->outbox_bytes() > kQueuedEventBytesMax; }
-
-  void update_reading() {
-    if (creating_ || is_full()) return call_->pause();
-    call_->resume();
+  bool is_full() const {
+    const grpc::OutboxRoom room = call_->outbox_room();
+    return room == grpc::OutboxRoom::none ||
+           (room == grpc::OutboxRoom::usual && call_->outbox_bytes() > kQueuedEventBytesMax);
   }
 
   void fail(const absl::Status& status) {
@@ -159,7 +155,6 @@ class WatchProxy::Session final : public grpc::StreamSession {
   const ClientIdentity caller_;
   pb::ResponseHeader header_;  // of the latest creation; for responses that the proxy makes itself
   int64_t next_id_ = 0;
-  bool creating_ = false;
   std::set<int64_t> behind_;  // watchers that have left their groups until the client reads
   std::set<int64_t> awaiting_progress_;
   std::optional<pb::ResponseHeader> progress_;  // the lowest of the answers so far

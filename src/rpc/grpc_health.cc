@@ -39,6 +39,7 @@ class HealthWatchSession : public grpc::StreamSession {
       return call_->finish(malformed_stream_message(why));
     id_ = health_.add(call_, request.service().empty() ? GrpcHealth::Service::known : GrpcHealth::Service::unknown);
   }
+  size_t memory_bytes() const override { return 0; }
   void on_half_close() override {}
 
  private:

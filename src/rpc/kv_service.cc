@@ -13,10 +13,6 @@ namespace holdfast::rpc {
 
 namespace {
 
-// No more chunks are read while this many bytes are queued for the client. Must be above
-// GrpcOptions::outbox_low_water_bytes, so that on_drained() is called afterwards.
-constexpr size_t kOutboxBytesMax = 256 * 1024;
-
 // The state of the call. Shared with the pending read, because the client may disconnect before it is ready.
 struct Exchange : std::enable_shared_from_this<Exchange> {
   grpc::StreamCallRef call;
@@ -34,7 +30,7 @@ struct Exchange : std::enable_shared_from_this<Exchange> {
         call->finish(to_wire(stream->final_status()));
         break;
       }
-      if (call->outbox_bytes() >= kOutboxBytesMax) break;  // until on_drained()
+      if (call->is_full()) break;  // until on_drained()
       reading = true;
       stream->next([self = shared_from_this()](absl::StatusOr<std::string> message) {
         self->reading = false;
@@ -70,6 +66,7 @@ class RangeStreamSession : public grpc::StreamSession {
                                     exchange->pump();
                                   });
   }
+  size_t memory_bytes() const override { return 0; }
   void on_half_close() override {}
   void on_drained() override { exchange_->pump(); }
 

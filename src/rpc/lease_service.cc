@@ -13,10 +13,6 @@ namespace holdfast::rpc {
 
 namespace {
 
-// Reading pauses while more answers than this are queued for the client. Must be above
-// GrpcOptions::outbox_low_water_bytes, so that on_drained() is called afterwards.
-constexpr size_t kKeepAliveOutboxBytesMax = 128 * 1024;
-
 // Parses LeaseKeepAliveRequest{ID = 1}. As in protobuf, the last value of the field counts.
 std::optional<LeaseId> requested_lease(std::string_view bytes) {
   wire::Reader reader(bytes);
@@ -40,26 +36,17 @@ class KeepAliveSession : public grpc::StreamSession {
     rpc_.metrics.count_message(*call_, RequestKind::lease_renewal, {}, message.size());
     const auto context = rpc_.gate.context(*call_);
     if (!context.ok()) return call_->finish(to_wire(context.status()));
-    if (auto response = rpc_.services.lease.keep_alive_at_once(*context, *id)) {
-      reply(*call_, *std::move(response));
-      // Stop reading if the client doesn't read its answers.
-      if (call_->outbox_bytes() > kKeepAliveOutboxBytesMax && !call_->done()) {
-        full_ = true;
-        call_->pause();
-      }
-      return;
-    }
+    if (auto response = rpc_.services.lease.keep_alive_at_once(*context, *id))
+      return reply(*call_, *std::move(response));
     call_->pause();  // the next requests wait for this answer
     rpc_.services.lease.keep_alive(*context, *id, [call = call_](absl::StatusOr<std::string> response) {
       reply(*call, std::move(response));
       call->resume();
     });
   }
+  size_t memory_bytes() const override { return 0; }
   void on_half_close() override { call_->finish(absl::OkStatus()); }
   void on_cancel(const absl::Status& reason) override { count_failure(reason); }
-  void on_drained() override {
-    if (std::exchange(full_, false)) call_->resume();
-  }
 
  private:
   void count_failure(const absl::Status& reason) const {
@@ -77,7 +64,6 @@ class KeepAliveSession : public grpc::StreamSession {
   const Rpc& rpc_;
   const grpc::StreamCallRef call_;
   LeaderMonitor::Ticket ticket_;
-  bool full_ = false;
 };
 
 }  // namespace

@@ -20,11 +20,7 @@ namespace pb = etcdserverpb;
 namespace epb = v3electionpb;
 using client::Candidate;
 
-constexpr int64_t kSessionTtlSeconds = 60;  // LCK-01
-// An observer pauses while this much waits for its client. It is above GrpcOptions::outbox_low_water_bytes, so that
-// on_drained() is called afterwards.
-constexpr size_t kObserverBytesMax = 80 * 1024;
-
+constexpr int64_t kSessionTtlSeconds = 60;
 // Converts the library's error for the caller. etcd's client maps the errors that it knows to a type for which its
 // server has no code, so they become Unknown.
 absl::Status from_library(const absl::Status& status) {
@@ -209,7 +205,7 @@ class ObserverSession final : public grpc::StreamSession {
       *response.mutable_header() = leader_.header();
       *response.mutable_kv() = std::move(*leader_.mutable_kvs(0));
       call_->write(apply::serialize_small(response));
-      paused_ = call_->outbox_bytes() >= kObserverBytesMax;
+      paused_ = call_->is_full();
       if (!paused_) read_next();
     });
   }

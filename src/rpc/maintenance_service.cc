@@ -15,10 +15,10 @@ namespace holdfast::rpc {
 namespace {
 
 constexpr size_t kBlobBytes = 32 * 1024;  // etcd's snapshotSendBufferSize
-// Size of each piece that is read in the background, and the limit of bytes that are queued for the client.
+// Size of each piece that is read in the background.
 constexpr size_t kPieceBytes = 8 * kBlobBytes;
 
-// A client must read this much in this time, because an open snapshot keeps old pages in the database.
+// While space is short, a client must read this much in this time.
 constexpr uint64_t kProgressBytesMin = 1 << 20;
 constexpr env::Duration kPatience = std::chrono::minutes(1);
 constexpr env::Duration kCheckInterval = std::chrono::seconds(10);
@@ -43,7 +43,7 @@ struct Transfer : std::enable_shared_from_this<Transfer> {
   void pump() {
     if (!snapshot || waiting || call->done()) return;
     if (sent == snapshot->bytes()) return finish();
-    if (call->outbox_bytes() >= kPieceBytes) return;  // until on_drained()
+    if (call->is_full()) return;  // until on_drained()
     waiting = true;
     snapshot->next(kPieceBytes, call->executor(), [self = shared_from_this()](absl::StatusOr<std::string> piece) {
       self->waiting = false;
@@ -53,19 +53,26 @@ struct Transfer : std::enable_shared_from_this<Transfer> {
       self->pump();
     });
   }
-  // Ends the call if the client is too slow. It had read `read_before` bytes at `last_read`.
+  // Ends the call if the snapshot is in the way. It had read `read_before` bytes at `last_read`.
   void watch(uint64_t read_before, env::Instant last_read) {
     timer = call->executor().post_after(kCheckInterval, [self = shared_from_this(), read_before, last_read] {
       self->timer = 0;
       if (self->call->done() || !self->snapshot) return;
       const uint64_t read = self->sent - std::min<uint64_t>(self->sent, self->call->outbox_bytes());
       const env::Instant now = self->call->executor().now();
+      const auto pressure = self->snapshot->pressure();
+      if (pressure == api::DatabaseSnapshot::Pressure::taken_back) return self->end("its host has too many open");
       if (read >= read_before + kProgressBytesMin || self->waiting) return self->watch(read, now);
-      if (now - last_read < kPatience) return self->watch(read_before, last_read);
-      self->close();
-      self->call->finish(make_status(absl::StatusCode::kDeadlineExceeded,
-                                     "the snapshot was closed, because the client read less than 1 MiB in a minute"));
+      if (now - last_read < kPatience || pressure == api::DatabaseSnapshot::Pressure::none)
+        return self->watch(read_before, last_read);
+      self->end("space is short and the client read less than 1 MiB in a minute");
     });
+  }
+
+  void end(std::string_view reason) {
+    close();
+    call->finish(
+        make_status(absl::StatusCode::kUnavailable, fmt::format("the snapshot was closed, because {}", reason)));
   }
   void write(std::string_view piece) {
     for (; !piece.empty(); piece.remove_prefix(std::min(kBlobBytes, piece.size()))) {
@@ -106,6 +113,7 @@ class SnapshotSession : public grpc::StreamSession {
           transfer->start(*std::move(snapshot));
         });
   }
+  size_t memory_bytes() const override { return 0; }
   void on_half_close() override {}
   void on_drained() override { transfer_->pump(); }
 

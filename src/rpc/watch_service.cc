@@ -98,9 +98,6 @@ constexpr env::Duration kProgressInterval = std::chrono::minutes(10);
 constexpr env::Duration kProgressIntervalMin = std::chrono::milliseconds(100);
 // etcd's grpcOverheadBytes: how much larger than a request a message may be.
 constexpr uint64_t kOverheadBytes = 512 * 1024;
-// Reading requests pauses while this many bytes are queued for the client, because it may never read its answers. etcd
-// pauses at 16 queued answers.
-constexpr size_t kWaitingBytesMax = 128 * 1024;
 
 class WatchSession : public grpc::StreamSession, public mvcc::WatchSink {
  public:
@@ -119,16 +116,9 @@ class WatchSession : public grpc::StreamSession, public mvcc::WatchSink {
     rpc_.metrics.count_message(*call_, RequestKind::other, request.create_request().key(), message.size());
     const absl::Status permission = requests_->handle(request);
     if (!permission.ok() && rpc_.audit != nullptr) rpc_.audit->refused(*call_, permission.code());
-    if (!paused_ && call_->outbox_bytes() > kWaitingBytesMax) {
-      paused_ = true;
-      call_->pause();
-    }
   }
   void on_half_close() override {}  // WAT-20
-  void on_drained() override {
-    if (std::exchange(paused_, false)) call_->resume();
-    requests_->on_drained();
-  }
+  void on_drained() override { requests_->on_drained(); }
   void on_cancel(const absl::Status& reason) override {
     count_failure(reason);
     requests_->close();
@@ -143,6 +133,8 @@ class WatchSession : public grpc::StreamSession, public mvcc::WatchSink {
     call_->write(grpc::OutMessage{.pieces = std::move(response)});
   }
   size_t waiting_bytes() const override { return call_->outbox_bytes(); }
+  bool is_short_of_memory() const override { return call_->outbox_room() == grpc::OutboxRoom::none; }
+  bool has_spare_room() const override { return call_->outbox_room() == grpc::OutboxRoom::spare; }
   std::string_view client() const override { return call_->peer().address; }
 
  private:
@@ -152,7 +144,6 @@ class WatchSession : public grpc::StreamSession, public mvcc::WatchSink {
   const grpc::StreamCallRef call_;
   LeaderMonitor::Ticket ticket_;
   std::unique_ptr<WatchRequests> requests_;
-  bool paused_ = false;
 };
 
 env::Duration checked_interval(env::Duration wanted, Logger& log) {

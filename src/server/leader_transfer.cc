@@ -88,46 +88,11 @@ void LeaderTransfer::hand_over(env::Executor& executor, Done done) {
     oldest = active;
   }
   if (!longest) return done(error(EtcdError::unhealthy));
-  begin(executor, executor.now() + options_.request_timeout, longest, Patience::while_connected, std::move(done));
+  hand_over_to(executor, longest, std::move(done));
 }
 
-bool StallMonitor::is_stalled() {
-  const env::Instant now = parts_.executor.now();
-  const Index applied = parts_.member.applied();
-  const bool leads = parts_.member.leader() == parts_.member.member_id();
-  const bool unchanged = leads && applied < parts_.member.committed() && applied == applied_;
-  if (unchanged && now - since_ < options_.patience) return false;
-  const env::Duration cpu_time = parts_.apply_cpu_time();
-  constexpr int kBusyPart = 10;  // busy if it has used a tenth of the time
-  const bool busy = cpu_time - cpu_time_ > (now - since_) / kBusyPart;
-  applied_ = applied;
-  since_ = now;
-  cpu_time_ = cpu_time;
-  return unchanged && !busy;
-}
-
-bool StallMonitor::disk_hangs() {
-  const env::Instant now = parts_.executor.now();
-  if (unanswered_ > 0 && now - probed_ < options_.patience) return false;
-  probed_ = now;
-  if (unanswered_ > 0) return true;
-  unanswered_ = parts_.disk_writers.size();
-  for (env::Executor* writer : parts_.disk_writers) writer->post([this] { --unanswered_; });
-  return false;
-}
-
-void StallMonitor::run() {
-  const bool stalled = is_stalled();
-  if (parts_.member.leader() != parts_.member.member_id() || parts_.member.cluster()->voters().size() <= 1) return;
-  if (!disk_hangs() && !stalled) return;
-  parts_.log.warn("entries aren't saved or applied, likely because a disk hangs; handing leadership over",
-                  {{"local-member-id", parts_.member.member_id()},
-                   {"applied-index", applied_},
-                   {"committed-index", parts_.member.committed()},
-                   {"waited", go_duration(options_.patience)}});
-  parts_.hand_over([this](const absl::Status& status) {
-    if (!status.ok()) parts_.log.warn("leadership transfer failed", {{"error", message(status)}});
-  });
+void LeaderTransfer::hand_over_to(env::Executor& executor, MemberId to, Done done) {
+  begin(executor, executor.now() + options_.request_timeout, to, Patience::while_connected, std::move(done));
 }
 
 }  // namespace holdfast::server

@@ -1,13 +1,7 @@
 // Transfers leadership to another member, on request or when this member stops (etcd server.go MoveLeader,
 // TryTransferLeadershipOnShutdown; MNT-09, OPS-11). Raft doesn't report the end of a transfer, so the current leader is
 // checked once per heartbeat interval. Has no state, so several threads may call at once.
-//
-// StallMonitor is a background job that transfers leadership if this member leads but its threads or disks hang.
 #pragma once
-
-#include <atomic>
-#include <functional>
-#include <vector>
 
 #include "auth/permissions.h"
 #include "base/log.h"
@@ -15,7 +9,6 @@
 #include "consensus/peers.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
-#include "server/periodic_job.h"
 
 namespace holdfast::server {
 
@@ -44,6 +37,8 @@ class LeaderTransfer {
   // connected or the chosen one disconnects, leader_transfer_timeout after ReqTimeout. etcd always waits for
   // ReqTimeout, 7 s, for example when a whole cluster is stopped.
   void hand_over(env::Executor& executor, Done done);
+  // The same for a voter that the caller has chosen. This member must lead.
+  void hand_over_to(env::Executor& executor, MemberId to, Done done);
 
  private:
   struct Transfer;
@@ -53,43 +48,6 @@ class LeaderTransfer {
 
   const Parts parts_;
   const Options options_;
-};
-
-// StallMonitor hands leadership over if this member leads while a disk hangs, or while committed entries aren't
-// applied. Clients would wait for this leader, while another member could serve them. A long entry is no reason: the
-// apply thread is busy then, and it would be as busy on any other member.
-class StallMonitor : public PeriodicJob {
- public:
-  struct Parts {
-    env::Executor& executor;
-    const consensus::MemberInfo& member;
-    std::function<env::Duration()> apply_cpu_time;  // CPU time that the apply thread has used
-    std::function<void(LeaderTransfer::Done)> hand_over;
-    Logger& log;
-    std::vector<env::Executor*> disk_writers = {};  // a disk hangs if one of them runs no tasks
-  };
-  struct Options {
-    env::Duration interval;
-    env::Duration patience;  // two election timeouts
-  };
-  StallMonitor(Parts parts, Options options)
-      : PeriodicJob(parts.executor, options.interval, FirstRun::at_start),
-        parts_(std::move(parts)),
-        options_(options) {}
-
- private:
-  void on_start() override { since_ = parts_.executor.now(); }
-  void run() override;
-  bool is_stalled();
-  bool disk_hangs();
-
-  const Parts parts_;
-  const Options options_;
-  Index applied_;
-  env::Instant since_;                  // applied_ hasn't changed since then
-  env::Duration cpu_time_{};            // at that time
-  std::atomic<size_t> unanswered_ = 0;  // probes of the disk writers
-  env::Instant probed_;
 };
 
 }  // namespace holdfast::server

@@ -15,6 +15,7 @@
 #include "server/publisher.h"
 #include "server/purger.h"
 #include "server/space_monitor.h"
+#include "server/stall_monitor.h"
 #include "server/version_monitor.h"
 
 namespace holdfast::server {
@@ -188,7 +189,12 @@ void MemberJobs::listen(Member::Events events) {
         StallMonitor::Parts{executors.raft,
                             shared_.view,
                             executors.apply_cpu_time,
-                            hand_over(executors.raft),
+                            ask_member_versions(shared_.view, {executors.raft, remote_, world.log,
+                                                               config.election_timeout() / 2, LogLevel::debug}),
+                            [this](MemberId to, LeaderTransfer::Done done) {
+                              services_.transfer.hand_over_to(dependencies_.executors.raft, to, std::move(done));
+                            },
+                            [this](bool slow) { shared_.view.set_slow_disk(slow); },
                             world.log,
                             {&executors.log, &executors.backend}},
         StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));

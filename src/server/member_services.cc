@@ -73,7 +73,7 @@ MemberServices::MemberServices(const Member::Links& links, const consensus::Memb
                          dependencies.world.log},
          V3Server::Options{dependencies.config.max_txn_ops, dependencies.config.max_request_bytes,
                            dependencies.config.quota_backend_bytes, dependencies.config.warning_apply_duration,
-                           dependencies.config.thresholds}) {
+                           dependencies.config.thresholds, dependencies.config.limits}) {
   consensus.apply->on_no_space([this, &dependencies](Task answer) {
     raise_alarm(proposer, dependencies.executors.apply, dependencies.log.member, etcdserverpb::NOSPACE,
                 [answer = std::move(answer)](const absl::Status&) mutable { answer(); });

@@ -15,15 +15,17 @@ namespace holdfast::server {
 
 namespace pb = etcdserverpb;
 
-// A snapshot keeps old pages in the database's file. Backups need one at a time, and some clients share a proxy.
-constexpr ClientLimits::Limits kSnapshotsMax{.connection = 8, .host = 16, .all = 64};
+// Limits for the requests that wait for their turn to copy values.
+constexpr env::Duration kCopiesWaitMax = std::chrono::seconds(10);
+constexpr size_t kWaitingCopiesBytesMax = 64 << 20;
 
 V3Server::V3Server(Parts parts, Options options)
     : parts_(parts),
       options_(options),
       quota_(options.quota_backend_bytes),
       metrics_(std::make_unique<Metrics>(parts.metrics)),
-      snapshots_(kSnapshotsMax),
+      value_copies_(options.limits.value_copies, kWaitingCopiesBytesMax),
+      snapshots_(options.limits.open_snapshots),
       hashes_(
           [this](int64_t, env::Executor& reply_on, auto done) { parts_.operations.hash(reply_on, std::move(done)); }),
       kv_hashes_([this](int64_t revision, env::Executor& reply_on, auto done) {
@@ -89,15 +91,35 @@ void V3Server::refuse_for_room(const api::CallContext& context, consensus::Propo
 // without a limit, those that are proposed already could fill the disks.
 void V3Server::propose_copies(api::CallContext context, api::Command command, std::string_view bytes, int copies,
                               consensus::ProposalDone done) {
-  constexpr int kValueCopiesMax = 2048;
-  if (value_copies_.fetch_add(copies) >= kValueCopiesMax) {
-    value_copies_ -= copies;
-    return fail(done, error(EtcdError::too_many_requests));
-  }
-  context.deadline = api::kNoDeadline;  // the copies are made even if the client gives up
+  const env::Instant deadline = std::min(context.deadline, context.reply_on->now() + kCopiesWaitMax);
+  context.deadline = api::kNoDeadline;  // copies can't be called off
+  if (value_copies_.try_start(copies)) return propose_admitted(context, command, bytes, copies, std::move(done));
+
+  struct Waiting {
+    api::CallContext context;
+    std::string bytes;
+    consensus::ProposalDone done;
+  };
+  const auto waiting = std::make_shared<Waiting>(
+      Waiting{std::move(context), std::string(bytes), std::move(done)});  // shared by the tasks
+  Task start = [=, this] {
+    waiting->context.reply_on->post([=, this] {
+      if (waiting->context.reply_on->now() < deadline)
+        return propose_admitted(waiting->context, command, waiting->bytes, copies, std::move(waiting->done));
+      value_copies_.finish(copies);
+      fail(waiting->done, error(EtcdError::timeout));
+    });
+  };
+  constexpr size_t kCallBytes = 1024;
+  if (!value_copies_.start_later(copies, kCallBytes + 2 * bytes.size(), std::move(start)))
+    fail(waiting->done, error(EtcdError::too_many_requests));
+}
+
+void V3Server::propose_admitted(const api::CallContext& context, api::Command command, std::string_view bytes,
+                                int copies, consensus::ProposalDone done) {
   parts_.proposer.propose(context, command, bytes,
                           [this, copies, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
-                            value_copies_ -= copies;
+                            value_copies_.finish(copies);
                             done(std::move(result));
                           });
 }

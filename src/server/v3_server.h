@@ -29,12 +29,14 @@
 #include "consensus/wait_table.h"
 #include "env/clock.h"
 #include "env/metrics.h"
+#include "limits/client_quota.h"
+#include "limits/in_flight_limit.h"
 #include "mvcc/store.h"
 #include "server/authenticator.h"
-#include "server/client_limits.h"
 #include "server/lease_requests.h"
 #include "server/long_reads.h"
 #include "server/membership_changes.h"
+#include "server/shared_runs.h"
 
 namespace holdfast::server {
 
@@ -51,6 +53,7 @@ class V3Server final : public api::Kv,
     int64_t quota_backend_bytes = 0;  // --quota-backend-bytes: 0 = 2 GiB, negative = none
     env::Duration warning_apply_duration = std::chrono::milliseconds(100);
     Thresholds thresholds = {};
+    limits::Limits limits = {};
   };
   struct Parts {
     consensus::Proposer& proposer;
@@ -187,14 +190,16 @@ class V3Server final : public api::Kv,
 
   bool has_room(int64_t cost_bytes) const { return quota_.has_room(parts_.member.quota_size(), cost_bytes); }
   void start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done);
+  void propose_admitted(const api::CallContext& context, api::Command command, std::string_view bytes, int copies,
+                        consensus::ProposalDone done);
   void refuse_for_room(const api::CallContext& context, consensus::ProposalDone done);
 
   const Parts parts_;
   const Options options_;
   const api::Quota quota_;
   std::unique_ptr<Metrics> metrics_;
-  std::atomic<int64_t> value_copies_ = 0;  // puts with ignore_value that are proposed, but not answered
-  ClientLimits snapshots_;
+  limits::InFlightLimit value_copies_;  // puts with ignore_value that are proposed, but not answered
+  limits::ClientQuota snapshots_;
   SharedRuns<absl::StatusOr<consensus::MemberOperations::BackendHash>> hashes_;
   SharedRuns<absl::StatusOr<mvcc::HashResult>> kv_hashes_;
   SharedRuns<absl::Status> defragmentations_;

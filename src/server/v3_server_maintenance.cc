@@ -20,8 +20,13 @@ namespace {
 
 class OpenedSnapshot final : public api::DatabaseSnapshot {
  public:
-  OpenedSnapshot(ClientLimits::Ticket ticket, std::unique_ptr<consensus::SnapshotPieces> pieces)
-      : ticket_(std::move(ticket)), pieces_(std::move(pieces)) {}
+  OpenedSnapshot(std::unique_ptr<limits::ClientQuota::Ticket> ticket, std::unique_ptr<consensus::SnapshotPieces> pieces,
+                 const consensus::MemberInfo& member, const api::Quota& quota)
+      : ticket_(std::move(ticket)),
+        pieces_(std::move(pieces)),
+        member_(member),
+        quota_(quota),
+        size_at_start_(member.db_size()) {}
 
   uint64_t bytes() const override { return pieces_->bytes(); }
   const std::string& storage_version() const override { return pieces_->storage_version(); }
@@ -29,10 +34,23 @@ class OpenedSnapshot final : public api::DatabaseSnapshot {
     pieces_->next(size, reply_on, std::move(done));
   }
   std::string digest() override { return pieces_->digest(); }
+  Pressure pressure() const override {
+    if (ticket_->is_taken_back()) return Pressure::taken_back;
+    constexpr int64_t kGrowthMax = 1 << 30;
+    const int64_t size = member_.db_size();
+    const std::vector<apply::Alarm> alarms = member_.alarms();
+    const bool no_space = std::ranges::count(alarms, apply::Alarm{member_.member_id(), apply::AlarmType::nospace}) != 0;
+    const bool is_short =
+        no_space || member_.disk_full() || !quota_.has_room(size, 1) || size - size_at_start_ > kGrowthMax;
+    return is_short ? Pressure::short_of_space : Pressure::none;
+  }
 
  private:
-  const ClientLimits::Ticket ticket_;
+  const std::unique_ptr<limits::ClientQuota::Ticket> ticket_;
   const std::unique_ptr<consensus::SnapshotPieces> pieces_;
+  const consensus::MemberInfo& member_;
+  const api::Quota& quota_;
+  const int64_t size_at_start_;
 };
 
 // Returns a callback for a response without fields, not even a header (GEN-06).
@@ -144,15 +162,15 @@ void V3Server::start_defragmentation(env::Executor& reply_on, consensus::MemberO
 void V3Server::snapshot(const api::CallContext& context, const limits::Requester& client, SnapshotOpened done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
-  auto ticket = snapshots_.take(client.client_id());
+  auto ticket = snapshots_.take(client.client_id().host);
   if (!ticket) return done(error(EtcdError::too_many_requests));
   opened_snapshots_.join(
       kSameRun, context, client,
-      [this, ticket = *std::move(ticket),
+      [this, ticket = std::move(ticket),
        done = std::move(done)](absl::StatusOr<consensus::MemberOperations::ReadSnapshot> read) mutable {
         if (!read.ok()) return done(read.status());
         std::unique_ptr<api::DatabaseSnapshot> snapshot =
-            std::make_unique<OpenedSnapshot>(std::move(ticket), (*read)());
+            std::make_unique<OpenedSnapshot>(std::move(ticket), (*read)(), parts_.member, quota_);
         parts_.log.info("sending database snapshot to client",
                         {{"total-bytes", snapshot->bytes()}, {"storage-version", snapshot->storage_version()}});
         done(std::move(snapshot));

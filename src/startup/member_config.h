@@ -17,6 +17,7 @@
 #include "env/file_system.h"
 #include "env/metrics.h"
 #include "env/process.h"
+#include "limits/limit_table.h"
 
 namespace holdfast::startup {
 
@@ -75,8 +76,9 @@ struct MemberConfig {
   bool unsafe_no_fsync = false;
   bool time_proposals = false;  // for distributed tracing
 
-  int64_t quota_backend_bytes = 0;       // 0: default, negative: off
-  bool quota_like_etcd = false;          // count free pages; never clear the alarm NOSPACE
+  int64_t quota_backend_bytes = 0;  // 0: default, negative: off
+  bool quota_like_etcd = false;     // count free pages; never clear the alarm NOSPACE
+  limits::Limits limits;
   env::Duration space_check_interval{};  // of server::SpaceMonitor; 0: never
   env::Duration backend_batch_interval = std::chrono::milliseconds(100);
   size_t backend_batch_limit = 10'000;

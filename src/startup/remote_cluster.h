@@ -50,8 +50,9 @@ class RemoteCluster {
   struct Versions {
     std::string server;
     std::string cluster;
-    bool is_holdfast = false;  // otherwise etcd
-    Index applied = Index(0);  // etcd doesn't tell
+    bool is_holdfast = false;    // otherwise etcd
+    Index applied = Index(0);    // etcd doesn't tell
+    bool has_slow_disk = false;  // nor this
   };
   virtual void get_versions(const Request& request, Done<Versions> done) = 0;
 

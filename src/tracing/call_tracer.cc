@@ -141,6 +141,7 @@ class CallTracer::TracedSession final : public grpc::StreamSession {
   void on_half_close() override { session_->on_half_close(); }
   void on_drained() override { session_->on_drained(); }
   void on_cancel(const absl::Status& reason) override { session_->on_cancel(reason); }
+  size_t memory_bytes() const override { return session_->memory_bytes(); }
 
  private:
   const std::unique_ptr<grpc::StreamSession> session_;

@@ -25,7 +25,7 @@ TEST(FlagTable, NamesAndFileKeysAreUnique) {
 
 // F-001..F-104: etcd 3.7.4 has 112 flags beside version, help and the ignored ones. The others are Holdfast's own.
 TEST(FlagTable, HasEveryFlagOfEtcd) {
-  EXPECT_EQ(flag_table().size(), 112u + 6);
+  EXPECT_EQ(flag_table().size(), 112u + 6 + std::size(limits::kLimitTable));
   EXPECT_EQ(ignored_flags().size(), 15u);
 }
 
@@ -57,6 +57,20 @@ TEST(Help, NamesEveryFlag) {
   for (const ServerFlag& flag : flag_table())
     EXPECT_NE(text.find("  --" + std::string(flag.name) + " '"), std::string::npos) << flag.name;
   EXPECT_NE(text.find("FastLeaseKeepAlive=true|false (BETA - default=true)"), std::string::npos);
+}
+
+TEST(Help, EachLimitHasAFlagAndIsDocumented) {
+  for (const limits::LimitRow& row : limits::kLimitTable)
+    EXPECT_NE(flags_text().find("  --" + std::string(row.flag) + " '"), std::string::npos) << row.flag;
+
+  const char* path = "docs/security.md";
+  std::ostringstream file;
+  file << std::ifstream(path).rdbuf();
+  std::string page = file.str();
+  const size_t begin = page.find("| flag |");
+  page.replace(begin, page.find("\n\n", begin) + 1 - begin, limits::limits_markdown());
+  if (std::getenv("HOLDFAST_REWRITE") != nullptr) std::ofstream(path) << page;
+  EXPECT_EQ(file.str(), page) << "run with HOLDFAST_REWRITE=1";
 }
 
 TEST(Help, PageIsUpToDate) {

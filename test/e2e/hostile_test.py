@@ -132,8 +132,10 @@ class Hostile(unittest.TestCase):
     def test_rapid_reset(self):
         s = self.http2()
         self.send(s, b"".join(frame(HEADERS, END_HEADERS, i, request()) + frame(RST_STREAM, 0, i, b"\0\0\0\x08")
-                              for i in range(1, 40_000, 2)))
-        self.expect(s, "GOAWAY INTERNAL_ERROR")
+                              for i in range(1, 40_000, 2)) + frame(PING, 0, 0, b"12345678"))
+        self.expect(s, "PING")
+        with urllib.request.urlopen(self.server.url + "/metrics", timeout=60) as metrics:
+            self.assertRegex(metrics.read().decode(), r'actions_total{flag="limit-cancelled-calls"} [1-9]')
 
     def test_ping_flood(self):
         s = self.http2()

@@ -65,11 +65,12 @@ class Space(unittest.TestCase):
         answer = self.open_answer("/v3/kv/range", '{"key":"AA==","range_end":"AA=="}')
         self.shrinks(lambda: answer.fp and answer.fp.read(20_000))
 
-    def test_space_returns_when_nobody_reads_a_backup(self):
-        self.start(16 << 30)
-        self.fill(KEYS)
+    def test_space_returns_when_nobody_reads_a_backup_of_a_full_database(self):
+        self.start(300 << 20)
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "database space exceeded"):
+            self.fill(1_000_000)
         self.open_answer("/v3/maintenance/snapshot", "{}").read(1)
-        self.shrinks(lambda: self.client.Put(key=b"k"))
+        self.shrinks(lambda: self.client.DeleteRange(key=b"k"))
 
     def compact_full_database_during_backup(self, quota, *flags):
         self.start(quota, *flags)

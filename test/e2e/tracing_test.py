@@ -10,6 +10,7 @@ import urllib.request
 import harness
 import rpc
 from cluster_harness import Cluster, harness_wait
+from proxy_harness import WatchStream, metric
 
 if rpc.available:
     import otlp_pb2
@@ -72,6 +73,13 @@ class TracingTest(unittest.TestCase):
         self.server = harness.Server(harness.HOLDFAST, *self.collector.flags, *flags)
         self.addCleanup(self.server.close)
         return self.connect(self.server.start())
+
+    def test_watchers_of_a_traced_stream_count_towards_the_memory(self):
+        stream = WatchStream(self.start(), new_trace()[1])
+        self.addCleanup(stream.close)
+        for n in range(400):
+            stream.create(key=b"%d" % n + b"k" * 10_000)
+        self.assertGreater(metric(self.server.url + "/metrics", 'holdfast_connections_memory_bytes{port="client"}'), 3_000_000)
 
     def traced(self, client, method, request):
         trace_id, metadata = new_trace()

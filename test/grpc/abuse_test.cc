@@ -3,6 +3,7 @@
 
 #include "grpc/grpc_wire.h"
 #include "test/grpc/client_fixture.h"
+#include "test/limits/action_counter.h"
 
 namespace holdfast::grpc {
 namespace {
@@ -118,15 +119,44 @@ TEST_F(AbuseTest, EndlessContinuation) {
 }
 
 // CVE-2023-44487
-TEST_F(AbuseTest, RapidReset) {
+TEST(AbuseLimits, RapidResetsAreSlowedDown) {
+  limits::ActionCounter pauses;
+  EchoServer server(1, {}, {.cancelled_calls = {100, &pauses}});
   RawSocket raw(server.listener->port());
-  bool open = raw.send(hello());
-  for (uint32_t id = 1; id < 40000 && open; id += 2)
-    open = raw.send(h2_headers(id, "/test.Echo/Hang") + h2_frame(3, 0, id, "\0\0\0\x8"sv));
-  EXPECT_EQ(goaway(raw), "INTERNAL_ERROR ");  // of nghttp2's rate limit
-  EXPECT_TRUE(eventually([&] { return stats().connections_refused == 1; }));
-  expect_neighbour_served();
-  expect_nothing_left();
+  std::string frames = hello();
+  for (uint32_t id = 1; id < 3000; id += 2)
+    frames += h2_headers(id, "/test.Echo/Hang") + h2_frame(3, 0, id, "\0\0\0\x8"sv);
+  raw.send(frames + h2_headers(3001, "/test.Echo/Unary") + h2_frame(0, 1, 3001, "\0\0\0\0\4last"sv));
+  EXPECT_NE(raw.read_until("last").find("last"), std::string::npos);
+  EXPECT_GT(pauses.count, 1);
+  EXPECT_EQ(server.listener->stats().connections_refused, 0u);
+}
+
+// The client interleaves its requests. A stream that has used much of its window before must go on beside them.
+TEST(AbuseLimits, LargeRequestsTakeTurns) {
+  limits::ActionCounter throttles;
+  EchoServer server(1, {}, {.unfinished_requests = {2 << 20, &throttles}});
+  BlockingGrpc client(server.listener->port());
+  for (int round = 0; round < 2; ++round) {
+    std::vector<std::string> received;
+    auto stream = std::async(std::launch::async, [&] {
+      return client.stream("/test.Echo/Bidi", std::vector(2000, std::string(3000, 's')), nullptr, &received).status;
+    });
+    std::atomic<int> good = 0, ended = 0;
+    client.run([&] {
+      for (int i = 0; i < 100; ++i)
+        client.client().unary("/test.Echo/Unary", std::string(1'000'000, 'p'), {},
+                              [&](const absl::Status& status, std::string_view answer) {
+                                good += status.ok() && answer.size() == 1'000'000;
+                                ++ended;
+                              });
+    });
+    EXPECT_EQ(stream.get(), absl::OkStatus());
+    EXPECT_EQ(received.size(), 2000u);
+    ASSERT_TRUE(eventually([&] { return ended == 100; }));
+    EXPECT_EQ(good, 100);
+    EXPECT_GT(throttles.count, round);
+  }
 }
 
 // CVE-2025-8671: requests that make the server do the resetting. Their header lists are too long.
@@ -174,7 +204,7 @@ TEST_F(AbuseTest, FourGibibyteMessage) {
   expect_neighbour_served();
 }
 
-// Many streams, each with an unfinished message: what they hold together is bounded.
+// Many streams, each with an unfinished message, of a client that ignores the smaller windows.
 TEST_F(AbuseTest, UnfinishedMessages) {
   RawSocket raw(server.listener->port());
   raw.send(hello());

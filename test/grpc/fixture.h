@@ -44,6 +44,7 @@ class EchoSession final : public StreamSession {
  public:
   explicit EchoSession(StreamCallRef call) : call_(std::move(call)) {}
   void on_message(std::string_view message) override { call_->write(std::string(message)); }
+  size_t memory_bytes() const override { return 0; }
   void on_half_close() override { call_->finish(absl::OkStatus()); }
 
  private:
@@ -62,12 +63,13 @@ class FloodSession final : public StreamSession {
     size_ = std::stoul(text.substr(space + 1));
     produce();
   }
+  size_t memory_bytes() const override { return 0; }
   void on_half_close() override {}
   void on_drained() override { produce(); }
 
  private:
   void produce() {
-    while (left_ > 0 && call_->outbox_bytes() < 256 * 1024) {
+    while (left_ > 0 && !call_->is_full()) {
       --left_;
       call_->write(std::string(size_, 'x'));
     }
@@ -136,6 +138,7 @@ struct EchoServer {
     grpc.register_stream("/test.Echo/LostPiecesOfStream", MethodKind::bidi_stream, [](StreamCallRef call) {
       struct Silent : StreamSession {
         void on_message(std::string_view) override {}
+        size_t memory_bytes() const override { return 0; }
         void on_half_close() override {}
       };
       call->write(OutMessage{.pieces = std::make_unique<LostPieces>()});

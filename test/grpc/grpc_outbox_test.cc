@@ -38,6 +38,64 @@ TEST(GrpcOutbox, CutsMessagesIntoFramesOfAnySize) {
   }
 }
 
+class Letters final : public Pieces {
+ public:
+  size_t size() const override { return left_; }
+  size_t memory_bytes() const override { return 100; }
+
+ private:
+  absl::Status produce(std::string& out) override {
+    if (++calls_ % 2 == 0) return absl::OkStatus();  // pieces may be empty
+    out.append(100'000, 'p');
+    left_ -= 100'000;
+    return absl::OkStatus();
+  }
+
+  size_t left_ = 300'000;
+  int calls_ = 0;
+};
+
+TEST(GrpcOutbox, CompressesInPiecesAndKeepsTheOrder) {
+  const std::string head(70'000, 'h'), tail(200'000, 't'), letters(300'000, 'p');
+  GrpcOutbox outbox;
+  outbox.push(message_of("first"));
+  outbox.push_to_compress({head, SharedBytes(tail)});
+  outbox.push_to_compress({.pieces = std::make_unique<Letters>()});
+  outbox.push(message_of("last"));
+  std::string out;
+  int steps = 0;
+  while (outbox.bytes() != 0) {
+    for (; outbox.needs_piece(); ++steps) ASSERT_TRUE(outbox.read_piece().ok());
+    const size_t size = outbox.ready_bytes(100);
+    outbox.announce(size);
+    outbox.take(size, out);
+  }
+  EXPECT_GE(steps, 9);
+  EXPECT_LT(out.size(), 10'000u);
+  MessageReader reader;
+  reader.reset(1 << 20, kGrpcGzip);
+  std::string_view rest = out;
+  for (const std::string& expected : {std::string("first"), head + tail, letters, std::string("last")}) {
+    ASSERT_EQ(reader.consume(rest), MessageReader::Event::message);
+    EXPECT_EQ(reader.message(), expected);
+  }
+}
+
+TEST(GrpcOutbox, DoesNotCountATailWithACharge) {
+  limits::MemoryShare share(nullptr, {});
+  const SharedBytes tail(std::string(1000, 't'));
+  GrpcOutbox outbox;
+  for (int i = 0; i < 3; ++i) outbox.push({"head", tail}, limits::SharedCharge(share, tail));
+  EXPECT_LT(outbox.memory_bytes(), tail.size() / 2);
+  std::string out;
+  outbox.announce(1500);
+  outbox.take(1500, out);
+  EXPECT_LT(outbox.memory_bytes(), tail.size() / 3);
+  EXPECT_EQ(share.shared_bytes(), tail.size());
+  outbox.drop();
+  EXPECT_EQ(outbox.memory_bytes() + share.shared_bytes(), 0u);
+}
+
 TEST(GrpcOutbox, WorksAfterManyMessages) {
   GrpcOutbox outbox;
   std::string out, expected;

@@ -50,7 +50,7 @@ TEST(UnreadAnswers, AClientThatReadsGetsAllAnswers) {
 // What can't be held back fails instead.
 TEST(UnreadAnswers, AnswersOfWritesAreDropped) {
   env::NullMetrics metrics;
-  limits::MemoryBudget budget({.connection = 10 * kMegabyte}, metrics, "client");
+  limits::MemoryBudget budget({.connection = {10 * kMegabyte}}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
   RawSocket raw(server.listener->port());
   raw.send(calls("/test.Echo/LargeWrite", 100));
@@ -62,7 +62,7 @@ TEST(UnreadAnswers, AnswersOfWritesAreDropped) {
 
 TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
   env::NullMetrics metrics;
-  limits::MemoryBudget budget({.total = 16 * kMegabyte}, metrics, "client");
+  limits::MemoryBudget budget({.total = {16 * kMegabyte}}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
   std::vector<std::unique_ptr<RawSocket>> sockets;
   for (int i = 0; i < 30; ++i) {
@@ -77,29 +77,31 @@ TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
   EXPECT_TRUE(eventually([&] { return budget.held() == 0; }));
 }
 
-TEST(UnreadAnswers, ConnectionIsClosedAfterTheTimeout) {
+TEST(UnreadAnswers, AcknowledgementsDoNotKeepAConnectionOpen) {
   env::NullMetrics metrics;
-  limits::MemoryBudget budget({.unread_timeout = std::chrono::seconds(1)}, metrics, "client");
+  limits::MemoryBudget budget({.total = {kMegabyte}}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
   RawSocket raw(server.listener->port());
-  raw.send(calls("/test.Echo/LargeRead", 20));
+  raw.send(calls("/test.Echo/LargeWrite", 20));
   EXPECT_TRUE(eventually([&] {
-    raw.send(h2_settings());  // the acknowledgement is no progress
+    raw.send(h2_settings());
     return server.listener->stats().connections_refused == 1 && budget.held() == 0;
   }));
 }
 
-TEST(UnreadAnswers, OneHostLeavesMemoryForTheOthers) {
-  env::NullMetrics metrics;
-  limits::MemoryBudget budget({.host = 5 * kMegabyte}, metrics, "client");
-  limits::MemoryShare first(&budget, limits::HostId("10.0.0.1")), other(&budget, limits::HostId("10.0.0.2"));
-  {
-    limits::MemoryShare second(&budget, limits::HostId("10.0.0.1"));
-    for (limits::MemoryShare* share : {&first, &second, &other}) share->set(3 * kMegabyte);
-    EXPECT_TRUE(first.exhausted());
-    EXPECT_FALSE(other.exhausted());
-  }
-  EXPECT_FALSE(first.exhausted());
+TEST(UnreadAnswers, AFullStreamDeliversNoRequests) {
+  EchoServer server;
+  RawSocket raw(server.listener->port());
+  raw.send(std::string(kPrefaceText) + h2_settings());
+  const std::string acknowledgement = h2_frame(4, 1, 0, "");
+  ASSERT_NE(raw.read_until(acknowledgement).find(acknowledgement), std::string::npos);
+  std::string message(16'005, 'm');
+  write_message_prefix(message.data(), 16'000);
+  std::string requests = acknowledgement + h2_headers(1, "/test.Echo/Bidi");
+  for (int i = 0; i < 60; ++i) requests += h2_frame(0, 0, 1, message);
+  ASSERT_TRUE(raw.send(requests));
+  EXPECT_TRUE(eventually([&] { return server.listener->stats().request_bytes_held > 35 * message.size(); }));
+  EXPECT_LT(unread(server), kOutboxFullBytes + message.size());
 }
 
 // The answers of pipelined requests, and what a tunnel sends.

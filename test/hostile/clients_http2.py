@@ -4,7 +4,7 @@ import itertools
 import struct
 import time
 
-from defences import counts, sees
+from defences import acts, counts, sees
 from frame import hostile
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -142,7 +142,7 @@ def window_updates(target):
         target.connect(OPEN, frames, frame(PING, 0, 0, bytes(8))).flood(frames)  # the answer shows that they were read
 
 
-@hostile(sees("GOAWAY INTERNAL_ERROR"))
+@hostile(acts("limit-cancelled-calls"))
 def resets(target):
     "Calls that are cancelled at once."
     while not target.over():

@@ -60,7 +60,7 @@ def hashes_are_shared(target):
     return started >= 300 and target.growth("etcd_mvcc_hash_duration_seconds_count") < started / 2
 
 
-@hostile(sees("gRPC etcdserver: too many requests", 600 - 16))
+@hostile(sees("gRPC etcdserver: too many requests", 600 - 64), megabytes=160)
 def unread_snapshots(target):
     "600 snapshots that nobody reads."
     for _ in range(6):

@@ -20,5 +20,10 @@ def logs(text):
     return Condition(f"{text!r} in the log", lambda target: text in target.server.log()[target.log_start:])
 
 
+def acts(flag):
+    """The limit that this flag sets has acted."""
+    return counts(f'holdfast_limit_actions_total{{flag="{flag}"}}')
+
+
 def closes_for_memory(port):
     return counts(f'holdfast_connections_closed_for_memory_total{{port="{port}"}}')

@@ -4,7 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "server/client_limits.h"
+#include "server/shared_runs.h"
 #include "test/backend/test_world.h"
 #include "test/limits/fake_requester.h"
 #include "test/manual_executor.h"
@@ -85,22 +85,6 @@ TEST_F(LongReadsTest, ReadsEndWhenTheirClientHasGone) {  // KV-15
   client.leave();
   run(first_);
   EXPECT_THAT(answers_, ElementsAre("10.0.0.1:1 cancelled"));
-}
-
-TEST(ClientLimits, PerConnectionHostAndAll) {
-  const limits::HostId a("10.0.0.1"), b("10.0.0.2"), c("10.0.0.3");
-  ClientLimits limits({.connection = 1, .host = 2, .all = 3});
-  auto first = limits.take({a, 1});
-  ASSERT_TRUE(first.has_value());
-  EXPECT_FALSE(limits.take({a, 1}).has_value());
-  const auto second = limits.take({a, 2});
-  ASSERT_TRUE(second.has_value());
-  EXPECT_FALSE(limits.take({a, 3}).has_value());
-  const auto third = limits.take({b, 11});
-  ASSERT_TRUE(third.has_value());
-  EXPECT_FALSE(limits.take({c, 21}).has_value());
-  first.reset();
-  EXPECT_TRUE(limits.take({a, 1}).has_value());
 }
 
 }  // namespace

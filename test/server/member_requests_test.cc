@@ -268,7 +268,7 @@ TEST_F(MemberRequests, ApplyPausesInsideABatchWhileTheBackendIsBehind) {
   EXPECT_EQ(world_.member->info().store()->current_revision(), Revision(151));
 }
 
-TEST_F(MemberRequests, PutsThatCopyValuesAreLimited) {
+TEST_F(MemberRequests, PutsThatCopyValuesWaitForTheirTurn) {
   world_.boot();
   wait_for(*put());
   etcdserverpb::PutRequest request;
@@ -276,18 +276,21 @@ TEST_F(MemberRequests, PutsThatCopyValuesAreLimited) {
   request.set_ignore_value(true);
   const std::string bytes = request.SerializeAsString();
   for (int round = 0; round < 2; ++round) {
-    int rejected = 0;
+    int late = 0, patient = 0;
     world_.block_apply(seconds(3));
     for (int i = 0; i < 2100; ++i) {
       consensus::CallContext context = world_.context();
       context.deadline = world_.clock.now() + milliseconds(1);  // giving up makes no room
       world_.member->v3().put(context, *api::parse_put(bytes), [&](const absl::StatusOr<std::string>& answer) {
-        rejected += is(answer.status(), EtcdError::too_many_requests);
+        late += is(answer.status(), EtcdError::timeout);
       });
       world_.run_for(milliseconds(1));
     }
+    world_.member->v3().put(world_.context(), *api::parse_put(bytes),
+                            [&](const absl::StatusOr<std::string>& answer) { patient += answer.ok(); });
     world_.run_for(seconds(2));
-    EXPECT_EQ(rejected, 2100 - 2048);
+    EXPECT_EQ(late, 2100 - 2048);
+    EXPECT_EQ(patient, 1);
   }
 }
 

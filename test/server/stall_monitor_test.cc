@@ -1,4 +1,6 @@
 // Tests that a leader which no longer applies entries hands leadership over.
+#include "server/stall_monitor.h"
+
 #include <gtest/gtest.h>
 
 #include "server/leader_transfer.h"
@@ -17,17 +19,25 @@ class StallMonitorTest : public testing::Test {
     w_.member.cluster_now->add({.id = MemberId(2), .peer_urls = {"http://p3"}}, records);
   }
   StallMonitor::Parts parts() {
-    return {w_.world.background, w_.member, [this] { return cpu_time_(); },
-            [this](LeaderTransfer::Done done) {
+    return {w_.world.background,
+            w_.member,
+            [this] { return cpu_time_(); },
+            [this](auto done) { done(others_); },
+            [this](MemberId to, LeaderTransfer::Done done) {
               ++transfers_;
+              successor_ = to;
               done(absl::OkStatus());
             },
+            [this](bool slow) { slow_disk_ = slow; },
             w_.log};
   }
 
   V3World w_;  // has applied 11 of 12 entries
   std::function<env::Duration()> cpu_time_ = [] { return env::Duration{}; };
+  startup::MemberVersions others_ = {{MemberId(2), startup::RemoteCluster::Versions()}};
   int transfers_ = 0;
+  MemberId successor_;
+  bool slow_disk_ = false;
   StallMonitor monitor_{parts(), {milliseconds(100), seconds(2)}};
 };
 
@@ -37,6 +47,46 @@ TEST_F(StallMonitorTest, HandsOverAfterTwoElectionTimeouts) {
   EXPECT_EQ(transfers_, 0);
   w_.world.pass(milliseconds(500));
   EXPECT_EQ(transfers_, 1);
+}
+
+TEST_F(StallMonitorTest, PausesBetweenTries) {
+  monitor_.start();
+  w_.world.pass(seconds(11));
+  EXPECT_EQ(transfers_, 1);
+  w_.world.pass(seconds(5));
+  EXPECT_EQ(transfers_, 2);
+}
+
+TEST_F(StallMonitorTest, ChoosesOnlyAHealthierVoter) {
+  membership::RecordChanges records;
+  for (const uint64_t id : {3, 4, 5})
+    w_.member.cluster_now->add({.id = MemberId(id), .peer_urls = {"http://q" + std::to_string(id)}}, records);
+  others_ = {{MemberId(2), {{.applied = Index(12), .has_slow_disk = true}}}, {MemberId(3), std::nullopt}};
+  monitor_.start();
+  w_.world.pass(seconds(10));
+  EXPECT_EQ(transfers_, 0);
+  others_[MemberId(4)] = {.applied = Index(3)};
+  others_[MemberId(5)] = {.applied = Index(11)};
+  w_.world.pass(seconds(5));
+  EXPECT_EQ(successor_, MemberId(5));
+}
+
+TEST_F(StallMonitorTest, AFollowerRemembersItsSlowDisk) {
+  w_.member.leader_id = 2;
+  ManualExecutor writer(w_.world.clock);
+  StallMonitor::Parts with_writer = parts();
+  with_writer.disk_writers = {&writer};
+  StallMonitor monitor(with_writer, {milliseconds(100), seconds(2)});
+  monitor.start();
+  w_.world.pass(milliseconds(800));
+  EXPECT_FALSE(slow_disk_);
+  w_.world.pass(milliseconds(400));
+  for (int half_seconds = 0; half_seconds < 22; ++half_seconds) {
+    EXPECT_TRUE(slow_disk_ || half_seconds >= 19);
+    writer.run();
+    w_.world.pass(milliseconds(500));
+  }
+  EXPECT_FALSE(slow_disk_);
 }
 
 TEST_F(StallMonitorTest, SlowEntryIsNotAStall) {

@@ -430,12 +430,13 @@ TEST_F(V3ServerTest, OpenSnapshotsAreLimited) {
       refused += is(s.status(), EtcdError::too_many_requests);
     });
   };
-  constexpr size_t kCalls = 20, kOfAConnection = 8;
+  constexpr size_t kCalls = 70, kLimit = 64;
   for (size_t i = 0; i < kCalls; ++i) snapshot(client);
   w.world.run_ready();
-  EXPECT_EQ(open.size(), kOfAConnection);
-  EXPECT_EQ(refused, kCalls - kOfAConnection);
+  EXPECT_EQ(open.size(), kLimit);
+  EXPECT_EQ(refused, kCalls - kLimit);
   EXPECT_EQ(w.member.snapshots, 2);  // opened for all of them
+  EXPECT_EQ(open.back()->pressure(), api::DatabaseSnapshot::Pressure::none);
   open.clear();
   snapshot(client);
   w.world.run_ready();

@@ -124,6 +124,7 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
   int64_t db_size_in_use() const override { return 4096; }
   bool disk_full() const override { return full.load(); }
   bool waits_for_space() const override { return waits.load(); }
+  bool has_slow_disk() const override { return false; }
   std::string storage_version() const override { return storage; }
   std::string raft_status_json() const override { return R"({"id":"abc"})"; }
 

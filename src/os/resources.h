@@ -1,9 +1,11 @@
-// Counts the CPUs that the process may use, which in a container are often far fewer than the host has.
+// Finds out how many CPUs and how much memory the process may use. In a container, that is often far less than the host
+// has.
 #pragma once
 
 #include <cstddef>
 #include <optional>
 #include <string>
+#include <cstdint>
 
 namespace holdfast::os {
 
@@ -15,5 +17,11 @@ size_t available_cpus();
 // whole CPUs. Returns nullopt if there is no quota or if it can't be read. All paths, such as /proc/self/cgroup, are
 // looked up below `root`.
 std::optional<size_t> cgroup_cpu_quota(const std::string& root = "");
+
+// Returns the bytes of the machine's memory or cgroup_memory_limit(), whichever is lower.
+uint64_t available_memory();
+
+// Like cgroup_cpu_quota(), for the limit of memory in bytes. Version 1 has a huge number instead of none.
+std::optional<uint64_t> cgroup_memory_limit(const std::string& root = "");
 
 }  // namespace holdfast::os

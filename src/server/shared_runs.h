@@ -1,5 +1,4 @@
-// ClientLimits limits how many resources, such as open snapshots, clients may hold: per connection, per host and in
-// total. SharedRuns runs long operations, such as HashKV, one at a time, and lets identical calls share a run.
+// SharedRuns runs long operations, such as HashKV, one at a time, and lets identical calls share a run.
 #pragma once
 
 #include <algorithm>
@@ -7,82 +6,17 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
-#include "absl/container/flat_hash_map.h"
 #include "api/call.h"
 #include "base/errors.h"
 #include "base/mutex.h"
 #include "consensus/request_path.h"
 
 namespace holdfast::server {
-
-// ClientLimits limits how many things, such as open snapshots, clients may hold at the same time: for each connection,
-// for each host, and for all clients together. Thread-safe. Must outlive its tickets.
-class ClientLimits {
- public:
-  struct Limits {
-    size_t connection;
-    size_t host;
-    size_t all;
-  };
-  explicit ClientLimits(Limits limits) : limits_(limits) {}
-
-  // The right to hold one thing. It ends when the ticket is destroyed, on any thread.
-  class Ticket {
-   public:
-    Ticket(ClientLimits& owner, limits::ClientId client) : limits_(&owner), client_(client) {}
-    Ticket(Ticket&& other) noexcept : limits_(std::exchange(other.limits_, nullptr)), client_(other.client_) {}
-    Ticket& operator=(Ticket&&) = delete;
-    ~Ticket() {
-      if (limits_ != nullptr) limits_->give_back(client_);
-    }
-
-   private:
-    ClientLimits* limits_;
-    limits::ClientId client_;
-  };
-
-  // Returns nothing if a limit is reached.
-  std::optional<Ticket> take(limits::ClientId client) {
-    const uint64_t connection = client.connection, host = client.host.number();
-    MutexLock lock(mutex_);
-    if (all_ >= limits_.all || held(connections_, connection) >= limits_.connection ||
-        held(hosts_, host) >= limits_.host)
-      return std::nullopt;
-    ++all_;
-    ++connections_[connection];
-    ++hosts_[host];
-    return Ticket(*this, client);
-  }
-
- private:
-  using Counts = absl::flat_hash_map<uint64_t, size_t>;  // has no zeros
-  static size_t held(const Counts& counts, uint64_t name) {
-    const auto found = counts.find(name);
-    return found == counts.end() ? 0 : found->second;
-  }
-  static void decrease(Counts& counts, uint64_t name) {
-    const auto found = counts.find(name);
-    if (--found->second == 0) counts.erase(found);
-  }
-  void give_back(limits::ClientId client) {
-    MutexLock lock(mutex_);
-    --all_;
-    decrease(connections_, client.connection);
-    decrease(hosts_, client.host.number());
-  }
-
-  const Limits limits_;
-  Mutex mutex_;
-  size_t all_ ABSL_GUARDED_BY(mutex_) = 0;
-  Counts connections_ ABSL_GUARDED_BY(mutex_);
-  Counts hosts_ ABSL_GUARDED_BY(mutex_);
-};
 
 // SharedRuns executes a long operation for clients, such as HashKV. Equal calls share a run: a call joins the next run
 // with its key that hasn't begun yet, so that its answer isn't older than the call. Runs are executed one after the

@@ -1,6 +1,7 @@
-#include "os/cpus.h"
+#include "os/resources.h"
 
 #include <sched.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cstdint>
@@ -22,24 +23,25 @@ size_t cpus_in_affinity_mask() {
   return sched_getaffinity(0, bytes, mask.data()) == 0 ? CPU_COUNT_S(bytes, mask.data()) : 1;
 }
 
-bool names_cpu_controller(const std::string& list) { return ("," + list + ",").find(",cpu,") != std::string::npos; }
+bool names(const std::string& list, const std::string& controller) { return ("," + list + ",").find("," + controller + ",") != std::string::npos; }
 
 struct Cgroup {
+  std::string controller;
   bool version_1 = false;
   std::string path;  // from the root of the hierarchy, without a final slash
 };
 
-// Lines of /proc/self/cgroup are "ID:CONTROLLERS:PATH". Version 2 has the ID 0, and has the CPU controller only if no
+// Lines of /proc/self/cgroup are "ID:CONTROLLERS:PATH". Version 2 has the ID 0, and has a controller only if no
 // hierarchy of version 1 does.
-std::optional<Cgroup> cpu_cgroup(const std::string& root) {
+std::optional<Cgroup> find_cgroup(const std::string& root, const std::string& controller) {
   std::optional<Cgroup> found;
   std::ifstream file(root + "/proc/self/cgroup");
   for (std::string line; std::getline(file, line);) {
     const std::vector<std::string> fields = absl::StrSplit(line, absl::MaxSplits(':', 2));
     if (fields.size() != 3) continue;
     const std::string path = fields[2] == "/" ? "" : fields[2];
-    if (names_cpu_controller(fields[1])) return Cgroup{true, path};
-    if (fields[0] == "0") found = Cgroup{false, path};
+    if (names(fields[1], controller)) return Cgroup{controller, true, path};
+    if (fields[0] == "0") found = Cgroup{controller, false, path};
   }
   return found;
 }
@@ -53,7 +55,7 @@ std::vector<std::string> cgroup_folders(const std::string& root, const Cgroup& c
     const std::vector<std::string> fields = absl::StrSplit(line, ' ');
     if (fields.size() < 10) continue;
     const std::string& type = fields[fields.size() - 3];
-    if (cgroup.version_1 ? type != "cgroup" || !names_cpu_controller(fields.back()) : type != "cgroup2") continue;
+    if (cgroup.version_1 ? type != "cgroup" || !names(fields.back(), cgroup.controller) : type != "cgroup2") continue;
     std::string subtree, mount_point;
     if (!absl::CUnescape(fields[3], &subtree) || !absl::CUnescape(fields[4], &mount_point)) continue;
     if (subtree == "/") subtree.clear();
@@ -81,7 +83,7 @@ std::optional<size_t> quota_in(const std::string& folder, bool version_1) {
 }  // namespace
 
 std::optional<size_t> cgroup_cpu_quota(const std::string& root) {
-  const std::optional<Cgroup> cgroup = cpu_cgroup(root);
+  const std::optional<Cgroup> cgroup = find_cgroup(root, "cpu");
   if (!cgroup) return std::nullopt;
   std::optional<size_t> lowest;
   for (const std::string& folder : cgroup_folders(root, *cgroup))
@@ -93,6 +95,23 @@ size_t available_cpus() {
   const char* setting = std::getenv("GOMAXPROCS");
   if (int32_t cpus = 0; setting != nullptr && absl::SimpleAtoi(setting, &cpus) && cpus > 0) return cpus;
   return std::min(cpus_in_affinity_mask(), cgroup_cpu_quota().value_or(SIZE_MAX));
+}
+
+std::optional<uint64_t> cgroup_memory_limit(const std::string& root) {
+  const std::optional<Cgroup> cgroup = find_cgroup(root, "memory");
+  if (!cgroup) return std::nullopt;
+  std::optional<uint64_t> lowest;
+  for (const std::string& folder : cgroup_folders(root, *cgroup)) {
+    uint64_t bytes = 0;  // stays 0 for "max"
+    std::ifstream(folder + (cgroup->version_1 ? "/memory.limit_in_bytes" : "/memory.max")) >> bytes;
+    if (bytes != 0) lowest = std::min(bytes, lowest.value_or(bytes));
+  }
+  return lowest;
+}
+
+uint64_t available_memory() {
+  const auto machine = static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES)) * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
+  return std::min(machine, cgroup_memory_limit().value_or(machine));
 }
 
 }  // namespace holdfast::os

@@ -1,4 +1,4 @@
-#include "os/cpus.h"
+#include "os/resources.h"
 
 #include <gtest/gtest.h>
 #include <sched.h>
@@ -44,6 +44,23 @@ TEST_F(CpuQuota, IsAbsentIfUnlimitedOrUnreadable) {
     write("/sys/fs/cgroup/cpu.max", text);
     EXPECT_EQ(quota("0::/\n", kVersion2), std::nullopt) << text;
   }
+}
+
+using MemoryLimit = CpuQuota;
+
+TEST_F(MemoryLimit, IsTheLowestOfTheAncestorsInBothVersions) {
+  write("/proc/self/cgroup", "0::/pods/etcd\n");
+  write("/proc/self/mountinfo", kVersion2);
+  write("/sys/fs/cgroup/pods/etcd/memory.max", "max\n");
+  EXPECT_EQ(cgroup_memory_limit(root_.path()), std::nullopt);
+  write("/sys/fs/cgroup/pods/memory.max", "8589934592\n");
+  EXPECT_EQ(cgroup_memory_limit(root_.path()), uint64_t{8} << 30);
+
+  write("/proc/self/cgroup", "3:cpu:/\n4:memory:/etcd\n");
+  write("/proc/self/mountinfo", "36 24 0:31 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n");
+  write("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n");
+  write("/sys/fs/cgroup/memory/etcd/memory.limit_in_bytes", "536870912\n");
+  EXPECT_EQ(cgroup_memory_limit(root_.path()), uint64_t{512} << 20);
 }
 
 TEST_F(CpuQuota, IsTheLowestOfTheAncestors) {

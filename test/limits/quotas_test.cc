@@ -1,0 +1,136 @@
+// Tests that limits act only while something is short, and take from whoever holds most.
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "limits/client_quota.h"
+#include "limits/in_flight_limit.h"
+#include "limits/limit_table.h"
+#include "limits/memory_budget.h"
+#include "test/limits/action_counter.h"
+
+namespace holdfast::limits {
+namespace {
+
+constexpr size_t kMebibyte = 1 << 20;
+using Tickets = std::vector<std::unique_ptr<ClientQuota::Ticket>>;
+
+Tickets take_all(ClientQuota& quota, const std::string& host) {
+  Tickets tickets;
+  while (auto ticket = quota.take(HostId(host))) tickets.push_back(std::move(ticket));
+  return tickets;
+}
+
+TEST(Limits, DefaultsFollowTheResources) {
+  const Limits unset{{0}, {0}, {0}, {0}, {0}, {0}, {0}, {0}, {0}};
+  const Limits small = with_defaults(unset, {.memory_bytes = 1024 * kMebibyte, .connections = 874});
+  EXPECT_EQ(small.client_memory.value, 256 * kMebibyte);
+  EXPECT_EQ(small.client_connections.value, 874u);
+  EXPECT_EQ(small.lease_connections.value, 27u);
+  EXPECT_EQ(small.open_snapshots.value, 64u);
+  EXPECT_EQ(with_defaults(unset, {uint64_t{1} << 40, 1}).client_memory.value, 1024 * kMebibyte);
+  EXPECT_EQ(with_defaults(unset, {kMebibyte, 1}).client_memory.value, 64 * kMebibyte);
+
+  const Limits set =
+      with_defaults({.client_memory = {4096 * kMebibyte}, .client_connections = {5000}}, {kMebibyte, 874});
+  EXPECT_EQ(set.client_memory.value, 4096 * kMebibyte);
+  EXPECT_EQ(set.client_connections.value, 874u);
+}
+
+TEST(ClientQuota, OneHostMayHaveAllUntilOthersCome) {
+  ActionCounter actions;
+  ClientQuota quota({9, &actions});
+  Tickets first = take_all(quota, "10.0.0.1");
+  EXPECT_EQ(first.size(), 9u);
+  EXPECT_EQ(actions.count, 1);
+
+  int notified = 0;
+  first.back()->on_taken_back([&] { ++notified; });
+  const Tickets second = take_all(quota, "10.0.0.2");
+  EXPECT_EQ(second.size(), 4u);
+  EXPECT_EQ(notified, 1);
+  for (size_t i = 0; i < first.size(); ++i) EXPECT_EQ(first[i]->is_taken_back(), i >= 5) << i;
+  first[5]->on_taken_back([&] { ++notified; });
+  EXPECT_EQ(notified, 2);
+
+  first.resize(5);
+  EXPECT_EQ(take_all(quota, "10.0.0.3").size(), 3u);
+}
+
+TEST(ClientQuota, WaitsUntilHoldersHaveGivenUp) {
+  ClientQuota quota({100});
+  Tickets first = take_all(quota, "10.0.0.1");
+  const Tickets second = take_all(quota, "10.0.0.2");
+  EXPECT_EQ(second.size(), 8u);
+  first.pop_back();
+  EXPECT_EQ(take_all(quota, "10.0.0.2").size(), 1u);
+}
+
+TEST(ClientQuota, ABorrowerComesFirst) {
+  ClientQuota lender({10});
+  ClientQuota borrower({2}, &lender, 3);
+  Tickets borrowed = take_all(borrower, "10.0.0.1");
+  EXPECT_EQ(borrowed.size(), 5u);
+  EXPECT_EQ(take_all(lender, "10.0.0.1").size(), 7u);
+  borrowed.clear();
+  const Tickets all = take_all(lender, "10.0.0.1");
+  EXPECT_EQ(all.size(), 10u);
+  EXPECT_EQ(lender.lend(), nullptr);
+  EXPECT_EQ(take_all(borrower, "10.0.0.2").size(), 5u);
+  EXPECT_TRUE(all[7]->is_taken_back());
+  EXPECT_FALSE(all[6]->is_taken_back());
+}
+
+TEST(InFlightLimit, QueuesOperationsInTheirOrder) {
+  InFlightLimit limit({10}, 200);
+  EXPECT_TRUE(limit.try_start(9));
+  EXPECT_TRUE(limit.try_start(50));
+  EXPECT_FALSE(limit.try_start(1));
+  std::string started;
+  EXPECT_TRUE(limit.start_later(5, 100, [&] { started += 'a'; }));
+  EXPECT_TRUE(limit.start_later(5, 100, [&] { started += 'b'; }));
+  EXPECT_FALSE(limit.start_later(5, 100, [&] { started += 'c'; }));
+  limit.finish(50);
+  EXPECT_EQ(started, "a");
+  limit.finish(9);
+  EXPECT_EQ(started, "ab");
+  limit.finish(5);
+  EXPECT_TRUE(limit.start_later(5, 100, [&] { started += 'd'; }));
+  EXPECT_EQ(started, "abd");
+}
+
+TEST(MemoryBudget, TheLastQuarterIsForHostsThatHoldLittle) {
+  env::NullMetrics metrics;
+  MemoryBudget budget({.total = {100 * kMebibyte}}, metrics, "client");
+  MemoryShare large(&budget, HostId("10.0.0.1")), tiny(&budget, HostId("10.0.0.1")), other(&budget, HostId("10.0.0.2"));
+  tiny.set(100'000);
+  large.set(74 * kMebibyte);
+  EXPECT_FALSE(large.exhausted());
+  other.set(20 * kMebibyte);
+  EXPECT_TRUE(large.exhausted());
+  EXPECT_FALSE(other.exhausted());
+  other.set(30 * kMebibyte);
+  EXPECT_TRUE(other.exhausted());
+  EXPECT_FALSE(tiny.exhausted());
+}
+
+TEST(MemoryBudget, CountsSharedBytesOnce) {
+  env::NullMetrics metrics;
+  MemoryBudget budget({}, metrics, "client");
+  MemoryShare first(&budget, HostId("10.0.0.1")), second(&budget, HostId("10.0.0.2"));
+  const std::string event(kMebibyte, 'e');
+  std::vector<SharedCharge> charges;
+  for (int i = 0; i < 100; ++i) charges.emplace_back(i < 50 ? first : second, event);
+  EXPECT_EQ(budget.held(), std::ssize(event));
+  EXPECT_EQ(second.shared_bytes(), event.size());
+  charges.resize(1);
+  EXPECT_EQ(budget.held(), std::ssize(event));
+  EXPECT_EQ(second.shared_bytes(), 0u);
+  charges.clear();
+  EXPECT_EQ(budget.held(), 0);
+}
+
+}  // namespace
+}  // namespace holdfast::limits
