@@ -1,0 +1,185 @@
+"""Runs the heaviest honest load for each limit: at a member, through the proxy, and with 100 ms between the members. No
+client may see an error. The same tests run on etcd, to show that they ask for nothing more than it gives."""
+import http.client
+import os
+import resource
+import sys
+import unittest
+
+sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e")]
+import harness  # noqa: E402
+import rpc  # noqa: E402
+from cluster_harness import Cluster, harness_wait  # noqa: E402
+from proxy_harness import Proxy, WatchStream  # noqa: E402
+from relay import Relay  # noqa: E402
+
+PATIENCE = 240  # seconds
+# Each client has a connection of its own, and takes no more than its small window while it doesn't read.
+OPTIONS = {"grpc.use_local_subchannel_pool": 1, "grpc.http2.bdp_probe": 0}
+# With a longer election timeout, the members also wait longer for a proposal on a busy machine.
+FLAGS = ["--heartbeat-interval=200", "--election-timeout=10000"]
+
+resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+
+
+def start(client, path, request, **options):
+    """Starts a unary call, and returns its future."""
+    return client.channel.unary_unary("/etcdserverpb." + path).future(request.SerializeToString(), PATIENCE, **options)
+
+
+def open_stream(client, path, request, response):
+    """Starts a stream with one request. It needs no thread, unlike a Stream."""
+    return client.channel.unary_stream("/etcdserverpb." + path, None, response.FromString)(request.SerializeToString(), PATIENCE)
+
+
+class Case:
+    """Its subclasses choose the `binary`."""
+
+    def setUp(self):
+        harness.require(rpc.available and self.binary, "needs etcd 3.7, protoc and python3-grpcio")
+
+    def start_server(self, *flags, prefix=()):
+        server = harness.Server(self.binary, *FLAGS, *flags)
+        server.prefix = list(prefix)
+        self.addCleanup(server.close)
+        return server.start()
+
+    def connect(self, to):
+        client = rpc.Client(f"127.0.0.1:{to.client_port}", **OPTIONS)
+        self.addCleanup(client.close)
+        return client
+
+    def wait_for(self, futures):
+        self.assertEqual([future.exception() for future in futures if future.exception()][:1], [])
+
+
+class Loads(Case):
+    """Loads that run at a member and through the proxy. `self.port` is the one to connect to."""
+
+    def setUp(self):
+        super().setUp()
+        self.port = self.open_port(self.start_server())
+        self.client = self.connect(self.port)
+
+    def open_port(self, server):
+        return server
+
+    def watchers(self, count, key):
+        request = rpc.pb.WatchRequest(create_request={"key": key})
+        streams = [open_stream(self.client, "Watch/Watch", request, rpc.pb.WatchResponse) for _ in range(count)]
+        self.assertTrue(all(next(stream).created for stream in streams))
+        return streams
+
+    def test_large_puts_of_one_client(self):
+        self.wait_for([start(self.client, "KV/Put", rpc.pb.PutRequest(key=b"%d" % n, value=b"v" * 1_000_000)) for n in range(120)])
+
+    def test_large_puts_of_many_clients(self):
+        clients = [self.connect(self.port) for _ in range(200)]
+        self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 1_000_000)) for client in clients])
+
+    def test_compressed_answers(self):
+        for n in range(4):
+            self.client.Put(key=b"k%d" % n, value=b"%d" % n * 900_000)
+        answer = start(self.client, "KV/Range", rpc.pb.RangeRequest(key=b"k", range_end=b"l"), compression=rpc.grpc.Compression.Gzip)
+        self.assertTrue([kv.value for kv in rpc.pb.RangeResponse.FromString(answer.result()).kvs] == [b"%d" % n * 900_000 for n in range(4)])
+
+    def test_nested_scans(self):
+        scans = [{"request_range": {"key": b"%d/" % n, "range_end": b"%d0" % n}} for n in range(20)]
+        self.client.Txn(success=[{"request_txn": {"success": scans}}] * 20)
+
+    def test_puts_that_keep_their_values(self):
+        for keep in False, True:
+            self.wait_for([start(self.client, "KV/Txn", rpc.pb.TxnRequest(
+                success=[{"request_put": {"key": b"%d/%d" % (txn, n), "ignore_value": keep}} for n in range(100)])) for txn in range(60)])
+
+    def test_large_event_for_watchers_of_one_stream_after_a_compaction(self):
+        stream = WatchStream(self.client)
+        self.addCleanup(stream.close)
+        for _ in range(40):
+            stream.create(key=b"config")
+        self.client.Put(key=b"other")
+        self.client.Compact(revision=self.client.Put(key=b"other").header.revision)
+        self.client.Put(key=b"config", value=b"v" * 900_000)
+        self.assertEqual([len(stream.next().events) for _ in range(40)], [1] * 40)
+
+    def test_paused_watcher_beside_a_compaction(self):
+        stream = WatchStream(self.client)
+        self.addCleanup(stream.close)
+        stream.create(key=b"busy")
+        revisions = [self.client.Put(key=b"busy", value=b"v" * 100_000).header.revision for _ in range(100)]
+        self.client.Compact(revision=self.client.Put(key=b"other").header.revision, physical=True)
+        self.assertEqual(stream.revisions_until(revisions[-1]), revisions)
+
+
+class AtAMember(Loads):
+    """etcd's proxy would end the streams of watchers(), because they are half closed."""
+
+    def test_large_event_for_many_streams(self):
+        streams = self.watchers(400, b"config")
+        self.client.Put(key=b"config", value=b"v" * 900_000)
+        self.assertEqual([len(next(stream).events) for stream in streams], [1] * 400)
+
+    def test_large_read_beside_a_stream_that_is_not_read(self):
+        stream, = self.watchers(1, b"busy")
+        self.addCleanup(stream.cancel)
+        for _ in range(45):
+            self.client.Put(key=b"busy", value=b"v" * 900_000)
+        self.assertEqual(len(self.client.Range(key=b"busy").kvs[0].value), 900_000)
+
+    def test_many_streams_are_cancelled_at_once(self):
+        survivor, *others = self.watchers(1500, b"k")
+        for stream in others:
+            stream.cancel()
+        self.client.Put(key=b"k")
+        self.assertTrue(next(survivor).events)
+
+    def test_backups_of_one_connection(self):
+        backups = [open_stream(self.client, "Maintenance/Snapshot", rpc.pb.SnapshotRequest(), rpc.pb.SnapshotResponse) for _ in range(40)]
+        self.assertTrue(all(list(backup) for backup in backups))
+
+    def test_connections_of_one_host_with_few_descriptors(self):
+        server = self.start_server(prefix=["prlimit", "--nofile=1024"])
+        connections = [http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=PATIENCE) for _ in range(850)]
+        for connection in connections:
+            self.addCleanup(connection.close)
+            connection.request("GET", "/version")
+            self.assertIn(b"etcdserver", connection.getresponse().read())
+
+
+class ThroughTheProxy(Loads):
+    def open_port(self, server):
+        proxy = Proxy(server.url, f"--data-dir={server.folder}/proxy", binary=self.binary)
+        self.addCleanup(proxy.output.close)
+        self.addCleanup(proxy.process.wait)
+        self.addCleanup(proxy.process.kill)
+        harness_wait(lambda: harness.listens(proxy.client_port), PATIENCE, proxy.log)
+        return proxy
+
+
+class AtAFarFollower(Case):
+    def setUp(self):
+        super().setUp()
+        self.cluster = Cluster(*[self.binary] * 3, flags=["--heartbeat-interval=200", "--election-timeout=3000"])
+        for member in self.cluster.members:
+            port, = harness.free_ports(1)
+            member.flags = [f"--listen-peer-urls=http://127.0.0.1:{port}"]
+            self.addCleanup(Relay(member.peer_port, port, 0.05).close)
+        self.addCleanup(self.cluster.close)
+        self.follower = self.cluster.start().followers()[0]
+
+    def test_many_leases_are_renewed_at_once(self):
+        client, leases = self.connect(self.follower), range(1, 2401)
+        self.wait_for([start(client, "Lease/LeaseGrant", rpc.pb.LeaseGrantRequest(ID=n, TTL=600)) for n in leases])
+        streams = [open_stream(client, "Lease/LeaseKeepAlive", rpc.pb.LeaseKeepAliveRequest(ID=n), rpc.pb.LeaseKeepAliveResponse)
+                   for n in leases]
+        self.assertEqual({next(stream).TTL for stream in streams}, {600})
+
+    def test_the_follower_allows_more_operations_than_the_leader(self):
+        self.follower.stop()
+        self.follower.start("--max-txn-ops=10000").wait_ready()
+        self.connect(self.follower).Txn(success=[{"request_put": {"key": b"%d" % n}} for n in range(2000)])
+
+
+for name, binary in ("Holdfast", harness.HOLDFAST), ("Etcd", harness.ETCD_37):
+    for case in AtAMember, ThroughTheProxy, AtAFarFollower:
+        globals()[name + case.__name__] = type(name + case.__name__, (case, unittest.TestCase), {"binary": binary})
