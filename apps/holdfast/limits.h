@@ -6,8 +6,8 @@
 #include "absl/status/status.h"
 #include "base/log.h"
 #include "env/executor.h"
-#include "limits/memory_budget.h"
 #include "limits/limit_table.h"
+#include "limits/memory_budget.h"
 #include "net/listener.h"
 
 namespace holdfast::app {

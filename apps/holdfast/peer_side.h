@@ -28,7 +28,7 @@ class PeerSide {
     env::FileSystem& files;
     env::Metrics& metrics;
     Logger& log;
-    limits::MemoryBudget& memory;  // of the peer ports
+    limits::MemoryBudget& memory;      // of the peer ports
     limits::ClientQuota& connections;  // to the peer ports
     limits::ClientQuota& descriptors;  // lends them for connections to the leader
     limits::Limit lease_connections;

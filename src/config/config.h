@@ -107,7 +107,7 @@ struct ServerConfig {
   uint64_t max_request_bytes = 0;
   uint32_t max_concurrent_streams = 0;
   uint32_t io_threads = 0;  // 0: by the number of CPUs
-  limits::Limits limits;  // a value of 0: the default
+  limits::Limits limits;    // a value of 0: the default
   env::Duration grpc_keepalive_min_time{};
   env::Duration grpc_keepalive_interval{};  // 0: no server pings
   env::Duration grpc_keepalive_timeout{};

@@ -1,7 +1,6 @@
 #include "limits/memory_budget.h"
 
 #include <algorithm>
-
 #include <utility>
 
 namespace holdfast::limits {

@@ -174,8 +174,8 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   std::string unprocessed_;                      // input for the next turn; at most one read
   size_t input_memory_ = 0, output_memory_ = 0;  // of the protocol
   limits::MemoryShare memory_;
-  bool wrote_ = false;          // since the last check_memory()
-  env::Instant turn_end_{};     // of on_readable()
+  bool wrote_ = false;       // since the last check_memory()
+  env::Instant turn_end_{};  // of on_readable()
   size_t linger_budget_ = 0;
   std::string held_input_;  // decrypted input that waits for the address check; at most one read
   bool checking_address_ = false;

@@ -185,7 +185,9 @@ absl::Status Listener::Core::prepare() {
     if (!tls.ok()) return tls.status();
     tls_ = std::move(*tls);
   }
-  max_connections_ = options_.max_connections != 0 ? options_.max_connections : options_.connections != nullptr ? SIZE_MAX : file_limit();
+  max_connections_ = options_.max_connections != 0     ? options_.max_connections
+                     : options_.connections != nullptr ? SIZE_MAX
+                                                       : file_limit();
   absl::Status bound = bind();
   bound_ = bound.ok();
   return bound;
@@ -274,7 +276,8 @@ void Listener::Core::accept() {
       return;
     }
     counters_.accepted.fetch_add(1, std::memory_order_relaxed);
-    auto ticket = options_.connections != nullptr ? options_.connections->take(limits::HostId(address_of(client))) : nullptr;
+    auto ticket =
+        options_.connections != nullptr ? options_.connections->take(limits::HostId(address_of(client))) : nullptr;
     if (options_.connections != nullptr && ticket == nullptr) {
       counters_.refused.fetch_add(1, std::memory_order_relaxed);
       if (!std::exchange(warned_of_limit_, true))
@@ -303,7 +306,8 @@ void Listener::Core::pause_accepting(const error_code& error) {
   });
 }
 
-void Listener::Core::serve(size_t thread_index, StreamSocket socket, const std::shared_ptr<limits::ClientQuota::Ticket>& ticket) {
+void Listener::Core::serve(size_t thread_index, StreamSocket socket,
+                           const std::shared_ptr<limits::ClientQuota::Ticket>& ticket) {
   if (state_ != State::open) return;
   error_code ignored;
   if (auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.tcp_keepalive).count(); seconds > 0) {
@@ -316,10 +320,8 @@ void Listener::Core::serve(size_t thread_index, StreamSocket socket, const std::
   auto connection = std::make_shared<Connection>(
       Connection::Parts{.thread = pool_.at(thread_index),
                         .counters = counters_,
-                        .on_gone =
-                            [self = shared_from_this(), thread_index, ticket](Connection& c) {
-                              self->remove(thread_index, c);
-                            },
+                        .on_gone = [self = shared_from_this(), thread_index,
+                                    ticket](Connection& c) { self->remove(thread_index, c); },
                         .on_refused = [this](const TlsRefusal& refusal) { log_refusal(refusal); },
                         .memory = options_.memory},
       std::move(socket));

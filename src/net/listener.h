@@ -15,10 +15,10 @@
 
 #include "absl/status/status.h"
 #include "base/log.h"
+#include "limits/client_quota.h"
 #include "limits/memory_budget.h"
 #include "net/io_thread.h"
 #include "net/tls.h"
-#include "limits/client_quota.h"
 
 namespace holdfast::net {
 

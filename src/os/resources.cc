@@ -23,7 +23,9 @@ size_t cpus_in_affinity_mask() {
   return sched_getaffinity(0, bytes, mask.data()) == 0 ? CPU_COUNT_S(bytes, mask.data()) : 1;
 }
 
-bool names(const std::string& list, const std::string& controller) { return ("," + list + ",").find("," + controller + ",") != std::string::npos; }
+bool names(const std::string& list, const std::string& controller) {
+  return ("," + list + ",").find("," + controller + ",") != std::string::npos;
+}
 
 struct Cgroup {
   std::string controller;
