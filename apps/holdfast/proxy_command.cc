@@ -230,6 +230,7 @@ class RunningProxy final : http::HttpHandler {
     while (ready.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready)
       if (sigtimedwait(&signals, nullptr, &kNoWait) > 0) return false;
     require_ok(ready.get());
+    CHECK(proxy_.has_value());
     require_ok(listeners_.front()->start(grpc::choose_protocol({.grpc = &proxy_->grpc(), .http = this})));
     for (size_t i = 1; i < listeners_.size(); ++i)
       require_ok(listeners_[i]->start(grpc::choose_protocol({.http = &proxy_->http()})));
