@@ -70,7 +70,7 @@ class GrpcRequestHead {
   bool has_binary_ = false;
 };
 
-// The error for a malformed gRPC request under TLS. There, etcd receives gRPC calls through http/http, which passes
+// The error for a malformed gRPC request under TLS. There, etcd receives gRPC calls through net/http, which passes
 // HTTP/2 requests with "application/grpc" in the content type to grpc-go. grpc-go rejects malformed ones in plain text
 // (NewServerHandlerTransport).
 struct GrpcHttpRefusal {

@@ -1,4 +1,4 @@
-// Writes HTTP answers in the exact format of Go's http/http, because probes and scripts compare them literally (TRP-62).
+// Writes HTTP answers in the exact format of Go's net/http, because probes and scripts compare them literally (TRP-62).
 //
 // Free functions parse query strings, decode and clean paths, and redirect a request to its clean path, as Go does.
 #pragma once
@@ -47,7 +47,7 @@ std::optional<std::string> decode_path(std::string_view path);
 // Redirects requests with an unclean path ("//v3/kv/put", "/v3/../health") to the clean path, like Go's http.ServeMux
 // in etcd. So clients whose base URL ends with a slash work.
 
-// Removes empty parts, "." and "..". Keeps a slash at the end (http/http's cleanPath).
+// Removes empty parts, "." and "..". Keeps a slash at the end (net/http's cleanPath).
 std::string clean_path(std::string_view path);
 
 // Returns the target for a redirect, or nothing if the path is clean. Like Go, it escapes existing escapes again.

@@ -1,4 +1,4 @@
-// Parses HTTP/1.1 requests from a byte stream. No I/O. Accepts what Go's http/http accepts, because etcd does.
+// Parses HTTP/1.1 requests from a byte stream. No I/O. Accepts what Go's net/http accepts, because etcd does.
 //
 // The length of each body is certain: a request whose length could be read in two ways is rejected, because a proxy in
 // front may read it in the other way and pass on a hidden request (request smuggling, RFC 9112 section 11.2).

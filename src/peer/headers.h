@@ -1,4 +1,4 @@
-// The HTTP headers and answers of the peer port, in the format of etcd's handlers and Go's http/http. No I/O. The
+// The HTTP headers and answers of the peer port, in the format of etcd's handlers and Go's net/http. No I/O. The
 // functions build and parse the headers with which a member introduces itself, check a sender's version and cluster id,
 // and write error answers.
 #pragma once
@@ -56,7 +56,7 @@ struct Introduction {
 std::optional<Introduction> introduced(const http::HttpRequest& request);
 std::vector<std::string> peer_urls_of(const http::HttpRequest& request);
 
-// Builds the peer port's HTTP answers in the format of Go's http/http and etcd's handlers.
+// Builds the peer port's HTTP answers in the format of Go's net/http and etcd's handlers.
 
 // Returns the X-Etcd-Cluster-Id header, which the raft handlers, /members and similar paths add to each answer.
 std::pair<std::string, std::string> cluster_field(const Identity& self);

@@ -1,5 +1,5 @@
 """Sends HTTP/2 requests that aren't gRPC calls to a client port with curl. The responses must be those of grpc-go on
-plain text, and of http/http under TLS. An etcd 3.7, if available, must respond the same way. HTTP-01"""
+plain text, and of net/http under TLS. An etcd 3.7, if available, must respond the same way. HTTP-01"""
 import subprocess
 import unittest
 

@@ -1,4 +1,4 @@
-// Tests that HTTP/1.1 requests are parsed like in Go's http/http, and that proxies agree about where each request ends.
+// Tests that HTTP/1.1 requests are parsed like in Go's net/http, and that proxies agree about where each request ends.
 // HTTP-15, HTTP-16
 #include "http/http_request_parser.h"
 

@@ -4,7 +4,7 @@ package clients
 import (
 	"fmt"
 	"io"
-	"http/http"
+	"net/http"
 	"os"
 	"path/filepath"
 	"sort"
