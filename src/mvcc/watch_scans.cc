@@ -57,7 +57,8 @@ bool WatchScans::is_finishing() const {
 }
 
 std::optional<uint8_t> WatchScans::free_group() const {
-  for (uint8_t group = 0; group <= options_.scans_max; ++group)  // one more, for the synced watchers
+  const auto scans_max = static_cast<uint8_t>(options_.scans_max);
+  for (uint8_t group = 0; group <= scans_max; ++group)  // one more, for the synced watchers
     if (group != table_.synced() && scan_next_[group] == 0) return group;
   return std::nullopt;
 }

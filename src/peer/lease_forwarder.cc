@@ -205,7 +205,9 @@ bool LeaseForwarder::connect(Leader& leader, const std::string& url) {
     connections_max_.count_action();
     return false;
   }
-  leader.idle.push_back({make_client(thread_, settings_, *parse_address(url)), std::move(descriptor), {}});
+  const auto address = parse_address(url);
+  CHECK(address.has_value());  // see ask()
+  leader.idle.push_back({make_client(thread_, settings_, *address), std::move(descriptor), {}});
   return true;
 }
 

@@ -137,6 +137,7 @@ void PeerEndpoints::serve_members(const http::HttpExchangeRef& exchange) {
 
 void PeerEndpoints::serve_version(const http::HttpExchangeRef& exchange) {
   if (!http::HttpReply(exchange, {}).require_method("GET")) return;
+  CHECK(parts_.has_value());
   const auto version = parts_->member.cluster()->version();
   const std::string storage = parts_->member.storage_version();
   exchange->respond(200,
