@@ -65,7 +65,7 @@ CompactionVerdict judge(MemberId self, const mvcc::CompactionHash& own, const st
 }
 
 CorruptionMonitor::CorruptionMonitor(Parts parts, startup::CorruptionChecks checks, env::Duration request_timeout)
-    : parts_(std::move(parts)),
+    : parts_(parts),
       checks_(checks),
       request_timeout_(request_timeout),
       data_checks_(parts_.executor, checks.interval, PeriodicJob::FirstRun::after_interval, [this] { check_data(); }),

@@ -17,10 +17,11 @@ MemberId healthiest(const consensus::MemberInfo& self, const startup::MemberVers
   Index most;
   for (const MemberId voter : self.cluster()->voters()) {
     const auto found = members.find(voter);
-    if (voter == self.member_id() || found == members.end() || !found->second || found->second->has_slow_disk) continue;
-    if (best && found->second->applied <= most) continue;
+    if (voter == self.member_id() || found == members.end()) continue;
+    const auto& answer = found->second;
+    if (!answer || answer->has_slow_disk || (best && answer->applied <= most)) continue;
     best = voter;
-    most = found->second->applied;
+    most = answer->applied;
   }
   return best;
 }

@@ -60,7 +60,7 @@ std::string V3Server::header() const {
 
 void V3Server::keep_alive(const api::CallContext& context, LeaseId id, api::Done done) {
   parts_.leases.renew(context, id,
-                      [id, response = header(), done = std::move(done)](absl::StatusOr<int64_t> ttl) mutable {
+                      [id, response = header(), done = std::move(done)](const absl::StatusOr<int64_t>& ttl) mutable {
                         done(encode_keep_alive(std::move(response), id, ttl));
                       });
 }

@@ -68,7 +68,7 @@ struct PasswordsTest : testing::Test {
   void start(const std::string& user, const std::string& hash, const std::string& password,
              std::optional<absl::StatusOr<bool>>& answer) {
     passwords.check(user, hash, password, limits::kOwnRequest, caller,
-                    [&answer](absl::StatusOr<bool> correct) { answer = correct; });
+                    [&answer](const absl::StatusOr<bool>& correct) { answer = correct; });
   }
   bool check(const std::string& user, const std::string& hash, const std::string& password) {
     std::optional<absl::StatusOr<bool>> answer;

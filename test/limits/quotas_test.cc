@@ -122,6 +122,7 @@ TEST(MemoryBudget, CountsSharedBytesOnce) {
   MemoryShare first(&budget, HostId("10.0.0.1")), second(&budget, HostId("10.0.0.2"));
   const std::string event(kMebibyte, 'e');
   std::vector<SharedCharge> charges;
+  charges.reserve(100);
   for (int i = 0; i < 100; ++i) charges.emplace_back(i < 50 ? first : second, event);
   EXPECT_EQ(budget.held(), std::ssize(event));
   EXPECT_EQ(second.shared_bytes(), event.size());
