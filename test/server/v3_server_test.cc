@@ -368,10 +368,10 @@ TEST_F(V3ServerTest, MemberList) {  // CLU-10, GEN-06, VD-06, RD-09, TRP-36
 
 TEST_F(V3ServerTest, HealthReadNeedsNoKey) {  // HTTP-04
   absl::Status status = absl::UnknownError("none");
-  v3.health_read(w.context(), api::Consistency::local, [&](absl::Status s) { status = s; });
+  v3.health_read(w.context(), api::Consistency::local, [&](const absl::Status& s) { status = s; });
   EXPECT_TRUE(status.ok());
   w.reader.set(error(EtcdError::timeout));
-  v3.health_read(w.context(), api::Consistency::linearizable, [&](absl::Status s) { status = s; });
+  v3.health_read(w.context(), api::Consistency::linearizable, [&](const absl::Status& s) { status = s; });
   w.world.run_ready();
   EXPECT_TRUE(is(status, EtcdError::timeout));
 }
