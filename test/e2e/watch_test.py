@@ -141,7 +141,8 @@ class OneServer(unittest.TestCase):
         before = self.rss()
         count = self.put_many(5000, 4000)  # 20 MB, far more than all windows and buffers between the two
         quick.wait(lambda w: len(w.events()) == count)
-        self.assertLess(self.rss() - before, 150 << 20)  # the store and its batches need 20 MB themselves
+        # The store and its batches need 20 MB, and the stream keeps 12 MiB. Sanitizers multiply that.
+        self.assertLess(self.rss() - before, (400 if "HOLDFAST_BIN" in os.environ else 150) << 20)
         page = subprocess.run(["curl", "-s", self.server.url + "/metrics"], capture_output=True, text=True).stdout
         self.assertIn("\netcd_debugging_mvcc_slow_watcher_total 1\n", page)
         stuck.process.send_signal(signal.SIGCONT)
