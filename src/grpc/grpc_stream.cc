@@ -198,14 +198,15 @@ void GrpcStream::deliver_waiting_soon() {
 void GrpcStream::deliver_waiting() {
   if (paused_) return;
   constexpr size_t kSliceBytes = 2048;  // compressed, they may be a message of the largest size
-  const env::Instant end = session_.thread().now() + std::chrono::milliseconds(1);
+  limits::TurnDeadline& turn = session_.thread().turn();
+  turn.start();
   const std::string bytes = std::exchange(waiting_, {});
   std::string_view rest = bytes;
   do {
     const std::string_view slice = rest.substr(0, kSliceBytes);
     rest.remove_prefix(slice.size());
     feed(slice);
-  } while (!rest.empty() && !paused_ && session_.thread().now() < end);
+  } while (!rest.empty() && !paused_ && !turn.has_passed());
   if (!input_done_) waiting_.append(rest);
   if (!input_done_ && !paused_ && !waiting_.empty()) deliver_waiting_soon();
   session_.give_window(id_, bytes.size() - waiting_.size());

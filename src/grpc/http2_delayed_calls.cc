@@ -10,7 +10,6 @@ namespace {
 
 // Enough to keep the fastest link busy while further answers are made. If memory is scarce, kUnreadMin applies.
 constexpr size_t kUnreadMax = 32 * 1024 * 1024;
-constexpr env::Duration kCallTime = std::chrono::milliseconds(1);
 // Repeated reads may give large answers at the same time, so only a few may run.
 constexpr size_t kRepeatingMax = 8;
 
@@ -21,7 +20,7 @@ bool Http2DelayedCalls::has_too_much_unread() const {
   return unread > kUnreadMin && (unread > kUnreadMax || session_.memory().scarce());
 }
 
-bool Http2DelayedCalls::turn_is_over() const { return session_.thread().now() - session_.last_read_ > kCallTime; }
+bool Http2DelayedCalls::turn_is_over() const { return session_.thread().turn().has_passed(); }
 
 void Http2DelayedCalls::delay(std::deque<Delayed>& queue, Delayed call) {
   queue.push_back(std::move(call));
@@ -60,9 +59,9 @@ void Http2DelayedCalls::run_soon() {
 
 void Http2DelayedCalls::run() {
   posted_ = false;
-  const env::Instant end = session_.thread().now() + kCallTime;
+  session_.thread().turn().start();
   while (run_one()) {
-    if (session_.thread().now() < end) continue;
+    if (!turn_is_over()) continue;
     run_soon();
     break;
   }

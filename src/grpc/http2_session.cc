@@ -189,15 +189,11 @@ bool Http2Session::produce(std::string& out, size_t limit) {
   delayed_.output_written();
   retired_sessions_.clear();
   publish_counters();
-  pieces_until_.reset();
   return std::exchange(pieces_paused_, false) || out.size() >= limit;
 }
 
 bool Http2Session::may_read_piece() {
-  constexpr env::Duration kPiecesTime = std::chrono::milliseconds(1);
-  const env::Instant now = thread().now();
-  if (!pieces_until_) pieces_until_ = now + kPiecesTime;
-  pieces_paused_ = now > *pieces_until_;
+  pieces_paused_ = thread().turn().has_passed();
   return !pieces_paused_;
 }
 

@@ -139,7 +139,6 @@ class Http2Session final : public net::Protocol {
   std::vector<std::unique_ptr<StreamSession>> retired_sessions_;  // may still be on the call stack
   std::string* out_ = nullptr;                                    // during produce()
   size_t out_limit_ = 0;
-  std::optional<env::Instant> pieces_until_;  // set by the first piece of a produce()
   bool pieces_paused_ = false;
 
   // Memory that the peer's requests occupy.

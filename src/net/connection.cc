@@ -17,10 +17,9 @@ namespace {
 
 // Maximum number of reads (of up to 256 KiB) for each event, so that a busy connection doesn't block the others.
 constexpr int kReadsPerEvent = 4;
-// Input is processed in pieces of this size. After this time, other connections get a turn: a client can fill a single
-// read with thousands of small requests, chunks or TLS key updates.
+// Input is processed in pieces of this size. Between them, the turn may end: a client can fill a single read with
+// thousands of small requests, chunks or TLS key updates.
 constexpr size_t kPieceBytes = 8 * 1024;
-constexpr env::Duration kInputTime = std::chrono::milliseconds(1);
 // Input that is left from an earlier turn comes in smaller pieces. Compressed requests may grow a thousandfold.
 constexpr size_t kCostlyPieceBytes = 1024;
 // While this much output is waiting in the TLS filter, no further input is read. Only records that need no request,
@@ -169,7 +168,6 @@ void Connection::on_ready(SocketEvents events) {
 void Connection::on_readable() {
   char* buffer = thread_.scratch().read.get();
   flush_soon();
-  turn_end_ = {};
   if (!unprocessed_.empty()) {
     process(std::exchange(unprocessed_, {}), kCostlyPieceBytes);
     if (closed_ || failed_ || !readable_ || !unprocessed_.empty() || !may_read()) return;
@@ -201,13 +199,12 @@ void Connection::on_readable() {
 }
 
 void Connection::process(std::string_view bytes, size_t piece_bytes) {
-  if (bytes.size() > piece_bytes && turn_end_ == env::Instant()) turn_end_ = thread_.now() + kInputTime;
   while (true) {
     const std::string_view piece = bytes.substr(0, piece_bytes);
     bytes.remove_prefix(piece.size());
     receive(piece);
     if (bytes.empty() || closed_ || failed_) return;
-    if (thread_.now() < turn_end_ && may_read()) continue;
+    if (!thread_.turn().has_passed() && may_read()) continue;
     unprocessed_.assign(bytes);
     return;
   }

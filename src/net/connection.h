@@ -93,7 +93,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
     flush_soon();
   }
 
-  // Schedules a flush at the end of the loop's turn. The flush also checks finished() and wants_input() again.
+  // Schedules a flush at the end of the loop's round. The flush also checks finished() and wants_input() again.
   void flush_soon() { thread_.flush_later(*this); }
   void flush() override;
   void on_ready(SocketEvents events) override;
@@ -174,8 +174,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   std::string unprocessed_;                      // input for the next turn; at most one read
   size_t input_memory_ = 0, output_memory_ = 0;  // of the protocol
   limits::MemoryShare memory_;
-  bool wrote_ = false;       // since the last check_memory()
-  env::Instant turn_end_{};  // of on_readable()
+  bool wrote_ = false;  // since the last check_memory()
   size_t linger_budget_ = 0;
   std::string held_input_;  // decrypted input that waits for the address check; at most one read
   bool checking_address_ = false;

@@ -21,7 +21,7 @@
 
 namespace holdfast::net {
 
-SocketPoller::SocketPoller(const env::Clock& clock) : clock_(clock), descriptor_(::epoll_create1(EPOLL_CLOEXEC)) {
+SocketPoller::SocketPoller() : descriptor_(::epoll_create1(EPOLL_CLOEXEC)) {
   CHECK(descriptor_ >= 0, "no file descriptor left for an I/O thread");
 }
 
@@ -65,17 +65,16 @@ void SocketPoller::read_events() {
   }
 }
 
-void SocketPoller::poll() {
+void SocketPoller::poll(limits::TurnDeadline& turn) {
   // Few, so that busy sockets don't delay answers, and so that other threads get work while this one continues to read.
   constexpr int kSocketsMax = 16;
   read_events();
-  const env::Instant end = clock_.now() + std::chrono::milliseconds(1);
-  for (int i = 0; i < kSocketsMax && !turns_.empty() && (i == 0 || clock_.now() < end); ++i) {
-    const size_t turn = turns_.front();
+  for (int i = 0; i < kSocketsMax && !turns_.empty() && !turn.has_passed(); ++i) {
+    const size_t queue = turns_.front();
     turns_.pop_front();
-    Pollable* const who = queues_[turn].front();
-    queues_[turn].pop_front();
-    if (!queues_[turn].empty()) turns_.push_back(turn);
+    Pollable* const who = queues_[queue].front();
+    queues_[queue].pop_front();
+    if (!queues_[queue].empty()) turns_.push_back(queue);
     if (who != nullptr) who->on_ready(*std::exchange(who->pending_, std::nullopt));
   }
 }
@@ -85,8 +84,8 @@ namespace {
 // The thread whose loop runs here, for running_here().
 thread_local const IoThread* current_thread = nullptr;
 
-// Maximum number of Boost.Asio handlers in a turn, before posted tasks and writes.
-constexpr int kHandlersPerTurn = 64;
+// Maximum number of Boost.Asio handlers in a round, before posted tasks and writes.
+constexpr int kHandlersPerRound = 64;
 // A task vector with a larger capacity is freed after use.
 constexpr size_t kTasksKept = 4096;
 
@@ -265,7 +264,7 @@ void IoThread::run() {
   current_thread = this;
   pthread_setname_np(pthread_self(), name_.substr(0, 15).c_str());
   auto guard = boost::asio::make_work_guard(*context_);
-  while (!stopped_.load(std::memory_order_acquire)) turn();
+  while (!stopped_.load(std::memory_order_acquire)) run_round();
   // A closed connection releases its calls in a chain of tasks, and calls in process would leak if it were cut off. The
   // limit is for tasks that post themselves again.
   constexpr int kLastRounds = 16;
@@ -283,15 +282,18 @@ void IoThread::wake() {
   boost::asio::post(*context_, [] {});
 }
 
-void IoThread::turn() {
+void IoThread::run_round() {
   bool more = !flushes_.empty() || sockets_.has_work();
   if (!more && inbox_->try_sleep()) {
     sockets_awaited_->arm();
+    turn_.reset();
     context_->run_one();
     inbox_->awake();
   }
-  sockets_.poll();
-  for (int i = 0; i < kHandlersPerTurn && context_->poll_one() != 0; ++i) {
+  turn_.reset();
+  sockets_.poll(turn_);
+  turn_.reset();
+  for (int i = 0; i < kHandlersPerRound && context_->poll_one() != 0; ++i) {
   }
   run_posted();
   run_flushes();
@@ -303,6 +305,7 @@ void IoThread::run_posted() {
   if (batch_.empty()) return;
   ++batch_number_;
   for (Task& task : batch_) {
+    turn_.reset();
     task();
     task = Task();
   }
@@ -317,6 +320,7 @@ void IoThread::run_flushes() {
     if (connection == nullptr) continue;
     connection->flush_wanted_ = false;
     flushing_[i] = nullptr;
+    turn_.reset();
     connection->flush();
   }
   flushing_.clear();

@@ -1,12 +1,13 @@
 // Runs the event loops for network I/O. Each connection stays on the I/O thread that accepted it. An IoThread is an
 // env::Executor, so other threads send their answers back with executor.post().
 //
-// In each turn, the loop waits for events, handles them, runs the posted tasks, and then writes the output of each
+// In each round, the loop waits for events, handles them, runs the posted tasks, and then writes the output of each
 // connection once. A hundred answers posted by one apply batch therefore cost one wake-up, and one send() for each
-// connection.
+// connection. The ready sockets share one turn (limits::TurnDeadline), as do the timers. Each task and each flush has
+// its own.
 //
 // SocketPoller uses epoll to tell a thread which of its sockets are ready. IoPool owns a fixed number of I/O threads. A
-// Pollable receives a socket's events, and a Flushable has output to write at the end of a turn.
+// Pollable receives a socket's events, and a Flushable has output to write at the end of a round.
 #pragma once
 
 #include <array>
@@ -24,6 +25,7 @@
 #include "env/clock.h"
 #include "env/executor.h"
 #include "limits/client_id.h"
+#include "limits/turn_deadline.h"
 
 namespace boost::asio {
 class io_context;
@@ -61,7 +63,7 @@ class Pollable {
 // Used on the I/O thread, or before it runs.
 class SocketPoller {
  public:
-  explicit SocketPoller(const env::Clock& clock);
+  SocketPoller();
   ~SocketPoller();
   SocketPoller(const SocketPoller&) = delete;
   SocketPoller& operator=(const SocketPoller&) = delete;
@@ -72,8 +74,8 @@ class SocketPoller {
   // Calls on_ready({.readable}) at the socket's next turn, even without new input.
   void again(Pollable& who) { enqueue(who, {.readable = true}); }
 
-  // Calls on_ready() for some sockets, for about a millisecond at most. Never blocks.
-  void poll();
+  // Calls on_ready() for some sockets, until the turn is over. Never blocks.
+  void poll(limits::TurnDeadline& turn);
   bool has_work() const { return more_ || !turns_.empty(); }
   // A descriptor that is readable when poll() has events, for the loop to wait on.
   int descriptor() const { return descriptor_; }
@@ -82,7 +84,6 @@ class SocketPoller {
   void read_events();
   void enqueue(Pollable& who, SocketEvents events);
 
-  const env::Clock& clock_;
   const int descriptor_;
   bool more_ = false;  // the kernel may have further events
   // Ready sockets, by the hash of their host (stochastic fair queuing). Null for one that was removed meanwhile.
@@ -90,7 +91,7 @@ class SocketPoller {
   std::deque<size_t> turns_;  // the queues that aren't empty, the next one first
 };
 
-// An object (a connection) whose output is written at the end of the loop's turn.
+// An object (a connection) whose output is written at the end of the loop's round.
 class Flushable {
  public:
   virtual ~Flushable() = default;
@@ -111,10 +112,10 @@ class IoThread final : public env::Executor {
 
   // Runs the loop on the calling thread until stop(). Must be called once only.
   void run();
-  // Thread-safe. run() returns after the current turn. Pending tasks are destroyed without being run.
+  // Thread-safe. run() returns after the current round. Pending tasks are destroyed without being run.
   void stop();
 
-  // env::Executor. post() wakes the loop at most once per turn.
+  // env::Executor. post() wakes the loop at most once per round.
   void post(Task task) override;
   env::TimerId post_at(env::Instant when, Task task) override;
   void cancel(env::TimerId id) override;
@@ -124,7 +125,8 @@ class IoThread final : public env::Executor {
   // For use inside net/, on this thread only (or before run()).
   boost::asio::io_context& context() { return *context_; }  // for rare work: accepting, connecting, names
   SocketPoller& sockets() { return sockets_; }
-  // Calls flush() once before the loop waits again. If called from within flush(), this happens in the next turn.
+  limits::TurnDeadline& turn() { return turn_; }
+  // Calls flush() once before the loop waits again. If called from within flush(), this happens in the next round.
   void flush_later(Flushable& connection);
   void forget_flush(Flushable& connection);
   // Buffers that all connections of the thread share, so that an idle connection needs none. Valid until the current
@@ -147,7 +149,7 @@ class IoThread final : public env::Executor {
   class Inbox;
   class SocketsAwaited;
 
-  void turn();
+  void run_round();
   void run_posted();
   void run_flushes();
   void arm_timer();
@@ -155,7 +157,8 @@ class IoThread final : public env::Executor {
 
   const env::Clock& clock_;
   const std::string name_;
-  SocketPoller sockets_{clock_};
+  limits::TurnDeadline turn_{clock_};
+  SocketPoller sockets_;
   std::unique_ptr<boost::asio::io_context> context_;
   std::unique_ptr<SocketsAwaited> sockets_awaited_;
   std::unique_ptr<Inbox> inbox_;
