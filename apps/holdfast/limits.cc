@@ -64,10 +64,13 @@ absl::Status check_descriptor_limit(size_t io_threads) {
                                  limit, reserved));
 }
 
-limits::Limits effective_limits(const limits::Limits& flags, size_t io_threads) {
-  const size_t reserved = reserved_descriptors(io_threads);
+limits::Limits effective_limits(const config::ServerConfig& config) {
+  const size_t reserved = reserved_descriptors(config.io_threads);
   const size_t available = std::max<size_t>(os::descriptor_limit(), reserved) - reserved;
-  return limits::with_defaults(flags, {.memory_bytes = os::available_memory(), .connections = available});
+  const int64_t quota = std::max<int64_t>(api::Quota(config.quota_backend_bytes).limit_bytes(), 0);
+  return limits::with_defaults(config.limits, {.memory_bytes = os::available_memory(),
+                                               .connections = available,
+                                               .database_bytes = static_cast<uint64_t>(quota)});
 }
 
 absl::Status lock_memory() {

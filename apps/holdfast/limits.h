@@ -5,6 +5,7 @@
 
 #include "absl/status/status.h"
 #include "base/log.h"
+#include "config/config.h"
 #include "env/executor.h"
 #include "limits/limit_table.h"
 #include "limits/memory_budget.h"
@@ -20,14 +21,14 @@ void report_quota(Logger& log, int64_t configured_bytes);
 constexpr size_t kDefaultIoThreadsMax = 8;
 
 // Returns FailedPrecondition if the process may not open enough files to serve clients (FLG-12). `io_threads` is the
-// value of the flag, here and below.
+// value of the flag.
 absl::Status check_descriptor_limit(size_t io_threads);
 
 // Returns the limits that the flags set, with the defaults for this machine or container.
-limits::Limits effective_limits(const limits::Limits& flags, size_t io_threads);
+limits::Limits effective_limits(const config::ServerConfig& config);
 
 // The peer ports have this many connections of their own, from the descriptors that are reserved for files. They borrow
-// up to an eighth of the clients' connections.
+// further ones from the clients (Limits::peer_connections).
 constexpr size_t kPeerConnectionsReserved = net::kReservedFiles / 4;
 
 // Locks the process's memory as it is touched, so that the system never swaps it out (--memory-mlock). This includes

@@ -152,6 +152,7 @@ grpc::GrpcOptions grpc_settings(const config::ServerConfig& config, const limits
   grpc::GrpcOptions options;
   options.unfinished_requests = limits.unfinished_requests;
   options.cancelled_calls = limits.cancelled_calls;
+  options.compressed_answer = limits.compressed_answer;
   options.max_receive_message_bytes = config.max_request_bytes + kGrpcOverheadBytes;
   options.max_concurrent_streams = config.max_concurrent_streams;
   options.keepalive.min_ping_interval = config.grpc_keepalive_min_time;

@@ -49,7 +49,7 @@ struct ProxySettings {
 std::vector<cli::Flag> proxy_flags(ProxySettings& s) {
   client::Options& cluster = s.proxy.cluster;
   config::TlsFiles& tls = s.server.client_tls;
-  return {
+  std::vector<cli::Flag> flags = {
       {"listen-addr", &s.listen_address, "`ADDRESS` to listen on"},
       {"metrics-addr", &s.metrics_url, "another `URL` that serves metrics and health"},
       {"endpoints", &cluster.endpoints, "client addresses of the members, with commas between them"},
@@ -90,6 +90,10 @@ std::vector<cli::Flag> proxy_flags(ProxySettings& s) {
       {"experimental-enable-grpc-logging", &s.proxy.log_messages, "log requests and responses, including values"},
       {"enable-pprof", &s.server.enable_pprof, "serve profiles below /debug/pprof/ to every client"},
       {"debug", &s.debug, "log at level debug"}};
+  for (const limits::LimitRow& row : limits::kLimitTable)
+    if (row.in_proxy)
+      flags.emplace_back(std::string(row.flag), &(s.server.limits.*row.limit).value, std::string(row.help));
+  return flags;
 }
 
 void require(bool condition, std::string_view error, std::string advice = "") {
@@ -128,7 +132,7 @@ void check_proxy_settings(const ProxySettings& s) {
   check_cluster_certificate(s.cluster_tls);
 }
 
-proxy::GrpcProxy::Options proxy_options(ProxySettings s, Logger& log) {
+proxy::GrpcProxy::Options proxy_options(ProxySettings s, const limits::Limits& limits, Logger& log) {
   client::Options& cluster = s.proxy.cluster;
   s.discovery.trusted_ca_file = s.cluster_tls.ca_file;
   std::vector<std::string> discovered;
@@ -148,7 +152,7 @@ proxy::GrpcProxy::Options proxy_options(ProxySettings s, Logger& log) {
 
   s.server.max_request_bytes = cluster.max_request_bytes;
   if (s.max_streams > 0) s.server.max_concurrent_streams = std::min<uint64_t>(s.max_streams, UINT32_MAX);
-  s.proxy.server = grpc_settings(s.server, {});
+  s.proxy.server = grpc_settings(s.server, limits);
   char host[HOST_NAME_MAX + 1] = {};
   if (gethostname(host, HOST_NAME_MAX) == 0) s.proxy.name = host;
   return s.proxy;
@@ -188,7 +192,9 @@ std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, L
 // Owns the proxy, its thread and its ports. The destructor stops them.
 class RunningProxy final : http::HttpHandler {
  public:
-  RunningProxy(const env::Clock& clock, Logger& log) : log_(log), io_(clock, 1) {
+  RunningProxy(const limits::Limits& limits, const env::Clock& clock, Logger& log)
+      : log_(log), limits_(limits::with_metrics(limits, metrics_, limits::Rows::of_proxy)), io_(clock, 1) {
+    metrics_.limit_series(limits_.metric_series);
     os::add_process_metrics(metrics_);
     io_.start();
   }
@@ -207,6 +213,7 @@ class RunningProxy final : http::HttpHandler {
     io_.stop();
   }
 
+  const limits::Limits& counted_limits() const { return limits_; }
   void enable_profiles() { profiles_.emplace(io_.at(0).clock()); }
 
   void bind(std::vector<Port> ports) {
@@ -256,8 +263,8 @@ class RunningProxy final : http::HttpHandler {
 
   Logger& log_;
   os::PrometheusMetrics metrics_;
-  limits::MemoryBudget memory_{
-      {.total = effective_limits({.client_memory = {0}}, 0).client_memory}, metrics_, "client"};
+  const limits::Limits limits_;
+  limits::MemoryBudget memory_{{limits_.connection_memory, limits_.client_memory}, metrics_, "client"};
   net::IoPool io_;
   std::optional<ProfileEndpoints> profiles_;
   std::promise<absl::Status> ready_;
@@ -271,8 +278,8 @@ void serve_proxy(const ProxySettings& settings, const sigset_t& signals) {
   const os::SystemClock clock;
   const auto log = required(os::open_zap_logger({.outputs = {"stderr"}},
                                                 {.level = settings.debug ? LogLevel::debug : LogLevel::info}, clock));
-  const proxy::GrpcProxy::Options options = proxy_options(settings, *log);
-  RunningProxy proxy(clock, *log);
+  RunningProxy proxy(effective_limits(settings.server), clock, *log);
+  const proxy::GrpcProxy::Options options = proxy_options(settings, proxy.counted_limits(), *log);
   if (settings.server.enable_pprof) proxy.enable_profiles();
   proxy.bind(proxy_ports(settings, clock, *log));
   if (!proxy.start(options, signals)) return;

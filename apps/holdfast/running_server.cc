@@ -101,7 +101,7 @@ struct SpanOutput {
 // stop().
 struct RunningServer::Parts {
   Parts(const config::ServerConfig& config, const env::Clock& clock)
-      : limits(limits::with_metrics(effective_limits(config.limits, config.io_threads), metrics)),
+      : limits(limits::with_metrics(effective_limits(config), metrics)),
         raft("raft", clock),
         wal("wal", clock),
         apply("apply", clock),
@@ -110,6 +110,7 @@ struct RunningServer::Parts {
         timers("timers", clock),
         inspector("inspector", clock),
         io(clock, io_threads(config, cpus)) {
+    metrics.limit_series(limits.metric_series);
     // One reader thread never takes the longest reads (LongReads).
     constexpr size_t kReadersMin = 2;
     for (size_t i = 0; i < std::max(kReadersMin, io.size()); ++i)
@@ -133,7 +134,7 @@ struct RunningServer::Parts {
   limits::MemoryBudget peer_memory{{limits.connection_memory, limits.peer_memory}, metrics, "peer"};
   limits::ClientQuota client_connections{limits.client_connections};
   limits::ClientQuota peer_connections{
-      {kPeerConnectionsReserved}, &client_connections, limits.client_connections.value / 8};
+      {kPeerConnectionsReserved, limits.peer_connections.actions}, &client_connections, limits.peer_connections.value};
 
   os::ThreadExecutor raft;
   os::ThreadExecutor wal;

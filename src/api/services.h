@@ -22,6 +22,7 @@
 #include "api/command.h"
 #include "api/request_views.h"
 #include "base/types.h"
+#include "limits/limit_table.h"
 
 namespace etcdserverpb {
 class AlarmRequest;
@@ -127,6 +128,8 @@ class DatabaseSnapshot {
     taken_back,      // it must be closed, because another host needs its place (Limits::open_snapshots)
   };
   virtual Pressure pressure() const = 0;
+  // The time in which the client must make progress while space is short.
+  virtual limits::Limit pause_seconds() const = 0;
 };
 
 class Maintenance {

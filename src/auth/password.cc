@@ -85,16 +85,15 @@ Passwords::~Passwords() {
 }
 
 bool Passwords::is_too_costly(std::string_view hash) const {
-  constexpr int kCostAccepted = 15;
   constexpr size_t kCostAt = 4;  // "$2a$10$"
   int cost = 0;
   if (hash.size() == kHashBytes) std::from_chars(&hash[kCostAt], &hash[kCostAt + 2], cost);
-  return cost > std::max(cost_, kCostAccepted);
+  return cost > cost_ && !limits_.hashed_cost.allows(static_cast<uint64_t>(cost));
 }
 
 void Passwords::hash(std::string password, env::Executor& reply_on, Hashed done) {
   MutexLock lock(mutex_);
-  if (waiting_ >= limits_.waiting) {
+  if (!limits_.waiting.allows(waiting_ + 1)) {
     wipe(password);
     reply_on.post([done = std::move(done)]() mutable { done(error(EtcdError::too_many_requests)); });
     return;
@@ -111,10 +110,7 @@ void Passwords::check(std::string user, std::string hash, std::string password, 
                       env::Executor& reply_on, Checked done) {
   const Digest wanted = digest(hash, password);
   MutexLock lock(mutex_);
-  const auto of_host = waiting_by_host_.find(client.client_id().host);
-  const bool has_many = of_host != waiting_by_host_.end() && of_host->second >= limits_.waiting_of_host;
-  if (remembered(user, wanted) || waiting_ >= limits_.waiting || has_many) {
-    const bool correct = remembered(user, wanted);
+  if (const bool correct = remembered(user, wanted); correct || !has_room_for(client.client_id().host)) {
     wipe(password);
     reply_on.post([done = std::move(done), correct]() mutable {
       correct ? done(true) : done(error(EtcdError::too_many_requests));
@@ -164,6 +160,13 @@ Passwords::Digest Passwords::digest(std::string_view hash, std::string_view pass
 bool Passwords::remembered(const std::string& user, const Digest& digest) const {
   const auto found = remembered_.find(user);
   return found != remembered_.end() && CRYPTO_memcmp(found->second.data(), digest.data(), digest.size()) == 0;
+}
+
+bool Passwords::has_room_for(limits::HostId host) const {
+  const uint64_t quarter = limits_.waiting.value / 4;
+  const auto of_host = waiting_by_host_.find(host);
+  const bool has_many = of_host != waiting_by_host_.end() && of_host->second >= quarter;
+  return limits_.waiting.allows(waiting_ + 1 + (has_many ? quarter : 0));
 }
 
 void Passwords::add(limits::ClientId client, Job job) {

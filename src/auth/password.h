@@ -24,6 +24,7 @@
 #include "env/executor.h"
 #include "env/process.h"
 #include "limits/fair_queue.h"
+#include "limits/limit_table.h"
 #include "limits/requester.h"
 
 namespace holdfast::auth {
@@ -52,9 +53,11 @@ bool check_password(std::string_view password, std::string_view hash);
 class Passwords {
  public:
   struct Limits {
-    size_t waiting = 10'000;         // callbacks of unfinished jobs; more are rejected with too_many_requests
-    size_t waiting_of_host = 2'500;  // the same for the checks of one host
-    size_t remembered = 100'000;     // users, about 100 bytes each
+    // Callbacks of unfinished jobs; more are rejected with too_many_requests. The last quarter is for the hosts that
+    // have less than a quarter.
+    limits::Limit waiting = limits::Limits().waiting_logins;
+    limits::Limit hashed_cost = limits::Limits().hashed_password_cost;
+    size_t remembered = 100'000;  // users, about 100 bytes each
   };
   // `workers` must not be empty. They must outlive this object, and be stopped before it is destroyed.
   Passwords(std::vector<env::Executor*> workers, env::SecretRandom& random, int bcrypt_cost, Limits limits);
@@ -74,8 +77,8 @@ class Passwords {
   void check(std::string user, std::string hash, std::string password, const limits::Requester& client,
              env::Executor& reply_on, Checked done);
 
-  // Returns true for a hash from a client whose cost is above both 15 and this object's. A check can't be interrupted,
-  // and takes seconds with cost 15, but days with 31.
+  // Returns true for a hash from a client whose cost is above both the limit and this object's. A check can't be
+  // interrupted, and takes seconds with cost 15, but days with 31.
   bool is_too_costly(std::string_view hash) const;
 
   // Returns whether check() would succeed without bcrypt.
@@ -101,6 +104,7 @@ class Passwords {
 
   Digest digest(std::string_view hash, std::string_view password) const;
   bool remembered(const std::string& user, const Digest& digest) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool has_room_for(limits::HostId host) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void add(limits::ClientId client, Job job) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   std::optional<Job> take_job() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void work(size_t worker);

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <iterator>
+#include <utility>
+#include <vector>
 
 #include "config/go_values.h"
 #include "fmt/format.h"
@@ -99,15 +101,6 @@ const ServerFlag kFlags[] = {
      "Lock the member's memory, so that it is never swapped out."},
     {"feature-gates", at<&C::feature_gates>, "", "", built, member, "",
      "Features to turn on or off, such as Name=true,Other=false."},
-    limit_flag<0>(),
-    limit_flag<1>(),
-    limit_flag<2>(),
-    limit_flag<3>(),
-    limit_flag<4>(),
-    limit_flag<5>(),
-    limit_flag<6>(),
-    limit_flag<7>(),
-    limit_flag<8>(),
 
     // Clustering
     {"initial-advertise-peer-urls", at<&C::initial_advertise_peer_urls>, "http://localhost:2380", "", built, clustering,
@@ -307,6 +300,14 @@ const ServerFlag kFlags[] = {
      "YAML or JSON file with all settings. Flags and environment variables are then ignored."},
 };
 
+// Returns kFlags with a flag for each limit at the end of the first group.
+template <size_t... kRows>
+std::vector<ServerFlag> with_limit_flags(std::index_sequence<kRows...>) {
+  std::vector<ServerFlag> flags(std::begin(kFlags), std::end(kFlags));
+  flags.insert(std::ranges::find(flags, clustering, &ServerFlag::group), {limit_flag<kRows>()...});
+  return flags;
+}
+
 constexpr std::string_view kIgnored[] = {"cluster-active-size",
                                          "cluster-remove-delay",
                                          "cluster-sync-interval",
@@ -367,7 +368,11 @@ constexpr RemovedFlag kRemoved[] = {
 
 }  // namespace
 
-std::span<const ServerFlag> flag_table() { return kFlags; }
+std::span<const ServerFlag> flag_table() {
+  static const std::vector<ServerFlag> flags =
+      with_limit_flags(std::make_index_sequence<std::size(limits::kLimitTable)>());
+  return flags;
+}
 std::span<const std::string_view> ignored_flags() { return kIgnored; }
 std::span<const RemovedFlag> removed_flags() { return kRemoved; }
 std::string_view file_key(const ServerFlag& flag) { return flag.file_key.empty() ? flag.name : flag.file_key; }

@@ -13,9 +13,6 @@ namespace {
 
 // Position of the flags in a frame's header.
 constexpr size_t kFrameFlagsAt = 4;
-// A message must be compressed completely before it is sent, and the connection's other streams wait meanwhile: about
-// 0.3 s for this size. Larger ones are sent as they are.
-constexpr size_t kCompressedMax = 32 << 20;
 // A smaller tail counts for each stream that sends it, because finding the others costs more than it saves.
 constexpr size_t kSharedTailMin = 16 * 1024;
 // etcd keeps 128 responses for a watch stream whose client doesn't read, and one more for each watcher.
@@ -116,7 +113,7 @@ void GrpcStream::push(OutMessage&& message) {
   const std::string_view tail = message.tail.view();
   limits::SharedCharge charge =
       tail.size() >= kSharedTailMin ? limits::SharedCharge(session_.memory(), tail) : limits::SharedCharge();
-  if (compressing_ && message.size() != 0 && message.size() <= kCompressedMax) {
+  if (compressing_ && message.size() != 0 && session_.grpc_options().compressed_answer.allows(message.size())) {
     outbox_.push_to_compress(std::move(message), std::move(charge));
   } else {
     outbox_.push(std::move(message), std::move(charge));

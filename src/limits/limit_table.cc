@@ -10,25 +10,37 @@ namespace holdfast::limits {
 static_assert(std::size(kLimitTable) * sizeof(Limit) == sizeof(Limits), "each limit needs a row");
 
 Limits with_defaults(Limits limits, const Resources& resources) {
+  // No machine reaches this value, and sums and small multiples of it can't overflow.
+  constexpr uint64_t kValueMax = uint64_t{1} << 44;
+  uint64_t& connections = limits.client_connections.value;
+  if (connections == 0 || connections > resources.connections) connections = resources.connections;
+
   Limits defaults;
   defaults.client_memory.value =
       std::clamp<uint64_t>(resources.memory_bytes / 4, 64 << 20, defaults.client_memory.value);
   defaults.peer_memory.value = std::clamp<uint64_t>(resources.memory_bytes / 2, 256 << 20, defaults.peer_memory.value);
-  defaults.client_connections.value = resources.connections;
+  defaults.client_connections.value = connections;
+  defaults.peer_connections.value = connections / 8;
   // A leader with the same resources accepts those of four followers.
   defaults.lease_connections.value =
       std::clamp<uint64_t>(resources.connections / 32, 16, defaults.lease_connections.value);
-  for (const LimitRow& row : kLimitTable)
-    if ((limits.*row.limit).value == 0) limits.*row.limit = defaults.*row.limit;
-  limits.client_connections.value = std::min(limits.client_connections.value, resources.connections);
-  // No machine reaches this value, and sums and small multiples of it can't overflow.
-  constexpr uint64_t kValueMax = uint64_t{1} << 44;
-  for (const LimitRow& row : kLimitTable) (limits.*row.limit).value = std::min((limits.*row.limit).value, kValueMax);
+  // An old and a new leader may send a snapshot at the same time, and a database can exceed its quota.
+  if (resources.database_bytes != 0)
+    defaults.received_snapshots.value = 2 * std::min(resources.database_bytes, kValueMax) + (256 << 20);
+  for (const LimitRow& row : kLimitTable) {
+    uint64_t& value = (limits.*row.limit).value;
+    value = std::min(value != 0 ? value : (defaults.*row.limit).value, kValueMax);
+  }
+  // As durations, they must not overflow either.
+  constexpr uint64_t kYearSeconds = uint64_t{365} * 24 * 3600;
+  limits.snapshot_pause_seconds.value = std::min(limits.snapshot_pause_seconds.value, kYearSeconds);
+  limits.compaction_delay_ms.value = std::min(limits.compaction_delay_ms.value, 1000 * kYearSeconds);
   return limits;
 }
 
-Limits with_metrics(Limits limits, env::Metrics& metrics) {
+Limits with_metrics(Limits limits, env::Metrics& metrics, Rows rows) {
   for (const LimitRow& row : kLimitTable) {
+    if (rows == Rows::of_proxy && !row.in_proxy) continue;
     Limit& limit = limits.*row.limit;
     const env::Labels labels = {{"flag", std::string(row.flag)}};
     metrics.gauge("holdfast_limit", "The value of each limit.", labels).set(static_cast<double>(limit.value));
@@ -41,7 +53,7 @@ Limits with_metrics(Limits limits, env::Metrics& metrics) {
 std::string limits_markdown() {
   std::string table = "| flag | limit | at the limit |\n|---|---|---|\n";
   for (const LimitRow& row : kLimitTable)
-    table += fmt::format("| `--{}` | {} | {} |\n", row.flag, row.help, row.action);
+    table += fmt::format("| `--{}`{} | {} | {} |\n", row.flag, row.in_proxy ? " †" : "", row.help, row.action);
   return table;
 }
 

@@ -18,6 +18,11 @@ struct Limit {
   void count_action() const {
     if (actions != nullptr) actions->increment();
   }
+  // Returns false, and counts an action, if `amount` exceeds the limit.
+  bool allows(uint64_t amount) const {
+    if (amount > value) count_action();
+    return amount <= value;
+  }
 };
 
 struct Limits {
@@ -26,10 +31,22 @@ struct Limits {
   Limit connection_memory{256 << 20};
   Limit unfinished_requests{16 << 20};
   Limit cancelled_calls{2000};
+  Limit compressed_answer{32 << 20};
   Limit client_connections{1 << 20};
-  Limit open_snapshots{64};
-  Limit value_copies{2048};
+  Limit peer_connections{1 << 17};
   Limit lease_connections{1024};
+  Limit open_snapshots{64};
+  Limit snapshot_pause_seconds{60};
+  Limit received_snapshots{uint64_t{1} << 44};
+  Limit compaction_delay_ms{180'000};
+  Limit value_copies{2048};
+  Limit txn_copied_bytes{256 << 20};
+  Limit txn_repeated_keys{20'000'000};
+  Limit waiting_logins{10'000};
+  Limit hashed_password_cost{15};
+  Limit auth_memory{128 << 20};
+  Limit alarms{256};
+  Limit metric_series{4096};
 };
 
 struct LimitRow {
@@ -38,55 +55,94 @@ struct LimitRow {
   std::string_view unit;
   std::string_view help;    // what is limited, and the default
   std::string_view action;  // what happens at the limit
+  bool in_proxy = false;    // the proxy has this flag too
 };
 
 inline constexpr LimitRow kLimitTable[] = {
     {&Limits::client_memory, "limit-client-memory", "bytes",
      "Memory for the requests, watchers and unread answers of all clients (0: a quarter of the container's memory, "
-     "from "
-     "64 MiB to 1 GiB).",
+     "from 64 MiB to 1 GiB).",
      "From half of it on, reads and events wait until clients have read more. From three quarters on, hosts that hold "
      "more than their share lose the connections that hold over 256 KiB and read nothing for a second. At the limit, "
-     "all "
-     "hosts do."},
+     "all hosts do.",
+     true},
     {&Limits::peer_memory, "limit-peer-memory", "bytes",
      "Memory for the connections to the peer ports (0: half of the container's memory, from 256 MiB to 1 GiB).",
      "The same as for clients."},
     {&Limits::connection_memory, "limit-connection-memory", "bytes",
-     "Memory for the requests and watchers of one connection, and as much for its unread answers (0: 256 MiB).",
-     "For requests and watchers, the connection is closed. For answers, further calls fail. Reads and events wait long "
-     "before that."},
+     "Memory that one connection may keep while memory is short: for requests and watchers, and as much for unread "
+     "answers (0: 256 MiB).",
+     "For requests and watchers, the connection is closed once half of the memory for all is used. For answers, "
+     "further calls fail once three quarters are used. Reads and events wait long before that.",
+     true},
     {&Limits::unfinished_requests, "limit-unfinished-requests", "bytes",
      "Parts of requests that one HTTP/2 connection may have sent (0: 16 MiB).",
-     "Flow control lets a few requests finish at a time. Calls fail only if the client ignores it."},
+     "Flow control lets a few requests finish at a time. Calls fail only if the client ignores it.", true},
     {&Limits::cancelled_calls, "limit-cancelled-calls", "calls",
      "Unanswered calls that one connection may cancel in a second, on average over five seconds (0: 2,000).",
-     "The connection isn't read for 100 ms."},
+     "The connection isn't read for 100 ms.", true},
+    {&Limits::compressed_answer, "limit-compressed-answer", "bytes",
+     "Size of the largest answer that is compressed with gzip (0: 32 MiB).",
+     "A larger one is sent as it is, so that the connection's other calls don't wait for it.", true},
     {&Limits::client_connections, "limit-client-connections", "connections",
      "Connections to the client ports (0: the file descriptor limit minus 150, which is also the maximum).",
      "A new connection replaces one of the host that has most. If its own host has most, it is closed."},
-    {&Limits::open_snapshots, "limit-open-snapshots", "snapshots",
-     "Snapshots that clients may be reading at the same time (0: 64).",
-     "A new snapshot replaces one of the host that has most. If its own host has most, it gets `too many requests`."},
-    {&Limits::value_copies, "limit-value-copies", "puts",
-     "Puts with ignore_value that may be in progress on one member (0: 2,048).",
-     "Further ones wait for up to 10 s. If 64 MiB of requests wait, they get `too many requests`."},
+    {&Limits::peer_connections, "limit-peer-connections", "connections",
+     "Connections that the peer ports may take from the clients' limit, besides 37 of their own (0: an eighth).",
+     "The same as for clients."},
     {&Limits::lease_connections, "limit-lease-connections", "connections",
      "Connections over which a follower renews leases at the leader (0: one for 32 file descriptors, from 16 to "
      "1,024).",
      "Renewals wait for a free one."},
+    {&Limits::open_snapshots, "limit-open-snapshots", "snapshots",
+     "Snapshots that clients may be reading at the same time (0: 64).",
+     "A new snapshot replaces one of the host that has most. If its own host has most, it gets `too many requests`."},
+    {&Limits::snapshot_pause_seconds, "limit-snapshot-pause", "seconds",
+     "Time in which a client must read 1 MiB of a snapshot, while the disk or the quota is full or the database file "
+     "has grown by 1 GiB (0: 60).",
+     "The call fails."},
+    {&Limits::received_snapshots, "limit-received-snapshots", "bytes",
+     "Disk space for the snapshots that are arriving at the peer ports (0: twice the backend quota plus 256 MiB).",
+     "The host that holds most loses the transfer that has paused longest. The same happens at 16 transfers, and if "
+     "less than 192 MiB and less than 15 % of the disk are free."},
+    {&Limits::compaction_delay_ms, "limit-compaction-delay", "ms",
+     "Time for which a compaction waits for a large unread answer that doesn't fit into half of the clients' memory "
+     "(0: 180,000).",
+     "The call fails. It also does if its client reads nothing for a third of this time."},
+    {&Limits::value_copies, "limit-value-copies", "puts",
+     "Puts with ignore_value that may be in progress on one member (0: 2,048).",
+     "Further ones wait for up to 10 s. If 64 MiB of requests wait, they get `too many requests`."},
+    {&Limits::txn_copied_bytes, "limit-txn-copied-bytes", "bytes",
+     "Size of the values that a nested transaction keeps with ignore_value, if they are more than --max-txn-ops "
+     "(0: 256 MiB).",
+     "`too many operations in txn request`"},
+    {&Limits::txn_repeated_keys, "limit-txn-repeated-keys", "keys",
+     "Keys that a nested transaction reads again after it has read each three times --max-txn-ops (0: 20 million).",
+     "`too many operations in txn request`"},
+    {&Limits::waiting_logins, "limit-waiting-logins", "logins", "Logins that may wait for bcrypt (0: 10,000).",
+     "`too many requests`. The last quarter is for hosts that have less than a quarter."},
+    {&Limits::hashed_password_cost, "limit-hashed-password-cost", "",
+     "Highest bcrypt cost of a password that a client has hashed, unless --bcrypt-cost is higher (0: 15).",
+     "The call fails."},
+    {&Limits::auth_memory, "limit-auth-memory", "bytes", "Memory for users, roles and permissions (0: 128 MiB).",
+     "No more can be added."},
+    {&Limits::alarms, "limit-alarms", "alarms", "Active alarms (0: 256).", "Clients can raise no more."},
+    {&Limits::metric_series, "limit-metric-series", "series", "Series of one metric (0: 4,096).",
+     "Further ones are merged into `overflow=\"true\"`.", true},
 };
 
 // What the process may use.
 struct Resources {
   uint64_t memory_bytes;
-  uint64_t connections;  // file descriptors that aren't needed for files
+  uint64_t connections;         // file descriptors that aren't needed for files
+  uint64_t database_bytes = 0;  // the backend quota; 0: none
 };
 
 // Replaces each value of 0 with the limit's default for these resources.
 Limits with_defaults(Limits limits, const Resources& resources);
 // Publishes the values as holdfast_limit, and returns limits that count in holdfast_limit_actions_total.
-Limits with_metrics(Limits limits, env::Metrics& metrics);
+enum class Rows : uint8_t { all, of_proxy };
+Limits with_metrics(Limits limits, env::Metrics& metrics, Rows rows = Rows::all);
 
 // Returns the table for docs/security.md.
 std::string limits_markdown();

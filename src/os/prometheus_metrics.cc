@@ -146,11 +146,16 @@ T& PrometheusMetrics::series(const std::string& name, const std::string& help, c
   CHECK(family.type == kType, "metric {} is asked for with two types", name);
   CHECK(family.buckets == buckets, "metric {} is asked for with two lists of buckets", name);
   std::string text = label_text(labels);
-  if (family.by_labels.size() >= kSeriesMax && !family.by_labels.contains(text))
+  if (!family.by_labels.contains(text) && !series_max_.allows(family.by_labels.size() + 1))
     text = label_text({{"overflow", "true"}});
   auto [place, is_new] = family.by_labels.try_emplace(std::move(text));
   if (is_new) place->second = std::make_unique<T>(buckets);
   return *std::get<std::unique_ptr<T>>(place->second);
+}
+
+void PrometheusMetrics::limit_series(limits::Limit limit) {
+  MutexLock lock(mutex_);
+  series_max_ = limit;
 }
 
 env::Counter& PrometheusMetrics::counter(const std::string& name, const std::string& help, const env::Labels& labels) {

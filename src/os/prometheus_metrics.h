@@ -19,6 +19,7 @@
 #include "base/mutex.h"
 #include "env/clock.h"
 #include "env/metrics.h"
+#include "limits/limit_table.h"
 
 namespace holdfast::os {
 
@@ -27,9 +28,6 @@ namespace holdfast::os {
 class PrometheusMetrics final : public env::Metrics {
  public:
   static constexpr std::string_view kContentType = "text/plain; version=0.0.4; charset=utf-8";
-  // Clients choose some labels, such as the member of an alarm. Further series of a name are merged into one with the
-  // label overflow="true".
-  static constexpr size_t kSeriesMax = 4096;
 
   PrometheusMetrics();
   ~PrometheusMetrics() override;
@@ -42,6 +40,10 @@ class PrometheusMetrics final : public env::Metrics {
   // Adds a function that each render() calls first, to update values that are read rather than counted (process_*). It
   // may call the methods above. Must be called before the first render().
   void before_render(std::function<void()> refresh);
+
+  // Clients choose some labels, such as the member of an alarm. Series of a name beyond `limit` are merged into one with
+  // the label overflow="true".
+  void limit_series(limits::Limit limit);
 
   // Returns the whole page.
   std::string render();
@@ -66,6 +68,7 @@ class PrometheusMetrics final : public env::Metrics {
 
   Mutex mutex_;
   std::map<std::string, Family> families_ ABSL_GUARDED_BY(mutex_);  // series are never moved or removed
+  limits::Limit series_max_ ABSL_GUARDED_BY(mutex_) = limits::Limits().metric_series;
   std::vector<std::function<void()>> refreshes_;
 };
 

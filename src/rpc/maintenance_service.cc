@@ -18,10 +18,9 @@ constexpr size_t kBlobBytes = 32 * 1024;  // etcd's snapshotSendBufferSize
 // Size of each piece that is read in the background.
 constexpr size_t kPieceBytes = 8 * kBlobBytes;
 
-// While space is short, a client must read this much in this time.
+// While space is short, a client must read this much in each DatabaseSnapshot::pause_seconds().
 constexpr uint64_t kProgressBytesMin = 1 << 20;
-constexpr env::Duration kPatience = std::chrono::minutes(1);
-constexpr env::Duration kCheckInterval = std::chrono::seconds(10);
+constexpr env::Duration kCheckInterval = std::chrono::seconds(1);
 
 // The state of the call. Shared with pending reads, because the client may disconnect before they finish.
 struct Transfer : std::enable_shared_from_this<Transfer> {
@@ -63,9 +62,11 @@ struct Transfer : std::enable_shared_from_this<Transfer> {
       const auto pressure = self->snapshot->pressure();
       if (pressure == api::DatabaseSnapshot::Pressure::taken_back) return self->end("its host has too many open");
       if (read >= read_before + kProgressBytesMin || self->waiting) return self->watch(read, now);
-      if (now - last_read < kPatience || pressure == api::DatabaseSnapshot::Pressure::none)
+      const limits::Limit pause = self->snapshot->pause_seconds();
+      if (now - last_read < std::chrono::seconds(pause.value) || pressure == api::DatabaseSnapshot::Pressure::none)
         return self->watch(read_before, last_read);
-      self->end("space is short and the client read less than 1 MiB in a minute");
+      pause.count_action();
+      self->end(fmt::format("space is short and the client read less than 1 MiB in {} s", pause.value));
     });
   }
 

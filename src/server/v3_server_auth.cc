@@ -27,13 +27,12 @@ void V3Server::authenticate(const api::CallContext& context, std::unique_ptr<pb:
 // Users and roles stay in memory, and the quota doesn't apply to them. Removing them must always be possible.
 absl::Status V3Server::check_auth_size(api::Command command, size_t request_bytes) const {
   constexpr size_t kRequestBytesMax = 32 << 10;  // names become keys, and bbolt stores no longer ones
-  constexpr size_t kMemoryBytesMax = 128 << 20;
   using enum api::Command;
   const bool adds = command == auth_user_add || command == auth_role_add || command == auth_user_grant_role ||
                     command == auth_role_grant_permission;
   if (!adds) return absl::OkStatus();
   if (request_bytes > kRequestBytesMax) return error(EtcdError::request_too_large);
-  if (parts_.permissions.memory_bytes() < kMemoryBytesMax) return absl::OkStatus();
+  if (options_.limits.auth_memory.allows(parts_.permissions.memory_bytes())) return absl::OkStatus();
   return absl::ResourceExhaustedError("etcdserver: too many users, roles and permissions");
 }
 

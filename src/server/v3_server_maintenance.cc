@@ -21,11 +21,12 @@ namespace {
 class OpenedSnapshot final : public api::DatabaseSnapshot {
  public:
   OpenedSnapshot(std::unique_ptr<limits::ClientQuota::Ticket> ticket, std::unique_ptr<consensus::SnapshotPieces> pieces,
-                 const consensus::MemberInfo& member, const api::Quota& quota)
+                 const consensus::MemberInfo& member, const api::Quota& quota, limits::Limit pause_seconds)
       : ticket_(std::move(ticket)),
         pieces_(std::move(pieces)),
         member_(member),
         quota_(quota),
+        pause_seconds_(pause_seconds),
         size_at_start_(member.db_size()) {}
 
   uint64_t bytes() const override { return pieces_->bytes(); }
@@ -34,6 +35,7 @@ class OpenedSnapshot final : public api::DatabaseSnapshot {
     pieces_->next(size, reply_on, std::move(done));
   }
   std::string digest() override { return pieces_->digest(); }
+  limits::Limit pause_seconds() const override { return pause_seconds_; }
   Pressure pressure() const override {
     if (ticket_->is_taken_back()) return Pressure::taken_back;
     constexpr int64_t kGrowthMax = 1 << 30;
@@ -50,6 +52,7 @@ class OpenedSnapshot final : public api::DatabaseSnapshot {
   const std::unique_ptr<consensus::SnapshotPieces> pieces_;
   const consensus::MemberInfo& member_;
   const api::Quota& quota_;
+  const limits::Limit pause_seconds_;
   const int64_t size_at_start_;
 };
 
@@ -78,8 +81,9 @@ void V3Server::alarm(const api::CallContext& context, const pb::AlarmRequest& re
   absl::Status status = request.action() == pb::AlarmRequest::GET ? parts_.permissions.require_user(context.caller)
                                                                   : parts_.permissions.require_admin(context.caller);
   if (!status.ok()) return done(std::move(status));
-  constexpr size_t kAlarmsMax = 256;  // a client can name any member and type
-  if (request.action() == pb::AlarmRequest::ACTIVATE && parts_.member.alarms().size() >= kAlarmsMax)
+  // A client can name any member and type.
+  if (request.action() == pb::AlarmRequest::ACTIVATE &&
+      !options_.limits.alarms.allows(parts_.member.alarms().size() + 1))
     return done(absl::ResourceExhaustedError("etcdserver: too many alarms"));
   parts_.proposer.propose(context, api::Command::alarm, bytes, answer(std::move(done)));
 }
@@ -169,8 +173,8 @@ void V3Server::snapshot(const api::CallContext& context, const limits::Requester
       [this, ticket = std::move(ticket),
        done = std::move(done)](absl::StatusOr<consensus::MemberOperations::ReadSnapshot> read) mutable {
         if (!read.ok()) return done(read.status());
-        std::unique_ptr<api::DatabaseSnapshot> snapshot =
-            std::make_unique<OpenedSnapshot>(std::move(ticket), (*read)(), parts_.member, quota_);
+        std::unique_ptr<api::DatabaseSnapshot> snapshot = std::make_unique<OpenedSnapshot>(
+            std::move(ticket), (*read)(), parts_.member, quota_, options_.limits.snapshot_pause_seconds);
         parts_.log.info("sending database snapshot to client",
                         {{"total-bytes", snapshot->bytes()}, {"storage-version", snapshot->storage_version()}});
         done(std::move(snapshot));

@@ -119,7 +119,7 @@ TEST_F(PasswordsTest, PasswordChangeTakesEffectImmediately) {
 }
 
 TEST_F(PasswordsTest, OneHostCannotOccupyTheWorkers) {
-  Passwords limited({&first}, random, 4, {.waiting_of_host = 3});
+  Passwords limited({&first}, random, 4, {.waiting = {4}});
   const std::string hash = hash_of("secret");
   std::string answers;
   limits::FakeRequester a("10.0.0.1"), gone("10.0.0.1"), b("10.0.0.2");

@@ -25,7 +25,7 @@ TEST(GoNumber, LikeGo) {
 
 TEST(PrometheusMetrics, SeriesAboveTheLimitAreMerged) {
   PrometheusMetrics metrics;
-  for (size_t i = 0; i < PrometheusMetrics::kSeriesMax + 3; ++i)
+  for (size_t i = 0; i < limits::Limits().metric_series.value + 3; ++i)
     metrics.counter("a", "", {{"id", std::to_string(i)}}).increment();
   metrics.counter("a", "", {{"id", "0"}}).increment();
   EXPECT_NE(metrics.render().find("a{id=\"0\"} 2\n"), std::string::npos);
