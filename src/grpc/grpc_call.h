@@ -251,7 +251,9 @@ class StreamCall final : public Call {
   }
   // True if the client must read before more is written. If that is so after a request, the stream delivers no further
   // one until it has drained.
-  bool is_full() const { return outbox_bytes_ > kOutboxFullBytes || outbox_room() == OutboxRoom::none; }
+  bool is_full(size_t bytes_max = kOutboxFullBytes) const {
+    return outbox_bytes_ > bytes_max || outbox_room() == OutboxRoom::none;
+  }
   // Sends the response headers now, before any message (grpc-go's SendHeader).
   void send_headers();
   // Ends the call after all queued messages are sent.

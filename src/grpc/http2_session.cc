@@ -287,9 +287,8 @@ void Http2Session::count_cancellation() {
 }
 
 bool Http2Session::refuses_answer() {
-  const limits::Limit& limit = memory().limits().connection;
-  if (unread_bytes() <= limit.value) return false;
-  limit.count_action();
+  if (!memory().exceeds_output_limit(unread_bytes())) return false;
+  memory().limits().connection.count_action();
   return true;
 }
 

@@ -113,6 +113,16 @@ class MemoryShare {
   // True if memory must be taken back, and this connection is among those that hold most.
   bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
 
+  // True if the connection must be closed, because it keeps too many `bytes` of requests and watchers. A proxy's
+  // connection carries those of many clients, so the limit for a connection applies only while memory is scarce.
+  bool exceeds_input_limit(size_t bytes) const {
+    return bytes > limits().connection.value && (budget_ == nullptr || scarce());
+  }
+  // True if no answer may be added to `bytes` of unread ones.
+  bool exceeds_output_limit(size_t bytes) const {
+    return bytes > limits().connection.value && (budget_ == nullptr || exhausted());
+  }
+
   const MemoryLimits& limits() const;
   // Counts that the connection is closed because of `limit`, one of limits().
   void count_closed(const Limit& limit);

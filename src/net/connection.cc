@@ -351,7 +351,7 @@ void Connection::flush() {
 void Connection::account_memory() {
   memory_.set(input_memory_ + output_memory_ + unsent_.size() + unprocessed_.size() + held_input_.size());
   if (!memory_.is_large()) return;
-  if (input_memory_ > memory_.limits().connection.value) {
+  if (memory_.exceeds_input_limit(input_memory_)) {
     memory_.count_closed(memory_.limits().connection);
     count_refused();
     close_now();

@@ -17,8 +17,6 @@ namespace {
 // A stream gets no events while this much is queued for it, unless it has spare room. That is enough for a small event
 // for each of 10,000 watchers.
 constexpr size_t kQueuedEventBytesMax = 4 << 20;
-// Memory for about a million watchers with short keys. Further ones are refused.
-constexpr size_t kAllWatchersBytesMax = size_t{1} << 30;
 // A stream's progress requests within this time get one answer, because each costs a pass over its watchers.
 constexpr env::Duration kProgressDelay = std::chrono::milliseconds(10);
 constexpr size_t kFragmentOverheadBytes = 512 * 1024;  // WAT-15
@@ -65,8 +63,8 @@ class WatchProxy::Session final : public grpc::StreamSession {
     if (request.has_progress_request() && progress_timer_ == 0)
       progress_timer_ = call_->executor().post_after(kProgressDelay, [this] { request_progress(); });
   }
-  void on_half_close() override {}                    // WAT-20
-  size_t memory_bytes() const override { return 0; }  // kAllWatchersBytesMax applies instead
+  void on_half_close() override {}  // WAT-20
+  size_t memory_bytes() const override { return watcher_bytes_; }
   void on_drained() override {
     for (const int64_t id : std::exchange(behind_, {})) proxy_.groups_.add(watches_.at(id));
   }
@@ -80,8 +78,6 @@ class WatchProxy::Session final : public grpc::StreamSession {
 
   void create(const pb::WatchCreateRequest& request) {
     if (request.start_revision() < 0) return refuse(text(EtcdError::compacted));
-    if (proxy_.watcher_bytes_ + watcher_bytes(request) > kAllWatchersBytesMax)
-      return refuse("grpc-proxy: too many watchers");
     const size_t sent_bytes = request.ByteSizeLong() + 2 * proxy_.upstream_.key_prefix.size();
     // The cluster would end the stream, which other clients use too.
     if (sent_bytes + kWatchRequestSlack > proxy_.upstream_.client.max_request_bytes())
@@ -140,9 +136,7 @@ class WatchProxy::Session final : public grpc::StreamSession {
 
   void send(const pb::WatchResponse& response) { proxy_.upstream_.write(*call_, {client::serialize_small(response)}); }
   bool is_full() const {
-    const grpc::OutboxRoom room = call_->outbox_room();
-    return room == grpc::OutboxRoom::none ||
-           (room == grpc::OutboxRoom::usual && call_->outbox_bytes() > kQueuedEventBytesMax);
+    return call_->is_full(kQueuedEventBytesMax) && call_->outbox_room() != grpc::OutboxRoom::spare;
   }
 
   void fail(const absl::Status& status) {
@@ -155,6 +149,7 @@ class WatchProxy::Session final : public grpc::StreamSession {
   const ClientIdentity caller_;
   pb::ResponseHeader header_;  // of the latest creation; for responses that the proxy makes itself
   int64_t next_id_ = 0;
+  size_t watcher_bytes_ = 0;  // an estimate
   std::set<int64_t> behind_;  // watchers that have left their groups until the client reads
   std::set<int64_t> awaiting_progress_;
   std::optional<pb::ResponseHeader> progress_;  // the lowest of the answers so far
@@ -169,11 +164,11 @@ WatchProxy::Watch::Watch(Session& session, int64_t id, const pb::WatchCreateRequ
       bytes_(watcher_bytes(request)),
       wants_progress_(request.progress_notify()),
       wants_fragments_(request.fragment()) {
-  session_.proxy_.watcher_bytes_ += bytes_;
+  session_.watcher_bytes_ += bytes_;
 }
 
 WatchProxy::Watch::~Watch() {
-  session_.proxy_.watcher_bytes_ -= bytes_;
+  session_.watcher_bytes_ -= bytes_;
   session_.proxy_.groups_.remove(*this);
   session_.behind_.erase(id_);
   session_.awaiting_progress_.erase(id_);

@@ -2,8 +2,6 @@
 // the watchers of a client that doesn't read leave their groups, and catch up from the cluster later.
 #pragma once
 
-#include <cstddef>
-
 #include "grpc/grpc_server.h"
 #include "proxy/upstream.h"
 #include "proxy/watch_groups.h"
@@ -21,7 +19,6 @@ class WatchProxy {
 
   const Upstream& upstream_;
   WatchGroups groups_;
-  size_t watcher_bytes_ = 0;  // estimated memory of all watchers
 };
 
 }  // namespace holdfast::proxy

@@ -23,7 +23,8 @@ def field(number, payload):
 @unittest.skipUnless(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or python3-grpcio is not installed")
 class Limits(unittest.TestCase):
     def setUp(self):
-        self.server = harness.Server(harness.HOLDFAST)
+        self.server = harness.Server(harness.HOLDFAST, "--limit-client-memory=400000000", "--limit-txn-repeated-keys=1000",
+                                     "--limit-txn-copied-bytes=100000", "--limit-received-snapshots=10000000")
         self.server.prefix = ["prlimit", "--nofile=400"]
         self.addCleanup(self.server.close)
         self.server.start()
@@ -41,8 +42,11 @@ class Limits(unittest.TestCase):
         with urllib.request.urlopen(self.server.url + "/metrics", timeout=20) as answer:
             return float(re.search(rf"^{re.escape(name)} (\S+)", answer.read().decode(), re.MULTILINE)[1])
 
-    def connect(self, port):
-        return self.enterContext(socket.create_connection(("127.0.0.1", port), 20, ("127.0.0.2", 0)))
+    def actions(self, flag):
+        return self.metric(f'holdfast_limit_actions_total{{flag="limit-{flag}"}}')
+
+    def connect(self, port, source="127.0.0.2"):
+        return self.enterContext(socket.create_connection(("127.0.0.1", port), 20, (source, 0)))
 
     def request(self, port, *arguments):
         connection = self.enterContext(contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=20)))
