@@ -412,13 +412,16 @@ TEST_F(V3ServerTest, EqualCallsShareARun) {
   EXPECT_EQ(w.member.defragmentations, 0);
 }
 
-TEST_F(V3ServerTest, RunsOfAClientAreLimited) {
-  int refused = 0;
-  for (int i = 0; i < 100; ++i)
-    v3.hash_kv(w.context(), client, Revision(i + 1),
-               [&](const absl::StatusOr<std::string>& r) { refused += is(r.status(), EtcdError::too_many_requests); });
+TEST_F(V3ServerTest, HostsTakeTurnsWithTheirRuns) {
+  const limits::FakeRequester other("10.0.0.9");
+  std::string answers;
+  for (int i = 0; i < 20; ++i) w.put("a", "1");
+  for (int i = 1; i <= 20; ++i)
+    v3.hash_kv(w.context(), i < 20 ? client : other, Revision(i), [&, i](const absl::StatusOr<std::string>& r) {
+      answers += !r.ok() ? '!' : i < 20 ? '.' : 'o';
+    });
   w.world.run_ready();
-  EXPECT_EQ(refused, 100 - 1 - SharedRuns<absl::Status>::kRunsPerHostMax);
+  EXPECT_EQ(answers, "..o" + std::string(17, '.'));
 }
 
 TEST_F(V3ServerTest, OpenSnapshotsAreLimited) {
