@@ -139,23 +139,6 @@ void collect_scans(const pb::TxnRequest& request, Scans& scans) {
   }
 }
 
-// True if some key lies in the ranges of more than `times` scans.
-bool scans_a_key_too_often(const pb::TxnRequest& request, int64_t times) {
-  Scans scans;
-  collect_scans(request, scans);
-  if (std::ssize(scans) <= times) return false;
-  std::vector<std::pair<std::string_view, int>> edges;  // where the number of ranges changes, and by how much
-  for (const auto& [key, end] : scans) {
-    const bool endless = end == std::string_view("\0", 1);
-    if (!endless && end <= key) continue;
-    edges.emplace_back(key, 1);
-    if (!endless) edges.emplace_back(end, -1);
-  }
-  std::sort(edges.begin(), edges.end());
-  int64_t ranges = 0;
-  return std::any_of(edges.begin(), edges.end(), [&](const auto& edge) { return (ranges += edge.second) > times; });
-}
-
 }  // namespace
 
 absl::Status check_range_request(const RangeView& request) {
@@ -184,27 +167,43 @@ absl::Status check_delete_request(const pb::DeleteRangeRequest& request) {
   return request.key().empty() ? error(EtcdError::empty_key) : absl::OkStatus();
 }
 
-int count_value_copies(const pb::TxnRequest& request) {
-  int most = 0;
+uint64_t weigh_value_copies(const pb::TxnRequest& request, absl::FunctionRef<uint64_t(std::string_view)> weight) {
+  uint64_t most = 0;
   for (const Operations* branch : {&request.success(), &request.failure()}) {
-    int copies = 0;
-    for (const pb::RequestOp& operation : *branch)
-      copies += operation.has_request_txn() ? count_value_copies(operation.request_txn())
-                                            : operation.request_put().ignore_value();
-    most = std::max(most, copies);
+    uint64_t sum = 0;
+    for (const pb::RequestOp& operation : *branch) {
+      if (operation.has_request_txn()) sum += weigh_value_copies(operation.request_txn(), weight);
+      if (operation.request_put().ignore_value()) sum += weight(operation.request_put().key());
+    }
+    most = std::max(most, sum);
   }
   return most;
 }
 
-absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops) {
-  return check_txn_request(request, max_ops, max_ops);
+std::vector<Overlap> find_overlaps(const pb::TxnRequest& request, int64_t times) {
+  Scans scans;
+  collect_scans(request, scans);
+  if (std::ssize(scans) <= times) return {};
+  constexpr std::string_view kNoEnd("\0", 1);
+  absl::btree_map<std::string_view, int64_t> edges;  // where the number of ranges changes, and by how much
+  for (const auto& [key, end] : scans) {
+    if (end != kNoEnd && end <= key) continue;
+    ++edges[key];
+    if (end != kNoEnd) --edges[end];
+  }
+  std::vector<Overlap> overlaps;
+  int64_t surplus = -times;
+  for (auto edge = edges.begin(); edge != edges.end();) {
+    const auto [key, change] = *edge++;
+    surplus += change;
+    if (surplus > 0)
+      overlaps.push_back({key, edge != edges.end() ? edge->first : kNoEnd, static_cast<uint64_t>(surplus)});
+  }
+  return overlaps;
 }
 
-absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops, int cost_ops) {
+absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops) {
   RETURN_IF_ERROR(check_txn_fields(request, max_ops));
-  // etcd allows hundreds of times more work, which stops all members for minutes.
-  if (scans_a_key_too_often(request, int64_t{3} * cost_ops) || count_value_copies(request) > cost_ops)
-    return error(EtcdError::too_many_ops);
   for (const Operations* branch : {&request.success(), &request.failure()}) {
     Writes writes;
     if (!collect(*branch, writes)) return error(EtcdError::duplicate_key);

@@ -4,8 +4,11 @@
 // A second group of functions checks that the caller has permission for the keys of a write or a lease.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
+#include <string_view>
+#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
@@ -27,10 +30,19 @@ absl::Status check_delete_request(const etcdserverpb::DeleteRangeRequest& reques
 // Checks first the number of operations and their fields, then whether one branch puts a key twice or puts and deletes
 // it (`duplicate_key`). The first check limits the cost of the second. `max_ops` is --max-txn-ops.
 absl::Status check_txn_request(const etcdserverpb::TxnRequest& request, int max_ops);
-// The same, but allows only as much work as a txn of `cost_ops` operations without nested ones can cause.
-absl::Status check_txn_request(const etcdserverpb::TxnRequest& request, int max_ops, int cost_ops);
-// Returns the largest number of puts with ignore_value that the txn can execute. Each of them copies a stored value.
-int count_value_copies(const etcdserverpb::TxnRequest& request);
+
+// Returns the largest sum of `weight(key)` over the puts with ignore_value that the txn can execute. Each of them copies
+// a stored value.
+uint64_t weigh_value_copies(const etcdserverpb::TxnRequest& request,
+                            absl::FunctionRef<uint64_t(std::string_view key)> weight);
+
+// A range of keys that several compares and operations of a txn read. Its strings belong to the request.
+struct Overlap {
+  std::string_view key, end;  // "\0": no end
+  uint64_t surplus;           // how many more than the given number read it
+};
+// Returns the disjoint ranges that more than `times` compares and operations read, counting all branches.
+std::vector<Overlap> find_overlaps(const etcdserverpb::TxnRequest& request, int64_t times);
 
 // Functions that check all permissions that one request needs, in etcd's order (etcd apply/apply_auth.go). The order
 // decides which error the client gets.

@@ -1,6 +1,5 @@
 #include "apply/entry_faults.h"
 
-#include <algorithm>
 #include <climits>
 #include <utility>
 #include <vector>
@@ -53,12 +52,7 @@ std::string_view find_fault(const api::ParsedRequest& request) {
   }
 }
 
-std::string_view find_fault(const raft::Entry& proposed, const RequestLimits& limits) {
-  // The sender's limits may be higher than ours, and its client would get no answer. etcd recommends requests of 10 MiB
-  // at most.
-  const uint64_t bytes_max = std::max<uint64_t>(2 * limits.max_request_bytes, 16 << 20);
-  const int cost_ops = std::max(limits.max_txn_ops, 1024);
-  if (proposed.data.size() > bytes_max) return "the request is too large";
+std::string_view find_fault(const raft::Entry& proposed) {
   if (proposed.type == raft::EntryType::conf_change_v2) return "conf changes of version 2 aren't used";
   if (proposed.type == raft::EntryType::conf_change) {
     const auto change = raft::decode_conf_change(proposed.data.view());
@@ -67,9 +61,8 @@ std::string_view find_fault(const raft::Entry& proposed, const RequestLimits& li
   api::ParsedRequest request;
   if (proposed.data.empty() || !request.parse(proposed.data.view())) return "the request can't be read";
   if (const std::string_view fault = find_fault(request); !fault.empty()) return fault;
-  if (request.command() == api::Command::txn &&
-      !api::check_txn_request(request.message().txn(), INT_MAX, cost_ops).ok())
-    return "the transaction is invalid or has too many operations";
+  if (request.command() == api::Command::txn && !api::check_txn_request(request.message().txn(), INT_MAX).ok())
+    return "the transaction is invalid";
   if (request.command() == api::Command::cluster_member_attr_set &&
       proposed.data.size() > membership::kMemberChangeBytesMax)
     return "the member's attributes are too large";
@@ -81,11 +74,11 @@ std::string_view find_fault(const raft::Entry& proposed, const RequestLimits& li
   return {};
 }
 
-bool keep_valid_entries(raft::Message& proposal, const RequestLimits& limits, Logger& log) {
+bool keep_valid_entries(raft::Message& proposal, Logger& log) {
   std::vector<raft::Entry> valid;
   bool rejected = false;
   for (const raft::Entry& entry : proposal.entries) {
-    const std::string_view fault = find_fault(entry, limits);
+    const std::string_view fault = find_fault(entry);
     if (fault.empty())
       valid.push_back(entry);
     else if (!std::exchange(rejected, true))

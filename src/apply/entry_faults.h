@@ -17,17 +17,13 @@ namespace holdfast::apply {
 // Returns why no member can apply this command, or "" if it is valid. The answer is the same on all members.
 std::string_view find_fault(const api::ParsedRequest& request);
 
-// The values of the flags with these names.
-struct RequestLimits {
-  uint64_t max_request_bytes = 0;
-  int max_txn_ops = 0;
-};
-// The same for an entry that hasn't been proposed yet. Also rejects commands that would end a member of this version,
-// and those far above the limits.
-std::string_view find_fault(const raft::Entry& proposed, const RequestLimits& limits);
+// The same for an entry that hasn't been proposed yet. Also rejects commands that would end a member of this version.
+// It doesn't judge a request's size or cost: the member that forwards it has done so by its own flags, and its client
+// would get no answer.
+std::string_view find_fault(const raft::Entry& proposed);
 
 // Removes such entries from a proposal that another member forwards
 // (MsgProp), and logs the first. Returns false if no entry is left.
-bool keep_valid_entries(raft::Message& proposal, const RequestLimits& limits, Logger& log);
+bool keep_valid_entries(raft::Message& proposal, Logger& log);
 
 }  // namespace holdfast::apply

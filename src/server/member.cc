@@ -113,10 +113,8 @@ consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.pr
 
 void Member::receive(std::vector<raft::Message> messages, Task taken) {
   Logger& log = parts_->dependencies.world.log;
-  const startup::MemberConfig& config = parts_->dependencies.config;
   std::erase_if(messages, [&](raft::Message& m) {
-    if (m.type == raft::MessageType::prop)
-      return !apply::keep_valid_entries(m, {config.max_request_bytes, config.max_txn_ops}, log);
+    if (m.type == raft::MessageType::prop) return !apply::keep_valid_entries(m, log);
     // Without its database, a snapshot would get into the log but could never be installed.
     return m.type == raft::MessageType::snap;
   });

@@ -15,16 +15,13 @@ namespace holdfast::server {
 
 namespace pb = etcdserverpb;
 
-// Limits for the requests that wait for their turn to copy values.
-constexpr env::Duration kCopiesWaitMax = std::chrono::seconds(10);
-constexpr size_t kWaitingCopiesBytesMax = 64 << 20;
-
 V3Server::V3Server(Parts parts, Options options)
     : parts_(parts),
       options_(options),
       quota_(options.quota_backend_bytes),
       metrics_(std::make_unique<Metrics>(parts.metrics)),
-      value_copies_(options.limits.value_copies, kWaitingCopiesBytesMax),
+      costly_writes_({parts.proposer, parts.reader, parts.member, parts.permissions, parts.readers}, options.limits,
+                     options.max_txn_ops),
       snapshots_(options.limits.open_snapshots),
       hashes_(
           [this](int64_t, env::Executor& reply_on, auto done) { parts_.operations.hash(reply_on, std::move(done)); }),
@@ -87,50 +84,12 @@ void V3Server::refuse_for_room(const api::CallContext& context, consensus::Propo
                           });
 }
 
-// A put with ignore_value is small, but stores a value of any size. The NOSPACE alarm stops only later requests, so
-// without a limit, those that are proposed already could fill the disks.
-void V3Server::propose_copies(api::CallContext context, api::Command command, std::string_view bytes, int copies,
-                              consensus::ProposalDone done) {
-  const env::Instant deadline = std::min(context.deadline, context.reply_on->now() + kCopiesWaitMax);
-  context.deadline = api::kNoDeadline;  // copies can't be called off
-  if (value_copies_.try_start(copies)) return propose_admitted(context, command, bytes, copies, std::move(done));
-
-  struct Waiting {
-    api::CallContext context;
-    std::string bytes;
-    consensus::ProposalDone done;
-  };
-  const auto waiting = std::make_shared<Waiting>(
-      Waiting{std::move(context), std::string(bytes), std::move(done)});  // shared by the tasks
-  Task start = [=, this] {
-    waiting->context.reply_on->post([=, this] {
-      if (waiting->context.reply_on->now() < deadline)
-        return propose_admitted(waiting->context, command, waiting->bytes, copies, std::move(waiting->done));
-      value_copies_.finish(copies);
-      fail(waiting->done, error(EtcdError::timeout));
-    });
-  };
-  constexpr size_t kCallBytes = 1024;
-  if (!value_copies_.start_later(copies, kCallBytes + 2 * bytes.size(), std::move(start)))
-    fail(waiting->done, error(EtcdError::too_many_requests));
-}
-
-void V3Server::propose_admitted(const api::CallContext& context, api::Command command, std::string_view bytes,
-                                int copies, consensus::ProposalDone done) {
-  parts_.proposer.propose(context, command, bytes,
-                          [this, copies, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
-                            value_copies_.finish(copies);
-                            done(std::move(result));
-                          });
-}
-
 // --- writes ---
 
 void V3Server::put(const api::CallContext& context, const api::PutView& request, api::Done done) {
   if (!has_room(api::put_cost(request.key, request.value))) return refuse_for_room(context, answer(std::move(done)));
   if (absl::Status status = api::check_put_request(request); !status.ok()) return done(std::move(status));
-  if (request.ignore_value)
-    return propose_copies(context, api::Command::put, request.bytes, 1, answer(std::move(done)));
+  if (request.ignore_value) return costly_writes_.propose_put(context, request, answer(std::move(done)));
   parts_.proposer.propose_put(context, request, answer(std::move(done)));
 }
 

@@ -30,9 +30,9 @@
 #include "env/clock.h"
 #include "env/metrics.h"
 #include "limits/client_quota.h"
-#include "limits/in_flight_limit.h"
 #include "mvcc/store.h"
 #include "server/authenticator.h"
+#include "server/costly_writes.h"
 #include "server/lease_requests.h"
 #include "server/long_reads.h"
 #include "server/membership_changes.h"
@@ -184,21 +184,17 @@ class V3Server final : public api::Kv,
   void propose_hashed(const api::CallContext& context, api::Command command, std::unique_ptr<Request> request,
                       api::Done done);
 
-  void propose_copies(api::CallContext context, api::Command command, std::string_view bytes, int copies,
-                      consensus::ProposalDone done);
   absl::Status check_auth_size(api::Command command, size_t request_bytes) const;
 
   bool has_room(int64_t cost_bytes) const { return quota_.has_room(parts_.member.quota_size(), cost_bytes); }
   void start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done);
-  void propose_admitted(const api::CallContext& context, api::Command command, std::string_view bytes, int copies,
-                        consensus::ProposalDone done);
   void refuse_for_room(const api::CallContext& context, consensus::ProposalDone done);
 
   const Parts parts_;
   const Options options_;
   const api::Quota quota_;
   std::unique_ptr<Metrics> metrics_;
-  limits::InFlightLimit value_copies_;  // puts with ignore_value that are proposed, but not answered
+  CostlyWrites costly_writes_;
   limits::ClientQuota snapshots_;
   SharedRuns<absl::StatusOr<consensus::MemberOperations::BackendHash>> hashes_;
   SharedRuns<absl::StatusOr<mvcc::HashResult>> kv_hashes_;

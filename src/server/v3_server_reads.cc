@@ -254,8 +254,8 @@ void V3Server::txn(const api::CallContext& context, std::unique_ptr<pb::TxnReque
   if (!has_room(api::cost(*request))) return refuse_for_room(context, std::move(done));
   if (absl::Status status = api::check_txn_request(*request, options_.max_txn_ops); !status.ok())
     return fail(done, std::move(status));
-  if (const int copies = api::count_value_copies(*request); copies > 0)
-    return propose_copies(context, api::Command::txn, bytes, copies, std::move(done));
+  if (costly_writes_.is_costly(*request))
+    return costly_writes_.propose_txn(context, std::move(request), bytes, client, std::move(done));
   if (!apply::is_txn_read_only(*request))
     return parts_.proposer.propose(context, api::Command::txn, bytes, std::move(done));
   const bool serializable = apply::is_txn_serializable(*request);

@@ -236,15 +236,16 @@ TEST_F(Commands, OnlyValidEntriesAreProposedForOthers) {
     scan.set_key("a");
     scan.set_range_end("z");
   }
-  raft::Message of_higher_limit = proposal({append(long_txn)});
-  EXPECT_TRUE(keep_valid_entries(of_higher_limit, {}, lines));
+  raft::Message of_higher_limit = proposal({append(long_txn), append(costly_txn), huge});
+  EXPECT_TRUE(keep_valid_entries(of_higher_limit, lines));
+  EXPECT_EQ(of_higher_limit.entries.size(), 3u);
   const auto long_name =
       parse("cluster_member_attr_set { member_attributes { name: '" + std::string(40'000, 'n') + "' } }");
   raft::Message mixed = proposal({newer, put, garbage, conf_change});
-  EXPECT_TRUE(keep_valid_entries(mixed, {}, lines));
+  EXPECT_TRUE(keep_valid_entries(mixed, lines));
   EXPECT_EQ(mixed.entries, raft::Entries{put});
-  raft::Message bad = proposal({garbage, conf_change_v2, {}, huge, append(costly_txn), append(long_name)});
-  EXPECT_FALSE(keep_valid_entries(bad, {}, lines));
+  raft::Message bad = proposal({garbage, conf_change_v2, {}, append(long_name)});
+  EXPECT_FALSE(keep_valid_entries(bad, lines));
   EXPECT_NE(lines.lines.find("the cluster version is newer than this member"), std::string::npos);
 }
 

@@ -101,18 +101,42 @@ class Limits(unittest.TestCase):
         self.assert_peak_below(400)
         harness_wait(lambda: "saved snapshot to disk" in self.server.log(), 20, self.server.log)
 
-    def test_scans_in_nested_transactions(self):
-        nested = {"request_txn": {"compare": [{"key": b"%d" % n, "range_end": b"z"} for n in range(64)]}}
-        self.client.Txn(success=[nested] * 6)
-        with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
-            self.client.Txn(success=[nested] * 7)
-        self.client.Txn(success=[{"request_txn": {"compare": [{"key": b"%d/%d/" % (m, n), "range_end": b"%d/%d0" % (m, n)}
-                                                              for n in range(64)]}} for m in range(64)])
+    def test_keys_that_nested_transactions_read_again(self):
+        for key in b"a", b"b", b"c/1", b"c/2", b"z":
+            self.client.Put(key=key)
+
+        def read(times, key, end):
+            self.client.Txn(success=[{"request_txn": {"compare": [{"key": key, "range_end": end}] * 50}}] * (times // 50))
+        read(850, b"c/", b"c0")  # two keys, 466 times more often than a flat transaction can
+        read(3000, b"d", b"z")
+        for times, key, end in (900, b"c/", b"c0"), (600, b"\0", b"\0"):
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
+                read(times, key, end)
+        self.assertEqual(self.actions("txn-repeated-keys"), 2)
 
     def test_copies_of_stored_values(self):
-        puts = [{"request_put": {"key": b"%d" % n, "ignore_value": True}} for n in range(129)]
+        def put_all(count, **fields):
+            puts = [{"request_put": {"key": b"%d" % n, **fields}} for n in range(count)]
+            self.client.Txn(success=[{"request_txn": {"success": puts[n::2]}} for n in range(2)])
+        put_all(200, value=b"v" * 500)
+        put_all(200, ignore_value=True)
+        put_all(200, value=b"v" * 1000)
+        put_all(128, ignore_value=True)
         with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
-            self.client.Txn(success=[{"request_txn": {"success": puts[n::3]}} for n in range(3)])
+            put_all(129, ignore_value=True)
+        self.assertEqual(self.actions("txn-copied-bytes"), 1)
+
+    def test_a_stranger_is_refused_before_its_copies_are_proposed(self):
+        self.client.UserAdd(name="root", password="p")
+        self.client.UserGrantRole(user="root", role="root")
+        self.client.AuthEnable()
+        proposed = self.metric("etcd_server_proposals_committed_total")
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "user name is empty"):
+            self.client.Put(key=b"k", ignore_value=True)
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "user name is empty"):
+            self.client.Txn(success=[{"request_put": {"key": b"k", "ignore_value": True}}])
+        self.assertEqual(self.metric("etcd_server_proposals_committed_total"), proposed)
+        self.server.etcdctl("--user=root:p", "auth", "disable")
 
     def test_users_and_roles(self):
         with self.assertRaisesRegex(rpc.grpc.RpcError, "request is too large"):

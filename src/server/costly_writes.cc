@@ -1,0 +1,143 @@
+#include "server/costly_writes.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "api/checks.h"
+#include "base/errors.h"
+#include "mvcc/store.h"
+#include "rpc.pb.h"
+#include "server/v3_server_parts.h"
+
+namespace holdfast::server {
+
+namespace {
+
+namespace pb = etcdserverpb;
+
+// Limits for the writes that wait for their turn to copy values.
+constexpr env::Duration kWaitMax = std::chrono::seconds(10);
+constexpr size_t kWaitingBytesMax = 64 << 20;
+constexpr size_t kCallBytes = 1024;  // about what a call occupies without its request
+
+uint64_t count_copies(const pb::TxnRequest& txn) {
+  return api::weigh_value_copies(txn, [](std::string_view) { return 1; });
+}
+
+}  // namespace
+
+struct CostlyWrites::Write {
+  api::CallContext context;
+  api::Command command;
+  std::string bytes;
+  std::unique_ptr<pb::TxnRequest> txn;  // for a put, one that needs the same permissions; null from step 3 on
+  uint64_t copies;
+  const limits::Requester& client;
+  consensus::ProposalDone done;
+};
+
+CostlyWrites::CostlyWrites(Parts parts, const limits::Limits& limits, int max_txn_ops)
+    : parts_(parts),
+      copied_bytes_(limits.txn_copied_bytes),
+      repeated_keys_(limits.txn_repeated_keys),
+      flat_copies_(static_cast<uint64_t>(max_txn_ops)),
+      flat_reads_(int64_t{3} * max_txn_ops),  // compares, and both branches
+      copies_(limits.value_copies, kWaitingBytesMax) {}
+
+bool CostlyWrites::is_costly(const pb::TxnRequest& txn) const {
+  return count_copies(txn) != 0 || !api::find_overlaps(txn, flat_reads_).empty();
+}
+
+void CostlyWrites::propose_put(const api::CallContext& context, const api::PutView& put, consensus::ProposalDone done) {
+  auto txn = std::make_unique<pb::TxnRequest>();
+  txn->add_success()->mutable_request_put()->set_key(std::string(put.key));
+  check_caller(std::make_shared<Write>(Write{context, api::Command::put, std::string(put.bytes), std::move(txn), 1,
+                                             limits::kOwnRequest, std::move(done)}));
+}
+
+void CostlyWrites::propose_txn(const api::CallContext& context, std::unique_ptr<pb::TxnRequest> txn,
+                               std::string_view bytes, const limits::Requester& client, consensus::ProposalDone done) {
+  const uint64_t copies = count_copies(*txn);
+  check_caller(std::make_shared<Write>(
+      Write{context, api::Command::txn, std::string(bytes), std::move(txn), copies, client, std::move(done)}));
+}
+
+void CostlyWrites::check_caller(const WritePtr& write) {
+  if (permission_for(*write).ok()) return check_cost(write);
+  // This member may not have applied the permission yet.
+  parts_.reader.wait_read(write->context, [this, write](absl::Status status) {
+    if (status.ok()) status = permission_for(*write);
+    if (!status.ok()) return fail(write->done, std::move(status));
+    check_cost(write);
+  });
+}
+
+absl::Status CostlyWrites::permission_for(const Write& write) const {
+  const auto no_keys = [](LeaseId, std::string_view) { return std::nullopt; };  // apply checks the leases
+  return api::check_txn(parts_.permissions, no_keys, write.context.caller, *write.txn);
+}
+
+void CostlyWrites::check_cost(const WritePtr& write) {
+  if (write->copies <= flat_copies_ && api::find_overlaps(*write->txn, flat_reads_).empty())
+    return wait_for_turn(write);
+  parts_.readers.run(
+      write->client, [this, write] { return measure(*write); }, *write->context.reply_on,
+      [this, write](absl::Status status) {
+        if (!status.ok()) return fail(write->done, std::move(status));
+        wait_for_turn(write);
+      });
+}
+
+// Takes one pass over the index at most.
+absl::Status CostlyWrites::measure(const Write& write) const {
+  if (write.client.gone()) return error(EtcdError::canceled);
+  const auto store = parts_.member.store();
+  mvcc::ReadTxn read = store->read();
+  uint64_t repeated = 0;
+  for (const api::Overlap& overlap : api::find_overlaps(*write.txn, flat_reads_)) {
+    const auto summary =
+        read.visit(overlap.key, overlap.end, {.kind = mvcc::RangeKind::count_only}, [](const auto&) {});
+    RETURN_IF_ERROR(summary.status());
+    repeated += overlap.surplus * static_cast<uint64_t>(summary->count);
+  }
+  const auto value_bytes = [&read](std::string_view key) {
+    uint64_t bytes = 0;
+    (void)read.visit(key, {}, {}, [&bytes](const mvcc::KeyValueView& pair) { bytes = pair.value.size(); });
+    return bytes;
+  };
+  const uint64_t copied = write.copies > flat_copies_ ? api::weigh_value_copies(*write.txn, value_bytes) : 0;
+  return repeated_keys_.allows(repeated) && copied_bytes_.allows(copied) ? absl::OkStatus()
+                                                                         : error(EtcdError::too_many_ops);
+}
+
+void CostlyWrites::wait_for_turn(const WritePtr& write) {
+  write->txn = nullptr;
+  if (write->copies == 0)
+    return parts_.proposer.propose(write->context, write->command, write->bytes, std::move(write->done));
+  const env::Instant deadline = std::min(write->context.deadline, write->context.reply_on->now() + kWaitMax);
+  write->context.deadline = api::kNoDeadline;  // copies can't be called off
+  if (copies_.try_start(write->copies)) return propose(*write);
+  Task start = [this, write, deadline] {
+    write->context.reply_on->post([this, write, deadline] {
+      if (write->context.reply_on->now() < deadline) return propose(*write);
+      copies_.finish(write->copies);
+      fail(write->done, error(EtcdError::timeout));
+    });
+  };
+  if (!copies_.start_later(write->copies, kCallBytes + 2 * write->bytes.size(), std::move(start)))
+    fail(write->done, error(EtcdError::too_many_requests));
+}
+
+void CostlyWrites::propose(Write& write) {
+  parts_.proposer.propose(
+      write.context, write.command, write.bytes,
+      [this, copies = write.copies, done = std::move(write.done)](std::unique_ptr<apply::Result> result) mutable {
+        copies_.finish(copies);
+        done(std::move(result));
+      });
+}
+
+}  // namespace holdfast::server
