@@ -238,6 +238,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   if (!settings.ok()) return settings.status();
   w.settings = *std::move(settings);
   w.settings.limits = w.limits;
+  w.settings.client_memory = &w.client_memory;
   RETURN_IF_ERROR(read_auth_settings(config_, w.files, log_, w.settings));
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
   w.has_log = server::Member::has_log(w.files, w.settings);

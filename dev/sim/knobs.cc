@@ -42,6 +42,8 @@ void draw_settings(Random& random, Knobs& knobs) {
   c.compaction_sleep_interval = milliseconds(pick(random, {0, 1, 10, 100}));
   c.priority_requests = random.chance(1, 2);
   c.held_log_bytes_max = pick<uint64_t>(random, {1'000, c.held_log_bytes_max});
+  c.limits.client_memory.value = pick<uint64_t>(random, {1, 10'000, 1 << 30});
+  c.limits.compaction_delay_ms.value = pick<uint64_t>(random, {300, 3'000, 180'000});
   if (random.chance(4, 5)) c.thresholds = Thresholds::draw(random);
 }
 

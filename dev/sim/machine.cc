@@ -142,7 +142,9 @@ Machine::Machine(World world, Address address, Role role, startup::MemberConfig 
       disk_(world_.scheduler.random().next()),
       image_(std::make_shared<backend::MemoryImage>()),
       id_(role == Role::founder ? founder_id(config_) : MemberId{}),
-      in_cluster_(role == Role::founder) {}
+      in_cluster_(role == Role::founder) {
+  config_.client_memory = &client_memory_;
+}
 
 Machine::~Machine() { crash(Loss::process); }
 

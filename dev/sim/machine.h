@@ -213,6 +213,7 @@ class Machine {
   size_t deepest_queue_ = 0;
   SimMetrics metrics_;  // outlives the process: its watchers may still decrement gauges
   mvcc::WatchMetrics watch_metrics_{metrics_};
+  limits::MemoryBudget client_memory_{{.total = config_.limits.client_memory}, metrics_, "client"};
   std::unique_ptr<SimProcess> process_;
   std::unique_ptr<Link> link_;
   std::unique_ptr<SimRemoteCalls> calls_;

@@ -136,6 +136,7 @@ class RangePieces final : public Pieces {
   // Must be called once, before the transaction continues. Returns false if it was stopped.
   bool select(limits::StopToken* stop, SelectedPairs& selected);
 
+  Pin& pin() { return *pin_; }
   size_t size() const override { return left_; }
   size_t memory_bytes() const override { return sizeof *this + from_.size() + end_.size() + list_.size(); }
 
@@ -295,7 +296,8 @@ absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeV
   auto pairs = std::make_unique<RangePieces>(txn, request, field);
   SelectedPairs selected;
   if (!pairs->select(stop, selected)) return stop->status();
-  selected.pairs = std::move(pairs);
+  Pin& pin = pairs->pin();
+  selected.pairs = pin.protect(std::move(pairs));
   return selected;
 }
 

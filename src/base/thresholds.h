@@ -25,10 +25,8 @@ struct Thresholds {
   size_t piece_bytes = 64 << 10;
   // Records that a piece of a watch response looks at. With their previous pairs, they take about a millisecond.
   size_t piece_records = 1000;
-  // A compaction doesn't wait for a pin that hasn't been read for this long.
-  size_t pin_idle_ms = 60'000;
-  // Nor does it wait longer than this, so that a slow client can't keep the database from shrinking.
-  size_t compaction_delay_ms = 180'000;
+  // A compaction waits this long for clients to read large answers, before it saves them to memory.
+  size_t compaction_grace_ms = 200;
   // A sorted range keeps twice its limit and this many more pairs, so that it sorts rarely.
   size_t sort_surplus_pairs = 1000;
   // Size of a RangeStream's chunk. etcd only limits the number of keys, so its chunks have gigabytes where large values

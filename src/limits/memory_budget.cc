@@ -13,6 +13,13 @@ MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, co
                                      "Number of connections that were closed because of a memory limit.",
                                      {{"port", ports}})) {}
 
+MemoryBudget::Reservation MemoryBudget::reserve(size_t bytes) {
+  const auto size = static_cast<int64_t>(bytes);
+  if (held() + size > static_cast<int64_t>(limits_.total.value / 2)) return {nullptr, {0}};
+  add(size);
+  return {this, {size}};
+}
+
 void MemoryBudget::add(int64_t bytes) {
   const int64_t held = held_.fetch_add(bytes, std::memory_order_relaxed) + bytes;
   // Two threads may overwrite each other's value here. Both are close to the highest one.

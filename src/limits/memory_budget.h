@@ -7,6 +7,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -36,6 +37,15 @@ class MemoryBudget {
     const int64_t now = held();
     return highest_.exchange(now, std::memory_order_relaxed) - now;
   }
+
+  // Memory that belongs to no connection, until the reservation is destroyed. The budget must outlive it.
+  struct Release {
+    void operator()(MemoryBudget* budget) const { budget->add(-bytes); }
+    int64_t bytes;
+  };
+  using Reservation = std::unique_ptr<MemoryBudget, Release>;
+  // Returns null if memory would be scarce then.
+  Reservation reserve(size_t bytes);
 
  private:
   friend class MemoryShare;

@@ -13,7 +13,7 @@ namespace {
 
 // How often to check whether the old readers are done. A reader exists as long as one request.
 constexpr env::Duration kReaderPoll = std::chrono::milliseconds(1);
-// The same for pins, which exist until a client has read a large answer.
+// The same for pins, which exist until a large answer is read or saved.
 constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
 // Number of index steps in one task, so that the executor can run other tasks in between.
 constexpr int kIndexStepsPerTask = 8;
@@ -89,9 +89,10 @@ void Compactor::turn_gate() {
 void Compactor::wait_for_readers() {
   if (!core_.gate.old_side_is_empty()) return core_.post_step_after(kReaderPoll, &Compactor::wait_for_readers);
   const CompactionJob& job = *jobs_.front();
-  if (!core_.pins.clear_below(Revision(job.at), job.requested, core_.environment.background.now(),
-                              core_.options.thresholds))
-    return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
+  const env::Instant now = core_.environment.background.now();
+  const Pins::Clearance clearance = core_.pins.clear_below(Revision(job.at), now - job.requested, now, core_.options);
+  if (clearance == Pins::Clearance::saving) return core_.post_step(&Compactor::wait_for_readers);
+  if (clearance == Pins::Clearance::waiting) return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
   index_position_.clear();
   kept_list_.clear();
   kept_list_.reserve(core_.index.size());  // it must not grow while the index is locked

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <chrono>
+#include <list>
+#include <utility>
 
 #include "base/errors.h"
 #include "base/mark.h"
@@ -10,12 +12,93 @@
 
 namespace holdfast::mvcc {
 
+// The unread part of an answer: saved pieces, followed by those that are still in the store. Its reader and the compactor
+// use it from different threads.
+class Pin::Answer {
+ public:
+  explicit Answer(std::unique_ptr<Pieces> source) : source_(std::move(source)) {}
+
+  absl::Status read(std::string& out) {
+    const MutexLock lock(mutex_);
+    if (saved_.empty()) return source_ != nullptr ? source_->read(out) : failure_;
+    out.append(saved_.front());
+    saved_.pop_front();
+    return absl::OkStatus();
+  }
+  // Returns false if there is nothing to save, or no memory for it.
+  bool save_piece(limits::MemoryBudget& memory) {
+    const MutexLock lock(mutex_);
+    if (source_ == nullptr || source_->size() == 0) return false;
+    if (reserved_ == nullptr) reserved_ = memory.reserve(source_->size());
+    if (reserved_ == nullptr) return false;
+    std::string piece;
+    failure_ = source_->read(piece);
+    if (failure_.ok()) saved_.emplace_back(std::move(piece)).shrink_to_fit();
+    if (!failure_.ok() || source_->size() == 0) source_ = nullptr;  // which releases the pin
+    return true;
+  }
+
+ private:
+  Mutex mutex_;
+  std::list<std::string> saved_ ABSL_GUARDED_BY(mutex_);
+  std::unique_ptr<Pieces> source_ ABSL_GUARDED_BY(mutex_);
+  absl::Status failure_ ABSL_GUARDED_BY(mutex_);
+  limits::MemoryBudget::Reservation reserved_ ABSL_GUARDED_BY(mutex_);
+};
+
+class Pin::ProtectedPieces final : public Pieces {
+ public:
+  explicit ProtectedPieces(std::unique_ptr<Pieces> source)
+      : left_(source->size()),
+        memory_bytes_(sizeof *this + sizeof(Answer) + source->memory_bytes()),
+        answer_(std::make_shared<Answer>(std::move(source))) {}
+
+  size_t size() const override { return left_; }
+  size_t memory_bytes() const override { return memory_bytes_; }  // saved pieces have their own reservation
+  std::weak_ptr<Answer> answer() const { return answer_; }
+
+ private:
+  absl::Status produce(std::string& out) override {
+    const size_t before = out.size();
+    RETURN_IF_ERROR(answer_->read(out));
+    left_ -= out.size() - before;
+    return absl::OkStatus();
+  }
+
+  size_t left_;
+  const size_t memory_bytes_;
+  const std::shared_ptr<Answer> answer_;  // shared with the compactor
+};
+
 Pin::Pin(StoreCore& core, Revision revision)
     : revision_(revision), last_read_(core.environment.background.now()), core_(&core) {}
+
+std::unique_ptr<Pieces> Pin::protect(std::unique_ptr<Pieces> answer) {
+  auto pieces = std::make_unique<ProtectedPieces>(std::move(answer));
+  const MutexLock lock(mutex_);
+  answers_.push_back(pieces->answer());
+  return pieces;
+}
+
+int Pin::save(limits::MemoryBudget& memory, int pieces_max) {
+  MutexLock lock(mutex_);
+  const std::vector<std::weak_ptr<Answer>> answers = answers_;
+  lock.unlock();  // reading a piece locks it
+  int saved = 0;
+  for (const std::weak_ptr<Answer>& weak : answers)
+    for (const auto answer = weak.lock(); answer != nullptr && saved < pieces_max && answer->save_piece(memory);)
+      ++saved;
+  return saved;
+}
 
 void Pin::revoke() {
   const MutexLock lock(mutex_);
   core_ = nullptr;
+}
+
+bool Pin::is_revoked() {
+  const MutexLock lock(mutex_);
+  return core_ == nullptr;
 }
 
 Pin::Reader::Reader(Pin& pin) : lock_(pin.mutex_), core_(pin.core_) {
@@ -95,23 +178,41 @@ std::shared_ptr<Pin> Pins::add(StoreCore& core, Revision revision) {
   return pin;
 }
 
-bool Pins::clear_below(Revision at, env::Instant requested, env::Instant now, const Thresholds& thresholds) {
-  const std::chrono::milliseconds delay_max(thresholds.compaction_delay_ms), idle_max(thresholds.pin_idle_ms);
+std::vector<std::shared_ptr<Pin>> Pins::below(Revision revision) {
+  std::vector<std::shared_ptr<Pin>> found;  // shared with their answers
   const MutexLock lock(mutex_);
-  bool clear = true;
-  for (std::weak_ptr<Pin>& weak : pins_) {
-    const auto pin = weak.lock();
-    if (pin == nullptr || pin->revision() >= at) continue;
-    if (now - requested < delay_max && now - pin->last_read_.load() < idle_max) {
-      mark<"mvcc.compaction_waits_for_pin">();
-      clear = false;
-    } else {
-      mark<"mvcc.pin_revoked_by_compaction">();
-      pin->revoke();
-      weak.reset();
+  for (const std::weak_ptr<Pin>& weak : pins_)
+    if (auto pin = weak.lock(); pin != nullptr && pin->revision() < revision && !pin->is_revoked())
+      found.push_back(std::move(pin));
+  return found;
+}
+
+Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instant now, const StoreOptions& options) {
+  constexpr int kPiecesPerCall = 16;
+  const auto pins = below(at);
+  const bool in_grace = waited < std::chrono::milliseconds(options.thresholds.compaction_grace_ms);
+  if (!in_grace && options.answer_memory != nullptr) {
+    int saved = 0;
+    for (auto pin = pins.begin(); pin != pins.end() && saved < kPiecesPerCall; ++pin)
+      saved += (*pin)->save(*options.answer_memory, kPiecesPerCall - saved);
+    if (saved != 0) {
+      mark<"mvcc.compaction_saves_answer">();
+      return Clearance::saving;
     }
   }
-  return clear;
+  const std::chrono::milliseconds delay_max(options.compaction_delay_ms.value);
+  Clearance clearance = Clearance::clear;
+  for (const auto& pin : pins) {
+    if (in_grace || (waited < delay_max && now - pin->last_read_.load() < delay_max / 3)) {
+      mark<"mvcc.compaction_waits_for_pin">();
+      clearance = Clearance::waiting;
+    } else {
+      mark<"mvcc.pin_revoked_by_compaction">();
+      options.compaction_delay_ms.count_action();
+      pin->revoke();
+    }
+  }
+  return clearance;
 }
 
 void Pins::revoke_all() {

@@ -1,8 +1,8 @@
 // A Pin keeps a revision of the store readable after its transaction has ended, for answers that are encoded while a
 // client reads them. Unlike a transaction, it holds no pages of the database and doesn't keep the store alive.
 //
-// A compaction above the pinned revision waits with its deletions, but only for a limited time; then it revokes the
-// pin. Closing the store revokes it, too.
+// A compaction above the pinned revision first saves the rest of the pin's answers to memory. If there isn't enough, it
+// waits with its deletions, but only for a limited time; then it revokes the pin. Closing the store revokes it, too.
 //
 // Thread-safe. TxnRead::pin() creates one. Pins tracks all pins of a store.
 #pragma once
@@ -15,6 +15,8 @@
 #include <vector>
 
 #include "base/mutex.h"
+#include "base/pieces.h"
+#include "limits/memory_budget.h"
 #include "mvcc/store.h"
 
 namespace holdfast::mvcc {
@@ -25,6 +27,9 @@ class Pin {
 
   // The oldest revision that may be read.
   Revision revision() const { return revision_; }
+
+  // Returns the same bytes as `answer`, in a form that a compaction can save. `answer` must read through this pin.
+  std::unique_ptr<Pieces> protect(std::unique_ptr<Pieces> answer);
 
   // Reads through a pin. It locks the pin, so it must be short-lived unless the pin's transaction is still open.
   class Reader {
@@ -65,12 +70,18 @@ class Pin {
 
  private:
   friend class Pins;
+  class Answer;
+  class ProtectedPieces;
+  // Saves up to `pieces_max` pieces of the answers that fit into `memory`, and returns their number.
+  int save(limits::MemoryBudget& memory, int pieces_max);
   void revoke();
+  bool is_revoked();
 
   const Revision revision_;
   std::atomic<env::Instant> last_read_;
   Mutex mutex_;
   StoreCore* core_ ABSL_GUARDED_BY(mutex_);  // null once revoked
+  std::vector<std::weak_ptr<Answer>> answers_ ABSL_GUARDED_BY(mutex_);
 };
 
 // The pins of a store. Thread-safe. Private to mvcc/.
@@ -78,12 +89,19 @@ class Pins {
  public:
   // Returns a pin for the parts of an answer to share.
   std::shared_ptr<Pin> add(StoreCore& core, Revision revision);
-  // For a compaction at `at` that has waited since `requested`: revokes the pins for which it waits no longer. Returns
-  // true if it may start to delete.
-  bool clear_below(Revision at, env::Instant requested, env::Instant now, const Thresholds& thresholds);
+  enum class Clearance : uint8_t {
+    clear,    // the compaction may start to delete
+    saving,   // it must call again, after other tasks
+    waiting,  // it must call again later
+  };
+  // For a compaction at `at` that has waited this long: saves some pieces of older answers, and revokes the pins for
+  // which it waits no longer.
+  Clearance clear_below(Revision at, env::Duration waited, env::Instant now, const StoreOptions& options);
   void revoke_all();
 
  private:
+  std::vector<std::shared_ptr<Pin>> below(Revision revision);  // shared with their answers
+
   Mutex mutex_;
   std::vector<std::weak_ptr<Pin>> pins_ ABSL_GUARDED_BY(mutex_);
   size_t prune_at_ ABSL_GUARDED_BY(mutex_) = 0;  // size of pins_ at which the expired ones are removed

@@ -34,6 +34,7 @@
 #include "base/types.h"
 #include "env/executor.h"
 #include "env/metrics.h"
+#include "limits/memory_budget.h"
 #include "limits/stop_token.h"
 #include "mvcc/key_value.h"
 
@@ -220,6 +221,9 @@ struct StoreOptions {
   int compaction_batch_limit = 1000;  // --compaction-batch-limit: records scanned between two sleeps
   env::Duration compaction_sleep_interval = std::chrono::milliseconds(10);  // --compaction-sleep-interval
   Thresholds thresholds = {};
+  // For large answers that a compaction saves (see Pin); null: none are saved. It must outlive the answers.
+  limits::MemoryBudget* answer_memory = nullptr;
+  limits::Limit compaction_delay_ms = limits::Limits().compaction_delay_ms;
 };
 
 struct StoreEnvironment {

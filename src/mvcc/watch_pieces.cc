@@ -102,7 +102,8 @@ void LargeWatchResponse::send(absl::FunctionRef<void(std::unique_ptr<Pieces>)> s
   for (const Fragment& fragment : fragments_) {
     auto message = std::make_unique<JoinedPieces>();
     message->append(&fragment == &fragments_.back() ? head_ : head_ + std::string(kMoreFragments));
-    message->append(std::make_unique<EventPieces>(selection_, fragment.first, fragment.bytes));
+    message->append(
+        selection_->pin->protect(std::make_unique<EventPieces>(selection_, fragment.first, fragment.bytes)));
     send(std::move(message));
   }
 }

@@ -18,6 +18,7 @@
 #include "env/metrics.h"
 #include "env/process.h"
 #include "limits/limit_table.h"
+#include "limits/memory_budget.h"
 
 namespace holdfast::startup {
 
@@ -79,7 +80,8 @@ struct MemberConfig {
   int64_t quota_backend_bytes = 0;  // 0: default, negative: off
   bool quota_like_etcd = false;     // count free pages; never clear the alarm NOSPACE
   limits::Limits limits;
-  env::Duration space_check_interval{};  // of server::SpaceMonitor; 0: never
+  limits::MemoryBudget* client_memory = nullptr;  // see mvcc::StoreOptions::answer_memory
+  env::Duration space_check_interval{};           // of server::SpaceMonitor; 0: never
   env::Duration backend_batch_interval = std::chrono::milliseconds(100);
   size_t backend_batch_limit = 10'000;
   // Defragment at startup if that frees at least this many bytes; 0: never.

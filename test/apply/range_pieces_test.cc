@@ -90,10 +90,14 @@ TEST(AnswersInPieces, EqualAnswersInMemory) {
   EXPECT_GT(in_pieces.answers_in_pieces, 80);
 }
 
-constexpr env::Duration kPinIdleMax = std::chrono::milliseconds(Thresholds().pin_idle_ms);
+constexpr env::Duration kDelayMax = std::chrono::milliseconds(limits::Limits().compaction_delay_ms.value);
+constexpr env::Duration kPinIdleMax = kDelayMax / 3;
 
 struct UnreadAnswer : testing::Test, mvcc::StoreWorld {
-  UnreadAnswer() {
+  // By default, there is no memory to save the answer.
+  explicit UnreadAnswer(uint64_t memory_bytes = 30 * kPieceBytesUsual)
+      : memory({.total = {memory_bytes}}, no_metrics, "client") {
+    options.answer_memory = &memory;
     open();
     for (int i = 0; i < 20; ++i) put("k" + std::to_string(i), std::string(kPieceBytesUsual, 'v'));
     mvcc::ReadTxn txn = store->read();
@@ -108,10 +112,38 @@ struct UnreadAnswer : testing::Test, mvcc::StoreWorld {
   void wait(env::Duration time) {
     for (int i = 0; i < 10; ++i) pass(time / 10);
   }
+  env::NullMetrics no_metrics;
+  limits::MemoryBudget memory;
   std::unique_ptr<Pieces> pairs;
   std::string read;
   bool compacted = false;
 };
+
+struct UnreadAnswerWithMemory : UnreadAnswer {
+  UnreadAnswerWithMemory() : UnreadAnswer(1 << 30) {}
+};
+
+TEST_F(UnreadAnswerWithMemory, IsSavedByACompaction) {
+  const std::string whole = *read_whole(*[&] {
+    mvcc::ReadTxn txn = store->read();
+    return std::move(select_pairs(txn, {.key = "k", .range_end = "l"}, 2, nullptr)->pairs);
+  }());
+  ASSERT_TRUE(pairs->read(read).ok());
+  delete_and_compact();
+  EXPECT_TRUE(compacted);
+  EXPECT_EQ(memory.held(), std::ssize(whole) - std::ssize(read));
+  wait(2 * kDelayMax);
+  EXPECT_TRUE(read + read_whole(*pairs).value_or("") == whole);
+  pairs.reset();
+  EXPECT_EQ(memory.held(), 0);
+}
+
+TEST_F(UnreadAnswerWithMemory, KeepsTheErrorThatOccurredWhileItWasSaved) {
+  lose_record({10, 0});
+  delete_and_compact();
+  EXPECT_TRUE(compacted);
+  EXPECT_EQ(read_whole(*pairs).status(), answer_has_changed());
+}
 
 TEST_F(UnreadAnswer, SurvivesACompaction) {
   delete_and_compact();
@@ -138,7 +170,7 @@ TEST_F(UnreadAnswer, DelaysACompactionOnlyForALimitedTime) {
   delete_and_compact();
   env::Duration waited{};
   for (; pairs->size() != 0 && pairs->read(read).ok(); waited += kPinIdleMax / 2) wait(kPinIdleMax / 2);
-  EXPECT_EQ(waited, std::chrono::milliseconds(Thresholds().compaction_delay_ms));
+  EXPECT_EQ(waited, kDelayMax);
   wait(std::chrono::seconds(5));
   EXPECT_TRUE(compacted);
 }

@@ -60,7 +60,7 @@ class Space(unittest.TestCase):
         self.shrinks(lambda: None)
 
     def test_space_returns_while_a_client_reads_slowly(self):
-        self.start(16 << 30)
+        self.start(16 << 30, "--limit-client-memory=100000000", "--limit-compaction-delay=30000")
         self.fill(KEYS)
         answer = self.open_answer("/v3/kv/range", '{"key":"AA==","range_end":"AA=="}')
         self.shrinks(lambda: answer.fp and answer.fp.read(20_000))
