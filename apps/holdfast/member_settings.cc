@@ -201,6 +201,7 @@ peer::TransportSettings transport_settings(const config::ServerConfig& config, c
   settings.read_timeout = config.raft_read_timeout;
   settings.write_timeout = config.raft_write_timeout;
   settings.snap_dir = member.snap_dir();
+  settings.received_snapshots = member.limits.received_snapshots;
   settings.local_address = dialling.local_address;
   net::TlsClientOptions& tls = settings.tls;
   tls.server_name = dialling.tls_name;

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "consensus/peers.h"
+#include "consensus/received_snapshots.h"
 #include "consensus/snapshot.h"
 #include "server/lease_requests.h"
 #include "sim/machine.h"

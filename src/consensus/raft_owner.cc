@@ -129,9 +129,10 @@ void RaftOwner::post_conf_change(const raft::ConfChange& change) {
   post({change.id, raft::EntryType::conf_change, SharedBytes(raft::encoded(change))});
 }
 
-void RaftOwner::post_message(raft::Message message) {
-  executor_.post([this, message = std::move(message)]() mutable {
+void RaftOwner::post_message(raft::Message message, Task stepped) {
+  executor_.post([this, message = std::move(message), stepped = std::move(stepped)]() mutable {
     node_.step_from_peer(std::move(message));
+    if (stepped) stepped();
     schedule_ready();
   });
 }

@@ -60,7 +60,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   // If `only_as_leader` is set, the proposal fails with not_leader unless this member leads when the proposal is
   // submitted.
   void post_proposal(uint64_t id, SharedBytes data, bool only_as_leader = false);
-  void post_message(raft::Message message);
+  void post_message(raft::Message message, Task stepped = {});
   // `taken` runs on the raft executor after raft has processed all messages, possibly inside the call.
   void post_messages(std::vector<raft::Message> messages, Task taken);
   void post_conf_change(const raft::ConfChange& change);

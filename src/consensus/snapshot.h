@@ -8,9 +8,8 @@
 //                needs (raft/leader.cc). RaftOwner passes it to SnapshotSender.
 //             2. SnapshotSender adds the member list and opens the current backend as a bbolt file.
 //             3. Peers::send_snapshot() posts the message and the file to the follower (peer/raft_transport.h).
-//   follower  4. The peer port writes the file to disk while it arrives, with SnapshotDownload (peer/raft_endpoints.h).
-//             5. Member::receive_snapshot() checks the file, gives it its final name and passes the message to
-//             raft.
+//   follower  4. The peer port writes the file to disk while it arrives, with SnapshotDownload (peer/snapshot_receiver.h).
+//             5. ReceivedSnapshots checks the file, gives it its final name and passes the message to raft.
 //             6. Raft replaces its log. LogWriter makes the snapshot's record durable and passes the snapshot to
 //                ApplyOwner.
 //             7. SnapshotInstaller converts the file to a new backend and switches the state machine to it.
@@ -118,28 +117,6 @@ class SnapshotPieces {
   env::Executor& background_;
   const std::shared_ptr<Work> work_;  // shared with the task that makes a piece
 };
-
-// SnapshotDownload stores a snapshot that another member sends, and place_received_database() checks the file and gives
-// it its final name. Both happen before raft receives the snapshot's message (etcd snapshotHandler.ServeHTTP). Use it
-// on one executor, which may block on the disk.
-struct SnapshotDownload {
-  std::string path;
-  std::unique_ptr<env::File> file;  // null before the first piece, and at the end
-  uint64_t size = 0;                // bytes written
-  absl::Status status;              // after an error, write() does nothing
-
-  void write(env::FileSystem& files, std::string_view piece);
-  // Syncs and closes the file. After an error, the file is deleted.
-  absl::Status complete(env::FileSystem& files);
-  // Closes and deletes the file.
-  void discard(env::FileSystem& files);
-};
-
-// Checks a received, synced file and renames it durably to {index:016x}.snap.db. If a file of that name exists, it is
-// kept (its content is the same) and the received one is deleted. Any thread. After an error, the received file is
-// deleted.
-absl::Status place_received_database(env::FileSystem& files, const std::string& snap_dir,
-                                     const std::string& received_path, Index index);
 
 // SnapshotSaver saves a raft snapshot to disk every --snapshot-count entries, so that the log before it can be deleted
 // (etcd snapshotIfNeeded; F-004, DIR-06, RAL-17). The snapshot only records that the backend durably holds everything

@@ -12,6 +12,7 @@
 // (lock held by another process), otherwise Unknown. The message contains the operation, the path and errno's text.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -56,6 +57,9 @@ enum class OpenMode : uint8_t {
 struct DiskSpace {
   uint64_t total_bytes = 0;
   uint64_t available_bytes = 0;  // to this process
+
+  // A disk with less available space than this counts as full: 64 MiB, or 5 % of a small one.
+  uint64_t low_bytes() const { return std::min<uint64_t>(64 << 20, total_bytes / 20); }
 };
 
 class FileSystem {

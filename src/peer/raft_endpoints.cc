@@ -8,7 +8,6 @@
 #include "http/http_replies.h"
 #include "membership/version.h"
 #include "peer/headers.h"
-#include "peer/snapshots.h"
 #include "raft/raftpb.h"
 
 namespace holdfast::peer {
@@ -86,7 +85,7 @@ std::unique_ptr<http::HttpBodySink> RaftEndpoints::receive(const http::HttpExcha
     if (snapshot) SnapshotReceiveSeries(world.metrics, "UNKNOWN_SNAPSHOT_SENDER").failures.increment();
     return std::make_unique<Nothing>();
   }
-  if (snapshot) return receive_snapshot(transport_, posted_, exchange);
+  if (snapshot) return snapshots_.receive(exchange);
   return std::make_unique<Post>(*this, exchange);
 }
 

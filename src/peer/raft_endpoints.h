@@ -7,7 +7,7 @@
 
 #include "http/http.h"
 #include "peer/raft_transport.h"
-#include "peer/snapshots.h"
+#include "peer/snapshot_receiver.h"
 #include "peer/stream_codec.h"
 
 namespace holdfast::peer {
@@ -36,6 +36,7 @@ class RaftEndpoints final : public http::HttpHandler {
 
   RaftTransport& transport_;
   BufferedBytesLimit posted_;
+  SnapshotReceiver snapshots_{transport_, posted_};
 };
 
 }  // namespace holdfast::peer

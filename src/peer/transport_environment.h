@@ -14,6 +14,7 @@
 #include "env/executor.h"
 #include "env/file_system.h"
 #include "env/metrics.h"
+#include "limits/limit_table.h"
 #include "net/io_thread.h"
 #include "net/tls.h"
 #include "peer/headers.h"
@@ -30,6 +31,7 @@ struct TransportSettings {
   net::TlsClientOptions tls;
   std::string local_address;  // source address of connections; empty: the system's choice
   std::string snap_dir;
+  limits::Limit received_snapshots = limits::Limits().received_snapshots;
 };
 
 // Dependencies of the transport's parts. Everything in it must outlive them.

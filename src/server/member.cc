@@ -7,8 +7,8 @@
 #include "base/errors.h"
 #include "consensus/consensus.h"
 #include "consensus/member_dependencies.h"
+#include "consensus/received_snapshots.h"
 #include "consensus/replicated_state.h"
-#include "consensus/snapshot.h"
 #include "membership/v2_store.h"
 #include "server/member_jobs.h"
 #include "server/member_services.h"
@@ -32,6 +32,7 @@ struct Member::Parts {
   consensus::MemberShared shared;
   consensus::ReplicatedState state;
   consensus::Consensus consensus;
+  std::unique_ptr<consensus::ReceivedSnapshots> received_snapshots;
   std::unique_ptr<MemberServices> services;
   std::unique_ptr<MemberJobs> jobs;
 };
@@ -52,6 +53,10 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const startup::MemberConfig
   auto parts = std::make_unique<Parts>(config, world, executors, links, std::move(origins->log));
   RETURN_IF_ERROR(parts->state.open(std::move(origins->engine)));
   RETURN_IF_ERROR(parts->consensus.open());
+  parts->received_snapshots = std::make_unique<consensus::ReceivedSnapshots>(
+      consensus::ReceivedSnapshots::Parts{*parts->consensus.raft, parts->shared.raft_state, executors.bulk,
+                                          world.files},
+      config.snap_dir());
   parts->services = std::make_unique<MemberServices>(parts->links, parts->dependencies, parts->shared, parts->state,
                                                      parts->consensus);
   parts->jobs = std::make_unique<MemberJobs>(parts->links, parts->dependencies, parts->shared, parts->state,
@@ -122,15 +127,11 @@ void Member::receive(std::vector<raft::Message> messages, Task taken) {
 }
 
 absl::Status Member::receive_snapshot(raft::Message message, const std::string& received_path) {
-  const consensus::MemberDependencies& dependencies = parts_->dependencies;
-  const Index index = message.snapshot ? message.snapshot->metadata.index : Index(0);
-  RETURN_IF_ERROR(consensus::place_received_database(dependencies.world.files, dependencies.config.snap_dir(),
-                                                     received_path, index));
-  if (membership::holds_v2_user_data(message.snapshot->data.view()))
-    dependencies.world.log.warn("keys of etcd's v2 API are not supported; those in a received snapshot are skipped",
-                                {{"from", message.from}, {"snapshot-index", index}});
-  parts_->consensus.raft->post_message(std::move(message));
-  return absl::OkStatus();
+  if (message.snapshot && membership::holds_v2_user_data(message.snapshot->data.view()))
+    parts_->dependencies.world.log.warn(
+        "keys of etcd's v2 API are not supported; those in a received snapshot are skipped",
+        {{"from", message.from}, {"snapshot-index", message.snapshot->metadata.index}});
+  return parts_->received_snapshots->receive(std::move(message), received_path);
 }
 
 bool Member::is_removed(MemberId id) const { return parts_->shared.view.cluster()->is_removed(id); }

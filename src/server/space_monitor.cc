@@ -18,10 +18,6 @@ namespace {
 constexpr double kFreePartAgain = 0.05;
 constexpr double kFreePartOfTinyQuota = 0.5;
 constexpr double kLargeRequestBytes = 2 << 20;
-// A disk with less space than this, or with less than 5 %, counts as full. The log and the database have reserved some
-// space of their own for deletes and compactions (wal::SegmentPreparer, backend::LmdbEngine).
-constexpr uint64_t kFreeBytesMin = 64 << 20;
-constexpr uint64_t kFreePartMin = 20;
 // How often to look whether the members of etcd are gone.
 constexpr env::Duration kAskInterval = std::chrono::seconds(5);
 
@@ -113,8 +109,9 @@ bool SpaceMonitor::is_disk_full() {
   for (const std::string& directory : options_.directories) {
     const absl::StatusOr<env::DiskSpace> space = parts_.files.disk_space(directory);
     if (!space.ok()) continue;
-    // Once full, a disk must have twice as much free space.
-    const uint64_t wanted = std::min(kFreeBytesMin, space->total_bytes / kFreePartMin) * (disk_was_full_ ? 2 : 1);
+    // Once full, a disk must have twice as much free space. The log and the database have reserved some space of their
+    // own for deletes and compactions (wal::SegmentPreparer, backend::LmdbEngine).
+    const uint64_t wanted = space->low_bytes() * (disk_was_full_ ? 2 : 1);
     if (space->available_bytes >= wanted) continue;
     if (!full && !disk_was_full_)
       parts_.log.error("the disk is nearly full", {{"path", directory}, {"available-bytes", space->available_bytes}});

@@ -1,5 +1,5 @@
 #include "absl/status/status.h"
-#include "consensus/snapshot.h"
+#include "consensus/received_snapshots.h"
 #include "gtest/gtest.h"
 #include "sim/sim_disk.h"
 #include "test/backend/bbolt_fixture.h"

@@ -3,6 +3,7 @@ import base64
 import contextlib
 import http.client
 import json
+import pathlib
 import re
 import socket
 import unittest
@@ -170,6 +171,52 @@ class Limits(unittest.TestCase):
         self.assertEqual(self.post_to_raft(b"\x08\x02" + field(7, b"") * 10_000_000), 400)
         self.assertEqual(self.post_to_raft(field(9, field(2, field(1, field(1, b"\1" * 20_000_000))))), 400)
         self.assert_peak_below(300)
+
+    def begin_snapshot(self, index, size, source="127.0.0.2"):
+        """Sends the head of a snapshot of an old term, whose database has this size."""
+        header = self.client.Status().header
+        metadata = field(1, b"\x08\x07") + b"\x10" + varint(index) + b"\x18\x01"
+        message = b"\x08\x07\x10" + varint(header.member_id) + b"\x18\x07\x20\x01" + field(9, field(2, metadata))
+        s = self.connect(self.server.peer_port, source)
+        s.sendall(f"POST /raft/snapshot HTTP/1.1\r\nHost: x\r\nX-Server-Version: 3.7.4\r\nX-Etcd-Cluster-ID: {header.cluster_id:x}\r\n"
+                  f"Content-Length: {8 + len(message) + size}\r\n\r\n".encode() + len(message).to_bytes(8, "big") + message)
+        return s
+
+    def wait_for_snapshot_files(self, *sizes):
+        def found():
+            with contextlib.suppress(FileNotFoundError):
+                return sorted(path.stat().st_size for path in pathlib.Path(self.server.folder, "data", "member", "snap").iterdir()
+                              if path.name.startswith("tmp") or path.name.endswith(".snap.db"))
+        harness_wait(lambda: found() == list(sizes), 20, lambda: f"{found()}\n{self.server.log()}")
+
+    def test_the_host_with_most_bytes_of_snapshots_loses_them(self):
+        small = self.begin_snapshot(100, 1 << 30, "127.0.0.3")
+        small.sendall(bytes(MEGABYTE))
+        large = self.begin_snapshot(101, 1 << 30)
+        large.sendall(bytes(8 * MEGABYTE))
+        self.wait_for_snapshot_files(MEGABYTE, 8 * MEGABYTE)
+        small.sendall(bytes(MEGABYTE))
+        self.assertIn(b" 500 ", large.recv(1000))
+        self.wait_for_snapshot_files(2 * MEGABYTE)
+        with contextlib.suppress(ConnectionError):
+            small.sendall(bytes(20 * MEGABYTE))
+        self.wait_for_snapshot_files()
+        self.assertEqual(self.actions("received-snapshots"), 2)
+
+    def test_few_snapshots_arrive_at_once(self):
+        for index in range(100, 120):
+            self.begin_snapshot(index, 1 << 30).sendall(b"x")
+        self.wait_for_snapshot_files(*[1] * 16)
+
+    def test_snapshots_that_raft_ignores_are_deleted(self):
+        backup = pathlib.Path(self.server.folder, "backup")
+        self.server.etcdctl("snapshot", "save", str(backup))
+        database = backup.read_bytes()[:-32]  # without the digest
+        for index in 1, 100, 100, 101:
+            s = self.begin_snapshot(index, len(database))
+            s.sendall(database)
+            self.assertIn(b" 204 ", s.recv(1000))
+        self.wait_for_snapshot_files()
 
     def test_forged_raft_messages(self):
         vote_without_term, heartbeat = b"\x08\x05\x28\x7f", b"\x08\x08"

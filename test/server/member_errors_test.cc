@@ -1,5 +1,6 @@
 // Tests a complete member with an error in each operation of its disk and its backend in turn. It must refuse to start,
 // end its process or carry on, and a start with a healthy disk must find everything that it has acknowledged.
+#include "consensus/received_snapshots.h"
 #include "gmock/gmock.h"
 #include "membership/initial_cluster.h"
 #include "raft_internal.pb.h"

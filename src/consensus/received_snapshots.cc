@@ -1,0 +1,114 @@
+#include "consensus/received_snapshots.h"
+
+#include <vector>
+
+#include "apply/database_check.h"
+#include "backend/bbolt_reader.h"
+#include "base/errors.h"
+#include "base/mark.h"
+#include "consensus/published_raft_state.h"
+#include "consensus/raft_owner.h"
+#include "wal/snap_file.h"
+
+namespace holdfast::consensus {
+
+void SnapshotDownload::write(env::FileSystem& files, std::string_view piece) {
+  if (!status.ok()) return;
+  if (file == nullptr) {
+    auto opened = files.open(path, env::OpenMode::create);
+    status = opened.status();
+    if (!status.ok()) return;
+    file = *std::move(opened);
+  }
+  constexpr uint64_t kCheckBytes = 1 << 20;
+  constexpr uint64_t kReserves = 3;  // more than server::SpaceMonitor wants
+  if (!piece.empty() && (size == 0 || size / kCheckBytes != (size + piece.size()) / kCheckBytes)) {
+    const absl::StatusOr<env::DiskSpace> space = files.disk_space(path);
+    if (space.ok() && space->available_bytes < kReserves * space->low_bytes()) {
+      status = make_status(absl::StatusCode::kResourceExhausted, "the disk is nearly full");
+      return;
+    }
+  }
+  status = env::write_gradually(*file, size, piece);
+  size += piece.size();
+}
+
+absl::Status SnapshotDownload::complete(env::FileSystem& files) {
+  write(files, {});
+  if (status.ok()) status = file->sync();
+  file.reset();
+  if (!status.ok()) (void)files.remove(path);
+  return status;
+}
+
+void SnapshotDownload::discard(env::FileSystem& files) {
+  file.reset();
+  (void)files.remove(path);
+}
+
+namespace {
+
+absl::Status place(env::FileSystem& files, const std::string& snap_dir, const std::string& received_path, Index index) {
+  if (index == Index(0)) return make_status(absl::StatusCode::kInvalidArgument, "received a snapshot without an index");
+  // The transfer has no digest, so check the file here: raft must only receive a snapshot that can be installed.
+  {
+    auto file = files.open(received_path, env::OpenMode::read);
+    if (!file.ok()) return file.status();
+    auto database = backend::BboltFile::open(*std::move(file), received_path);
+    if (!database.ok()) return database.status();
+    RETURN_IF_ERROR(apply::check_database(**database));
+  }
+  const std::string target = snap_dir + "/" + wal::database_file_name(index);
+  auto present = files.exists(target);
+  if (!present.ok()) return present.status();
+  // Sync in both cases, because the name must be durable before raft receives the snapshot: an earlier attempt may have
+  // ended between the rename and the sync.
+  absl::Status named = *present ? files.remove(received_path) : files.rename(received_path, target);
+  return named.ok() ? files.sync_directory(snap_dir) : named;
+}
+
+}  // namespace
+
+absl::Status place_received_database(env::FileSystem& files, const std::string& snap_dir,
+                                     const std::string& received_path, Index index) {
+  absl::Status placed = place(files, snap_dir, received_path, index);
+  if (!placed.ok()) (void)files.remove(received_path);
+  return placed;
+}
+
+absl::Status ReceivedSnapshots::receive(raft::Message message, const std::string& received_path) {
+  const Index index = message.snapshot ? message.snapshot->metadata.index : Index(0);
+  {
+    const MutexLock lock(mutex_);
+    ++files_[index].receptions;
+  }
+  if (absl::Status status = place_received_database(parts_.files, snap_dir_, received_path, index); !status.ok()) {
+    end_reception(index, std::nullopt);
+    return status;
+  }
+  parts_.raft.post_message(std::move(message), [this, index] {
+    parts_.bulk.post([this, index, needed = is_needed(index)] { end_reception(index, needed); });
+  });
+  return absl::OkStatus();
+}
+
+// True if raft has replaced its log by a snapshot that isn't installed yet. Must run on the raft executor.
+bool ReceivedSnapshots::is_needed(Index index) const {
+  return parts_.raft.node().raft().log().first_index() > index && parts_.raft_state.applied() < index;
+}
+
+// Snapshots of the same index share their file, so the last of them decides.
+void ReceivedSnapshots::end_reception(Index index, std::optional<bool> needed) {
+  const MutexLock lock(mutex_);
+  File& file = files_.at(index);
+  file.needed = needed.value_or(file.needed);
+  if (--file.receptions != 0) return;
+  if (!file.needed) {
+    mark<"consensus.ignored_snapshot_deleted">();
+    (void)parts_.files.remove(snap_dir_ + "/" +
+                              wal::database_file_name(index));  // the next installation does otherwise
+  }
+  files_.erase(index);
+}
+
+}  // namespace holdfast::consensus
