@@ -45,7 +45,7 @@ absl::Status PeerSide::serve(server::Member& member) {
   peer::add_lease_endpoints(endpoints_, member.leases());
   endpoints_.add(peer::kPromotePath,
                  peer::promote_endpoint(
-                     transport_.world().self, member.cluster_services().membership,
+                     transport_.environment().self, member.cluster_services().membership,
                      [&users = member.authenticator()](std::string_view token) {
                        return users.identify(
                            {.token = token.empty() ? std::nullopt : std::optional(token), .common_name = std::nullopt});

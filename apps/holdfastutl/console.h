@@ -53,7 +53,7 @@ struct Console {
   env::NullMetrics metrics;
   env::NoFaults faults;
   env::Duration lock_timeout = std::chrono::seconds(10);  // for a member to stop; 0: no limit (UTL-01)
-  wal::WalEnvironment wal_world() { return {files, clock, log, metrics, faults}; }
+  wal::WalEnvironment wal_environment() { return {files, clock, log, metrics, faults}; }
 };
 
 }  // namespace holdfast::utl

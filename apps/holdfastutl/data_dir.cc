@@ -160,7 +160,7 @@ absl::StatusOr<membership::RaftCluster> read_members(backend::Engine::Reader& st
 // may not know.
 absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine::Reader& state,
                            raft::SnapshotMetadata at) {
-  auto opened = wal::Wal::open_newest(console.wal_world(), {}, dir.wal());
+  auto opened = wal::Wal::open_newest(console.wal_environment(), {}, dir.wal());
   if (!opened.ok()) return opened.status();
   auto metadata = wal::decode_metadata(opened->contents.metadata);
   if (!metadata.ok()) return metadata.status();
@@ -169,7 +169,7 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
   if (at.index <= opened->from.index) return opened->wal->close();
   at.conf_state = cluster->conf_state();
   raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(*cluster)), at};
-  wal::Snapshotter snapshotter(console.wal_world(), dir.snap());
+  wal::Snapshotter snapshotter(console.wal_environment(), dir.snap());
   RETURN_IF_ERROR(snapshotter.save_snap(snapshot));
   RETURN_IF_ERROR(opened->wal->save_snapshot({at.index, at.term, at.conf_state}));
   // A snapshot is valid only up to the log's commit index. All applied entries are committed.
@@ -330,7 +330,7 @@ absl::Status check(Console& console, const DataDir& dir) {
   const auto open_engine = [&](const std::string& path) {
     return backend::open_lmdb_engine({.path = path}, console.files, console.process, console.log);
   };
-  const auto found = startup::check_data_directory(console.wal_world(), config, open_engine);
+  const auto found = startup::check_data_directory(console.wal_environment(), config, open_engine);
   if (!found.ok()) return found.status();
   fmt::print("{} is a data directory of {}.\n", dir.path, found->is_etcd ? "etcd" : "Holdfast");
   if (found->log.ok())

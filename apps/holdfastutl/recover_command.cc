@@ -54,7 +54,7 @@ bool survives_reading(Console& console, const startup::MemberConfig& paths) {
   if (child == 0) {
     const rlimit no_core_dump{};
     setrlimit(RLIMIT_CORE, &no_core_dump);
-    recovery::examine(console.wal_world(), paths, lmdb_opener(console)).IgnoreError();
+    recovery::examine(console.wal_environment(), paths, lmdb_opener(console)).IgnoreError();
     _exit(0);
   }
   int status = 0;
@@ -82,7 +82,7 @@ std::vector<recovery::Survivor> examine_all(Console& console, const cli::Argumen
   std::vector<recovery::Survivor> survivors;
   for (size_t i = 0; i < directories.size(); ++i) {
     const startup::MemberConfig paths{.data_dir = directories[i], .wal_dir = wal_dirs.empty() ? "" : wal_dirs[i]};
-    survivors.push_back(value_of(recovery::examine(console.wal_world(), paths,
+    survivors.push_back(value_of(recovery::examine(console.wal_environment(), paths,
                                                    survives_reading(console, paths) ? lmdb_opener(console) : refuse)));
     print_survivor(survivors.back());
   }
@@ -164,8 +164,8 @@ void check_arguments(Console& console, const RecoverOptions& options, const cli:
 
 void finish_recovery(Console& console, const startup::MemberConfig& config, Revision revision,
                      const std::string& data_dir) {
-  expect(recovery::create_cluster(console.wal_world(), config, *value_of(lmdb_opener(console)(config.backend_path())),
-                                  revision));
+  expect(recovery::create_cluster(console.wal_environment(), config,
+                                  *value_of(lmdb_opener(console)(config.backend_path())), revision));
   expect(console.files.rename(config.member_dir(), data_dir + "/member"));
   expect(console.files.sync_directory(data_dir));
   fmt::print(
@@ -191,7 +191,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   expect(console.files.remove_all(config.data_dir));
   expect(console.files.create_directories(config.snap_dir()));
   const recovery::Salvage salvage = value_of(
-      recovery::salvage(console.wal_world(), console.process, lmdb_opener(console), plan, config.backend_path()));
+      recovery::salvage(console.wal_environment(), console.process, lmdb_opener(console), plan, config.backend_path()));
   print_kept_and_lost(plan, salvage);
   print_advice(survivors, salvage);
   if (options.dry_run) return;

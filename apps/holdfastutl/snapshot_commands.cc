@@ -303,7 +303,7 @@ absl::Status write_member(Console& console, const startup::MemberConfig& config,
   if (!engine.ok()) return engine.status();
   RETURN_IF_ERROR(backend::import_bbolt(**source, **engine));
   const auto bump = static_cast<int64_t>(options.bump_revision);
-  return recovery::create_cluster(console.wal_world(), config, **engine,
+  return recovery::create_cluster(console.wal_environment(), config, **engine,
                                   bump > 0 ? last_stored_revision(**engine) + bump : Revision(0));
 }
 

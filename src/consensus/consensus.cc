@@ -55,7 +55,8 @@ absl::Status Consensus::open() {
   RETURN_IF_ERROR(open_raft());
   open_apply();
   if (dependencies_.config.time_proposals) {
-    proposal_timer = std::make_unique<ProposalTimer>(dependencies_.world.clock, *writer_, *apply, *state_.machine);
+    proposal_timer =
+        std::make_unique<ProposalTimer>(dependencies_.environment.clock, *writer_, *apply, *state_.machine);
     apply->add_listener(*proposal_timer);
     raft->connect(*proposal_timer, *proposal_timer, *snapshot_sender, *reads);
   } else {
@@ -67,50 +68,50 @@ absl::Status Consensus::open() {
       ProposalTimeouts::Options{dependencies_.config.election_timeout(), dependencies_.log.member,
                                 [this] { return state_.machine->cluster()->voters(); }});
   exit_election = std::make_unique<ElectionAfterLeaderExit>(
-      ElectionAfterLeaderExit::Parts{*raft, dependencies_.world.log, dependencies_.log.member},
+      ElectionAfterLeaderExit::Parts{*raft, dependencies_.environment.log, dependencies_.log.member},
       ElectionAfterLeaderExit::Options{dependencies_.config.election_ticks, dependencies_.config.pre_vote});
   return absl::OkStatus();
 }
 
 absl::Status Consensus::open_raft() {
-  const auto& [config, world, executors, peers, log] = dependencies_;
+  const auto& [config, environment, executors, peers, log] = dependencies_;
   const auto cluster = state_.machine->cluster();
   // Founders are voters before their entries are applied, so that the first election needn't wait for that.
   const raft::ConfState conf_state =
       cluster->is_established() ? cluster->conf_state() : raft::ConfState{.voters = log.founders};
   const Index applied_before = state_.machine->consistent_index();
   if (config.force_new_cluster && log.reopened)
-    RETURN_IF_ERROR(startup::force_new_cluster(dependencies_.log, world.log, conf_state, applied_before));
+    RETURN_IF_ERROR(startup::force_new_cluster(dependencies_.log, environment.log, conf_state, applied_before));
   auto made = startup::make_raft_storage(dependencies_.log, conf_state, applied_before, config.backend_path());
   if (!made.ok()) return made.status();
   storage_ = *std::move(made);
   raft = std::make_unique<RaftOwner>(
-      RaftOwner::Parts{executors.raft, executors.log, *storage_, shared_.raft_log, world.log, world.metrics,
+      RaftOwner::Parts{executors.raft, executors.log, *storage_, shared_.raft_log, environment.log, environment.metrics,
                        shared_.raft_state, shared_.waits, shared_.ids, peers},
-      owner_options(config, raft_config(config, log, world.random.next())));
-  reads = std::make_unique<ReadIndex>(executors.raft, shared_.ids, shared_.raft_state, *raft, world.log, world.metrics,
-                                      ReadIndex::Options{config.request_timeout()});
+      owner_options(config, raft_config(config, log, environment.random.next())));
+  reads = std::make_unique<ReadIndex>(executors.raft, shared_.ids, shared_.raft_state, *raft, environment.log,
+                                      environment.metrics, ReadIndex::Options{config.request_timeout()});
   return absl::OkStatus();
 }
 
 void Consensus::open_apply() {
-  const auto& [config, world, executors, peers, log] = dependencies_;
+  const auto& [config, environment, executors, peers, log] = dependencies_;
   snapshot_installer_ = std::make_unique<SnapshotInstaller>(
-      SnapshotInstaller::Parts{executors.apply, executors.bulk, world.files, world.process, world.log, world.metrics,
-                               state_, config.thresholds},
+      SnapshotInstaller::Parts{executors.apply, executors.bulk, environment.files, environment.process, environment.log,
+                               environment.metrics, state_, config.thresholds},
       config.snap_dir(), config.backend_path());
   apply = std::make_unique<ApplyOwner>(
       ApplyOwner::Parts{executors.apply, *state_.machine, *snapshot_installer_, *raft, *reads, shared_.waits,
-                        shared_.raft_state, peers, world.log, world.metrics, config.thresholds},
+                        shared_.raft_state, peers, environment.log, environment.metrics, config.thresholds},
       log.member, log.snapshot.index);
   writer_ = std::make_unique<LogWriter>(LogWriter::Parts{executors.log, executors.bulk, *log.wal, snapshotter_, *raft,
-                                                         *apply, peers, world.process, world.log},
+                                                         *apply, peers, environment.process, environment.log},
                                         log.member);
   // Entries may be applied before they are in the log, but the backend on disk must never be ahead of it.
   if (!mutant("server.backend_commits_before_the_log"))
     state_.set_commit_barrier([this](Task commit) { writer_->after_appends(std::move(commit)); });
   snapshots_ = std::make_unique<SnapshotSaver>(
-      executors.apply, *state_.machine, *writer_, world.log, log.snapshot.index,
+      executors.apply, *state_.machine, *writer_, environment.log, log.snapshot.index,
       SnapshotSaver::Options{config.snapshot_count, config.thresholds.snapshot_log_bytes, log.member});
   state_.on_cluster_version_lowered([this] { snapshots_->force(); });
   apply->add_listener(*state_.watch_publisher);
@@ -118,7 +119,7 @@ void Consensus::open_apply() {
   applied = std::make_unique<AppliedWaits>(executors.apply, shared_.raft_state);
   apply->add_listener(*applied);
   snapshot_sender = std::make_unique<SnapshotSender>(
-      SnapshotSender::Parts{executors.apply, *state_.machine, shared_.backend_snapshots, *raft, peers, world.log,
+      SnapshotSender::Parts{executors.apply, *state_.machine, shared_.backend_snapshots, *raft, peers, environment.log,
                             Index(config.snapshot_catchup_entries)});
 }
 

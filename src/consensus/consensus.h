@@ -55,7 +55,7 @@ class Consensus {
       : dependencies_(dependencies),
         shared_(shared),
         state_(state),
-        snapshotter_(dependencies.wal_world(), dependencies.config.snap_dir()) {}
+        snapshotter_(dependencies.wal_environment(), dependencies.config.snap_dir()) {}
 
   // Must be called before start(). Removes the leftovers of a crash, and restores raft from the log and the applied
   // state.

@@ -47,10 +47,12 @@ class RaftLog : public raft::TextLogger {
 };
 
 struct MemberDependencies {
-  wal::WalEnvironment wal_world() const { return {world.files, world.clock, world.log, world.metrics, world.faults}; }
+  wal::WalEnvironment wal_environment() const {
+    return {environment.files, environment.clock, environment.log, environment.metrics, environment.faults};
+  }
 
   const startup::MemberConfig config;
-  const startup::Environment world;
+  const startup::Environment environment;
   const Executors executors;
   Peers& peers;
   startup::StoredLog log;
@@ -59,12 +61,12 @@ struct MemberDependencies {
 // State that the components share. Each field is thread-safe as its own header describes.
 struct MemberShared {
   explicit MemberShared(const MemberDependencies& dependencies)
-      : request_metrics(dependencies.world.metrics),
-        waits(dependencies.world.clock, request_metrics),
-        ids(dependencies.log.member, dependencies.world.clock.unix_nanoseconds()),
-        raft_log(dependencies.world.log),
+      : request_metrics(dependencies.environment.metrics),
+        waits(dependencies.environment.clock, request_metrics),
+        ids(dependencies.log.member, dependencies.environment.clock.unix_nanoseconds()),
+        raft_log(dependencies.environment.log),
         view(dependencies.log.member, dependencies.log.cluster, raft_state),
-        backend_snapshots(dependencies.executors.bulk, dependencies.world.metrics),
+        backend_snapshots(dependencies.executors.bulk, dependencies.environment.metrics),
         operations(dependencies.executors.apply, dependencies.executors.bulk, view, backend_snapshots) {}
 
   PublishedRaftState raft_state;

@@ -36,10 +36,11 @@ std::string head_of_tokens(const auth::AuthStore& users) {
 }
 
 absl::StatusOr<std::unique_ptr<auth::TokenProvider>> make_tokens(const startup::MemberConfig& config,
-                                                                 const startup::Environment& world) {
-  if (config.auth_token_type == "jwt") return auth::JsonWebTokens::create(config.jwt, world.clock);
+                                                                 const startup::Environment& environment) {
+  if (config.auth_token_type == "jwt") return auth::JsonWebTokens::create(config.jwt, environment.clock);
   if (config.auth_token_type.empty()) return std::make_unique<auth::NoTokens>();
-  return std::make_unique<auth::SimpleTokens>(world.clock, world.secrets, config.auth_token_ttl, world.metrics);
+  return std::make_unique<auth::SimpleTokens>(environment.clock, environment.secrets, config.auth_token_ttl,
+                                              environment.metrics);
 }
 
 }  // namespace
@@ -52,12 +53,13 @@ std::shared_ptr<backend::Backend> ReplicatedState::make_backend(std::unique_ptr<
           dependencies_.config.quota_like_etcd ? backend::QuotaSize::allocated : backend::QuotaSize::in_use,
           dependencies_.config.thresholds},
       backend::BackendEnvironment{dependencies_.executors.apply, dependencies_.executors.backend,
-                                  dependencies_.world.process, dependencies_.world.metrics, dependencies_.world.log});
+                                  dependencies_.environment.process, dependencies_.environment.metrics,
+                                  dependencies_.environment.log});
 }
 
 absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
-  const startup::Environment& world = dependencies_.world;
-  auto provider = make_tokens(dependencies_.config, world);
+  const startup::Environment& environment = dependencies_.environment;
+  auto provider = make_tokens(dependencies_.config, environment);
   if (!provider.ok()) return provider.status();
   tokens = *std::move(provider);
   const std::string saved_tokens = take_saved_tokens();
@@ -66,8 +68,8 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
   auto opened = apply::StateMachine::open(
       *backend, membership::RaftCluster::provisional(dependencies_.log.cluster, dependencies_.log.known_members),
       machine_options(dependencies_.config, dependencies_.log.member),
-      {dependencies_.executors.apply, dependencies_.executors.bulk, world.process, world.metrics, world.log, auth,
-       *tokens});
+      {dependencies_.executors.apply, dependencies_.executors.bulk, environment.process, environment.metrics,
+       environment.log, auth, *tokens});
   if (!opened.ok()) return opened.status();
   machine = *std::move(opened);
   // At another auth revision, passwords may have changed: by a snapshot, or before a power cut brought the file back.
@@ -75,8 +77,8 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
     tokens->restore(std::string_view(saved_tokens).substr(head.size()));
   use_backend(backend);
   storage_version_ =
-      std::make_unique<StorageVersion>(*machine, shared_.view, world.log, [this] { version_lowered_(); });
-  watch_feed = std::make_shared<mvcc::WatchFeed>(machine->store(), world.metrics);  // shared with the hubs
+      std::make_unique<StorageVersion>(*machine, shared_.view, environment.log, [this] { version_lowered_(); });
+  watch_feed = std::make_shared<mvcc::WatchFeed>(machine->store(), environment.metrics);  // shared with the hubs
   watch_publisher = std::make_unique<WatchPublisher>(watch_feed);
   observers_.add(*storage_version_);
   observers_.add(*watch_publisher);
@@ -87,7 +89,7 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
 void ReplicatedState::save_tokens() const {
   const std::string tokens_now = tokens->save();
   if (tokens_now.empty()) return;
-  env::FileSystem& files = dependencies_.world.files;
+  env::FileSystem& files = dependencies_.environment.files;
   const std::string path = dependencies_.config.tokens_path();
   absl::Status status = files.remove_all(path);
   if (status.ok()) {
@@ -95,14 +97,14 @@ void ReplicatedState::save_tokens() const {
     status = file.ok() ? (*file)->write_at(0, head_of_tokens(auth) + tokens_now) : file.status();
   }
   if (!status.ok())
-    dependencies_.world.log.warn("users must log in again: their tokens could not be saved",
-                                 {{"path", path}, {"error", message(status)}});
+    dependencies_.environment.log.warn("users must log in again: their tokens could not be saved",
+                                       {{"path", path}, {"error", message(status)}});
 }
 
 // The file is deleted, because it is valid only for the start after the one stop that wrote it.
 std::string ReplicatedState::take_saved_tokens() {
   constexpr uint64_t kBytesMax = 1 << 30;
-  env::FileSystem& files = dependencies_.world.files;
+  env::FileSystem& files = dependencies_.environment.files;
   const std::string path = dependencies_.config.tokens_path();
   auto saved = env::read_file(files, path, kBytesMax);
   files.remove_all(path).IgnoreError();

@@ -24,21 +24,21 @@ struct Pipeline::Lane {
   bool is_snapshot = false;
 };
 
-Pipeline::Pipeline(const TransportEnvironment& world, MemberId remote, UrlPicker& picker, PeerStatus& status,
+Pipeline::Pipeline(const TransportEnvironment& environment, MemberId remote, UrlPicker& picker, PeerStatus& status,
                    PeerSeries& series)
-    : world_(world), remote_(remote), picker_(picker), status_(status), series_(series) {
+    : environment_(environment), remote_(remote), picker_(picker), status_(status), series_(series) {
   for (auto& lane : lanes_) lane = std::make_shared<Lane>(Lane{.pipeline = this});
-  world_.log.info("started HTTP pipelining with remote peer",
-                  {{"local-member-id", world_.self.member}, {"remote-peer-id", remote_}});
+  environment_.log.info("started HTTP pipelining with remote peer",
+                        {{"local-member-id", environment_.self.member}, {"remote-peer-id", remote_}});
 }
 
 Pipeline::~Pipeline() {
   for (auto& lane : lanes_) {
     lane->pipeline = nullptr;
-    dispose(world_.thread, std::move(lane->client));
+    dispose(environment_.thread, std::move(lane->client));
   }
-  world_.log.info("stopped HTTP pipelining with remote peer",
-                  {{"local-member-id", world_.self.member}, {"remote-peer-id", remote_}});
+  environment_.log.info("stopped HTTP pipelining with remote peer",
+                        {{"local-member-id", environment_.self.member}, {"remote-peer-id", remote_}});
 }
 
 bool Pipeline::send(raft::Message& message) {
@@ -60,7 +60,7 @@ void Pipeline::start(const std::shared_ptr<Lane>& lane) {
   lane->is_snapshot = message.type == raft::MessageType::snap;
   const auto address = picker_.pick();
   if (!address) {
-    world_.thread.post([lane] {
+    environment_.thread.post([lane] {
       if (lane->pipeline)
         lane->pipeline->finish(
             lane, make_status(absl::StatusCode::kUnavailable, "the member has no URL that can be dialled"), {});
@@ -68,19 +68,20 @@ void Pipeline::start(const std::shared_ptr<Lane>& lane) {
     return;
   }
   if (!lane->client || lane->address != *address) {
-    dispose(world_.thread, std::move(lane->client));
-    lane->client = make_client(world_.thread, world_.settings, *address);
+    dispose(environment_.thread, std::move(lane->client));
+    lane->client = make_client(environment_.thread, environment_.settings, *address);
     lane->address = *address;
   }
   http::HttpClientRequest request;
   request.method = "POST";
   request.target = "/raft";
-  request.fields = introduction(world_.self);
+  request.fields = introduction(environment_.self);
   request.fields.emplace_back("Content-Type", "application/protobuf");
   request.body = raft::encoded(message);
   lane->bytes = request.body.size();
   // etcd limits each read and write instead of the whole request.
-  request.timeout = world_.settings.dial_timeout + world_.settings.write_timeout + world_.settings.read_timeout;
+  request.timeout =
+      environment_.settings.dial_timeout + environment_.settings.write_timeout + environment_.settings.read_timeout;
   lane->client->send(std::move(request), [lane](const absl::Status& status, const http::HttpResponse& response) {
     if (lane->pipeline) lane->pipeline->finish(lane, status, response);
   });
@@ -89,24 +90,24 @@ void Pipeline::start(const std::shared_ptr<Lane>& lane) {
 void Pipeline::finish(const std::shared_ptr<Lane>& lane, const absl::Status& status,
                       const http::HttpResponse& response) {
   const absl::Status outcome =
-      status.ok() ? check_post_response(world_, remote_, response, lane->address.url + "/raft") : status;
+      status.ok() ? check_post_response(environment_, remote_, response, lane->address.url + "/raft") : status;
   lane->busy = false;
   if (outcome.ok()) {
     status_.activate();
     series_.sent_bytes.add(static_cast<double>(lane->bytes));
-    if (lane->is_snapshot) world_.member.report_snapshot(remote_, raft::SnapshotStatus::finished);
+    if (lane->is_snapshot) environment_.member.report_snapshot(remote_, raft::SnapshotStatus::finished);
   } else {
     picker_.unreachable(lane->address);
     status_.deactivate(kSource, "write", message(outcome));
     series_.sent_failures.increment();
-    world_.member.report_unreachable(remote_);
-    if (lane->is_snapshot) world_.member.report_snapshot(remote_, raft::SnapshotStatus::failed);
+    environment_.member.report_unreachable(remote_);
+    if (lane->is_snapshot) environment_.member.report_snapshot(remote_, raft::SnapshotStatus::failed);
   }
   start(lane);
 }
 
-absl::Status check_post_response(const TransportEnvironment& world, MemberId remote, const http::HttpResponse& response,
-                                 const std::string& url) {
+absl::Status check_post_response(const TransportEnvironment& environment, MemberId remote,
+                                 const http::HttpResponse& response, const std::string& url) {
   const auto failed = [](std::string_view text) { return make_status(absl::StatusCode::kUnavailable, text); };
   switch (response.status) {
     case 204:
@@ -114,14 +115,14 @@ absl::Status check_post_response(const TransportEnvironment& world, MemberId rem
     case 412: {
       const std::string_view body = without_newline(response.body);
       if (body == kIncompatibleVersion) {
-        world.log.error("request sent was ignored by peer", {{"remote-peer-id", remote}});
+        environment.log.error("request sent was ignored by peer", {{"remote-peer-id", remote}});
         return failed(body);
       }
       if (body == kClusterIdMismatch) {
-        world.log.error("request sent was ignored due to cluster ID mismatch",
-                        {{"remote-peer-id", remote},
-                         {"remote-peer-cluster-id", response.field("X-Etcd-Cluster-Id").value_or("")},
-                         {"local-member-cluster-id", world.self.cluster}});
+        environment.log.error("request sent was ignored due to cluster ID mismatch",
+                              {{"remote-peer-id", remote},
+                               {"remote-peer-cluster-id", response.field("X-Etcd-Cluster-Id").value_or("")},
+                               {"local-member-cluster-id", environment.self.cluster}});
         return failed(body);
       }
       return failed(fmt::format("unhandled error \"{}\" when precondition failed", response.body));
@@ -131,30 +132,30 @@ absl::Status check_post_response(const TransportEnvironment& world, MemberId rem
   }
 }
 
-Peer::Peer(const TransportEnvironment& world, MemberId id, const std::vector<std::string>& urls, PeerSeries& series,
-           PeerStatus& status)
-    : world_(world),
+Peer::Peer(const TransportEnvironment& environment, MemberId id, const std::vector<std::string>& urls,
+           PeerSeries& series, PeerStatus& status)
+    : environment_(environment),
       id_(id),
       series_(series),
       status_(status),
       picker_(urls),
-      inbox_(world, id, series),
-      msgapp_writer_(world, id, StreamType::msgapp, status, series),
-      message_writer_(world, id, StreamType::message, status, series),
-      pipeline_(world, id, picker_, status, series),
-      snapshots_(world, id, picker_, status, series),
-      msgapp_reader_(world, id, StreamType::msgapp, {picker_, status_, series_, inbox_}),
-      message_reader_(world, id, StreamType::message, {picker_, status_, series_, inbox_}) {
+      inbox_(environment, id, series),
+      msgapp_writer_(environment, id, StreamType::msgapp, status, series),
+      message_writer_(environment, id, StreamType::message, status, series),
+      pipeline_(environment, id, picker_, status, series),
+      snapshots_(environment, id, picker_, status, series),
+      msgapp_reader_(environment, id, StreamType::msgapp, {picker_, status_, series_, inbox_}),
+      message_reader_(environment, id, StreamType::message, {picker_, status_, series_, inbox_}) {
   probe_from(urls);
-  world_.log.info("started remote peer", {{"remote-peer-id", id_}});
+  environment_.log.info("started remote peer", {{"remote-peer-id", id_}});
 }
 
-Peer::~Peer() { world_.log.info("stopped remote peer", {{"remote-peer-id", id_}}); }
+Peer::~Peer() { environment_.log.info("stopped remote peer", {{"remote-peer-id", id_}}); }
 
 void Peer::probe_from(const std::vector<std::string>& urls) {
   probers_.clear();
   for (const char* name : {"ROUND_TRIPPER_SNAPSHOT", "ROUND_TRIPPER_RAFT_MESSAGE"})
-    probers_.push_back(std::make_unique<Prober>(world_, id_, UrlPicker(urls), series_, name));
+    probers_.push_back(std::make_unique<Prober>(environment_, id_, UrlPicker(urls), series_, name));
 }
 
 void Peer::update(const std::vector<std::string>& urls) {
@@ -182,15 +183,15 @@ void Peer::send(raft::Message& message) {
     taken = pipeline_.send(message);
   }
   if (taken) return;
-  world_.member.report_unreachable(id_);
-  if (type == raft::MessageType::snap) world_.member.report_snapshot(id_, raft::SnapshotStatus::failed);
-  world_.log.warn("dropped internal Raft message since sending buffer is full",
-                  {{"message-type", raft::name(type)},
-                   {"local-member-id", world_.self.member},
-                   {"from", world_.self.member},
-                   {"remote-peer-id", id_},
-                   {"remote-peer-name", way},
-                   {"remote-peer-active", status_.is_active()}});
+  environment_.member.report_unreachable(id_);
+  if (type == raft::MessageType::snap) environment_.member.report_snapshot(id_, raft::SnapshotStatus::failed);
+  environment_.log.warn("dropped internal Raft message since sending buffer is full",
+                        {{"message-type", raft::name(type)},
+                         {"local-member-id", environment_.self.member},
+                         {"from", environment_.self.member},
+                         {"remote-peer-id", id_},
+                         {"remote-peer-name", way},
+                         {"remote-peer-active", status_.is_active()}});
   series_.sent_failures.increment();
 }
 
@@ -199,25 +200,25 @@ void Peer::flush() {
   message_writer_.flush();
 }
 
-Remote::Remote(const TransportEnvironment& world, MemberId id, const std::vector<std::string>& urls)
-    : world_(world),
+Remote::Remote(const TransportEnvironment& environment, MemberId id, const std::vector<std::string>& urls)
+    : environment_(environment),
       id_(id),
-      series_(world.metrics, world.self.member, id),
-      status_(world.thread.clock(), world.log, series_, id),
+      series_(environment.metrics, environment.self.member, id),
+      status_(environment.thread.clock(), environment.log, series_, id),
       picker_(urls),
-      pipeline_(world, id, picker_, status_, series_) {}
+      pipeline_(environment, id, picker_, status_, series_) {}
 
 void Remote::send(raft::Message& message) {
   const raft::MessageType type = message.type;
   if (pipeline_.send(message)) return;
-  world_.log.warn(status_.is_active()
-                      ? "dropped internal Raft message since sending buffer is full (overloaded network)"
-                      : "dropped Raft message since sending buffer is full (overloaded network)",
-                  {{"message-type", raft::name(type)},
-                   {"local-member-id", world_.self.member},
-                   {"from", world_.self.member},
-                   {"remote-peer-id", id_},
-                   {"remote-peer-active", status_.is_active()}});
+  environment_.log.warn(status_.is_active()
+                            ? "dropped internal Raft message since sending buffer is full (overloaded network)"
+                            : "dropped Raft message since sending buffer is full (overloaded network)",
+                        {{"message-type", raft::name(type)},
+                         {"local-member-id", environment_.self.member},
+                         {"from", environment_.self.member},
+                         {"remote-peer-id", id_},
+                         {"remote-peer-active", status_.is_active()}});
   series_.sent_failures.increment();
 }
 

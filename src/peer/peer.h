@@ -24,7 +24,7 @@ namespace holdfast::peer {
 // a peer has no stream open, and for members that aren't peers yet. Used on the transport's thread only.
 class Pipeline {
  public:
-  Pipeline(const TransportEnvironment& world, MemberId remote, UrlPicker& picker, PeerStatus& status,
+  Pipeline(const TransportEnvironment& environment, MemberId remote, UrlPicker& picker, PeerStatus& status,
            PeerSeries& series);
   ~Pipeline();
 
@@ -39,7 +39,7 @@ class Pipeline {
   void start(const std::shared_ptr<Lane>& lane);
   void finish(const std::shared_ptr<Lane>& lane, const absl::Status& status, const http::HttpResponse& response);
 
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   const MemberId remote_;
   UrlPicker& picker_;
   PeerStatus& status_;
@@ -51,14 +51,14 @@ class Pipeline {
 // Returns OK if the peer accepted a post. Otherwise logs the reason and returns an error with etcd's text (etcd:
 // checkPostResponse). An answer to a post never means that this member was removed: only a stream's answer does
 // (StreamReader).
-absl::Status check_post_response(const TransportEnvironment& world, MemberId remote, const http::HttpResponse& response,
-                                 const std::string& url);
+absl::Status check_post_response(const TransportEnvironment& environment, MemberId remote,
+                                 const http::HttpResponse& response, const std::string& url);
 
 // Used on the transport's thread only.
 class Peer {
  public:
   // `status` must outlive the peer.
-  Peer(const TransportEnvironment& world, MemberId id, const std::vector<std::string>& urls, PeerSeries& series,
+  Peer(const TransportEnvironment& environment, MemberId id, const std::vector<std::string>& urls, PeerSeries& series,
        PeerStatus& status);
   ~Peer();
 
@@ -74,7 +74,7 @@ class Peer {
  private:
   void probe_from(const std::vector<std::string>& urls);
 
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   const MemberId id_;
   PeerSeries& series_;
   PeerStatus& status_;
@@ -93,11 +93,11 @@ class Peer {
 // it as single posts only (RAFT-23).
 class Remote {
  public:
-  Remote(const TransportEnvironment& world, MemberId id, const std::vector<std::string>& urls);
+  Remote(const TransportEnvironment& environment, MemberId id, const std::vector<std::string>& urls);
   void send(raft::Message& message);
 
  private:
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   const MemberId id_;
   PeerSeries series_;
   PeerStatus status_;

@@ -59,7 +59,7 @@ class PeerEndpoints final : public http::HttpHandler {
   std::unique_ptr<http::HttpBodySink> receive(const http::HttpExchangeRef& exchange) override;
 
  private:
-  const Identity& self() const { return transport_.world().self; }
+  const Identity& self() const { return transport_.environment().self; }
   void serve_members(const http::HttpExchangeRef& exchange);
   void serve_version(const http::HttpExchangeRef& exchange);
   void serve_downgrade_enabled(http::HttpExchangeRef exchange);

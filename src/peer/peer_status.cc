@@ -166,40 +166,40 @@ struct Prober::Probe {
   std::unique_ptr<http::HttpClient> client;
 };
 
-Prober::Prober(const TransportEnvironment& world, MemberId remote, UrlPicker picker, PeerSeries& series,
+Prober::Prober(const TransportEnvironment& environment, MemberId remote, UrlPicker picker, PeerSeries& series,
                std::string_view name)
-    : world_(world), remote_(remote), picker_(std::move(picker)), series_(series), name_(name) {
-  report_timer_ = world_.thread.post_after(kReportUnwell, [this] { report(); });
+    : environment_(environment), remote_(remote), picker_(std::move(picker)), series_(series), name_(name) {
+  report_timer_ = environment_.thread.post_after(kReportUnwell, [this] { report(); });
   probe();
 }
 
 Prober::~Prober() {
-  world_.thread.cancel(probe_timer_);
-  world_.thread.cancel(report_timer_);
+  environment_.thread.cancel(probe_timer_);
+  environment_.thread.cancel(report_timer_);
   if (!probe_) return;
   probe_->prober = nullptr;
-  dispose(world_.thread, std::move(probe_->client));
+  dispose(environment_.thread, std::move(probe_->client));
 }
 
 void Prober::probe() {
   // Probe before the peer, or a proxy, closes the idle connection.
   const env::Duration interval =
-      std::max<env::Duration>(world_.settings.read_timeout - std::chrono::seconds(1), std::chrono::seconds(1));
-  probe_timer_ = world_.thread.post_after(interval, [this] { probe(); });
+      std::max<env::Duration>(environment_.settings.read_timeout - std::chrono::seconds(1), std::chrono::seconds(1));
+  probe_timer_ = environment_.thread.post_after(interval, [this] { probe(); });
   const auto address = picker_.pick();
   if (!address) return;
   if (!probe_ || client_address_ != address) {
     if (probe_) {
       probe_->prober = nullptr;
-      dispose(world_.thread, std::move(probe_->client));
+      dispose(environment_.thread, std::move(probe_->client));
     }
-    probe_ = std::make_shared<Probe>(Probe{this, make_client(world_.thread, world_.settings, *address)});
+    probe_ = std::make_shared<Probe>(Probe{this, make_client(environment_.thread, environment_.settings, *address)});
     client_address_ = address;
   }
   http::HttpClientRequest request;
   request.target = "/raft/probing";
   request.timeout = interval;
-  probe_->client->send(std::move(request), [probe = probe_, address = *address, asked = world_.thread.now()](
+  probe_->client->send(std::move(request), [probe = probe_, address = *address, asked = environment_.thread.now()](
                                                const absl::Status& status, const http::HttpResponse& response) {
     if (probe->prober) probe->prober->on_answer(address, asked, status, response);
   });
@@ -221,22 +221,23 @@ void Prober::on_answer(const DialAddress& address, env::Instant asked, const abs
     return;
   }
   error_.clear();
-  const env::Duration took = world_.thread.now() - asked;
+  const env::Duration took = environment_.thread.now() - asked;
   round_trip_ = round_trip_.count() == 0 ? took : (7 * round_trip_ + took) / 8;
-  clock_drift_ = env::Duration(world_.thread.clock().unix_nanoseconds() - *their_time) - round_trip_ / 2;
+  clock_drift_ = env::Duration(environment_.thread.clock().unix_nanoseconds() - *their_time) - round_trip_ / 2;
 }
 
 void Prober::report() {
-  report_timer_ = world_.thread.post_after(healthy_ ? kReportWell : kReportUnwell, [this] { report(); });
+  report_timer_ = environment_.thread.post_after(healthy_ ? kReportWell : kReportUnwell, [this] { report(); });
   const double seconds = env::in_seconds(round_trip_);
   if (!healthy_)
-    world_.log.warn("prober detected unhealthy status",
-                    {{"round-tripper-name", name_}, {"remote-peer-id", remote_}, {"rtt", seconds}, {"error", error_}});
+    environment_.log.warn(
+        "prober detected unhealthy status",
+        {{"round-tripper-name", name_}, {"remote-peer-id", remote_}, {"rtt", seconds}, {"error", error_}});
   if (clock_drift_ > kClockDriftMax)
-    world_.log.warn("prober found high clock drift", {{"round-tripper-name", name_},
-                                                      {"remote-peer-id", remote_},
-                                                      {"clock-drift", env::in_seconds(clock_drift_)},
-                                                      {"rtt", seconds}});
+    environment_.log.warn("prober found high clock drift", {{"round-tripper-name", name_},
+                                                            {"remote-peer-id", remote_},
+                                                            {"clock-drift", env::in_seconds(clock_drift_)},
+                                                            {"rtt", seconds}});
   series_.round_trip_seconds.observe(seconds);
 }
 

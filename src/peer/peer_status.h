@@ -101,7 +101,7 @@ std::optional<int64_t> parse_health(std::string_view json);
 // probers, one for each type of connection; `name` identifies them in the log.
 class Prober {
  public:
-  Prober(const TransportEnvironment& world, MemberId remote, UrlPicker picker, PeerSeries& series,
+  Prober(const TransportEnvironment& environment, MemberId remote, UrlPicker picker, PeerSeries& series,
          std::string_view name);
   ~Prober();
 
@@ -113,7 +113,7 @@ class Prober {
                  const http::HttpResponse& response);
   void report();
 
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   const MemberId remote_;
   UrlPicker picker_;  // own copy: a URL that fails here may still work for messages
   PeerSeries& series_;

@@ -36,11 +36,11 @@ void RaftEndpoints::handle(http::HttpExchangeRef exchange) {
   }
   if (path == kProbingPath) return serve_probing(*exchange);
   if (path.starts_with(kStreamPrefix)) return serve_stream(std::move(exchange), path);
-  const TransportEnvironment& world = transport_.world();
+  const TransportEnvironment& environment = transport_.environment();
   if (path == kSnapshotPath) {
     // Only a request without a body gets here: receive() handles the others.
     if (http::HttpReply(exchange, {}).require_method("POST") && admit(*exchange))
-      reply_error(*exchange, world.self, 400, "failed to decode raft message (EOF)");
+      reply_error(*exchange, environment.self, 400, "failed to decode raft message (EOF)");
     return;
   }
   http::HttpReply(std::move(exchange), {}).not_found();
@@ -55,7 +55,7 @@ class RaftEndpoints::Post final : public http::HttpBodySink {
     if (refused_ || body_.append(piece)) return;
     refused_ = true;
     body_.clear();
-    reply_error(*exchange_, endpoints_.transport_.world().self, 413, kTooMuchPosted);
+    reply_error(*exchange_, endpoints_.transport_.environment().self, 413, kTooMuchPosted);
   }
   void on_end() override {
     if (!refused_) endpoints_.serve_message(exchange_, body_.bytes());
@@ -74,7 +74,7 @@ std::unique_ptr<http::HttpBodySink> RaftEndpoints::receive(const http::HttpExcha
   const std::string_view path = exchange->request().path();
   const bool snapshot = path == kSnapshotPath;
   if ((!snapshot && path != kMessagePath) || exchange->request().method != "POST") return nullptr;
-  const TransportEnvironment& world = transport_.world();
+  const TransportEnvironment& environment = transport_.environment();
   // Discards the body of a request that was rejected.
   class Nothing final : public http::HttpBodySink {
     void on_piece(std::string_view) override {}
@@ -82,7 +82,7 @@ std::unique_ptr<http::HttpBodySink> RaftEndpoints::receive(const http::HttpExcha
     void on_abort() override {}
   };
   if (!admit(*exchange)) {
-    if (snapshot) SnapshotReceiveSeries(world.metrics, "UNKNOWN_SNAPSHOT_SENDER").failures.increment();
+    if (snapshot) SnapshotReceiveSeries(environment.metrics, "UNKNOWN_SNAPSHOT_SENDER").failures.increment();
     return std::make_unique<Nothing>();
   }
   if (snapshot) return snapshots_.receive(exchange);
@@ -90,9 +90,9 @@ std::unique_ptr<http::HttpBodySink> RaftEndpoints::receive(const http::HttpExcha
 }
 
 bool RaftEndpoints::admit(http::HttpExchange& exchange) {
-  const TransportEnvironment& world = transport_.world();
-  if (const auto why = refusal(exchange.request(), world.self, world.log)) {
-    reply_error(exchange, world.self, 412, *why);
+  const TransportEnvironment& environment = transport_.environment();
+  if (const auto why = refusal(exchange.request(), environment.self, environment.log)) {
+    reply_error(exchange, environment.self, 412, *why);
     return false;
   }
   if (const auto sender = introduced(exchange.request())) transport_.add_remote_now(sender->from, sender->peer_urls);
@@ -100,32 +100,32 @@ bool RaftEndpoints::admit(http::HttpExchange& exchange) {
 }
 
 void RaftEndpoints::serve_message(const http::HttpExchangeRef& exchange, std::string_view body) {
-  const TransportEnvironment& world = transport_.world();
+  const TransportEnvironment& environment = transport_.environment();
   auto message = raft::decode_message(body);
   if (message.ok() && raft::is_local_target(message->from))
     message = make_status(absl::StatusCode::kInvalidArgument, "from one of our own threads");
   if (!message.ok()) {
-    world.log.warn("failed to unmarshal Raft message",
-                   {{"local-member-id", world.self.member}, {"error", holdfast::message(message.status())}});
-    received_failures(world.metrics, host_of(exchange->peer().address)).increment();
-    return reply_error(*exchange, world.self, 400, "error unmarshalling raft message");
+    environment.log.warn("failed to unmarshal Raft message", {{"local-member-id", environment.self.member},
+                                                              {"error", holdfast::message(message.status())}});
+    received_failures(environment.metrics, host_of(exchange->peer().address)).increment();
+    return reply_error(*exchange, environment.self, 400, "error unmarshalling raft message");
   }
-  received_bytes(world.metrics, transport_.series_name(message->from)).add(static_cast<double>(body.size()));
-  if (rejection(world, *message)) return reply_processing_error(*exchange, world.self);
+  received_bytes(environment.metrics, transport_.series_name(message->from)).add(static_cast<double>(body.size()));
+  if (rejection(environment, *message)) return reply_processing_error(*exchange, environment.self);
   std::vector<raft::Message> messages;
   messages.push_back(*std::move(message));
   // Answer after raft has processed the message: a sender has at most four posts in progress.
-  world.member.receive(std::move(messages), [exchange, self = &world.self] {
+  environment.member.receive(std::move(messages), [exchange, self = &environment.self] {
     exchange->executor().post([exchange, self] { exchange->respond(204, {cluster_field(*self)}, ""); });
   });
 }
 
 void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_view path) {
-  const TransportEnvironment& world = transport_.world();
-  const Identity& self = world.self;
+  const TransportEnvironment& environment = transport_.environment();
+  const Identity& self = environment.self;
   if (!http::HttpReply(exchange, {}).require_method("GET")) return;
   const http::HttpFields version = {{"X-Server-Version", std::string(membership::kEtcdVersion)}};
-  if (const auto why = refusal(exchange->request(), self, world.log))
+  if (const auto why = refusal(exchange->request(), self, environment.log))
     return reply_error(*exchange, self, 412, *why, version);
 
   const size_t slash = path.rfind('/');
@@ -134,29 +134,30 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
     return reply_error(*exchange, self, 404, "invalid path", version);
   const auto id = parse_hex_id(name);
   if (!id) {
-    world.log.warn("failed to parse path into ID", {{"local-member-id", self.member}, {"path", name}});
+    environment.log.warn("failed to parse path into ID", {{"local-member-id", self.member}, {"path", name}});
     return reply_error(*exchange, self, 404, "invalid from", version);
   }
   const MemberId from(*id);
-  if (world.member.is_removed(from)) {
-    world.log.warn("rejected stream from remote peer because it was removed",
-                   {{"local-member-id", self.member}, {"remote-peer-id-from", from}});
+  if (environment.member.is_removed(from)) {
+    environment.log.warn("rejected stream from remote peer because it was removed",
+                         {{"local-member-id", self.member}, {"remote-peer-id-from", from}});
     return reply_error(*exchange, self, 410, kRemovedMember, version);
   }
   Peer* peer = transport_.find(from);
   if (!peer) {
     // The sender belongs to another cluster and has the same id, or it has joined and the local log lags behind.
     if (const auto urls = peer_urls_of(exchange->request()); !urls.empty()) transport_.add_remote_now(from, urls);
-    world.log.warn("failed to find remote peer in cluster",
-                   {{"local-member-id", self.member}, {"remote-peer-id-from", from}, {"cluster-id", self.cluster}});
+    environment.log.warn(
+        "failed to find remote peer in cluster",
+        {{"local-member-id", self.member}, {"remote-peer-id-from", from}, {"cluster-id", self.cluster}});
     return reply_error(*exchange, self, 404, "error sender not found", version);
   }
   const std::string_view to = exchange->request().field("X-Raft-To").value_or("");
   if (to != hex_id(self.member.value)) {
-    world.log.warn("ignored streaming request; ID mismatch", {{"local-member-id", self.member},
-                                                              {"remote-peer-id-header", to},
-                                                              {"remote-peer-id-from", from},
-                                                              {"cluster-id", self.cluster}});
+    environment.log.warn("ignored streaming request; ID mismatch", {{"local-member-id", self.member},
+                                                                    {"remote-peer-id-header", to},
+                                                                    {"remote-peer-id-from", from},
+                                                                    {"cluster-id", self.cluster}});
     return reply_error(*exchange, self, 412, "to field mismatch", version);
   }
   peer->attach(folder == stream_path(StreamType::msgapp) ? StreamType::msgapp : StreamType::message,
@@ -164,9 +165,9 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
 }
 
 void RaftEndpoints::serve_probing(http::HttpExchange& exchange) {
-  const TransportEnvironment& world = transport_.world();
+  const TransportEnvironment& environment = transport_.environment();
   exchange.respond(200, {{"Content-Type", "text/plain; charset=utf-8"}},
-                   health_json(world.thread.clock().unix_nanoseconds()) + "\n");
+                   health_json(environment.thread.clock().unix_nanoseconds()) + "\n");
 }
 
 }  // namespace holdfast::peer

@@ -14,8 +14,9 @@ constexpr size_t kRemotesMax = 64;
 }  // namespace
 
 struct RaftTransport::Standing {
-  Standing(const TransportEnvironment& world, MemberId id)
-      : series(world.metrics, world.self.member, id), status(world.thread.clock(), world.log, series, id) {}
+  Standing(const TransportEnvironment& environment, MemberId id)
+      : series(environment.metrics, environment.self.member, id),
+        status(environment.thread.clock(), environment.log, series, id) {}
   PeerSeries series;
   PeerStatus status;
 };
@@ -28,7 +29,7 @@ RaftTransport::~RaftTransport() = default;
 
 void RaftTransport::start(Identity self, consensus::PeerListener& member) {
   self_ = std::move(self);
-  world_ = std::make_unique<TransportEnvironment>(TransportEnvironment{
+  environment_ = std::make_unique<TransportEnvironment>(TransportEnvironment{
       parts_.thread, parts_.background, parts_.files, parts_.metrics, parts_.log, settings_, self_, member});
 }
 
@@ -69,8 +70,8 @@ void RaftTransport::send_snapshot(consensus::OutgoingSnapshot snapshot) {
       peer->send_snapshot(std::move(snapshot));
       return;
     }
-    world_->member.report_unreachable(to);
-    world_->member.report_snapshot(to, raft::SnapshotStatus::failed);
+    environment_->member.report_unreachable(to);
+    environment_->member.report_snapshot(to, raft::SnapshotStatus::failed);
   });
 }
 
@@ -87,7 +88,7 @@ void RaftTransport::add(MemberId id, const std::vector<std::string>& urls) {
   {
     MutexLock lock(mutex_);
     auto& standing = standings_[id];
-    if (!standing) standing = std::make_unique<Standing>(*world_, id);
+    if (!standing) standing = std::make_unique<Standing>(*environment_, id);
   }
   parts_.thread.post([this, id, urls] { add_now(id, urls); });
 }
@@ -101,7 +102,7 @@ void RaftTransport::add_now(MemberId id, const std::vector<std::string>& urls) {
     standing = standings_.at(id).get();
   }
   parts_.log.info("starting remote peer", {{"remote-peer-id", id}});
-  peers_[id] = std::make_unique<Peer>(*world_, id, urls, standing->series, standing->status);
+  peers_[id] = std::make_unique<Peer>(*environment_, id, urls, standing->series, standing->status);
   parts_.log.info("added remote peer",
                   {{"local-member-id", self_.member}, {"remote-peer-id", id}, {"remote-peer-urls", urls}});
 }
@@ -113,7 +114,7 @@ void RaftTransport::add_remote(MemberId id, const std::vector<std::string>& urls
 void RaftTransport::add_remote_now(MemberId id, const std::vector<std::string>& urls) {
   if (stopped_ || peers_.contains(id) || remotes_.contains(id) || id == self_.member) return;
   if (remotes_.size() >= kRemotesMax) return;
-  remotes_[id] = std::make_unique<Remote>(*world_, id, urls);
+  remotes_[id] = std::make_unique<Remote>(*environment_, id, urls);
   parts_.log.info("added new remote peer",
                   {{"local-member-id", self_.member}, {"remote-peer-id", id}, {"remote-peer-urls", urls}});
 }

@@ -45,7 +45,7 @@ class RaftTransport final : public consensus::Peers {
   env::Instant active_since(MemberId id) const override;
 
   // For the handlers of the peer port, on the I/O thread.
-  const TransportEnvironment& world() const { return *world_; }
+  const TransportEnvironment& environment() const { return *environment_; }
   Peer* find(MemberId id);
   // Returns the metrics label for the sender of a message: its id if it is a known member, otherwise "unknown". Series
   // are never removed, so a stranger with changing ids must not create new ones.
@@ -64,7 +64,7 @@ class RaftTransport final : public consensus::Peers {
   const Parts parts_;
   const TransportSettings settings_;
   Identity self_;
-  std::unique_ptr<TransportEnvironment> world_;
+  std::unique_ptr<TransportEnvironment> environment_;
 
   mutable Mutex mutex_;  // the entries are atomic
   std::map<MemberId, std::unique_ptr<Standing>> standings_ ABSL_GUARDED_BY(mutex_);

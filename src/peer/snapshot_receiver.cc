@@ -39,9 +39,9 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
   Reception(SnapshotReceiver& receiver, http::HttpExchangeRef exchange)
       : receiver_(receiver),
         transport_(receiver.transport_),
-        world_(transport_.world()),
+        environment_(transport_.environment()),
         exchange_(std::move(exchange)),
-        began_(world_.thread.now()),
+        began_(environment_.thread.now()),
         last_piece_(began_),
         head_(receiver.posted_) {}
 
@@ -68,7 +68,7 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
 
   SnapshotReceiver& receiver_;
   const RaftTransport& transport_;
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   http::HttpExchangeRef exchange_;
   const env::Instant began_;
   env::Instant last_piece_;
@@ -77,7 +77,7 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
   std::string from_;
   std::string series_name_ = "0";  // until the message is decoded; etcd's label
   std::optional<SnapshotReceiveSeries> series_;
-  std::shared_ptr<consensus::SnapshotDownload> download_;  // on world_.background only; shared with writes
+  std::shared_ptr<consensus::SnapshotDownload> download_;  // on environment_.background only; shared with writes
   uint64_t bytes_ = 0;                                     // of the file
   size_t unwritten_ = 0;
   bool paused_ = false;
@@ -115,28 +115,28 @@ void SnapshotReceiver::Reception::on_message(std::string_view encoded) {
   if (!decoded.ok()) return fail(400, "failed to decode raft message (proto: cannot parse invalid wire-format data)");
   from_ = hex_id(decoded->from.value);
   series_name_ = transport_.series_name(decoded->from);
-  received_bytes(world_.metrics, series_name_).add(static_cast<double>(encoded.size()));
+  received_bytes(environment_.metrics, series_name_).add(static_cast<double>(encoded.size()));
   if (decoded->type != raft::MessageType::snap || !decoded->has_snapshot()) {
-    world_.log.warn("unexpected Raft message type", {{"local-member-id", world_.self.member},
-                                                     {"remote-snapshot-sender-id", from_},
-                                                     {"message-type", raft::name(decoded->type)}});
+    environment_.log.warn("unexpected Raft message type", {{"local-member-id", environment_.self.member},
+                                                           {"remote-snapshot-sender-id", from_},
+                                                           {"message-type", raft::name(decoded->type)}});
     return fail(400, "wrong raft message type");
   }
   // etcd checks this only after it has saved the database.
-  if (const auto why = rejection(world_, *decoded))
+  if (const auto why = rejection(environment_, *decoded))
     return fail(500, fmt::format("failed to process raft message ({})", *why));
   message_ = *std::move(decoded);
-  series_.emplace(world_.metrics, series_name_);
+  series_.emplace(environment_.metrics, series_name_);
   series_->inflights.add(1);
   const Index index = message_->snapshot->metadata.index;
-  world_.log.info("receiving database snapshot",
-                  {{"local-member-id", world_.self.member},
-                   {"remote-snapshot-sender-id", from_},
-                   {"incoming-snapshot-index", index},
-                   {"incoming-snapshot-message-size-bytes", static_cast<uint64_t>(encoded.size())}});
+  environment_.log.info("receiving database snapshot",
+                        {{"local-member-id", environment_.self.member},
+                         {"remote-snapshot-sender-id", from_},
+                         {"incoming-snapshot-index", index},
+                         {"incoming-snapshot-message-size-bytes", static_cast<uint64_t>(encoded.size())}});
   download_ = std::make_shared<consensus::SnapshotDownload>();
   // An old and a new leader may send snapshots with the same index at the same time.
-  download_->path = fmt::format("{}/tmp{:016x}-{:x}", world_.settings.snap_dir, index.value,
+  download_->path = fmt::format("{}/tmp{:016x}-{:x}", environment_.settings.snap_dir, index.value,
                                 static_cast<uint64_t>(began_.nanoseconds));
   receiver_.with_files_.push_back(this);
   receiver_.keep_limits();
@@ -146,7 +146,7 @@ void SnapshotReceiver::Reception::on_piece(std::string_view piece) {
   if (over_) return;
   if (!message_) read_head(piece);
   if (over_ || piece.empty()) return;
-  last_piece_ = world_.thread.now();
+  last_piece_ = environment_.thread.now();
   bytes_ += piece.size();
   receiver_.keep_limits();
   if (!over_) write(std::string(piece));
@@ -155,13 +155,12 @@ void SnapshotReceiver::Reception::on_piece(std::string_view piece) {
 void SnapshotReceiver::Reception::write(std::string piece) {
   unwritten_ += piece.size();
   if (unwritten_ > kUnwrittenMax && !std::exchange(paused_, true)) exchange_->pause_body();
-  world_.background.post(
-      [self = shared_from_this(), download = download_, piece = std::move(piece), world = &world_]() mutable {
-        download->write(world->files, piece);
-        world->thread.post([self = std::move(self), size = piece.size(), status = download->status] {
-          self->on_written(size, status);
-        });
-      });
+  environment_.background.post([self = shared_from_this(), download = download_, piece = std::move(piece),
+                                environment = &environment_]() mutable {
+    download->write(environment->files, piece);
+    environment->thread.post(
+        [self = std::move(self), size = piece.size(), status = download->status] { self->on_written(size, status); });
+  });
 }
 
 void SnapshotReceiver::Reception::on_written(size_t size, const absl::Status& status) {
@@ -178,46 +177,47 @@ void SnapshotReceiver::Reception::on_end() {
   if (!message_) return fail(400, "failed to decode raft message (unexpected EOF)");
   over_ = true;
   head_.clear();
-  world_.background.post(
-      [self = shared_from_this(), download = download_, world = &world_, message = *std::move(message_)]() mutable {
-        const SnapshotFileSeries series(world->metrics);
-        const env::Clock& clock = world->thread.clock();
-        absl::Status status = complete(*download, world->files, clock, series.sync_seconds);
-        const bool was_saved = status.ok();
-        if (was_saved) series.save_seconds.observe(env::in_seconds(clock.now() - self->began_));
-        if (was_saved) status = world->member.receive_snapshot(std::move(message), download->path);
-        world->thread.post([self = std::move(self), status, bytes = download->size] { self->saved(status, bytes); });
-      });
+  environment_.background.post([self = shared_from_this(), download = download_, environment = &environment_,
+                                message = *std::move(message_)]() mutable {
+    const SnapshotFileSeries series(environment->metrics);
+    const env::Clock& clock = environment->thread.clock();
+    absl::Status status = complete(*download, environment->files, clock, series.sync_seconds);
+    const bool was_saved = status.ok();
+    if (was_saved) series.save_seconds.observe(env::in_seconds(clock.now() - self->began_));
+    if (was_saved) status = environment->member.receive_snapshot(std::move(message), download->path);
+    environment->thread.post([self = std::move(self), status, bytes = download->size] { self->saved(status, bytes); });
+  });
 }
 
 void SnapshotReceiver::Reception::saved(const absl::Status& status, uint64_t bytes) {
   std::erase(receiver_.with_files_, this);
   series_->inflights.add(-1);
   if (!status.ok()) {
-    world_.log.warn(
-        "failed to save incoming database snapshot",
-        {{"local-member-id", world_.self.member}, {"remote-snapshot-sender-id", from_}, {"error", message(status)}});
+    environment_.log.warn("failed to save incoming database snapshot", {{"local-member-id", environment_.self.member},
+                                                                        {"remote-snapshot-sender-id", from_},
+                                                                        {"error", message(status)}});
     series_->failures.increment();
-    reply_error(*exchange_, world_.self, 500, fmt::format("failed to save KV snapshot ({})", message(status)));
+    reply_error(*exchange_, environment_.self, 500, fmt::format("failed to save KV snapshot ({})", message(status)));
     return;
   }
-  received_bytes(world_.metrics, series_name_).add(static_cast<double>(bytes));
-  world_.log.info("received and saved database snapshot", {{"local-member-id", world_.self.member},
-                                                           {"remote-snapshot-sender-id", from_},
-                                                           {"incoming-snapshot-size-bytes", bytes}});
-  exchange_->respond(204, {cluster_field(world_.self)}, "");
+  received_bytes(environment_.metrics, series_name_).add(static_cast<double>(bytes));
+  environment_.log.info("received and saved database snapshot", {{"local-member-id", environment_.self.member},
+                                                                 {"remote-snapshot-sender-id", from_},
+                                                                 {"incoming-snapshot-size-bytes", bytes}});
+  exchange_->respond(204, {cluster_field(environment_.self)}, "");
   series_->success.increment();
-  series_->seconds.observe(env::in_seconds(world_.thread.now() - began_));
+  series_->seconds.observe(env::in_seconds(environment_.thread.now() - began_));
 }
 
 void SnapshotReceiver::Reception::fail(int status, std::string_view text) {
   over_ = true;
   head_.clear();
-  world_.log.warn("failed to decode Raft message",
-                  {{"local-member-id", world_.self.member}, {"remote-snapshot-sender-id", from_}, {"error", text}});
-  received_failures(world_.metrics, host_of(exchange_->peer().address)).increment();
-  SnapshotReceiveSeries(world_.metrics, series_name_).failures.increment();
-  reply_error(*exchange_, world_.self, status, text);
+  environment_.log.warn(
+      "failed to decode Raft message",
+      {{"local-member-id", environment_.self.member}, {"remote-snapshot-sender-id", from_}, {"error", text}});
+  received_failures(environment_.metrics, host_of(exchange_->peer().address)).increment();
+  SnapshotReceiveSeries(environment_.metrics, series_name_).failures.increment();
+  reply_error(*exchange_, environment_.self, status, text);
 }
 
 void SnapshotReceiver::Reception::on_abort() {
@@ -228,7 +228,7 @@ void SnapshotReceiver::Reception::on_abort() {
 
 void SnapshotReceiver::Reception::refuse(std::string_view reason) {
   discard(reason);
-  reply_error(*exchange_, world_.self, 500, fmt::format("failed to save KV snapshot ({})", reason));
+  reply_error(*exchange_, environment_.self, 500, fmt::format("failed to save KV snapshot ({})", reason));
 }
 
 void SnapshotReceiver::Reception::discard(std::string_view reason) {
@@ -237,9 +237,11 @@ void SnapshotReceiver::Reception::discard(std::string_view reason) {
   std::erase(receiver_.with_files_, this);
   series_->inflights.add(-1);
   series_->failures.increment();
-  world_.log.warn("failed to save incoming database snapshot",
-                  {{"local-member-id", world_.self.member}, {"remote-snapshot-sender-id", from_}, {"error", reason}});
-  world_.background.post([download = download_, world = &world_] { download->discard(world->files); });
+  environment_.log.warn(
+      "failed to save incoming database snapshot",
+      {{"local-member-id", environment_.self.member}, {"remote-snapshot-sender-id", from_}, {"error", reason}});
+  environment_.background.post(
+      [download = download_, environment = &environment_] { download->discard(environment->files); });
 }
 
 std::unique_ptr<http::HttpBodySink> SnapshotReceiver::receive(http::HttpExchangeRef exchange) {
@@ -250,7 +252,7 @@ void SnapshotReceiver::keep_limits() {
   const auto exceeds_limit = [this] {
     uint64_t bytes = 0;
     for (const Reception* reception : with_files_) bytes += reception->bytes();
-    return bytes > transport_.world().settings.received_snapshots.value;
+    return bytes > transport_.environment().settings.received_snapshots.value;
   };
   if (with_files_.size() > consensus::kSnapshotsInFlightMax) take_back("too many snapshots are arriving");
   while (exceeds_limit() && take_back("the snapshots that are arriving exceed --limit-received-snapshots")) {
@@ -266,7 +268,7 @@ bool SnapshotReceiver::take_back(std::string_view reason) {
   for (Reception* reception : with_files_)
     if (!reception->is_complete() && (chosen == nullptr || rank(*reception) > rank(*chosen))) chosen = reception;
   if (chosen == nullptr) return false;
-  transport_.world().settings.received_snapshots.count_action();
+  transport_.environment().settings.received_snapshots.count_action();
   chosen->refuse(reason);
   return true;
 }

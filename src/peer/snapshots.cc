@@ -27,13 +27,13 @@ constexpr env::Duration kAnswerMax = std::chrono::minutes(10);
 
 class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
  public:
-  Transfer(SnapshotUpload& sender, const TransportEnvironment& world, consensus::OutgoingSnapshot snapshot)
+  Transfer(SnapshotUpload& sender, const TransportEnvironment& environment, consensus::OutgoingSnapshot snapshot)
       : sender_(&sender),
-        world_(world),
+        environment_(environment),
         index_(snapshot.message.snapshot ? snapshot.message.snapshot->metadata.index : Index(0)),
         body_bytes_(snapshot.body_bytes),
         body_(std::move(snapshot.body)),
-        began_(world.thread.now()) {
+        began_(environment.thread.now()) {
     append_message_frame(snapshot.message, head_);
   }
 
@@ -44,7 +44,7 @@ class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
   const DialAddress& address() const { return address_; }
   Index index() const { return index_; }
   uint64_t total_bytes() const { return head_.size() + body_bytes_; }
-  env::Duration took() const { return world_.thread.now() - began_; }
+  env::Duration took() const { return environment_.thread.now() - began_; }
 
  private:
   void pump();
@@ -52,7 +52,7 @@ class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
   void finish(const absl::Status& outcome);
 
   SnapshotUpload* sender_;  // null after give_up()
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   const Index index_;
   const uint64_t body_bytes_;
   std::shared_ptr<consensus::SnapshotBody> body_;  // shared with the pending read
@@ -68,13 +68,13 @@ class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
 
 void SnapshotUpload::Transfer::start(const DialAddress& address) {
   address_ = address;
-  TransportSettings settings = world_.settings;
+  TransportSettings settings = environment_.settings;
   settings.write_timeout = kStallMax;
-  client_ = make_client(world_.thread, settings, address);
+  client_ = make_client(environment_.thread, settings, address);
   http::HttpClientRequest request;
   request.method = "POST";
   request.target = "/raft/snapshot";
-  request.fields = introduction(world_.self);
+  request.fields = introduction(environment_.self);
   request.fields.emplace_back("Content-Type", "application/octet-stream");
   auto self = shared_from_this();
   client_->upload(std::move(request),
@@ -87,7 +87,7 @@ void SnapshotUpload::Transfer::start(const DialAddress& address) {
                    .on_drained = [self] { self->pump(); }},
                   [self](const absl::Status& status, const http::HttpResponse& response) {
                     if (!self->sender_) return;
-                    self->finish(status.ok() ? check_post_response(self->world_, self->sender_->remote_, response,
+                    self->finish(status.ok() ? check_post_response(self->environment_, self->sender_->remote_, response,
                                                                    self->address_.url + "/raft/snapshot")
                                              : status);
                   });
@@ -96,7 +96,7 @@ void SnapshotUpload::Transfer::start(const DialAddress& address) {
 void SnapshotUpload::Transfer::pump() {
   if (!sender_ || reading_ || ended_ || client_->outbox_bytes() > kSnapshotOutboxBytes) return;
   reading_ = true;
-  world_.background.post([self = shared_from_this(), body = body_, thread = &world_.thread]() mutable {
+  environment_.background.post([self = shared_from_this(), body = body_, thread = &environment_.thread]() mutable {
     std::string piece(kPieceBytes, '\0');
     const absl::StatusOr<size_t> size = body->read(std::span<char>(piece));
     piece.resize(size.value_or(0));
@@ -119,7 +119,7 @@ void SnapshotUpload::Transfer::on_piece(absl::StatusOr<std::string> piece) {
     ended_ = true;
     body_.reset();
     client_->end();
-    answer_timer_ = world_.thread.post_after(kAnswerMax, [self = shared_from_this()] {
+    answer_timer_ = environment_.thread.post_after(kAnswerMax, [self = shared_from_this()] {
       self->answer_timer_ = 0;
       if (self->sender_) self->finish(make_status(absl::StatusCode::kDeadlineExceeded, "i/o timeout"));
     });
@@ -139,18 +139,18 @@ void SnapshotUpload::Transfer::finish(const absl::Status& outcome) {
 void SnapshotUpload::Transfer::give_up() {
   sender_ = nullptr;
   body_.reset();
-  world_.thread.cancel(std::exchange(answer_timer_, 0));
-  dispose(world_.thread, std::move(client_));
+  environment_.thread.cancel(std::exchange(answer_timer_, 0));
+  dispose(environment_.thread, std::move(client_));
 }
 
-SnapshotUpload::SnapshotUpload(const TransportEnvironment& world, MemberId remote, UrlPicker& picker,
+SnapshotUpload::SnapshotUpload(const TransportEnvironment& environment, MemberId remote, UrlPicker& picker,
                                PeerStatus& status, PeerSeries& series)
-    : world_(world),
+    : environment_(environment),
       remote_(remote),
       picker_(picker),
       status_(status),
       series_(series),
-      snapshots_(world.metrics, remote) {}
+      snapshots_(environment.metrics, remote) {}
 
 SnapshotUpload::~SnapshotUpload() {
   while (!transfers_.empty()) {
@@ -161,10 +161,10 @@ SnapshotUpload::~SnapshotUpload() {
 }
 
 void SnapshotUpload::send(consensus::OutgoingSnapshot snapshot) {
-  auto transfer = std::make_shared<Transfer>(*this, world_, std::move(snapshot));
+  auto transfer = std::make_shared<Transfer>(*this, environment_, std::move(snapshot));
   transfers_.insert(transfer);
   snapshots_.inflights.add(1);
-  world_.log.info(
+  environment_.log.info(
       "sending database snapshot",
       {{"snapshot-index", transfer->index()}, {"remote-peer-id", remote_}, {"bytes", transfer->total_bytes()}});
   const auto address = picker_.pick();
@@ -180,21 +180,21 @@ void SnapshotUpload::finished(const std::shared_ptr<Transfer>& transfer, const a
   transfers_.erase(transfer);
   snapshots_.inflights.add(-1);
   if (!outcome.ok()) {
-    world_.log.warn("failed to send database snapshot", {{"snapshot-index", transfer->index()},
-                                                         {"remote-peer-id", remote_},
-                                                         {"bytes", transfer->total_bytes()},
-                                                         {"error", message(outcome)}});
+    environment_.log.warn("failed to send database snapshot", {{"snapshot-index", transfer->index()},
+                                                               {"remote-peer-id", remote_},
+                                                               {"bytes", transfer->total_bytes()},
+                                                               {"error", message(outcome)}});
     picker_.unreachable(transfer->address());
     status_.deactivate("sendMsgSnap", "post", message(outcome));
-    world_.member.report_unreachable(remote_);
-    world_.member.report_snapshot(remote_, raft::SnapshotStatus::failed);
+    environment_.member.report_unreachable(remote_);
+    environment_.member.report_snapshot(remote_, raft::SnapshotStatus::failed);
     series_.sent_failures.increment();
     snapshots_.failures.increment();
     return;
   }
   status_.activate();
-  world_.member.report_snapshot(remote_, raft::SnapshotStatus::finished);
-  world_.log.info(
+  environment_.member.report_snapshot(remote_, raft::SnapshotStatus::finished);
+  environment_.log.info(
       "sent database snapshot",
       {{"snapshot-index", transfer->index()}, {"remote-peer-id", remote_}, {"bytes", transfer->total_bytes()}});
   series_.sent_bytes.add(static_cast<double>(transfer->total_bytes()));

@@ -16,7 +16,7 @@ namespace holdfast::peer {
 // the transport's thread only.
 class SnapshotUpload {
  public:
-  SnapshotUpload(const TransportEnvironment& world, MemberId remote, UrlPicker& picker, PeerStatus& status,
+  SnapshotUpload(const TransportEnvironment& environment, MemberId remote, UrlPicker& picker, PeerStatus& status,
                  PeerSeries& series);
   // Reports unfinished snapshots as failed.
   ~SnapshotUpload();
@@ -27,7 +27,7 @@ class SnapshotUpload {
   class Transfer;
   void finished(const std::shared_ptr<Transfer>& transfer, const absl::Status& outcome);
 
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   const MemberId remote_;
   UrlPicker& picker_;
   PeerStatus& status_;

@@ -36,22 +36,22 @@ size_t footprint(const raft::Message& message) {
          (message.snapshot ? message.snapshot->data.size() : 0);
 }
 
-std::optional<std::string_view> rejection(const TransportEnvironment& world, const raft::Message& message) {
-  if (world.member.is_removed(message.from)) {
-    world.log.warn("rejected Raft message from removed member",
-                   {{"local-member-id", world.self.member}, {"removed-member-id", message.from}});
+std::optional<std::string_view> rejection(const TransportEnvironment& environment, const raft::Message& message) {
+  if (environment.member.is_removed(message.from)) {
+    environment.log.warn("rejected Raft message from removed member",
+                         {{"local-member-id", environment.self.member}, {"removed-member-id", message.from}});
     return "cannot process message from removed member";
   }
-  if (message.to != world.self.member) {
-    world.log.warn("rejected Raft message to mismatch member",
-                   {{"local-member-id", world.self.member}, {"mismatch-member-id", message.to}});
+  if (message.to != environment.self.member) {
+    environment.log.warn("rejected Raft message to mismatch member",
+                         {{"local-member-id", environment.self.member}, {"mismatch-member-id", message.to}});
     return "cannot process message to mismatch member";
   }
   return std::nullopt;
 }
 
-Inbox::Inbox(const TransportEnvironment& world, MemberId remote, PeerSeries& series)
-    : world_(world), remote_(remote), series_(series), backlog_(std::make_shared<Backlog>()) {}
+Inbox::Inbox(const TransportEnvironment& environment, MemberId remote, PeerSeries& series)
+    : environment_(environment), remote_(remote), series_(series), backlog_(std::make_shared<Backlog>()) {}
 
 Inbox::~Inbox() {
   backlog_->closed = true;
@@ -61,7 +61,7 @@ Inbox::~Inbox() {
 void Inbox::deliver(std::vector<raft::Message> messages) {
   std::erase_if(messages, [&](const raft::Message& message) {
     // These ids belong to raft's own storage threads. No peer may use them.
-    return is_link_heartbeat(message) || raft::is_local_target(message.from) || rejection(world_, message);
+    return is_link_heartbeat(message) || raft::is_local_target(message.from) || rejection(environment_, message);
   });
   if (messages.empty()) return;
   size_t bytes = 0;
@@ -69,7 +69,7 @@ void Inbox::deliver(std::vector<raft::Message> messages) {
   const size_t count = messages.size();
   backlog_->messages += count;
   backlog_->bytes += bytes;
-  world_.member.receive(std::move(messages), [backlog = backlog_, count, bytes, thread = &world_.thread] {
+  environment_.member.receive(std::move(messages), [backlog = backlog_, count, bytes, thread = &environment_.thread] {
     const bool was_full = backlog->messages > kInboxMessagesMax / 2 || backlog->bytes > kInboxBytesMax / 2;
     backlog->messages -= count;
     backlog->bytes -= bytes;
@@ -112,25 +112,26 @@ std::string_view stream_path(StreamType type) {
   return type == StreamType::msgapp ? "/raft/stream/msgapp" : "/raft/stream/message";
 }
 
-StreamWriter::StreamWriter(const TransportEnvironment& world, MemberId remote, StreamType type, PeerStatus& status,
-                           PeerSeries& series)
-    : world_(world), remote_(remote), type_(type), status_(status), series_(series) {
-  world_.log.info("started stream writer with remote peer",
-                  {{"local-member-id", world_.self.member}, {"remote-peer-id", remote_}});
+StreamWriter::StreamWriter(const TransportEnvironment& environment, MemberId remote, StreamType type,
+                           PeerStatus& status, PeerSeries& series)
+    : environment_(environment), remote_(remote), type_(type), status_(status), series_(series) {
+  environment_.log.info("started stream writer with remote peer",
+                        {{"local-member-id", environment_.self.member}, {"remote-peer-id", remote_}});
 }
 
 StreamWriter::~StreamWriter() {
   if (connection_) detach();
-  world_.log.info("stopped TCP streaming connection with remote peer",
-                  {{"stream-writer-type", stream_name(type_)}, {"remote-peer-id", remote_}});
+  environment_.log.info("stopped TCP streaming connection with remote peer",
+                        {{"stream-writer-type", stream_name(type_)}, {"remote-peer-id", remote_}});
 }
 
 void StreamWriter::attach(http::HttpExchangeRef exchange) {
   if (connection_) {
     detach();
-    world_.log.warn("closed TCP streaming connection with remote peer", {{"stream-writer-type", stream_name(type_)},
-                                                                         {"local-member-id", world_.self.member},
-                                                                         {"remote-peer-id", remote_}});
+    environment_.log.warn("closed TCP streaming connection with remote peer",
+                          {{"stream-writer-type", stream_name(type_)},
+                           {"local-member-id", environment_.self.member},
+                           {"remote-peer-id", remote_}});
   }
   connection_ = std::make_shared<Connection>(Connection{this, exchange});
   encoder_ = MsgAppEncoder();
@@ -141,17 +142,18 @@ void StreamWriter::attach(http::HttpExchangeRef exchange) {
     if (connection->writer) connection->writer->pump();
   });
   exchange->start(200, {{"X-Server-Version", std::string(membership::kEtcdVersion)},
-                        {"X-Etcd-Cluster-Id", hex_id(world_.self.cluster.value)}});
+                        {"X-Etcd-Cluster-Id", hex_id(environment_.self.cluster.value)}});
   status_.activate();
-  world_.log.info("established TCP streaming connection with remote peer", {{"stream-writer-type", stream_name(type_)},
-                                                                            {"local-member-id", world_.self.member},
-                                                                            {"remote-peer-id", remote_}});
-  heartbeat_ = world_.thread.post_after(world_.settings.read_timeout / 3, [this] { beat(); });
+  environment_.log.info("established TCP streaming connection with remote peer",
+                        {{"stream-writer-type", stream_name(type_)},
+                         {"local-member-id", environment_.self.member},
+                         {"remote-peer-id", remote_}});
+  heartbeat_ = environment_.thread.post_after(environment_.settings.read_timeout / 3, [this] { beat(); });
 }
 
 // Releases the exchange, which closes its connection, and drops the queued messages.
 void StreamWriter::detach() {
-  world_.thread.cancel(std::exchange(heartbeat_, 0));
+  environment_.thread.cancel(std::exchange(heartbeat_, 0));
   auto connection = std::exchange(connection_, nullptr);
   connection->writer = nullptr;
   // Breaks the reference cycle: the hooks hold the connection, and the exchange holds the hooks.
@@ -162,16 +164,17 @@ void StreamWriter::detach() {
   waiting_.clear();
   waiting_bytes_ = 0;
   encoded_.clear();
-  if (lost_messages) world_.member.report_unreachable(remote_);
+  if (lost_messages) environment_.member.report_unreachable(remote_);
 }
 
 void StreamWriter::on_lost() {
   status_.deactivate(stream_name(type_), "write", "the connection is closed");
   series_.sent_failures.increment();
   detach();
-  world_.log.warn("lost TCP streaming connection with remote peer", {{"stream-writer-type", stream_name(type_)},
-                                                                     {"local-member-id", world_.self.member},
-                                                                     {"remote-peer-id", remote_}});
+  environment_.log.warn("lost TCP streaming connection with remote peer",
+                        {{"stream-writer-type", stream_name(type_)},
+                         {"local-member-id", environment_.self.member},
+                         {"remote-peer-id", remote_}});
 }
 
 bool StreamWriter::send(raft::Message& message) {
@@ -210,7 +213,7 @@ void StreamWriter::pump() {
 }
 
 void StreamWriter::beat() {
-  heartbeat_ = world_.thread.post_after(world_.settings.read_timeout / 3, [this] { beat(); });
+  heartbeat_ = environment_.thread.post_after(environment_.settings.read_timeout / 3, [this] { beat(); });
   // If output is queued, a heartbeat would only wait behind it, and the output itself shows that this member is alive.
   if (!waiting_.empty()) return;
   encode(link_heartbeat());
@@ -237,34 +240,35 @@ class StreamReader::Sink final : public http::HttpClient::Sink {
   std::shared_ptr<Dial> dial_;
 };
 
-StreamReader::StreamReader(const TransportEnvironment& world, MemberId remote, StreamType type, Parts parts)
-    : world_(world), remote_(remote), type_(type), parts_(parts) {
-  world_.log.info("started stream reader with remote peer", {{"stream-reader-type", stream_name(type_)},
-                                                             {"local-member-id", world_.self.member},
-                                                             {"remote-peer-id", remote_}});
+StreamReader::StreamReader(const TransportEnvironment& environment, MemberId remote, StreamType type, Parts parts)
+    : environment_(environment), remote_(remote), type_(type), parts_(parts) {
+  environment_.log.info("started stream reader with remote peer", {{"stream-reader-type", stream_name(type_)},
+                                                                   {"local-member-id", environment_.self.member},
+                                                                   {"remote-peer-id", remote_}});
   dial();
 }
 
 StreamReader::~StreamReader() {
-  world_.thread.cancel(redial_);
+  environment_.thread.cancel(redial_);
   drop_dial();
-  world_.log.info("stopped stream reader with remote peer", {{"stream-reader-type", stream_name(type_)},
-                                                             {"local-member-id", world_.self.member},
-                                                             {"remote-peer-id", remote_}});
+  environment_.log.info("stopped stream reader with remote peer", {{"stream-reader-type", stream_name(type_)},
+                                                                   {"local-member-id", environment_.self.member},
+                                                                   {"remote-peer-id", remote_}});
 }
 
 void StreamReader::dial() {
   redial_ = 0;
-  dialled_at_ = heard_at_ = world_.thread.now();
+  dialled_at_ = heard_at_ = environment_.thread.now();
   const auto address = parts_.picker.pick();
   if (!address) return lost("dial", "the member has no URL that can be dialled");
-  dial_ = std::make_shared<Dial>(Dial{this, *address, make_client(world_.thread, world_.settings, *address)});
+  dial_ =
+      std::make_shared<Dial>(Dial{this, *address, make_client(environment_.thread, environment_.settings, *address)});
   http::HttpClientRequest request;
-  request.target = fmt::format("{}/{}", stream_path(type_), hex_id(world_.self.member.value));
-  request.fields = introduction(world_.self);
+  request.target = fmt::format("{}/{}", stream_path(type_), hex_id(environment_.self.member.value));
+  request.fields = introduction(environment_.self);
   request.fields.emplace_back("X-Raft-To", hex_id(remote_.value));
   if (type_ == StreamType::msgapp) {
-    decoder_ = std::make_unique<MsgAppDecoder>(world_.self.member, remote_);
+    decoder_ = std::make_unique<MsgAppDecoder>(environment_.self.member, remote_);
   } else {
     decoder_ = std::make_unique<MessageDecoder>();
   }
@@ -276,16 +280,17 @@ void StreamReader::dial() {
 }
 
 void StreamReader::on_head(const http::HttpResponse&) {
-  heard_at_ = world_.thread.now();
+  heard_at_ = environment_.thread.now();
   established_ = true;
   parts_.status.activate();
-  world_.log.info("established TCP streaming connection with remote peer", {{"stream-reader-type", stream_name(type_)},
-                                                                            {"local-member-id", world_.self.member},
-                                                                            {"remote-peer-id", remote_}});
+  environment_.log.info("established TCP streaming connection with remote peer",
+                        {{"stream-reader-type", stream_name(type_)},
+                         {"local-member-id", environment_.self.member},
+                         {"remote-peer-id", remote_}});
 }
 
 void StreamReader::on_piece(std::string_view bytes) {
-  heard_at_ = world_.thread.now();
+  heard_at_ = environment_.thread.now();
   parts_.series.received_bytes.add(static_cast<double>(bytes.size()));
   std::vector<raft::Message> messages;
   const absl::Status fed = decoder_->feed(bytes, messages);
@@ -302,13 +307,13 @@ void StreamReader::wait_for_room() {
     if (!reader) return;
     reader->paused_ = false;
     if (reader->parts_.inbox.full()) return reader->wait_for_room();
-    reader->heard_at_ = reader->world_.thread.now();
+    reader->heard_at_ = reader->environment_.thread.now();
     dial->client->resume();
   });
 }
 
 void StreamReader::on_done(const absl::Status& status, const http::HttpResponse& response) {
-  if (!established_ && net::is_refused(status)) world_.member.report_gone(remote_);
+  if (!established_ && net::is_refused(status)) environment_.member.report_gone(remote_);
   if (!status.ok()) return lost(established_ ? "read" : "dial", message(status));
   if (response.status == 200) return lost("read", "EOF");
   lost("dial", refused(response));
@@ -317,34 +322,35 @@ void StreamReader::on_done(const absl::Status& status, const http::HttpResponse&
 // This answer stops the local member for good. It therefore only counts if it comes from the same cluster: another
 // server may have taken over the peer's address.
 bool StreamReader::says_removed(const http::HttpResponse& response) const {
-  return response.status == 410 && response.field("X-Etcd-Cluster-Id") == hex_id(world_.self.cluster.value) &&
+  return response.status == 410 && response.field("X-Etcd-Cluster-Id") == hex_id(environment_.self.cluster.value) &&
          without_newline(response.body) == kRemovedMember;
 }
 
 std::string StreamReader::refused(const http::HttpResponse& response) {
   if (says_removed(response)) {
-    world_.member.removed_by_peers();
+    environment_.member.removed_by_peers();
     return "the member has been permanently removed from the cluster";
   }
   switch (response.status) {
     case 404:
       return fmt::format("peer {} failed to find local node {}", hex_id(remote_.value),
-                         hex_id(world_.self.member.value));
+                         hex_id(environment_.self.member.value));
     case 412: {
       const std::string_view body = without_newline(response.body);
       if (body == kIncompatibleVersion) {
-        world_.log.warn(
-            "request sent was ignored by remote peer due to server version incompatibility",
-            {{"local-member-id", world_.self.member}, {"remote-peer-id", remote_}, {"error", kIncompatibleVersion}});
+        environment_.log.warn("request sent was ignored by remote peer due to server version incompatibility",
+                              {{"local-member-id", environment_.self.member},
+                               {"remote-peer-id", remote_},
+                               {"error", kIncompatibleVersion}});
         return std::string(body);
       }
       if (body == kClusterIdMismatch) {
-        world_.log.warn("request sent was ignored by remote peer due to cluster ID mismatch",
-                        {{"remote-peer-id", remote_},
-                         {"remote-peer-cluster-id", response.field("X-Etcd-Cluster-Id").value_or("")},
-                         {"local-member-id", world_.self.member},
-                         {"local-member-cluster-id", world_.self.cluster},
-                         {"error", kClusterIdMismatch}});
+        environment_.log.warn("request sent was ignored by remote peer due to cluster ID mismatch",
+                              {{"remote-peer-id", remote_},
+                               {"remote-peer-cluster-id", response.field("X-Etcd-Cluster-Id").value_or("")},
+                               {"local-member-id", environment_.self.member},
+                               {"local-member-cluster-id", environment_.self.cluster},
+                               {"error", kClusterIdMismatch}});
         return std::string(body);
       }
       return fmt::format("unhandled error \"{}\" when precondition failed", response.body);
@@ -358,36 +364,37 @@ std::string StreamReader::refused(const http::HttpResponse& response) {
 void StreamReader::lost(std::string_view action, std::string_view reason) {
   const std::string why(reason);
   if (established_) {
-    world_.log.warn("lost TCP streaming connection with remote peer", {{"stream-reader-type", stream_name(type_)},
-                                                                       {"local-member-id", world_.self.member},
-                                                                       {"remote-peer-id", remote_},
-                                                                       {"error", why}});
+    environment_.log.warn("lost TCP streaming connection with remote peer",
+                          {{"stream-reader-type", stream_name(type_)},
+                           {"local-member-id", environment_.self.member},
+                           {"remote-peer-id", remote_},
+                           {"error", why}});
   } else if (dial_) {
     parts_.picker.unreachable(dial_->address);
   }
   drop_dial();
   // EOF is an orderly end, so the peer may still be alive: the next attempt will show it.
   if (why != "EOF") parts_.status.deactivate(stream_name(type_), action, why);
-  world_.thread.cancel(redial_);
-  redial_ = world_.thread.post_at(dialled_at_ + world_.settings.redial_interval, [this] { dial(); });
+  environment_.thread.cancel(redial_);
+  redial_ = environment_.thread.post_at(dialled_at_ + environment_.settings.redial_interval, [this] { dial(); });
 }
 
 void StreamReader::drop_dial() {
-  world_.thread.cancel(std::exchange(silence_, 0));
+  environment_.thread.cancel(std::exchange(silence_, 0));
   established_ = paused_ = false;
   if (!dial_) return;
   dial_->reader = nullptr;
-  dispose(world_.thread, std::move(dial_->client));
+  dispose(environment_.thread, std::move(dial_->client));
   dial_.reset();
 }
 
 void StreamReader::watch_silence() {
-  const env::Duration limit =
-      established_ ? world_.settings.read_timeout : world_.settings.dial_timeout + world_.settings.read_timeout;
-  if (paused_) heard_at_ = world_.thread.now();
-  silence_ = world_.thread.post_at(heard_at_ + limit, [this, limit] {
+  const env::Duration limit = established_ ? environment_.settings.read_timeout
+                                           : environment_.settings.dial_timeout + environment_.settings.read_timeout;
+  if (paused_) heard_at_ = environment_.thread.now();
+  silence_ = environment_.thread.post_at(heard_at_ + limit, [this, limit] {
     silence_ = 0;
-    if (!paused_ && world_.thread.now() - heard_at_ >= limit)
+    if (!paused_ && environment_.thread.now() - heard_at_ >= limit)
       return lost(established_ ? "read" : "dial", "i/o timeout");
     watch_silence();
   });

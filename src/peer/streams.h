@@ -25,7 +25,7 @@ namespace holdfast::peer {
 // instead. Used on the transport's thread only.
 class Inbox {
  public:
-  Inbox(const TransportEnvironment& world, MemberId remote, PeerSeries& series);
+  Inbox(const TransportEnvironment& environment, MemberId remote, PeerSeries& series);
   ~Inbox();
 
   // Drops link heartbeats and messages that aren't for this member (RAFT-12, RAFT-21).
@@ -38,7 +38,7 @@ class Inbox {
  private:
   struct Backlog;
 
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   const MemberId remote_;
   PeerSeries& series_;
   std::shared_ptr<Backlog> backlog_;  // shared with the batches that raft hasn't processed yet
@@ -56,7 +56,7 @@ std::string_view stream_path(StreamType type);  // "/raft/stream/message", "/raf
 // transport's thread only.
 class StreamWriter {
  public:
-  StreamWriter(const TransportEnvironment& world, MemberId remote, StreamType type, PeerStatus& status,
+  StreamWriter(const TransportEnvironment& environment, MemberId remote, StreamType type, PeerStatus& status,
                PeerSeries& series);
   ~StreamWriter();
 
@@ -78,7 +78,7 @@ class StreamWriter {
   void pump();
   void beat();
 
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   const MemberId remote_;
   const StreamType type_;
   PeerStatus& status_;
@@ -102,7 +102,7 @@ class StreamReader {
     PeerSeries& series;
     Inbox& inbox;
   };
-  StreamReader(const TransportEnvironment& world, MemberId remote, StreamType type, Parts parts);
+  StreamReader(const TransportEnvironment& environment, MemberId remote, StreamType type, Parts parts);
   ~StreamReader();
 
  private:
@@ -122,7 +122,7 @@ class StreamReader {
   void watch_silence();
   void wait_for_room();
 
-  const TransportEnvironment& world_;
+  const TransportEnvironment& environment_;
   const MemberId remote_;
   const StreamType type_;
   Parts parts_;

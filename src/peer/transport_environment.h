@@ -48,6 +48,6 @@ struct TransportEnvironment {
 
 // Returns the reason to reject a message that was sent to this member, and logs it; nothing if raft may have the
 // message. Rejects messages from removed members and messages for another member (etcd: EtcdServer.Process).
-std::optional<std::string_view> rejection(const TransportEnvironment& world, const raft::Message& message);
+std::optional<std::string_view> rejection(const TransportEnvironment& environment, const raft::Message& message);
 
 }  // namespace holdfast::peer

@@ -40,13 +40,13 @@ absl::StatusOr<Founding> found(const startup::MemberConfig& config) {
   return founding;
 }
 
-absl::Status write_log(const wal::WalEnvironment& world, const startup::MemberConfig& config,
+absl::Status write_log(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
                        const Founding& founding) {
-  RETURN_IF_ERROR(world.files.create_directories(config.wal_path()));
+  RETURN_IF_ERROR(environment.files.create_directories(config.wal_path()));
   const raft::HardState state{founding.at.term, founding.at.conf_state.voters.front(), founding.at.index};
-  auto log = wal::Wal::create(world, {}, config.wal_path(), wal::encode(founding.self), state, founding.entries);
+  auto log = wal::Wal::create(environment, {}, config.wal_path(), wal::encode(founding.self), state, founding.entries);
   if (!log.ok()) return log.status();
-  wal::Snapshotter snapshotter(world, config.snap_dir());
+  wal::Snapshotter snapshotter(environment, config.snap_dir());
   const raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(founding.cluster)), founding.at};
   RETURN_IF_ERROR(snapshotter.save_snap(snapshot));
   RETURN_IF_ERROR((*log)->save_snapshot({founding.at.index, founding.at.term, founding.at.conf_state}));
@@ -88,13 +88,13 @@ absl::Status write_database(backend::Engine& database, const Founding& founding,
 
 }  // namespace
 
-absl::Status create_cluster(const wal::WalEnvironment& world, const startup::MemberConfig& config,
+absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
                             backend::Engine& database, Revision revision) {
   const auto founding = found(config);
   if (!founding.ok()) return founding.status();
   RETURN_IF_ERROR(write_database(database, *founding, revision));
-  RETURN_IF_ERROR(world.files.sync_directory(config.snap_dir()));
-  return write_log(world, config, *founding);
+  RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
+  return write_log(environment, config, *founding);
 }
 
 }  // namespace holdfast::recovery

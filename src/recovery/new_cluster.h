@@ -13,7 +13,7 @@ namespace holdfast::recovery {
 // `database` must be the one at config.backend_path(), and there must be no log yet. `config` names this member and the
 // initial cluster. Unless `revision` is 0, the cluster starts at that revision and all older ones count as compacted;
 // it must be higher than the database's. The log is written last, because it makes the directory valid.
-absl::Status create_cluster(const wal::WalEnvironment& world, const startup::MemberConfig& config,
+absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
                             backend::Engine& database, Revision revision);
 
 }  // namespace holdfast::recovery

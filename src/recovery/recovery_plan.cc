@@ -113,9 +113,9 @@ std::vector<DroppedEntry> dropped_by(const Candidate& chosen, const std::vector<
 
 }  // namespace
 
-absl::StatusOr<Survivor> examine(const wal::WalEnvironment& world, const startup::MemberConfig& paths,
+absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
                                  const startup::OpenEngine& open_engine) {
-  auto data = startup::read_data_directory(world, paths, open_engine);
+  auto data = startup::read_data_directory(environment, paths, open_engine);
   if (!data.ok()) return data.status();
   for (const absl::Status& status : {data->database, data->log})
     if (absl::IsUnavailable(status) || absl::IsPermissionDenied(status)) return status;

@@ -19,7 +19,7 @@ struct Survivor {
 
 // Damage is reported in `data`. Errors: NotFound if there is neither a log nor a database, Unavailable if the member
 // is running, PermissionDenied.
-absl::StatusOr<Survivor> examine(const wal::WalEnvironment& world, const startup::MemberConfig& paths,
+absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
                                  const startup::OpenEngine& open_engine);
 
 struct DroppedEntry {

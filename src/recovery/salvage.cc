@@ -114,25 +114,25 @@ Salvage apply_entries(apply::StateMachine& machine, TaskQueue& tasks, const Plan
 
 }  // namespace
 
-absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& world, env::Process& process,
+absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& environment, env::Process& process,
                                 const startup::OpenEngine& open_engine, const Plan& plan, const std::string& path) {
   auto engine = open_engine(path);
   if (!engine.ok()) return engine.status();
   if (plan.database != nullptr) {
-    RETURN_IF_ERROR(copy_database(world.files, open_engine, *plan.database, **engine));
+    RETURN_IF_ERROR(copy_database(environment.files, open_engine, *plan.database, **engine));
     if (startup::consistent_index_of(**engine) != plan.database->data.applied)
       return absl::AbortedError(plan.database->paths.data_dir + " has changed since it was examined");
   }
   NullLogger quiet;  // requests that fail here also failed in the old cluster
   auth::AuthStore users;
   auth::NoTokens tokens;
-  TaskQueue tasks(world.clock);
-  TaskQueue compactions(world.clock);  // never run: the new member resumes them
-  backend::Backend backend(*std::move(engine), {}, {tasks, tasks, process, world.metrics, world.logger});
+  TaskQueue tasks(environment.clock);
+  TaskQueue compactions(environment.clock);  // never run: the new member resumes them
+  backend::Backend backend(*std::move(engine), {}, {tasks, tasks, process, environment.metrics, environment.logger});
   const auto machine =
       apply::StateMachine::open(backend, membership::RaftCluster::provisional(plan.best->data.identity.cluster_id, {}),
                                 {.quota_backend_bytes = -1, .max_learners = INT32_MAX},
-                                {tasks, compactions, process, world.metrics, quiet, users, tokens});
+                                {tasks, compactions, process, environment.metrics, quiet, users, tokens});
   if (!machine.ok()) return machine.status();
   Salvage result = apply_entries(**machine, tasks, plan);
   bool committed = false;

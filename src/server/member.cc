@@ -19,15 +19,15 @@ namespace holdfast::server {
 
 // The parts in the order of their construction. Each may use those above it.
 struct Member::Parts {
-  Parts(const startup::MemberConfig& c, const startup::Environment& w, const Executors& e, Links l,
+  Parts(const startup::MemberConfig& c, const startup::Environment& w, const Executors& e, Network n,
         startup::StoredLog started)
-      : links(l),
-        dependencies{c, w, e, l.peers, std::move(started)},
+      : network(n),
+        dependencies{c, w, e, n.peers, std::move(started)},
         shared(dependencies),
         state(dependencies, shared),
         consensus(dependencies, shared, state) {}
 
-  const Links links;
+  const Network network;
   consensus::MemberDependencies dependencies;
   consensus::MemberShared shared;
   consensus::ReplicatedState state;
@@ -45,21 +45,21 @@ Member::Member(std::unique_ptr<Parts> parts) : parts_(std::move(parts)) {}
 Member::~Member() = default;
 
 absl::StatusOr<std::unique_ptr<Member>> Member::open(const startup::MemberConfig& config,
-                                                     const startup::Environment& world, const Executors& executors,
-                                                     const startup::OpenEngine& open_engine, Links links,
-                                                     std::optional<startup::ClusterOrigin> origin) {
-  auto origins = startup::find_origins(config, world, open_engine, std::move(origin));
+                                                     const startup::Environment& environment,
+                                                     const Executors& executors, const startup::OpenEngine& open_engine,
+                                                     Network network, std::optional<startup::ClusterOrigin> origin) {
+  auto origins = startup::find_origins(config, environment, open_engine, std::move(origin));
   if (!origins.ok()) return origins.status();
-  auto parts = std::make_unique<Parts>(config, world, executors, links, std::move(origins->log));
+  auto parts = std::make_unique<Parts>(config, environment, executors, network, std::move(origins->log));
   RETURN_IF_ERROR(parts->state.open(std::move(origins->engine)));
   RETURN_IF_ERROR(parts->consensus.open());
   parts->received_snapshots = std::make_unique<consensus::ReceivedSnapshots>(
       consensus::ReceivedSnapshots::Parts{*parts->consensus.raft, parts->shared.raft_state, executors.bulk,
-                                          world.files},
+                                          environment.files},
       config.snap_dir());
-  parts->services = std::make_unique<MemberServices>(parts->links, parts->dependencies, parts->shared, parts->state,
+  parts->services = std::make_unique<MemberServices>(parts->network, parts->dependencies, parts->shared, parts->state,
                                                      parts->consensus);
-  parts->jobs = std::make_unique<MemberJobs>(parts->links, parts->dependencies, parts->shared, parts->state,
+  parts->jobs = std::make_unique<MemberJobs>(parts->network, parts->dependencies, parts->shared, parts->state,
                                              parts->consensus, *parts->services);
   return std::unique_ptr<Member>(new Member(std::move(parts)));
 }
@@ -69,7 +69,7 @@ void Member::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
 }
 
 void Member::start(Events events) {
-  auto& [links, dependencies, shared, state, consensus, services, jobs] = *parts_;
+  auto& [network, dependencies, shared, state, consensus, services, jobs] = *parts_;
   jobs->listen(std::move(events));
   const auto cluster = state.machine->cluster();
   const MemberId self = dependencies.log.member;
@@ -87,8 +87,8 @@ void Member::stop(Task stopped) {
   timers.post([&p, &timers, stopped = std::move(stopped)]() mutable {
     p.services->transfer.hand_over(timers, [&p, stopped = std::move(stopped)](const absl::Status& status) mutable {
       if (!status.ok())
-        p.dependencies.world.log.warn("leadership transfer failed",
-                                      {{"local-member-id", p.dependencies.log.member}, {"error", message(status)}});
+        p.dependencies.environment.log.warn(
+            "leadership transfer failed", {{"local-member-id", p.dependencies.log.member}, {"error", message(status)}});
       p.jobs->stop();
       p.consensus.stop([&p, stopped = std::move(stopped)]() mutable {
         p.state.save_tokens();
@@ -117,7 +117,7 @@ consensus::MemberOperations& Member::operations() { return parts_->shared.operat
 consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.proposal_timer.get(); }
 
 void Member::receive(std::vector<raft::Message> messages, Task taken) {
-  Logger& log = parts_->dependencies.world.log;
+  Logger& log = parts_->dependencies.environment.log;
   std::erase_if(messages, [&](raft::Message& m) {
     if (m.type == raft::MessageType::prop) return !apply::keep_valid_entries(m, log);
     // Without its database, a snapshot would get into the log but could never be installed.
@@ -128,7 +128,7 @@ void Member::receive(std::vector<raft::Message> messages, Task taken) {
 
 absl::Status Member::receive_snapshot(raft::Message message, const std::string& received_path) {
   if (message.snapshot && membership::holds_v2_user_data(message.snapshot->data.view()))
-    parts_->dependencies.world.log.warn(
+    parts_->dependencies.environment.log.warn(
         "keys of etcd's v2 API are not supported; those in a received snapshot are skipped",
         {{"from", message.from}, {"snapshot-index", message.snapshot->metadata.index}});
   return parts_->received_snapshots->receive(std::move(message), received_path);

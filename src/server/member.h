@@ -35,7 +35,8 @@ namespace holdfast::server {
 class Member final : public consensus::PeerListener {
  public:
   using Executors = consensus::Executors;
-  struct Links {
+  // How the member reaches the others.
+  struct Network {
     consensus::Peers& peers;
     startup::RemoteCluster* remote = nullptr;  // null in a single-member cluster
     // Sends lease requests to the leader; null in a single-member cluster.
@@ -46,8 +47,9 @@ class Member final : public consensus::PeerListener {
   // `origin` is what a ClusterFinder found for a new member; without it, the flags alone must describe a new cluster.
   // It is ignored if the member already has a log.
   static absl::StatusOr<std::unique_ptr<Member>> open(const startup::MemberConfig& config,
-                                                      const startup::Environment& world, const Executors& executors,
-                                                      const startup::OpenEngine& open_engine, Links links,
+                                                      const startup::Environment& environment,
+                                                      const Executors& executors,
+                                                      const startup::OpenEngine& open_engine, Network network,
                                                       std::optional<startup::ClusterOrigin> origin = {});
   // True if the member already has a log, and so needs no ClusterFinder.
   static bool has_log(env::FileSystem& files, const startup::MemberConfig& config);

@@ -111,10 +111,10 @@ C& MemberJobs::add(std::unique_ptr<C> job) {
   return added;
 }
 
-MemberJobs::MemberJobs(const Member::Links& links, const consensus::MemberDependencies& dependencies,
+MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDependencies& dependencies,
                        consensus::MemberShared& shared, consensus::ReplicatedState& state,
                        consensus::Consensus& consensus, MemberServices& services)
-    : remote_(links.remote),
+    : remote_(network.remote),
       dependencies_(dependencies),
       shared_(shared),
       state_(state),
@@ -122,12 +122,12 @@ MemberJobs::MemberJobs(const Member::Links& links, const consensus::MemberDepend
       services_(services),
       corruption_(add(std::make_unique<CorruptionMonitor>(
           CorruptionMonitor::Parts{dependencies.executors.timers, shared.view, shared.operations, services.proposer,
-                                   services.proposer, links.remote, dependencies.world.log},
+                                   services.proposer, network.remote, dependencies.environment.log},
           dependencies.config.corruption_checks, dependencies.config.request_timeout()))) {}
 
 AskMemberVersions MemberJobs::ask_versions(env::Duration timeout, LogLevel failures) {
-  return ask_member_versions(shared_.view,
-                             {dependencies_.executors.timers, remote_, dependencies_.world.log, timeout, failures});
+  return ask_member_versions(
+      shared_.view, {dependencies_.executors.timers, remote_, dependencies_.environment.log, timeout, failures});
 }
 
 std::function<void(LeaderTransfer::Done)> MemberJobs::hand_over(env::Executor& executor) {
@@ -141,14 +141,14 @@ void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
 }
 
 void MemberJobs::listen(Member::Events events) {
-  const auto& [config, world, executors, peers, log] = dependencies_;
+  const auto& [config, environment, executors, peers, log] = dependencies_;
   auto& versions = add(std::make_unique<VersionMonitor>(
       VersionMonitor::Parts{executors.timers, services_.cluster_attributes, shared_.view, peers,
-                            ask_versions(config.request_timeout()), world.log},
+                            ask_versions(config.request_timeout()), environment.log},
       config.request_timeout()));
   auto& leases = add(std::make_unique<LeaseExpirer>(executors.apply, state_.machine->leases(), state_.auth,
-                                                    services_.leadership, services_.proposer, world.log, world.metrics,
-                                                    config.election_timeout(), config.thresholds));
+                                                    services_.leadership, services_.proposer, environment.log,
+                                                    environment.metrics, config.election_timeout(), config.thresholds));
   consensus_.apply->add_listener(leases);
   consensus_.raft->add_listener(leases);
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));
@@ -157,29 +157,30 @@ void MemberJobs::listen(Member::Events events) {
   constexpr env::Duration kPublishAskTimeout = std::chrono::seconds(1);
   consensus_.apply->add_listener(add(std::make_unique<Publisher>(
       Publisher::Parts{executors.timers, services_.cluster_attributes, shared_.view, peers,
-                       ask_versions(kPublishAskTimeout, LogLevel::debug), world.log},
+                       ask_versions(kPublishAskTimeout, LogLevel::debug), environment.log},
       Publisher::Attributes{log.member, log.cluster, config.name, config.advertise_client_urls},
       config.request_timeout(), std::move(events.ready))));
-  add(std::make_unique<DowngradeMonitor>(DowngradeMonitor::Parts{executors.timers, services_.proposer, shared_.view,
-                                                                 ask_versions(config.request_timeout()), world.log},
-                                         config.downgrade_check_time, config.request_timeout()));
+  add(std::make_unique<DowngradeMonitor>(
+      DowngradeMonitor::Parts{executors.timers, services_.proposer, shared_.view,
+                              ask_versions(config.request_timeout()), environment.log},
+      config.downgrade_check_time, config.request_timeout()));
   if (state_.machine->cluster()->members().size() <= 1) {
     consensus_.apply->add_listener(
         add(std::make_unique<SingleVoterElection>(*consensus_.raft, shared_.view, config.election_ticks)));
   } else if (config.initial_election_tick_advance) {
-    add(std::make_unique<TickAdvance>(TickAdvance::Parts{*consensus_.raft, shared_.view, peers, world.log},
+    add(std::make_unique<TickAdvance>(TickAdvance::Parts{*consensus_.raft, shared_.view, peers, environment.log},
                                       config.election_ticks));
   }
   add(std::make_unique<AutoCompactor>(
       AutoCompactor::Parts{executors.timers, services_.proposer,
                            [this] { return shared_.view.store()->current_revision(); },
-                           [this] { return shared_.raft_state.is_leader(); }, world.log},
+                           [this] { return shared_.raft_state.is_leader(); }, environment.log},
       config.auto_compaction));
   if (config.space_check_interval > env::Duration::zero())
     add(std::make_unique<SpaceMonitor>(
         SpaceMonitor::Parts{executors.timers, services_.proposer, shared_.view, peers, hand_over(executors.timers),
-                            world.files, world.process, ask_versions(config.request_timeout()), world.metrics,
-                            world.log},
+                            environment.files, environment.process, ask_versions(config.request_timeout()),
+                            environment.metrics, environment.log},
         SpaceMonitor::Options{config.space_check_interval,
                               config.quota_backend_bytes,
                               config.quota_like_etcd,
@@ -189,21 +190,21 @@ void MemberJobs::listen(Member::Events events) {
         StallMonitor::Parts{executors.raft,
                             shared_.view,
                             executors.apply_cpu_time,
-                            ask_member_versions(shared_.view, {executors.raft, remote_, world.log,
+                            ask_member_versions(shared_.view, {executors.raft, remote_, environment.log,
                                                                config.election_timeout() / 2, LogLevel::debug}),
                             [this](MemberId to, LeaderTransfer::Done done) {
                               services_.transfer.hand_over_to(dependencies_.executors.raft, to, std::move(done));
                             },
                             [this](bool slow) { shared_.view.set_slow_disk(slow); },
-                            world.log,
+                            environment.log,
                             {&executors.log, &executors.backend}},
         StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
   add(std::make_unique<LeaseCheckpointer>(LeaseCheckpointer::Parts{
-      executors.apply, state_.machine->leases(), services_.leadership, services_.proposer, world.log}));
+      executors.apply, state_.machine->leases(), services_.leadership, services_.proposer, environment.log}));
   add(std::make_unique<PeriodicTask>(executors.timers, std::chrono::seconds(1), PeriodicJob::FirstRun::at_start,
                                      [this] { state_.tokens->remove_expired(); }));
   add(std::make_unique<Purger>(
-      executors.bulk, world.files, world.process, world.log,
+      executors.bulk, environment.files, environment.process, environment.log,
       Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),
                       static_cast<size_t>(config.max_snapshots)}));
 }

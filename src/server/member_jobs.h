@@ -20,7 +20,7 @@ namespace holdfast::server {
 class MemberJobs {
  public:
   // All arguments must be open, but not started yet.
-  MemberJobs(const Member::Links& links, const consensus::MemberDependencies& dependencies,
+  MemberJobs(const Member::Network& network, const consensus::MemberDependencies& dependencies,
              consensus::MemberShared& shared, consensus::ReplicatedState& state, consensus::Consensus& consensus,
              MemberServices& services);
 

@@ -21,7 +21,7 @@ namespace holdfast::server {
 
 struct MemberServices {
   // All arguments must be open already.
-  MemberServices(const Member::Links& links, const consensus::MemberDependencies& dependencies,
+  MemberServices(const Member::Network& network, const consensus::MemberDependencies& dependencies,
                  consensus::MemberShared& shared, consensus::ReplicatedState& state, consensus::Consensus& consensus);
 
   NoLeaderLessor no_leader_lessor;

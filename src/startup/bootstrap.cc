@@ -98,7 +98,7 @@ absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config) {
   return ClusterOrigin{.self = self->id, .cluster = membership::cluster_id(ids), .members = *std::move(members)};
 }
 
-absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& world, const MemberConfig& config,
+absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const MemberConfig& config,
                                     const ClusterOrigin& origin) {
   StoredLog log;
   log.member = origin.self;
@@ -110,18 +110,18 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& world, const Memb
     log.contents.entries = membership::founding_entries(origin.members);
     log.contents.hard_state = {.term = log.contents.entries.back().term, .commit = log.contents.entries.back().index};
   }
-  auto wal = wal::Wal::create(world, wal_options(config), config.wal_path(),
+  auto wal = wal::Wal::create(environment, wal_options(config), config.wal_path(),
                               wal::encode(wal::Metadata{log.member, log.cluster}), log.contents.hard_state,
                               log.contents.entries);
   if (!wal.ok()) return with_prefix("failed to create WAL", wal.status());
   log.wal = *std::move(wal);
-  world.logger.info("starting local member", {{"local-member-id", log.member}, {"cluster-id", log.cluster}});
+  environment.logger.info("starting local member", {{"local-member-id", log.member}, {"cluster-id", log.cluster}});
   return log;
 }
 
-absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& world, const MemberConfig& config) {
-  auto opened = wal::Wal::open_newest(world, wal_options(config), config.wal_path(),
-                                      wal::newest_snapshot_file(world.files, config.snap_dir()));
+absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  auto opened = wal::Wal::open_newest(environment, wal_options(config), config.wal_path(),
+                                      wal::newest_snapshot_file(environment.files, config.snap_dir()));
   if (!opened.ok()) return with_prefix("failed to open WAL", opened.status());
   auto metadata = wal::decode_metadata(opened->contents.metadata);
   if (!metadata.ok()) return with_prefix("failed to read WAL metadata", metadata.status());
@@ -134,10 +134,10 @@ absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& world, const Mem
   log.snapshot.index = opened->from.index;
   log.snapshot.term = opened->from.term;
   log.contents = std::move(opened->contents);
-  world.logger.info("restarting local member", {{"cluster-id", log.cluster},
-                                                {"local-member-id", log.member},
-                                                {"commit-index", log.contents.hard_state.commit},
-                                                {"snapshot-index", log.snapshot.index}});
+  environment.logger.info("restarting local member", {{"cluster-id", log.cluster},
+                                                      {"local-member-id", log.member},
+                                                      {"commit-index", log.contents.hard_state.commit},
+                                                      {"snapshot-index", log.snapshot.index}});
   return log;
 }
 
@@ -236,29 +236,30 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
   return storage;
 }
 
-absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& world,
+absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& environment,
                                            const OpenEngine& open_engine, std::optional<ClusterOrigin> origin) {
-  auto directory = prepare_data_directory(world.files, world.log, config);
+  auto directory = prepare_data_directory(environment.files, environment.log, config);
   if (!directory.ok()) return directory.status();
   if (!directory->has_log && !origin) {
     auto by_flags = origin_by_flags(config);
     if (!by_flags.ok()) return by_flags.status();
     origin = *std::move(by_flags);
   }
-  const wal::WalEnvironment wal_world{world.files, world.clock, world.log, world.metrics, world.faults};
+  const wal::WalEnvironment wal_environment{environment.files, environment.clock, environment.log, environment.metrics,
+                                            environment.faults};
   absl::StatusOr<std::unique_ptr<backend::Engine>> engine = nullptr;
   if (directory->has_log && directory->has_backend && directory->has_etcd_database) {
     engine = open_engine(config.backend_path());
     if (!engine.ok()) return engine.status();
     if (consistent_index_of(**engine) > Index(0)) {
-      const auto aside = set_aside_empty_database(wal_world, config);
+      const auto aside = set_aside_empty_database(wal_environment, config);
       if (!aside.ok()) return aside.status();
       directory->has_etcd_database = !*aside;
     }
   }
   std::optional<EtcdData> etcd_data;
   if (directory->has_etcd_database) {
-    auto examined = examine_etcd_data(wal_world, config);
+    auto examined = examine_etcd_data(wal_environment, config);
     if (!examined.ok()) return examined.status();
     etcd_data = *std::move(examined);
   }
@@ -266,14 +267,15 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
   if (*engine == nullptr) engine = open_engine(config.backend_path());
   if (!engine.ok()) return engine.status();
   // A log without a backend is rejected at startup, so the backend's name must be durable before the log exists.
-  RETURN_IF_ERROR(world.files.sync_directory(config.snap_dir()));
-  auto log = directory->has_log ? reopen_log(wal_world, config) : begin_log(wal_world, config, *origin);
+  RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
+  auto log = directory->has_log ? reopen_log(wal_environment, config) : begin_log(wal_environment, config, *origin);
   if (!log.ok()) return log.status();
-  if (etcd_data) engine = take_over_etcd_data(*etcd_data, wal_world, config, *log, *std::move(engine));
+  if (etcd_data) engine = take_over_etcd_data(*etcd_data, wal_environment, config, *log, *std::move(engine));
   if (!engine.ok()) return engine.status();
-  engine = recover_snapshot_backend(world.files, config.snap_dir(), log->snapshot, *std::move(engine), world.log);
+  engine = recover_snapshot_backend(environment.files, config.snap_dir(), log->snapshot, *std::move(engine),
+                                    environment.log);
   if (!engine.ok()) return engine.status();
-  RETURN_IF_ERROR(defragment_at_start(**engine, config.bootstrap_defragment_threshold_bytes, world.log));
+  RETURN_IF_ERROR(defragment_at_start(**engine, config.bootstrap_defragment_threshold_bytes, environment.log));
   return MemberOrigins{*std::move(log), *std::move(engine)};
 }
 

@@ -54,9 +54,9 @@ struct StoredLog {
 // exists already, because its members must be contacted, or if the flags don't name this member.
 absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config);
 // The log of a founding member appears together with its founding entries, so a crash can't leave it without members.
-absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& world, const MemberConfig& config,
+absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const MemberConfig& config,
                                     const ClusterOrigin& origin);
-absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& world, const MemberConfig& config);
+absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const MemberConfig& config);
 
 // For --force-new-cluster, before step 3: drops the uncommitted entries, appends entries that remove all other members,
 // and marks these as committed (MEM-14, TRP-59). `conf_state` and `consistent_index` are the backend's. DataLoss, with
@@ -80,7 +80,7 @@ struct MemberOrigins {
 };
 
 // Takes the arguments of Member::open(). Reads and writes files. An error loses no acknowledged data.
-absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& world,
+absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& environment,
                                            const OpenEngine& open_engine, std::optional<ClusterOrigin> origin);
 
 // defragment_at_start() rewrites a backend with much free space before the member serves requests

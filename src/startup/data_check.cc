@@ -42,12 +42,12 @@ absl::Status check_log_reaches(const StoredLog& log, Index consistent_index) {
 }
 
 // Reads the log like reopen_log(), but without repairing or locking it.
-absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& world, const MemberConfig& config) {
-  const auto from = wal::newest_snapshot_entry(world, config.wal_path());
+absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  const auto from = wal::newest_snapshot_entry(environment, config.wal_path());
   if (!from.ok()) return from.status();
-  auto state = wal::verify(world, config.wal_path(), *from);
+  auto state = wal::verify(environment, config.wal_path(), *from);
   if (!state.ok()) return state.status();
-  auto entries = wal::read_entries(world, config.wal_path(), *from);
+  auto entries = wal::read_entries(environment, config.wal_path(), *from);
   if (!entries.ok()) return entries.status();
   StoredLog log;
   log.reopened = true;
@@ -76,15 +76,15 @@ absl::StatusOr<backend::ConsistentIndex> read_backend(backend::Engine& engine, c
 }
 
 // Reads the database that a start would use, and describes it in `check`.
-absl::Status read_database(const wal::WalEnvironment& world, const MemberConfig& config, const OpenEngine& open_engine,
-                           const DataDirectory& directory, DataCheck& check) {
+absl::Status read_database(const wal::WalEnvironment& environment, const MemberConfig& config,
+                           const OpenEngine& open_engine, const DataDirectory& directory, DataCheck& check) {
   if (directory.has_backend) {
     const auto engine = open_engine(config.backend_path());
     if (!engine.ok()) return engine.status();
     const auto applied = read_backend(**engine, config);
     if (!applied.ok()) return applied.status();
     absl::StatusOr<bool> is_used = !directory.has_etcd_database;
-    if (directory.has_etcd_database && applied->index > 0) is_used = has_empty_database(world.files, config);
+    if (directory.has_etcd_database && applied->index > 0) is_used = has_empty_database(environment.files, config);
     if (!is_used.ok()) return is_used.status();
     if (*is_used) {
       check.applied = Index(applied->index);
@@ -93,7 +93,7 @@ absl::Status read_database(const wal::WalEnvironment& world, const MemberConfig&
     }
   }
   check.is_etcd = true;
-  const auto data = examine_etcd_data(world, config);
+  const auto data = examine_etcd_data(environment, config);
   if (!data.ok()) return data.status();
   check.applied = data->consistent;
   check.bbolt_file = data->source;
@@ -143,25 +143,26 @@ absl::Status check_log_matches(const StoredLog& log, Index consistent_index, con
   return check_log_reaches(log, consistent_index);
 }
 
-absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& world, const MemberConfig& config,
+absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
                                                const OpenEngine& open_engine) {
-  const auto directory = look_at_data_directory(world.files, config);
+  const auto directory = look_at_data_directory(environment.files, config);
   if (!directory.ok()) return directory.status();
   if (!directory->has_log) return no_log(config);
-  return read_data_directory(world, config, open_engine);
+  return read_data_directory(environment, config, open_engine);
 }
 
-absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& world, const MemberConfig& config,
+absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
                                               const OpenEngine& open_engine) {
-  auto directory = look_for_databases(world.files, config);
+  auto directory = look_for_databases(environment.files, config);
   if (directory.ok() && !directory->has_backend && !directory->has_etcd_database) {
-    if (!wal::exists(world.files, config.wal_path()).value_or(true)) return no_log(config);
+    if (!wal::exists(environment.files, config.wal_path()).value_or(true)) return no_log(config);
     directory = no_database(config);
   }
   DataCheck check;
-  check.identity = wal::read_metadata(world, config.wal_path()).value_or(wal::Metadata{});
-  check.database = directory.ok() ? read_database(world, config, open_engine, *directory, check) : directory.status();
-  auto log = read_log(world, config);
+  check.identity = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{});
+  check.database =
+      directory.ok() ? read_database(environment, config, open_engine, *directory, check) : directory.status();
+  auto log = read_log(environment, config);
   check.log = log.status();
   if (!log.ok()) return check;
   check.state = log->contents.hard_state;
@@ -171,7 +172,7 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& world, 
   if (check.database.ok()) {
     // The start installs a snapshot that was received, but not yet installed, before a crash.
     const std::string received = config.snap_dir() + "/" + wal::database_file_name(check.snapshot);
-    const auto is_pending = check.applied < check.snapshot ? world.files.exists(received) : false;
+    const auto is_pending = check.applied < check.snapshot ? environment.files.exists(received) : false;
     check.both = is_pending.status();
     if (is_pending.value_or(false)) {
       check.applied = check.snapshot;

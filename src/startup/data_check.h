@@ -44,10 +44,10 @@ struct DataCheck {
 
 // Reads the log and the whole database. Only `data_dir` and `wal_dir` of the configuration matter. Errors: NotFound if
 // no member has run there, Unavailable if one is running.
-absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& world, const MemberConfig& config,
+absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
                                                const OpenEngine& open_engine);
 // The same, but a missing log or a missing database counts as damage. NotFound if both are missing.
-absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& world, const MemberConfig& config,
+absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
                                               const OpenEngine& open_engine);
 
 }  // namespace holdfast::startup

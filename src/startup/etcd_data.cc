@@ -220,11 +220,11 @@ absl::Status refused(const MemberConfig& config, std::string_view why) {
 }
 
 // etcd locks its log files in the same way as Holdfast.
-absl::Status check_not_in_use(const wal::WalEnvironment& world, const MemberConfig& config) {
-  auto segments = wal::list_segments(world.files, world.logger, config.wal_path());
+absl::Status check_not_in_use(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  auto segments = wal::list_segments(environment.files, environment.logger, config.wal_path());
   if (!segments.ok()) return segments.status();
   const std::string path = config.wal_path() + "/" + segments->back().text();
-  auto file = world.files.open(path, env::OpenMode::read_write);
+  auto file = environment.files.open(path, env::OpenMode::read_write);
   if (!file.ok()) return file.status();
   const absl::Status locked = (*file)->try_lock();
   if (!absl::IsUnavailable(locked)) return locked;
@@ -260,30 +260,31 @@ absl::Status check_versions(BboltFile& database, const MemberConfig& config) {
 }
 
 // Reads the .snap file of the log's newest snapshot. Returns nothing if it is missing or damaged.
-absl::StatusOr<std::optional<raft::Snapshot>> read_snap_file(const wal::WalEnvironment& world,
+absl::StatusOr<std::optional<raft::Snapshot>> read_snap_file(const wal::WalEnvironment& environment,
                                                              const MemberConfig& config,
                                                              const wal::SnapshotRecord& snapshot) {
   if (snapshot.index == Index(0)) return std::nullopt;
   constexpr uint64_t kFileBytesMax = uint64_t{1} << 30;
   const std::string path = config.snap_dir() + "/" + wal::snapshot_file_name(snapshot.term, snapshot.index);
-  auto bytes = env::read_file(world.files, path, kFileBytesMax);
+  auto bytes = env::read_file(environment.files, path, kFileBytesMax);
   // The takeover happens only once, so an error that may pass must not switch off the checks that use the file.
   if (!bytes.ok() && !absl::IsNotFound(bytes.status())) return bytes.status();
   auto decoded = bytes.ok() ? wal::decode_snapshot_file(*bytes) : absl::StatusOr<raft::Snapshot>(bytes.status());
   if (decoded.ok()) return *std::move(decoded);
   // The file isn't needed: the log decides which snapshot is valid (WAL-14).
-  world.logger.warn("failed to read a snap file", {{"path", path}, {"error", message(decoded.status())}});
+  environment.logger.warn("failed to read a snap file", {{"path", path}, {"error", message(decoded.status())}});
   return std::nullopt;
 }
 
 // Rejects a directory that holds keys of the v2 API, as etcd does since 3.6, because they would be lost. Until 3.5,
 // etcd kept them in a second store, which is in the .snap file and in the log entries after it.
-absl::Status check_v2_keys(const wal::WalEnvironment& world, const MemberConfig& config, const EtcdData& data) {
+absl::Status check_v2_keys(const wal::WalEnvironment& environment, const MemberConfig& config, const EtcdData& data) {
   static constexpr std::string_view kAdvice =
       "Copy what is needed to v3 keys, delete the v2 keys, and start that etcd once more with --snapshot-count=1";
   if (data.snapshot && membership::holds_v2_user_data(data.snapshot->data.view()))
     return refused(config, fmt::format("it holds keys of etcd's v2 API, which would be lost. {}", kAdvice));
-  const auto entries = wal::read_entries(world, config.wal_path(), {.index = data.at.index, .term = data.at.term});
+  const auto entries =
+      wal::read_entries(environment, config.wal_path(), {.index = data.at.index, .term = data.at.term});
   if (!entries.ok()) return entries.status();
   for (const raft::Entry& entry : *entries) {
     if (entry.type != raft::EntryType::normal) continue;
@@ -311,41 +312,41 @@ absl::StatusOr<bool> has_empty_database(env::FileSystem& files, const MemberConf
   return number_of(*consistent) == 0;
 }
 
-absl::StatusOr<bool> set_aside_empty_database(const wal::WalEnvironment& world, const MemberConfig& config) {
+absl::StatusOr<bool> set_aside_empty_database(const wal::WalEnvironment& environment, const MemberConfig& config) {
   const std::string path = config.snap_dir() + "/db";
-  RETURN_IF_ERROR(check_not_in_use(world, config));
-  if (auto empty = has_empty_database(world.files, config); !empty.value_or(false)) return empty;
+  RETURN_IF_ERROR(check_not_in_use(environment, config));
+  if (auto empty = has_empty_database(environment.files, config); !empty.value_or(false)) return empty;
   const std::string aside = path + ".empty";
-  RETURN_IF_ERROR(world.files.rename(path, aside));
-  RETURN_IF_ERROR(world.files.sync_directory(config.snap_dir()));
-  world.logger.warn("an etcd was started on this data directory and left an empty database, which is not used",
-                    {{"data-dir", config.data_dir}, {"renamed-to", aside}});
+  RETURN_IF_ERROR(environment.files.rename(path, aside));
+  RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
+  environment.logger.warn("an etcd was started on this data directory and left an empty database, which is not used",
+                          {{"data-dir", config.data_dir}, {"renamed-to", aside}});
   return true;
 }
 
-absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& world, const MemberConfig& config) {
+absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config) {
   EtcdData data;
   data.database = config.snap_dir() + "/db";
   data.source = data.database;
-  const auto has_log = wal::exists(world.files, config.wal_path());
+  const auto has_log = wal::exists(environment.files, config.wal_path());
   if (!has_log.ok()) return has_log.status();
   if (!*has_log)
     return refused(config, fmt::format("it has a database ({}) but no log in {}", data.database, config.wal_path()));
-  RETURN_IF_ERROR(check_not_in_use(world, config));
-  auto newest = wal::newest_snapshot_entry(world, config.wal_path());
+  RETURN_IF_ERROR(check_not_in_use(environment, config));
+  auto newest = wal::newest_snapshot_entry(environment, config.wal_path());
   if (!newest.ok()) return newest.status();
   const wal::SnapshotRecord last = *std::move(newest);
   data.at.index = last.index;
   data.at.term = last.term;
 
-  auto database = open_database(world.files, data.database);
+  auto database = open_database(environment.files, data.database);
   if (!database.ok()) return database.status();
   auto consistent = (*database)->get(Bucket::meta, backend::kConsistentIndexKey);
   if (!consistent.ok()) return consistent.status();
   data.consistent = Index(number_of(*consistent));
   if (data.consistent < last.index) {
     const std::string received = config.snap_dir() + "/" + wal::database_file_name(last.index);
-    auto present = world.files.exists(received);
+    auto present = environment.files.exists(received);
     if (!present.ok()) return present.status();
     if (!*present)
       return refused(config, fmt::format("database file ({} index {}) does not match with snapshot "
@@ -353,14 +354,14 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& world, con
                                          data.database, data.consistent.value, last.index.value));
     data.source = received;
     data.consistent = last.index;
-    database = open_database(world.files, received);
+    database = open_database(environment.files, received);
     if (!database.ok()) return database.status();
   }
   RETURN_IF_ERROR(check_versions(**database, config));
-  auto snapshot = read_snap_file(world, config, last);
+  auto snapshot = read_snap_file(environment, config, last);
   if (!snapshot.ok()) return snapshot.status();
   data.snapshot = *std::move(snapshot);
-  RETURN_IF_ERROR(check_v2_keys(world, config, data));
+  RETURN_IF_ERROR(check_v2_keys(environment, config, data));
   // Checks the whole database before anything is written.
   RETURN_IF_ERROR(apply::check_database(**database));
   return data;
@@ -376,30 +377,32 @@ Term term_at(const EtcdData& data, const StoredLog& log) {
   return Term(0);
 }
 
-absl::Status check_members(const EtcdData& data, const wal::WalEnvironment& world, const MemberConfig& config,
+absl::Status check_members(const EtcdData& data, const wal::WalEnvironment& environment, const MemberConfig& config,
                            const StoredLog& log, backend::Engine& engine) {
   if (!data.snapshot) return absl::OkStatus();
   auto corrected = correct_members(engine, *data.snapshot, log, data.consistent);
   if (!corrected.ok()) return refused(config, message(corrected.status()));
   if (*corrected)
-    world.logger.warn("the database names members of another cluster; those of etcd's v2 store were taken instead",
-                      {{"path", data.source}});
+    environment.logger.warn(
+        "the database names members of another cluster; those of etcd's v2 store were taken instead",
+        {{"path", data.source}});
   return absl::OkStatus();
 }
 
-absl::Status keep_database_aside(const EtcdData& data, const wal::WalEnvironment& world, const MemberConfig& config) {
+absl::Status keep_database_aside(const EtcdData& data, const wal::WalEnvironment& environment,
+                                 const MemberConfig& config) {
   const std::string aside = fmt::format("{}.etcd-{:016x}", data.database, data.consistent.value);
-  RETURN_IF_ERROR(world.files.rename(data.database, aside));
-  RETURN_IF_ERROR(world.files.sync_directory(config.snap_dir()));
-  world.logger.info("took over a data directory of etcd; its database is kept",
-                    {{"data-dir", config.data_dir}, {"kept-path", aside}, {"consistent-index", data.consistent}});
+  RETURN_IF_ERROR(environment.files.rename(data.database, aside));
+  RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
+  environment.logger.info("took over a data directory of etcd; its database is kept",
+                          {{"data-dir", config.data_dir}, {"kept-path", aside}, {"consistent-index", data.consistent}});
   return absl::OkStatus();
 }
 
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<backend::Engine>> take_over_etcd_data(const EtcdData& data,
-                                                                     const wal::WalEnvironment& world,
+                                                                     const wal::WalEnvironment& environment,
                                                                      const MemberConfig& config, const StoredLog& log,
                                                                      std::unique_ptr<backend::Engine> engine) {
   const Index present = consistent_index_of(*engine);
@@ -408,18 +411,19 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> take_over_etcd_data(const EtcdD
                                        "that shall not count away",
                                        config.backend_path(), present.value, data.source, data.consistent.value));
   if (present < data.consistent || present == Index(0)) {
-    world.logger.info("taking over a data directory of etcd", {{"data-dir", config.data_dir}, {"path", data.source}});
+    environment.logger.info("taking over a data directory of etcd",
+                            {{"data-dir", config.data_dir}, {"path", data.source}});
     auto successor = engine->make_successor();
     if (!successor.ok()) return successor.status();
     raft::SnapshotMetadata at;
     at.index = data.consistent;
     at.term = term_at(data, log);
-    RETURN_IF_ERROR(import_snapshot(world.files, data.source, at, **successor, [] { return false; }));
-    RETURN_IF_ERROR(check_members(data, world, config, log, **successor));
+    RETURN_IF_ERROR(import_snapshot(environment.files, data.source, at, **successor, [] { return false; }));
+    RETURN_IF_ERROR(check_members(data, environment, config, log, **successor));
     RETURN_IF_ERROR((*successor)->take_place_of(*engine));
     engine = *std::move(successor);
   }
-  RETURN_IF_ERROR(keep_database_aside(data, world, config));
+  RETURN_IF_ERROR(keep_database_aside(data, environment, config));
   return engine;
 }
 

@@ -82,16 +82,16 @@ struct EtcdData {
 absl::StatusOr<bool> has_empty_database(env::FileSystem& files, const MemberConfig& config);
 // Renames etcd's database if it is empty. Returns false if it isn't. An etcd that is started on Holdfast's directory by
 // mistake creates such a database, and then ends.
-absl::StatusOr<bool> set_aside_empty_database(const wal::WalEnvironment& world, const MemberConfig& config);
+absl::StatusOr<bool> set_aside_empty_database(const wal::WalEnvironment& environment, const MemberConfig& config);
 
 // Checks whether the directory can be imported; writes nothing. Errors, with the path and the reason: Unavailable (etcd
 // is still running on it), DataLoss, FailedPrecondition (newer than this server, or holds data of the v2 API).
-absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& world, const MemberConfig& config);
+absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config);
 
 // Imports the database and returns the engine that holds it. `log` must be open. `engine` must be the one at
 // config.backend_path(), with any content. FailedPrecondition if that content is newer than etcd's database.
 absl::StatusOr<std::unique_ptr<backend::Engine>> take_over_etcd_data(const EtcdData& data,
-                                                                     const wal::WalEnvironment& world,
+                                                                     const wal::WalEnvironment& environment,
                                                                      const MemberConfig& config, const StoredLog& log,
                                                                      std::unique_ptr<backend::Engine> engine);
 

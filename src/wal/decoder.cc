@@ -265,45 +265,45 @@ absl::Status find_tear(Decoder& decoder, absl::Status& torn) {
   }
 }
 
-absl::Status cut_off(const WalEnvironment& world, const std::string& directory, const std::string& path,
+absl::Status cut_off(const WalEnvironment& environment, const std::string& directory, const std::string& path,
                      env::File& file, uint64_t offset) {
-  RETURN_IF_ERROR(copy(world.files, file, path + ".broken"));
+  RETURN_IF_ERROR(copy(environment.files, file, path + ".broken"));
   RETURN_IF_ERROR(file.truncate(offset));
-  const env::Instant start = world.clock.now();
+  const env::Instant start = environment.clock.now();
   RETURN_IF_ERROR(file.sync());
-  world.metrics
+  environment.metrics
       .histogram("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.",
                  env::exponential_buckets(0.001, 2, 14))
-      .observe(std::chrono::duration<double>(world.clock.now() - start).count());
-  return world.files.sync_directory(directory);
+      .observe(std::chrono::duration<double>(environment.clock.now() - start).count());
+  return environment.files.sync_directory(directory);
 }
 
-absl::Status failed(const WalEnvironment& world, const std::string& path, absl::Status status) {
-  world.logger.warn("failed to repair", {{"path", path}, {"error", message(status)}});
+absl::Status failed(const WalEnvironment& environment, const std::string& path, absl::Status status) {
+  environment.logger.warn("failed to repair", {{"path", path}, {"error", message(status)}});
   return status;
 }
 
 }  // namespace
 
-absl::Status cut_tail_off(const WalEnvironment& world, const std::string& directory, const TornTail& tail) {
-  world.logger.info("repairing", {{"path", tail.path}});
-  if (absl::Status s = cut_off(world, directory, tail.path, tail.file, tail.offset); !s.ok())
-    return failed(world, tail.path, std::move(s));
-  world.logger.info("repaired", {{"path", tail.path}, {"error", message(tail.tear)}});
+absl::Status cut_tail_off(const WalEnvironment& environment, const std::string& directory, const TornTail& tail) {
+  environment.logger.info("repairing", {{"path", tail.path}});
+  if (absl::Status s = cut_off(environment, directory, tail.path, tail.file, tail.offset); !s.ok())
+    return failed(environment, tail.path, std::move(s));
+  environment.logger.info("repaired", {{"path", tail.path}, {"error", message(tail.tear)}});
   return absl::OkStatus();
 }
 
-absl::Status repair(const WalEnvironment& world, const std::string& directory) {
-  const auto names = list_segments(world.files, world.logger, directory);
+absl::Status repair(const WalEnvironment& environment, const std::string& directory) {
+  const auto names = list_segments(environment.files, environment.logger, directory);
   if (!names.ok()) return names.status();
   const std::string path = directory + "/" + names->back().text();
-  auto file = world.files.open(path, env::OpenMode::read_write);
+  auto file = environment.files.open(path, env::OpenMode::read_write);
   if (!file.ok()) return file.status();
   RETURN_IF_ERROR((*file)->try_lock());
   Decoder decoder({{path, file->get()}});
   absl::Status tear;
-  if (absl::Status s = find_tear(decoder, tear); !s.ok()) return failed(world, path, std::move(s));
-  return tear.ok() ? tear : cut_tail_off(world, directory, {path, **file, decoder.last_offset(), tear});
+  if (absl::Status s = find_tear(decoder, tear); !s.ok()) return failed(environment, path, std::move(s));
+  return tear.ok() ? tear : cut_tail_off(environment, directory, {path, **file, decoder.last_offset(), tear});
 }
 
 }  // namespace holdfast::wal

@@ -92,6 +92,6 @@ struct TornTail {
   absl::Status tear;
 };
 // Truncates the segment at the torn record and syncs it. A copy of the whole segment is kept as "{path}.broken".
-absl::Status cut_tail_off(const WalEnvironment& world, const std::string& directory, const TornTail& tail);
+absl::Status cut_tail_off(const WalEnvironment& environment, const std::string& directory, const TornTail& tail);
 
 }  // namespace holdfast::wal

@@ -269,13 +269,13 @@ absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& directory
   return std::any_of(names->begin(), names->end(), [](const std::string& name) { return name.ends_with(".wal"); });
 }
 
-absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvironment& world,
+absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvironment& environment,
                                                                    const std::string& directory) {
-  RETURN_IF_ERROR(settle_tail(world.files, world.logger, directory));
-  const auto names = list_segments(world.files, world.logger, directory);
+  RETURN_IF_ERROR(settle_tail(environment.files, environment.logger, directory));
+  const auto names = list_segments(environment.files, environment.logger, directory);
   if (!names.ok()) return names.status();
   const std::vector<SegmentName> run = newest_run(*names);
-  const auto open = open_for_read(world.files, directory, run);
+  const auto open = open_for_read(environment.files, directory, run);
   if (!open.ok()) return open.status();
   Decoder decoder(open->sources);
   Replay replay(SnapshotRecord{}, Replay::Entries::skipped);
@@ -283,8 +283,8 @@ absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvi
   return replay.valid_snapshots(run.front());
 }
 
-absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& world, const std::string& directory) {
-  const auto snapshots = valid_snapshot_entries(world, directory);
+absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& environment, const std::string& directory) {
+  const auto snapshots = valid_snapshot_entries(environment, directory);
   if (!snapshots.ok()) return snapshots.status();
   return newest_of(*snapshots);
 }
@@ -292,11 +292,11 @@ absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& world
 namespace {
 
 // Replays the log from the segment that contains `from`.
-absl::StatusOr<Replay> replay_from(const WalEnvironment& world, const std::string& directory,
+absl::StatusOr<Replay> replay_from(const WalEnvironment& environment, const std::string& directory,
                                    const SnapshotRecord& from, Replay::Entries entries) {
-  const auto names = segments_from(world.files, world.logger, directory, from.index);
+  const auto names = segments_from(environment.files, environment.logger, directory, from.index);
   if (!names.ok()) return names.status();
-  const auto open = open_for_read(world.files, directory, *names);
+  const auto open = open_for_read(environment.files, directory, *names);
   if (!open.ok()) return open.status();
   Decoder decoder(open->sources);
   Replay replay(from, entries);
@@ -306,25 +306,25 @@ absl::StatusOr<Replay> replay_from(const WalEnvironment& world, const std::strin
 
 }  // namespace
 
-absl::StatusOr<raft::HardState> verify(const WalEnvironment& world, const std::string& directory,
+absl::StatusOr<raft::HardState> verify(const WalEnvironment& environment, const std::string& directory,
                                        const SnapshotRecord& from) {
-  const auto replay = replay_from(world, directory, from, Replay::Entries::skipped);
+  const auto replay = replay_from(environment, directory, from, Replay::Entries::skipped);
   if (!replay.ok()) return replay.status();
   return replay->hard_state();
 }
 
-absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& world, const std::string& directory,
+absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& environment, const std::string& directory,
                                                       const SnapshotRecord& from) {
-  auto replay = replay_from(world, directory, from, Replay::Entries::kept);
+  auto replay = replay_from(environment, directory, from, Replay::Entries::kept);
   if (!replay.ok()) return replay.status();
   return replay->take_entries();
 }
 
-absl::StatusOr<Metadata> read_metadata(const WalEnvironment& world, const std::string& directory) {
-  const auto names = list_segments(world.files, world.logger, directory);
+absl::StatusOr<Metadata> read_metadata(const WalEnvironment& environment, const std::string& directory) {
+  const auto names = list_segments(environment.files, environment.logger, directory);
   if (!names.ok()) return names.status();
   for (const SegmentName& name : *names) {
-    const auto open = open_for_read(world.files, directory, {name});
+    const auto open = open_for_read(environment.files, directory, {name});
     if (!open.ok()) continue;
     Decoder decoder(open->sources);
     Replay replay(SnapshotRecord{}, Replay::Entries::skipped);

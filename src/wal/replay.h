@@ -138,6 +138,6 @@ class Replay {
 SnapshotRecord newest_of(const std::vector<SnapshotRecord>& snapshots);
 
 // Returns the IDs of the member and its cluster, even from a damaged log: each segment repeats them. Takes no locks.
-absl::StatusOr<Metadata> read_metadata(const WalEnvironment& world, const std::string& directory);
+absl::StatusOr<Metadata> read_metadata(const WalEnvironment& environment, const std::string& directory);
 
 }  // namespace holdfast::wal

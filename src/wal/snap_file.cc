@@ -73,45 +73,45 @@ std::string snapshot_file_name(Term term, Index index) {
 
 std::string database_file_name(Index index) { return fmt::format("{:016x}{}", index.value, kDatabaseSuffix); }
 
-Snapshotter::Snapshotter(const WalEnvironment& world, std::string directory)
-    : world_(world),
+Snapshotter::Snapshotter(const WalEnvironment& environment, std::string directory)
+    : environment_(environment),
       directory_(std::move(directory)),
-      instruments_(
-          new Instruments{world.metrics.histogram("etcd_debugging_snap_save_marshalling_duration_seconds",
-                                                  "The marshalling cost distributions of save called by snapshot.",
-                                                  env::exponential_buckets(0.001, 2, 14)),
-                          world.metrics.histogram("etcd_debugging_snap_save_total_duration_seconds",
-                                                  "The total latency distributions of save called by snapshot.",
-                                                  env::exponential_buckets(0.001, 2, 14)),
-                          world.metrics.histogram("etcd_snap_fsync_duration_seconds",
-                                                  "The latency distributions of fsync called by snap.",
-                                                  env::exponential_buckets(0.001, 2, 14))}) {}
+      instruments_(new Instruments{
+          environment.metrics.histogram("etcd_debugging_snap_save_marshalling_duration_seconds",
+                                        "The marshalling cost distributions of save called by snapshot.",
+                                        env::exponential_buckets(0.001, 2, 14)),
+          environment.metrics.histogram("etcd_debugging_snap_save_total_duration_seconds",
+                                        "The total latency distributions of save called by snapshot.",
+                                        env::exponential_buckets(0.001, 2, 14)),
+          environment.metrics.histogram("etcd_snap_fsync_duration_seconds",
+                                        "The latency distributions of fsync called by snap.",
+                                        env::exponential_buckets(0.001, 2, 14))}) {}
 
 Snapshotter::~Snapshotter() = default;
 
 absl::Status Snapshotter::write_file(const std::string& path, std::string_view bytes) {
-  auto file = world_.files.open(path, env::OpenMode::create_or_open);
+  auto file = environment_.files.open(path, env::OpenMode::create_or_open);
   if (!file.ok()) return file.status();
   RETURN_IF_ERROR((*file)->truncate(0));
   RETURN_IF_ERROR((*file)->write_at(0, bytes));
   RETURN_IF_ERROR((*file)->sync());
-  return world_.files.sync_directory(directory_);
+  return environment_.files.sync_directory(directory_);
 }
 
 absl::Status Snapshotter::save_snap(const raft::Snapshot& snapshot) {
   if (snapshot.empty()) return absl::OkStatus();
-  const env::Instant start = world_.clock.now();
+  const env::Instant start = environment_.clock.now();
   const std::string bytes = encode_snapshot_file(snapshot);
-  const env::Instant encoded = world_.clock.now();
+  const env::Instant encoded = environment_.clock.now();
   instruments_->marshal_seconds.observe(env::in_seconds(encoded - start));
   const std::string path = directory_ + "/" + snapshot_file_name(snapshot.metadata.term, snapshot.metadata.index);
   const absl::Status status = write_file(path, bytes);
-  const env::Instant end = world_.clock.now();
+  const env::Instant end = environment_.clock.now();
   instruments_->sync_seconds.observe(env::in_seconds(end - encoded));
   if (!status.ok()) {
-    world_.logger.warn("failed to write a snap file", {{"path", path}, {"error", message(status)}});
-    if (absl::Status s = world_.files.remove(path); !s.ok()) {
-      world_.logger.warn("failed to remove a broken snap file", {{"path", path}, {"error", message(s)}});
+    environment_.logger.warn("failed to write a snap file", {{"path", path}, {"error", message(status)}});
+    if (absl::Status s = environment_.files.remove(path); !s.ok()) {
+      environment_.logger.warn("failed to remove a broken snap file", {{"path", path}, {"error", message(s)}});
     }
     return status;
   }
@@ -136,14 +136,14 @@ Index newest_snapshot_file(env::FileSystem& files, const std::string& directory)
 // Returns the names of the snapshot files, newest first. Names have fixed width, so sorting them sorts by (term,
 // index).
 absl::StatusOr<std::vector<std::string>> Snapshotter::names() {
-  auto all = world_.files.list(directory_);
+  auto all = environment_.files.list(directory_);
   if (!all.ok()) return all.status();
   std::vector<std::string> names;
   for (std::string& name : *all) {
     if (name.ends_with(kSnapshotSuffix)) {
       names.push_back(std::move(name));
     } else if (name != "db" && !name.ends_with(kDatabaseSuffix)) {
-      world_.logger.warn("found unexpected non-snap file; skipping", {{"path", name}});
+      environment_.logger.warn("found unexpected non-snap file; skipping", {{"path", name}});
     }
   }
   std::reverse(names.begin(), names.end());
@@ -152,17 +152,17 @@ absl::StatusOr<std::vector<std::string>> Snapshotter::names() {
 
 absl::StatusOr<raft::Snapshot> Snapshotter::load_file(const std::string& name) {
   const std::string path = directory_ + "/" + name;
-  const auto bytes = env::read_file(world_.files, path, kMaxSnapshotFileBytes);
+  const auto bytes = env::read_file(environment_.files, path, kMaxSnapshotFileBytes);
   absl::StatusOr<raft::Snapshot> snapshot =
       bytes.ok() ? decode_snapshot_file(*bytes) : absl::StatusOr<raft::Snapshot>(bytes.status());
   if (snapshot.ok()) return snapshot;
-  world_.logger.warn("failed to read a snap file", {{"path", path}, {"error", message(snapshot.status())}});
+  environment_.logger.warn("failed to read a snap file", {{"path", path}, {"error", message(snapshot.status())}});
   const std::string broken = path + ".broken";
-  if (absl::Status s = world_.files.rename(path, broken); !s.ok()) {
-    world_.logger.warn("failed to rename a broken snap file",
-                       {{"path", path}, {"broken-path", broken}, {"error", message(s)}});
+  if (absl::Status s = environment_.files.rename(path, broken); !s.ok()) {
+    environment_.logger.warn("failed to rename a broken snap file",
+                             {{"path", path}, {"broken-path", broken}, {"error", message(s)}});
   } else {
-    world_.logger.warn("renamed to a broken snap file", {{"path", path}, {"broken-path", broken}});
+    environment_.logger.warn("renamed to a broken snap file", {{"path", path}, {"broken-path", broken}});
   }
   return snapshot;
 }
@@ -190,18 +190,18 @@ absl::StatusOr<raft::Snapshot> Snapshotter::load_newest_available(const std::vec
 }
 
 absl::Status Snapshotter::remove_leftovers() {
-  const auto all = world_.files.list(directory_);
+  const auto all = environment_.files.list(directory_);
   if (!all.ok()) return all.status();
   for (const std::string& name : *all) {
     if (!name.starts_with("tmp") && !name.starts_with("db.tmp")) continue;
-    world_.logger.info("found orphaned temporary file; deleting", {{"path", name}});
-    if (absl::Status s = world_.files.remove(directory_ + "/" + name); !s.ok() && !absl::IsNotFound(s)) return s;
+    environment_.logger.info("found orphaned temporary file; deleting", {{"path", name}});
+    if (absl::Status s = environment_.files.remove(directory_ + "/" + name); !s.ok() && !absl::IsNotFound(s)) return s;
   }
   return absl::OkStatus();
 }
 
 absl::Status Snapshotter::release_databases(Index index) {
-  const auto all = world_.files.list(directory_);
+  const auto all = environment_.files.list(directory_);
   if (!all.ok()) return all.status();
   for (const std::string& name : *all) {
     if (!name.ends_with(kDatabaseSuffix)) continue;
@@ -209,13 +209,13 @@ absl::Status Snapshotter::release_databases(Index index) {
     const char* end = name.data() + name.size() - kDatabaseSuffix.size();
     const auto [stop, error] = std::from_chars(name.data(), end, found, 16);
     if (error != std::errc() || stop != end) {
-      world_.logger.error("failed to parse index from filename", {{"path", name}});
+      environment_.logger.error("failed to parse index from filename", {{"path", name}});
       continue;
     }
     if (Index(found) >= index) continue;
-    world_.logger.info("found orphaned .snap.db file; deleting", {{"path", name}});
-    if (absl::Status s = world_.files.remove(directory_ + "/" + name); !s.ok() && !absl::IsNotFound(s)) {
-      world_.logger.error("failed to remove orphaned .snap.db file", {{"path", name}, {"error", message(s)}});
+    environment_.logger.info("found orphaned .snap.db file; deleting", {{"path", name}});
+    if (absl::Status s = environment_.files.remove(directory_ + "/" + name); !s.ok() && !absl::IsNotFound(s)) {
+      environment_.logger.error("failed to remove orphaned .snap.db file", {{"path", name}, {"error", message(s)}});
     }
   }
   return absl::OkStatus();

@@ -31,8 +31,8 @@ Index newest_snapshot_file(env::FileSystem& files, const std::string& directory)
 
 class Snapshotter {
  public:
-  // `directory` is {data-dir}/member/snap and must exist. The references in `world` must outlive the Snapshotter.
-  Snapshotter(const WalEnvironment& world, std::string directory);
+  // `directory` is {data-dir}/member/snap and must exist. The references in `environment` must outlive the Snapshotter.
+  Snapshotter(const WalEnvironment& environment, std::string directory);
   ~Snapshotter();
 
   // Writes a snapshot file. When it returns OK, the file and its name are durable. Does nothing for an empty snapshot.
@@ -59,7 +59,7 @@ class Snapshotter {
   absl::StatusOr<raft::Snapshot> load_matching(const std::function<bool(const raft::SnapshotMetadata&)>& matches);
   absl::Status write_file(const std::string& path, std::string_view bytes);
 
-  const WalEnvironment world_;
+  const WalEnvironment environment_;
   const std::string directory_;
   const std::unique_ptr<Instruments> instruments_;
 };

@@ -50,40 +50,40 @@ struct Wal::Instruments {
   env::Gauge& write_bytes;
 };
 
-Wal::Wal(const WalEnvironment& world, const WalOptions& options, std::string directory, std::string metadata)
-    : world_(world),
+Wal::Wal(const WalEnvironment& environment, const WalOptions& options, std::string directory, std::string metadata)
+    : environment_(environment),
       options_(options),
       directory_(std::move(directory)),
       instruments_(new Instruments{
-          world.metrics.histogram("etcd_disk_wal_fsync_duration_seconds",
-                                  "The latency distributions of fsync called by WAL.",
-                                  env::exponential_buckets(0.001, 2, 14)),
-          world.metrics.histogram("etcd_disk_wal_write_duration_seconds",
-                                  "The latency distributions of write called by WAL.",
-                                  env::exponential_buckets(0.001, 2, 14)),
-          world.metrics.gauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.")}),
-      preparer_(std::make_shared<SegmentPreparer>(world.files, directory_, options.segment_bytes)),
+          environment.metrics.histogram("etcd_disk_wal_fsync_duration_seconds",
+                                        "The latency distributions of fsync called by WAL.",
+                                        env::exponential_buckets(0.001, 2, 14)),
+          environment.metrics.histogram("etcd_disk_wal_write_duration_seconds",
+                                        "The latency distributions of write called by WAL.",
+                                        env::exponential_buckets(0.001, 2, 14)),
+          environment.metrics.gauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.")}),
+      preparer_(std::make_shared<SegmentPreparer>(environment.files, directory_, options.segment_bytes)),
       metadata_(std::move(metadata)) {}
 
 Wal::~Wal() {
   if (health_.ok()) preparer_->close();
 }
 
-absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const WalEnvironment& world, const WalOptions& options,
+absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const WalEnvironment& environment, const WalOptions& options,
                                                  const std::string& directory, std::string_view metadata,
                                                  const raft::HardState& state, std::span<const raft::Entry> entries) {
   const std::string path = without_trailing_slashes(directory);
-  const absl::StatusOr<bool> present = exists(world.files, path);
+  const absl::StatusOr<bool> present = exists(environment.files, path);
   if (!present.ok()) return present.status();
   if (*present) return make_status(absl::StatusCode::kAlreadyExists, fmt::format("wal: {}: file already exists", path));
   const std::string temporary = path + ".tmp";
-  std::unique_ptr<Wal> wal(new Wal(world, options, path, std::string(metadata)));
+  std::unique_ptr<Wal> wal(new Wal(environment, options, path, std::string(metadata)));
   const absl::Status status = wal->create_in(temporary, state, entries);
   if (!status.ok()) {
-    world.logger.warn("failed to create a WAL",
-                      {{"tmp-dir-path", temporary}, {"dir-path", path}, {"error", message(status)}});
+    environment.logger.warn("failed to create a WAL",
+                            {{"tmp-dir-path", temporary}, {"dir-path", path}, {"error", message(status)}});
     wal->health_ = status;
-    world.files.remove_all(temporary).IgnoreError();
+    environment.files.remove_all(temporary).IgnoreError();
     return status;
   }
   return wal;
@@ -93,7 +93,7 @@ absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const WalEnvironment& world, co
 // log appears as a whole.
 absl::Status Wal::create_in(const std::string& temporary, const raft::HardState& state,
                             std::span<const raft::Entry> entries) {
-  env::FileSystem& files = world_.files;
+  env::FileSystem& files = environment_.files;
   RETURN_IF_ERROR(files.remove_all(temporary));
   RETURN_IF_ERROR(files.create_directories(temporary));
   const SegmentName name{0, Index(0)};
@@ -116,11 +116,11 @@ absl::Status Wal::create_in(const std::string& temporary, const raft::HardState&
   return sync_directory_timed(parent_of(directory_));
 }
 
-absl::StatusOr<Wal::Opened> Wal::open(const WalEnvironment& world, const WalOptions& options,
+absl::StatusOr<Wal::Opened> Wal::open(const WalEnvironment& environment, const WalOptions& options,
                                       const std::string& directory, const SnapshotRecord& from) {
-  std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
+  std::unique_ptr<Wal> wal(new Wal(environment, options, without_trailing_slashes(directory), ""));
   RETURN_IF_ERROR(wal->settle_tail());
-  const auto names = segments_from(world.files, world.logger, wal->directory_, from.index);
+  const auto names = segments_from(environment.files, environment.logger, wal->directory_, from.index);
   if (!names.ok()) return names.status();
   RETURN_IF_ERROR(wal->open_segments(*names));
   absl::StatusOr<Contents> contents = wal->read(from);
@@ -128,20 +128,20 @@ absl::StatusOr<Wal::Opened> Wal::open(const WalEnvironment& world, const WalOpti
   return Opened{std::move(wal), {from.index, from.term, {}}, *std::move(contents)};
 }
 
-absl::StatusOr<Wal::Opened> Wal::open_repairing(const WalEnvironment& world, const WalOptions& options,
+absl::StatusOr<Wal::Opened> Wal::open_repairing(const WalEnvironment& environment, const WalOptions& options,
                                                 const std::string& directory, const SnapshotRecord& from) {
-  absl::StatusOr<Opened> opened = open(world, options, directory, from);
+  absl::StatusOr<Opened> opened = open(environment, options, directory, from);
   if (opened.ok() || fault_of(opened.status()) != Fault::torn_tail) return opened;
-  RETURN_IF_ERROR(repair(world, directory));
-  world.logger.info("repaired WAL", {{"error", message(opened.status())}});
-  return open(world, options, directory, from);
+  RETURN_IF_ERROR(repair(environment, directory));
+  environment.logger.info("repaired WAL", {{"error", message(opened.status())}});
+  return open(environment, options, directory, from);
 }
 
-absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& world, const WalOptions& options,
+absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, const WalOptions& options,
                                              const std::string& directory, Index guess) {
-  std::unique_ptr<Wal> wal(new Wal(world, options, without_trailing_slashes(directory), ""));
+  std::unique_ptr<Wal> wal(new Wal(environment, options, without_trailing_slashes(directory), ""));
   RETURN_IF_ERROR(wal->settle_tail());
-  const auto names = list_segments(world.files, world.logger, wal->directory_);
+  const auto names = list_segments(environment.files, environment.logger, wal->directory_);
   if (!names.ok()) return names.status();
   const std::vector<SegmentName> run = newest_run(*names);
   RETURN_IF_ERROR(wal->open_segments(run));
@@ -155,15 +155,15 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& world, const 
   if (!snapshots->empty() && wal->release_before(from.index)) entries = replay.take_entries_behind(from);
   if (!entries) {
     wal.reset();
-    if (guess > Index(0)) return open_newest(world, options, directory);
-    return open_repairing(world, options, directory, from);  // continues from there or returns the error
+    if (guess > Index(0)) return open_newest(environment, options, directory);
+    return open_repairing(environment, options, directory, from);  // continues from there or returns the error
   }
   if (!replay.tear().ok()) {
     const LockedSegment& tail = wal->segments_.back();
     const TornTail torn{wal->directory_ + "/" + tail.name.text(), *tail.file, decoder.last_offset(), replay.tear()};
-    RETURN_IF_ERROR(cut_tail_off(world, wal->directory_, torn));
+    RETURN_IF_ERROR(cut_tail_off(environment, wal->directory_, torn));
     mark<"wal.torn_tail_repaired">();
-    world.logger.info("repaired WAL", {{"error", message(replay.tear())}});
+    environment.logger.info("repaired WAL", {{"error", message(replay.tear())}});
   }
   absl::StatusOr<Contents> contents = wal->resume_appending(replay, decoder, *std::move(entries));
   if (!contents.ok()) return contents.status();
@@ -172,13 +172,13 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& world, const 
 
 absl::Status Wal::settle_tail() const {
   if (options_.fsync == Fsync::unsafe_no) return absl::OkStatus();
-  return wal::settle_tail(world_.files, world_.logger, directory_);
+  return wal::settle_tail(environment_.files, environment_.logger, directory_);
 }
 
 absl::Status Wal::open_segments(const std::vector<SegmentName>& names) {
   for (const SegmentName& name : names) {
     const std::string path = directory_ + "/" + name.text();
-    auto file = world_.files.open(path, env::OpenMode::read_write);
+    auto file = environment_.files.open(path, env::OpenMode::read_write);
     if (!file.ok()) return file.status();
     RETURN_IF_ERROR(lock_segment(**file, path));
     segments_.push_back({name, *std::move(file)});
@@ -285,7 +285,7 @@ absl::Status Wal::sync() {
 absl::Status Wal::poison(absl::Status status) {
   if (health_.ok()) {
     health_ = std::move(status);
-    world_.logger.error("WAL failed; nothing more is written", {{"error", message(health_)}});
+    environment_.logger.error("WAL failed; nothing more is written", {{"error", message(health_)}});
   }
   return health_;
 }
@@ -293,10 +293,11 @@ absl::Status Wal::poison(absl::Status status) {
 absl::Status Wal::flush() {
   const std::string_view bytes = writer_.buffered();
   if (bytes.empty()) return absl::OkStatus();
-  if (FAULT_POINT(world_.faults, "wal.before_write")) return poison(absl::AbortedError("fault point wal.before_write"));
-  const env::Instant start = world_.clock.now();
+  if (FAULT_POINT(environment_.faults, "wal.before_write"))
+    return poison(absl::AbortedError("fault point wal.before_write"));
+  const env::Instant start = environment_.clock.now();
   const absl::Status status = segments_.back().file->write_at(written_, bytes);
-  instruments_->write_seconds.observe(env::in_seconds(world_.clock.now() - start));
+  instruments_->write_seconds.observe(env::in_seconds(environment_.clock.now() - start));
   if (!status.ok()) return poison(status);
   instruments_->write_bytes.add(static_cast<double>(bytes.size()));
   written_ += bytes.size();
@@ -321,26 +322,28 @@ absl::Status Wal::zero_ahead() {
 absl::Status Wal::flush_and_sync() {
   RETURN_IF_ERROR(flush());
   if (options_.fsync == Fsync::unsafe_no) return absl::OkStatus();
-  if (FAULT_POINT(world_.faults, "wal.before_sync")) return poison(absl::AbortedError("fault point wal.before_sync"));
+  if (FAULT_POINT(environment_.faults, "wal.before_sync"))
+    return poison(absl::AbortedError("fault point wal.before_sync"));
   if (mutant("wal.ack_before_sync")) return absl::OkStatus();
-  const env::Instant start = world_.clock.now();
+  const env::Instant start = environment_.clock.now();
   const absl::Status status = segments_.back().file->sync_data();
-  const env::Duration took = world_.clock.now() - start;
+  const env::Duration took = environment_.clock.now() - start;
   instruments_->sync_seconds.observe(env::in_seconds(took));
   if (!status.ok()) return poison(status);
   if (took > kSlowSync) {
-    world_.logger.warn("slow fdatasync",
-                       {{"took", fmt::format("{:.9g}s", env::in_seconds(took))}, {"expected-duration", "1s"}});
+    environment_.logger.warn("slow fdatasync",
+                             {{"took", fmt::format("{:.9g}s", env::in_seconds(took))}, {"expected-duration", "1s"}});
   }
-  if (FAULT_POINT(world_.faults, "wal.after_sync")) return poison(absl::AbortedError("fault point wal.after_sync"));
+  if (FAULT_POINT(environment_.faults, "wal.after_sync"))
+    return poison(absl::AbortedError("fault point wal.after_sync"));
   return absl::OkStatus();
 }
 
 absl::Status Wal::sync_directory_timed(const std::string& path) {
   if (options_.fsync == Fsync::unsafe_no) return absl::OkStatus();
-  const env::Instant start = world_.clock.now();
-  const absl::Status status = world_.files.sync_directory(path);
-  instruments_->sync_seconds.observe(env::in_seconds(world_.clock.now() - start));
+  const env::Instant start = environment_.clock.now();
+  const absl::Status status = environment_.files.sync_directory(path);
+  instruments_->sync_seconds.observe(env::in_seconds(environment_.clock.now() - start));
   return status;
 }
 
@@ -363,10 +366,10 @@ absl::Status Wal::cut() {
   if (!state_.empty()) writer_.put(RecordType::state, encode(state_));
   RETURN_IF_ERROR(flush_and_sync());
 
-  if (absl::Status s = world_.files.rename(next->path, path); !s.ok()) return poison(s);
+  if (absl::Status s = environment_.files.rename(next->path, path); !s.ok()) return poison(s);
   if (absl::Status s = sync_directory_timed(directory_); !s.ok()) return poison(s);
-  if (FAULT_POINT(world_.faults, "wal.after_cut")) return poison(absl::AbortedError("fault point wal.after_cut"));
-  world_.logger.info("created a new WAL segment", {{"path", path}});
+  if (FAULT_POINT(environment_.faults, "wal.after_cut")) return poison(absl::AbortedError("fault point wal.after_cut"));
+  environment_.logger.info("created a new WAL segment", {{"path", path}});
   return absl::OkStatus();
 }
 

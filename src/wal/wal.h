@@ -79,23 +79,23 @@ class Wal {
   // Creates a log in `directory`, either completely or not at all: it is written to "{directory}.tmp", which is then
   // renamed. An empty directory is replaced. Returns AlreadyExists if there are segments. The log begins with `entries`
   // and `state`, which start at index 1 and may be empty.
-  static absl::StatusOr<std::unique_ptr<Wal>> create(const WalEnvironment& world, const WalOptions& options,
+  static absl::StatusOr<std::unique_ptr<Wal>> create(const WalEnvironment& environment, const WalOptions& options,
                                                      const std::string& directory, std::string_view metadata,
                                                      const raft::HardState& state = {},
                                                      std::span<const raft::Entry> entries = {});
   // Reads the log from the segment that contains `from`, and prepares it for appending: everything after the last valid
   // record is overwritten with zeros. {0, 0} is the beginning of the log. After an error with Fault::torn_tail, call
   // repair() and try again.
-  static absl::StatusOr<Opened> open(const WalEnvironment& world, const WalOptions& options,
+  static absl::StatusOr<Opened> open(const WalEnvironment& environment, const WalOptions& options,
                                      const std::string& directory, const SnapshotRecord& from);
   // Like open(), but repairs a torn tail once (WAL-10).
-  static absl::StatusOr<Opened> open_repairing(const WalEnvironment& world, const WalOptions& options,
+  static absl::StatusOr<Opened> open_repairing(const WalEnvironment& environment, const WalOptions& options,
                                                const std::string& directory, const SnapshotRecord& from);
   // Opens the log from its newest committed snapshot, as a member does when it starts. The result is that of
   // open_repairing() from newest_snapshot_entry(), but the log is read only once (replay.h). Older segments are
   // locked too while it reads. `guess`: the probable index of the snapshot, which saves work. If it is too high, the
   // log may have to be read again.
-  static absl::StatusOr<Opened> open_newest(const WalEnvironment& world, const WalOptions& options,
+  static absl::StatusOr<Opened> open_newest(const WalEnvironment& environment, const WalOptions& options,
                                             const std::string& directory, Index guess = Index(0));
   ~Wal();  // closes the files without writing
 
@@ -130,7 +130,7 @@ class Wal {
 
  private:
   struct Instruments;
-  Wal(const WalEnvironment& world, const WalOptions& options, std::string directory, std::string metadata);
+  Wal(const WalEnvironment& environment, const WalOptions& options, std::string directory, std::string metadata);
 
   absl::Status create_in(const std::string& temporary, const raft::HardState& state,
                          std::span<const raft::Entry> entries);
@@ -149,7 +149,7 @@ class Wal {
   absl::Status sync_directory_timed(const std::string& path);
   absl::Status poison(absl::Status status);
 
-  const WalEnvironment world_;
+  const WalEnvironment environment_;
   const WalOptions options_;
   const std::string directory_;
   std::unique_ptr<Instruments> instruments_;
@@ -175,17 +175,17 @@ struct Wal::Opened {
 absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& directory);
 
 // Returns the committed snapshot records, in the order of the log (WAL-14). Takes no locks and accepts a torn tail.
-absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvironment& world,
+absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvironment& environment,
                                                                    const std::string& directory);
 // Returns the newest of them (newest_of() in replay.h).
-absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& world, const std::string& directory);
+absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& environment, const std::string& directory);
 // Checks the log from `from` on and returns the last hard state. Takes no locks and accepts a torn tail.
-absl::StatusOr<raft::HardState> verify(const WalEnvironment& world, const std::string& directory,
+absl::StatusOr<raft::HardState> verify(const WalEnvironment& environment, const std::string& directory,
                                        const SnapshotRecord& from);
 // Returns the entries after `from`, committed or not. Takes no locks and accepts a torn tail.
-absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& world, const std::string& directory,
+absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& environment, const std::string& directory,
                                                       const SnapshotRecord& from);
 // Removes a torn tail from the last segment, after copying the segment to "{name}.broken". Returns OK if there is none.
-absl::Status repair(const WalEnvironment& world, const std::string& directory);
+absl::Status repair(const WalEnvironment& environment, const std::string& directory);
 
 }  // namespace holdfast::wal
