@@ -69,7 +69,7 @@ void Member::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
 }
 
 void Member::start(Events events) {
-  auto& [network, dependencies, shared, state, consensus, services, jobs] = *parts_;
+  auto& [network, dependencies, shared, state, consensus, received_snapshots, services, jobs] = *parts_;
   jobs->listen(std::move(events));
   const auto cluster = state.machine->cluster();
   const MemberId self = dependencies.log.member;
