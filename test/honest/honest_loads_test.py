@@ -1,6 +1,7 @@
 """Runs the heaviest honest load for each limit: at a member, through the proxy, and with 100 ms between the members. No
 client may see an error. The same tests run on etcd, to show that they ask for nothing more than it gives."""
 import http.client
+import json
 import os
 import resource
 import sys
@@ -54,15 +55,15 @@ class Case:
 
 
 class Loads(Case):
-    """Loads that run at a member and through the proxy. `self.port` is the one to connect to."""
+    """Loads that run in all three ways. `self.port` is the member or proxy to connect to."""
 
     def setUp(self):
         super().setUp()
-        self.port = self.open_port(self.start_server())
+        self.port = self.open_port()
         self.client = self.connect(self.port)
 
-    def open_port(self, server):
-        return server
+    def open_port(self):
+        return self.start_server()
 
     def watchers(self, count, key):
         request = rpc.pb.WatchRequest(create_request={"key": key})
@@ -86,6 +87,21 @@ class Loads(Case):
     def test_nested_scans(self):
         scans = [{"request_range": {"key": b"%d/" % n, "range_end": b"%d0" % n}} for n in range(20)]
         self.client.Txn(success=[{"request_txn": {"success": scans}}] * 20)
+
+    def test_nested_scans_of_the_same_keys(self):
+        self.client.Txn(success=[{"request_put": {"key": b"k%d" % n}} for n in range(100)])
+        count = {"request_range": {"key": b"k", "range_end": b"l", "count_only": True}}
+        answer = self.client.Txn(success=[{"request_txn": {"success": [count] * 64}}] * 64)
+        self.assertEqual(answer.responses[63].response_txn.responses[63].response_range.count, 100)
+
+    def test_nested_puts_that_keep_their_values(self):
+        for fields in {"value": b"v" * 100}, {"ignore_value": True}:
+            self.client.Txn(success=[{"request_txn": {"success": [{"request_put": {"key": b"%d/%d" % (m, n), **fields}}
+                                                                  for n in range(64)]}} for m in range(64)])
+
+    def test_hashes_of_many_revisions(self):
+        revisions = [self.client.Put(key=b"k", value=b"v" * 100_000).header.revision for _ in range(30)]
+        self.wait_for([start(self.client, "Maintenance/HashKV", rpc.pb.HashKVRequest(revision=each)) for each in revisions])
 
     def test_puts_that_keep_their_values(self):
         for keep in False, True:
@@ -111,8 +127,18 @@ class Loads(Case):
         self.assertEqual(stream.revisions_until(revisions[-1]), revisions)
 
 
-class AtAMember(Loads):
+class WithoutTheProxy(Loads):
     """etcd's proxy would end the streams of watchers(), because they are half closed."""
+
+    def test_paused_list_beside_a_compaction(self):
+        for n in range(20):
+            self.client.Put(key=b"k%02d" % n, value=b"v" * 900_000)
+        paused = http.client.HTTPConnection("127.0.0.1", self.port.client_port, timeout=PATIENCE)
+        self.addCleanup(paused.close)
+        paused.request("POST", "/v3/kv/range", '{"key":"AA==","range_end":"AA=="}')
+        answer = paused.getresponse()
+        self.client.Compact(revision=self.client.DeleteRange(key=b"k", range_end=b"l").header.revision, physical=True)
+        self.assertEqual([len(pair["value"]) for pair in json.load(answer)["kvs"]], [1_200_000] * 20)
 
     def test_large_event_for_many_streams(self):
         streams = self.watchers(400, b"config")
@@ -137,6 +163,12 @@ class AtAMember(Loads):
         backups = [open_stream(self.client, "Maintenance/Snapshot", rpc.pb.SnapshotRequest(), rpc.pb.SnapshotResponse) for _ in range(40)]
         self.assertTrue(all(list(backup) for backup in backups))
 
+
+class AtAMember(WithoutTheProxy):
+    def test_writes_whose_answers_are_large(self):
+        self.client.Put(key=b"k", value=b"v" * 1_000_000)
+        self.wait_for([start(self.client, "KV/Put", rpc.pb.PutRequest(key=b"k", ignore_value=True, prev_kv=True)) for _ in range(350)])
+
     def test_connections_of_one_host_with_few_descriptors(self):
         server = self.start_server(prefix=["prlimit", "--nofile=1024"])
         connections = [http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=PATIENCE) for _ in range(850)]
@@ -147,7 +179,8 @@ class AtAMember(Loads):
 
 
 class ThroughTheProxy(Loads):
-    def open_port(self, server):
+    def open_port(self):
+        server = self.start_server()
         proxy = Proxy(server.url, f"--data-dir={server.folder}/proxy", binary=self.binary)
         self.addCleanup(proxy.output.close)
         self.addCleanup(proxy.process.wait)
@@ -156,28 +189,29 @@ class ThroughTheProxy(Loads):
         return proxy
 
 
-class AtAFarFollower(Case):
-    def setUp(self):
-        super().setUp()
-        self.cluster = Cluster(*[self.binary] * 3, flags=["--heartbeat-interval=200", "--election-timeout=3000"])
+class AtAFarFollower(WithoutTheProxy):
+    def open_port(self):
+        self.cluster = Cluster(*[self.binary] * 3, flags=["--heartbeat-interval=200", "--election-timeout=5000"])
         for member in self.cluster.members:
             port, = harness.free_ports(1)
             member.flags = [f"--listen-peer-urls=http://127.0.0.1:{port}"]
             self.addCleanup(Relay(member.peer_port, port, 0.05).close)
         self.addCleanup(self.cluster.close)
-        self.follower = self.cluster.start().followers()[0]
+        return self.cluster.start().followers()[0]
 
     def test_many_leases_are_renewed_at_once(self):
-        client, leases = self.connect(self.follower), range(1, 2401)
+        client, leases = self.client, range(1, 2401)
         self.wait_for([start(client, "Lease/LeaseGrant", rpc.pb.LeaseGrantRequest(ID=n, TTL=600)) for n in leases])
         streams = [open_stream(client, "Lease/LeaseKeepAlive", rpc.pb.LeaseKeepAliveRequest(ID=n), rpc.pb.LeaseKeepAliveResponse)
                    for n in leases]
         self.assertEqual({next(stream).TTL for stream in streams}, {600})
 
-    def test_the_follower_allows_more_operations_than_the_leader(self):
-        self.follower.stop()
-        self.follower.start("--max-txn-ops=10000").wait_ready()
-        self.connect(self.follower).Txn(success=[{"request_put": {"key": b"%d" % n}} for n in range(2000)])
+    def test_the_follower_allows_more_than_the_leader(self):
+        self.port.stop()
+        self.port.start("--max-txn-ops=10000", "--max-request-bytes=20000000").wait_ready()
+        client = self.connect(self.port)
+        client.Txn(success=[{"request_put": {"key": b"%d" % n}} for n in range(2000)])
+        self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 18_000_000))])
 
 
 for name, binary in ("Holdfast", harness.HOLDFAST), ("Etcd", harness.ETCD_37):
