@@ -1,4 +1,4 @@
-// Interfaces that receive the output of RaftOwner and ApplyOwner: entries to save (AppendSink), entries to apply
+// These interfaces receive the output of RaftOwner and ApplyOwner: entries to save (AppendSink), entries to apply
 // (ApplySink), snapshots to send (SnapshotSink), and notifications (ApplyListener, LeadershipListener).
 #pragma once
 
