@@ -124,6 +124,16 @@ absl::Status check_txn_fields(const pb::TxnRequest& request, int max_ops) {
 
 using Scans = std::vector<std::pair<std::string_view, std::string_view>>;  // key and range end
 
+// Adds the keys of the puts of all branches.
+void collect_puts(const pb::TxnRequest& request, std::vector<std::string_view>& keys) {
+  for (const Operations* branch : {&request.success(), &request.failure()}) {
+    for (const pb::RequestOp& operation : *branch) {
+      if (operation.has_request_put()) keys.emplace_back(operation.request_put().key());
+      if (operation.has_request_txn()) collect_puts(operation.request_txn(), keys);
+    }
+  }
+}
+
 // Adds the compares and operations on more than one key, of all branches.
 void collect_scans(const pb::TxnRequest& request, Scans& scans) {
   const auto add = [&](const auto& part) {
@@ -198,6 +208,12 @@ std::vector<Overlap> find_overlaps(const pb::TxnRequest& request, int64_t times)
     surplus += change;
     if (surplus > 0)
       overlaps.push_back({key, edge != edges.end() ? edge->first : kNoEnd, static_cast<uint64_t>(surplus)});
+  }
+  std::vector<std::string_view> puts;
+  collect_puts(request, puts);
+  for (const std::string_view key : puts) {
+    const auto after = std::ranges::upper_bound(overlaps, key, {}, &Overlap::key);
+    if (after != overlaps.begin() && (after[-1].end == kNoEnd || key < after[-1].end)) ++after[-1].puts;
   }
   return overlaps;
 }

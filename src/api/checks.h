@@ -40,6 +40,7 @@ uint64_t weigh_value_copies(const etcdserverpb::TxnRequest& request,
 struct Overlap {
   std::string_view key, end;  // "\0": no end
   uint64_t surplus;           // how many more than the given number read it
+  uint64_t puts = 0;          // keys that the txn itself may add to it
 };
 // Returns the disjoint ranges that more than `times` compares and operations read, counting all branches.
 std::vector<Overlap> find_overlaps(const etcdserverpb::TxnRequest& request, int64_t times);

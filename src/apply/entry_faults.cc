@@ -53,6 +53,9 @@ std::string_view find_fault(const api::ParsedRequest& request) {
 }
 
 std::string_view find_fault(const raft::Entry& proposed) {
+  // Half of what a peer accepts in one message. An entry that can't be replicated would stop the cluster.
+  constexpr size_t kEntryBytesMax = 256 << 20;
+  if (proposed.data.size() > kEntryBytesMax) return "the request is too large";
   if (proposed.type == raft::EntryType::conf_change_v2) return "conf changes of version 2 aren't used";
   if (proposed.type == raft::EntryType::conf_change) {
     const auto change = raft::decode_conf_change(proposed.data.view());

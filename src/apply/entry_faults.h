@@ -18,8 +18,8 @@ namespace holdfast::apply {
 std::string_view find_fault(const api::ParsedRequest& request);
 
 // The same for an entry that hasn't been proposed yet. Also rejects commands that would end a member of this version.
-// It doesn't judge a request's size or cost: the member that forwards it has done so by its own flags, and its client
-// would get no answer.
+// It doesn't apply this member's limits for a request's size and cost: the member that forwards it has applied its own,
+// and its client would get no answer.
 std::string_view find_fault(const raft::Entry& proposed);
 
 // Removes such entries from a proposal that another member forwards

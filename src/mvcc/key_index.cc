@@ -62,6 +62,18 @@ KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t 
   return step;
 }
 
+KeyIndex::Step KeyIndex::count(std::string& from, std::string_view end, uint64_t& count) const {
+  const uint64_t last = count + step_keys_;
+  ReadLock lock(mutex_);
+  tree_.visit(from, [&](KeyVersions& entry) {
+    if (!before_end(entry.key(), end)) return false;
+    if (++count < last) return true;
+    continue_behind(from, entry.key());
+    return false;
+  });
+  return count == last ? Step::more : Step::end;
+}
+
 KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<RevisionPair>& kept) {
   Step step = Step::end;
   size_t visited = 0;

@@ -49,6 +49,8 @@ class KeyIndex {
   // Step::more, `from` is set to where the next step must start.
   using Found = absl::FunctionRef<bool(const KeyVersions&, const KeyVersions::State&)>;
   Step visit(std::string& from, std::string_view end, int64_t at, Found found) const;
+  // The same, but adds the number of all keys to `count`, alive or not.
+  Step count(std::string& from, std::string_view end, uint64_t& count) const;
 
   // One step of a compaction: removes the revisions that aren't needed at `at` or later, and appends those <= `at` that
   // must stay to `kept`.

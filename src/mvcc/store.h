@@ -249,6 +249,8 @@ class Store {
   ReadTxn read();
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted
+  // Returns how many keys a read of this range has to look at: also deleted ones that aren't compacted yet.
+  uint64_t count_index_keys(std::string_view key, std::string_view end) const;
 
   // Computes HashKV (BKT-13, MNT-07). Revision 0 means the current one. Scans the whole bucket: don't call it on the
   // apply owner's executor.

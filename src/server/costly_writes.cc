@@ -37,6 +37,7 @@ struct CostlyWrites::Write {
   uint64_t copies;
   const limits::Requester& client;
   consensus::ProposalDone done;
+  std::vector<api::Overlap> overlaps = {};  // in `txn`; only in step 2
 };
 
 CostlyWrites::CostlyWrites(Parts parts, const limits::Limits& limits, int max_txn_ops)
@@ -81,8 +82,8 @@ absl::Status CostlyWrites::permission_for(const Write& write) const {
 }
 
 void CostlyWrites::check_cost(const WritePtr& write) {
-  if (write->copies <= flat_copies_ && api::find_overlaps(*write->txn, flat_reads_).empty())
-    return wait_for_turn(write);
+  write->overlaps = api::find_overlaps(*write->txn, flat_reads_);
+  if (write->copies <= flat_copies_ && write->overlaps.empty()) return wait_for_turn(write);
   parts_.readers.run(
       write->client, [this, write] { return measure(*write); }, *write->context.reply_on,
       [this, write](absl::Status status) {
@@ -95,14 +96,10 @@ void CostlyWrites::check_cost(const WritePtr& write) {
 absl::Status CostlyWrites::measure(const Write& write) const {
   if (write.client.gone()) return error(EtcdError::canceled);
   const auto store = parts_.member.store();
-  mvcc::ReadTxn read = store->read();
   uint64_t repeated = 0;
-  for (const api::Overlap& overlap : api::find_overlaps(*write.txn, flat_reads_)) {
-    const auto summary =
-        read.visit(overlap.key, overlap.end, {.kind = mvcc::RangeKind::count_only}, [](const auto&) {});
-    RETURN_IF_ERROR(summary.status());
-    repeated += overlap.surplus * static_cast<uint64_t>(summary->count);
-  }
+  for (const api::Overlap& overlap : write.overlaps)
+    repeated += overlap.surplus * (overlap.puts + store->count_index_keys(overlap.key, overlap.end));
+  mvcc::ReadTxn read = store->read();
   const auto value_bytes = [&read](std::string_view key) {
     uint64_t bytes = 0;
     (void)read.visit(key, {}, {}, [&bytes](const mvcc::KeyValueView& pair) { bytes = pair.value.size(); });
@@ -114,6 +111,7 @@ absl::Status CostlyWrites::measure(const Write& write) const {
 }
 
 void CostlyWrites::wait_for_turn(const WritePtr& write) {
+  write->overlaps = std::vector<api::Overlap>();
   write->txn = nullptr;
   if (write->copies == 0)
     return parts_.proposer.propose(write->context, write->command, write->bytes, std::move(write->done));

@@ -105,15 +105,17 @@ class Limits(unittest.TestCase):
     def test_keys_that_nested_transactions_read_again(self):
         for key in b"a", b"b", b"c/1", b"c/2", b"z":
             self.client.Put(key=key)
+        self.client.DeleteRange(key=b"c/2")  # it stays in the index
 
-        def read(times, key, end):
-            self.client.Txn(success=[{"request_txn": {"compare": [{"key": key, "range_end": end}] * 50}}] * (times // 50))
+        def read(times, key, end, *puts):
+            self.client.Txn(success=[{"request_put": {"key": key}} for key in puts] +
+                            [{"request_txn": {"compare": [{"key": key, "range_end": end}] * 50}}] * (times // 50))
         read(850, b"c/", b"c0")  # two keys, 466 times more often than a flat transaction can
-        read(3000, b"d", b"z")
-        for times, key, end in (900, b"c/", b"c0"), (600, b"\0", b"\0"):
+        read(3000, b"d", b"y", b"y")
+        for arguments in (900, b"c/", b"c0"), (600, b"\0", b"\0"), (3000, b"d", b"y", b"e"):
             with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
-                read(times, key, end)
-        self.assertEqual(self.actions("txn-repeated-keys"), 2)
+                read(*arguments)
+        self.assertEqual(self.actions("txn-repeated-keys"), 3)
 
     def test_copies_of_stored_values(self):
         def put_all(count, **fields):
