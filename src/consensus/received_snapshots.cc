@@ -105,8 +105,8 @@ void ReceivedSnapshots::end_reception(Index index, std::optional<bool> needed) {
   if (--file.receptions != 0) return;
   if (!file.needed) {
     mark<"consensus.ignored_snapshot_deleted">();
-    (void)parts_.files.remove(snap_dir_ + "/" +
-                              wal::database_file_name(index));  // the next installation does otherwise
+    // If this fails, the installation of a later snapshot deletes the file.
+    (void)parts_.files.remove(snap_dir_ + "/" + wal::database_file_name(index));
   }
   files_.erase(index);
 }

@@ -168,7 +168,7 @@ void SnapshotReceiver::Reception::on_written(size_t size, const absl::Status& st
   if (unwritten_ <= kUnwrittenMax / 2 && std::exchange(paused_, false)) exchange_->resume_body();
   if (status.ok() || over_) return;
   // If another transfer is in the way, the sender's next attempt must find room.
-  if (absl::IsResourceExhausted(status)) receiver_.take_back(message(status));
+  if (absl::IsResourceExhausted(status)) receiver_.take_back(Shortage::bytes, message(status));
   if (!over_) refuse(message(status));
 }
 
@@ -254,15 +254,17 @@ void SnapshotReceiver::keep_limits() {
     for (const Reception* reception : with_files_) bytes += reception->bytes();
     return bytes > transport_.environment().settings.received_snapshots.value;
   };
-  if (with_files_.size() > consensus::kSnapshotsInFlightMax) take_back("too many snapshots are arriving");
-  while (exceeds_limit() && take_back("the snapshots that are arriving exceed --limit-received-snapshots")) {
+  if (with_files_.size() > consensus::kSnapshotsInFlightMax)
+    take_back(Shortage::transfers, "too many snapshots are arriving");
+  while (exceeds_limit() &&
+         take_back(Shortage::bytes, "the snapshots that are arriving exceed --limit-received-snapshots")) {
   }
 }
 
-bool SnapshotReceiver::take_back(std::string_view reason) {
-  constexpr uint64_t kTransferBytes = 1 << 20;  // so that empty ones count
+bool SnapshotReceiver::take_back(Shortage shortage, std::string_view reason) {
   std::map<limits::HostId, uint64_t> held;
-  for (const Reception* reception : with_files_) held[reception->host()] += kTransferBytes + reception->bytes();
+  for (const Reception* reception : with_files_)
+    held[reception->host()] += shortage == Shortage::bytes ? reception->bytes() : 1;
   Reception* chosen = nullptr;
   const auto rank = [&held](const Reception& r) { return std::pair(held[r.host()], -r.last_piece().nanoseconds); };
   for (Reception* reception : with_files_)

@@ -71,7 +71,8 @@ class SnapshotReceiver {
   // Ends transfers until the others are within the limits.
   void keep_limits();
   // Ends the transfer that has paused longest, of the host that holds most. Returns false if there is none.
-  bool take_back(std::string_view reason);
+  enum class Shortage : uint8_t { transfers, bytes };
+  bool take_back(Shortage shortage, std::string_view reason);
 
   const RaftTransport& transport_;
   BufferedBytesLimit& posted_;

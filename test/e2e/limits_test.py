@@ -206,9 +206,10 @@ class Limits(unittest.TestCase):
         self.assertEqual(self.actions("received-snapshots"), 2)
 
     def test_few_snapshots_arrive_at_once(self):
+        self.begin_snapshot(99, 1 << 30, "127.0.0.3").sendall(bytes(MEGABYTE))
         for index in range(100, 120):
             self.begin_snapshot(index, 1 << 30).sendall(b"x")
-        self.wait_for_snapshot_files(*[1] * 16)
+        self.wait_for_snapshot_files(*[1] * 15, MEGABYTE)
 
     def test_snapshots_that_raft_ignores_are_deleted(self):
         backup = pathlib.Path(self.server.folder, "backup")
