@@ -32,9 +32,9 @@ class SharedRuns {
     Caller caller{context.reply_on, &client, std::move(done)};
     {
       MutexLock lock(mutex_);
-      const auto [run, is_new] = callers_.try_emplace(key);
-      if (is_new) keys_.push(client.client_id(), key);
-      run->second.push_back(std::move(caller));
+      // Each caller queues the key, so that the run begins at the earliest of their turns.
+      keys_.push(client.client_id(), key);
+      callers_[key].push_back(std::move(caller));
       if (std::exchange(running_, true)) return;
     }
     start_next();
@@ -58,7 +58,7 @@ class SharedRuns {
           return;
         }
         key = keys_.pop();
-        callers = std::move(callers_.extract(key).mapped());
+        if (auto run = callers_.extract(key)) callers = std::move(run.mapped());
       }
       std::erase_if(callers, [](Caller& caller) {
         const bool gone = caller.client->gone();
@@ -79,8 +79,8 @@ class SharedRuns {
 
   const Start start_;
   Mutex mutex_;
-  limits::FairQueue<int64_t> keys_ ABSL_GUARDED_BY(mutex_);  // of the runs that haven't begun
-  std::map<int64_t, std::vector<Caller>> callers_ ABSL_GUARDED_BY(mutex_);
+  limits::FairQueue<int64_t> keys_ ABSL_GUARDED_BY(mutex_);
+  std::map<int64_t, std::vector<Caller>> callers_ ABSL_GUARDED_BY(mutex_);  // of the runs that haven't begun
   bool running_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
