@@ -13,11 +13,19 @@ MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, co
                                      "Number of connections that were closed because of a memory limit.",
                                      {{"port", ports}})) {}
 
-MemoryBudget::Reservation MemoryBudget::reserve(size_t bytes) {
-  const auto size = static_cast<int64_t>(bytes);
-  if (held() + size > static_cast<int64_t>(limits_.total.value / 2)) return {nullptr, {0}};
-  add(size);
-  return {this, {size}};
+bool MemoryBudget::Reservation::try_add(size_t bytes) {
+  const uint64_t total = budget_.limits_.total.value;
+  if (budget_.reserved_ + bytes > total / 4 || static_cast<uint64_t>(budget_.held()) + bytes > total / 2) return false;
+  bytes_ += bytes;
+  budget_.reserved_ += bytes;
+  budget_.add(static_cast<int64_t>(bytes));
+  return true;
+}
+
+void MemoryBudget::Reservation::release(size_t bytes) {
+  bytes_ -= bytes;
+  budget_.reserved_ -= bytes;
+  budget_.add(-static_cast<int64_t>(bytes));
 }
 
 void MemoryBudget::add(int64_t bytes) {

@@ -7,7 +7,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
-#include <memory>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -38,14 +37,20 @@ class MemoryBudget {
     return highest_.exchange(now, std::memory_order_relaxed) - now;
   }
 
-  // Memory that belongs to no connection, until the reservation is destroyed. The budget must outlive it.
-  struct Release {
-    void operator()(MemoryBudget* budget) const { budget->add(-bytes); }
-    int64_t bytes;
+  // Memory that belongs to no connection. The budget must outlive it.
+  class Reservation {
+   public:
+    explicit Reservation(MemoryBudget& budget) : budget_(budget) {}
+    Reservation(const Reservation&) = delete;
+    ~Reservation() { release(bytes_); }
+    // Returns false if all reservations would exceed a quarter of the budget, or memory would be scarce.
+    bool try_add(size_t bytes);
+    void release(size_t bytes);
+
+   private:
+    MemoryBudget& budget_;
+    size_t bytes_ = 0;
   };
-  using Reservation = std::unique_ptr<MemoryBudget, Release>;
-  // Returns null if memory would be scarce then.
-  Reservation reserve(size_t bytes);
 
  private:
   friend class MemoryShare;
@@ -62,6 +67,8 @@ class MemoryBudget {
   std::atomic<int64_t> held_{0};
   std::atomic<int64_t> highest_{0};  // since the last take_released()
   std::atomic<int64_t> holding_hosts_{0};
+  std::atomic<size_t> reserved_{0};
+  std::atomic<int> passes_{0};  // see MemoryShare::try_take_pass()
   env::Gauge& held_metric_;
   env::Counter& closed_metric_;
   Mutex mutex_;

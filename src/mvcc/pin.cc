@@ -22,6 +22,7 @@ class Pin::Answer {
     const MutexLock lock(mutex_);
     if (saved_.empty()) return source_ != nullptr ? source_->read(out) : failure_;
     out.append(saved_.front());
+    if (reserved_) reserved_->release(saved_.front().size());
     saved_.pop_front();
     return absl::OkStatus();
   }
@@ -29,11 +30,13 @@ class Pin::Answer {
   bool save_piece(limits::MemoryBudget& memory) {
     const MutexLock lock(mutex_);
     if (source_ == nullptr || source_->size() == 0) return false;
-    if (reserved_ == nullptr) reserved_ = memory.reserve(source_->size());
-    if (reserved_ == nullptr) return false;
+    if (!reserved_ && !reserved_.emplace(memory).try_add(source_->size())) {
+      reserved_.reset();
+      return false;
+    }
     std::string piece;
     failure_ = source_->read(piece);
-    if (failure_.ok()) saved_.emplace_back(std::move(piece)).shrink_to_fit();
+    if (!piece.empty()) saved_.emplace_back(std::move(piece)).shrink_to_fit();
     if (!failure_.ok() || source_->size() == 0) source_ = nullptr;  // which releases the pin
     return true;
   }
@@ -43,7 +46,8 @@ class Pin::Answer {
   std::list<std::string> saved_ ABSL_GUARDED_BY(mutex_);
   std::unique_ptr<Pieces> source_ ABSL_GUARDED_BY(mutex_);
   absl::Status failure_ ABSL_GUARDED_BY(mutex_);
-  limits::MemoryBudget::Reservation reserved_ ABSL_GUARDED_BY(mutex_);
+  std::optional<limits::MemoryBudget::Reservation> reserved_
+      ABSL_GUARDED_BY(mutex_);  // set before the first piece is saved
 };
 
 class Pin::ProtectedPieces final : public Pieces {
@@ -191,7 +195,8 @@ Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instan
   constexpr int kPiecesPerCall = 16;
   const auto pins = below(at);
   const bool in_grace = waited < std::chrono::milliseconds(options.thresholds.compaction_grace_ms);
-  if (!in_grace && options.answer_memory != nullptr) {
+  const std::chrono::milliseconds delay_max(options.compaction_delay_ms.value);
+  if (!in_grace && waited < delay_max && options.answer_memory != nullptr) {
     int saved = 0;
     for (auto pin = pins.begin(); pin != pins.end() && saved < kPiecesPerCall; ++pin)
       saved += (*pin)->save(*options.answer_memory, kPiecesPerCall - saved);
@@ -200,7 +205,6 @@ Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instan
       return Clearance::saving;
     }
   }
-  const std::chrono::milliseconds delay_max(options.compaction_delay_ms.value);
   Clearance clearance = Clearance::clear;
   for (const auto& pin : pins) {
     if (in_grace || (waited < delay_max && now - pin->last_read_.load() < delay_max / 3)) {

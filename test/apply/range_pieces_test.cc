@@ -95,8 +95,7 @@ constexpr env::Duration kPinIdleMax = kDelayMax / 3;
 
 struct UnreadAnswer : testing::Test, mvcc::StoreWorld {
   // By default, there is no memory to save the answer.
-  explicit UnreadAnswer(uint64_t memory_bytes = 30 * kPieceBytesUsual)
-      : memory({.total = {memory_bytes}}, no_metrics, "client") {
+  explicit UnreadAnswer(uint64_t memory_bytes = 1) : memory({.total = {memory_bytes}}, no_metrics, "client") {
     options.answer_memory = &memory;
     open();
     for (int i = 0; i < 20; ++i) put("k" + std::to_string(i), std::string(kPieceBytesUsual, 'v'));
@@ -134,7 +133,6 @@ TEST_F(UnreadAnswerWithMemory, IsSavedByACompaction) {
   EXPECT_EQ(memory.held(), std::ssize(whole) - std::ssize(read));
   wait(2 * kDelayMax);
   EXPECT_TRUE(read + read_whole(*pairs).value_or("") == whole);
-  pairs.reset();
   EXPECT_EQ(memory.held(), 0);
 }
 
