@@ -63,8 +63,8 @@ inline constexpr LimitRow kLimitTable[] = {
      "Memory for the requests, watchers and unread answers of all clients (0: a quarter of the container's memory, "
      "from 64 MiB to 1 GiB).",
      "From half of it on, reads and events wait until clients have read more. From three quarters on, hosts that hold "
-     "more than their share lose the connections that hold over 256 KiB and read nothing for a second. At the limit, "
-     "all hosts do.",
+     "more than their share send large requests in turns. They lose the connections that hold over 256 KiB and read "
+     "nothing for a second, or for ten if there is nothing to read. At the limit, this applies to all hosts.",
      true},
     {&Limits::peer_memory, "limit-peer-memory", "bytes",
      "Memory for the connections to the peer ports (0: half of the container's memory, from 256 MiB to 1 GiB).",

@@ -57,6 +57,7 @@ MemoryShare::MemoryShare(MemoryBudget* budget, HostId host) : budget_(budget) {
 MemoryShare::~MemoryShare() {
   if (budget_ == nullptr) return;
   report(0);
+  return_pass();
   MutexLock lock(budget_->mutex_);
   if (--host_->second.connections == 0) budget_->hosts_.erase(host_);
 }
@@ -79,6 +80,35 @@ bool MemoryShare::holds_more_than_its_share() const {
   if (held <= rest) return false;
   const int64_t hosts = std::max<int64_t>(1, budget_->holding_hosts_.load(std::memory_order_relaxed));
   return held > total || host_->second.held.load(std::memory_order_relaxed) > rest / hosts;
+}
+
+// Connections that aren't large exceed the budget, and a few hundred of them must not count as an attack.
+bool MemoryShare::overdrawn() const {
+  const uint64_t total = limits().total.value;
+  return budget_ != nullptr &&
+         static_cast<uint64_t>(budget_->held()) > total + std::max<uint64_t>(total / 8, 128 << 20);
+}
+
+bool MemoryShare::try_take_pass() {
+  constexpr int kPassesMax = 8;
+  if (pass_ || budget_ == nullptr) return false;
+  if (budget_->passes_.fetch_add(1) >= kPassesMax) {
+    --budget_->passes_;
+    return false;
+  }
+  pass_ = input_;
+  input_allowed_ = input_ + std::max<uint64_t>(limits().total.value / 4 / kPassesMax, 4 << 20);
+  return true;
+}
+
+void MemoryShare::return_pass() {
+  if (std::exchange(pass_, std::nullopt)) --budget_->passes_;
+}
+
+void MemoryShare::update_allowance() {
+  const bool is_short = exhausted();
+  if (pass_ && (!is_short || input_ < *pass_)) return_pass();
+  if (!pass_) input_allowed_ = std::min(input_ + kStep, is_short ? input_allowed_ : SIZE_MAX);
 }
 
 void MemoryShare::report(int64_t bytes) {

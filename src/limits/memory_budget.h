@@ -7,6 +7,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -110,10 +111,13 @@ class MemoryShare {
   MemoryShare& operator=(const MemoryShare&) = delete;
   ~MemoryShare();
 
-  // Sets the bytes that only this connection holds.
-  void set(size_t bytes) {
-    held_ = static_cast<int64_t>(bytes);
+  // Sets the bytes that only this connection holds: `input` for requests and watchers, `rest` for output and buffers.
+  void set(size_t input, size_t rest) {
+    input_ = input;
+    held_ = static_cast<int64_t>(input + rest);
     if (held_ - reported_ >= kStep || reported_ - held_ >= kStep || (held_ == 0 && reported_ != 0)) report(held_);
+    if (is_large() || pass_) return update_allowance();
+    input_allowed_ = input + kStep;
   }
   // The different bytes that its SharedCharges stand for.
   size_t shared_bytes() const { return static_cast<size_t>(shared_); }
@@ -129,6 +133,16 @@ class MemoryShare {
   bool scarce() const { return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total.value / 2); }
   // True if memory must be taken back, and this connection is among those that hold most.
   bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
+
+  // True if memory is exhausted so far that even connections that wait for the server must give it back.
+  bool overdrawn() const;
+
+  // While memory is exhausted, a connection's input may hardly grow. It is still read, because the client's window
+  // updates let answers leave.
+  bool may_read() const { return input_ < input_allowed_ || !exhausted(); }
+  // Lets the input grow by a few large requests, until it is back at its present size. Only a few connections can have
+  // a pass. Without passes, unfinished requests could fill the budget, and none of them would ever finish.
+  bool try_take_pass();
 
   // True if the connection must be closed, because it keeps too many `bytes` of requests and watchers. A proxy's
   // connection carries those of many clients, so the limit for a connection applies only while memory is scarce.
@@ -152,11 +166,16 @@ class MemoryShare {
 
   bool holds_more_than_its_share() const;
   void report(int64_t bytes);
+  void update_allowance();
+  void return_pass();
   void add_shared(std::string_view bytes);
   void remove_shared(std::string_view bytes);
 
   MemoryBudget* const budget_;
   MemoryBudget::Hosts::iterator host_;  // only with a budget
+  size_t input_ = 0;
+  size_t input_allowed_ = kStep;
+  std::optional<size_t> pass_;  // the input when it was taken
   int64_t held_ = 0;
   int64_t reported_ = 0;
   int64_t shared_ = 0;

@@ -28,6 +28,10 @@ constexpr size_t kTlsOutputMax = 64 * 1024;
 // While memory is exhausted, a connection that holds much of it must read something of its output in each such
 // interval.
 constexpr env::Duration kMemoryCheckInterval = std::chrono::seconds(1);
+// One that has nothing to read may be waiting for the server. It gets this many intervals.
+constexpr int kWaitingChecksMax = 10;
+// How often a connection that isn't read for lack of memory tries again.
+constexpr env::Duration kMemoryRetryInterval = std::chrono::milliseconds(100);
 // A flush takes about this much output from a protocol. The rest follows in the next turn.
 constexpr size_t kFlushBytes = 256 * 1024;
 // After closing its output, a connection continues to read for this long and this many bytes. If a socket is closed
@@ -204,6 +208,7 @@ void Connection::process(std::string_view bytes, size_t piece_bytes) {
     bytes.remove_prefix(piece.size());
     receive(piece);
     if (bytes.empty() || closed_ || failed_) return;
+    report_memory();
     if (!thread_.turn().has_passed() && may_read()) continue;
     unprocessed_.assign(bytes);
     return;
@@ -213,7 +218,7 @@ void Connection::process(std::string_view bytes, size_t piece_bytes) {
 bool Connection::may_read() const {
   if (lingering_) return true;
   if (tls_ && !unsent_.empty() && tls_->unread_output() > kTlsOutputMax) return false;
-  return protocol_->wants_input() && !memory_.exhausted();
+  return protocol_->wants_input() && memory_.may_read();
 }
 
 // The last request may already have an answer: flush() writes it and then closes the connection.
@@ -348,9 +353,25 @@ void Connection::flush() {
   if (!closed_ && !reading_ && !input_ended_ && !checking_address_ && may_read()) start_reading();
 }
 
+void Connection::report_memory() {
+  memory_.set(input_memory_, output_memory_ + unsent_.size() + unprocessed_.size() + held_input_.size());
+}
+
 void Connection::account_memory() {
-  memory_.set(input_memory_ + output_memory_ + unsent_.size() + unprocessed_.size() + held_input_.size());
-  if (!memory_.is_large()) return;
+  report_memory();
+  if (!memory_.is_large()) {
+    idle_checks_ = 0;
+    return;
+  }
+  if (!memory_.may_read() && !memory_.try_take_pass() && retry_timer_ == 0) {
+    memory_.limits().total.count_action();
+    retry_timer_ = thread_.post_after(kMemoryRetryInterval, [weak = weak_from_this()] {
+      if (auto self = weak.lock()) {
+        self->retry_timer_ = 0;
+        self->flush_soon();
+      }
+    });
+  }
   if (memory_.exceeds_input_limit(input_memory_)) {
     memory_.count_closed(memory_.limits().connection);
     count_refused();
@@ -367,12 +388,14 @@ void Connection::account_memory() {
 void Connection::check_memory() {
   memory_timer_ = 0;
   const bool progress = protocol_->take_progress() && wrote_;
-  if (!progress && memory_.exhausted()) {
+  idle_checks_ = progress || !memory_.exhausted() ? 0 : idle_checks_ + 1;
+  const bool may_wait = output_memory_ + memory_.shared_bytes() + unsent_.size() == 0 && !memory_.overdrawn();
+  if (idle_checks_ >= (may_wait ? kWaitingChecksMax : 1)) {
     memory_.count_closed(memory_.limits().total);
     count_refused();
     close_now();
   } else {
-    flush_soon();  // which may begin to read again
+    flush_soon();  // which starts the next interval
   }
 }
 
@@ -460,9 +483,10 @@ void Connection::close_now() {
   thread_.cancel(std::exchange(timer_, 0));
   thread_.cancel(std::exchange(write_timer_, 0));
   thread_.cancel(std::exchange(memory_timer_, 0));
+  thread_.cancel(std::exchange(retry_timer_, 0));
   close_socket();
   if (protocol_) protocol_->on_closed();
-  memory_.set(0);
+  memory_.set(0, 0);
   thread_.count_connection(-1);
   counters_.open.fetch_sub(1, std::memory_order_relaxed);
   if (auto gone = std::exchange(on_gone_, nullptr)) gone(*this);

@@ -130,6 +130,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   void on_readable();
   // Processes input until the time of this turn is over, and keeps the rest for the next one.
   void process(std::string_view bytes, size_t piece_bytes);
+  void report_memory();
   void account_memory();
   void check_memory();
   void on_writable();
@@ -169,9 +170,11 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   env::Duration write_timeout_{};
   env::TimerId timer_ = 0;  // handshake, later linger
   env::TimerId write_timer_ = 0;
-  env::TimerId memory_timer_ = 0;                // armed while the connection holds much
-  std::string unsent_;                           // output that the socket didn't accept; at most one turn's output
-  std::string unprocessed_;                      // input for the next turn; at most one read
+  env::TimerId memory_timer_ = 0;  // armed while the connection holds much
+  env::TimerId retry_timer_ = 0;   // armed while it isn't read for lack of memory
+  int idle_checks_ = 0;            // calls of check_memory() in a row that found no memory and no progress
+  std::string unsent_;             // output that the socket didn't accept; at most one turn's output
+  std::string unprocessed_;        // input for the next turn; at most one read
   size_t input_memory_ = 0, output_memory_ = 0;  // of the protocol
   limits::MemoryShare memory_;
   bool wrote_ = false;  // since the last check_memory()

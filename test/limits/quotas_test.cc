@@ -105,13 +105,13 @@ TEST(MemoryBudget, TheLastQuarterIsForHostsThatHoldLittle) {
   env::NullMetrics metrics;
   MemoryBudget budget({.total = {100 * kMebibyte}}, metrics, "client");
   MemoryShare large(&budget, HostId("10.0.0.1")), tiny(&budget, HostId("10.0.0.1")), other(&budget, HostId("10.0.0.2"));
-  tiny.set(100'000);
-  large.set(74 * kMebibyte);
+  tiny.set(0, 100'000);
+  large.set(0, 74 * kMebibyte);
   EXPECT_FALSE(large.exhausted());
-  other.set(20 * kMebibyte);
+  other.set(0, 20 * kMebibyte);
   EXPECT_TRUE(large.exhausted());
   EXPECT_FALSE(other.exhausted());
-  other.set(30 * kMebibyte);
+  other.set(0, 30 * kMebibyte);
   EXPECT_TRUE(other.exhausted());
   EXPECT_FALSE(tiny.exhausted());
 }
