@@ -145,6 +145,7 @@ class UnaryExchange : public grpc::LocalClient {
     UnaryExchange& e = *self;
     e.call_ =
         grpc::LocalCall::start(server, e.exchange_->executor(), std::move(request), e, grpc::LocalCall::Counted::yes);
+    e.exchange_->report_held(message.size());
     e.call_->send(std::move(message));
     e.self_ = std::move(self);
     e.exchange_->on_cancel([&e] {
@@ -316,12 +317,15 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
 
   void on_message(std::string_view head, std::string_view tail) override {
     const size_t size = head.size() + tail.size();
+    largest_answer_ = std::max(largest_answer_, size);
     if (!converting_ && (readers_ == nullptr || size <= kLargeBytes))
       return write(to_json(route_, head, tail, Html::escaped));
     std::string message;
     message.reserve(size);
     message.append(head).append(tail);
+    queued_copies_bytes_ += size;
     convert_later({std::move(message)});
+    report_held();
   }
   bool takes_pieces() const override { return true; }
   void on_pieces(std::unique_ptr<Pieces> message) override { convert_later({.pieces = std::move(message)}); }
@@ -334,6 +338,13 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   }
   void on_accepting() override {
     if (!is_full() && std::exchange(input_paused_, false)) out_->resume_input();
+  }
+  grpc::OutboxRoom outbox_room() const override {
+    const limits::MemoryShare* memory = out_->exchange().memory();
+    if (memory == nullptr) return grpc::OutboxRoom::usual;
+    if (memory->scarce()) return grpc::OutboxRoom::none;
+    const bool has_few = out_->outbox_bytes() + unconverted_bytes_ < grpc::kSpareResponses * largest_answer_;
+    return has_few && memory->plentiful() ? grpc::OutboxRoom::spare : grpc::OutboxRoom::usual;
   }
 
  private:
@@ -391,6 +402,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   void convert_next() {
     grpc::OutMessage message = std::move(unconverted_.front());
     unconverted_.pop_front();
+    queued_copies_bytes_ -= message.head.size();
     converting_ = true;
     converting_bytes_ = message.size();
     if (message.pieces != nullptr) {
@@ -459,7 +471,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   }
   void report_held() {
     const size_t json = parsing_ ? scanner_.value().size() + unscanned_.size() : scanner_.buffered_bytes();
-    out_->report_held(json + call_->memory_bytes() + (large_ ? large_->memory_bytes() : 0));
+    out_->report_held(json + queued_copies_bytes_ + call_->memory_bytes() + (large_ ? large_->memory_bytes() : 0));
   }
   void report_outbox() { call_->report_outbox(out_->outbox_bytes() + unconverted_bytes_); }
   void start_answer() {
@@ -490,6 +502,8 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   std::deque<grpc::OutMessage> unconverted_;
   size_t unconverted_bytes_ = 0;  // with the one that is being converted
   size_t converting_bytes_ = 0;
+  size_t queued_copies_bytes_ = 0;  // of those in unconverted_ that aren't in pieces
+  size_t largest_answer_ = 0;
   bool converting_ = false;
   std::optional<JsonPieces> large_;  // the one that is being converted, if it is in pieces
   bool piece_posted_ = false;

@@ -54,7 +54,11 @@ inline constexpr size_t kOutboxFullBytes = 256 * 1024;
 // StreamSession::on_drained() is called when the queue has shrunk to this size.
 inline constexpr size_t kOutboxLowWaterBytes = 64 * 1024;
 
-// Says how much a stream may queue, depending on the memory of its connection and of the process.
+// A stream has spare room for this many messages. etcd keeps 128 responses for a watch stream whose client doesn't read,
+// and one more for each watcher.
+inline constexpr size_t kSpareResponses = 256;
+
+// Says how much a stream may queue, depending on the memory of the process.
 enum class OutboxRoom : uint8_t {
   none,   // memory is short: nothing more until on_drained()
   usual,  // up to kOutboxFullBytes, or the producer's own limit

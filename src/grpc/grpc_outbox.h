@@ -21,6 +21,7 @@ class GrpcOutbox {
  public:
   size_t bytes() const { return bytes_; }  // including the messages' prefixes
   size_t messages() const { return messages_.size() - first_; }
+  size_t charged_bytes() const { return charged_; }  // in tails with a SharedCharge
   // The memory to count for them, which is less for messages in pieces, and nothing for tails with a SharedCharge.
   size_t memory_bytes() const {
     const size_t own = charged_ == 0 ? bytes_ : bytes_ - charged_ + messages() * sizeof(Outgoing);

@@ -15,11 +15,6 @@ namespace {
 constexpr size_t kFrameFlagsAt = 4;
 // A smaller tail counts for each stream that sends it, because finding the others costs more than it saves.
 constexpr size_t kSharedTailMin = 16 * 1024;
-// etcd keeps 128 responses for a watch stream whose client doesn't read, and one more for each watcher.
-constexpr size_t kSpareMessagesMax = 256;
-// With one more response, this must stay below half of what makes Http2DelayedCalls hold reads back. Otherwise a stream
-// that isn't read could block them.
-constexpr size_t kSpareBytesMax = 12 << 20;
 
 absl::Status too_much_unread() {
   return make_status(absl::StatusCode::kResourceExhausted, "grpc: too many unread answers on one connection");
@@ -123,10 +118,8 @@ void GrpcStream::push(OutMessage&& message) {
 }
 
 OutboxRoom GrpcStream::outbox_room() const {
-  if (session_.memory().scarce() || session_.delayed().has_too_much_unread()) return OutboxRoom::none;
-  const bool spare = outbox_.messages() < kSpareMessagesMax && session_.unread_bytes() < kSpareBytesMax &&
-                     session_.memory().plentiful();
-  return spare ? OutboxRoom::spare : OutboxRoom::usual;
+  if (session_.memory().scarce()) return OutboxRoom::none;
+  return outbox_.messages() < kSpareResponses && session_.memory().plentiful() ? OutboxRoom::spare : OutboxRoom::usual;
 }
 
 void GrpcStream::resume_output() {
@@ -239,10 +232,14 @@ void GrpcStream::write_frame(const uint8_t* frame_header, size_t size, std::stri
 }
 
 void GrpcStream::account() {
-  session_.account(accounted_, {.incomplete = reader_.buffered_bytes(),
-                                .complete = waiting_.size() + single_request_.size() + request_bytes_,
-                                .outgoing = outbox_.memory_bytes(),
-                                .sessions = life_.session_bytes()});
+  const size_t outgoing = outbox_.memory_bytes();
+  session_.account(
+      accounted_,
+      {.incomplete = reader_.buffered_bytes(),
+       .complete = waiting_.size() + single_request_.size() + request_bytes_,
+       .outgoing = outgoing,
+       .unary = outgoing != 0 && method_->info.kind == MethodKind::unary ? outgoing + outbox_.charged_bytes() : 0,
+       .sessions = life_.session_bytes()});
 }
 
 }  // namespace holdfast::grpc

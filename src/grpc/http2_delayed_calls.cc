@@ -20,6 +20,12 @@ bool Http2DelayedCalls::has_too_much_unread() const {
   return unread > kUnreadMin && (unread > kUnreadMax || session_.memory().scarce());
 }
 
+// Flow control is per stream: streams that the client has paused say nothing about its reads.
+bool Http2DelayedCalls::must_hold_back(size_t unary_bytes_max) const {
+  return session_.unread_unary_bytes() > unary_bytes_max ||
+         (session_.unread_bytes() > kUnreadMin && session_.memory().scarce());
+}
+
 bool Http2DelayedCalls::turn_is_over() const { return session_.thread().turn().has_passed(); }
 
 void Http2DelayedCalls::delay(std::deque<Delayed>& queue, Delayed call) {
@@ -38,13 +44,13 @@ void Http2DelayedCalls::repeated_call_ended() {
 }
 
 void Http2DelayedCalls::answer_queued() {
-  if (holding_back_ || !has_too_much_unread()) return;
+  if (holding_back_ || !must_hold_back(kUnreadMax)) return;
   holding_back_ = true;
   for (Http2Stream* stream : session_.streams_) stream->grpc().hold_back();
 }
 
 void Http2DelayedCalls::output_written() {
-  if (!holding_back_ || session_.unread_bytes() > kUnreadMax / 2 || has_too_much_unread()) return;
+  if (!holding_back_ || must_hold_back(kUnreadMax / 2)) return;
   holding_back_ = false;
   if (!large_reads_.empty()) run_soon();
 }

@@ -57,6 +57,7 @@ class Http2DelayedCalls {
   static constexpr uint32_t kStartsPerCheck = 8;
   static constexpr size_t kRequestsMax = 100;
 
+  bool must_hold_back(size_t unary_bytes_max) const;
   bool turn_is_over() const;
   void delay(std::deque<Delayed>& queue, Delayed call);
   void run_soon();

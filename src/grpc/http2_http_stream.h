@@ -36,6 +36,7 @@ class Http2HttpStream final : public http::HttpStream {
   void abandon() override;
   void pause_body() override { paused_ = true; }
   void resume_body() override;
+  const limits::MemoryShare& memory() const override { return session_.memory(); }
 
  private:
   void begin_body();

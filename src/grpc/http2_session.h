@@ -28,6 +28,7 @@ struct HeldBytes {
   size_t incomplete = 0;  // parts of requests
   size_t complete = 0;    // requests of open calls
   size_t outgoing = 0;    // unread answers, without their SharedCharges
+  size_t unary = 0;       // those of unary calls, with their SharedCharges
   size_t sessions = 0;    // see StreamSession::memory_bytes()
 };
 
@@ -82,6 +83,7 @@ class Http2Session final : public net::Protocol {
   limits::MemoryShare& memory() { return connection_.memory(); }
   size_t unfinished_bytes() const { return held_.incomplete; }
   size_t unread_bytes() const { return held_.outgoing + connection_.memory().shared_bytes(); }
+  size_t unread_unary_bytes() const { return held_.unary; }
   // True if no further answer may be queued. The caller must then refuse one.
   bool refuses_answer();
   // Changes a stream's share of the connection's memory from `accounted` to `now`.
@@ -89,6 +91,7 @@ class Http2Session final : public net::Protocol {
     held_.incomplete += now.incomplete - accounted.incomplete;
     held_.complete += now.complete - accounted.complete;
     held_.outgoing += now.outgoing - accounted.outgoing;
+    held_.unary += now.unary - accounted.unary;
     held_.sessions += now.sessions - accounted.sessions;
     accounted = now;
     if (unread_bytes() > Http2DelayedCalls::kUnreadMin) delayed_.answer_queued();

@@ -34,6 +34,8 @@ class LocalClient {
   virtual void on_end(const absl::Status& status) = 0;
   // The service accepts messages again after it had stopped doing so.
   virtual void on_accepting() {}
+  // For a client that queues answers itself; see LocalCall::report_outbox().
+  virtual OutboxRoom outbox_room() const { return OutboxRoom::usual; }
 };
 
 class LocalCall final : public CallCarrier, public std::enable_shared_from_this<LocalCall> {
@@ -78,6 +80,7 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   void send_headers() override { take_headers(life_.call()); }
   void pause() override { paused_ = true; }
   void resume() override;
+  OutboxRoom outbox_room() const override { return client_ != nullptr ? client_->outbox_room() : OutboxRoom::usual; }
 
   void begin(std::string path);
   CallLife::Start call_start();

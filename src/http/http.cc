@@ -66,6 +66,8 @@ void HttpExchange::pause_body() {
   if (stream_) stream_->pause_body();
 }
 
+const limits::MemoryShare* HttpExchange::memory() const { return stream_ ? &stream_->memory() : nullptr; }
+
 void HttpExchange::resume_body() {
   if (stream_) stream_->resume_body();
 }

@@ -16,6 +16,7 @@
 
 #include "base/ref.h"
 #include "base/task.h"
+#include "limits/memory_budget.h"
 #include "limits/requester.h"
 #include "net/io_thread.h"
 #include "net/peer_info.h"
@@ -81,6 +82,8 @@ class HttpExchange final : public limits::Requester {
   bool upgrade(HttpFields fields, std::unique_ptr<HttpBodySink> tunnel);
   // Queued bytes. on_drained()'s hook runs each time they fall to 64 KiB after having been above.
   size_t outbox_bytes() const { return outbox_bytes_; }
+  // The share of the exchange's connection; null once the exchange has ended.
+  const limits::MemoryShare* memory() const;
   void on_drained(Task hook) { drained_hook_ = std::move(hook); }
   // Reports how much input the handler keeps for this request: incomplete messages of a stream. It counts towards the
   // connection's memory limit.
@@ -179,6 +182,7 @@ class HttpStream {
   virtual void abandon() = 0;
   virtual void pause_body() = 0;
   virtual void resume_body() = 0;
+  virtual const limits::MemoryShare& memory() const = 0;
 
  protected:
   HttpExchangeRef open_exchange(HttpRequest request,

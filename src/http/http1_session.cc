@@ -377,7 +377,7 @@ void Http1Session::publish() {
     published = value;
   };
   publish_one(counters.calls_open, published_calls_, has_exchange() ? 1 : 0);
-  const size_t exchange = has_exchange() ? head_bytes_ + held_by_handler() + (request_ ? request_body().size() : 0) : 0;
+  const size_t exchange = has_exchange() ? head_bytes_ + held_by_handler() + request_body().size() : 0;
   const size_t in = input_.size() + parser_.buffered_bytes() + exchange;
   publish_one(counters.request_bytes_held, published_in_, in);
   publish_one(counters.response_bytes_held, published_out_, unsent_bytes());

@@ -39,6 +39,7 @@ class Http1Session final : public net::Protocol, private HttpStream {
   void abandon() override;
   void pause_body() override { paused_ = true; }
   void resume_body() override;
+  const limits::MemoryShare& memory() const override { return connection_.memory(); }
 
   // Removes what it uses from `bytes`.
   void parse(std::string_view& bytes);
