@@ -96,6 +96,11 @@ constexpr size_t kBytesMax = 128 * 1024 * 1024;
 // entries with the log.
 constexpr size_t kOutboxBytes = 1024 * 1024;
 
+// Proposals don't count towards kBytesMax: nobody repeats them, and the clients' memory limits them.
+size_t limited_bytes(const raft::Message& message) {
+  return message.type == raft::MessageType::prop ? 0 : footprint(message);
+}
+
 }  // namespace
 
 // One attached exchange. Its hooks hold the connection; `writer` is null once the connection is detached.
@@ -182,7 +187,7 @@ bool StreamWriter::send(raft::Message& message) {
     encode(message);
     return true;
   }
-  const size_t bytes = footprint(message);
+  const size_t bytes = limited_bytes(message);
   if (waiting_.size() >= kMessagesMax || waiting_bytes_ + bytes > kBytesMax) return false;
   waiting_bytes_ += bytes;
   waiting_.push_back(std::move(message));
@@ -205,7 +210,7 @@ void StreamWriter::flush() {
 
 void StreamWriter::pump() {
   while (!waiting_.empty() && connection_->exchange->outbox_bytes() + encoded_.size() < kOutboxBytes) {
-    waiting_bytes_ -= footprint(waiting_.front());
+    waiting_bytes_ -= limited_bytes(waiting_.front());
     encode(waiting_.front());
     waiting_.pop_front();
   }
