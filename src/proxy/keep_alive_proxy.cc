@@ -12,8 +12,11 @@ namespace holdfast::proxy {
 
 namespace {
 
-// A stream isn't read while it has this many unanswered requests.
-constexpr size_t kPendingRenewalsMax = 256;
+// A stream isn't read while it has this many unanswered requests: 40,000 a second, if the cluster is 100 ms away.
+constexpr size_t kPendingRenewalsMax = 4096;
+constexpr size_t kRenewalBytes = 128;  // about what each of them occupies
+// A long round passes its answers on at this interval. That takes a pass over its streams.
+constexpr env::Duration kAnswerInterval = std::chrono::milliseconds(50);
 // Another member is asked if one answers nothing for this long. An election usually takes less.
 constexpr env::Duration kRenewalTimeout = std::chrono::seconds(3);
 constexpr env::Duration kPauseAfterBreak = std::chrono::milliseconds(50);
@@ -27,7 +30,7 @@ class KeepAliveProxy::Session final : public grpc::StreamSession {
   ~Session() override { on_cancel({}); }
 
   void on_message(std::string_view message) override;
-  size_t memory_bytes() const override { return 0; }
+  size_t memory_bytes() const override { return leases_.size() * kRenewalBytes; }
   void on_half_close() override {
     half_closed_ = true;
     update();
@@ -103,6 +106,7 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
 
   void begin_round() {
     in_round_ = std::exchange(waiting_, {});
+    next_answers_ = executor().now() + kAnswerInterval;
     std::set<int64_t> sent;
     for (const auto& [number, session] : in_round_)
       for (const int64_t lease : session->enter_round())
@@ -128,8 +132,12 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
     if (asked == unanswered_.end()) return;
     unanswered_.erase(asked);
     answers_[response.id()] = message;
-    if (!unanswered_.empty()) return set_timer(kRenewalTimeout, &Renewer::repeat_round);
-    end_round({});
+    if (unanswered_.empty()) return end_round({});
+    set_timer(kRenewalTimeout, &Renewer::repeat_round);
+    if (executor().now() < next_answers_) return;
+    next_answers_ = executor().now() + kAnswerInterval;
+    const auto keep = shared_from_this();
+    for (const auto& [number, session] : Sessions(in_round_)) session->answer(answers_);
   }
 
   void on_end(const absl::Status& status, Sent) override {
@@ -164,7 +172,8 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
   Sessions sessions_, in_round_, waiting_;
   std::deque<int64_t> unanswered_;          // in the order of sending
   std::map<int64_t, std::string> answers_;  // of this round, by lease
-  env::TimerId timer_ = 0;                  // 0 only if no round is running or due
+  env::Instant next_answers_;
+  env::TimerId timer_ = 0;  // 0 only if no round is running or due
 };
 
 KeepAliveProxy::Session::Session(KeepAliveProxy& proxy, grpc::StreamCallRef call)
