@@ -394,6 +394,7 @@ absl::Status RunningServer::bind_client_ports() {
   for (Port& port : w.client_ports) {
     port.options.memory = &w.client_memory;
     port.options.connections = &w.client_connections;
+    port.options.waits_at_limit = true;
     RETURN_IF_ERROR(remove_socket_file(w.files, port.options));
     w.listeners.push_back(std::make_unique<net::Listener>(w.io, port.options, log_));
     RETURN_IF_ERROR(w.listeners.back()->bind());

@@ -86,10 +86,11 @@ inline constexpr LimitRow kLimitTable[] = {
      "A larger one is sent as it is, so that the connection's other calls don't wait for it.", true},
     {&Limits::client_connections, "limit-client-connections", "connections",
      "Connections to the client ports (0: the file descriptor limit minus 150, which is also the maximum).",
-     "A new connection replaces one of the host that has most. If its own host has most, it is closed."},
+     "A new connection replaces one of the host that has most. If its own host has most, it waits up to a second for "
+     "another to end, and is closed then."},
     {&Limits::peer_connections, "limit-peer-connections", "connections",
      "Connections that the peer ports may take from the clients' limit, besides 37 of their own (0: an eighth).",
-     "The same as for clients."},
+     "The same as for clients, but without the wait."},
     {&Limits::lease_connections, "limit-lease-connections", "connections",
      "Connections over which a follower renews leases at the leader (0: one for 32 file descriptors, from 16 to "
      "1,024).",

@@ -33,6 +33,11 @@ using boost::system::error_code;
 constexpr int kAcceptsPerEvent = 64;
 // Time until the next attempt after accept() failed, for example for lack of file descriptors.
 constexpr env::Duration kAcceptPause = std::chrono::milliseconds(50);
+// At the limit, a new connection waits this long for another one to end. Later ones wait in the kernel's backlog
+// meanwhile, also those of other hosts. So the waits of a minute are limited too.
+constexpr env::Duration kTicketWaitMax = std::chrono::seconds(1);
+constexpr env::Duration kTicketWaitsPerMinute = std::chrono::seconds(5);
+constexpr env::Duration kTicketPoll = std::chrono::milliseconds(10);
 
 size_t file_limit() {
   rlimit limit{};
@@ -97,6 +102,9 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   uint16_t bound_port() const;
   void accept_soon();
   void accept();
+  // Serves or closes the connection. Returns false if it waits for a ticket; accept() is called afterwards.
+  bool admit(size_t thread_index, StreamSocket socket, const std::string& address, env::Duration waited);
+  bool may_wait(env::Duration waited);
   void pause_accepting(const error_code& error);
   // `ticket` may be null. It is shared, because Connection::Parts::on_gone must be copyable.
   void serve(size_t thread_index, StreamSocket socket, const std::shared_ptr<limits::ClientQuota::Ticket>& ticket);
@@ -123,6 +131,8 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   Acceptor acceptor_;
   bool accepting_ = false;
   bool warned_of_limit_ = false;
+  env::Instant minute_end_{};
+  env::Duration wait_left_{};  // for tickets, until minute_end_
   env::TimerId pause_timer_ = 0;
   env::TimerId patience_timer_ = 0;
   Task drained_;
@@ -260,7 +270,7 @@ void Listener::Core::accept_soon() {
 }
 
 void Listener::Core::accept() {
-  if (accepting_ || state_ != State::open) return;
+  if (accepting_ || pause_timer_ != 0 || state_ != State::open) return;
   for (int i = 0; i < kAcceptsPerEvent; ++i) {
     if (counters_.open.load(std::memory_order_relaxed) >= max_connections_) return;  // remove() resumes
     const size_t index = pool_.least_loaded();
@@ -276,24 +286,48 @@ void Listener::Core::accept() {
       return;
     }
     counters_.accepted.fetch_add(1, std::memory_order_relaxed);
-    auto ticket =
-        options_.connections != nullptr ? options_.connections->take(limits::HostId(address_of(client))) : nullptr;
-    if (options_.connections != nullptr && ticket == nullptr) {
-      counters_.refused.fetch_add(1, std::memory_order_relaxed);
-      if (!std::exchange(warned_of_limit_, true))
-        log_.warn("closing new connections, because too many are open; raise the file descriptor limit",
-                  {{"host", address_of(client)}});
-      continue;
-    }
-    thread.post([self = shared_from_this(), index, s = std::move(socket), ticket = std::move(ticket)]() mutable {
-      self->serve(index, std::move(s), std::move(ticket));
-    });
+    if (!admit(index, std::move(socket), address_of(client), {})) return;
   }
   accepting_ = true;
   acceptor_.async_wait(Acceptor::wait_read, [self = shared_from_this()](const error_code& e) {
     self->accepting_ = false;
     if (!e) self->accept();
   });
+}
+
+bool Listener::Core::admit(size_t thread_index, StreamSocket socket, const std::string& address, env::Duration waited) {
+  auto ticket = options_.connections != nullptr ? options_.connections->take(limits::HostId(address)) : nullptr;
+  if (options_.connections == nullptr || ticket != nullptr) {
+    pool_.at(thread_index)
+        .post([self = shared_from_this(), thread_index, s = std::move(socket), ticket = std::move(ticket)]() mutable {
+          self->serve(thread_index, std::move(s), std::move(ticket));
+        });
+    return true;
+  }
+  if (may_wait(waited)) {
+    pause_timer_ = pool_.at(0).post_after(
+        kTicketPoll, [self = shared_from_this(), thread_index, s = std::move(socket), address, waited]() mutable {
+          self->pause_timer_ = 0;
+          if (self->admit(thread_index, std::move(s), address, waited + kTicketPoll)) self->accept();
+        });
+    return false;
+  }
+  counters_.refused.fetch_add(1, std::memory_order_relaxed);
+  if (!std::exchange(warned_of_limit_, true))
+    log_.warn("closing new connections, because too many are open; raise the file descriptor limit",
+              {{"host", address}});
+  return true;
+}
+
+bool Listener::Core::may_wait(env::Duration waited) {
+  if (const env::Instant now = pool_.at(0).now(); now >= minute_end_) {
+    minute_end_ = now + std::chrono::minutes(1);
+    wait_left_ = kTicketWaitsPerMinute;
+  }
+  if (waited >= kTicketWaitMax) wait_left_ = {};  // the open connections aren't short-lived
+  if (!options_.waits_at_limit || wait_left_ < kTicketPoll) return false;
+  wait_left_ -= kTicketPoll;
+  return true;
 }
 
 void Listener::Core::pause_accepting(const error_code& error) {

@@ -58,6 +58,8 @@ struct ListenerOptions {
   // Shared by listeners, and must outlive them. Null: no limit for all connections.
   limits::MemoryBudget* memory = nullptr;
   limits::ClientQuota* connections = nullptr;  // likewise
+  // Without a ticket of `connections`, a new connection waits briefly for one before it is closed.
+  bool waits_at_limit = false;
 };
 
 // Counters and gauges over all connections of a listener. They aren't read atomically together.
