@@ -4,6 +4,7 @@ import http.client
 import json
 import os
 import resource
+import socket
 import sys
 import unittest
 
@@ -108,6 +109,15 @@ class Loads(Case):
             self.wait_for([start(self.client, "KV/Txn", rpc.pb.TxnRequest(
                 success=[{"request_put": {"key": b"%d/%d" % (txn, n), "ignore_value": keep}} for n in range(100)])) for txn in range(60)])
 
+    def test_many_large_reads_at_once(self):
+        self.client.Put(key=b"k", value=b"v" * 1_000_000)
+        self.wait_for([start(self.client, "KV/Range", rpc.pb.RangeRequest(key=b"k")) for _ in range(150)])
+
+    def test_keys_of_a_large_lease(self):
+        lease = self.client.LeaseGrant(TTL=600).ID
+        self.client.Txn(success=[{"request_put": {"key": b"%2000d" % n, "lease": lease}} for n in range(100)])
+        self.assertEqual(len(self.client.LeaseTimeToLive(ID=lease, keys=True).keys), 100)
+
     def test_large_event_for_watchers_of_one_stream_after_a_compaction(self):
         stream = WatchStream(self.client)
         self.addCleanup(stream.close)
@@ -122,7 +132,7 @@ class Loads(Case):
         stream = WatchStream(self.client)
         self.addCleanup(stream.close)
         stream.create(key=b"busy")
-        revisions = [self.client.Put(key=b"busy", value=b"v" * 100_000).header.revision for _ in range(100)]
+        revisions = [self.client.Put(key=b"busy", value=b"v" * 900_000).header.revision for _ in range(40)]
         self.client.Compact(revision=self.client.Put(key=b"other").header.revision, physical=True)
         self.assertEqual(stream.revisions_until(revisions[-1]), revisions)
 
@@ -140,17 +150,30 @@ class WithoutTheProxy(Loads):
         self.client.Compact(revision=self.client.DeleteRange(key=b"k", range_end=b"l").header.revision, physical=True)
         self.assertEqual([len(pair["value"]) for pair in json.load(answer)["kvs"]], [1_200_000] * 20)
 
+    def test_paused_json_watcher_beside_a_compaction(self):
+        paused = http.client.HTTPConnection("127.0.0.1", self.port.client_port, timeout=PATIENCE)
+        self.addCleanup(paused.close)
+        paused.request("POST", "/v3/watch", '{"create_request":{"key":"YnVzeQ=="}}')
+        answers = paused.getresponse()
+        answers.readline()
+        for _ in range(30):
+            self.client.Put(key=b"busy", value=b"v" * 900_000)
+        self.client.Compact(revision=self.client.Put(key=b"other").header.revision, physical=True)
+        events = 0
+        while events < 30:
+            events += len(json.loads(answers.readline())["result"]["events"])
+
     def test_large_event_for_many_streams(self):
         streams = self.watchers(400, b"config")
         self.client.Put(key=b"config", value=b"v" * 900_000)
         self.assertEqual([len(next(stream).events) for stream in streams], [1] * 400)
 
-    def test_large_read_beside_a_stream_that_is_not_read(self):
-        stream, = self.watchers(1, b"busy")
-        self.addCleanup(stream.cancel)
-        for _ in range(45):
-            self.client.Put(key=b"busy", value=b"v" * 900_000)
-        self.assertEqual(len(self.client.Range(key=b"busy").kvs[0].value), 900_000)
+    def test_large_read_beside_streams_that_are_not_read(self):
+        for stream in self.watchers(100, b"busy"):
+            self.addCleanup(stream.cancel)
+        self.wait_for([start(self.client, "KV/Put", rpc.pb.PutRequest(key=b"busy", value=b"v" * 10_000)) for _ in range(100)])
+        self.client.Put(key=b"large", value=b"v" * 900_000)
+        self.assertEqual(len(self.client.Range(key=b"large").kvs[0].value), 900_000)
 
     def test_many_streams_are_cancelled_at_once(self):
         survivor, *others = self.watchers(1500, b"k")
@@ -177,11 +200,21 @@ class AtAMember(WithoutTheProxy):
             connection.request("GET", "/version")
             self.assertIn(b"etcdserver", connection.getresponse().read())
 
+    def test_burst_of_more_connections_than_descriptors(self):
+        server = self.start_server(prefix=["prlimit", "--nofile=400"])
+        connections = [socket.create_connection(("127.0.0.1", server.client_port), PATIENCE) for _ in range(300)]
+        for connection in connections:
+            self.addCleanup(connection.close)
+            connection.sendall(b"GET /version HTTP/1.0\r\n\r\n")
+        for connection in connections:
+            self.assertIn(b" 200 ", connection.recv(100))
+            connection.close()
+
 
 class ThroughTheProxy(Loads):
-    def open_port(self):
+    def open_port(self, *flags):
         server = self.start_server()
-        proxy = Proxy(server.url, f"--data-dir={server.folder}/proxy", binary=self.binary)
+        proxy = Proxy(server.url, f"--data-dir={server.folder}/proxy", *flags, binary=self.binary)
         self.addCleanup(proxy.output.close)
         self.addCleanup(proxy.process.wait)
         self.addCleanup(proxy.process.kill)
@@ -212,6 +245,25 @@ class AtAFarFollower(WithoutTheProxy):
         client = self.connect(self.port)
         client.Txn(success=[{"request_put": {"key": b"%d" % n}} for n in range(2000)])
         self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 18_000_000))])
+
+
+class HoldfastWithLittleMemory(Case, unittest.TestCase):
+    """The clients need several times the budget. etcd has none."""
+    binary = harness.HOLDFAST
+    FLAG = "--limit-client-memory=67108864"
+
+    def test_large_puts_of_many_clients(self):
+        server = self.start_server(self.FLAG)
+        clients = [self.connect(server) for _ in range(200)]
+        self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 1_400_000)) for client in clients])
+
+    def test_large_lists_through_the_proxy(self):
+        proxy = ThroughTheProxy.open_port(self, self.FLAG)
+        clients = [rpc.Client(f"127.0.0.1:{proxy.client_port}", **OPTIONS, **{"grpc.max_receive_message_length": -1}) for _ in range(6)]
+        for n, client in enumerate(clients * 5):
+            self.addCleanup(client.close)
+            client.Put(key=b"k%d" % n, value=b"v" * 1_000_000)
+        self.wait_for([start(client, "KV/Range", rpc.pb.RangeRequest(key=b"k", range_end=b"l")) for client in clients])
 
 
 for name, binary in ("Holdfast", harness.HOLDFAST), ("Etcd", harness.ETCD_37):

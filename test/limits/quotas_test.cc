@@ -1,6 +1,7 @@
 // Tests that limits act only while something is short, and take from whoever holds most.
 #include <gtest/gtest.h>
 
+#include <deque>
 #include <memory>
 #include <string>
 #include <vector>
@@ -114,6 +115,27 @@ TEST(MemoryBudget, TheLastQuarterIsForHostsThatHoldLittle) {
   other.set(0, 30 * kMebibyte);
   EXPECT_TRUE(other.exhausted());
   EXPECT_FALSE(tiny.exhausted());
+}
+
+TEST(MemoryBudget, AFewConnectionsMayFinishTheirRequestsWhenItIsExhausted) {
+  env::NullMetrics metrics;
+  MemoryBudget budget({.total = {64 * kMebibyte}}, metrics, "client");
+  std::deque<MemoryShare> shares;
+  for (int i = 0; i < 100; ++i) shares.emplace_back(&budget, HostId()).set(kMebibyte, 0);
+  EXPECT_TRUE(shares.front().may_read()) << "window updates";
+  for (int i = 90; i < 100; ++i) {
+    EXPECT_FALSE(shares[i].may_read());
+    EXPECT_EQ(shares[i].try_take_pass(), i < 98);
+  }
+  MemoryShare& holder = shares[90];
+  holder.set(2 * kMebibyte, 0);
+  EXPECT_TRUE(holder.may_read());
+  holder.set(6 * kMebibyte, 0);
+  holder.set(5 * kMebibyte, 0);
+  EXPECT_FALSE(holder.may_read());
+  EXPECT_FALSE(shares[99].try_take_pass());
+  holder.set(0, 0);
+  EXPECT_TRUE(shares[99].try_take_pass());
 }
 
 TEST(MemoryBudget, CountsSharedBytesOnce) {
