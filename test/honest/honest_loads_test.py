@@ -259,9 +259,8 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
 
     def test_large_lists_through_the_proxy(self):
         proxy = ThroughTheProxy.open_port(self, self.FLAG)
-        clients = [rpc.Client(f"127.0.0.1:{proxy.client_port}", **OPTIONS, **{"grpc.max_receive_message_length": -1}) for _ in range(6)]
+        clients = [self.connect(proxy) for _ in range(6)]
         for n, client in enumerate(clients * 5):
-            self.addCleanup(client.close)
             client.Put(key=b"k%d" % n, value=b"v" * 1_000_000)
         self.wait_for([start(client, "KV/Range", rpc.pb.RangeRequest(key=b"k", range_end=b"l")) for client in clients])
 
