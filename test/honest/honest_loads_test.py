@@ -19,7 +19,7 @@ PATIENCE = 240  # seconds
 # Each client has a connection of its own, and takes no more than its small window while it doesn't read.
 OPTIONS = {"grpc.use_local_subchannel_pool": 1, "grpc.http2.bdp_probe": 0}
 # With a longer election timeout, the members also wait longer for a proposal on a busy machine.
-FLAGS = ["--heartbeat-interval=200", "--election-timeout=10000"]
+FLAGS = ["--heartbeat-interval=200", "--election-timeout=5000"]
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 
