@@ -55,7 +55,11 @@ struct Watched : Pollable {
 
 struct SocketPollerTest : testing::Test {
   ManualClock clock;
-  SocketPoller poller{clock};
+  SocketPoller poller;
+  void poll() {
+    limits::TurnDeadline turn(clock);
+    poller.poll(turn);
+  }
 };
 
 bool sleeps(const SocketPoller& poller) {
@@ -65,22 +69,22 @@ bool sleeps(const SocketPoller& poller) {
 
 TEST_F(SocketPollerTest, ReportsChangesOnce) {
   Watched socket(poller);
-  poller.poll();  // that it can be written to
+  poll();  // that it can be written to
   socket.told.clear();
-  poller.poll();
+  poll();
   EXPECT_TRUE(socket.told.empty());
   EXPECT_TRUE(sleeps(poller));
 
   socket.send("hello");
   EXPECT_FALSE(sleeps(poller));
-  poller.poll();
+  poll();
   ASSERT_EQ(socket.told.size(), 1u);
   EXPECT_TRUE(socket.told[0].readable);
   EXPECT_FALSE(socket.told[0].ended);
-  poller.poll();
+  poll();
   EXPECT_EQ(socket.told.size(), 1u) << "what was not read is not told again";
   socket.send("more");
-  poller.poll();
+  poll();
   EXPECT_EQ(socket.told.size(), 2u);
   EXPECT_EQ(socket.receive(100), "hellomore");
 }
@@ -88,12 +92,12 @@ TEST_F(SocketPollerTest, ReportsChangesOnce) {
 TEST_F(SocketPollerTest, PartlyReadSocketIsReportedAgain) {
   Watched socket(poller);
   socket.send("hello");
-  poller.poll();
+  poll();
   EXPECT_FALSE(poller.has_work());
   poller.again(socket);
   EXPECT_TRUE(poller.has_work());
   socket.told.clear();
-  poller.poll();
+  poll();
   ASSERT_EQ(socket.told.size(), 1u);
   EXPECT_TRUE(socket.told[0].readable);
   EXPECT_FALSE(poller.has_work());
@@ -101,12 +105,12 @@ TEST_F(SocketPollerTest, PartlyReadSocketIsReportedAgain) {
 
 TEST_F(SocketPollerTest, ReportsWritability) {
   Watched socket(poller);
-  poller.poll();
+  poll();
   const std::string block(64 * 1024, 'x');
   size_t sent = 0;
   for (ssize_t n; (n = ::write(socket.here, block.data(), block.size())) > 0;) sent += static_cast<size_t>(n);
   socket.told.clear();
-  poller.poll();
+  poll();
   EXPECT_TRUE(socket.told.empty());
   std::string taken(sent, '\0');
   for (size_t got = 0; got < sent;) {
@@ -114,7 +118,7 @@ TEST_F(SocketPollerTest, ReportsWritability) {
     ASSERT_GT(n, 0);
     got += static_cast<size_t>(n);
   }
-  poller.poll();
+  poll();
   ASSERT_EQ(socket.told.size(), 1u);
   EXPECT_TRUE(socket.told[0].writable);
 }
@@ -122,11 +126,11 @@ TEST_F(SocketPollerTest, ReportsWritability) {
 // The end may come with the last bytes, and then nothing more is told: whoever reads must know that it is there.
 TEST_F(SocketPollerTest, ReportsEofWithTheLastBytes) {
   Watched socket(poller);
-  poller.poll();
+  poll();
   socket.told.clear();
   socket.send("last");
   ASSERT_EQ(::shutdown(socket.there, SHUT_WR), 0);
-  poller.poll();
+  poll();
   ASSERT_EQ(socket.told.size(), 1u);
   EXPECT_TRUE(socket.told[0].readable);
   EXPECT_TRUE(socket.told[0].ended);
@@ -134,7 +138,7 @@ TEST_F(SocketPollerTest, ReportsEofWithTheLastBytes) {
 
 TEST_F(SocketPollerTest, RemovedSocketGetsNoEvents) {
   Watched first(poller), second(poller);
-  poller.poll();
+  poll();
   first.told.clear();
   second.told.clear();
   first.send("1");
@@ -142,17 +146,17 @@ TEST_F(SocketPollerTest, RemovedSocketGetsNoEvents) {
   // Whichever is told first makes the other leave.
   first.then = [&] { second.leave(); };
   second.then = [&] { first.leave(); };
-  poller.poll();
+  poll();
   EXPECT_EQ(first.told.size() + second.told.size(), 1u);
 
   Watched third(poller), fourth(poller);
-  poller.poll();
+  poll();
   third.told.clear();
   fourth.told.clear();
   poller.again(third);
   poller.again(fourth);
   third.then = [&] { fourth.leave(); };
-  poller.poll();
+  poll();
   EXPECT_EQ(third.told.size(), 1u);
   EXPECT_TRUE(fourth.told.empty());
 }
@@ -162,7 +166,7 @@ TEST_F(SocketPollerTest, ManySocketsTakeSeveralTurns) {
   for (int i = 0; i < 100; ++i) sockets.push_back(std::make_unique<Watched>(poller));
   int turns = 0;
   do {
-    poller.poll();
+    poll();
     ++turns;
   } while (poller.has_work());
   EXPECT_GT(turns, 1);
@@ -183,9 +187,9 @@ TEST_F(SocketPollerTest, HostsTakeTurns) {
       clock.advance(std::chrono::milliseconds(2));
     };
   Watched other(poller, "10.0.0.2");
-  poller.poll();
+  poll();
   EXPECT_EQ(calls, 1);
-  poller.poll();
+  poll();
   EXPECT_EQ(other.told.size(), 1u);
 }
 
