@@ -209,9 +209,9 @@ std::vector<Overlap> find_overlaps(const pb::TxnRequest& request, int64_t times)
     if (surplus > 0)
       overlaps.push_back({key, edge != edges.end() ? edge->first : kNoEnd, static_cast<uint64_t>(surplus)});
   }
-  std::vector<std::string_view> puts;
-  collect_puts(request, puts);
-  for (const std::string_view key : puts) {
+  std::vector<std::string_view> new_keys;
+  collect_puts(request, new_keys);
+  for (const std::string_view key : new_keys) {
     const auto after = std::ranges::upper_bound(overlaps, key, {}, &Overlap::key);
     if (after != overlaps.begin() && (after[-1].end == kNoEnd || key < after[-1].end)) ++after[-1].puts;
   }

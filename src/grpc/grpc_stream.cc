@@ -110,7 +110,7 @@ size_t GrpcStream::on_data(std::string_view bytes) {
   } else {
     feed(bytes);
   }
-  account();
+  if (life_.unary() == nullptr) account();  // a call that has just started has done that
   return waiting_.size() - waiting;
 }
 

@@ -287,7 +287,10 @@ void Http2Session::count_cancellation() {
 }
 
 bool Http2Session::refuses_answer() {
-  if (!memory().exceeds_output_limit(unread_bytes())) return false;
+  if (unread_bytes() <= memory().limits().connection.value) return false;
+  publish_counters();
+  connection_.report_memory();  // the budget must know the answers of this turn
+  if (!memory().exhausted()) return false;
   memory().limits().connection.count_action();
   return true;
 }

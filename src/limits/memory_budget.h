@@ -149,10 +149,6 @@ class MemoryShare {
   bool exceeds_input_limit(size_t bytes) const {
     return bytes > limits().connection.value && (budget_ == nullptr || scarce());
   }
-  // True if no answer may be added to `bytes` of unread ones.
-  bool exceeds_output_limit(size_t bytes) const {
-    return bytes > limits().connection.value && (budget_ == nullptr || exhausted());
-  }
 
   const MemoryLimits& limits() const;
   // Counts that the connection is closed because of `limit`, one of limits().

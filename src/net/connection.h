@@ -111,6 +111,8 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
     input_memory_ = input;
     output_memory_ = output;
   }
+  // Passes that on to memory(). Each flush does so too.
+  void report_memory();
   limits::MemoryShare& memory() { return memory_; }
 
   IoThread& thread() { return thread_; }
@@ -130,7 +132,6 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   void on_readable();
   // Processes input until the time of this turn is over, and keeps the rest for the next one.
   void process(std::string_view bytes, size_t piece_bytes);
-  void report_memory();
   void account_memory();
   void check_memory();
   void on_writable();

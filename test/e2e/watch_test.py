@@ -117,7 +117,7 @@ class BesideEtcd(unittest.TestCase):
 @unittest.skipUnless(harness.have("etcdctl", "curl"), "etcdctl or curl is not installed")
 class OneServer(unittest.TestCase):
     def setUp(self):
-        self.server = harness.Server(harness.HOLDFAST).start()
+        self.server = harness.Server(harness.HOLDFAST, "--limit-client-memory=32000000").start()
         self.addCleanup(self.server.close)
 
     def watch(self, *arguments):
@@ -141,7 +141,7 @@ class OneServer(unittest.TestCase):
         before = self.rss()
         count = self.put_many(5000, 4000)  # 20 MB, far more than all windows and buffers between the two
         quick.wait(lambda w: len(w.events()) == count)
-        # The store and its batches need 20 MB, and the stream keeps 12 MiB. Sanitizers multiply that.
+        # The store and its batches need 20 MB, and the stream keeps a quarter of the memory. Sanitizers multiply that.
         self.assertLess(self.rss() - before, (400 if "HOLDFAST_BIN" in os.environ else 150) << 20)
         page = subprocess.run(["curl", "-s", self.server.url + "/metrics"], capture_output=True, text=True).stdout
         self.assertIn("\netcd_debugging_mvcc_slow_watcher_total 1\n", page)

@@ -47,17 +47,15 @@ TEST(UnreadAnswers, AClientThatReadsGetsAllAnswers) {
   EXPECT_EQ(good, 100);
 }
 
-// What can't be held back fails instead.
+// What can't be held back fails instead, once memory is exhausted.
 TEST(UnreadAnswers, AnswersOfWritesAreDropped) {
   env::NullMetrics metrics;
-  limits::MemoryBudget budget({.connection = {10 * kMegabyte}}, metrics, "client");
+  limits::MemoryBudget budget({.connection = {10 * kMegabyte}, .total = {14 * kMegabyte}}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
   RawSocket raw(server.listener->port());
   raw.send(calls("/test.Echo/LargeWrite", 100));
-  BlockingGrpc neighbour(server.listener->port());
-  EXPECT_TRUE(eventually([&] { return unread(server) > 9 * kMegabyte; }));
-  for (int i = 0; i < 10; ++i) EXPECT_EQ(neighbour.unary("/test.Echo/Unary", "fine").message, "fine");
-  EXPECT_LT(unread(server), 13 * kMegabyte);
+  EXPECT_TRUE(eventually([&] { return server.listener->stats().connections_refused == 1 && budget.held() == 0; }));
+  EXPECT_LT(budget.take_released(), static_cast<int64_t>(13 * kMegabyte));
 }
 
 TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
