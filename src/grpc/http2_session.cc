@@ -329,7 +329,7 @@ void Http2Session::on_frame_sent(const nghttp2_frame& frame) {
     case NGHTTP2_HEADERS:
     case NGHTTP2_DATA:
       strikes_reset_ = true;
-      sent_data_ |= frame.hd.type == NGHTTP2_DATA;
+      if (frame.hd.type == NGHTTP2_DATA) sent_data_ += frame.hd.length;
       // The answer is complete before the request: tell the client to stop sending (RFC 9113 8.1).
       if ((frame.hd.flags & NGHTTP2_FLAG_END_STREAM) &&
           nghttp2_session_get_stream_remote_close(session_, frame.hd.stream_id) == 0)

@@ -60,7 +60,8 @@ class Http2Session final : public net::Protocol {
   bool produce(std::string& out, size_t limit) override;
   bool finished() const override;
   bool wants_input() const override;
-  bool take_progress() override { return std::exchange(sent_data_, false); }
+  size_t take_payload_bytes() override { return std::exchange(sent_data_, 0); }
+  void publish_memory() override { publish_counters(); }
   void drain() override;
   void on_closed() override;
 
@@ -158,7 +159,7 @@ class Http2Session final : public net::Protocol {
   bool ping_seen_ = false;
   int ping_strikes_ = 0;
   bool strikes_reset_ = false;
-  bool sent_data_ = false;
+  size_t sent_data_ = 0;
   bool keepalive_ping_out_ = false;
   env::TimerId idle_timer_ = 0;
 

@@ -23,6 +23,7 @@ class Http1Session final : public net::Protocol, private HttpStream {
   bool finished() const override { return closing_ && unsent_bytes() == 0; }
   bool wants_input() const override;
   bool on_end_of_input() override;
+  void publish_memory() override { publish(); }
   void drain() override;
   void on_closed() override;
 

@@ -64,7 +64,7 @@ inline constexpr LimitRow kLimitTable[] = {
      "from 64 MiB to 1 GiB).",
      "From half of it on, reads and events wait until clients have read more. From three quarters on, hosts that hold "
      "more than their share send large requests in turns. They lose the connections that hold over 256 KiB and read "
-     "nothing for a second, or for ten if there is nothing to read. At the limit, this applies to all hosts.",
+     "less than 64 KiB in a second, or for ten if they wait for the server. At the limit, this applies to all hosts.",
      true},
     {&Limits::peer_memory, "limit-peer-memory", "bytes",
      "Memory for the connections to the peer ports (0: half of the container's memory, from 256 MiB to 1 GiB).",
@@ -87,7 +87,7 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::client_connections, "limit-client-connections", "connections",
      "Connections to the client ports (0: the file descriptor limit minus 150, which is also the maximum).",
      "A new connection replaces one of the host that has most. If its own host has most, it waits up to a second for "
-     "another to end, and is closed then."},
+     "another to end, and is closed then. After that, and after five seconds of waits, none waits for up to a minute."},
     {&Limits::peer_connections, "limit-peer-connections", "connections",
      "Connections that the peer ports may take from the clients' limit, besides 37 of their own (0: an eighth).",
      "The same as for clients, but without the wait."},

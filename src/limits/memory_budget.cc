@@ -91,18 +91,24 @@ bool MemoryShare::overdrawn() const {
 
 bool MemoryShare::try_take_pass() {
   constexpr int kPassesMax = 8;
-  if (pass_ || budget_ == nullptr) return false;
+  if (budget_ == nullptr || has_large_pass_) return false;
+  if (pass_) {
+    has_large_pass_ = !budget_->large_pass_taken_.exchange(true);
+    if (has_large_pass_) input_allowed_ += std::max<uint64_t>(limits().total.value / 8, 32 << 20);
+    return has_large_pass_;
+  }
   if (budget_->passes_.fetch_add(1) >= kPassesMax) {
     --budget_->passes_;
     return false;
   }
   pass_ = input_;
-  input_allowed_ = input_ + std::max<uint64_t>(limits().total.value / 4 / kPassesMax, 4 << 20);
+  input_allowed_ = input_ + std::max<uint64_t>(limits().total.value / 8 / kPassesMax, 4 << 20);
   return true;
 }
 
 void MemoryShare::return_pass() {
   if (std::exchange(pass_, std::nullopt)) --budget_->passes_;
+  if (std::exchange(has_large_pass_, false)) budget_->large_pass_taken_ = false;
 }
 
 void MemoryShare::update_allowance() {

@@ -69,6 +69,7 @@ class MemoryBudget {
   std::atomic<int64_t> highest_{0};  // since the last take_released()
   std::atomic<int64_t> holding_hosts_{0};
   std::atomic<size_t> reserved_{0};
+  std::atomic<bool> large_pass_taken_{false};
   std::atomic<int> passes_{0};  // see MemoryShare::try_take_pass()
   env::Gauge& held_metric_;
   env::Counter& closed_metric_;
@@ -106,7 +107,7 @@ class SharedCharge {
 // One connection's share of the budget. Belongs to the connection's I/O thread.
 class MemoryShare {
  public:
-  MemoryShare(MemoryBudget* budget, HostId host);  // null: only the limit for a connection applies
+  MemoryShare(MemoryBudget* budget, HostId host);  // null: only the limit for a connection's input applies
   MemoryShare(const MemoryShare&) = delete;
   MemoryShare& operator=(const MemoryShare&) = delete;
   ~MemoryShare();
@@ -141,7 +142,8 @@ class MemoryShare {
   // updates let answers leave.
   bool may_read() const { return input_ < input_allowed_ || !exhausted(); }
   // Lets the input grow by a few large requests, until it is back at its present size. Only a few connections can have
-  // a pass. Without passes, unfinished requests could fill the budget, and none of them would ever finish.
+  // a pass. Without passes, unfinished requests could fill the budget, and none of them would ever finish. One of them
+  // can have a second, larger pass, which suffices for all the requests that it interleaves.
   bool try_take_pass();
 
   // True if the connection must be closed, because it keeps too many `bytes` of requests and watchers. A proxy's
@@ -172,6 +174,7 @@ class MemoryShare {
   size_t input_ = 0;
   size_t input_allowed_ = kStep;
   std::optional<size_t> pass_;  // the input when it was taken
+  bool has_large_pass_ = false;
   int64_t held_ = 0;
   int64_t reported_ = 0;
   int64_t shared_ = 0;

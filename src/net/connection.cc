@@ -3,6 +3,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
 #include <cerrno>
 #include <cstring>
@@ -25,8 +26,9 @@ constexpr size_t kCostlyPieceBytes = 1024;
 // While this much output is waiting in the TLS filter, no further input is read. Only records that need no request,
 // such as answers to key updates, collect there.
 constexpr size_t kTlsOutputMax = 64 * 1024;
-// While memory is exhausted, a connection that holds much of it must read something of its output in each such
+// While memory is exhausted, a connection that holds much of it must read this much of its output in each such
 // interval.
+constexpr size_t kProgressBytesMin = 64 * 1024;
 constexpr env::Duration kMemoryCheckInterval = std::chrono::seconds(1);
 // One that has nothing to read may be waiting for the server. It gets this many intervals.
 constexpr int kWaitingChecksMax = 10;
@@ -349,6 +351,7 @@ void Connection::flush() {
   }
   if (written && protocol_->finished()) begin_linger();
   if (more) flush_soon();
+  if (!unsent_.empty()) protocol_->publish_memory();
   account_memory();
   if (!closed_ && !reading_ && !input_ended_ && !checking_address_ && may_read()) start_reading();
 }
@@ -377,19 +380,24 @@ void Connection::account_memory() {
     count_refused();
     close_now();
   } else if (memory_timer_ == 0) {
-    wrote_ = false;
+    written_ = 0;
+    protocol_->take_payload_bytes();
     memory_timer_ = thread_.post_after(kMemoryCheckInterval, [weak = weak_from_this()] {
       if (auto self = weak.lock()) self->check_memory();
     });
   }
 }
 
-// While memory is exhausted, closes a connection that holds much and whose peer reads nothing.
+// While memory is exhausted, closes a connection that holds much and whose peer hardly reads.
 void Connection::check_memory() {
   memory_timer_ = 0;
-  const bool progress = protocol_->take_progress() && wrote_;
+  const size_t output = output_memory_ + memory_.shared_bytes() + unsent_.size();
+  // Far above the budget, it must be about to give its memory back.
+  const size_t wanted = std::max(kProgressBytesMin, memory_.overdrawn() ? (input_memory_ + output) / 8 : 0);
+  const bool progress = std::min(protocol_->take_payload_bytes(), written_) >= wanted;
   idle_checks_ = progress || !memory_.exhausted() ? 0 : idle_checks_ + 1;
-  const bool may_wait = output_memory_ + memory_.shared_bytes() + unsent_.size() == 0 && !memory_.overdrawn();
+  // If the connection isn't read, its window updates don't arrive.
+  const bool may_wait = (output == 0 || (!memory_.may_read() && unsent_.empty())) && !memory_.overdrawn();
   if (idle_checks_ >= (may_wait ? kWaitingChecksMax : 1)) {
     memory_.count_closed(memory_.limits().total);
     count_refused();
@@ -423,7 +431,7 @@ bool Connection::send_now(std::string_view bytes) {
       return false;
     }
     counters_.bytes_out.fetch_add(static_cast<uint64_t>(size), std::memory_order_relaxed);
-    wrote_ = true;
+    written_ += static_cast<size_t>(size);
     bytes.remove_prefix(static_cast<size_t>(size));
   }
   if (!bytes.empty()) {

@@ -41,8 +41,10 @@ class Protocol {
   // Called when the peer has ended its output and all of ours is written, and again after each flush. Return true to
   // keep the connection for later output.
   virtual bool on_end_of_input() { return false; }
-  // Returns false if the output since the last call had no payload, but at most acknowledgements and the like.
-  virtual bool take_progress() { return true; }
+  // Returns the bytes of payload in the output since the last call, without acknowledgements and the like. SIZE_MAX: all.
+  virtual size_t take_payload_bytes() { return SIZE_MAX; }
+  // Calls Connection::set_protocol_memory(). Needed while the socket is full, when produce() isn't called.
+  virtual void publish_memory() {}
   // Graceful stop: accept no new work, and become finished() when the current work is done.
   virtual void drain() = 0;
   // The connection is closed. Called once, as the last method, and never from inside another one.
@@ -178,7 +180,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   std::string unprocessed_;        // input for the next turn; at most one read
   size_t input_memory_ = 0, output_memory_ = 0;  // of the protocol
   limits::MemoryShare memory_;
-  bool wrote_ = false;  // since the last check_memory()
+  size_t written_ = 0;  // since the last check_memory()
   size_t linger_budget_ = 0;
   std::string held_input_;  // decrypted input that waits for the address check; at most one read
   bool checking_address_ = false;

@@ -95,6 +95,12 @@ class Limits(unittest.TestCase):
         self.assertEqual([json.loads(answer.readline())["result"]["watch_id"] for _ in sizes], list("1234567"))
         harness_wait(lambda: self.metric('holdfast_connections_memory_bytes{port="client"}') > sum(sizes), 20, self.server.log)
 
+    def test_events_behind_a_full_socket_are_counted(self):
+        self.request(self.server.client_port, "POST", "/v3/watch", '{"create_request":{"key":"aw=="}}').readline()
+        for _ in range(50):
+            self.client.Put(key=b"k", value=b"v" * MEGABYTE)
+        harness_wait(lambda: self.metric('holdfast_connections_memory_bytes{port="client"}') > 30 * MEGABYTE, 20, self.server.log)
+
     def test_refused_writes_do_not_fill_the_log_in_memory(self):
         for _ in range(500):
             with self.assertRaisesRegex(rpc.grpc.RpcError, "lease not found"):

@@ -75,6 +75,19 @@ TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
   EXPECT_TRUE(eventually([&] { return budget.held() == 0; }));
 }
 
+TEST(UnreadAnswers, ATrickleDoesNotKeepAConnectionOpen) {
+  env::NullMetrics metrics;
+  limits::MemoryBudget budget({.total = {kMegabyte}}, metrics, "client");
+  EchoServer server(1, {.memory = &budget});
+  RawSocket raw(server.listener->port());
+  raw.send(calls("/test.Echo/LargeWrite", 20));
+  const std::string one_byte("\0\0\0\1", 4);
+  EXPECT_TRUE(eventually([&] {
+    raw.send(h2_frame(8, 0, 0, one_byte) + h2_frame(8, 0, 1, one_byte));  // WINDOW_UPDATE
+    return server.listener->stats().connections_refused == 1 && budget.held() == 0;
+  }));
+}
+
 TEST(UnreadAnswers, AcknowledgementsDoNotKeepAConnectionOpen) {
   env::NullMetrics metrics;
   limits::MemoryBudget budget({.total = {kMegabyte}}, metrics, "client");

@@ -257,6 +257,11 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
         clients = [self.connect(server) for _ in range(200)]
         self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 1_400_000)) for client in clients])
 
+    def test_interleaved_large_puts_of_many_clients(self):
+        server = self.start_server(self.FLAG)
+        clients = [self.connect(server) for _ in range(40)]
+        self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 1_000_000)) for client in clients * 10])
+
     def test_large_lists_through_the_proxy(self):
         proxy = ThroughTheProxy.open_port(self, self.FLAG)
         clients = [self.connect(proxy) for _ in range(6)]

@@ -134,6 +134,9 @@ TEST(MemoryBudget, AFewConnectionsMayFinishTheirRequestsWhenItIsExhausted) {
   holder.set(5 * kMebibyte, 0);
   EXPECT_FALSE(holder.may_read());
   EXPECT_FALSE(shares[99].try_take_pass());
+  EXPECT_TRUE(holder.try_take_pass()) << "the large one";
+  EXPECT_TRUE(holder.may_read());
+  EXPECT_FALSE(shares[91].try_take_pass());
   holder.set(0, 0);
   EXPECT_TRUE(shares[99].try_take_pass());
 }
