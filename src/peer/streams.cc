@@ -96,10 +96,8 @@ constexpr size_t kBytesMax = 128 * 1024 * 1024;
 // entries with the log.
 constexpr size_t kOutboxBytes = 1024 * 1024;
 
-// Proposals don't count towards kBytesMax: nobody repeats them, and the clients' memory limits them.
-size_t limited_bytes(const raft::Message& message) {
-  return message.type == raft::MessageType::prop ? 0 : footprint(message);
-}
+// Nobody repeats a proposal, so they have a larger limit of their own.
+constexpr size_t kProposalBytesMax = 512 * 1024 * 1024;
 
 }  // namespace
 
@@ -167,7 +165,7 @@ void StreamWriter::detach() {
   if (!exchange->cancelled()) exchange->on_cancel({});
   const bool lost_messages = !waiting_.empty() || !encoded_.empty();
   waiting_.clear();
-  waiting_bytes_ = 0;
+  waiting_bytes_ = proposal_bytes_ = 0;
   encoded_.clear();
   if (lost_messages) environment_.member.report_unreachable(remote_);
 }
@@ -187,9 +185,10 @@ bool StreamWriter::send(raft::Message& message) {
     encode(message);
     return true;
   }
-  const size_t bytes = limited_bytes(message);
-  if (waiting_.size() >= kMessagesMax || waiting_bytes_ + bytes > kBytesMax) return false;
-  waiting_bytes_ += bytes;
+  const size_t bytes = footprint(message);
+  const size_t bytes_max = message.type == raft::MessageType::prop ? kProposalBytesMax : kBytesMax;
+  if (waiting_.size() >= kMessagesMax || waiting_bytes(message) + bytes > bytes_max) return false;
+  waiting_bytes(message) += bytes;
   waiting_.push_back(std::move(message));
   return true;
 }
@@ -210,7 +209,7 @@ void StreamWriter::flush() {
 
 void StreamWriter::pump() {
   while (!waiting_.empty() && connection_->exchange->outbox_bytes() + encoded_.size() < kOutboxBytes) {
-    waiting_bytes_ -= limited_bytes(waiting_.front());
+    waiting_bytes(waiting_.front()) -= footprint(waiting_.front());
     encode(waiting_.front());
     waiting_.pop_front();
   }

@@ -76,6 +76,9 @@ class StreamWriter {
   void on_lost();
   void encode(const raft::Message& message);
   void pump();
+  size_t& waiting_bytes(const raft::Message& of_kind) {
+    return of_kind.type == raft::MessageType::prop ? proposal_bytes_ : waiting_bytes_;
+  }
   void beat();
 
   const TransportEnvironment& environment_;
@@ -88,7 +91,8 @@ class StreamWriter {
   MsgAppEncoder encoder_;
   std::string encoded_;  // since the last flush
   std::deque<raft::Message> waiting_;
-  size_t waiting_bytes_ = 0;
+  size_t waiting_bytes_ = 0;  // without proposals
+  size_t proposal_bytes_ = 0;
   env::TimerId heartbeat_ = 0;
 };
 
