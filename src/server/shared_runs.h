@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -32,9 +33,12 @@ class SharedRuns {
     Caller caller{context.reply_on, &client, std::move(done)};
     {
       MutexLock lock(mutex_);
-      // Each caller queues the key, so that the run begins at the earliest of their turns.
-      keys_.push(client.client_id(), key);
-      callers_[key].push_back(std::move(caller));
+      const auto [run, is_new] = runs_.try_emplace(key);
+      if (is_new) run->second.number = ++last_number_;
+      // Each host queues the run, so that it begins at the earliest of their turns.
+      if (run->second.hosts.insert(client.client_id().host).second)
+        turns_.push(client.client_id(), {key, run->second.number});
+      run->second.callers.push_back(std::move(caller));
       if (std::exchange(running_, true)) return;
     }
     start_next();
@@ -46,6 +50,15 @@ class SharedRuns {
     const limits::Requester* client;
     Done done;
   };
+  struct Run {
+    uint64_t number = 0;
+    std::set<limits::HostId> hosts;
+    std::vector<Caller> callers;
+  };
+  struct Turn {
+    int64_t key;
+    uint64_t run;
+  };
 
   void start_next() {
     int64_t key = 0;
@@ -53,12 +66,15 @@ class SharedRuns {
     while (callers.empty()) {
       {
         MutexLock lock(mutex_);
-        if (keys_.empty()) {
+        if (turns_.empty()) {
           running_ = false;
           return;
         }
-        key = keys_.pop();
-        if (auto run = callers_.extract(key)) callers = std::move(run.mapped());
+        const Turn turn = turns_.pop();
+        const auto run = runs_.find(turn.key);
+        if (run == runs_.end() || run->second.number != turn.run) continue;  // it has had another host's turn
+        key = turn.key;
+        callers = std::move(runs_.extract(run).mapped().callers);
       }
       std::erase_if(callers, [](Caller& caller) {
         const bool gone = caller.client->gone();
@@ -79,8 +95,9 @@ class SharedRuns {
 
   const Start start_;
   Mutex mutex_;
-  limits::FairQueue<int64_t> keys_ ABSL_GUARDED_BY(mutex_);
-  std::map<int64_t, std::vector<Caller>> callers_ ABSL_GUARDED_BY(mutex_);  // of the runs that haven't begun
+  limits::FairQueue<Turn> turns_ ABSL_GUARDED_BY(mutex_);
+  std::map<int64_t, Run> runs_ ABSL_GUARDED_BY(mutex_);  // not begun yet, by key
+  uint64_t last_number_ ABSL_GUARDED_BY(mutex_) = 0;
   bool running_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
