@@ -187,6 +187,8 @@ struct OutMessage {
   std::string head;
   SharedBytes tail;
   bool compressed = false;  // by the stream that sends it
+  // The answer of a unary read. If it is large and the client has too many unread ones, the method runs again later.
+  bool repeatable = false;
   // A server's large message, instead of `head` and `tail`. It is read on the I/O thread, as fast as the client takes
   // it. If that fails, the call ends with the error, in the middle of the message.
   std::unique_ptr<Pieces> pieces;

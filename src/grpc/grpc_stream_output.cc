@@ -31,7 +31,8 @@ void GrpcStream::finish_unary(OutMessage&& message) {
   size_t size = message.size();
   size_t limit = session_.grpc_options().max_send_message_bytes;
   if (size > limit) return finish_call(too_large_to_send(size, limit));
-  if (attempt_ == Attempt::small_answer && size > Http2DelayedCalls::kSmallAnswer && session_.delayed().holds_back()) {
+  const bool may_repeat = attempt_ == Attempt::small_answer || (attempt_ == Attempt::first && message.repeatable);
+  if (may_repeat && size > Http2DelayedCalls::kSmallAnswer && session_.delayed().holds_back()) {
     end_attempt();
     return session_.delayed().repeat_large(id_, UnaryCallRef(life_.unary()));
   }

@@ -238,19 +238,14 @@ void Forwarder::send_with_keys(const grpc::UnaryCallRef& call, const Request& re
   send(call, *std::move(bytes), &client::ResponseTo<Request>::default_instance(), std::move(inspect));
 }
 
-// True if it costs less to ask for the answer again than to keep it for a client that reads slowly.
-static bool is_large_read(const grpc::UnaryCall& call, const SharedBytes& response) {
-  return response.size() > grpc::kOutboxLowWaterBytes && call.method().path == path_of<pb::RangeRequest>;
-}
-
 void Forwarder::send(const grpc::UnaryCallRef& call, std::string request,
                      const google::protobuf::MessageLite* response_type, Inspect inspect) {
   auto done = [this, call, response_type, inspect](const absl::Status& status, std::string_view bytes) {
     auto response = status.ok() ? without_prefix(upstream_.key_prefix, response_type, bytes) : status;
     inspect(response.status(), response.value_or(SharedBytes()));
     if (!response.ok()) return call->finish(response.status());
-    if (is_large_read(*call, *response) && call->repeat_if_held_back()) return;
-    upstream_.finish(*call, {{}, *std::move(response)});
+    upstream_.finish(*call,
+                     {.tail = *std::move(response), .repeatable = call->method().path == path_of<pb::RangeRequest>});
   };
   const std::string& path = call->method().path;
   const client::Retry retry = repeatable_.contains(path) ? client::Retry::always : client::Retry::if_not_sent;
