@@ -72,14 +72,15 @@ void MemoryShare::count_closed(const Limit& limit) {
   if (budget_ != nullptr) budget_->closed_metric_.increment();
 }
 
-// The last quarter of the budget is for the hosts that hold less than an equal share of the rest.
+// The last quarter of the budget is for the hosts that hold less than an equal share of the rest. They are never
+// affected, even if others exceed the budget.
 bool MemoryShare::holds_more_than_its_share() const {
   const auto total = static_cast<int64_t>(limits().total.value);
   const int64_t rest = total - total / 4;
   const int64_t held = budget_->held();
   if (held <= rest) return false;
   const int64_t hosts = std::max<int64_t>(1, budget_->holding_hosts_.load(std::memory_order_relaxed));
-  return held > total || host_->second.held.load(std::memory_order_relaxed) > rest / hosts;
+  return host_->second.held.load(std::memory_order_relaxed) > rest / hosts;
 }
 
 // Connections that aren't large exceed the budget, and a few hundred of them must not count as an attack.
@@ -114,7 +115,7 @@ void MemoryShare::return_pass() {
 void MemoryShare::update_allowance() {
   const bool is_short = exhausted();
   if (pass_ && (!is_short || input_ < *pass_)) return_pass();
-  if (!pass_) input_allowed_ = std::min(input_ + kStep, is_short ? input_allowed_ : SIZE_MAX);
+  if (!pass_) input_allowed_ = std::min(input_ + kGrowthBytes, is_short ? input_allowed_ : SIZE_MAX);
 }
 
 void MemoryShare::report(int64_t bytes) {

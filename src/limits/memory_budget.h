@@ -118,13 +118,13 @@ class MemoryShare {
     held_ = static_cast<int64_t>(input + rest);
     if (held_ - reported_ >= kStep || reported_ - held_ >= kStep || (held_ == 0 && reported_ != 0)) report(held_);
     if (is_large() || pass_) return update_allowance();
-    input_allowed_ = input + kStep;
+    input_allowed_ = input + kGrowthBytes;
   }
   // The different bytes that its SharedCharges stand for.
   size_t shared_bytes() const { return static_cast<size_t>(shared_); }
 
-  // A connection that isn't large is never affected by the others.
-  bool is_large() const { return held_ + shared_ > kSmallBytesMax; }
+  // A connection that isn't large isn't affected by the others. Far above the budget, only tiny ones aren't large.
+  bool is_large() const { return held_ + shared_ > kSmallBytesMax || (held_ + shared_ > kStep && overdrawn()); }
   // True if all connections together hold less than a quarter of the total. They may then keep what they could do without.
   bool plentiful() const {
     return budget_ == nullptr || budget_->held() < static_cast<int64_t>(limits().total.value / 4);
@@ -159,7 +159,9 @@ class MemoryShare {
  private:
   friend class SharedCharge;
   // Smaller changes aren't reported, so that usual requests don't touch the shared counter.
-  static constexpr int64_t kStep = 64 * 1024;
+  static constexpr int64_t kStep = 16 * 1024;
+  // By this much, input may grow while memory is exhausted.
+  static constexpr size_t kGrowthBytes = 64 * 1024;
   static constexpr int64_t kSmallBytesMax = 256 * 1024;
 
   bool holds_more_than_its_share() const;
@@ -172,7 +174,7 @@ class MemoryShare {
   MemoryBudget* const budget_;
   MemoryBudget::Hosts::iterator host_;  // only with a budget
   size_t input_ = 0;
-  size_t input_allowed_ = kStep;
+  size_t input_allowed_ = kGrowthBytes;
   std::optional<size_t> pass_;  // the input when it was taken
   bool has_large_pass_ = false;
   int64_t held_ = 0;

@@ -113,8 +113,12 @@ TEST(MemoryBudget, TheLastQuarterIsForHostsThatHoldLittle) {
   EXPECT_TRUE(large.exhausted());
   EXPECT_FALSE(other.exhausted());
   other.set(0, 30 * kMebibyte);
-  EXPECT_TRUE(other.exhausted());
+  EXPECT_FALSE(other.exhausted());
   EXPECT_FALSE(tiny.exhausted());
+  other.set(0, 40 * kMebibyte);
+  EXPECT_TRUE(other.exhausted());
+  large.set(0, 200 * kMebibyte);
+  EXPECT_TRUE(tiny.exhausted()) << "many small connections must not escape the budget";
 }
 
 TEST(MemoryBudget, AFewConnectionsMayFinishTheirRequestsWhenItIsExhausted) {
