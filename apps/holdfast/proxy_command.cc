@@ -125,6 +125,7 @@ void check_proxy_settings(const ProxySettings& s) {
   require(registers || ttl <= 0, R"(invalid resolver-prefix "")");
   require(!registers || !s.proxy.advertised_url.empty(), R"(invalid advertise-client-url "")");
   require_ok(config::validate_tls(s.server));
+  require_ok(limits::check_flags(s.server.limits));
   const config::TlsFiles& tls = s.server.client_tls;
   // Otherwise clients that were meant to need a certificate would be served without one.
   const bool verifies_clients = !tls.trusted_ca_file.empty() || !tls.crl_file.empty();

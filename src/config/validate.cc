@@ -298,6 +298,7 @@ absl::Status validate(ServerConfig& config, Notices& notices) {
   if (auto status = check_timing(config); !status.ok()) return status;
   if (!config.listen_client_urls.empty() && config.advertise_client_urls.empty())
     return refuse("--advertise-client-urls is required when --listen-client-urls is set explicitly");
+  if (const absl::Status status = limits::check_flags(config.limits); !status.ok()) return status;
   // Each thread has a stack and two more threads beside it, so a typo could exhaust the machine.
   constexpr uint32_t kIoThreadsMax = 64;
   if (config.io_threads > kIoThreadsMax)

@@ -9,6 +9,16 @@ namespace holdfast::limits {
 
 static_assert(std::size(kLimitTable) * sizeof(Limit) == sizeof(Limits), "each limit needs a row");
 
+absl::Status check_flags(const Limits& flags) {
+  for (const LimitRow& row : kLimitTable) {
+    const uint64_t value = (flags.*row.limit).value;
+    if (row.flag.ends_with("-memory") && value != 0 && value < 1 << 20)
+      return absl::InvalidArgumentError(
+          fmt::format("--{}={} is too small: it is in bytes, and at least 1048576", row.flag, value));
+  }
+  return absl::OkStatus();
+}
+
 Limits with_defaults(Limits limits, const Resources& resources) {
   // No machine reaches this value, and sums and small multiples of it can't overflow.
   constexpr uint64_t kValueMax = uint64_t{1} << 44;

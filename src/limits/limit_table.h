@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "absl/status/status.h"
 #include "env/metrics.h"
 
 namespace holdfast::limits {
@@ -140,6 +141,8 @@ struct Resources {
   uint64_t database_bytes = 0;  // the backend quota; 0: none
 };
 
+// Returns INVALID_ARGUMENT for a memory limit that was likely meant as megabytes.
+absl::Status check_flags(const Limits& flags);
 // Replaces each value of 0 with the limit's default for these resources.
 Limits with_defaults(Limits limits, const Resources& resources);
 // Publishes the values as holdfast_limit, and returns limits that count in holdfast_limit_actions_total.

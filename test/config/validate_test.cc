@@ -75,6 +75,12 @@ TEST(Validate, Timing) {
   EXPECT_NE(error({{"heartbeat-interval", "18446744073709551615"}}), "");
 }
 
+TEST(Validate, MemoryLimitsAreInBytes) {
+  EXPECT_EQ(error({{"limit-client-memory", "1048576"}, {"limit-alarms", "1"}}), "");
+  EXPECT_EQ(error({{"limit-client-memory", "512"}}),
+            "--limit-client-memory=512 is too small: it is in bytes, and at least 1048576");
+}
+
 TEST(Validate, IoThreads) {
   EXPECT_EQ(error({{"io-threads", "64"}}), "");
   EXPECT_EQ(error({{"io-threads", "65"}}), "--io-threads must be at most 64 (set to 65)");
