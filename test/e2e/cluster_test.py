@@ -162,7 +162,8 @@ class DeadLeader(unittest.TestCase):
         dead, other = self.cluster.followers()
         leader = self.cluster.leader()
         dead.kill()
-        harness_wait(lambda: "Connection refused" in other.log(), 30, other.log, other)
+        # The prober logs this, up to 35 s later.
+        harness_wait(lambda: other.has_said("Connection refused"), 90, other.log, other)
         self.assertNotIn(words, other.log())
         dead.start().wait_ready()
         leader.kill()
