@@ -142,11 +142,25 @@ bool answers(CommandContext& session, const pb::Member& member) {
   });
 }
 
-void remove_old(CommandContext& session, uint64_t id, const pb::ResponseHeader& header) {
+// Returns an empty string if it is unknown.
+std::string client_url_of(CommandContext& session, uint64_t id) {
+  const auto members = session.client().call(pb::MemberListRequest(), session.short_call());
+  if (!members.ok()) return {};
+  for (const pb::Member& member : members->members())
+    if (member.id() == id && !member.clienturls().empty()) return member.clienturls(0);
+  return {};
+}
+
+// The old member may be the only endpoint, and end before it has answered. So each second attempt goes to `other_url`,
+// unless that is empty.
+void remove_old(CommandContext& session, uint64_t id, const pb::ResponseHeader& header,
+                const std::string& other_url = {}) {
   pb::MemberRemoveRequest request;
   request.set_id(id);
   for (int attempt = 1;; ++attempt) {
-    const absl::Status status = session.client().call(request, session.short_call()).status();
+    client::CallOptions options = session.short_call();
+    if (attempt % 2 == 0 && !other_url.empty()) options.endpoint = other_url;
+    const absl::Status status = session.client().call(request, options).status();
     if (status.ok() || is(status, EtcdError::member_not_found)) return write(done(id, "removed from", header));
     if (!is_temporary(status) || attempt == kChangeAttempts) session.fail(status);
     wait_for(std::chrono::seconds(1));
@@ -233,7 +247,7 @@ void replace(CommandContext& session, const MemberOptions& options, const cli::A
   }
   if (old == nullptr) return;
   hand_over_leadership(session, *old, member.id());
-  remove_old(session, old_id, members.header());
+  remove_old(session, old_id, members.header(), client_url_of(session, member.id()));
 }
 
 void print_members(CommandContext& session, const MemberOptions& options) {

@@ -66,7 +66,8 @@ class DoctorTest(unittest.TestCase):
         for _ in range(2):  # the second run shows the variables again
             self.assertIn(f"new={new.peer_url}", self.interrupt_replace(old.url, command))
         new.start(state="existing")
-        subprocess.run([PROGRAM, f"--endpoints={old.url}", *command], check=True, capture_output=True, timeout=120)
+        last = subprocess.run([PROGRAM, f"--endpoints={old.url}", *command], capture_output=True, text=True, timeout=120)
+        self.assertEqual(last.returncode, 0, last.stdout + last.stderr + old.log())
         self.assertEqual(old.process.wait(60), 0)
         self.assertEqual(new.wait_ready().get("key"), "value")
 
