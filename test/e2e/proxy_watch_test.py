@@ -71,7 +71,7 @@ class ProxyWatchTest(ProxyCase):
         self.expect_server_watchers(1)
 
     def test_a_client_that_does_not_read_catches_up_or_learns_of_the_compaction(self):
-        self.start(server_flags=["--unsafe-no-fsync"])
+        self.start("--limit-client-memory=32000000", server_flags=["--unsafe-no-fsync"])
         small_window = self.connect(self.proxy, **{"grpc.http2.bdp_probe": 0})
         fast, slow, late = self.watch_stream(), *(self.watch_stream(client=small_window) for _ in range(2))
         for stream in (fast, slow, late):
