@@ -226,7 +226,7 @@ TEST_F(GatewayTest, StalledObserverUsesBoundedMemory) {
                 "Content-Length: 15\r\n\r\n{\"name\":\"ZQ==\"}");
   observer.read_until("}}\n");
   for (int i = 0; i < 250; ++i) ASSERT_EQ(post("/v3/kv/put", proclamation).status, 200);  // more than the kernel takes
-  EXPECT_LT(listener->stats().response_bytes_held, 256u * 1024);
+  EXPECT_LT(listener->stats().response_bytes_held, grpc::kOutboxFullBytes + 2 * proclamation.size());
   for (int i = 0; i < 250; ++i) observer.read_until("}}\n");
 }
 
