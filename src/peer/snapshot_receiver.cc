@@ -75,8 +75,8 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
   BufferedBytes head_;  // kept until the end, to account for the decoded message
   std::optional<raft::Message> message_;
   std::string from_;
-  std::string series_name_ = "0";  // until the message is decoded; etcd's label
-  std::optional<SnapshotReceiveSeries> series_;
+  std::string series_name_ = "0";                          // until the message is decoded; etcd's label
+  std::unique_ptr<SnapshotReceiveSeries> series_;          // set with download_
   std::shared_ptr<consensus::SnapshotDownload> download_;  // on environment_.background only; shared with writes
   uint64_t bytes_ = 0;                                     // of the file
   size_t unwritten_ = 0;
@@ -126,7 +126,7 @@ void SnapshotReceiver::Reception::on_message(std::string_view encoded) {
   if (const auto why = rejection(environment_, *decoded))
     return fail(500, fmt::format("failed to process raft message ({})", *why));
   message_ = *std::move(decoded);
-  series_.emplace(environment_.metrics, series_name_);
+  series_ = std::make_unique<SnapshotReceiveSeries>(environment_.metrics, series_name_);
   series_->inflights.add(1);
   const Index index = message_->snapshot->metadata.index;
   environment_.log.info("receiving database snapshot",

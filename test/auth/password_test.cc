@@ -62,7 +62,7 @@ struct PasswordsTest : testing::Test {
   ManualClock clock;
   ManualExecutor caller{clock}, first{clock}, second{clock};
   SeededSecrets random;
-  Passwords passwords{{&first, &second}, random, 4, {.waiting = 3, .remembered = 2}};
+  Passwords passwords{{&first, &second}, random, 4, {.waiting = {3}, .remembered = 2}};
 
   std::string hash_of(std::string_view password) { return *hash_password(password, 4, random); }
   void start(const std::string& user, const std::string& hash, const std::string& password,

@@ -2,6 +2,7 @@
 // other clients must not be affected.
 #include <gtest/gtest.h>
 
+#include "grpc/grpc_wire.h"
 #include "test/grpc/client_fixture.h"
 
 namespace holdfast::grpc {
