@@ -1,5 +1,6 @@
 """Changes the membership, kills leaders, and removes data and disk space while recorded clients work. The recorded
 history is checked as in faults_test.py. MEM-12 MEM-14 CLU-01 CLU-03 CLU-05 CLU-07 OPS-11"""
+import contextlib
 import os
 import shutil
 import unittest
@@ -114,9 +115,12 @@ class Changes(unittest.TestCase):
         self.start()
         rest = [m for m in self.cluster.members if m is not full]
         ballast = os.path.join(full.data_dir, "ballast")
-        room = os.statvfs(full.data_dir)
         with open(ballast, "wb") as f:
-            os.posix_fallocate(f.fileno(), 0, room.f_bavail * room.f_frsize - 2**20)
+            # In steps, because the member takes space at the same time.
+            with contextlib.suppress(OSError):
+                for offset in range(0, 400 * 2**20, 2**20):
+                    os.posix_fallocate(f.fileno(), offset, 2**20)
+            f.truncate(offset - 2**20)
         value = "x" * 500_000
         for number in range(300):
             if not full.running():
