@@ -1,5 +1,5 @@
-// Runs the event loops for network I/O. Each connection stays on the I/O thread that accepted it. An IoThread is an
-// env::Executor, so other threads send their answers back with executor.post().
+// An IoThread runs an event loop for network I/O. Each connection stays on the thread that accepted it. An IoThread is
+// an env::Executor, so other threads send their answers back with executor.post().
 //
 // In each round, the loop waits for events, handles them, runs the posted tasks, and then writes the output of each
 // connection once. A hundred answers posted by one apply batch therefore cost one wake-up, and one send() for each

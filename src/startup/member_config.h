@@ -1,4 +1,4 @@
-// The settings of one member, and the interfaces through which it reaches the world outside.
+// MemberConfig holds the settings of one member. Environment holds its interfaces to clock, files and randomness.
 #pragma once
 
 #include <cstdint>
