@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <deque>
 #include <limits>
+#include <map>
+#include <optional>
 #include <utility>
 
 #include "absl/container/flat_hash_map.h"
@@ -119,7 +121,8 @@ class RecordSorter {
 };
 
 // The pairs of a range. It finds them again by scanning the index or, where that is impossible, in a list of records.
-class RangePieces final : public Pieces {
+// For a compaction, it lists all its records, and copies only those that the compaction deletes.
+class RangePieces final : public mvcc::PinnedPieces {
  public:
   RangePieces(mvcc::TxnRead& txn, const api::RangeView& request, uint32_t field)
       : request_(request),
@@ -139,9 +142,22 @@ class RangePieces final : public Pieces {
   Pin& pin() { return *pin_; }
   size_t size() const override { return left_; }
   size_t memory_bytes() const override { return sizeof *this + from_.size() + end_.size() + list_.size(); }
+  bool save(Revision at, limits::MemoryBudget& memory) override;
 
  private:
   absl::Status produce(std::string& out) override;
+  // Appends the next pair of the list.
+  void append_listed(Pin::Reader& reader, std::string& out);
+  // The two steps of save(). They return false if there is no memory.
+  bool list_some(Pin::Reader& reader);
+  bool copy_some(Pin::Reader& reader);
+  // Returns the record at `offset` in the list, and advances `offset`.
+  RevisionPair next_record(size_t& offset) const {
+    std::string_view rest = std::string_view(list_).substr(offset);
+    const RevisionPair record = consume_record(rest);
+    offset = list_.size() - rest.size();
+    return record;
+  }
   // Returns a pair as the answer has it (KV-07).
   KeyValueView answered(Pin::Reader& reader, RevisionPair record) const {
     KeyValueView pair = reader.get(record);
@@ -159,8 +175,14 @@ class RangePieces final : public Pieces {
   std::string from_;
   const std::string end_;
   std::string list_;
-  std::string_view unread_list_;
+  size_t read_ = 0;       // offset in list_
+  int64_t unlisted_ = 0;  // pairs that follow those of the list, starting at from_
   size_t left_ = 0;
+
+  Revision saving_for_;
+  size_t checked_ = 0;  // offset in list_; the records before it survive the compaction at saving_for_
+  std::map<size_t, std::string> copies_;  // encoded fields, by their offsets in list_
+  std::optional<limits::MemoryBudget::Reservation> reserved_;
 };
 
 bool RangePieces::select(limits::StopToken* stop, SelectedPairs& selected) {
@@ -188,6 +210,7 @@ bool RangePieces::select(limits::StopToken* stop, SelectedPairs& selected) {
     }
     left_ += pair_field_size(request_.keys_only ? indexed : reader.get(record));
     if (listed_) append_record(list_, record);
+    if (!listed_) ++unlisted_;
     return step(1);
   };
   for (std::string from = from_; reader.scan_keys(from, end_, at_, take) && step(1);)
@@ -200,7 +223,6 @@ bool RangePieces::select(limits::StopToken* stop, SelectedPairs& selected) {
   }
   if (listed_ && !sorted) mark<"apply.pieces_with_own_changes">();
   CHECK(reader.status().ok(), "a record that the index names is missing or damaged");
-  unread_list_ = list_;
   selected.more = passed > or_all(request_.limit);
   return going;
 }
@@ -211,22 +233,83 @@ absl::Status RangePieces::produce(std::string& out) {
   const size_t end = out.size() + left_;
   const size_t full = std::min(end, out.size() + reader.thresholds().piece_bytes);
   bool more = true;
-  if (listed_) {
-    for (size_t i = 0; i < reader.thresholds().index_step_keys && out.size() < full && more; ++i) {
-      append_pair(out, field_, answered(reader, consume_record(unread_list_)));
-      more = !unread_list_.empty();
-    }
+  if (read_ < list_.size()) {
+    for (size_t i = 0; i < reader.thresholds().index_step_keys && out.size() < full && read_ < list_.size(); ++i)
+      append_listed(reader, out);
   } else {
-    more = reader.scan_keys(from_, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
+    more = unlisted_ > 0 && reader.scan_keys(from_, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
       if (out.size() >= full) return false;
-      if (passes_filters(request_, indexed))
-        append_pair(out, field_, request_.keys_only ? indexed : reader.get(record));
+      if (!passes_filters(request_, indexed)) return true;
+      append_pair(out, field_, request_.keys_only ? indexed : reader.get(record));
+      --unlisted_;
       return true;
     });
   }
   if (out.size() > end || (out.size() < end && !more)) return answer_has_changed();
   left_ = end - out.size();
   return reader.status();
+}
+
+// Including its node in the map.
+size_t copy_bytes(const std::string& copy) { return copy.size() + 96; }
+
+void RangePieces::append_listed(Pin::Reader& reader, std::string& out) {
+  const auto copy = copies_.extract(read_);
+  const RevisionPair record = next_record(read_);
+  if (!copy) return append_pair(out, field_, answered(reader, record));
+  out.append(copy.mapped());
+  reserved_->release(copy_bytes(copy.mapped()));
+}
+
+bool RangePieces::save(Revision at, limits::MemoryBudget& memory) {
+  Pin::Reader reader(*pin_);
+  if (!reader.status().ok() || pin_->revision() >= at) return false;
+  if (!reserved_) reserved_.emplace(memory);
+  checked_ = std::exchange(saving_for_, at) == at ? std::max(checked_, read_) : read_;
+  if (unlisted_ > 0) return list_some(reader);
+  if (checked_ < list_.size()) return copy_some(reader);
+  pin_->advance(at);
+  return true;
+}
+
+bool RangePieces::list_some(Pin::Reader& reader) {
+  std::string from = from_, records;
+  int64_t unlisted = unlisted_;
+  const bool more = reader.scan_keys(from, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
+    if (passes_filters(request_, indexed)) {
+      append_record(records, record);
+      --unlisted;
+    }
+    return unlisted > 0;
+  });
+  if (!reserved_->try_add(2 * records.size())) return false;  // a string doubles its capacity
+  list_.append(records);
+  from_ = std::move(from);
+  unlisted_ = more ? unlisted : 0;
+  return true;
+}
+
+bool RangePieces::copy_some(Pin::Reader& reader) {
+  const Thresholds& thresholds = reader.thresholds();
+  size_t copied = 0;
+  for (size_t i = 0; i < thresholds.index_step_keys && copied < thresholds.piece_bytes && checked_ < list_.size();
+       ++i) {
+    size_t next = checked_;
+    const RevisionPair record = next_record(next);
+    if (!copies_.contains(checked_)) {
+      const KeyValueView pair = answered(reader, record);
+      // produce() reports a missing record.
+      if (!pair.key.empty() && reader.find(pair.key, saving_for_) != record) {
+        std::string copy;
+        append_pair(copy, field_, pair);
+        if (!reserved_->try_add(copy_bytes(copy))) return i > 0;
+        copied += copy.size();
+        copies_.emplace(checked_, std::move(copy));
+      }
+    }
+    checked_ = next;
+  }
+  return true;
 }
 
 // Inserts pairs into the serialized messages that lack them. Fields stay in the order of their numbers.

@@ -109,8 +109,8 @@ inline constexpr LimitRow kLimitTable[] = {
      "The host that holds most loses the transfer that has paused longest. The same happens at 16 transfers, and if "
      "less than 192 MiB and less than 15 % of the disk are free."},
     {&Limits::compaction_delay_ms, "limit-compaction-delay", "ms",
-     "Time for which a compaction waits for a large unread answer that doesn't fit into a quarter of the clients' "
-     "memory (0: 180,000).",
+     "Time for which a compaction waits for an unread answer, if the part that it would delete doesn't fit into a "
+     "quarter of the clients' memory (0: 180,000).",
      "The call fails. It also does if its client reads nothing for a third of this time."},
     {&Limits::value_copies, "limit-value-copies", "puts",
      "Puts with ignore_value that may be in progress on one member (0: 2,048).",

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <list>
 #include <utility>
 
 #include "base/errors.h"
@@ -12,47 +11,44 @@
 
 namespace holdfast::mvcc {
 
-// The unread part of an answer: saved pieces, followed by those that are still in the store. Its reader and the compactor
-// use it from different threads.
+namespace {
+
+// Not `compacted`: the answer may be that of a write, which has been executed.
+absl::Status revoked() {
+  mark<"mvcc.revoked_pin_read">();
+  return make_status(absl::StatusCode::kUnavailable,
+                     "the rest of the answer was compacted or replaced by a snapshot before the client read it");
+}
+
+}  // namespace
+
+// Guards an answer, which its reader and the compactor use from different threads.
 class Pin::Answer {
  public:
-  explicit Answer(std::unique_ptr<Pieces> source) : source_(std::move(source)) {}
+  explicit Answer(std::unique_ptr<PinnedPieces> source) : source_(std::move(source)) {}
 
   absl::Status read(std::string& out) {
     const MutexLock lock(mutex_);
-    if (saved_.empty()) return source_ != nullptr ? source_->read(out) : failure_;
-    out.append(saved_.front());
-    if (reserved_) reserved_->release(saved_.front().size());
-    saved_.pop_front();
-    return absl::OkStatus();
+    return source_ != nullptr ? source_->read(out) : revoked();
   }
-  // Returns false if there is nothing to save, or no memory for it.
-  bool save_piece(limits::MemoryBudget& memory) {
+  bool save(Revision at, limits::MemoryBudget& memory) {
     const MutexLock lock(mutex_);
-    if (source_ == nullptr || source_->size() == 0) return false;
-    if (!reserved_ && !reserved_.emplace(memory).try_add(source_->size())) {
-      reserved_.reset();
-      return false;
-    }
-    std::string piece;
-    failure_ = source_->read(piece);
-    if (!piece.empty()) saved_.emplace_back(std::move(piece)).shrink_to_fit();
-    if (!failure_.ok() || source_->size() == 0) source_ = nullptr;  // which releases the pin
-    return true;
+    return source_ != nullptr && source_->size() != 0 && source_->save(at, memory);
+  }
+  // Returns the memory of what has been saved in vain.
+  void discard() {
+    const MutexLock lock(mutex_);
+    source_ = nullptr;
   }
 
  private:
   Mutex mutex_;
-  std::list<std::string> saved_ ABSL_GUARDED_BY(mutex_);
-  std::unique_ptr<Pieces> source_ ABSL_GUARDED_BY(mutex_);
-  absl::Status failure_ ABSL_GUARDED_BY(mutex_);
-  std::optional<limits::MemoryBudget::Reservation> reserved_
-      ABSL_GUARDED_BY(mutex_);  // set before the first piece is saved
+  std::unique_ptr<PinnedPieces> source_ ABSL_GUARDED_BY(mutex_);
 };
 
 class Pin::ProtectedPieces final : public Pieces {
  public:
-  explicit ProtectedPieces(std::unique_ptr<Pieces> source)
+  explicit ProtectedPieces(std::unique_ptr<PinnedPieces> source)
       : left_(source->size()),
         memory_bytes_(sizeof *this + sizeof(Answer) + source->memory_bytes()),
         answer_(std::make_shared<Answer>(std::move(source))) {}
@@ -77,22 +73,19 @@ class Pin::ProtectedPieces final : public Pieces {
 Pin::Pin(StoreCore& core, Revision revision)
     : revision_(revision), last_read_(core.environment.background.now()), core_(&core) {}
 
-std::unique_ptr<Pieces> Pin::protect(std::unique_ptr<Pieces> answer) {
+std::unique_ptr<Pieces> Pin::protect(std::unique_ptr<PinnedPieces> answer) {
   auto pieces = std::make_unique<ProtectedPieces>(std::move(answer));
   const MutexLock lock(mutex_);
   answers_.push_back(pieces->answer());
   return pieces;
 }
 
-int Pin::save(limits::MemoryBudget& memory, int pieces_max) {
-  MutexLock lock(mutex_);
-  const std::vector<std::weak_ptr<Answer>> answers = answers_;
-  lock.unlock();  // reading a piece locks it
-  int saved = 0;
-  for (const std::weak_ptr<Answer>& weak : answers)
-    for (const auto answer = weak.lock(); answer != nullptr && saved < pieces_max && answer->save_piece(memory);)
-      ++saved;
-  return saved;
+std::vector<std::shared_ptr<Pin::Answer>> Pin::answers() {
+  std::vector<std::shared_ptr<Answer>> alive;  // shared with their readers
+  const MutexLock lock(mutex_);
+  for (const std::weak_ptr<Answer>& weak : answers_)
+    if (auto answer = weak.lock()) alive.push_back(std::move(answer));
+  return alive;
 }
 
 void Pin::revoke() {
@@ -109,12 +102,9 @@ Pin::Reader::Reader(Pin& pin) : lock_(pin.mutex_), core_(pin.core_) {
   if (core_ != nullptr) pin.last_read_.store(core_->environment.background.now());
 }
 
-// Not `compacted`: the answer may be that of a write, which has been executed.
 absl::Status Pin::Reader::status() const {
-  if (core_ != nullptr) return missed_ ? answer_has_changed() : absl::OkStatus();
-  mark<"mvcc.revoked_pin_read">();
-  return make_status(absl::StatusCode::kUnavailable,
-                     "the rest of the answer was compacted or replaced by a snapshot before the client read it");
+  if (core_ == nullptr) return revoked();
+  return missed_ ? answer_has_changed() : absl::OkStatus();
 }
 
 const Thresholds& Pin::Reader::thresholds() const { return core_->options.thresholds; }
@@ -199,7 +189,8 @@ Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instan
   if (!in_grace && waited < delay_max && options.answer_memory != nullptr) {
     int saved = 0;
     for (auto pin = pins.begin(); pin != pins.end() && saved < kPiecesPerCall; ++pin)
-      saved += (*pin)->save(*options.answer_memory, kPiecesPerCall - saved);
+      for (const auto& answer : (*pin)->answers())
+        while (saved < kPiecesPerCall && answer->save(at, *options.answer_memory)) ++saved;
     if (saved != 0) {
       mark<"mvcc.compaction_saves_answer">();
       return Clearance::saving;
@@ -214,6 +205,7 @@ Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instan
       mark<"mvcc.pin_revoked_by_compaction">();
       options.compaction_delay_ms.count_action();
       pin->revoke();
+      for (const auto& answer : pin->answers()) answer->discard();
     }
   }
   return clearance;

@@ -1,8 +1,9 @@
 // A Pin keeps a revision of the store readable after its transaction has ended, for answers that are encoded while a
 // client reads them. Unlike a transaction, it holds no pages of the database and doesn't keep the store alive.
 //
-// A compaction above the pinned revision first saves the rest of the pin's answers to memory. If there isn't enough, it
-// waits with its deletions, but only for a limited time; then it revokes the pin. Closing the store revokes it, too.
+// A compaction above the pinned revision first lets the pin's answers save what they need to memory. If there isn't
+// enough, it waits with its deletions, but only for a limited time; then it revokes the pin. Closing the store revokes
+// it, too.
 //
 // Thread-safe. TxnRead::pin() creates one. Pins tracks all pins of a store.
 #pragma once
@@ -21,15 +22,25 @@
 
 namespace holdfast::mvcc {
 
+// An answer that reads through a pin.
+class PinnedPieces : public Pieces {
+ public:
+  // Saves about one piece of what a compaction at `at` would take from the answer. After the last one, it releases or
+  // advances its pin. Returns false if there is nothing to save, or no memory for it.
+  virtual bool save(Revision at, limits::MemoryBudget& memory) = 0;
+};
+
 class Pin {
  public:
   Pin(StoreCore& core, Revision revision);
 
   // The oldest revision that may be read.
   Revision revision() const { return revision_; }
+  // Gives up the revisions before `revision`. The records that exist at it stay readable.
+  void advance(Revision revision) { revision_ = revision; }
 
-  // Returns the same bytes as `answer`, in a form that a compaction can save. `answer` must read through this pin.
-  std::unique_ptr<Pieces> protect(std::unique_ptr<Pieces> answer);
+  // Returns the same bytes as `answer`, and lets compactions call its save(). `answer` must read through this pin.
+  std::unique_ptr<Pieces> protect(std::unique_ptr<PinnedPieces> answer);
 
   // Reads through a pin. It locks the pin, so it must be short-lived unless the pin's transaction is still open.
   class Reader {
@@ -72,12 +83,11 @@ class Pin {
   friend class Pins;
   class Answer;
   class ProtectedPieces;
-  // Saves up to `pieces_max` pieces of the answers that fit into `memory`, and returns their number.
-  int save(limits::MemoryBudget& memory, int pieces_max);
+  std::vector<std::shared_ptr<Answer>> answers();
   void revoke();
   bool is_revoked();
 
-  const Revision revision_;
+  std::atomic<Revision> revision_;
   std::atomic<env::Instant> last_read_;
   Mutex mutex_;
   StoreCore* core_ ABSL_GUARDED_BY(mutex_);  // null once revoked

@@ -1,6 +1,8 @@
 #include "mvcc/watch_pieces.h"
 
 #include <algorithm>
+#include <list>
+#include <optional>
 #include <utility>
 
 #include "base/errors.h"
@@ -55,26 +57,58 @@ absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& posit
   return going;
 }
 
-class EventPieces final : public Pieces {
+// Saves whole pieces, because the index of a compacted store can't tell which events there were.
+class EventPieces final : public PinnedPieces {
  public:
   EventPieces(std::shared_ptr<const Selection> selection, RevisionPair first, size_t bytes)
-      : selection_(std::move(selection)), position_(first), left_(bytes) {}
+      : selection_(std::move(selection)), position_(first), left_(bytes), in_store_(bytes) {}
 
   size_t size() const override { return left_; }
-  size_t memory_bytes() const override { return sizeof *this + selection_->key.size() + selection_->end.size(); }
+  size_t memory_bytes() const override {
+    return sizeof *this + (selection_ != nullptr ? selection_->key.size() + selection_->end.size() : 0);
+  }
+  bool save(Revision, limits::MemoryBudget& memory) override {
+    if (selection_ == nullptr) return false;
+    if (!reserved_ && !reserved_.emplace(memory).try_add(in_store_)) {
+      reserved_.reset();
+      return false;
+    }
+    std::string piece;
+    failure_ = read_from_store(piece);
+    if (!piece.empty()) saved_.emplace_back(std::move(piece)).shrink_to_fit();
+    if (!failure_.ok() || in_store_ == 0) selection_ = nullptr;  // which releases the pin
+    return true;
+  }
 
  private:
   absl::Status produce(std::string& out) override {
+    const size_t before = out.size();
+    if (saved_.empty()) {
+      RETURN_IF_ERROR(selection_ != nullptr ? read_from_store(out) : failure_);
+    } else {
+      out.append(saved_.front());
+      saved_.pop_front();
+    }
+    const size_t bytes = std::min(left_, out.size() - before);  // read() notices if they have grown
+    left_ -= bytes;
+    if (reserved_) reserved_->release(bytes);
+    return absl::OkStatus();
+  }
+  absl::Status read_from_store(std::string& out) {
     const auto ended = read_events(*selection_, position_, out, [this](RevisionPair, size_t bytes) {
-      left_ -= std::min(bytes, left_);  // read() notices if they have grown
-      return left_ != 0;
+      in_store_ -= std::min(bytes, in_store_);
+      return in_store_ != 0;
     });
     return ended.value_or(false) ? answer_has_changed() : ended.status();
   }
 
-  const std::shared_ptr<const Selection> selection_;  // shared with the other fragments
+  std::shared_ptr<const Selection> selection_;  // shared with the other fragments; null once all is saved
   RevisionPair position_;
   size_t left_;
+  size_t in_store_;  // the part of left_ that isn't saved
+  std::list<std::string> saved_;
+  std::optional<limits::MemoryBudget::Reservation> reserved_;
+  absl::Status failure_;  // follows the saved pieces
 };
 
 }  // namespace

@@ -16,7 +16,8 @@ struct FilledStore : mvcc::StoreWorld {
     const uint64_t number = random.below(kKeys);
     return std::to_string(1000 + number) + std::string(number % 400 == 0 ? 40'000 : 0, 'k');
   }
-  FilledStore() {
+  explicit FilledStore(limits::MemoryBudget* memory = nullptr) {
+    options.answer_memory = memory;
     open();
     Random random(1);
     for (int i = 0; i < 3 * kKeys; ++i) {
@@ -130,9 +131,66 @@ TEST_F(UnreadAnswerWithMemory, IsSavedByACompaction) {
   ASSERT_TRUE(pairs->read(read).ok());
   delete_and_compact();
   EXPECT_TRUE(compacted);
-  EXPECT_EQ(memory.held(), std::ssize(whole) - std::ssize(read));
+  EXPECT_NEAR(memory.held(), std::ssize(whole) - std::ssize(read), 4096);
   wait(2 * kDelayMax);
   EXPECT_TRUE(read + read_whole(*pairs).value_or("") == whole);
+  EXPECT_LT(memory.held(), 1024);
+}
+
+struct UnreadAnswerWithLittleMemory : UnreadAnswer {
+  UnreadAnswerWithLittleMemory() : UnreadAnswer(4 * (3 * kPieceBytesUsual)) {}
+};
+
+TEST_F(UnreadAnswerWithLittleMemory, SavesOnlyWhatCompactionsDelete) {
+  for (const char* key : {"k3", "k7"}) {
+    put(key, "new");
+    compacted = false;
+    ASSERT_TRUE(store->compact(store->current_revision(), [this] { compacted = true; }).ok());
+    backend->entry_boundary();
+    wait(std::chrono::seconds(5));
+    EXPECT_TRUE(compacted);
+  }
+  wait(2 * kDelayMax);
+  EXPECT_GT(read_whole(*pairs).value_or("").size(), 20 * kPieceBytesUsual);
+}
+
+TEST_F(UnreadAnswerWithLittleMemory, ReturnsWhatItHasSavedInVain) {
+  delete_and_compact();
+  EXPECT_GT(memory.held(), 0);
+  wait(kPinIdleMax * 3 / 2);
+  EXPECT_TRUE(compacted);
+  EXPECT_EQ(memory.held(), 0);
+  EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
+}
+
+TEST(AnswersInPieces, StayTheSameThroughChangesAndCompactions) {
+  env::NullMetrics no_metrics;
+  limits::MemoryBudget memory({}, no_metrics, "client");
+  FilledStore world(&memory);
+  Random random(3);
+  for (int i = 0; i < 40; ++i) {
+    etcdserverpb::RangeRequest range;
+    choose_range(random, range);
+    range.clear_revision();
+    const auto select = [&] {
+      mvcc::ReadTxn txn = world.store->read();
+      return std::move(select_pairs(txn, api::view_of(range), 2, nullptr)->pairs);
+    };
+    const std::string whole = *read_whole(*select());
+    const std::unique_ptr<Pieces> pairs = select();
+    std::string read;
+    while (pairs->size() != 0) {
+      for (int change = 0; change < 30; ++change) world.put(FilledStore::key(random), "changed");
+      world.erase(FilledStore::key(random));
+      bool compacted = false;
+      ASSERT_TRUE(world.store->compact(world.store->current_revision(), [&] { compacted = true; }).ok());
+      world.backend->entry_boundary();
+      for (int second = 0; second < 5; ++second) world.pass(std::chrono::seconds(1));
+      ASSERT_TRUE(compacted);
+      ASSERT_TRUE(pairs->read(read).ok());
+    }
+    ASSERT_TRUE(read == whole) << range.DebugString();
+  }
   EXPECT_EQ(memory.held(), 0);
 }
 
