@@ -137,6 +137,7 @@ void GrpcClient::Stream::on_data(std::string_view bytes) {
         break;
       case MessageReader::Event::message:
         events_->on_message(reader_.message());
+        reader_.release_message();
         break;
       case MessageReader::Event::failed:
         read_error_ = reader_.error();

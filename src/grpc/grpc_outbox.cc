@@ -108,6 +108,13 @@ size_t GrpcOutbox::bytes_before_piece(size_t enough) const {
   return bytes;
 }
 
+size_t GrpcOutbox::sent_bytes_kept() const {
+  const Outgoing& first = messages_[first_];
+  const std::string& head = first.message.head;
+  const size_t own = head.size() + (first.charge ? 0 : first.message.tail.size());
+  return std::min(first_offset_, own) + head.capacity() - head.size();
+}
+
 void GrpcOutbox::take(size_t size, std::string& out) {
   size_t left = size;
   while (left != 0) {

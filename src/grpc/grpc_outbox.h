@@ -24,10 +24,12 @@ class GrpcOutbox {
   size_t charged_bytes() const { return charged_; }  // in tails with a SharedCharge
   // The memory to count for them, which is less for messages in pieces, and nothing for tails with a SharedCharge.
   size_t memory_bytes() const {
-    const size_t own = charged_ == 0 ? bytes_ : bytes_ - charged_ + messages() * sizeof(Outgoing);
-    if (unread_ == 0) return own;
-    return std::min(own, own - unread_ + pieces_memory_ + kPieceBytesCounted);
+    size_t own = charged_ == 0 ? bytes_ : bytes_ - charged_ + messages() * sizeof(Outgoing);
+    if (unread_ != 0) own = std::min(own, own - unread_ + pieces_memory_ + kPieceBytesCounted);
+    return first_offset_ == 0 ? own : own + sent_bytes_kept();
   }
+  // The memory of the queue itself, which stays when it is empty.
+  size_t slot_bytes() const { return messages_.capacity() * sizeof(Outgoing); }
 
   // True if read_piece() must be called before anything can be sent.
   bool needs_piece() const {
@@ -74,6 +76,8 @@ class GrpcOutbox {
   };
 
   size_t bytes_before_piece(size_t enough) const;
+  // A message keeps its memory until its last byte is sent.
+  size_t sent_bytes_kept() const;
   absl::Status compress_piece();
 
   std::vector<Outgoing> messages_;

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/buffer.h"
 #include "base/errors.h"
 #include "grpc/http2_session.h"
 
@@ -9,9 +10,6 @@ namespace holdfast::grpc {
 namespace {
 
 using absl::StatusCode;
-
-// A paused stream frees a larger input buffer when it closes.
-constexpr size_t kWaitingKept = 4096;
 
 absl::Status status(StatusCode code, std::string_view text) { return make_status(code, text); }
 
@@ -153,6 +151,7 @@ void GrpcStream::deliver_message() {
     return;
   }
   life_.deliver(reader_.message());
+  reader_.release_message();
 }
 
 void GrpcStream::on_end_of_input() {
@@ -221,10 +220,8 @@ void GrpcStream::on_closed() {
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
   input_done_ = true;
   outbox_.close();
-  if (waiting_.capacity() > kWaitingKept) std::string().swap(waiting_);
-  waiting_.clear();
-  if (single_request_.capacity() > kWaitingKept) std::string().swap(single_request_);
-  single_request_.clear();
+  clear_buffer(waiting_);
+  clear_buffer(single_request_);
   request_bytes_ = 0;
   reader_.reset(0, {});
   account();

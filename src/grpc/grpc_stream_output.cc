@@ -240,7 +240,7 @@ void GrpcStream::account() {
        .complete = waiting_.size() + single_request_.size() + request_bytes_,
        .outgoing = outgoing,
        .unary = outgoing != 0 && method_->info.kind == MethodKind::unary ? outgoing + outbox_.charged_bytes() : 0,
-       .sessions = life_.session_bytes()});
+       .sessions = life_.session() != nullptr ? life_.session_bytes() + outbox_.slot_bytes() : 0});
 }
 
 }  // namespace holdfast::grpc

@@ -4,7 +4,9 @@
 #include <array>
 #include <cstring>
 #include <limits>
+#include <utility>
 
+#include "base/buffer.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -134,18 +136,18 @@ void MessageReader::reset(size_t max_message_bytes, std::string_view encoding) {
   encoding_ = encoding;
   prefix_size_ = 0;
   length_ = 0;
-  buffer_.clear();
-  if (buffer_.capacity() > kBufferKept) std::string().swap(buffer_);
+  clear_buffer(buffer_);
   message_ = {};
   message_is_buffer_ = false;
   error_ = absl::OkStatus();
 }
 
+void MessageReader::release_message() {
+  if (std::exchange(message_is_buffer_, false)) clear_buffer(buffer_);
+}
+
 MessageReader::Event MessageReader::consume(std::string_view& input) {
-  if (message_is_buffer_) {
-    buffer_.clear();
-    message_is_buffer_ = false;
-  }
+  release_message();
   if (!error_.ok()) return Event::failed;
   if (prefix_size_ < kPrefixBytes) {
     if (!read_prefix(input)) return error_.ok() ? Event::need_more : Event::failed;
@@ -188,8 +190,7 @@ MessageReader::Event MessageReader::end_message() {
 void MessageReader::take_message(std::string& replacement) {
   if (message_is_buffer_) {
     buffer_.swap(replacement);
-    buffer_.clear();
-    message_is_buffer_ = false;
+    release_message();
   } else {
     replacement.assign(message_);
   }

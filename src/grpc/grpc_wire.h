@@ -39,8 +39,6 @@ inline constexpr std::string_view kGrpcGzip = "gzip";
 class MessageReader {
  public:
   static constexpr size_t kPrefixBytes = 5;
-  // reset() frees a larger buffer.
-  static constexpr size_t kBufferKept = 16 * 1024;
 
   // Why consume() returned.
   enum class Event : uint8_t { need_more, message, failed };
@@ -53,6 +51,8 @@ class MessageReader {
   Event consume(std::string_view& input);
 
   std::string_view message() const { return message_; }
+  // Frees the message's memory before the next call of consume(), which may never come.
+  void release_message();
   // Moves the message into `replacement` and reuses the latter's memory for the next message. Only after
   // Event::message.
   void take_message(std::string& replacement);

@@ -28,8 +28,13 @@ bool Http2DelayedCalls::must_hold_back(size_t unary_bytes_max) const {
 
 bool Http2DelayedCalls::turn_is_over() const { return session_.thread().turn().has_passed(); }
 
-void Http2DelayedCalls::delay(std::deque<Delayed>& queue, Delayed call) {
-  queue.push_back(std::move(call));
+void Http2DelayedCalls::delay(std::deque<int32_t>& streams, int32_t stream) {
+  streams.push_back(stream);
+  run_soon();
+}
+
+void Http2DelayedCalls::delay(Reads& reads, int32_t stream, UnaryCallRef call) {
+  reads.emplace(stream, std::move(call));
   run_soon();
 }
 
@@ -76,30 +81,25 @@ void Http2DelayedCalls::run() {
 
 // Returns false if no delayed call may run now.
 bool Http2DelayedCalls::run_one() {
-  const bool may_repeat = repeating_ < kRepeatingMax;
-  std::deque<Delayed>* queue = nullptr;
-  if (!starts_.empty()) {
-    queue = &starts_;
-  } else if (!requests_.empty() && requests_running_ < kRequestsMax) {
-    queue = &requests_;
-  } else if (!reads_.empty() && may_repeat) {
-    queue = &reads_;
-  } else if (!large_reads_.empty() && may_repeat && !holding_back_) {
-    queue = &large_reads_;
-  } else {
-    return false;
-  }
-  const Delayed next = std::move(queue->front());
-  queue->pop_front();
-  Http2Stream* stream = session_.stream(next.stream);
-  if (stream == nullptr) return true;  // the client has cancelled the call
-  if (!next.call) {
-    stream->start_delayed();
-  } else if (!next.call->done()) {
-    ++repeating_;
-    stream->grpc().repeat(next.call,
-                          queue == &reads_ ? GrpcStream::Attempt::small_answer : GrpcStream::Attempt::any_answer);
-  }
+  if (start_first(starts_) || (requests_running_ < kRequestsMax && start_first(requests_))) return true;
+  return repeating_ < kRepeatingMax && (repeat_first(reads_) || (!holding_back_ && repeat_first(large_reads_)));
+}
+
+bool Http2DelayedCalls::start_first(std::deque<int32_t>& streams) {
+  if (streams.empty()) return false;
+  Http2Stream* stream = session_.stream(streams.front());
+  streams.pop_front();
+  if (stream != nullptr) stream->start_delayed();  // else the client has cancelled the call
+  return true;
+}
+
+bool Http2DelayedCalls::repeat_first(Reads& reads) {
+  if (reads.empty()) return false;
+  const auto first = reads.extract(reads.begin());
+  if (first.mapped()->done()) return true;
+  ++repeating_;
+  const auto attempt = &reads == &reads_ ? GrpcStream::Attempt::small_answer : GrpcStream::Attempt::any_answer;
+  session_.stream(first.key())->grpc().repeat(first.mapped(), attempt);
   return true;
 }
 

@@ -11,6 +11,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <map>
 
 #include "grpc/grpc_call.h"
 
@@ -31,16 +32,21 @@ class Http2DelayedCalls {
   bool must_wait() { return !starts_.empty() || (++started_ % kStartsPerCheck == 0 && turn_is_over()); }
   // The same for a request that isn't gRPC. Only a limited number may be without an answer.
   bool request_must_wait() const { return !requests_.empty() || requests_running_ >= kRequestsMax || turn_is_over(); }
-  void start_later(int32_t stream) { delay(starts_, {stream, {}}); }
-  void start_request_later(int32_t stream) { delay(requests_, {stream, {}}); }
+  void start_later(int32_t stream) { delay(starts_, stream); }
+  void start_request_later(int32_t stream) { delay(requests_, stream); }
   void request_started() { ++requests_running_; }
   void request_answered();
 
   bool has_too_much_unread() const;
   bool holds_back() const { return holding_back_; }
   // Runs a read's method again. `large`: its answer is known to be large.
-  void repeat(int32_t stream, UnaryCallRef call) { delay(reads_, {stream, std::move(call)}); }
-  void repeat_large(int32_t stream, UnaryCallRef call) { delay(large_reads_, {stream, std::move(call)}); }
+  void repeat(int32_t stream, UnaryCallRef call) { delay(reads_, stream, std::move(call)); }
+  void repeat_large(int32_t stream, UnaryCallRef call) { delay(large_reads_, stream, std::move(call)); }
+  // Frees the request of a read that waits for its repetition.
+  void on_closed(int32_t stream) {
+    if (!reads_.empty()) reads_.erase(stream);
+    if (!large_reads_.empty()) large_reads_.erase(stream);
+  }
   void repeated_call_ended();
 
   // Must be called when an answer was queued and more than kUnreadMin is unread.
@@ -49,23 +55,24 @@ class Http2DelayedCalls {
   void output_written();
 
  private:
-  struct Delayed {
-    int32_t stream;
-    UnaryCallRef call;  // of a read that is repeated
-  };
+  using Reads = std::map<int32_t, UnaryCallRef>;  // by stream
   // The clock is read once for this many calls.
   static constexpr uint32_t kStartsPerCheck = 8;
   static constexpr size_t kRequestsMax = 100;
 
   bool must_hold_back(size_t unary_bytes_max) const;
   bool turn_is_over() const;
-  void delay(std::deque<Delayed>& queue, Delayed call);
+  void delay(std::deque<int32_t>& streams, int32_t stream);
+  void delay(Reads& reads, int32_t stream, UnaryCallRef call);
+  bool start_first(std::deque<int32_t>& streams);
+  bool repeat_first(Reads& reads);
   void run_soon();
   void run();
   bool run_one();
 
   Http2Session& session_;
-  std::deque<Delayed> starts_, requests_, reads_, large_reads_;
+  std::deque<int32_t> starts_, requests_;
+  Reads reads_, large_reads_;
   uint32_t started_ = 0;
   size_t requests_running_ = 0;  // without an answer
   size_t repeating_ = 0;         // repeated reads without an answer

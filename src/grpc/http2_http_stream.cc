@@ -4,6 +4,7 @@
 #include <cstring>
 #include <vector>
 
+#include "base/buffer.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "grpc/http2_fields.h"
@@ -78,7 +79,7 @@ void Http2HttpStream::account() {
   const size_t body = has_exchange() ? request_body().size() + held_by_handler() : 0;
   session_.account(accounted_, {.incomplete = waiting_.size() + (body_complete_ ? 0 : body),
                                 .complete = body_complete_ ? body : 0,
-                                .outgoing = output_.size() - output_offset_});
+                                .outgoing = output_.size()});
 }
 
 void Http2HttpStream::on_end() {
@@ -205,7 +206,7 @@ ssize_t Http2HttpStream::produce(uint8_t* to, size_t max, uint32_t* flags) {
   if (size != 0) memcpy(to, output_.data() + output_offset_, size);
   output_offset_ += size;
   if (output_offset_ == output_.size()) {
-    output_.clear();
+    clear_buffer(output_);
     output_offset_ = 0;
     if (ended_) *flags |= NGHTTP2_DATA_FLAG_EOF;
   }

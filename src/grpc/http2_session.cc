@@ -232,6 +232,7 @@ void Http2Session::stream_closed(Http2Stream& stream) {
   std::unique_ptr<Http2Stream> owned(&stream);
   if (pending_stream_ == &stream) pending_stream_ = nullptr;
   stream.on_closed();
+  delayed_.on_closed(stream.id());
   throttle_.on_end(stream.id());
   give_connection_window();
   if (spare_.size() < kSpareStreams) spare_.push_back(std::move(owned));

@@ -4,12 +4,14 @@
 #include <boost/beast/http/status.hpp>
 #include <ctime>
 
+#include "base/buffer.h"
 #include "fmt/format.h"
 #include "http/beast_http.h"
 
 namespace holdfast::http {
 namespace {
 
+constexpr size_t kOutputKept = 16 * 1024;
 // Go's maxPostHandlerReadBytes. If more than this of a request's body is still missing when the answer is ready, the
 // connection is closed instead of reading the rest.
 constexpr size_t kSkippedBytesMax = 256 * 1024;
@@ -337,7 +339,8 @@ bool Http1Session::produce(std::string& out, size_t limit) {
   out.append(output_, output_offset_, size);
   output_offset_ += size;
   if (output_offset_ == output_.size()) {
-    output_ = std::exchange(large_body_, {});
+    clear_buffer(output_, kOutputKept);
+    if (!large_body_.empty()) output_.swap(large_body_);
     output_offset_ = 0;
   }
   const bool more = !output_.empty();
@@ -381,7 +384,7 @@ void Http1Session::publish() {
   const size_t in = input_.size() + parser_.buffered_bytes() + exchange;
   publish_one(counters.request_bytes_held, published_in_, in);
   publish_one(counters.response_bytes_held, published_out_, unsent_bytes());
-  connection_.set_protocol_memory(in, unsent_bytes());
+  connection_.set_protocol_memory(in, output_.size() + large_body_.size());
 }
 
 void Http1Session::on_closed() {

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/buffer.h"
 #include "base/text.h"
 
 namespace holdfast::http {
@@ -67,6 +68,7 @@ WsReader::Event WsReader::end_of_frame() {
 
 WsReader::Event WsReader::consume(std::string_view& bytes) {
   if (failure_ != 0) return Event::failed;
+  clear_buffer(payload_);
   while (true) {
     while (!in_frame_) {
       if (bytes.empty()) return Event::need_more;

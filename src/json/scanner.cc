@@ -1,6 +1,7 @@
 #include "json/scanner.h"
 
 #include "absl/strings/ascii.h"
+#include "base/buffer.h"
 #include "fmt/format.h"
 
 namespace holdfast::json {
@@ -232,7 +233,7 @@ Scanner::Event Scanner::consume(std::string_view& bytes) {
   if (!error_.empty()) return Event::failed;
   if (complete_) {
     complete_ = false;
-    value_.clear();
+    clear_buffer(value_);
   }
   size_t used = 0;
   while (used < bytes.size()) {
