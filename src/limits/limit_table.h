@@ -64,9 +64,10 @@ inline constexpr LimitRow kLimitTable[] = {
      "Memory for the requests, watchers and unread answers of all clients (0: a quarter of the container's memory, "
      "from 64 MiB to 1 GiB).",
      "From half of it on, reads and events wait until clients have read more. From three quarters on, hosts that hold "
-     "more than their share send large requests in turns. They lose the connections that hold over 256 KiB and read "
-     "less than 64 KiB in a second, or for ten if they wait for the server. From an eighth and at least "
-     "128 MiB above the limit, they lose those that hold over 16 KiB, unless an eighth of that is read in a second.",
+     "more than their share send large requests in turns. They lose the connections that hold over 256 KiB and move "
+     "less than 64 KiB in a second. One that waits for the server gets ten seconds, and more while others finish their "
+     "turns. From an eighth and at least 128 MiB above the limit, they lose those that hold over 16 KiB, unless an "
+     "eighth of that moves in a second.",
      true},
     {&Limits::peer_memory, "limit-peer-memory", "bytes",
      "Memory for the connections to the peer ports (0: half of the container's memory, from 256 MiB to 1 GiB).",

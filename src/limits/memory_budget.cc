@@ -4,6 +4,16 @@
 #include <utility>
 
 namespace holdfast::limits {
+namespace {
+
+constexpr int kPassesMax = 8;
+// While memory is exhausted, a connection that holds much of it must move this much in each interval.
+constexpr size_t kProgressBytesMin = 64 * 1024;
+// One that may be waiting for the server gets this many intervals.
+constexpr int kWaitingIntervalsMax = 10;
+
+}  // namespace
+
 MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, const std::string& ports)
     : limits_(limits),
       held_metric_(metrics.gauge("holdfast_connections_memory_bytes",
@@ -69,7 +79,9 @@ const MemoryLimits& MemoryShare::limits() const {
 
 void MemoryShare::count_closed(const Limit& limit) {
   limit.count_action();
-  if (budget_ != nullptr) budget_->closed_metric_.increment();
+  if (budget_ == nullptr) return;
+  budget_->closed_metric_.increment();
+  ++budget_->closed_;
 }
 
 // The last quarter of the budget is for the hosts that hold less than an equal share of the rest. They are never
@@ -90,32 +102,68 @@ bool MemoryShare::overdrawn() const {
          static_cast<uint64_t>(budget_->held()) > total + std::max<uint64_t>(total / 8, 128 << 20);
 }
 
+size_t MemoryShare::pass_bytes() const { return std::max<uint64_t>(limits().total.value / 8 / kPassesMax, 4 << 20); }
+
 bool MemoryShare::try_take_pass() {
-  constexpr int kPassesMax = 8;
-  if (budget_ == nullptr || has_large_pass_) return false;
+  if (budget_ == nullptr || std::exchange(had_turn_, false)) return false;
   if (pass_) {
-    has_large_pass_ = !budget_->large_pass_taken_.exchange(true);
-    if (has_large_pass_) input_allowed_ += std::max<uint64_t>(limits().total.value / 8, 32 << 20);
-    return has_large_pass_;
+    if (pass_->is_large || budget_->large_pass_taken_.exchange(true)) return false;
+    pass_->is_large = true;
+    input_allowed_ += kPassesMax * pass_bytes();
+    return true;
   }
   if (budget_->passes_.fetch_add(1) >= kPassesMax) {
     --budget_->passes_;
     return false;
   }
-  pass_ = input_;
-  input_allowed_ = input_ + std::max<uint64_t>(limits().total.value / 8 / kPassesMax, 4 << 20);
+  pass_ = {input_, finished_};
+  input_allowed_ = input_ + pass_bytes();
   return true;
 }
 
 void MemoryShare::return_pass() {
-  if (std::exchange(pass_, std::nullopt)) --budget_->passes_;
-  if (std::exchange(has_large_pass_, false)) budget_->large_pass_taken_ = false;
+  if (!pass_) return;
+  --budget_->passes_;
+  if (pass_->is_large) budget_->large_pass_taken_ = false;
+  pass_.reset();
 }
 
 void MemoryShare::update_allowance() {
   const bool is_short = exhausted();
-  if (pass_ && (!is_short || input_ < *pass_)) return_pass();
-  if (!pass_) input_allowed_ = std::min(input_ + kGrowthBytes, is_short ? input_allowed_ : SIZE_MAX);
+  if (pass_) {
+    const size_t turn_bytes = pass_bytes() * (pass_->is_large ? kPassesMax + 1 : 1);
+    had_turn_ = finished_ - pass_->finished >= turn_bytes;
+    const bool used = had_turn_ || input_ < pass_->input;
+    if (used) ++budget_->passes_used_;
+    if (!used && is_short) return;
+    return_pass();
+  }
+  input_allowed_ =
+      std::min(input_ + (is_short && !holds_much() ? kStep : kGrowthBytes), is_short ? input_allowed_ : SIZE_MAX);
+}
+
+void MemoryShare::begin_interval(const Output& output) {
+  interval_ = {output.unsent + shared_bytes(), finished_, budget_ != nullptr ? budget_->passes_used_.load() : 0};
+}
+
+bool MemoryShare::end_interval(const Output& output, size_t sent) {
+  const bool far_above = overdrawn();
+  const bool had_pass = pass_.has_value();
+  // It is small and stays open, so it must not keep the others waiting.
+  if (!holds_much()) return_pass();
+  const size_t unsent = output.unsent + shared_bytes();
+  const size_t moved = sent + (finished_ - interval_.finished);
+  const bool has_progress = moved >= (far_above ? (input_ + unsent) / 8 : kProgressBytesMin);
+  // If the connection isn't read, its window updates don't arrive.
+  const bool is_held_up = !may_read() && !output.socket_is_full;
+  const bool turn_will_come = is_held_up && !far_above && budget_->passes_used_ != interval_.passes_used;
+  if (!exhausted() || (!holds_much() && !far_above) || has_progress || turn_will_come) {
+    idle_intervals_ = 0;
+    return false;
+  }
+  const bool has_read = unsent == 0 || moved >= interval_.output;
+  const bool may_wait = (has_read || is_held_up) && (!far_above || had_pass);
+  return ++idle_intervals_ >= (may_wait ? kWaitingIntervalsMax : 1);
 }
 
 void MemoryShare::report(int64_t bytes) {

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <map>
@@ -38,6 +39,9 @@ class MemoryBudget {
     return highest_.exchange(now, std::memory_order_relaxed) - now;
   }
 
+  // Returns how many connections were closed for memory since the last call.
+  uint64_t take_closed() { return closed_.exchange(0); }
+
   // Memory that belongs to no connection. The budget must outlive it.
   class Reservation {
    public:
@@ -70,7 +74,9 @@ class MemoryBudget {
   std::atomic<int64_t> holding_hosts_{0};
   std::atomic<size_t> reserved_{0};
   std::atomic<bool> large_pass_taken_{false};
-  std::atomic<int> passes_{0};  // see MemoryShare::try_take_pass()
+  std::atomic<int> passes_{0};            // see MemoryShare::try_take_pass()
+  std::atomic<uint64_t> passes_used_{0};  // returned because requests have finished
+  std::atomic<uint64_t> closed_{0};
   env::Gauge& held_metric_;
   env::Counter& closed_metric_;
   Mutex mutex_;
@@ -114,6 +120,7 @@ class MemoryShare {
 
   // Sets the bytes that only this connection holds: `input` for requests and watchers, `rest` for output and buffers.
   void set(size_t input, size_t rest) {
+    if (input < input_) finished_ += input_ - input;
     input_ = input;
     held_ = static_cast<int64_t>(input + rest);
     if (held_ - reported_ >= kStep || reported_ - held_ >= kStep || (held_ == 0 && reported_ != 0)) report(held_);
@@ -123,8 +130,8 @@ class MemoryShare {
   // The different bytes that its SharedCharges stand for.
   size_t shared_bytes() const { return static_cast<size_t>(shared_); }
 
-  // A connection that isn't large isn't affected by the others. Far above the budget, only tiny ones aren't large.
-  bool is_large() const { return held_ + shared_ > kSmallBytesMax || (held_ + shared_ > kStep && overdrawn()); }
+  // A connection that isn't large isn't affected by the others. Above the budget, only tiny ones aren't large.
+  bool is_large() const { return holds_much() || (held_ + shared_ > kStep && above_budget()); }
   // True if all connections together hold less than a quarter of the total. They may then keep what they could do without.
   bool plentiful() const {
     return budget_ == nullptr || budget_->held() < static_cast<int64_t>(limits().total.value / 4);
@@ -135,16 +142,24 @@ class MemoryShare {
   // True if memory must be taken back, and this connection is among those that hold most.
   bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
 
-  // True if memory is exhausted so far that even connections that wait for the server must give it back.
-  bool overdrawn() const;
-
   // While memory is exhausted, a connection's input may hardly grow. It is still read, because the client's window
   // updates let answers leave.
   bool may_read() const { return input_ < input_allowed_ || !exhausted(); }
-  // Lets the input grow by a few large requests, until it is back at its present size. Only a few connections can have
+  // Lets the input grow by a few large requests, until as many are finished. Only a few connections can have
   // a pass. Without passes, unfinished requests could fill the budget, and none of them would ever finish. One of them
   // can have a second, larger pass, which suffices for all the requests that it interleaves.
   bool try_take_pass();
+
+  // A large connection must be checked at the end of each interval of this length.
+  static constexpr std::chrono::seconds kCheckInterval{1};
+  struct Output {
+    size_t unsent = 0;  // without shared_bytes()
+    bool socket_is_full = false;
+  };
+  void begin_interval(const Output& output);
+  // Returns true if the connection must be closed, because memory is exhausted and it hardly moves any. `sent` is the
+  // payload that has left in the interval.
+  bool end_interval(const Output& output, size_t sent);
 
   // True if the connection must be closed, because it keeps too many `bytes` of requests and watchers. A proxy's
   // connection carries those of many clients, so the limit for a connection applies only while memory is scarce.
@@ -164,7 +179,14 @@ class MemoryShare {
   static constexpr size_t kGrowthBytes = 64 * 1024;
   static constexpr int64_t kSmallBytesMax = 256 * 1024;
 
+  bool holds_much() const { return held_ + shared_ > kSmallBytesMax; }
+  bool above_budget() const {
+    return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total.value);
+  }
+  // True if memory is exhausted so far that even connections that wait for the server must give it back.
+  bool overdrawn() const;
   bool holds_more_than_its_share() const;
+  size_t pass_bytes() const;
   void report(int64_t bytes);
   void update_allowance();
   void return_pass();
@@ -175,8 +197,21 @@ class MemoryShare {
   MemoryBudget::Hosts::iterator host_;  // only with a budget
   size_t input_ = 0;
   size_t input_allowed_ = kGrowthBytes;
-  std::optional<size_t> pass_;  // the input when it was taken
-  bool has_large_pass_ = false;
+  uint64_t finished_ = 0;  // sum of the input's decreases
+  struct Pass {
+    size_t input;  // these two as they were when it was taken
+    uint64_t finished;
+    bool is_large = false;
+  };
+  std::optional<Pass> pass_;
+  bool had_turn_ = false;  // its next try to take a pass fails, so that the others get one
+  // The values at the beginning of the interval.
+  struct {
+    size_t output = 0;
+    uint64_t finished = 0;
+    uint64_t passes_used = 0;
+  } interval_;
+  int idle_intervals_ = 0;  // in a row, without memory and without progress
   int64_t held_ = 0;
   int64_t reported_ = 0;
   int64_t shared_ = 0;

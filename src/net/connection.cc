@@ -10,6 +10,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/buffer.h"
 #include "base/check.h"
 #include "fmt/format.h"
 
@@ -26,12 +27,6 @@ constexpr size_t kCostlyPieceBytes = 1024;
 // While this much output is waiting in the TLS filter, no further input is read. Only records that need no request,
 // such as answers to key updates, collect there.
 constexpr size_t kTlsOutputMax = 64 * 1024;
-// While memory is exhausted, a connection that holds much of it must read this much of its output in each such
-// interval.
-constexpr size_t kProgressBytesMin = 64 * 1024;
-constexpr env::Duration kMemoryCheckInterval = std::chrono::seconds(1);
-// One that has nothing to read may be waiting for the server. It gets this many intervals.
-constexpr int kWaitingChecksMax = 10;
 // How often a connection that isn't read for lack of memory tries again.
 constexpr env::Duration kMemoryRetryInterval = std::chrono::milliseconds(100);
 // A flush takes about this much output from a protocol. The rest follows in the next turn.
@@ -362,11 +357,8 @@ void Connection::report_memory() {
 
 void Connection::account_memory() {
   report_memory();
-  if (!memory_.is_large()) {
-    idle_checks_ = 0;
-    return;
-  }
-  if (!memory_.may_read() && !memory_.try_take_pass() && retry_timer_ == 0) {
+  if (!memory_.is_large()) return;
+  if (!memory_.may_read() && retry_timer_ == 0 && !memory_.try_take_pass()) {
     memory_.limits().total.count_action();
     retry_timer_ = thread_.post_after(kMemoryRetryInterval, [weak = weak_from_this()] {
       if (auto self = weak.lock()) {
@@ -382,23 +374,16 @@ void Connection::account_memory() {
   } else if (memory_timer_ == 0) {
     written_ = 0;
     protocol_->take_payload_bytes();
-    memory_timer_ = thread_.post_after(kMemoryCheckInterval, [weak = weak_from_this()] {
+    memory_.begin_interval(output());
+    memory_timer_ = thread_.post_after(limits::MemoryShare::kCheckInterval, [weak = weak_from_this()] {
       if (auto self = weak.lock()) self->check_memory();
     });
   }
 }
 
-// While memory is exhausted, closes a connection that holds much and whose peer hardly reads.
 void Connection::check_memory() {
   memory_timer_ = 0;
-  const size_t output = output_memory_ + memory_.shared_bytes() + unsent_.size();
-  // Far above the budget, it must be about to give its memory back.
-  const size_t wanted = std::max(kProgressBytesMin, memory_.overdrawn() ? (input_memory_ + output) / 8 : 0);
-  const bool progress = std::min(protocol_->take_payload_bytes(), written_) >= wanted;
-  idle_checks_ = progress || !memory_.exhausted() ? 0 : idle_checks_ + 1;
-  // If the connection isn't read, its window updates don't arrive.
-  const bool may_wait = (output == 0 || (!memory_.may_read() && unsent_.empty())) && !memory_.overdrawn();
-  if (idle_checks_ >= (may_wait ? kWaitingChecksMax : 1)) {
+  if (memory_.end_interval(output(), std::min(protocol_->take_payload_bytes(), written_))) {
     memory_.count_closed(memory_.limits().total);
     count_refused();
     close_now();
@@ -456,10 +441,8 @@ void Connection::on_writable() {
   std::string bytes = std::exchange(unsent_, {});
   if (!send_now(bytes) || !unsent_.empty()) return;
   thread_.cancel(std::exchange(write_timer_, 0));
-  if (bytes.capacity() <= kUnsentKept) {
-    bytes.clear();
-    unsent_ = std::move(bytes);
-  }
+  clear_buffer(bytes, kUnsentKept);
+  unsent_ = std::move(bytes);
   flush_soon();
 }
 

@@ -136,6 +136,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   void process(std::string_view bytes, size_t piece_bytes);
   void account_memory();
   void check_memory();
+  limits::MemoryShare::Output output() const { return {output_memory_ + unsent_.size(), !unsent_.empty()}; }
   void on_writable();
   void receive(std::string_view bytes);
   void identify_peer();
@@ -173,11 +174,10 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   env::Duration write_timeout_{};
   env::TimerId timer_ = 0;  // handshake, later linger
   env::TimerId write_timer_ = 0;
-  env::TimerId memory_timer_ = 0;  // armed while the connection holds much
-  env::TimerId retry_timer_ = 0;   // armed while it isn't read for lack of memory
-  int idle_checks_ = 0;            // calls of check_memory() in a row that found no memory and no progress
-  std::string unsent_;             // output that the socket didn't accept; at most one turn's output
-  std::string unprocessed_;        // input for the next turn; at most one read
+  env::TimerId memory_timer_ = 0;                // armed while the connection holds much
+  env::TimerId retry_timer_ = 0;                 // armed while it isn't read for lack of memory
+  std::string unsent_;                           // output that the socket didn't accept; at most one turn's output
+  std::string unprocessed_;                      // input for the next turn; at most one read
   size_t input_memory_ = 0, output_memory_ = 0;  // of the protocol
   limits::MemoryShare memory_;
   size_t written_ = 0;  // since the last check_memory()

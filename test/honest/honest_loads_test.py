@@ -1,11 +1,13 @@
 """Runs the heaviest honest load for each limit: at a member, through the proxy, and with 100 ms between the members. No
 client may see an error. The same tests run on etcd, to show that they ask for nothing more than it gives."""
+import concurrent.futures
 import http.client
 import json
 import os
 import resource
 import socket
 import sys
+import time
 import unittest
 
 sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e")]
@@ -261,6 +263,23 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
         server = self.start_server(self.FLAG)
         clients = [self.connect(server) for _ in range(40)]
         self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 1_000_000)) for client in clients * 10])
+
+    def test_large_puts_that_go_on(self):
+        server = self.start_server(self.FLAG, "--quota-backend-bytes=8000000000")
+        refused = rpc.pb.TxnRequest(compare=[{"key": b"k", "target": "VERSION", "version": 1}],
+                                    success=[{"request_put": {"key": b"k", "value": b"v" * 1_000_000}}])
+        end = time.monotonic() + 15  # longer than a connection may wait without progress
+
+        def write(client):
+            while time.monotonic() < end:
+                self.wait_for([start(client, "KV/Txn", refused) for _ in range(6)])
+        with concurrent.futures.ThreadPoolExecutor(60) as threads:
+            list(threads.map(write, [self.connect(server) for _ in range(30)] * 2))
+
+    def test_a_large_put_of_each_of_a_thousand_clients(self):
+        server = self.start_server(self.FLAG)
+        clients = [self.connect(server) for _ in range(1000)]
+        self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 400_000)) for client in clients])
 
     def test_large_lists_through_the_proxy(self):
         proxy = ThroughTheProxy.open_port(self, self.FLAG)

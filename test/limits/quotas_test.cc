@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "limits/client_quota.h"
 #include "limits/in_flight_limit.h"
 #include "limits/limit_table.h"
@@ -143,6 +144,57 @@ TEST(MemoryBudget, AFewConnectionsMayFinishTheirRequestsWhenItIsExhausted) {
   EXPECT_FALSE(shares[91].try_take_pass());
   holder.set(0, 0);
   EXPECT_TRUE(shares[99].try_take_pass());
+}
+
+// A hundred connections of one host that have each sent more than the budget allows.
+struct ExhaustedBudget : testing::Test {
+  ExhaustedBudget() {
+    for (int i = 0; i < 100; ++i) shares.emplace_back(&budget, HostId()).set(kMebibyte, 0);
+  }
+  // Returns the number of intervals after which `share` is closed, or 0.
+  static int closed_after(MemoryShare& share, size_t unsent, absl::FunctionRef<void()> in_each_interval) {
+    for (int i = 1; i <= 30; ++i) {
+      share.begin_interval({unsent});
+      in_each_interval();
+      if (share.end_interval({unsent}, 0)) return i;
+    }
+    return 0;
+  }
+  static void finish_a_request(MemoryShare& share) {
+    share.set(2 * kMebibyte, 0);
+    share.set(kMebibyte, 0);
+  }
+  env::NullMetrics metrics;
+  MemoryBudget budget{{.total = {64 * kMebibyte}}, metrics, "client"};
+  std::deque<MemoryShare> shares;
+};
+
+TEST_F(ExhaustedBudget, ClosesThoseThatMoveNothing) {
+  EXPECT_EQ(closed_after(shares[0], kMebibyte, [] {}), 1) << "it doesn't read";
+  EXPECT_EQ(closed_after(shares[1], 0, [] {}), 10) << "it may wait for the server";
+  EXPECT_EQ(closed_after(shares[99], 0, [] {}), 10) << "no turn comes";
+  EXPECT_EQ(closed_after(shares[98], 0, [&] { finish_a_request(shares[98]); }), 0);
+}
+
+TEST_F(ExhaustedBudget, AWriterPassesItsTurnOnAndThoseThatWaitStay) {
+  MemoryShare& writer = shares[90];
+  const auto take_a_turn = [&] {
+    ASSERT_TRUE(writer.try_take_pass());
+    for (int i = 0; i < 4; ++i) finish_a_request(writer);
+    ASSERT_FALSE(writer.try_take_pass());
+  };
+  EXPECT_EQ(closed_after(shares[99], 0, take_a_turn), 0);
+}
+
+TEST_F(ExhaustedBudget, SmallConnectionsWaitLongBeforeTheyAreClosed) {
+  MemoryShare small(&budget, HostId());
+  for (size_t bytes = 8192; small.may_read(); bytes += 8192) {
+    ASSERT_LT(bytes, 64 * 1024);
+    small.set(bytes, 0);
+  }
+  EXPECT_EQ(closed_after(small, 0, [] {}), 0);
+  shares[0].set(100 * kMebibyte, 0);
+  EXPECT_EQ(closed_after(small, 0, [] {}), 1);
 }
 
 TEST(MemoryBudget, CountsSharedBytesOnce) {
