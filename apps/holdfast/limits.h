@@ -44,4 +44,9 @@ void watch_descriptors(env::Executor& executor, Logger& log);
 // Must be called on `executor`, and continues there every half a second. The budgets must outlive it.
 void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers);
 
+// Logs a warning every few seconds if connections were closed for lack of the memory that the literal `flag` sets.
+// Must be called on `executor`, and continues there. The budget must outlive it.
+void report_closed_connections(env::Executor& executor, limits::MemoryBudget& budget, std::string_view flag,
+                               Logger& log);
+
 }  // namespace holdfast::app

@@ -231,6 +231,7 @@ class RunningProxy final : http::HttpHandler {
     std::future<absl::Status> ready = ready_.get_future();
     await([&](Task done) {
       proxy_.emplace(proxy::GrpcProxy::Parts{io_.at(0), metrics_, log_, [this] { return metrics_.render(); }}, options);
+      report_closed_connections(io_.at(0), memory_, "--limit-client-memory", log_);
       proxy_->start([this](const absl::Status& status) { ready_.set_value(status); });
       done();
     });

@@ -207,6 +207,8 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   parts_->timers.post([&w = *parts_, this] {
     watch_descriptors(w.timers, log_);
     return_freed_memory(w.timers, w.client_memory, w.peer_memory);
+    report_closed_connections(w.timers, w.client_memory, "--limit-client-memory", log_);
+    report_closed_connections(w.timers, w.peer_memory, "--limit-peer-memory", log_);
   });
   RETURN_IF_ERROR(open_span_output());
   RETURN_IF_ERROR(find_names(interrupted));
