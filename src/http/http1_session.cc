@@ -11,6 +11,7 @@
 namespace holdfast::http {
 namespace {
 
+// A larger output buffer is freed when it is empty.
 constexpr size_t kOutputKept = 16 * 1024;
 // Go's maxPostHandlerReadBytes. If more than this of a request's body is still missing when the answer is ready, the
 // connection is closed instead of reading the rest.

@@ -43,6 +43,17 @@ def headers(target):
         target.connect(POST).flood(HEADERS)
 
 
+@hostile(sees("bytes received", 150 << 20))
+def idle_after_large_answers(target):
+    "Connections that stay open after they have read an answer of 670 KB."
+    target.put(b"http-medium", b"v" * 500_000)
+    body = json.dumps({"key": base64.b64encode(b"http-medium").decode()}).encode()
+    for _ in range(250):
+        s = target.connect(POST + b"Content-Length: %d\r\n\r\n" % len(body) + body)
+        while len(s.received) < 666_000 and not target.over():
+            s.skim()
+
+
 @hostile(closes_for_memory("client"), megabytes=1200)
 def unfinished_headers(target):
     "Up to 300 header sections of 1 MB that aren't finished."

@@ -86,6 +86,46 @@ def gzip_bombs(target):
             s.skim()
 
 
+@hostile(counts(WATCH_REQUESTS, 300))
+def idle_after_large_requests(target):
+    "Streams that stay open after a request of 1.5 MB, and the first byte of the next."
+    padded = message(gzip.compress(b"\x1a\x00\x7a\xc0\xc6\x5b" + b"x" * 1_500_000), compressed=True)
+    head = request(b"/etcdserverpb.Watch/Watch") + literal(b"grpc-encoding", b"gzip")
+    s = target.connect(OPEN_AND_READ)
+    for stream in range(1, 1000, 2):
+        s.send(frame(HEADERS, END_HEADERS, stream, head) + frame(DATA, 0, stream, padded + b"\0"))
+
+
+@hostile(sees("HTTP 200", 20), megabytes=80)
+def nearly_read_answers(target):
+    "Range calls whose answers, of 400 KB each, are read except for the last bytes."
+    target.put(b"grpc-medium", b"v" * 400_000)
+    s = target.connect(OPEN_AND_READ, frame(SETTINGS, 0, 0, b"\0\4" + struct.pack(">I", 399_000)))
+    for stream in range(1, 2000, 2):
+        s.send(frame(HEADERS, END_HEADERS, stream, RANGE) + frame(DATA, END_STREAM, stream, message(b"\x0a\x0bgrpc-medium")))
+        s.skim()
+    while not target.over():
+        s.skim()
+        time.sleep(0.005)
+
+
+@hostile(sees("bytes sent", 300 << 20), megabytes=150)
+def cancelled_held_reads(target):
+    "Range calls of 1 MB that are held back behind unread answers, and then cancelled."
+    large = message(b"\x0a\x0agrpc-large")
+    padded = message(large[5:] + b"\x7a\xc0\x84\x3d" + b"x" * 1_000_000)
+    s = target.connect(OPEN)
+    for stream in range(1, 80, 2):
+        s.send(frame(HEADERS, END_HEADERS, stream, RANGE) + frame(DATA, END_STREAM, stream, large))
+    for stream in range(81, 1 << 20, 2):
+        parts = [frame(DATA, 0, stream, padded[at:at + 16000]) for at in range(0, len(padded), 16000)]
+        if target.over() or not s.send(frame(HEADERS, END_HEADERS, stream, RANGE) + b"".join(parts)):
+            return
+        time.sleep(0.005)
+        s.send(frame(RST_STREAM, 0, stream, b"\0\0\0\x08"))
+        s.skim()
+
+
 @hostile(counts("etcd_debugging_mvcc_watcher_total", 20_000), counts(WATCH_REQUESTS, 25_000))
 def progress_requests(target):
     "Requests for the progress of a stream with 20,000 watchers."

@@ -11,6 +11,7 @@ the conditions (defences.py) that show that the attack has reached its defence. 
             target.connect(b"nonsense\\r\\n")
 
 Hostile clients use other loopback addresses than the honest ones, which are a process of their own (honest.py)."""
+import base64
 import collections
 import itertools
 import json
@@ -161,6 +162,10 @@ class Target:
         self.connections.append(connection)
         connection.send(data)
         return connection
+
+    def put(self, key, value):
+        body = json.dumps({"key": base64.b64encode(key).decode(), "value": base64.b64encode(value).decode()})
+        urllib.request.urlopen(f"{self.server.url}/v3/kv/put", body.encode(), PATIENCE).close()
 
     def metrics(self):
         with urllib.request.urlopen(self.server.url + "/metrics", timeout=PATIENCE) as answer:
