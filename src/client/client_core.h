@@ -1,4 +1,4 @@
-// Holds the parts of a Client that work on the transport's executor, and lets other threads wait for them. ClientTasks
+// Client::Core holds the parts of a Client that work on the transport's executor, and lets other threads wait for them. ClientTasks
 // posts tasks to that executor until the client is destroyed. For the library's own classes; it isn't installed.
 #pragma once
 

@@ -1,4 +1,4 @@
-// Holds the methods and limits of a gRPC server. It doesn't listen itself: choose_protocol() passes the HTTP/2
+// GrpcServer holds the methods and limits of a gRPC server. It doesn't listen itself: choose_protocol() passes the HTTP/2
 // connections of a port to it. Status codes, error texts, keepalive enforcement and GOAWAY follow grpc-go v1.82,
 // because etcd's clients expect them. A GrpcObserver is notified of calls, for metrics and logs.
 //

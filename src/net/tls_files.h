@@ -1,7 +1,7 @@
-// Loads certificates, keys and CAs from files, and reloads them when the files change (inode, size or times). etcd
+// TlsFileCache loads certificates, keys and CAs from files, and reloads them when the files change (inode, size or times). etcd
 // parses certificate and key for each handshake, and the CAs only at the start.
 //
-// TlsFileCache caches the OpenSSL context made from the files. Free functions translate OpenSSL's errors, and
+// It caches the OpenSSL context made from the files. Free functions translate OpenSSL's errors, and
 // make_self_signed() creates a self-signed certificate.
 #pragma once
 
