@@ -149,18 +149,19 @@ bool ParsedRequest::parse_header(std::string_view bytes) {
 }
 
 SharedBytes internal_raft_request(uint64_t id, const auth::Caller& caller, Command command, std::string_view request) {
-  std::string front, back;
-  wire::Writer front_writer(front);
-  front_writer.tag(static_cast<uint32_t>(command), wire::Type::bytes);
-  front_writer.varint(request.size());
+  const auto tag = [](uint32_t field) { return field << 3 | static_cast<uint32_t>(wire::Type::bytes); };
+  char front_bytes[2 * wire::kVarintBytesMax];
+  const std::string_view front(
+      front_bytes,
+      wire::write_varint(wire::write_varint(front_bytes, tag(static_cast<uint32_t>(command))), request.size()));
   const size_t name_size = caller.username.size();
   const size_t header_size = (id == 0 ? 0 : 1 + wire::varint_size(id)) +
                              (name_size == 0 ? 0 : 1 + wire::varint_size(name_size) + name_size) +
                              (caller.revision == 0 ? 0 : 1 + wire::varint_size(caller.revision));
+  std::string back;
   back.reserve(2 + wire::varint_size(header_size) + header_size);
   wire::Writer back_writer(back);
-  back_writer.tag(kHeaderField, wire::Type::bytes);
-  back_writer.varint(header_size);
+  back_writer.begin_bytes(kHeaderField, header_size);
   back_writer.put_nonzero_uint64(1, id);
   back_writer.put_nonempty_bytes(2, caller.username);
   back_writer.put_nonzero_uint64(3, caller.revision);

@@ -23,8 +23,7 @@ void append_pair(std::string& out, uint32_t field, const mvcc::KeyValueView& pai
   wire::Writer writer(out);
   if (!pair.encoded.empty()) return writer.put_bytes(field, pair.encoded);
   const size_t size = mvcc::encoded_size(pair);
-  writer.tag(field, wire::Type::bytes);
-  writer.varint(size);
+  writer.begin_bytes(field, size);
   const size_t at = out.size();
   out.resize(at + size);
   mvcc::encode(pair, out.data() + at);
@@ -356,10 +355,8 @@ class PairInserter {
       if (inner == nullptr) continue;
       std::string before(unchanged, begin);
       wire::Writer writer(before);
-      writer.tag(field.number, wire::Type::bytes);
-      writer.varint(1 + wire::varint_size(inner->size()) + inner->size());
-      writer.tag(response.number, wire::Type::bytes);
-      writer.varint(inner->size());
+      writer.begin_bytes(field.number, 1 + wire::varint_size(inner->size()) + inner->size());
+      writer.begin_bytes(response.number, inner->size());
       joined->append(std::move(before));
       joined->append(std::move(inner));
       unchanged = reader.rest().data();

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -61,7 +62,7 @@ class StateObserver {
  public:
   virtual ~StateObserver() = default;
   // A write transaction ended. `changes` are the events for watchers, valid only during the call.
-  virtual void on_changes(Revision revision, const std::vector<mvcc::Change>& changes) {}
+  virtual void on_changes(Revision revision, std::span<const mvcc::Change> changes) {}
   // install() replaced the store. The new store is shared with its readers.
   virtual void on_store_installed(const std::shared_ptr<mvcc::Store>& store) {}
   virtual void on_cluster_changed(const std::shared_ptr<const membership::RaftCluster>& cluster) {}

@@ -40,8 +40,10 @@ class Writer {
   // For int32, int64 and enum fields. A negative number takes ten bytes, as protobuf requires.
   void put_int64(uint32_t field, int64_t v) { put_uint64(field, static_cast<uint64_t>(v)); }
   void put_bool(uint32_t field, bool v) { put_uint64(field, v ? 1 : 0); }
+  // The caller must then append `size` bytes.
+  void begin_bytes(uint32_t field, size_t size) { put_two(field, Type::bytes, size); }
   void put_bytes(uint32_t field, std::string_view v) {
-    put_two(field, Type::bytes, v.size());
+    begin_bytes(field, v.size());
     out_.append(v);
   }
   void put_fixed64(uint32_t field, uint64_t v);
@@ -88,13 +90,18 @@ class Reader {
 
   // Reads the next field. Returns false at the end of the input and on malformed input; ok() distinguishes the two.
   bool next(Field& field) {
-    // Fast path for a one-byte tag with a one-byte number, which most fields are.
+    // Fast path for a one-byte tag with a one-byte number or length, which most fields have.
     if (ok_ && rest_.size() >= 2) {
       const auto key = static_cast<uint8_t>(rest_[0]);
       const auto value = static_cast<uint8_t>(rest_[1]);
       if (key >= 0x08 && key < 0x80 && (key & 7) == 0 && value < 0x80) {
         field = {.number = static_cast<uint32_t>(key >> 3), .type = Type::varint, .varint = value, .bytes = {}};
         rest_.remove_prefix(2);
+        return true;
+      }
+      if (key >= 0x08 && key < 0x80 && (key & 7) == 2 && value < 0x80 && value <= rest_.size() - 2) {
+        field = {.number = static_cast<uint32_t>(key >> 3), .type = Type::bytes, .bytes = {rest_.data() + 2, value}};
+        rest_.remove_prefix(2 + value);
         return true;
       }
     }

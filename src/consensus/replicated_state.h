@@ -8,6 +8,7 @@
 
 #include <functional>
 #include <memory>
+#include <span>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -37,7 +38,7 @@ class StateObservers : public apply::StateObserver {
   // Observers are called in the order in which they were added. `observer` must outlive this object.
   void add(apply::StateObserver& observer) { observers_.push_back(&observer); }
 
-  void on_changes(Revision revision, const std::vector<mvcc::Change>& changes) override {
+  void on_changes(Revision revision, std::span<const mvcc::Change> changes) override {
     for (auto* observer : observers_) observer->on_changes(revision, changes);
   }
   // The store is shared with its readers.
@@ -117,7 +118,7 @@ class WatchPublisher : public apply::StateObserver, public ApplyListener {
   // Shared with the hubs.
   explicit WatchPublisher(std::shared_ptr<mvcc::WatchFeed> feed) : feed_(std::move(feed)) {}
 
-  void on_changes(Revision revision, const std::vector<mvcc::Change>& changes) override {
+  void on_changes(Revision revision, std::span<const mvcc::Change> changes) override {
     feed_->publish(revision, changes);
   }
   void on_store_installed(const std::shared_ptr<mvcc::Store>& store) override { feed_->restore(store); }

@@ -20,10 +20,12 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "absl/container/inlined_vector.h"
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -182,7 +184,7 @@ class WriteTxn final : public TxnRead {
   int64_t delete_range(std::string_view key, std::string_view end);
 
   // The changes so far, for watchers. Their bytes stay valid until the backend's next entry boundary, also after end().
-  const std::vector<Change>& changes() const { return changes_; }
+  std::span<const Change> changes() const { return changes_; }
   Revision result_revision() const override { return changes_.empty() ? begin_revision_ : begin_revision_ + 1; }
   // Makes the changes visible to readers. After it, only changes() and the revisions may be called.
   void end();
@@ -194,7 +196,7 @@ class WriteTxn final : public TxnRead {
 
   StoreCore& core_;
   Revision begin_revision_;
-  std::vector<Change> changes_;
+  absl::InlinedVector<Change, 1> changes_;
   // Number of operations, for the metrics (MET-24).
   uint32_t ranges_ = 0, puts_ = 0, deletes_ = 0;
   int64_t put_bytes_ = 0;

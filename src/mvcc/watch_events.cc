@@ -110,8 +110,7 @@ void WatchEvents::append_to(std::string& out, size_t i, std::string_view previou
     return;
   }
   wire::Writer writer(out);
-  writer.tag(watch_field::kEvents, wire::Type::bytes);
-  writer.varint(events_[i].body_size + bytes_field_size(previous.size()));
+  writer.begin_bytes(watch_field::kEvents, events_[i].body_size + bytes_field_size(previous.size()));
   out.append(body(events_[i]));
   writer.put_bytes(kPrevKvField, previous);
 }

@@ -1,5 +1,6 @@
 #include "mvcc/watch_feed.h"
 
+#include <span>
 #include <utility>
 
 #include "base/mark.h"
@@ -68,7 +69,7 @@ WatchFeed::WatchFeed(std::shared_ptr<Store> store, env::Metrics& metrics)
       store_(std::move(store)),
       published_(store_->current_revision()) {}
 
-void WatchFeed::publish(Revision revision, const std::vector<Change>& changes) {
+void WatchFeed::publish(Revision revision, std::span<const Change> changes) {
   {
     MutexLock lock(mutex_);
     if (inboxes_.empty()) {

@@ -10,6 +10,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <span>
 #include <vector>
 
 #include "base/mutex.h"
@@ -59,7 +60,7 @@ class WatchFeed {
   // --- apply owner only ---
 
   // Call this after each write transaction with changes. Copies the changes' bytes.
-  void publish(Revision revision, const std::vector<Change>& changes);
+  void publish(Revision revision, std::span<const Change> changes);
   // Sends the published changes to the hubs. Call it at the end of each batch of entries.
   void flush();
   // Call this when a snapshot was installed. The hubs must then read everything they missed from `store` (WAT-19).

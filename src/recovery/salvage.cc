@@ -1,6 +1,7 @@
 #include "recovery/salvage.h"
 
 #include <deque>
+#include <span>
 
 #include "apply/state_machine.h"
 #include "base/errors.h"
@@ -74,7 +75,7 @@ absl::Status copy_database(env::FileSystem& files, const startup::OpenEngine& op
 }
 
 struct ChangeRecorder : apply::StateObserver {
-  void on_changes(Revision revision, const std::vector<mvcc::Change>& changes) override {
+  void on_changes(Revision revision, std::span<const mvcc::Change> changes) override {
     for (const mvcc::Change& change : changes)
       recorded.push_back({revision, std::string(change.pair.key), change.deleted});
   }

@@ -62,8 +62,7 @@ constexpr int64_t kFirstChunkLimit = 10;  // RS-03
 std::string wrap(std::string body) {
   std::string prefix;
   wire::Writer writer(prefix);
-  writer.tag(1, wire::Type::bytes);
-  writer.varint(body.size());
+  writer.begin_bytes(1, body.size());
   body.insert(0, prefix);
   if (body.size() < body.capacity() / 4) body.shrink_to_fit();  // the limit for unread answers counts only the size
   return body;

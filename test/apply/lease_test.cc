@@ -1,4 +1,6 @@
 // Tests the lease commands: stored records, attached keys, and the state after a restart.
+#include <span>
+
 #include "lease/lessor.h"
 #include "test/apply/apply_world.h"
 
@@ -7,7 +9,7 @@ namespace {
 
 class Leases : public ApplyTest, protected StateObserver {
  protected:
-  void on_changes(Revision, const std::vector<mvcc::Change>& changes) override {
+  void on_changes(Revision, std::span<const mvcc::Change> changes) override {
     for (const mvcc::Change& change : changes)
       changes_ += std::string(change.pair.key) + (change.deleted ? "-" : "+") + std::to_string(change.revision.main) +
                   "." + std::to_string(change.revision.sub) + " ";
