@@ -82,7 +82,7 @@ void serve_call(Machine& machine, const api::CallContext& context, std::string_v
   };
   const api::Services to = machine.member().services();
   const std::string_view method = method_name(path);
-  if (method == "Put") return to.kv.put(context, *api::parse_put(bytes), std::move(done));
+  if (method == "Put") return to.kv.put(context, *api::parse_put(bytes), reading_slowly(machine, std::move(done)));
   if (method == "Range") return serve_range(machine, context, *api::parse_range(bytes), std::move(done));
   if (method == "Txn")
     return to.kv.txn(context, decode_owned<pb::TxnRequest>(bytes), bytes, limits::kOwnRequest,

@@ -63,7 +63,7 @@ class Kv {
   using StreamOpened = UniqueFunction<void(absl::StatusOr<std::unique_ptr<ResponseStream>>)>;
   virtual void range_stream(const CallContext& context, const RangeView& request, const limits::Requester& client,
                             StreamOpened opened) = 0;
-  virtual void put(const CallContext& context, const PutView& request, Done done) = 0;
+  virtual void put(const CallContext& context, const PutView& request, AnswerDone&& done) = 0;
   virtual void delete_range(const CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
                             std::string_view bytes, AnswerDone&& done) = 0;
   virtual void txn(const CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
@@ -84,7 +84,7 @@ class Lease {
   // finish at once; the caller must then call keep_alive().
   virtual std::optional<absl::StatusOr<std::string>> keep_alive_at_once(const CallContext& context, LeaseId id) = 0;
   virtual void time_to_live(const CallContext& context, const etcdserverpb::LeaseTimeToLiveRequest& request,
-                            Done done) = 0;
+                            const limits::Requester& client, Done done) = 0;
   virtual void list(const CallContext& context, const limits::Requester& client, Done done) = 0;
 };
 

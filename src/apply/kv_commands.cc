@@ -1,5 +1,7 @@
 // Applies the Range, Put, DeleteRange and Txn commands: checks permissions, then the quota, then changes the store
 // (PUT-13).
+#include <algorithm>
+
 #include "api/checks.h"
 #include "apply/commands.h"
 #include "apply/kv_operations.h"
@@ -13,6 +15,19 @@ namespace holdfast::apply {
 
 namespace pb = etcdserverpb;
 
+namespace {
+
+// A write can't wait until its client has read other answers. So while memory isn't plentiful, its answer copies little.
+AnswerRoom room_for(const State& state, Result& result) {
+  constexpr size_t kCopiedBytesMin = 4096;
+  const mvcc::StoreOptions& store = state.options.store;
+  if (store.answer_memory == nullptr || store.answer_memory->plentiful()) return {&result.left_out};
+  const size_t usual = store.thresholds.answer_copied_bytes;
+  return {.left_out = &result.left_out, .copied = usual - std::min(usual, kCopiedBytesMin)};
+}
+
+}  // namespace
+
 void apply_range(State& state, const Invocation& call, Result& result) {
   const pb::RangeRequest& range = call.request.message().range();
   result.status = state.environment.auth.may_range(call.request.caller(), range.key(), range.range_end());
@@ -20,7 +35,7 @@ void apply_range(State& state, const Invocation& call, Result& result) {
   const env::Instant began = state.environment.owner.now();
   auto response = std::make_unique<pb::RangeResponse>();
   mvcc::ReadTxn txn = state.store->read();
-  AnswerRoom room{&result.left_out};
+  AnswerRoom room = room_for(state, result);
   result.status = execute_range(txn, api::view_of(range), nullptr, *response, &room);
   state.metrics->observe_range(result.status.ok(), state.environment.owner.now() - began);
   if (result.status.ok()) result.response = std::move(response);
@@ -36,8 +51,13 @@ void apply_put(State& state, const Invocation& call, Result& result) {
   result.status = check_put_target(txn, lease_exists, put);
   if (!result.status.ok()) return;
   std::unique_ptr<pb::PutResponse> response;
-  if (call.has_waiter && put.prev_kv) response = std::make_unique<pb::PutResponse>();
-  result.revision = execute_put(txn, put, response.get());
+  if (call.has_waiter && put.prev_kv) {
+    response = std::make_unique<pb::PutResponse>();
+    AnswerRoom room = room_for(state, result);
+    execute_put(txn, put, *response, room);
+  } else {
+    result.revision = execute_put(txn, put);
+  }
   state.end(txn);
   if (!has_room) result.status = error(EtcdError::no_space);  // PUT-14
   result.response = std::move(response);
@@ -50,7 +70,7 @@ void apply_delete_range(State& state, const Invocation& call, Result& result) {
   std::unique_ptr<pb::DeleteRangeResponse> response;
   if (call.has_waiter) response = std::make_unique<pb::DeleteRangeResponse>();
   mvcc::WriteTxn txn = state.store->write();
-  AnswerRoom room{&result.left_out};
+  AnswerRoom room = room_for(state, result);
   execute_delete_range(txn, range, response.get(), room);
   state.end(txn);
   result.response = std::move(response);
@@ -69,7 +89,7 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
   const bool has_room = state.quota.has_room(state.backend->quota_size(), cost);
   if (is_txn_read_only(txn)) {
     mvcc::ReadTxn read = state.store->read();
-    auto response = read_txn(read, txn, nullptr, {&result.left_out});
+    auto response = read_txn(read, txn, nullptr, room_for(state, result));
     result.status = response.status();
     if (response.ok()) result.response = *std::move(response);
     return;
@@ -85,7 +105,7 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
   std::unique_ptr<pb::TxnResponse> response;
   if (call.has_waiter) response = std::make_unique<pb::TxnResponse>();
   mvcc::WriteTxn write = state.store->write();
-  result.status = execute_txn(write, txn, path, response.get(), {&result.left_out});
+  result.status = execute_txn(write, txn, path, response.get(), room_for(state, result));
   state.end(write);
   if (!result.status.ok()) response.reset();
   if (!has_room) result.status = error(EtcdError::no_space);

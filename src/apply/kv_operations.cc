@@ -22,19 +22,15 @@ absl::Status check_put_target(mvcc::TxnRead& txn, const LeaseLookup& leases, con
   return found ? absl::OkStatus() : error(EtcdError::key_not_found);
 }
 
-Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb::PutResponse* response) {
+Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put) {
   std::optional<mvcc::KeyValue> previous;
-  if (put.ignore_value || put.ignore_lease || (put.prev_kv && response != nullptr)) previous = txn.get(put.key);
+  if (put.ignore_value || put.ignore_lease) previous = txn.get(put.key);
   std::string_view value = put.value;
   LeaseId lease = put.lease;
   if (put.ignore_value) value = previous ? std::string_view(previous->value) : std::string_view();
   if (put.ignore_lease) lease = previous ? previous->lease : LeaseId(0);
 
-  const Revision revision = txn.put(put.key, value, lease);
-  if (response == nullptr) return revision;
-  response->mutable_header()->set_revision(revision.value);
-  if (put.prev_kv && previous) move_pair(std::move(*previous), *response->mutable_prev_kv());
-  return revision;
+  return txn.put(put.key, value, lease);
 }
 
 namespace {
@@ -56,15 +52,14 @@ bool add_previous_pairs(mvcc::WriteTxn& txn, const api::RangeView& range, const 
   return false;
 }
 
-// The previous values of a txn's puts may be large together.
-void execute_put_in_txn(mvcc::WriteTxn& txn, api::PutView put, etcdserverpb::PutResponse* response, AnswerRoom& room) {
-  if (std::exchange(put.prev_kv, false) && response != nullptr)
-    add_previous_pairs(txn, {.key = put.key}, *response, etcdserverpb::PutResponse::kPrevKvFieldNumber, room,
-                       [&](const mvcc::KeyValueView& pair) { copy_pair(pair, *response->mutable_prev_kv()); });
-  execute_put(txn, put, response);
-}
-
 }  // namespace
+
+void execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb::PutResponse& response, AnswerRoom& room) {
+  if (put.prev_kv)
+    add_previous_pairs(txn, {.key = put.key}, response, etcdserverpb::PutResponse::kPrevKvFieldNumber, room,
+                       [&](const mvcc::KeyValueView& pair) { copy_pair(pair, *response.mutable_prev_kv()); });
+  response.mutable_header()->set_revision(execute_put(txn, put).value);
+}
 
 void execute_delete_range(mvcc::WriteTxn& txn, const etcdserverpb::DeleteRangeRequest& request,
                           etcdserverpb::DeleteRangeResponse* response, AnswerRoom& room) {
@@ -280,8 +275,11 @@ void write_branch(mvcc::WriteTxn& txn, const pb::TxnRequest& request, PathWalk& 
         break;
       }
       case pb::RequestOp::kRequestPut:
-        execute_put_in_txn(txn, api::view_of(operation.request_put()),
-                           answer != nullptr ? answer->mutable_response_put() : nullptr, room);
+        if (answer != nullptr) {
+          execute_put(txn, api::view_of(operation.request_put()), *answer->mutable_response_put(), room);
+        } else {
+          execute_put(txn, api::view_of(operation.request_put()));
+        }
         break;
       case pb::RequestOp::kRequestDeleteRange:
         execute_delete_range(txn, operation.request_delete_range(),

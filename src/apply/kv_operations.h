@@ -32,8 +32,10 @@ using LeaseLookup = absl::FunctionRef<bool(LeaseId)>;  // returns true if the le
 absl::Status check_put_target(mvcc::TxnRead& txn, const LeaseLookup& leases, const api::PutView& put);
 
 // Stores the pair. check_put_target() must have succeeded. If a delete in the same txn has removed the key since then
-// (TRP-11), an ignored value or lease becomes empty. `response` may be null. Returns the revision of the put.
-Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb::PutResponse* response);
+// (TRP-11), an ignored value or lease becomes empty. Returns the revision of the put.
+Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put);
+// The same, and fills the response.
+void execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb::PutResponse& response, AnswerRoom& room);
 
 // `response` may be null if nobody needs it.
 void execute_delete_range(mvcc::WriteTxn& txn, const etcdserverpb::DeleteRangeRequest& request,

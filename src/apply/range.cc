@@ -116,15 +116,6 @@ void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to) {
   to.set_lease(from.lease.value);
 }
 
-void move_pair(mvcc::KeyValue&& from, mvccpb::KeyValue& to) {
-  to.set_key(std::move(from.key));
-  to.set_value(std::move(from.value));
-  to.set_create_revision(from.create_revision.value);
-  to.set_mod_revision(from.mod_revision.value);
-  to.set_version(from.version);
-  to.set_lease(from.lease.value);
-}
-
 absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
                            pb::RangeResponse& response, AnswerRoom* room_left) {
   mvcc::RangeOptions options{

@@ -46,6 +46,5 @@ bool passes_filters(const api::RangeView& request, const mvcc::KeyValueView& pai
 bool is_sorted_afterwards(const api::RangeView& request);
 
 void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to);
-void move_pair(mvcc::KeyValue&& from, mvccpb::KeyValue& to);
 
 }  // namespace holdfast::apply

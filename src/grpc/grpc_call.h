@@ -77,6 +77,7 @@ class CallCarrier {
   virtual void resume() = 0;
   // See UnaryCall::repeat_if_held_back(). Only carriers that hold calls back need it.
   virtual void repeat_later() {}
+  virtual void produce_in_turn(Task produce) { produce(); }
   virtual OutboxRoom outbox_room() const { return OutboxRoom::usual; }
 
  protected:
@@ -259,6 +260,11 @@ class StreamCall final : public Call {
   // one until it has drained.
   bool is_full(size_t bytes_max = kOutboxFullBytes) const {
     return outbox_bytes_ > bytes_max || outbox_room() == OutboxRoom::none;
+  }
+  // Runs `produce`, which must soon lead to write() or finish(), when the connection has room for another large
+  // message. That may be inside this call, or never if the call ends first.
+  void produce_in_turn(Task produce) {
+    if (stream_ != nullptr) stream_->produce_in_turn(std::move(produce));
   }
   // Sends the response headers now, before any message (grpc-go's SendHeader).
   void send_headers();

@@ -23,9 +23,10 @@ class GrpcOutbox {
   size_t messages() const { return messages_.size() - first_; }
   size_t charged_bytes() const { return charged_; }  // in tails with a SharedCharge
   // The memory to count for them, which is less for messages in pieces, and nothing for tails with a SharedCharge.
-  size_t memory_bytes() const {
+  // `piece_bytes` is counted for the current piece.
+  size_t memory_bytes(size_t piece_bytes = kPieceBytesCounted) const {
     size_t own = charged_ == 0 ? bytes_ : bytes_ - charged_ + messages() * sizeof(Outgoing);
-    if (unread_ != 0) own = std::min(own, own - unread_ + pieces_memory_ + kPieceBytesCounted);
+    if (unread_ != 0) own = std::min(own, own - unread_ + pieces_memory_ + piece_bytes);
     return first_offset_ == 0 ? own : own + sent_bytes_kept();
   }
   // The memory of the queue itself, which stays when it is empty.

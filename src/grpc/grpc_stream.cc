@@ -220,6 +220,7 @@ void GrpcStream::on_closed() {
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
   input_done_ = true;
   outbox_.close();
+  if (std::exchange(pieces_turn_, PiecesTurn::none) == PiecesTurn::taken) session_.delayed().pieces_sent();
   clear_buffer(waiting_);
   clear_buffer(single_request_);
   request_bytes_ = 0;
@@ -239,6 +240,7 @@ void GrpcStream::end_call(absl::StatusCode code) {
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
   input_done_ = true;
   end_attempt();
+  if (method_->info.kind != MethodKind::unary) end_production();
   session_.retire(life_.end(code));
 }
 

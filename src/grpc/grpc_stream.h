@@ -53,6 +53,7 @@ class GrpcStream final : public CallCarrier {
   void pause() override;
   void resume() override;
   void repeat_later() override;
+  void produce_in_turn(Task produce) override;
   OutboxRoom outbox_room() const override;
 
   // Called by Http2DelayedCalls.
@@ -61,6 +62,8 @@ class GrpcStream final : public CallCarrier {
   void start_delayed();
   void repeat(const UnaryCallRef& call, Attempt attempt);
   void hold_back();
+  void start_producing();
+  void start_pieces();
 
   // Ends the call with an error, and frees the memory of an incomplete message.
   void drop_input(const absl::Status& reason);
@@ -87,6 +90,7 @@ class GrpcStream final : public CallCarrier {
   void submit_headers();
   void submit_trailers();
   void end_attempt();
+  void end_production();
   void push(OutMessage&& message);
   void drop_message(absl::Status reason);
   bool read_pieces();
@@ -120,6 +124,11 @@ class GrpcStream final : public CallCarrier {
   bool above_low_water_ = false;
   Attempt attempt_ = Attempt::first;
   bool message_dropped_ = false;  // the call will be cancelled
+  Task producer_;                 // waits for its turn
+  bool producing_ = false;        // it has run, and its message is missing
+  // A unary answer in pieces takes little memory until its first piece is read.
+  enum class PiecesTurn : uint8_t { none, needed, awaited, taken };
+  PiecesTurn pieces_turn_ = PiecesTurn::none;
   GrpcOutbox outbox_;
   bool trailers_behind_data_ = false;  // see append_ok_trailers()
   absl::Status status_;

@@ -39,6 +39,7 @@ void GrpcStream::finish_unary(OutMessage&& message) {
   if (session_.refuses_answer()) return finish_call(too_much_unread());
   life_.count_sent(size);
   end_call(absl::StatusCode::kOk);
+  if (message.pieces != nullptr) pieces_turn_ = PiecesTurn::needed;
   push(std::move(message));
   finishing_ = true;
   submit_headers();
@@ -85,7 +86,32 @@ void GrpcStream::drop_message(absl::Status reason) {
   });
 }
 
+void GrpcStream::produce_in_turn(Task produce) {
+  producer_ = std::move(produce);
+  session_.delayed().produce_in_turn(id_);
+}
+
+void GrpcStream::start_producing() {
+  if (!producer_) return;  // the call has ended
+  producing_ = true;
+  session_.delayed().production_started();
+  std::exchange(producer_, {})();
+}
+
+void GrpcStream::end_production() {
+  if (producer_)
+    session_.thread().post([unused = std::exchange(producer_, {})] {});  // its owner may be on the call stack
+  if (std::exchange(producing_, false)) session_.delayed().production_ended();
+}
+
+void GrpcStream::start_pieces() {
+  pieces_turn_ = PiecesTurn::taken;
+  session_.delayed().pieces_started();
+  resume_output();
+}
+
 void GrpcStream::write_message(OutMessage&& message) {
+  if (producing_) end_production();
   if (message_dropped_ || session_.refuses_answer()) return drop_message(too_much_unread());
   const size_t limit = session_.grpc_options().max_send_message_bytes;
   if (message.size() > limit) return drop_message(too_large_to_send(message.size(), limit));
@@ -189,6 +215,14 @@ bool GrpcStream::read_pieces() {
 
 ssize_t GrpcStream::produce(size_t max, uint32_t* flags) {
   if (outbox_.needs_piece()) {
+    if (pieces_turn_ == PiecesTurn::needed) {
+      pieces_turn_ = PiecesTurn::awaited;
+      session_.delayed().send_pieces_in_turn(id_);
+    }
+    if (pieces_turn_ == PiecesTurn::awaited) {
+      output_deferred_ = true;
+      return NGHTTP2_ERR_DEFERRED;
+    }
     const bool ready = read_pieces();
     account();
     if (!ready) return NGHTTP2_ERR_PAUSE;
@@ -233,7 +267,8 @@ void GrpcStream::write_frame(const uint8_t* frame_header, size_t size, std::stri
 }
 
 void GrpcStream::account() {
-  const size_t outgoing = outbox_.memory_bytes();
+  const size_t outgoing = outbox_.memory_bytes(
+      pieces_turn_ == PiecesTurn::needed || pieces_turn_ == PiecesTurn::awaited ? 0 : kPieceBytesCounted);
   session_.account(
       accounted_,
       {.incomplete = reader_.buffered_bytes(),

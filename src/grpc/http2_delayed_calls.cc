@@ -12,6 +12,8 @@ namespace {
 constexpr size_t kUnreadMax = 32 * 1024 * 1024;
 // Repeated reads may give large answers at the same time, so only a few may run.
 constexpr size_t kRepeatingMax = 8;
+// A stream's message is made on a reader thread, without a round trip.
+constexpr size_t kProducingMax = 4;
 
 }  // namespace
 
@@ -48,6 +50,41 @@ void Http2DelayedCalls::repeated_call_ended() {
   if (!reads_.empty() || !large_reads_.empty()) run_soon();
 }
 
+bool Http2DelayedCalls::may_produce() const {
+  return producing_ < kProducingMax && (session_.unread_bytes() <= kUnreadMin || !session_.memory().scarce());
+}
+
+bool Http2DelayedCalls::may_send_pieces() const {
+  const limits::MemoryShare& memory = session_.memory();
+  return memory.plentiful() || sending_pieces_ < (memory.scarce() ? 2 : kUnreadMax / kPieceBytesCounted);
+}
+
+void Http2DelayedCalls::produce_in_turn(int32_t stream) {
+  if (producers_.empty() && may_produce()) return session_.stream(stream)->grpc().start_producing();
+  producers_.push_back(stream);
+  wake_waiting_streams();
+}
+
+void Http2DelayedCalls::send_pieces_in_turn(int32_t stream) {
+  if (senders_of_pieces_.empty() && may_send_pieces()) return session_.stream(stream)->grpc().start_pieces();
+  senders_of_pieces_.push_back(stream);
+  wake_waiting_streams();
+}
+
+void Http2DelayedCalls::production_ended() {
+  --producing_;
+  wake_waiting_streams();
+}
+
+void Http2DelayedCalls::pieces_sent() {
+  --sending_pieces_;
+  wake_waiting_streams();
+}
+
+void Http2DelayedCalls::wake_waiting_streams() {
+  if ((!producers_.empty() && may_produce()) || (!senders_of_pieces_.empty() && may_send_pieces())) run_soon();
+}
+
 void Http2DelayedCalls::answer_queued() {
   if (holding_back_ || !must_hold_back(kUnreadMax)) return;
   holding_back_ = true;
@@ -55,6 +92,7 @@ void Http2DelayedCalls::answer_queued() {
 }
 
 void Http2DelayedCalls::output_written() {
+  wake_waiting_streams();
   if (!holding_back_ || must_hold_back(kUnreadMax / 2)) return;
   holding_back_ = false;
   if (!large_reads_.empty()) run_soon();
@@ -81,15 +119,19 @@ void Http2DelayedCalls::run() {
 
 // Returns false if no delayed call may run now.
 bool Http2DelayedCalls::run_one() {
-  if (start_first(starts_) || (requests_running_ < kRequestsMax && start_first(requests_))) return true;
+  const auto start = [](Http2Stream& stream) { stream.start_delayed(); };
+  if (may_send_pieces() && start_first(senders_of_pieces_, [](Http2Stream& each) { each.grpc().start_pieces(); }))
+    return true;
+  if (may_produce() && start_first(producers_, [](Http2Stream& each) { each.grpc().start_producing(); })) return true;
+  if (start_first(starts_, start) || (requests_running_ < kRequestsMax && start_first(requests_, start))) return true;
   return repeating_ < kRepeatingMax && (repeat_first(reads_) || (!holding_back_ && repeat_first(large_reads_)));
 }
 
-bool Http2DelayedCalls::start_first(std::deque<int32_t>& streams) {
+bool Http2DelayedCalls::start_first(std::deque<int32_t>& streams, void (*start)(Http2Stream&)) {
   if (streams.empty()) return false;
   Http2Stream* stream = session_.stream(streams.front());
   streams.pop_front();
-  if (stream != nullptr) stream->start_delayed();  // else the client has cancelled the call
+  if (stream != nullptr) start(*stream);
   return true;
 }
 

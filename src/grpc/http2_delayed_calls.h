@@ -1,4 +1,4 @@
-// Delays calls of one HTTP/2 connection, for two reasons.
+// Delays calls of one HTTP/2 connection, for three reasons.
 //
 // A client can send thousands of calls at once. When they have used up their time in this turn of the I/O thread, the
 // next ones start in later turns.
@@ -6,6 +6,9 @@
 // A client may not read its answers. While many are unread, reads are held back: a running read ends without an answer,
 // and its method runs again (StopReason::held_back). If the answer is small, it is sent. If not, the method runs once
 // more when the client has read more. So neither does the memory fill, nor do small reads wait behind a large answer.
+//
+// Many calls may have a large message to send at once. Only a few encode theirs at a time: the chunks of streams, and,
+// unless memory is plentiful, answers in pieces.
 #pragma once
 
 #include <cstddef>
@@ -18,6 +21,7 @@
 namespace holdfast::grpc {
 
 class Http2Session;
+class Http2Stream;
 
 class Http2DelayedCalls {
  public:
@@ -49,6 +53,15 @@ class Http2DelayedCalls {
   }
   void repeated_call_ended();
 
+  // Calls the stream's start_producing() in its turn, which may be now.
+  void produce_in_turn(int32_t stream);
+  void production_started() { ++producing_; }
+  void production_ended();
+  // The same for start_pieces().
+  void send_pieces_in_turn(int32_t stream);
+  void pieces_started() { ++sending_pieces_; }
+  void pieces_sent();
+
   // Must be called when an answer was queued and more than kUnreadMin is unread.
   void answer_queued();
   // Must be called when output was written.
@@ -64,18 +77,24 @@ class Http2DelayedCalls {
   bool turn_is_over() const;
   void delay(std::deque<int32_t>& streams, int32_t stream);
   void delay(Reads& reads, int32_t stream, UnaryCallRef call);
-  bool start_first(std::deque<int32_t>& streams);
+  // Removes the first stream, and calls `start` with it unless it is closed. Returns false if there is none.
+  bool start_first(std::deque<int32_t>& streams, void (*start)(Http2Stream&));
+  bool may_produce() const;
+  bool may_send_pieces() const;
+  void wake_waiting_streams();
   bool repeat_first(Reads& reads);
   void run_soon();
   void run();
   bool run_one();
 
   Http2Session& session_;
-  std::deque<int32_t> starts_, requests_;
+  std::deque<int32_t> starts_, requests_, producers_, senders_of_pieces_;
   Reads reads_, large_reads_;
   uint32_t started_ = 0;
   size_t requests_running_ = 0;  // without an answer
   size_t repeating_ = 0;         // repeated reads without an answer
+  size_t producing_ = 0;
+  size_t sending_pieces_ = 0;
   bool holding_back_ = false;
   bool posted_ = false;
 };

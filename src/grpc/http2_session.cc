@@ -288,11 +288,13 @@ void Http2Session::count_cancellation() {
 }
 
 bool Http2Session::refuses_answer() {
-  if (unread_bytes() <= memory().limits().connection.value) return false;
+  if (unread_bytes() <= Http2DelayedCalls::kUnreadMin) return false;
   publish_counters();
   connection_.report_memory();  // the budget must know the answers of this turn
   if (!memory().exhausted()) return false;
-  memory().limits().connection.count_action();
+  const bool above_own_limit = unread_bytes() > memory().limits().connection.value;
+  if (!above_own_limit && !memory().overdrawn()) return false;
+  (above_own_limit ? memory().limits().connection : memory().limits().total).count_action();
   return true;
 }
 

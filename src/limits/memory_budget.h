@@ -33,6 +33,8 @@ class MemoryBudget {
   MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, const std::string& ports);
 
   int64_t held() const { return held_.load(std::memory_order_relaxed); }
+  // True if all connections together hold less than a quarter of the total. They may then keep what they could do without.
+  bool plentiful() const { return held() < static_cast<int64_t>(limits_.total.value / 4); }
   // Returns how many bytes less are held than at the highest point since the last call.
   int64_t take_released() {
     const int64_t now = held();
@@ -132,15 +134,15 @@ class MemoryShare {
 
   // A connection that isn't large isn't affected by the others. Above the budget, only tiny ones aren't large.
   bool is_large() const { return holds_much() || (held_ + shared_ > kStep && above_budget()); }
-  // True if all connections together hold less than a quarter of the total. They may then keep what they could do without.
-  bool plentiful() const {
-    return budget_ == nullptr || budget_->held() < static_cast<int64_t>(limits().total.value / 4);
-  }
+  bool plentiful() const { return budget_ == nullptr || budget_->plentiful(); }
   // True if all connections together hold half of the total. They should then begin no further work whose result the
   // client may not read.
   bool scarce() const { return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total.value / 2); }
   // True if memory must be taken back, and this connection is among those that hold most.
   bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
+
+  // True if memory is exhausted so far that even connections that wait for the server must give it back.
+  bool overdrawn() const;
 
   // While memory is exhausted, a connection's input may hardly grow. It is still read, because the client's window
   // updates let answers leave.
@@ -183,8 +185,6 @@ class MemoryShare {
   bool above_budget() const {
     return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total.value);
   }
-  // True if memory is exhausted so far that even connections that wait for the server must give it back.
-  bool overdrawn() const;
   bool holds_more_than_its_share() const;
   size_t pass_bytes() const;
   void report(int64_t bytes);

@@ -18,10 +18,10 @@ constexpr env::Duration kAuthCheckInterval = std::chrono::seconds(1);
 
 using client::path_of;
 
-// These only read, so another member may be asked if one fails. Clients decide about all other calls.
+// These only read, so they may be repeated: if a member fails, or the client has no room for the answer. Clients decide about all other calls.
 std::set<std::string_view> repeatable_paths() {
-  return {path_of<pb::RangeRequest>, path_of<pb::LeaseTimeToLiveRequest>, path_of<pb::LeaseLeasesRequest>,
-          path_of<pb::MemberListRequest>, path_of<pb::StatusRequest>};
+  return {path_of<pb::RangeRequest>,      path_of<pb::LeaseTimeToLiveRequest>, path_of<pb::LeaseLeasesRequest>,
+          path_of<pb::MemberListRequest>, path_of<pb::StatusRequest>,          "/v3electionpb.Election/Leader"};
 }
 
 // True if the method removes keys or permissions, and the proxy can't tell which.
@@ -244,8 +244,7 @@ void Forwarder::send(const grpc::UnaryCallRef& call, std::string request,
     auto response = status.ok() ? without_prefix(upstream_.key_prefix, response_type, bytes) : status;
     inspect(response.status(), response.value_or(SharedBytes()));
     if (!response.ok()) return call->finish(response.status());
-    upstream_.finish(*call,
-                     {.tail = *std::move(response), .repeatable = call->method().path == path_of<pb::RangeRequest>});
+    upstream_.finish(*call, {.tail = *std::move(response), .repeatable = repeatable_.contains(call->method().path)});
   };
   const std::string& path = call->method().path;
   const client::Retry retry = repeatable_.contains(path) ? client::Retry::always : client::Retry::if_not_sent;

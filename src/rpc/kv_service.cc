@@ -32,13 +32,16 @@ struct Exchange : std::enable_shared_from_this<Exchange> {
       }
       if (call->is_full()) break;  // until on_drained()
       reading = true;
-      stream->next([self = shared_from_this()](absl::StatusOr<std::string> message) {
-        self->reading = false;
-        self->send(std::move(message));
-        self->pump();
-      });
+      call->produce_in_turn([self = shared_from_this()] { self->read(); });
     }
     pumping = false;
+  }
+  void read() {
+    stream->next([self = shared_from_this()](absl::StatusOr<std::string> message) {
+      self->reading = false;
+      self->send(std::move(message));
+      self->pump();
+    });
   }
   void send(absl::StatusOr<std::string> message) {
     if (!message.ok()) return call->finish(to_wire(message.status()));
@@ -114,7 +117,7 @@ void put(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef call
     return rpc.replies.refuse(*call, status);
   const auto context = rpc.gate.context(*call);
   if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
-  rpc.services.kv.put(*context, *request, rpc.replies.of_bytes(std::move(call)));
+  rpc.services.kv.put(*context, *request, rpc.replies.of_answer(std::move(call)));
 }
 
 }  // namespace

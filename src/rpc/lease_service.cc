@@ -98,13 +98,14 @@ void register_lease(grpc::GrpcServer& server, const Rpc& rpc) {
   register_unary<pb::LeaseTimeToLiveRequest>(
       server, rpc, "/etcdserverpb.Lease/LeaseTimeToLive", OnLearner::refused,
       [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
-        rpc.services.lease.time_to_live(context, *request, rpc.replies.of_bytes(std::move(call)));
+        const limits::Requester& client = *call;
+        rpc.services.lease.time_to_live(context, *request, client, rpc.replies.of_read(std::move(call)));
       });
   register_unary<pb::LeaseLeasesRequest>(server, rpc, "/etcdserverpb.Lease/LeaseLeases", OnLearner::refused,
                                          [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
                                            const limits::Requester& client = *call;
                                            rpc.services.lease.list(context, client,
-                                                                   rpc.replies.of_bytes(std::move(call)));
+                                                                   rpc.replies.of_read(std::move(call)));
                                          });
 }
 

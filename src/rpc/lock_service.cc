@@ -108,7 +108,9 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
       if (found.kvs_size() == 0) return fail(error(EtcdError::election_no_leader));
       epb::LeaderResponse response;
       *response.mutable_kv() = found.kvs(0);
-      answer(std::move(response), found.header());
+      *response.mutable_header() = found.header();
+      rpc_.replies.answer_read(*call_, apply::serialize(response));
+      destroy_later();
     });
   }
 

@@ -59,6 +59,13 @@ class Replies {
     answer(call, *std::move(bytes));
   }
 
+  // Answers a call that only reads. If the answer is large and the client has many unread ones, the call runs again later.
+  void answer_read(grpc::UnaryCall& call, absl::StatusOr<std::string> response) const {
+    if (!response.ok()) return answer_or_repeat(call, response.status());
+    log_if_slow(call, *response);
+    call.finish(grpc::OutMessage{.head = *std::move(response), .repeatable = true});
+  }
+
   // Answers an error, or repeats a read that was held back.
   void answer_or_repeat(grpc::UnaryCall& call, const absl::Status& status) const {
     if (!limits::is_held_back(status) || !call.repeat_if_held_back()) answer(call, status);
@@ -69,6 +76,11 @@ class Replies {
     return [this, call = std::move(call)](absl::StatusOr<std::string> response) {
       if (!response.ok()) return answer_or_repeat(*call, response.status());
       answer(*call, *std::move(response));
+    };
+  }
+  auto of_read(grpc::UnaryCallRef call) const {
+    return [this, call = std::move(call)](absl::StatusOr<std::string> response) {
+      answer_read(*call, std::move(response));
     };
   }
   auto of_answer(grpc::UnaryCallRef call) const {

@@ -186,7 +186,8 @@ absl::StatusOr<LeaseInfo> LeaseRequests::info(env::Instant now, LeaseId id, Leas
   return info;
 }
 
-void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys, InfoDone done) {
+void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys,
+                                 const limits::Requester& client, InfoDone done) {
   if (absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
     return done(std::move(status));
   if (keys == LeaseKeys::included) {
@@ -199,7 +200,7 @@ void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId 
       done(std::move(info));
     };
   }
-  auto lookup = std::make_unique<Lookup>(Lookup{context, id, keys, std::move(done)});
+  auto lookup = std::make_unique<Lookup>(Lookup{context, id, keys, client, std::move(done)});
   if (parts_.leadership.is_leader()) return look_up_here(std::move(lookup));
   forward(std::move(lookup));
 }
@@ -212,10 +213,12 @@ void LeaseRequests::look_up_here(LookupRef lookup) {
     if (lookup->keys == LeaseKeys::left_out || parts_.readers == nullptr)
       return lookup->done(info(executor.now(), lookup->id, lookup->keys));
     const env::Instant deadline = std::min(executor.now() + options_.request_timeout, lookup->context.deadline);
-    const auto read = [this, &executor, deadline, id = lookup->id] {
+    const auto read = [this, &executor, deadline, id = lookup->id,
+                       &client = lookup->client]() -> absl::StatusOr<LeaseInfo> {
+      if (limits::StopToken stop(client); stop.step()) return stop.status();
       return executor.now() < deadline ? info(executor.now(), id, LeaseKeys::included) : error(EtcdError::timeout);
     };
-    parts_.readers->run(limits::kOwnRequest, read, executor, std::move(lookup->done));
+    parts_.readers->run(lookup->client, read, executor, std::move(lookup->done));
   });
 }
 
@@ -224,7 +227,8 @@ void LeaseRequests::time_to_live_for_peer(env::Executor& reply_on, LeaseId id, L
     if (is(info.status(), EtcdError::leader_changed)) return done(error(EtcdError::not_primary_lessor));
     done(std::move(info));
   };
-  look_up_here(std::make_unique<Lookup>(Lookup{{.reply_on = &reply_on}, id, keys, std::move(answer)}));
+  look_up_here(
+      std::make_unique<Lookup>(Lookup{{.reply_on = &reply_on}, id, keys, limits::kOwnRequest, std::move(answer)}));
 }
 
 void LeaseRequests::forward(LookupRef lookup) {
@@ -247,8 +251,8 @@ void LeaseRequests::forward(LookupRef lookup) {
       .serve_here =
           [this, request](InfoDone& done) {
             if (!parts_.leadership.is_leader()) return false;
-            look_up_here(
-                std::make_unique<Lookup>(Lookup{request->context, request->id, request->keys, std::move(done)}));
+            look_up_here(std::make_unique<Lookup>(
+                Lookup{request->context, request->id, request->keys, request->client, std::move(done)}));
             return true;
           },
   }

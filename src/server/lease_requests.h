@@ -25,6 +25,7 @@
 #include "consensus/read_index.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
+#include "limits/requester.h"
 
 namespace holdfast::server {
 
@@ -101,7 +102,8 @@ class LeaseRequests {
   // Returns a lease's remaining time, and its keys if requested. Errors: lease_not_found, leader_changed, no_leader,
   // timeout, timeout_wait_applied_index, stopped, and those of auth::Permissions.
   using InfoDone = UniqueFunction<void(absl::StatusOr<LeaseInfo>)>;
-  void time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys, InfoDone done);
+  void time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys, const limits::Requester& client,
+                    InfoDone done);
 
   // Returns the leases that this member knows, sorted by expiry (LEA-12).
   absl::StatusOr<std::vector<LeaseId>> list(const consensus::CallContext& context) const;
@@ -124,6 +126,7 @@ class LeaseRequests {
     consensus::CallContext context;
     LeaseId id;
     LeaseKeys keys;
+    const limits::Requester& client;
     InfoDone done;
   };
   using LookupRef = std::unique_ptr<Lookup>;

@@ -86,11 +86,24 @@ void V3Server::refuse_for_room(const api::CallContext& context, consensus::Propo
 
 // --- writes ---
 
-void V3Server::put(const api::CallContext& context, const api::PutView& request, api::Done done) {
-  if (!has_room(api::put_cost(request.key, request.value))) return refuse_for_room(context, answer(std::move(done)));
-  if (absl::Status status = api::check_put_request(request); !status.ok()) return done(std::move(status));
-  if (request.ignore_value) return costly_writes_.propose_put(context, request, answer(std::move(done)));
-  parts_.proposer.propose_put(context, request, answer(std::move(done)));
+void V3Server::put(const api::CallContext& context, const api::PutView& request, api::AnswerDone&& answered) {
+  consensus::ProposalDone done =
+      request.prev_kv ? answer_large<pb::PutResponse>(std::move(answered)) : answer_put(std::move(answered));
+  if (!has_room(api::put_cost(request.key, request.value))) return refuse_for_room(context, std::move(done));
+  if (absl::Status status = api::check_put_request(request); !status.ok()) return fail(done, std::move(status));
+  if (request.ignore_value) return costly_writes_.propose_put(context, request, std::move(done));
+  parts_.proposer.propose_put(context, request, std::move(done));
+}
+
+// Only for a response that is just a header.
+consensus::ProposalDone V3Server::answer_put(api::AnswerDone&& done) const {
+  return [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
+    if (!result->status.ok()) return done(std::move(result->status));
+    absl::StatusOr<api::Answer> answer = api::Answer();
+    answer->bytes.reserve(kHeaderBytesMax);
+    append_header(answer->bytes, result->revision);
+    done(std::move(answer));
+  };
 }
 
 void V3Server::delete_range(const api::CallContext& context, const pb::DeleteRangeRequest& request,

@@ -82,7 +82,7 @@ class V3Server final : public api::Kv,
              api::AnswerDone&& done) override;
   void range_stream(const api::CallContext& context, const api::RangeView& request, const limits::Requester& client,
                     StreamOpened opened) override;
-  void put(const api::CallContext& context, const api::PutView& request, api::Done done) override;
+  void put(const api::CallContext& context, const api::PutView& request, api::AnswerDone&& done) override;
   void delete_range(const api::CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
                     std::string_view bytes, api::AnswerDone&& done) override;
   void txn(const api::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request, std::string_view bytes,
@@ -99,7 +99,7 @@ class V3Server final : public api::Kv,
   void keep_alive(const api::CallContext& context, LeaseId id, api::Done done) override;
   std::optional<absl::StatusOr<std::string>> keep_alive_at_once(const api::CallContext& context, LeaseId id) override;
   void time_to_live(const api::CallContext& context, const etcdserverpb::LeaseTimeToLiveRequest& request,
-                    api::Done done) override;
+                    const limits::Requester& client, api::Done done) override;
   void list(const api::CallContext& context, const limits::Requester& client, api::Done done) override;
 
   // Watch
@@ -153,6 +153,7 @@ class V3Server final : public api::Kv,
   consensus::ProposalDone answer(api::Done done) const;
   template <class Response>
   consensus::ProposalDone answer_large(api::AnswerDone done) const;
+  consensus::ProposalDone answer_put(api::AnswerDone&& done) const;
   template <class Response>
   MembershipChanges::MembersDone answer_with_members(api::Done done) const;
   absl::StatusOr<std::string> encode(apply::Result& result) const;

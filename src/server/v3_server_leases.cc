@@ -73,9 +73,9 @@ std::optional<absl::StatusOr<std::string>> V3Server::keep_alive_at_once(const ap
 }
 
 void V3Server::time_to_live(const api::CallContext& context, const pb::LeaseTimeToLiveRequest& request,
-                            api::Done done) {
+                            const limits::Requester& client, api::Done done) {
   const LeaseId id(request.id());
-  parts_.leases.time_to_live(context, id, request.keys() ? LeaseKeys::included : LeaseKeys::left_out,
+  parts_.leases.time_to_live(context, id, request.keys() ? LeaseKeys::included : LeaseKeys::left_out, client,
                              [this, id, done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
                                pb::LeaseTimeToLiveResponse response;
                                response.set_id(id.value);
@@ -95,7 +95,7 @@ void V3Server::time_to_live(const api::CallContext& context, const pb::LeaseTime
 
 void V3Server::list(const api::CallContext& context, const limits::Requester& client, api::Done done) {
   const auto read = [this, context, &client]() -> absl::StatusOr<std::string> {
-    if (client.gone()) return error(EtcdError::canceled);
+    if (limits::StopToken stop(client); stop.step()) return stop.status();
     const absl::StatusOr<std::vector<LeaseId>> leases = parts_.leases.list(context);
     if (!leases.ok()) return leases.status();
     pb::LeaseLeasesResponse response;

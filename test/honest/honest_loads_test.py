@@ -281,6 +281,24 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
         clients = [self.connect(server) for _ in range(1000)]
         self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 400_000)) for client in clients])
 
+    def test_many_large_answers_of_each_kind(self):
+        client = self.connect(self.start_server(self.FLAG, "--limit-connection-memory=134217728"))
+        client.LeaseGrant(ID=7, TTL=600)
+        for n in range(600):
+            client.Put(key=b"old/%d" % n, value=b"v" * 400_000)
+        client.Put(key=b"election/" + b"k" * 400_000, lease=7)
+        get = {"request_range": {"key": b"old/0"}}
+        swap = rpc.pb.TxnRequest(compare=[{"key": b"old/0"}], success=[{"request_put": {"key": b"k"}}], failure=[get])
+        self.wait_for([start(client, "KV/Txn", swap) for _ in range(600)])
+        self.wait_for([start(client, "Lease/LeaseTimeToLive", rpc.pb.LeaseTimeToLiveRequest(ID=7, keys=True)) for _ in range(600)])
+        leader = client.channel.unary_unary("/v3electionpb.Election/Leader")
+        self.wait_for([leader.future(b"\x0a\x08election", PATIENCE) for _ in range(600)])
+        chunks = [open_stream(client, "KV/RangeStream", rpc.pb.RangeRequest(key=b"old/0"), rpc.pb.RangeStreamResponse)
+                  for _ in range(600)]
+        with concurrent.futures.ThreadPoolExecutor(600) as threads:
+            self.assertEqual(set(threads.map(lambda stream: len(list(stream)), chunks)), {1})
+        self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"old/%d" % n, prev_kv=True)) for n in range(600)])
+
     def test_large_lists_through_the_proxy(self):
         proxy = ThroughTheProxy.open_port(self, self.FLAG)
         clients = [self.connect(proxy) for _ in range(6)]

@@ -44,7 +44,7 @@ struct LeaseRequestsTest : testing::Test {
   };
   std::shared_ptr<PendingInfo> look_up(int64_t id, LeaseKeys keys = LeaseKeys::left_out) {
     auto pending = std::make_shared<PendingInfo>();
-    l.requests.time_to_live(w.context(), LeaseId(id), keys,
+    l.requests.time_to_live(w.context(), LeaseId(id), keys, limits::kOwnRequest,
                             [pending](absl::StatusOr<LeaseInfo> info) { pending->answer = std::move(info); });
     w.world.run_ready();
     return pending;

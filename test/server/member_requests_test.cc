@@ -249,7 +249,7 @@ TEST_F(MemberRequests, RejectedMembershipChangeExtendsNoLease) {
   world_.run_for(seconds(15));
   EXPECT_EQ(world_.member->info().applied(), before + 2);
   std::optional<int64_t> left;
-  world_.member->leases().time_to_live(world_.context(), LeaseId(5), LeaseKeys::left_out,
+  world_.member->leases().time_to_live(world_.context(), LeaseId(5), LeaseKeys::left_out, limits::kOwnRequest,
                                        [&left](const absl::StatusOr<LeaseInfo>& info) { left = info->ttl; });
   EXPECT_TRUE(world_.run_until([&] { return left.has_value(); }));
   EXPECT_LE(*left, 5);
@@ -281,13 +281,13 @@ TEST_F(MemberRequests, PutsThatCopyValuesWaitForTheirTurn) {
     for (int i = 0; i < 2100; ++i) {
       consensus::CallContext context = world_.context();
       context.deadline = world_.clock.now() + milliseconds(1);  // giving up makes no room
-      world_.member->v3().put(context, *api::parse_put(bytes), [&](const absl::StatusOr<std::string>& answer) {
+      world_.member->v3().put(context, *api::parse_put(bytes), [&](const absl::StatusOr<api::Answer>& answer) {
         late += is(answer.status(), EtcdError::timeout);
       });
       world_.run_for(milliseconds(1));
     }
     world_.member->v3().put(world_.context(), *api::parse_put(bytes),
-                            [&](const absl::StatusOr<std::string>& answer) { patient += answer.ok(); });
+                            [&](const absl::StatusOr<api::Answer>& answer) { patient += answer.ok(); });
     world_.run_for(seconds(2));
     EXPECT_EQ(late, 2100 - 2048);
     EXPECT_EQ(patient, 1);
