@@ -152,11 +152,14 @@ bool MemoryShare::end_interval(const Output& output, size_t sent) {
   // It is small and stays open, so it must not keep the others waiting.
   if (!holds_much()) return_pass();
   const size_t unsent = output.unsent + shared_bytes();
-  const size_t moved = sent + (finished_ - interval_.finished);
+  // Requests are cheap for a client. Far above the budget, they don't make up for unread answers.
+  const size_t moved = sent + (far_above && unsent > input_ ? 0 : finished_ - interval_.finished);
   const bool has_progress = moved >= (far_above ? (input_ + unsent) / 8 : kProgressBytesMin);
   // If the connection isn't read, its window updates don't arrive.
   const bool is_held_up = !may_read() && !output.socket_is_full;
-  const bool turn_will_come = is_held_up && !far_above && budget_->passes_used_ != interval_.passes_used;
+  const bool had_all_passes = pass_ && pass_->is_large;
+  const bool turn_will_come =
+      is_held_up && !far_above && !had_all_passes && budget_->passes_used_ != interval_.passes_used;
   if (!exhausted() || (!holds_much() && !far_above) || has_progress || turn_will_come) {
     idle_intervals_ = 0;
     return false;
