@@ -261,7 +261,7 @@ void RangePieces::append_listed(Pin::Reader& reader, std::string& out) {
 }
 
 bool RangePieces::save(Revision at, limits::MemoryBudget& memory) {
-  Pin::Reader reader(*pin_);
+  Pin::Reader reader(*pin_, Pin::Reader::For::saving);
   if (!reader.status().ok() || pin_->revision() >= at) return false;
   if (!reserved_) reserved_.emplace(memory);
   checked_ = std::exchange(saving_for_, at) == at ? std::max(checked_, read_) : read_;

@@ -98,8 +98,8 @@ bool Pin::is_revoked() {
   return core_ == nullptr;
 }
 
-Pin::Reader::Reader(Pin& pin) : lock_(pin.mutex_), core_(pin.core_) {
-  if (core_ != nullptr) pin.last_read_.store(core_->environment.background.now());
+Pin::Reader::Reader(Pin& pin, For purpose) : lock_(pin.mutex_), core_(pin.core_) {
+  if (core_ != nullptr && purpose == For::client) pin.last_read_.store(core_->environment.background.now());
 }
 
 absl::Status Pin::Reader::status() const {
@@ -183,19 +183,22 @@ std::vector<std::shared_ptr<Pin>> Pins::below(Revision revision) {
 
 Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instant now, const StoreOptions& options) {
   constexpr int kPiecesPerCall = 16;
-  const auto pins = below(at);
+  auto pins = below(at);
   const bool in_grace = waited < std::chrono::milliseconds(options.thresholds.compaction_grace_ms);
   const std::chrono::milliseconds delay_max(options.compaction_delay_ms.value);
   if (!in_grace && waited < delay_max && options.answer_memory != nullptr) {
     int saved = 0;
     for (auto pin = pins.begin(); pin != pins.end() && saved < kPiecesPerCall; ++pin)
       for (const auto& answer : (*pin)->answers())
-        while (saved < kPiecesPerCall && answer->save(at, *options.answer_memory)) ++saved;
+        for (; saved < kPiecesPerCall && answer->save(at, *options.answer_memory); ++saved)
+          (*pin)->partly_saved_ = true;
     if (saved != 0) {
       mark<"mvcc.compaction_saves_answer">();
       return Clearance::saving;
     }
   }
+  // What these have saved may leave room for the others.
+  std::ranges::stable_partition(pins, [](const auto& pin) { return pin->partly_saved_; });
   Clearance clearance = Clearance::clear;
   for (const auto& pin : pins) {
     if (in_grace || (waited < delay_max && now - pin->last_read_.load() < delay_max / 3)) {
@@ -206,6 +209,7 @@ Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instan
       options.compaction_delay_ms.count_action();
       pin->revoke();
       for (const auto& answer : pin->answers()) answer->discard();
+      if (pin->partly_saved_ && waited < delay_max) return Clearance::saving;
     }
   }
   return clearance;

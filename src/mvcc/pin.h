@@ -45,7 +45,9 @@ class Pin {
   // Reads through a pin. It locks the pin, so it must be short-lived unless the pin's transaction is still open.
   class Reader {
    public:
-    explicit Reader(Pin& pin);
+    // A compaction waits longer for a pin whose client reads.
+    enum class For : uint8_t { client, saving };
+    explicit Reader(Pin& pin, For purpose = For::client);
     // UNAVAILABLE if the pin was revoked. No other method may be called then. answer_has_changed() after get() has
     // missed a record.
     absl::Status status() const;
@@ -89,6 +91,7 @@ class Pin {
 
   std::atomic<Revision> revision_;
   std::atomic<env::Instant> last_read_;
+  bool partly_saved_ = false;  // only the compactor uses it
   Mutex mutex_;
   StoreCore* core_ ABSL_GUARDED_BY(mutex_);  // null once revoked
   std::vector<std::weak_ptr<Answer>> answers_ ABSL_GUARDED_BY(mutex_);

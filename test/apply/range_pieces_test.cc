@@ -155,10 +155,15 @@ TEST_F(UnreadAnswerWithLittleMemory, SavesOnlyWhatCompactionsDelete) {
 }
 
 TEST_F(UnreadAnswerWithLittleMemory, ReturnsWhatItHasSavedInVain) {
+  std::unique_ptr<Pieces> small = [&] {
+    mvcc::ReadTxn txn = store->read();
+    return std::move(select_pairs(txn, {.key = "k1"}, 2, nullptr)->pairs);
+  }();
   delete_and_compact();
   EXPECT_GT(memory.held(), 0);
   wait(kPinIdleMax * 3 / 2);
   EXPECT_TRUE(compacted);
+  EXPECT_TRUE(read_whole(*std::exchange(small, {})).ok());
   EXPECT_EQ(memory.held(), 0);
   EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
 }
