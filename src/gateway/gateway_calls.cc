@@ -470,7 +470,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     release();
   }
   void report_held() {
-    const size_t json = parsing_ ? scanner_.value().size() + unscanned_.size() : scanner_.buffered_bytes();
+    const size_t json = scanner_.value().size() + unscanned_.size();
     out_->report_held(json + queued_copies_bytes_ + call_->memory_bytes() + (large_ ? large_->memory_bytes() : 0));
   }
   void report_outbox() { call_->report_outbox(out_->outbox_bytes() + unconverted_bytes_); }

@@ -2,6 +2,7 @@
 
 #include <cstdlib>
 #include <cstring>
+#include <utility>
 
 namespace holdfast::grpc {
 
@@ -43,6 +44,8 @@ void* BlockCache::take(size_t size) {
   auto* header = static_cast<Header*>(std::malloc(sizeof(Header) + room));
   if (header == nullptr) return nullptr;
   header->size_class = size_class < kClasses ? size_class : kClasses;
+  header->size = size;
+  if (size_class >= kClasses) large_bytes_ += size;
   return header + 1;
 }
 
@@ -51,6 +54,7 @@ void BlockCache::give_back(void* block) {
   Header* header = static_cast<Header*>(block) - 1;
   size_t size_class = header->size_class;
   if (size_class == kClasses || kept_[size_class] == kKept) {
+    if (size_class == kClasses) large_bytes_ -= header->size;
     std::free(header);
     return;
   }
@@ -64,7 +68,9 @@ void* BlockCache::resize(void* block, size_t size) {
   Header* header = static_cast<Header*>(block) - 1;
   if (header->size_class == kClasses && size > kClasses * kStep) {
     auto* moved = static_cast<Header*>(std::realloc(header, sizeof(Header) + size));
-    return moved ? moved + 1 : nullptr;
+    if (moved == nullptr) return nullptr;
+    large_bytes_ += size - std::exchange(moved->size, size);
+    return moved + 1;
   }
   if (header->size_class < kClasses && size <= (header->size_class + 1) * kStep) return block;
   void* other = take(size);

@@ -23,6 +23,8 @@ class BlockCache {
 
   // Pass it to nghttp2_session_server_new3(). The cache must outlive the session.
   nghttp2_mem* allocator() { return &allocator_; }
+  // The bytes in use in blocks that are too large to be kept, such as long header fields that wait to be sent.
+  size_t large_bytes() const { return large_bytes_; }
 
  private:
   // Blocks of up to kClasses * kStep bytes are kept; larger ones are rare.
@@ -34,7 +36,10 @@ class BlockCache {
   // Precedes each block, and keeps malloc's alignment.
   struct alignas(16) Header {
     size_t size_class;  // kClasses: freed instead of kept
-    Header* next;
+    union {
+      Header* next;  // of a free block
+      size_t size;   // of a large one
+    };
   };
 
   void* take(size_t size);
@@ -44,6 +49,7 @@ class BlockCache {
   nghttp2_mem allocator_;
   Header* free_[kClasses] = {};
   size_t kept_[kClasses] = {};
+  size_t large_bytes_ = 0;
 };
 
 // Each thread has its own free list, so there are no locks. A call that is returned on another thread (because its I/O

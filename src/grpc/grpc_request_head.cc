@@ -4,6 +4,7 @@
 #include <limits>
 #include <utility>
 
+#include "base/buffer.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -37,7 +38,10 @@ void GrpcRequestHead::begin(size_t max_list_bytes) {
 }
 
 void GrpcRequestHead::trim() {
-  constexpr size_t kTextKept = 4096, kFieldsKept = 64;
+  constexpr size_t kTextKept = 4096, kFieldsKept = 64, kValueKept = 256;
+  if (list_bytes_ > kValueKept * 4)
+    for (std::string* value : {&path_, &method_, &content_type_, &encoding_, &timeout_})
+      clear_buffer(*value, kValueKept);
   if (fields_.text.capacity() > kTextKept || fields_.fields.capacity() > kFieldsKept) {
     const HeaderFields freed = std::exchange(fields_, {});
   }

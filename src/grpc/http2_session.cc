@@ -39,6 +39,10 @@ constexpr size_t kContinuationsMax = 8;
 constexpr size_t kSettingsPerFrameMax = 32;
 // Memory of an open stream without its fields and messages, in nghttp2 and here.
 constexpr size_t kStreamBytes = 2048;
+// The same for a queued frame, without long fields. Frames stay queued even if their stream is reset.
+constexpr size_t kFrameBytes = 512;
+// This much of nghttp2's memory isn't counted, because every connection has it.
+constexpr size_t kUsualLibraryBytes = 128 * 1024;
 
 std::string_view view(const uint8_t* data, size_t size) { return {reinterpret_cast<const char*>(data), size}; }
 
@@ -458,9 +462,10 @@ void Http2Session::publish_counters() {
   publish(counters.calls_open, published_calls_, static_cast<int64_t>(streams_.size()));
   publish(counters.request_bytes_held, published_in_, static_cast<int64_t>(held_.incomplete + held_.complete));
   publish(counters.response_bytes_held, published_out_, static_cast<int64_t>(unread_bytes()));
-  connection_.set_protocol_memory(
-      held_.incomplete + held_.complete + held_.sessions + head_bytes_ + streams_.size() * kStreamBytes,
-      held_.outgoing);
+  const size_t library = memory_.large_bytes() + kFrameBytes * nghttp2_session_get_outbound_queue_size(session_);
+  connection_.set_protocol_memory(held_.incomplete + held_.complete + held_.sessions + head_bytes_ +
+                                      streams_.size() * kStreamBytes + library - std::min(library, kUsualLibraryBytes),
+                                  held_.outgoing);
 }
 
 void Http2Session::on_closed() {

@@ -108,7 +108,7 @@ void Http2Stream::on_closed() {
     http_->on_closed();
     http_.reset();
   } else {
-    session_.thread().cancel(std::exchange(refusal_.timer, 0));
+    session_.thread().cancel(std::exchange(refusal_, {}).timer);
   }
   session_.account_head(accounted_head_, 0);
   head_.trim();

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "base/buffer.h"
 #include "base/text.h"
 #include "http/websocket.h"
 
@@ -62,7 +63,7 @@ Event HttpRequestParser::fail(Error error) {
 // Removes bytes up to the next line feed from `input`. Returns the whole line with its line break, or nothing if it is
 // incomplete. The line is valid until the next call.
 std::optional<std::string_view> HttpRequestParser::take_line(std::string_view& input) {
-  if (std::exchange(line_complete_, false)) line_.clear();
+  if (std::exchange(line_complete_, false)) clear_buffer(line_);
   const size_t end = input.find('\n');
   const std::string_view part = input.substr(0, end == std::string_view::npos ? end : end + 1);
   input.remove_prefix(part.size());
@@ -75,12 +76,11 @@ std::optional<std::string_view> HttpRequestParser::take_line(std::string_view& i
 
 void HttpRequestParser::reset() {
   phase_ = Phase::request_line;
-  line_.clear();
-  if (line_.capacity() > kChunkLineMax) std::string().swap(line_);
+  clear_buffer(line_);
   line_complete_ = false;
   section_bytes_ = field_bytes_ = 0;
   request_ = {};
-  authority_.clear();
+  clear_buffer(authority_);
   chunked_ = expects_continue_ = false;
   keep_alive_ = true;
   left_ = 0;
@@ -123,6 +123,7 @@ Event HttpRequestParser::consume(std::string_view& input) {
           return fail({431, "Request Header Fields Too Large", {}});
         if (!in_head && section_bytes_ > kChunkLineMax) return bad_request();
         if (!line) return Event::need_more;
+        if (phase_ == Phase::request_line) field_bytes_ += line->size();
         const Event event = phase_ == Phase::request_line ? read_request_line(*line)
                             : phase_ == Phase::fields     ? read_field(*line)
                             : phase_ == Phase::trailers   ? read_trailer(*line)

@@ -47,7 +47,7 @@ class HttpRequestParser {
     std::string_view body;    // empty: status and reason
   };
   const Error& error() const { return error_; }
-  // Memory of the current request's header fields, and of an incomplete line.
+  // Memory of the current request's line and header fields, and of an incomplete line.
   size_t buffered_bytes() const { return field_bytes_ + line_.size(); }
   // Drops an incomplete request.
   void reset();

@@ -180,7 +180,9 @@ void PeerEndpoints::serve_hash_kv(http::HttpExchangeRef exchange) {
   const auto cluster = exchange->request().field("X-Etcd-Cluster-Id");
   if (cluster && !cluster->empty() && *cluster != hex_id(self().cluster.value))
     return reply_plain_error(*exchange, 412, kClusterIdMismatch);
-  const auto revision = parse_hash_request(exchange->request().body);
+  constexpr size_t kBodyBytesMax = 4096;  // it stays in memory until the run begins, even if the peer leaves
+  const std::string& body = exchange->request().body;
+  const auto revision = body.size() <= kBodyBytesMax ? parse_hash_request(body) : std::nullopt;
   if (!revision) return reply_plain_error(*exchange, 400, "error unmarshalling request");
   hashes_.join(
       revision->value, {.reply_on = &exchange->executor()}, *exchange,

@@ -15,6 +15,8 @@ namespace holdfast::proxy {
 namespace {
 
 constexpr env::Duration kAuthCheckInterval = std::chrono::seconds(1);
+// A write that touches more ranges invalidates all keys in the cache.
+constexpr size_t kTouchedRangesMax = 1024;
 
 using client::path_of;
 
@@ -81,6 +83,7 @@ class ForwardedStream final : public grpc::StreamSession {
 
   void on_message(std::string_view message) override {
     upstream_.received(*call_, message);
+    request_bytes_ = message.size();
     absl::StatusOr<std::string> request = std::string(message);
     if (call_->method().name == "RangeStream") {
       pb::RangeRequest range;
@@ -92,7 +95,7 @@ class ForwardedStream final : public grpc::StreamSession {
     source_ = upstream_.client.start({call_->method().path.c_str(), client::Retry::always, *std::move(request)},
                                      forwarding_options(*call_), std::make_shared<Events>(*this));
   }
-  size_t memory_bytes() const override { return 0; }
+  size_t memory_bytes() const override { return 2 * request_bytes_; }  // kept for retries, and being sent
   void on_half_close() override {}
   void on_drained() override { source_->resume(); }
   void on_cancel(const absl::Status&) override {
@@ -117,6 +120,7 @@ class ForwardedStream final : public grpc::StreamSession {
   const Upstream& upstream_;
   const grpc::StreamCallRef call_;
   const google::protobuf::MessageLite* response_type_ = nullptr;
+  size_t request_bytes_ = 0;
   std::shared_ptr<client::TransportCall> source_;  // shared with the client
 };
 
@@ -214,6 +218,8 @@ template <class Write>
 void Forwarder::serve(const grpc::UnaryCallRef& call, const Write& request) {
   KeyRanges touched;
   add_touched(request, touched);
+  // The list of a hostile request would be thirty times as large as the request.
+  if (touched.size() > kTouchedRangesMax) touched = KeyRanges{{std::string(1, '\0'), std::string(1, '\0')}};
   auto invalidate = [this, touched = std::move(touched)](const absl::Status& status, const SharedBytes& response) {
     if (!may_have_effect(status)) return;
     if (!status.ok()) return cache_.clear();

@@ -69,7 +69,7 @@ class RangeStreamSession : public grpc::StreamSession {
                                     exchange->pump();
                                   });
   }
-  size_t memory_bytes() const override { return 0; }
+  size_t memory_bytes() const override { return 2 * exchange_->request.size(); }  // the stream has a copy
   void on_half_close() override {}
   void on_drained() override { exchange_->pump(); }
 

@@ -54,6 +54,13 @@ def idle_after_large_answers(target):
             s.skim()
 
 
+@hostile(sees("blocked"))
+def empty_messages(target):
+    "Empty requests in a stream whose answers nobody reads."
+    piece = b"%x\r\n" % 100_000 + b"{}" * 50_000 + b"\r\n"
+    target.connect(CHUNKED.replace(b"kv/range", b"lease/keepalive")).flood(piece)
+
+
 @hostile(closes_for_memory("client"), megabytes=1200)
 def unfinished_headers(target):
     "Up to 300 header sections of 1 MB that aren't finished."

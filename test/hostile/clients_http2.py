@@ -4,7 +4,7 @@ import itertools
 import struct
 import time
 
-from defences import acts, counts, sees
+from defences import acts, closes_for_memory, counts, sees
 from frame import hostile
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -163,6 +163,18 @@ def header_lists(target):
         if target.over() or not s.send(
                 frame(HEADERS, END_HEADERS, stream, request(b"/etcdserverpb.Watch/Watch") + b"\xbe" * 14)):
             return
+
+
+@hostile(closes_for_memory("client"), megabytes=600)
+def unread_refusals(target):
+    "Calls of a method with a long name, which the error repeats. They are cancelled, and nothing is read."
+    rest = literal(b"content-type", b"application/grpc")
+    while not target.over():
+        s = target.connect(OPEN, frame(HEADERS, END_HEADERS | END_STREAM, 1, b"\x83\x86" + literal(b":path", b"/" + b"\xff" * 3900, b"\x40") + rest))
+        for first in range(3, 1 << 18, 200):
+            if target.over() or not s.send(b"".join(frame(HEADERS, END_HEADERS | END_STREAM, i, b"\x83\x86\xbe" + rest) +
+                                                    frame(RST_STREAM, 0, i, b"\0\0\0\x08") for i in range(first, first + 200, 2))):
+                break
 
 
 @hostile(sees("bytes sent", 20 << 20), sees("PING"))
