@@ -31,12 +31,15 @@ void GrpcStream::finish_unary(OutMessage&& message) {
   size_t size = message.size();
   size_t limit = session_.grpc_options().max_send_message_bytes;
   if (size > limit) return finish_call(too_large_to_send(size, limit));
-  const bool may_repeat = attempt_ == Attempt::small_answer || (attempt_ == Attempt::first && message.repeatable);
-  if (may_repeat && size > Http2DelayedCalls::kSmallAnswer && session_.delayed().holds_back()) {
+  const bool is_large = size > Http2DelayedCalls::kSmallAnswer;
+  const bool refused = session_.refuses_answer(is_large && message.pieces == nullptr);
+  const bool may_repeat = attempt_ == Attempt::small_answer || (attempt_ == Attempt::first && message.repeatable) ||
+                          (refused && (message.repeatable || attempt_ == Attempt::any_answer));
+  if (may_repeat && is_large && session_.delayed().holds_back()) {
     end_attempt();
     return session_.delayed().repeat_large(id_, UnaryCallRef(life_.unary()));
   }
-  if (session_.refuses_answer()) return finish_call(too_much_unread());
+  if (refused) return finish_call(too_much_unread());
   life_.count_sent(size);
   end_call(absl::StatusCode::kOk);
   if (message.pieces != nullptr) pieces_turn_ = PiecesTurn::needed;
@@ -112,7 +115,8 @@ void GrpcStream::start_pieces() {
 
 void GrpcStream::write_message(OutMessage&& message) {
   if (producing_) end_production();
-  if (message_dropped_ || session_.refuses_answer()) return drop_message(too_much_unread());
+  if (message_dropped_ || session_.refuses_answer(message.head.size() > Http2DelayedCalls::kSmallAnswer))
+    return drop_message(too_much_unread());
   const size_t limit = session_.grpc_options().max_send_message_bytes;
   if (message.size() > limit) return drop_message(too_large_to_send(message.size(), limit));
   life_.count_sent(message.size());

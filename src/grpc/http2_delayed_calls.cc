@@ -1,5 +1,6 @@
 #include "grpc/http2_delayed_calls.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "grpc/http2_session.h"
@@ -10,7 +11,7 @@ namespace {
 
 // Enough to keep the fastest link busy while further answers are made. If memory is scarce, kUnreadMin applies.
 constexpr size_t kUnreadMax = 32 * 1024 * 1024;
-// Repeated reads may give large answers at the same time, so only a few may run.
+// Repeated reads may give large answers at the same time, so only a few may run; one if memory is scarce.
 constexpr size_t kRepeatingMax = 8;
 // A stream's message is made on a reader thread, without a round trip.
 constexpr size_t kProducingMax = 4;
@@ -56,7 +57,9 @@ bool Http2DelayedCalls::may_produce() const {
 
 bool Http2DelayedCalls::may_send_pieces() const {
   const limits::MemoryShare& memory = session_.memory();
-  return memory.plentiful() || sending_pieces_ < (memory.scarce() ? 2 : kUnreadMax / kPieceBytesCounted);
+  if (memory.scarce()) return sending_pieces_ < 2;
+  const size_t bytes_max = std::max<size_t>(kUnreadMax, memory.plentiful() ? memory.limits().total.value / 4 : 0);
+  return sending_pieces_ < bytes_max / kPieceBytesCounted;
 }
 
 void Http2DelayedCalls::produce_in_turn(int32_t stream) {
@@ -124,7 +127,8 @@ bool Http2DelayedCalls::run_one() {
     return true;
   if (may_produce() && start_first(producers_, [](Http2Stream& each) { each.grpc().start_producing(); })) return true;
   if (start_first(starts_, start) || (requests_running_ < kRequestsMax && start_first(requests_, start))) return true;
-  return repeating_ < kRepeatingMax && (repeat_first(reads_) || (!holding_back_ && repeat_first(large_reads_)));
+  return repeating_ < (session_.memory().scarce() ? 1 : kRepeatingMax) &&
+         (repeat_first(reads_) || (!holding_back_ && repeat_first(large_reads_)));
 }
 
 bool Http2DelayedCalls::start_first(std::deque<int32_t>& streams, void (*start)(Http2Stream&)) {

@@ -7,8 +7,8 @@
 // and its method runs again (StopReason::held_back). If the answer is small, it is sent. If not, the method runs once
 // more when the client has read more. So neither does the memory fill, nor do small reads wait behind a large answer.
 //
-// Many calls may have a large message to send at once. Only a few encode theirs at a time: the chunks of streams, and,
-// unless memory is plentiful, answers in pieces.
+// Many calls may have a large message to send at once. Only some encode theirs at a time: the chunks of streams, and
+// answers in pieces.
 #pragma once
 
 #include <cstddef>

@@ -132,7 +132,7 @@ void Http2HttpStream::on_closed() {
 
 void Http2HttpStream::respond(int status, http::HttpFields fields, std::string body) {
   answered();
-  if (session_.refuses_answer()) {
+  if (session_.refuses_answer(body.size() > Http2DelayedCalls::kSmallAnswer)) {
     forget_exchange();
     account();
     return abandon();

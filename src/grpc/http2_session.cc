@@ -291,13 +291,14 @@ void Http2Session::count_cancellation() {
   });
 }
 
-bool Http2Session::refuses_answer() {
+bool Http2Session::refuses_answer(bool costly) {
   if (unread_bytes() <= Http2DelayedCalls::kUnreadMin) return false;
   publish_counters();
   connection_.report_memory();  // the budget must know the answers of this turn
+  delayed_.answer_queued();     // memory may have become scarce since the last one
   if (!memory().exhausted()) return false;
   const bool above_own_limit = unread_bytes() > memory().limits().connection.value;
-  if (!above_own_limit && !memory().overdrawn()) return false;
+  if (!above_own_limit && !(costly && memory().overdrawn())) return false;
   (above_own_limit ? memory().limits().connection : memory().limits().total).count_action();
   return true;
 }

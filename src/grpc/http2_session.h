@@ -85,8 +85,8 @@ class Http2Session final : public net::Protocol {
   size_t unfinished_bytes() const { return held_.incomplete; }
   size_t unread_bytes() const { return held_.outgoing + connection_.memory().shared_bytes(); }
   size_t unread_unary_bytes() const { return held_.unary; }
-  // True if no further answer may be queued. The caller must then refuse one.
-  bool refuses_answer();
+  // True if no further answer may be queued. The caller must then refuse one. `costly`: it takes much memory of its own.
+  bool refuses_answer(bool costly);
   // Changes a stream's share of the connection's memory from `accounted` to `now`.
   void account(HeldBytes& accounted, const HeldBytes& now) {
     held_.incomplete += now.incomplete - accounted.incomplete;

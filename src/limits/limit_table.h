@@ -67,7 +67,7 @@ inline constexpr LimitRow kLimitTable[] = {
      "more than their share send large requests in turns. They lose the connections that hold over 256 KiB and move "
      "less than 64 KiB in a second. One that waits for the server gets ten seconds, and more while others finish their "
      "turns. From an eighth and at least 128 MiB above the limit, they lose those that hold over 16 KiB, unless an "
-     "eighth of that moves in a second, and calls fail while their connection has over 1 MiB to read.",
+     "eighth of that moves in a second, and large answers that can't wait fail while over 1 MiB is unread.",
      true},
     {&Limits::peer_memory, "limit-peer-memory", "bytes",
      "Memory for the connections to the peer ports (0: half of the container's memory, from 256 MiB to 1 GiB).",

@@ -23,6 +23,23 @@ absl::StatusOr<std::string> encode_keep_alive(std::string response, LeaseId id, 
   return response;
 }
 
+// The same for a LeaseTimeToLiveResponse. It runs on an I/O thread, so it copies the keys only once.
+absl::StatusOr<std::string> encode_time_to_live(std::string response, LeaseId id,
+                                                const absl::StatusOr<LeaseInfo>& info) {
+  if (!info.ok() && !is(info.status(), EtcdError::lease_not_found)) return info.status();
+  wire::Writer writer(response);
+  writer.put_nonzero_int64(2, id.value);
+  writer.put_nonzero_int64(3, info.ok() ? info->ttl : -1);  // TRP-26
+  if (!info.ok()) return response;
+  writer.put_nonzero_int64(4, info->granted_ttl);
+  size_t size = response.size();
+  for (const std::string& key : info->keys) size += 1 + wire::varint_size(key.size()) + key.size();
+  if (size > apply::kMessageBytesMax) return apply::answer_too_large(size);
+  response.reserve(size);
+  for (const std::string& key : info->keys) writer.put_bytes(5, key);
+  return response;
+}
+
 }  // namespace
 
 void V3Server::grant(const api::CallContext& context, const pb::LeaseGrantRequest& request, std::string_view bytes,
@@ -76,20 +93,8 @@ void V3Server::time_to_live(const api::CallContext& context, const pb::LeaseTime
                             const limits::Requester& client, api::Done done) {
   const LeaseId id(request.id());
   parts_.leases.time_to_live(context, id, request.keys() ? LeaseKeys::included : LeaseKeys::left_out, client,
-                             [this, id, done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
-                               pb::LeaseTimeToLiveResponse response;
-                               response.set_id(id.value);
-                               if (info.ok()) {
-                                 response.set_ttl(info->ttl);
-                                 response.set_grantedttl(info->granted_ttl);
-                                 for (std::string& key : info->keys) response.add_keys(std::move(key));
-                               } else if (is(info.status(), EtcdError::lease_not_found)) {
-                                 response.set_ttl(-1);  // TRP-26: no error
-                               } else {
-                                 return done(info.status());
-                               }
-                               fill_header(*response.mutable_header(), member());
-                               done(apply::serialize(response));
+                             [this, id, done = std::move(done)](const absl::StatusOr<LeaseInfo>& info) mutable {
+                               done(encode_time_to_live(header(), id, info));
                              });
 }
 
