@@ -42,7 +42,7 @@ void GrpcStream::finish_unary(OutMessage&& message) {
   if (refused) return finish_call(too_much_unread());
   life_.count_sent(size);
   end_call(absl::StatusCode::kOk);
-  if (message.pieces != nullptr) pieces_turn_ = PiecesTurn::needed;
+  if (message.pieces != nullptr && is_large) pieces_turn_ = PiecesTurn::needed;
   push(std::move(message));
   finishing_ = true;
   submit_headers();
@@ -50,6 +50,7 @@ void GrpcStream::finish_unary(OutMessage&& message) {
 }
 
 void GrpcStream::finish_call(const absl::Status& status) {
+  if (message_dropped_ && status.ok()) return;  // the call is about to be cancelled
   end_call(status.code());
   finishing_ = true;
   status_ = status;
@@ -91,7 +92,7 @@ void GrpcStream::drop_message(absl::Status reason) {
 
 void GrpcStream::produce_in_turn(Task produce) {
   producer_ = std::move(produce);
-  session_.delayed().produce_in_turn(id_);
+  session_.delayed().produce_in_turn(id_, answer_ == Answer::none);
 }
 
 void GrpcStream::start_producing() {

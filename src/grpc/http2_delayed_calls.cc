@@ -11,7 +11,8 @@ namespace {
 
 // Enough to keep the fastest link busy while further answers are made. If memory is scarce, kUnreadMin applies.
 constexpr size_t kUnreadMax = 32 * 1024 * 1024;
-// Repeated reads may give large answers at the same time, so only a few may run; one if memory is scarce.
+// Repeated reads may give large answers at the same time, so only a few may run. If memory is scarce, one
+// that is known to be large runs alone.
 constexpr size_t kRepeatingMax = 8;
 // A stream's message is made on a reader thread, without a round trip.
 constexpr size_t kProducingMax = 4;
@@ -51,8 +52,11 @@ void Http2DelayedCalls::repeated_call_ended() {
   if (!reads_.empty() || !large_reads_.empty()) run_soon();
 }
 
-bool Http2DelayedCalls::may_produce() const {
-  return producing_ < kProducingMax && (session_.unread_bytes() <= kUnreadMin || !session_.memory().scarce());
+// Streams that have begun go on longer, because the client may read them before the others.
+bool Http2DelayedCalls::may_produce(bool first_message) const {
+  if (producing_ >= kProducingMax) return false;
+  const limits::MemoryShare& memory = session_.memory();
+  return session_.unread_bytes() <= kUnreadMin || !(first_message ? memory.scarce() : memory.exhausted());
 }
 
 bool Http2DelayedCalls::may_send_pieces() const {
@@ -62,9 +66,10 @@ bool Http2DelayedCalls::may_send_pieces() const {
   return sending_pieces_ < bytes_max / kPieceBytesCounted;
 }
 
-void Http2DelayedCalls::produce_in_turn(int32_t stream) {
-  if (producers_.empty() && may_produce()) return session_.stream(stream)->grpc().start_producing();
-  producers_.push_back(stream);
+void Http2DelayedCalls::produce_in_turn(int32_t stream, bool first_message) {
+  std::deque<int32_t>& queue = first_message ? new_producers_ : producers_;
+  if (queue.empty() && may_produce(first_message)) return session_.stream(stream)->grpc().start_producing();
+  queue.push_back(stream);
   wake_waiting_streams();
 }
 
@@ -85,7 +90,9 @@ void Http2DelayedCalls::pieces_sent() {
 }
 
 void Http2DelayedCalls::wake_waiting_streams() {
-  if ((!producers_.empty() && may_produce()) || (!senders_of_pieces_.empty() && may_send_pieces())) run_soon();
+  if ((!new_producers_.empty() && may_produce(true)) || (!producers_.empty() && may_produce(false)) ||
+      (!senders_of_pieces_.empty() && may_send_pieces()))
+    run_soon();
 }
 
 void Http2DelayedCalls::answer_queued() {
@@ -125,10 +132,13 @@ bool Http2DelayedCalls::run_one() {
   const auto start = [](Http2Stream& stream) { stream.start_delayed(); };
   if (may_send_pieces() && start_first(senders_of_pieces_, [](Http2Stream& each) { each.grpc().start_pieces(); }))
     return true;
-  if (may_produce() && start_first(producers_, [](Http2Stream& each) { each.grpc().start_producing(); })) return true;
+  const auto produce = [](Http2Stream& stream) { stream.grpc().start_producing(); };
+  if (may_produce(true) && start_first(new_producers_, produce)) return true;
+  if (may_produce(false) && start_first(producers_, produce)) return true;
   if (start_first(starts_, start) || (requests_running_ < kRequestsMax && start_first(requests_, start))) return true;
-  return repeating_ < (session_.memory().scarce() ? 1 : kRepeatingMax) &&
-         (repeat_first(reads_) || (!holding_back_ && repeat_first(large_reads_)));
+  if (repeating_ >= kRepeatingMax) return false;
+  return repeat_first(reads_) ||
+         (!holding_back_ && (repeating_ == 0 || !session_.memory().scarce()) && repeat_first(large_reads_));
 }
 
 bool Http2DelayedCalls::start_first(std::deque<int32_t>& streams, void (*start)(Http2Stream&)) {

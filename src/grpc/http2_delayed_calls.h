@@ -54,7 +54,7 @@ class Http2DelayedCalls {
   void repeated_call_ended();
 
   // Calls the stream's start_producing() in its turn, which may be now.
-  void produce_in_turn(int32_t stream);
+  void produce_in_turn(int32_t stream, bool first_message);
   void production_started() { ++producing_; }
   void production_ended();
   // The same for start_pieces().
@@ -79,7 +79,7 @@ class Http2DelayedCalls {
   void delay(Reads& reads, int32_t stream, UnaryCallRef call);
   // Removes the first stream, and calls `start` with it unless it is closed. Returns false if there is none.
   bool start_first(std::deque<int32_t>& streams, void (*start)(Http2Stream&));
-  bool may_produce() const;
+  bool may_produce(bool first_message) const;
   bool may_send_pieces() const;
   void wake_waiting_streams();
   bool repeat_first(Reads& reads);
@@ -88,7 +88,7 @@ class Http2DelayedCalls {
   bool run_one();
 
   Http2Session& session_;
-  std::deque<int32_t> starts_, requests_, producers_, senders_of_pieces_;
+  std::deque<int32_t> starts_, requests_, new_producers_, producers_, senders_of_pieces_;
   Reads reads_, large_reads_;
   uint32_t started_ = 0;
   size_t requests_running_ = 0;  // without an answer

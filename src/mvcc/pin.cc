@@ -201,7 +201,7 @@ Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instan
   std::ranges::stable_partition(pins, [](const auto& pin) { return pin->partly_saved_; });
   Clearance clearance = Clearance::clear;
   for (const auto& pin : pins) {
-    if (in_grace || (waited < delay_max && now - pin->last_read_.load() < delay_max / 3)) {
+    if (in_grace || (waited < delay_max && std::min(waited, now - pin->last_read_.load()) < delay_max / 3)) {
       mark<"mvcc.compaction_waits_for_pin">();
       clearance = Clearance::waiting;
     } else {

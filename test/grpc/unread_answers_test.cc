@@ -101,6 +101,12 @@ TEST(UnreadAnswers, AcknowledgementsDoNotKeepAConnectionOpen) {
   }));
 }
 
+TEST(UnreadAnswers, AStreamWhoseLastMessageWasDroppedFails) {
+  EchoServer server(1, {}, {.max_send_message_bytes = 100});
+  BlockingGrpc client(server.listener->port());
+  EXPECT_TRUE(absl::IsResourceExhausted(client.stream("/test.Echo/Flood", {"1 101"}, nullptr, nullptr).status));
+}
+
 TEST(UnreadAnswers, AFullStreamDeliversNoRequests) {
   EchoServer server;
   RawSocket raw(server.listener->port());

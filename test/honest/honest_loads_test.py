@@ -299,6 +299,14 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
             self.assertEqual(set(threads.map(lambda stream: len(list(stream)), chunks)), {1})
         self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"old/%d" % n, prev_kv=True)) for n in range(600)])
 
+    def test_streams_that_are_read_one_after_the_other(self):
+        client = self.connect(self.start_server(self.FLAG))
+        for n in range(6):
+            client.Put(key=b"k%d" % n, value=b"v" * 1_000_000)
+        request = rpc.pb.RangeRequest(key=b"k", range_end=b"l")
+        for stream in [open_stream(client, "KV/RangeStream", request, rpc.pb.RangeStreamResponse) for _ in range(100)]:
+            self.assertEqual(sum(len(chunk.range_response.kvs) for chunk in stream), 6)
+
     def test_large_lists_through_the_proxy(self):
         proxy = ThroughTheProxy.open_port(self, self.FLAG)
         clients = [self.connect(proxy) for _ in range(6)]

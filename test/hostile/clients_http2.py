@@ -165,16 +165,17 @@ def header_lists(target):
             return
 
 
-@hostile(closes_for_memory("client"), megabytes=600)
+@hostile(closes_for_memory("client"), megabytes=1200)
 def unread_refusals(target):
-    "Calls of a method with a long name, which the error repeats. They are cancelled, and nothing is read."
-    rest = literal(b"content-type", b"application/grpc")
+    "Calls of a method with a long name, which the error repeats. Once they have filled the socket, they are cancelled."
+    rest = literal(b":authority", b"a") + literal(b"content-type", b"application/grpc")
+    first = b"\x83\x86" + literal(b":path", b"/" + b"\xff" * 3900, first=b"\x40") + rest  # entry 62 of the dynamic table
+    calls = b"".join(frame(HEADERS, END_HEADERS | END_STREAM, stream, b"\x83\x86\xbe" + rest) +
+                     (frame(RST_STREAM, 0, stream, b"\0\0\0\x08") if stream > 4000 else b"") for stream in range(3, 200_000, 2))
     while not target.over():
-        s = target.connect(OPEN, frame(HEADERS, END_HEADERS | END_STREAM, 1, b"\x83\x86" + literal(b":path", b"/" + b"\xff" * 3900, b"\x40") + rest))
-        for first in range(3, 1 << 18, 200):
-            if target.over() or not s.send(b"".join(frame(HEADERS, END_HEADERS | END_STREAM, i, b"\x83\x86\xbe" + rest) +
-                                                    frame(RST_STREAM, 0, i, b"\0\0\0\x08") for i in range(first, first + 200, 2))):
-                break
+        s = target.connect(OPEN, frame(HEADERS, END_HEADERS | END_STREAM, 1, first))
+        s.decoded = True  # so that nobody reads
+        s.send(calls)
 
 
 @hostile(sees("bytes sent", 20 << 20), sees("PING"))

@@ -113,9 +113,9 @@ TEST(MemoryBudget, TheLastQuarterIsForHostsThatHoldLittle) {
   other.set(0, 20 * kMebibyte);
   EXPECT_TRUE(large.exhausted());
   EXPECT_FALSE(other.exhausted());
+  EXPECT_FALSE(tiny.exhausted());
   other.set(0, 30 * kMebibyte);
   EXPECT_FALSE(other.exhausted());
-  EXPECT_FALSE(tiny.exhausted());
   other.set(0, 40 * kMebibyte);
   EXPECT_TRUE(other.exhausted());
   large.set(0, 200 * kMebibyte);
