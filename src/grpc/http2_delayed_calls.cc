@@ -30,6 +30,12 @@ bool Http2DelayedCalls::must_hold_back(size_t unary_bytes_max) const {
          (session_.unread_bytes() > kUnreadMin && session_.memory().scarce());
 }
 
+// A read that is repeated may find its revision compacted, so a connection gets more room while memory is plentiful.
+size_t Http2DelayedCalls::unread_max() const {
+  const limits::MemoryShare& memory = session_.memory();
+  return std::max<size_t>(kUnreadMax, memory.plentiful() ? memory.limits().total.value / 8 : 0);
+}
+
 bool Http2DelayedCalls::turn_is_over() const { return session_.thread().turn().has_passed(); }
 
 void Http2DelayedCalls::delay(std::deque<int32_t>& streams, int32_t stream) {
@@ -60,10 +66,7 @@ bool Http2DelayedCalls::may_produce(bool first_message) const {
 }
 
 bool Http2DelayedCalls::may_send_pieces() const {
-  const limits::MemoryShare& memory = session_.memory();
-  if (memory.scarce()) return sending_pieces_ < 2;
-  const size_t bytes_max = std::max<size_t>(kUnreadMax, memory.plentiful() ? memory.limits().total.value / 4 : 0);
-  return sending_pieces_ < bytes_max / kPieceBytesCounted;
+  return sending_pieces_ < (session_.memory().scarce() ? 2 : unread_max() / kPieceBytesCounted);
 }
 
 void Http2DelayedCalls::produce_in_turn(int32_t stream, bool first_message) {
@@ -96,14 +99,15 @@ void Http2DelayedCalls::wake_waiting_streams() {
 }
 
 void Http2DelayedCalls::answer_queued() {
-  if (holding_back_ || !must_hold_back(kUnreadMax)) return;
+  if (holding_back_ || !must_hold_back(unread_max())) return;
+  session_.memory().limits().total.count_action();
   holding_back_ = true;
   for (Http2Stream* stream : session_.streams_) stream->grpc().hold_back();
 }
 
 void Http2DelayedCalls::output_written() {
   wake_waiting_streams();
-  if (!holding_back_ || must_hold_back(kUnreadMax / 2)) return;
+  if (!holding_back_ || must_hold_back(unread_max() / 2)) return;
   holding_back_ = false;
   if (!large_reads_.empty()) run_soon();
 }

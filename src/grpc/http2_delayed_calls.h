@@ -74,6 +74,7 @@ class Http2DelayedCalls {
   static constexpr size_t kRequestsMax = 100;
 
   bool must_hold_back(size_t unary_bytes_max) const;
+  size_t unread_max() const;
   bool turn_is_over() const;
   void delay(std::deque<int32_t>& streams, int32_t stream);
   void delay(Reads& reads, int32_t stream, UnaryCallRef call);

@@ -63,7 +63,8 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::client_memory, "limit-client-memory", "bytes",
      "Memory for the requests, watchers and unread answers of all clients (0: a quarter of the container's memory, "
      "from 64 MiB to 1 GiB).",
-     "From half of it on, reads and events wait until clients have read more. From three quarters on, hosts that hold "
+     "A connection's large reads wait while it has an eighth of it to read, or 32 MiB once a quarter is in use. From "
+     "half of it on, reads and events wait until clients have read more. From three quarters on, hosts that hold "
      "more than their share send large requests in turns. They lose the connections that hold over 256 KiB and move "
      "less than 64 KiB in a second. One that waits for the server gets ten seconds, and more while others finish their "
      "turns. From an eighth and at least 128 MiB above the limit, they lose those that hold over 16 KiB, unless an "

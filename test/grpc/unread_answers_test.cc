@@ -23,7 +23,9 @@ std::string calls(std::string_view path, int count) {
 size_t unread(const EchoServer& server) { return server.listener->stats().response_bytes_held; }
 
 TEST(UnreadAnswers, ReadsWaitForTheClient) {
-  EchoServer server;
+  env::NullMetrics metrics;
+  limits::MemoryBudget budget({.total = {256 * kMegabyte}}, metrics, "client");
+  EchoServer server(1, {.memory = &budget});
   RawSocket raw(server.listener->port());
   raw.send(calls("/test.Echo/LargeRead", 200));
   EXPECT_TRUE(eventually([&] { return unread(server) > 31 * kMegabyte; }));
@@ -38,14 +40,14 @@ TEST(UnreadAnswers, AClientThatReadsGetsAllAnswers) {
   BlockingGrpc client(server.listener->port());
   std::atomic<int> good{0}, ended{0};
   client.run([&] {
-    for (int i = 0; i < 100; ++i)
+    for (int i = 0; i < 200; ++i)
       client.client().unary("/test.Echo/LargeRead", "", {}, [&](const absl::Status& status, std::string_view message) {
         if (status.ok() && message == std::string(kMegabyte, 'r')) ++good;
         ++ended;
       });
   });
-  EXPECT_TRUE(eventually([&] { return ended == 100; }));
-  EXPECT_EQ(good, 100);
+  EXPECT_TRUE(eventually([&] { return ended == 200; }));
+  EXPECT_EQ(good, 200);
 }
 
 // What can't be held back fails instead, once memory is exhausted.

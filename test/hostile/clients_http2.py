@@ -96,28 +96,30 @@ def idle_after_large_requests(target):
         s.send(frame(HEADERS, END_HEADERS, stream, head) + frame(DATA, 0, stream, padded + b"\0"))
 
 
-@hostile(sees("HTTP 200", 20), megabytes=80)
+@hostile(sees("HTTP 200", 20), megabytes=250)
 def nearly_read_answers(target):
     "Range calls whose answers, of 400 KB each, are read except for the last bytes."
     target.put(b"grpc-medium", b"v" * 400_000)
     s = target.connect(OPEN_AND_READ, frame(SETTINGS, 0, 0, b"\0\4" + struct.pack(">I", 399_000)))
     for stream in range(1, 2000, 2):
         s.send(frame(HEADERS, END_HEADERS, stream, RANGE) + frame(DATA, END_STREAM, stream, message(b"\x0a\x0bgrpc-medium")))
+        time.sleep(0.001)
         s.skim()
     while not target.over():
         s.skim()
         time.sleep(0.005)
 
 
-@hostile(sees("bytes sent", 300 << 20), megabytes=150)
+@hostile(sees("bytes sent", 400 << 20), megabytes=300)
 def cancelled_held_reads(target):
     "Range calls of 1 MB that are held back behind unread answers, and then cancelled."
-    large = message(b"\x0a\x0agrpc-large")
+    target.put(b"grpc-medium", b"v" * 400_000)
+    large = message(b"\x0a\x0bgrpc-medium")
     padded = message(large[5:] + b"\x7a\xc0\x84\x3d" + b"x" * 1_000_000)
     s = target.connect(OPEN)
-    for stream in range(1, 80, 2):
+    for stream in range(1, 800, 2):
         s.send(frame(HEADERS, END_HEADERS, stream, RANGE) + frame(DATA, END_STREAM, stream, large))
-    for stream in range(81, 1 << 20, 2):
+    for stream in range(801, 1 << 20, 2):
         parts = [frame(DATA, 0, stream, padded[at:at + 16000]) for at in range(0, len(padded), 16000)]
         if target.over() or not s.send(frame(HEADERS, END_HEADERS, stream, RANGE) + b"".join(parts)):
             return
