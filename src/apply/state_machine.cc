@@ -38,6 +38,7 @@ StateMachine::StateMachine(membership::RaftCluster members, const Options& optio
     : state_(std::move(members), options, environment) {}
 
 StateMachine::~StateMachine() {
+  if (replaced_timer_ != 0) state_.environment.owner.cancel(replaced_timer_);
   if (state_.backend != nullptr) state_.backend->set_commit_hook({});
 }
 
@@ -52,9 +53,27 @@ absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::open(backend::Backen
 
 absl::Status StateMachine::install(backend::Backend& backend) {
   state_.backend->set_commit_hook({});
+  const std::shared_ptr<mvcc::Store> old = state_.store;
+  const bool old_backend_is_shared = state_.backend->shared_or_null() != nullptr;
   RETURN_IF_ERROR(load(backend));
   if (state_.observer != nullptr) state_.observer->on_store_installed(state_.store);
+  if (!old_backend_is_shared || !old->has_unread_answers()) return absl::OkStatus();
+  const std::chrono::milliseconds delay(state_.options.store.compaction_delay_ms.value);
+  replaced_.push_back({old, state_.environment.owner.now() + delay});
+  if (replaced_timer_ == 0) close_replaced_stores();
   return absl::OkStatus();
+}
+
+void StateMachine::close_replaced_stores() {
+  env::Executor& owner = state_.environment.owner;
+  std::erase_if(replaced_, [&](const ReplacedStore& each) {
+    if (!each.store->has_unread_answers()) return true;
+    if (owner.now() < each.keep_until) return false;
+    state_.options.store.compaction_delay_ms.count_action();
+    return true;
+  });
+  replaced_timer_ =
+      replaced_.empty() ? 0 : owner.post_after(std::chrono::seconds(1), [this] { close_replaced_stores(); });
 }
 
 // Loads the leases first, because the store attaches keys to them (BKT-16).

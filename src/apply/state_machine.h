@@ -16,6 +16,7 @@
 #pragma once
 
 #include <memory>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -45,7 +46,8 @@ class StateMachine {
   void set_observer(StateObserver* observer) { state_.observer = observer; }  // null: none
 
   // Switches to the backend of a received snapshot (BKT-16). Call it between two entries. The old store is destroyed
-  // when its last reader is done, and then the old backend if it is shared. The lessor isn't primary afterwards.
+  // when its last reader is done, and then the old backend if it is shared. Unread answers keep it open
+  // for at most StoreOptions::compaction_delay_ms. The lessor isn't primary afterwards.
   absl::Status install(backend::Backend& backend);
 
   // --- entries ---
@@ -98,6 +100,7 @@ class StateMachine {
   absl::Status load_leases(backend::ReadView& view);
   absl::Status load_members(backend::ReadView& view);
   absl::Status load_auth(backend::Backend& backend);
+  void close_replaced_stores();
   void save_progress(backend::Backend& backend);
 
   absl::Status refuse(const Handler& handler) const;
@@ -105,6 +108,12 @@ class StateMachine {
 
   State state_;
   api::ParsedRequest request_;
+  struct ReplacedStore {
+    std::shared_ptr<mvcc::Store> store;  // shared with its readers
+    env::Instant keep_until;
+  };
+  std::vector<ReplacedStore> replaced_;
+  env::TimerId replaced_timer_ = 0;
 };
 
 }  // namespace holdfast::apply

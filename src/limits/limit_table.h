@@ -113,7 +113,8 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::compaction_delay_ms, "limit-compaction-delay", "ms",
      "Time for which a compaction waits for an unread answer, if the part that it would delete doesn't fit into a "
      "quarter of the clients' memory (0: 180,000).",
-     "The call fails. It also does if its client reads nothing for a third of this time."},
+     "The call fails. It also does if its client reads nothing for a third of this time. A database that a snapshot "
+     "has replaced is kept as long for its unread answers."},
     {&Limits::value_copies, "limit-value-copies", "puts",
      "Puts with ignore_value that may be in progress on one member (0: 2,048).",
      "Further ones wait for up to 10 s. If 64 MiB of requests wait, they get `too many requests`."},

@@ -1,6 +1,7 @@
 #include "mvcc/compactor.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "base/mark.h"
@@ -15,6 +16,8 @@ namespace {
 constexpr env::Duration kReaderPoll = std::chrono::milliseconds(1);
 // The same for pins, which exist until a large answer is read or saved.
 constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
+// A wait for pins is logged after this time.
+constexpr env::Duration kLongWait = std::chrono::seconds(1);
 // Number of index steps in one task, so that the executor can run other tasks in between.
 constexpr int kIndexStepsPerTask = 8;
 
@@ -92,7 +95,14 @@ void Compactor::wait_for_readers() {
   const env::Instant now = core_.environment.background.now();
   const Pins::Clearance clearance = core_.pins.clear_below(Revision(job.at), now - job.requested, now, core_.options);
   if (clearance == Pins::Clearance::saving) return core_.post_step(&Compactor::wait_for_readers);
-  if (clearance == Pins::Clearance::waiting) return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
+  if (clearance == Pins::Clearance::waiting) {
+    if (now - began_ > kLongWait && !std::exchange(wait_reported_, true))
+      core_.environment.log.warn(
+          "a compaction waits for clients that haven't read large answers; it frees no space until then",
+          {{"compact-revision", job.at}, {"flag", "--limit-compaction-delay"}});
+    return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
+  }
+  wait_reported_ = false;
   index_position_.clear();
   kept_list_.clear();
   kept_list_.reserve(core_.index.size());  // it must not grow while the index is locked

@@ -73,6 +73,7 @@ class Compactor {
 
   // State of the running job.
   env::Instant began_;
+  bool wait_reported_ = false;
   env::Duration longest_pause_{};
   std::string index_position_;
   std::vector<RevisionPair> kept_list_;

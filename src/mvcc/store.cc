@@ -145,6 +145,8 @@ absl::StatusOr<std::unique_ptr<Store>> Store::open(backend::Backend& backend, Le
 Store::Store(std::shared_ptr<StoreCore> core) : core_(std::move(core)) {}
 Store::~Store() { core_->stop(); }
 
+bool Store::has_unread_answers() const { return core_->pins.any(); }
+
 ReadTxn Store::read() { return ReadTxn(*core_); }
 WriteTxn Store::write() { return WriteTxn(*core_); }
 

@@ -248,6 +248,9 @@ class Store {
 
   // --- any thread ---
 
+  // True if closing the store would end answers that clients haven't read yet (mvcc/pin.h). Any thread.
+  bool has_unread_answers() const;
+
   ReadTxn read();
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted

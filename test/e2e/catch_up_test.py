@@ -1,9 +1,12 @@
 """A restarted member that has missed 150 MB catches up by a snapshot. Neither it nor the sender may hold more than a
 few pieces of it in memory. (For 2 GB: tools/benchmarks/bench --only catch-up-large.) RAFT-17 RAFT-18 RAFT-21"""
 import contextlib
+import json
 import re
+import signal
 import threading
 import unittest
+import urllib.request
 
 import harness
 import rpc
@@ -47,6 +50,23 @@ class Peak:
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
 class CatchUp(unittest.TestCase):
+    def test_an_unread_answer_survives_a_snapshot(self):
+        cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--snapshot-count=20", "--snapshot-catchup-entries=5"]).start()
+        self.addCleanup(cluster.close)
+        leader, behind = cluster.leader(), cluster.followers()[0]
+        client = rpc.Client(f"{leader.host}:{leader.client_port}")
+        self.addCleanup(client.close)
+        for number in range(30):
+            client.Put(key=b"big%d" % number, value=b"v" * VALUE_BYTES)
+        everything = json.dumps({"key": "AA==", "range_end": "AA=="}).encode()
+        with urllib.request.urlopen(f"http://{behind.host}:{behind.client_port}/v3/kv/range", everything, 60) as answer:
+            behind.process.send_signal(signal.SIGSTOP)
+            for _ in range(1500):  # more than Raft keeps in flight
+                client.Put(key=b"later", value=b"v" * 10_000)
+            behind.process.send_signal(signal.SIGCONT)
+            harness_wait(lambda: behind.has_said("applied snapshot"), 60, behind.log, behind)
+            self.assertEqual(len(json.load(answer)["kvs"]), 30)
+
     def test_memory_stays_small(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3,
                           flags=["--snapshot-count=20", "--snapshot-catchup-entries=5", "--election-timeout=3000"]).start()
