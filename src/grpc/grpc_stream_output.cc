@@ -42,7 +42,7 @@ void GrpcStream::finish_unary(OutMessage&& message) {
   if (refused) return finish_call(too_much_unread());
   life_.count_sent(size);
   end_call(absl::StatusCode::kOk);
-  if (message.pieces != nullptr && is_large) pieces_turn_ = PiecesTurn::needed;
+  if (message.pieces != nullptr) pieces_turn_ = PiecesTurn::needed;
   push(std::move(message));
   finishing_ = true;
   submit_headers();
@@ -92,7 +92,7 @@ void GrpcStream::drop_message(absl::Status reason) {
 
 void GrpcStream::produce_in_turn(Task produce) {
   producer_ = std::move(produce);
-  session_.delayed().produce_in_turn(id_, answer_ == Answer::none);
+  session_.delayed().produce_in_turn(id_, !wrote_large_message_);
 }
 
 void GrpcStream::start_producing() {
@@ -115,7 +115,10 @@ void GrpcStream::start_pieces() {
 }
 
 void GrpcStream::write_message(OutMessage&& message) {
-  if (producing_) end_production();
+  if (producing_) {
+    wrote_large_message_ = message.size() > kOutboxFullBytes;
+    end_production();
+  }
   if (message_dropped_ || session_.refuses_answer(message.head.size() > Http2DelayedCalls::kSmallAnswer))
     return drop_message(too_much_unread());
   const size_t limit = session_.grpc_options().max_send_message_bytes;
@@ -220,7 +223,9 @@ bool GrpcStream::read_pieces() {
 
 ssize_t GrpcStream::produce(size_t max, uint32_t* flags) {
   if (outbox_.needs_piece()) {
-    if (pieces_turn_ == PiecesTurn::needed) {
+    if (pieces_turn_ == PiecesTurn::needed && outbox_.bytes() <= Http2DelayedCalls::kSmallAnswer) {
+      pieces_turn_ = PiecesTurn::none;
+    } else if (pieces_turn_ == PiecesTurn::needed) {
       pieces_turn_ = PiecesTurn::awaited;
       session_.delayed().send_pieces_in_turn(id_);
     }
@@ -272,15 +277,15 @@ void GrpcStream::write_frame(const uint8_t* frame_header, size_t size, std::stri
 }
 
 void GrpcStream::account() {
-  const size_t outgoing = outbox_.memory_bytes(
-      pieces_turn_ == PiecesTurn::needed || pieces_turn_ == PiecesTurn::awaited ? 0 : kPieceBytesCounted);
-  session_.account(
-      accounted_,
-      {.incomplete = reader_.buffered_bytes(),
-       .complete = waiting_.size() + single_request_.size() + request_bytes_,
-       .outgoing = outgoing,
-       .unary = outgoing != 0 && method_->info.kind == MethodKind::unary ? outgoing + outbox_.charged_bytes() : 0,
-       .sessions = life_.session() != nullptr ? life_.session_bytes() + outbox_.slot_bytes() : 0});
+  HeldBytes now{.incomplete = reader_.buffered_bytes(),
+                .complete = waiting_.size() + single_request_.size() + request_bytes_};
+  if (outbox_.bytes() != 0) {
+    const bool before_first_piece = pieces_turn_ == PiecesTurn::needed || pieces_turn_ == PiecesTurn::awaited;
+    now.outgoing = outbox_.memory_bytes(before_first_piece ? 0 : kPieceBytesCounted);
+    if (method_->info.kind == MethodKind::unary) now.unary = now.outgoing + outbox_.charged_bytes();
+  }
+  if (life_.session() != nullptr) now.sessions = life_.session_bytes() + outbox_.slot_bytes();
+  session_.account(accounted_, now);
 }
 
 }  // namespace holdfast::grpc

@@ -58,20 +58,20 @@ void Http2DelayedCalls::repeated_call_ended() {
   if (!reads_.empty() || !large_reads_.empty()) run_soon();
 }
 
-// Streams that have begun go on longer, because the client may read them before the others.
-bool Http2DelayedCalls::may_produce(bool first_message) const {
+// A stream that replaces a large message goes on longer, because the client may read it before the others.
+bool Http2DelayedCalls::may_produce(bool may_grow) const {
   if (producing_ >= kProducingMax) return false;
   const limits::MemoryShare& memory = session_.memory();
-  return session_.unread_bytes() <= kUnreadMin || !(first_message ? memory.scarce() : memory.exhausted());
+  return session_.unread_bytes() <= kUnreadMin || !(may_grow ? memory.scarce() : memory.exhausted());
 }
 
 bool Http2DelayedCalls::may_send_pieces() const {
   return sending_pieces_ < (session_.memory().scarce() ? 2 : unread_max() / kPieceBytesCounted);
 }
 
-void Http2DelayedCalls::produce_in_turn(int32_t stream, bool first_message) {
-  std::deque<int32_t>& queue = first_message ? new_producers_ : producers_;
-  if (queue.empty() && may_produce(first_message)) return session_.stream(stream)->grpc().start_producing();
+void Http2DelayedCalls::produce_in_turn(int32_t stream, bool may_grow) {
+  std::deque<int32_t>& queue = may_grow ? growing_producers_ : producers_;
+  if (queue.empty() && may_produce(may_grow)) return session_.stream(stream)->grpc().start_producing();
   queue.push_back(stream);
   wake_waiting_streams();
 }
@@ -93,7 +93,7 @@ void Http2DelayedCalls::pieces_sent() {
 }
 
 void Http2DelayedCalls::wake_waiting_streams() {
-  if ((!new_producers_.empty() && may_produce(true)) || (!producers_.empty() && may_produce(false)) ||
+  if ((!growing_producers_.empty() && may_produce(true)) || (!producers_.empty() && may_produce(false)) ||
       (!senders_of_pieces_.empty() && may_send_pieces()))
     run_soon();
 }
@@ -137,7 +137,7 @@ bool Http2DelayedCalls::run_one() {
   if (may_send_pieces() && start_first(senders_of_pieces_, [](Http2Stream& each) { each.grpc().start_pieces(); }))
     return true;
   const auto produce = [](Http2Stream& stream) { stream.grpc().start_producing(); };
-  if (may_produce(true) && start_first(new_producers_, produce)) return true;
+  if (may_produce(true) && start_first(growing_producers_, produce)) return true;
   if (may_produce(false) && start_first(producers_, produce)) return true;
   if (start_first(starts_, start) || (requests_running_ < kRequestsMax && start_first(requests_, start))) return true;
   if (repeating_ >= kRepeatingMax) return false;

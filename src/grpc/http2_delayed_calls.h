@@ -53,8 +53,8 @@ class Http2DelayedCalls {
   }
   void repeated_call_ended();
 
-  // Calls the stream's start_producing() in its turn, which may be now.
-  void produce_in_turn(int32_t stream, bool first_message);
+  // Calls the stream's start_producing() in its turn, which may be now. `may_grow`: it hasn't just sent a large message.
+  void produce_in_turn(int32_t stream, bool may_grow);
   void production_started() { ++producing_; }
   void production_ended();
   // The same for start_pieces().
@@ -80,7 +80,7 @@ class Http2DelayedCalls {
   void delay(Reads& reads, int32_t stream, UnaryCallRef call);
   // Removes the first stream, and calls `start` with it unless it is closed. Returns false if there is none.
   bool start_first(std::deque<int32_t>& streams, void (*start)(Http2Stream&));
-  bool may_produce(bool first_message) const;
+  bool may_produce(bool may_grow) const;
   bool may_send_pieces() const;
   void wake_waiting_streams();
   bool repeat_first(Reads& reads);
@@ -89,7 +89,7 @@ class Http2DelayedCalls {
   bool run_one();
 
   Http2Session& session_;
-  std::deque<int32_t> starts_, requests_, new_producers_, producers_, senders_of_pieces_;
+  std::deque<int32_t> starts_, requests_, growing_producers_, producers_, senders_of_pieces_;
   Reads reads_, large_reads_;
   uint32_t started_ = 0;
   size_t requests_running_ = 0;  // without an answer

@@ -291,8 +291,7 @@ void Http2Session::count_cancellation() {
   });
 }
 
-bool Http2Session::refuses_answer(bool costly) {
-  if (unread_bytes() <= Http2DelayedCalls::kUnreadMin) return false;
+bool Http2Session::lacks_memory(bool costly) {
   publish_counters();
   connection_.report_memory();  // the budget must know the answers of this turn
   delayed_.answer_queued();     // memory may have become scarce since the last one

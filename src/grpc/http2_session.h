@@ -86,7 +86,7 @@ class Http2Session final : public net::Protocol {
   size_t unread_bytes() const { return held_.outgoing + connection_.memory().shared_bytes(); }
   size_t unread_unary_bytes() const { return held_.unary; }
   // True if no further answer may be queued. The caller must then refuse one. `costly`: it takes much memory of its own.
-  bool refuses_answer(bool costly);
+  bool refuses_answer(bool costly) { return unread_bytes() > Http2DelayedCalls::kUnreadMin && lacks_memory(costly); }
   // Changes a stream's share of the connection's memory from `accounted` to `now`.
   void account(HeldBytes& accounted, const HeldBytes& now) {
     held_.incomplete += now.incomplete - accounted.incomplete;
@@ -111,6 +111,8 @@ class Http2Session final : public net::Protocol {
   friend class Http2DelayedCalls;
   struct Callbacks;
 
+  // Brings the budget and the held-back reads up to date first.
+  bool lacks_memory(bool costly);
   Http2Stream* stream(int32_t id) {
     return static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session_, id));
   }
