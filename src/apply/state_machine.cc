@@ -58,6 +58,7 @@ absl::Status StateMachine::install(backend::Backend& backend) {
   RETURN_IF_ERROR(load(backend));
   if (state_.observer != nullptr) state_.observer->on_store_installed(state_.store);
   if (!old_backend_is_shared || !old->has_unread_answers()) return absl::OkStatus();
+  old->retire();
   const std::chrono::milliseconds delay(state_.options.store.compaction_delay_ms.value);
   replaced_.push_back({old, state_.environment.owner.now() + delay});
   if (replaced_timer_ == 0) close_replaced_stores();

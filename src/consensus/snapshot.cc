@@ -299,6 +299,22 @@ void SnapshotSender::stop() {
   timers_.clear();
 }
 
+namespace {
+
+// The thread that closes a replaced database last has to free its space, which can take seconds. So `file` keeps it open
+// until its readers are gone.
+void close_in_background(env::Executor& background, std::weak_ptr<backend::Backend> backend,
+                         std::unique_ptr<env::File> file) {
+  constexpr env::Duration kInterval = std::chrono::seconds(5);
+  const bool is_read = !backend.expired();
+  background.post_after(kInterval,
+                        [&background, is_read, backend = std::move(backend), file = std::move(file)]() mutable {
+                          if (is_read) close_in_background(background, std::move(backend), std::move(file));
+                        });
+}
+
+}  // namespace
+
 struct SnapshotInstaller::Job {
   std::shared_ptr<backend::Backend> current;  // shared with its readers
   raft::SnapshotMetadata snapshot;
@@ -361,7 +377,7 @@ void SnapshotInstaller::switch_backend(std::shared_ptr<Job> job) {
   if (failed(absl::OkStatus(), *job)) return;
   std::shared_ptr<backend::Backend> backend = parts_.state.make_backend(std::move(job->successor));
   if (failed(parts_.state.machine->install(*backend), *job)) return;
-  job->current.reset();
+  const std::weak_ptr<backend::Backend> old = std::exchange(job->current, nullptr);
   mark<"consensus.snapshot_installed">();
   parts_.state.use_backend(std::move(backend));
   in_progress_.set(0);
@@ -371,9 +387,7 @@ void SnapshotInstaller::switch_backend(std::shared_ptr<Job> job) {
     if (absl::Status s = files.remove(path); !s.ok())
       log.warn("failed to remove an installed snapshot", {{"path", path}, {"error", message(s)}});
   });
-  // The thread that closes the old database last has to free its space, which can take seconds.
-  constexpr env::Duration kReadersGone = std::chrono::seconds(5);
-  parts_.background.post_after(kReadersGone, [file = std::move(job->old_file)] {});
+  close_in_background(parts_.background, old, std::move(job->old_file));
   job->done();
 }
 

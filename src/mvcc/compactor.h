@@ -50,6 +50,10 @@ class Compactor {
   void add(std::shared_ptr<CompactionJob> job);
   void on_scheduled(CompactionJob& job);
   void request_index_snapshot();
+  // Destroys the jobs' `done` tasks. No step may run afterwards. Any thread.
+  void abandon_jobs() {
+    for (const auto& job : jobs_) job->done = {};
+  }
 
  private:
   using Step = void (Compactor::*)();

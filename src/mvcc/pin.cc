@@ -215,6 +215,11 @@ Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instan
   return clearance;
 }
 
+bool Pins::any() {
+  const MutexLock lock(mutex_);
+  return !std::ranges::all_of(pins_, &std::weak_ptr<Pin>::expired);
+}
+
 void Pins::revoke_all() {
   const MutexLock lock(mutex_);
   for (const std::weak_ptr<Pin>& weak : pins_)

@@ -110,7 +110,7 @@ class Pins {
   // For a compaction at `at` that has waited this long: saves some pieces of older answers, and revokes the pins for
   // which it waits no longer.
   Clearance clear_below(Revision at, env::Duration waited, env::Instant now, const StoreOptions& options);
-  bool any() { return !below(Revision(INT64_MAX)).empty(); }
+  bool any();  // without waiting for a reader
   void revoke_all();
 
  private:

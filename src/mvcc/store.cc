@@ -146,6 +146,7 @@ Store::Store(std::shared_ptr<StoreCore> core) : core_(std::move(core)) {}
 Store::~Store() { core_->stop(); }
 
 bool Store::has_unread_answers() const { return core_->pins.any(); }
+void Store::retire() { core_->stop_compactions(); }
 
 ReadTxn Store::read() { return ReadTxn(*core_); }
 WriteTxn Store::write() { return WriteTxn(*core_); }

@@ -250,6 +250,8 @@ class Store {
 
   // True if closing the store would end answers that clients haven't read yet (mvcc/pin.h). Any thread.
   bool has_unread_answers() const;
+  // Ends all background work, for a store that is only kept for such answers.
+  void retire();
 
   ReadTxn read();
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store

@@ -51,9 +51,14 @@ void StoreCore::post_step_after(env::Duration delay, void (Compactor::*step)()) 
   });
 }
 
-void StoreCore::stop() {
+void StoreCore::stop_compactions() {
   MutexLock lock(step_mutex_);
   stopped_ = true;
+  compactor.abandon_jobs();
+}
+
+void StoreCore::stop() {
+  stop_compactions();
   pins.revoke_all();
 }
 

@@ -128,6 +128,7 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
     });
   }
   void stop();
+  void stop_compactions();
 
   backend::Backend& backend;
   LeaseAttacher& leases;
