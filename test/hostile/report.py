@@ -42,14 +42,14 @@ def main():
     parser.add_argument("names", nargs="*", metavar="NAME")
     options = parser.parse_args()
     programs = {"holdfast": frame.harness.HOLDFAST, "etcd": frame.harness.ETCD_37}
-    print(f"{'':24}{'':9} {'median':>7} {'99 %':>7} {'longest':>10}{'before':>6} {'during':>6} {'after':>9}{'errors':>7}"
+    print(f"{'':26}{'':9} {'median':>7} {'99 %':>7} {'longest':>10}{'before':>6} {'during':>6} {'after':>9}{'errors':>7}"
           f"{'sent':>8}")
     for client in HOSTILE:
         if options.names and client.__name__ not in options.names:
             continue
         for name, binary in programs.items():
             if binary:
-                print(f"{client.__name__:24}{name:9} {run(binary, client, options.seconds)}", flush=True)
+                print(f"{client.__name__:26}{name:9} {run(binary, client, options.seconds)}", flush=True)
 
 
 if __name__ == "__main__":
