@@ -1,13 +1,12 @@
 #include "auth/password.h"
 
-#include <crypt.h>
+#include <nettle/blowfish.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
 #include <algorithm>
 #include <charconv>
-#include <memory>
 #include <utility>
 
 #include "base/check.h"
@@ -21,19 +20,21 @@ constexpr size_t kMaxPasswordBytes = 72;  // bcrypt uses no more
 constexpr size_t kHashBytes = 60;
 constexpr size_t kSettingBytes = 29;  // version, cost and salt
 
-// libcrypt changes the algorithm for "$2a$" in some cases, to make up for an old bug of its own. Its "$2b$" is what Go
-// calls "$2a$".
+// Nettle changes the algorithm for "$2a$" in some cases, to make up for an old bug of crypt_blowfish. Its "$2b$" is what
+// Go calls "$2a$".
 constexpr size_t kVersionLetter = 2;
 
-// Returns the bcrypt hash for a setting like "$2b$10$" and a salt, or an empty string if the setting is malformed.
-std::string run_bcrypt(std::string_view password, const std::string& setting) {
-  std::string phrase(password.substr(0, kMaxPasswordBytes));
-  const auto data = std::make_unique<crypt_data>();  // 32 KiB
-  const char* result = crypt_r(phrase.c_str(), setting.c_str(), data.get());
-  std::string hash = result != nullptr && result[0] == '$' ? result : "";
-  OPENSSL_cleanse(data.get(), sizeof(*data));
+// Returns the bcrypt hash, or an empty string if the setting is malformed. Without a `salt`, the setting has the cost and
+// the salt too.
+std::string run_bcrypt(std::string_view password, const std::string& setting, int cost = -1,
+                       const uint8_t* salt = nullptr) {
+  std::string phrase(password.substr(0, kMaxPasswordBytes));  // Nettle also reads the terminating zero
+  uint8_t hash[BLOWFISH_BCRYPT_HASH_SIZE];
+  const bool done =
+      blowfish_bcrypt_hash(hash, phrase.size(), reinterpret_cast<const uint8_t*>(phrase.c_str()), setting.size(),
+                           reinterpret_cast<const uint8_t*>(setting.c_str()), cost, salt) != 0;
   OPENSSL_cleanse(phrase.data(), phrase.size());
-  return hash;
+  return done ? reinterpret_cast<const char*>(hash) : "";
 }
 
 void wipe(std::string& secret) {
@@ -46,21 +47,16 @@ void wipe(std::string& secret) {
 absl::StatusOr<std::string> hash_password(std::string_view password, int cost, env::SecretRandom& random) {
   if (password.size() > kMaxPasswordBytes)
     return absl::UnknownError("bcrypt: password length exceeds 72 bytes");  // Go's text, as etcd returns it
-  if (password.find('\0') != std::string_view::npos) return invalid_argument("password contains a NUL byte");
-  char salt[16];
+  char salt[BLOWFISH_BCRYPT_BINSALT_SIZE];
   random.fill(salt, sizeof(salt));
-  char setting[CRYPT_GENSALT_OUTPUT_SIZE];
-  CHECK(crypt_gensalt_rn("$2b$", static_cast<unsigned long>(cost), salt, sizeof(salt), setting, sizeof(setting)),
-        "bcrypt cost {}", cost);
-  std::string hash = run_bcrypt(password, setting);
-  CHECK(hash.size() == kHashBytes, "crypt_r failed");
+  std::string hash = run_bcrypt(password, "2b", cost, reinterpret_cast<const uint8_t*>(salt));
+  CHECK(hash.size() == kHashBytes, "bcrypt failed with cost {}", cost);
   hash[kVersionLetter] = 'a';
   return hash;
 }
 
 bool check_password(std::string_view password, std::string_view hash) {
   if (hash.size() != kHashBytes || !hash.starts_with("$2") || hash[3] != '$') return false;
-  if (password.find('\0') != std::string_view::npos) return false;
   std::string setting(hash.substr(0, kSettingBytes));
   setting[kVersionLetter] = 'b';
   const std::string expected = run_bcrypt(password, setting);

@@ -35,7 +35,7 @@ inline constexpr int kMaxBcryptCost = 31;
 inline constexpr int kDefaultBcryptCost = 10;
 
 // Returns the bcrypt hash of a password, with a new salt. Passwords of more than 72 bytes are rejected with Go's error.
-// Passwords with a NUL byte are rejected, because libcrypt ignores everything after it.
+// A password may contain any bytes, also zeros.
 absl::StatusOr<std::string> hash_password(std::string_view password, int cost, env::SecretRandom& random);
 
 // Returns whether `password` belongs to `hash`; false if the hash is malformed. Compares in constant time. Like Go, it

@@ -21,10 +21,11 @@ TEST(Password, AcceptsTheHashesOfGo) {
       {"secret", "$2a$10$9fSaABz8cHBDtxIXJYdxZ.DEeEHUzHvq64gTP8GSlkjy3aCYkRaOG"},
       {"", "$2a$04$NgTT9ap.QSj9RC33ZHs7yuDX9SFG2FMaCp7E7g5hvDWi8ooYG9Er2"},
       {"pässwörd", "$2a$04$mVplRi3/5EOGF0MENvahm.Utq4v6BTfLIpdeGUoqE0bnUCAqicLkK"},
-      // libcrypt's own "$2a$" may give another result for such bytes.
+      // Nettle's own "$2a$" may give another result for such bytes.
       {"\xff\xa3"
        "45",
        "$2a$04$6kdPWBiAQM9rTFQ7FXVLvOpVlLUrlxXWx5b6RHzUniZZsN6KGU0be"},
+      {std::string("a\0b", 3), "$2a$04$CHvbAA3zPe6anxTkPyVKmuVDbfUjE2OeNS0iXiLza0kylthsp6yUy"},
       {"ends in 72 bytes: 123456789 123456789 123456789 123456789 123456789 1234",
        "$2a$04$/9BbvVerOh7ukYki8MJAG.l2ccY9cpsYTNawUDh7XRjB2ck.3GQjG"}};
   for (const auto& [password, hash] : hashes) {
@@ -48,7 +49,6 @@ TEST(Password, BadInputIsRejected) {
   SeededSecrets random;
   EXPECT_EQ(message(hash_password(std::string(73, 'x'), 4, random).status()),
             "bcrypt: password length exceeds 72 bytes");
-  EXPECT_FALSE(hash_password(std::string_view("a\0b", 3), 4, random).ok());
   const std::string hash = *hash_password("a", 4, random);
   EXPECT_FALSE(check_password(std::string_view("a\0b", 3), hash));
   EXPECT_FALSE(check_password("a", ""));
