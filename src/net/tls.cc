@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "net/certificate_chain.h"
 #include "net/tls_files.h"
 
 namespace holdfast::net {
@@ -62,8 +63,11 @@ constexpr const char* kCipherSuites =
     "ECDHE-ECDSA-AES128-SHA:ECDHE-RSA-AES128-SHA:ECDHE-ECDSA-AES256-SHA:ECDHE-RSA-AES256-SHA";
 constexpr const char* kTls13CipherSuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
 constexpr const char* kGroups = "X25519:P-256:P-384:P-521";
-// Level 1 accepts RSA keys from 1024 bits on, like Go. Debian's default is 2048.
-constexpr int kSecurityLevel = 1;
+constexpr const char* kSignatures =
+    "ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:ed25519:rsa_pss_rsae_sha256:rsa_pss_rsae_sha384:rsa_pss_rsae_sha512:"
+    "RSA+SHA256:RSA+SHA384:RSA+SHA512";
+// These lists and verify_chain() decide what is secure. A higher level would refuse to load certificates that etcd serves.
+constexpr int kSecurityLevel = 0;
 
 // Maximum number of records without application data in a row, as in Go: KeyUpdates, attempts to renegotiate.
 constexpr int kUselessRecordsMax = 16;
@@ -76,10 +80,9 @@ void set_common_options(SSL_CTX* context) {
   CHECK(SSL_CTX_set_cipher_list(context, kCipherSuites) == 1);
   CHECK(SSL_CTX_set_ciphersuites(context, kTls13CipherSuites) == 1);
   CHECK(SSL_CTX_set1_groups_list(context, kGroups) == 1);
+  CHECK(SSL_CTX_set1_sigalgs_list(context, kSignatures) == 1);
   SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_CIPHER_SERVER_PREFERENCE |
                                    SSL_OP_PRIORITIZE_CHACHA);
-  // Go trusts each certificate in a CA file, also an intermediate one.
-  X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
   SSL_CTX_set_mode(context,
                    SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 }
@@ -200,12 +203,14 @@ int TlsContext::verify(X509_STORE_CTX* chain, void*) {
   TlsFilter& filter = *static_cast<TlsFilter*>(SSL_get_app_data(ssl));
   const TlsContext& self = *filter.context_;
   X509* certificate = X509_STORE_CTX_get0_cert(chain);
-  if (X509_verify_cert(chain) != 1) {
-    const int code = X509_STORE_CTX_get_error(chain);
-    const bool named = code == X509_V_ERR_HOSTNAME_MISMATCH || code == X509_V_ERR_IP_ADDRESS_MISMATCH;
+  const int code = verify_chain(certificate, X509_STORE_CTX_get0_untrusted(chain), chain,
+                                self.client_ ? CertificateUse::server : CertificateUse::client);
+  const bool is_out_of_time = code == X509_V_ERR_CERT_HAS_EXPIRED || code == X509_V_ERR_CERT_NOT_YET_VALID;
+  const bool misnamed = self.check_name_ && !is_out_of_time && !carries_name(certificate, self.server_name_);
+  if (code != X509_V_OK || misnamed) {
     filter.refusal_ = fmt::format(
         "tls: failed to verify certificate: {}",
-        named ? names_do_not_fit(alternative_names(certificate), self.server_name_) : verification_error(code));
+        misnamed ? names_do_not_fit(alternative_names(certificate), self.server_name_) : verification_error(code));
     X509_STORE_CTX_set_error(chain, alert_code(code, self.client_ ? TlsSide::client : TlsSide::server));
     return 0;
   }
@@ -255,15 +260,8 @@ TlsFilter::TlsFilter(std::shared_ptr<TlsContext> context)
   }
   SSL_set_connect_state(ssl_);
   const std::string& name = context_->server_name_;
-  const bool is_ip = is_ip_address(name);
-  if (!name.empty() && !is_ip) SSL_set_tlsext_host_name(ssl_, name.c_str());
-  if (context_->check_name_) {
-    if (is_ip) {
-      X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl_), name.c_str());
-    } else {
-      SSL_set1_host(ssl_, name.c_str());
-    }
-  }
+  const std::string without_dot = name.substr(0, name.find_last_not_of('.') + 1);
+  if (!without_dot.empty() && !is_ip_address(name)) SSL_set_tlsext_host_name(ssl_, without_dot.c_str());
   SSL_do_handshake(ssl_);
   ERR_clear_error();
 }
@@ -354,7 +352,7 @@ std::optional<CertificateNames> TlsFilter::names_to_check(const std::string& add
   if (certificate == nullptr) return std::nullopt;
   AlternativeNames all = alternative_names(certificate.get());
   return CertificateNames{.has_addresses = !all.addresses.empty(),
-                          .has_this_address = X509_check_ip_asc(certificate.get(), address.c_str(), 0) == 1,
+                          .has_this_address = carries_name(certificate.get(), address),
                           .hosts = std::move(all.hosts)};
 }
 

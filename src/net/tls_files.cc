@@ -67,19 +67,7 @@ std::string alert_text(int alert) {
   return fmt::format("remote error: tls: alert({})", alert);
 }
 
-bool is_unknown_authority(int code) {
-  switch (code) {
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
-    case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
-    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
-    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
-    case X509_V_ERR_CERT_UNTRUSTED:
-      return true;
-    default:
-      return false;
-  }
-}
+bool is_unknown_authority(int code) { return code == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY; }
 
 bool is_out_of_time(int code) { return code == X509_V_ERR_CERT_HAS_EXPIRED || code == X509_V_ERR_CERT_NOT_YET_VALID; }
 
@@ -117,6 +105,11 @@ std::string_view verification_error(int code) {
   if (is_unknown_authority(code)) return "x509: certificate signed by unknown authority";
   if (is_out_of_time(code)) return "x509: certificate has expired or is not yet valid";
   if (code == X509_V_ERR_INVALID_PURPOSE) return "x509: certificate specifies an incompatible key usage";
+  if (code == X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION) return "x509: unhandled critical extension";
+  if (code == X509_V_ERR_INVALID_CA) return "x509: certificate is not authorized to sign other certificates";
+  if (code == X509_V_ERR_PATH_LENGTH_EXCEEDED) return "x509: too many intermediates for path length constraint";
+  if (code == X509_V_ERR_PERMITTED_VIOLATION)
+    return "x509: a root or intermediate certificate is not authorized to sign for this name";
   return X509_verify_cert_error_string(code);
 }
 
