@@ -220,25 +220,25 @@ struct UnaryPipe::Shared {
   UnaryPipe* pipe;  // null after the pipe was destroyed
 };
 
-UnaryPipe::UnaryPipe(net::IoThread& thread, const net::ConnectTarget& target, std::string path, UnaryPipeEvents& events)
+UnaryPipe::UnaryPipe(net::IoThread& thread, const net::DialTarget& target, std::string path, UnaryPipeEvents& events)
     : shared_(std::make_shared<Shared>(Shared{this})) {  // shared with the pending connect
-  net::connect(target, {.thread = thread, .counters = counters_, .on_gone = [](net::Connection&) {}},
-               [shared = shared_, &events, path = std::move(path),
-                authority = fmt::format("{}:{}", target.address, target.port)](
-                   const absl::Status& status, std::shared_ptr<net::Connection> connection) {
-                 if (shared->pipe == nullptr) {
-                   if (connection) connection->close_now();
-                   return;
-                 }
-                 if (!status.ok()) return events.on_failure(message(status));
-                 UnaryPipe& pipe = *shared->pipe;
-                 pipe.connection_ = std::move(connection);
-                 auto protocol = std::make_unique<UnaryPipeProtocol>(UnaryPipeProtocol::Target{path, authority}, events,
-                                                                     [c = pipe.connection_.get()] { c->flush_soon(); });
-                 pipe.protocol_ = protocol.get();
-                 pipe.connection_->start(std::move(protocol));
-                 events.on_ready();
-               });
+  net::dial(
+      thread.context(), target,
+      [shared = shared_, &thread, &events, path = std::move(path),
+       authority = fmt::format("{}:{}", target.address, target.port)](const absl::Status& status,
+                                                                      net::StreamSocket socket) {
+        if (shared->pipe == nullptr) return;
+        if (!status.ok()) return events.on_failure(message(status));
+        UnaryPipe& pipe = *shared->pipe;
+        pipe.connection_ = std::make_shared<net::Connection>(
+            net::Connection::Parts{.thread = thread, .counters = pipe.counters_, .on_gone = [](net::Connection&) {}},
+            std::move(socket));
+        auto protocol = std::make_unique<UnaryPipeProtocol>(UnaryPipeProtocol::Target{path, authority}, events,
+                                                            [c = pipe.connection_.get()] { c->flush_soon(); });
+        pipe.protocol_ = protocol.get();
+        pipe.connection_->start(std::move(protocol));
+        events.on_ready();
+      });
 }
 
 UnaryPipe::~UnaryPipe() {

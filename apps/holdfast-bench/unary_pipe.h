@@ -96,7 +96,7 @@ class UnaryPipeProtocol final : public net::Protocol {
 class UnaryPipe {
  public:
   // `events` must outlive the pipe. All methods must be called on `thread`.
-  UnaryPipe(net::IoThread& thread, const net::ConnectTarget& target, std::string path, UnaryPipeEvents& events);
+  UnaryPipe(net::IoThread& thread, const net::DialTarget& target, std::string path, UnaryPipeEvents& events);
   ~UnaryPipe();
   // Returns false if not connected or if the window is too small. Then on_ready() is called later.
   bool call(std::string_view request, env::Instant began) { return protocol_ && protocol_->call(request, began); }

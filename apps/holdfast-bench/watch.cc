@@ -212,7 +212,7 @@ class Puts : public UnaryPipeEvents {
     const BenchOptions& o = shared_.options;
     for (size_t i = 0; i < kPutConnections; ++i)
       pipes_.push_back(std::make_unique<UnaryPipe>(
-          thread_, net::ConnectTarget{.address = o.address, .port = o.port, .timeout = o.timeout},
+          thread_, net::DialTarget{.address = o.address, .port = o.port, .timeout = o.timeout},
           std::string(method_of(Operation::put)), *this));
   }
   void drop() { pipes_.clear(); }

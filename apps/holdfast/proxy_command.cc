@@ -140,6 +140,7 @@ proxy::GrpcProxy::Options proxy_options(ProxySettings s, const limits::Limits& l
   for (const SrvEndpoint& found : discover_endpoints(s.discovery, log))
     discovered.push_back((found.secure ? "https://" : "http://") + found.endpoint.address());
   if (!discovered.empty()) cluster.endpoints = std::move(discovered);
+  std::erase(cluster.endpoints, "");
   require(!cluster.endpoints.empty(), "no endpoints found");
 
   s.cluster_tls.verify_server = !s.skip_verification;

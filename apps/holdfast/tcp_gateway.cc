@@ -14,6 +14,7 @@
 #include "config/url.h"
 #include "fmt/format.h"
 #include "http/http_client.h"
+#include "net/addresses.h"
 #include "net/tcp_proxy.h"
 #include "os/system.h"
 #include "os/system_name_resolver.h"
@@ -95,8 +96,11 @@ boost::asio::ip::tcp::acceptor listen(boost::asio::io_context& io, const net::Pr
                                                tcp::resolver::passive | tcp::resolver::numeric_service, error);
   tcp::acceptor acceptor(io);
   if (!error) {
-    const tcp::endpoint endpoint = found.begin()->endpoint();
-    acceptor.open(endpoint.protocol(), error);
+    // Like Go, it prefers IPv4.
+    const auto ipv4 =
+        std::find_if(found.begin(), found.end(), [](const auto& each) { return each.endpoint().address().is_v4(); });
+    const tcp::endpoint endpoint =
+        net::open_for(acceptor, (ipv4 != found.end() ? ipv4 : found.begin())->endpoint(), error);
     if (!error) acceptor.set_option(tcp::acceptor::reuse_address(true), error);
     if (!error) acceptor.bind(endpoint, error);
     if (!error) acceptor.listen(boost::asio::socket_base::max_listen_connections, error);
@@ -116,8 +120,11 @@ void start(const Settings& settings, const std::vector<std::string>& arguments) 
   std::vector<net::ProxyEndpoint> endpoints;
   for (const SrvEndpoint& found : discover_endpoints(settings.discovery, log)) endpoints.push_back(found.endpoint);
   if (endpoints.empty())
-    for (const std::string& text : settings.endpoints) endpoints.push_back(parse_endpoint(text));
+    for (const std::string& text : settings.endpoints)
+      if (!text.empty()) endpoints.push_back(parse_endpoint(text));
   if (endpoints.empty()) fail("no endpoints found");
+  for (net::ProxyEndpoint& endpoint : endpoints)
+    if (endpoint.host.empty()) endpoint.host = "localhost";
   const net::ProxyEndpoint own = parse_endpoint(settings.listen_address);
   reject_own_address(own, endpoints);
 

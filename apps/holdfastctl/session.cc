@@ -185,6 +185,7 @@ void CommandContext::read_environment() {
   }
   if (!options_.discovery_domain.empty()) options_.endpoints = discover(options_);
   for (std::string& endpoint : options_.endpoints) absl::StripAsciiWhitespace(&endpoint);
+  std::erase(options_.endpoints, "");  // after a trailing comma
 }
 
 const GlobalOptions& CommandContext::options() {

@@ -119,11 +119,14 @@ absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoi
   } else {
     if (const size_t slash = rest.find('/'); slash != std::string::npos) rest.resize(slash);
     const size_t port = rest.rfind(':');
-    if (port == std::string::npos || port == 0) return unusable_endpoint(endpoint);
+    if (port == std::string::npos) return unusable_endpoint(endpoint);
     const auto parsed = std::from_chars(rest.data() + port + 1, rest.data() + rest.size(), client.port);
     if (parsed.ec != std::errc() || parsed.ptr != rest.data() + rest.size()) return unusable_endpoint(endpoint);
-    client.authority = rest;
-    client.address = rest.substr(0, port);
+    // NET-05: without a host, Go connects to this machine.
+    client.authority = port == 0 ? "localhost" + rest : rest;
+    client.address = port == 0 ? "localhost" : rest.substr(0, port);
+    if (const size_t zone = client.address.find("%25"); zone != std::string::npos && !scheme.empty())
+      client.address.erase(zone + 1, 2);
     if (client.address.starts_with('[') && client.address.ends_with(']'))
       client.address = client.address.substr(1, client.address.size() - 2);
     server_name = client.address;

@@ -4,11 +4,13 @@
 #include <openssl/x509v3.h>
 
 #include <algorithm>
-#include <boost/asio/ip/tcp.hpp>
 #include <memory>
 #include <utility>
 
+#include "base/text.h"
 #include "fmt/format.h"
+#include "net/addresses.h"
+#include "net/resolver.h"
 
 namespace holdfast::net {
 
@@ -46,14 +48,34 @@ std::string common_name(X509* certificate) {
   return name;
 }
 
-bool is_ip_address(const std::string& name) {
-  in6_addr ip;
-  return inet_pton(AF_INET, name.c_str(), &ip) == 1 || inet_pton(AF_INET6, name.c_str(), &ip) == 1;
+namespace {
+
+// Ignores a zone. An IPv4 address equals its mapped form.
+std::optional<boost::asio::ip::address> parse_address(const std::string& text) {
+  boost::system::error_code error;
+  const auto address = boost::asio::ip::make_address(text.substr(0, text.find('%')), error);
+  return error ? std::nullopt : std::optional(unmapped(address));
 }
 
+// A wildcard stands for exactly one whole label, the first. Both are in lower case.
+bool matches_host(const std::string& pattern, std::string host) {
+  if (host.empty() || pattern == host) return !host.empty();
+  if (host.ends_with('.')) host.pop_back();
+  if (!pattern.starts_with("*.")) return pattern == host;
+  const size_t dot = host.find('.');
+  return dot != 0 && dot != std::string::npos && pattern.substr(1) == host.substr(dot);
+}
+
+}  // namespace
+
+bool is_ip_address(const std::string& name) { return parse_address(name).has_value(); }
+
 bool carries_name(X509* certificate, const std::string& name) {
-  if (is_ip_address(name)) return X509_check_ip_asc(certificate, name.c_str(), 0) == 1;
-  return X509_check_host(certificate, name.data(), name.size(), X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, nullptr) == 1;
+  const AlternativeNames names = alternative_names(certificate);
+  if (const auto address = parse_address(name))
+    return std::ranges::any_of(names.addresses, [&](const std::string& own) { return parse_address(own) == address; });
+  return std::ranges::any_of(names.hosts,
+                             [&](const std::string& own) { return matches_host(ascii_lower(own), ascii_lower(name)); });
 }
 
 std::string names_do_not_fit(const AlternativeNames& names, const std::string& wanted) {
@@ -67,47 +89,15 @@ std::string names_do_not_fit(const AlternativeNames& names, const std::string& w
 
 namespace {
 
-using boost::asio::ip::tcp;
-using boost::system::error_code;
-
 bool is_wildcard(std::string_view host) { return host.starts_with("*."); }
 
-// The look-ups for one address. The resolver's callbacks keep it alive.
-class LookUp : public std::enable_shared_from_this<LookUp> {
- public:
-  LookUp(IoThread& thread, std::string address, std::vector<std::string> hosts, std::function<void(bool)> done)
-      : resolver_(thread.context()), address_(std::move(address)), hosts_(std::move(hosts)), done_(std::move(done)) {}
-
-  void begin() {
-    error_code error;
-    const auto address = boost::asio::ip::make_address(address_, error);
-    resolver_.async_resolve(tcp::endpoint(address, 0),
-                            [self = shared_from_this()](const error_code& e, const tcp::resolver::results_type& found) {
-                              if (!e)
-                                for (const auto& entry : found)
-                                  if (fits_name(entry.host_name(), self->hosts_)) return self->done_(true);
-                              self->forward(0);
-                            });
+// Collects the results of concurrent look-ups. The first that fits decides.
+struct Verdict {
+  void add(bool fits) {
+    if ((--open == 0 || fits) && done) std::exchange(done, nullptr)(fits);
   }
-
- private:
-  void forward(size_t next) {
-    while (next < hosts_.size() && is_wildcard(hosts_[next])) ++next;
-    if (next == hosts_.size()) return done_(false);
-    resolver_.async_resolve(
-        hosts_[next], "",
-        [self = shared_from_this(), next](const error_code& e, const tcp::resolver::results_type& found) {
-          if (!e)
-            for (const auto& entry : found)
-              if (entry.endpoint().address().to_string() == self->address_) return self->done_(true);
-          self->forward(next + 1);
-        });
-  }
-
-  tcp::resolver resolver_;
-  const std::string address_;
-  const std::vector<std::string> hosts_;
-  const std::function<void(bool)> done_;
+  std::function<void(bool)> done;
+  size_t open = 1;
 };
 
 }  // namespace
@@ -128,7 +118,18 @@ bool fits_name(std::string_view name, const std::vector<std::string>& hosts) {
 
 void look_up_client(IoThread& thread, const std::string& address, std::vector<std::string> hosts,
                     std::function<void(bool)> done) {
-  std::make_shared<LookUp>(thread, address, std::move(hosts), std::move(done))->begin();
+  const auto verdict = std::make_shared<Verdict>(Verdict{std::move(done)});  // shared by the look-ups
+  const boost::asio::ip::address client = parse_address(address).value_or(boost::asio::ip::address());
+  for (const std::string& host : hosts) {
+    if (is_wildcard(host)) continue;
+    ++verdict->open;
+    look_up_addresses(thread.context(), host, [verdict, client](const absl::StatusOr<Addresses>& found) {
+      verdict->add(found.ok() && std::ranges::count(*found, client) != 0);
+    });
+  }
+  look_up_names(thread.context(), client, [verdict, hosts = std::move(hosts)](const std::vector<std::string>& names) {
+    verdict->add(std::ranges::any_of(names, [&](const std::string& name) { return fits_name(name, hosts); }));
+  });
 }
 
 }  // namespace holdfast::net

@@ -43,7 +43,7 @@ struct CertificateNames {
 // Returns the result if it doesn't need a DNS look-up; otherwise nothing.
 std::optional<bool> fits_at_once(const CertificateNames& names);
 
-// Resolves the address to names and the names to addresses. `done` runs later, on `thread`.
+// Resolves the address to names and the names to addresses, all at once. `done` runs later, on `thread`.
 void look_up_client(IoThread& thread, const std::string& address, std::vector<std::string> hosts,
                     std::function<void(bool fits)> done);
 

@@ -13,6 +13,7 @@
 #include "base/buffer.h"
 #include "base/check.h"
 #include "fmt/format.h"
+#include "net/addresses.h"
 
 namespace holdfast::net {
 namespace {
@@ -49,6 +50,7 @@ std::optional<boost::asio::ip::tcp::endpoint> tcp_end(int socket, decltype(::get
   if ((peer.ss_family != AF_INET && peer.ss_family != AF_INET6) || size > endpoint.capacity()) return std::nullopt;
   std::memcpy(endpoint.data(), &peer, size);
   endpoint.resize(size);
+  endpoint.address(unmapped(endpoint.address()));
   return endpoint;
 }
 

@@ -1,5 +1,5 @@
-// Opens a TCP or unix socket connection, with or without TLS, for the clients in this library. ClientLink holds a
-// client's single connection, and reconnects on request. shut_on_its_thread() shuts a client down on its I/O thread.
+// ClientLink holds a client's single connection, with or without TLS, and reconnects on request. shut_on_its_thread()
+// shuts a client down on its I/O thread.
 #pragma once
 
 #include <cstdint>
@@ -12,45 +12,28 @@
 #include "absl/status/status.h"
 #include "base/task.h"
 #include "net/connection.h"
+#include "net/dial.h"
 #include "net/io_thread.h"
 #include "net/tls.h"
 
 namespace holdfast::net {
 
-struct ConnectTarget {
-  std::string address;  // IP address, or a host name whose addresses are tried in order
-  uint16_t port;
-  std::string unix_path;            // path of a unix socket, instead of address and port
-  std::string local_address;        // source IP address for TCP; empty: the system's choice
-  std::shared_ptr<TlsContext> tls;  // null: plain; shared with the client's later connections
-  env::Duration timeout;            // for name look-up and TCP; the TLS handshake gets the same again
-};
-
-// Must be called on the wiring's thread, where `done` runs too. A host name is resolved on a separate thread. `done`
-// gets a connection on which start() must be called, or UNAVAILABLE with the system's error text. It may run before
-// connect() returns if the address is unusable.
-void connect(const ConnectTarget& target, Connection::Parts parts,
-             std::function<void(absl::Status, std::shared_ptr<Connection>)> done);
-
-// True if connect() failed because the host refused the connection: no process listens on the port.
-bool is_refused(const absl::Status& status);
-
 // Holds a client's single connection to its server, and opens a new one on request. Used on the client's I/O thread.
 class ClientLink {
  public:
   struct Server {
-    std::string address;  // as in ConnectTarget
+    std::string address;  // as in DialTarget
     uint16_t port;
     std::string unix_path;
     std::string local_address;
     std::optional<TlsClientOptions> tls;
-    env::Duration timeout;
+    env::Duration timeout;         // for dial(); the TLS handshake gets the same again
+    bool uses_https_proxy = true;  // if the environment names one for this server
   };
 
   ClientLink(IoThread& thread, Server server) : thread_(thread), server_(std::move(server)) {}
 
-  // Opens a connection that replaces the previous one. `opened` runs once, unless shut() is called first; it may run
-  // before open() returns if the address is unusable. With OK, connection() is new and start() must be called on it.
+  // Opens a connection that replaces the previous one. `opened` runs once, unless shut() is called first. With OK, connection() is new and start() must be called on it.
   // `owner` must own this link; it is kept alive until then. Must not be called while opening().
   void open(std::shared_ptr<void> owner, UniqueFunction<void(const absl::Status&)> opened);
   bool opening() const { return opening_; }

@@ -18,6 +18,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "net/addresses.h"
 #include "net/connection.h"
 #include "net/tls.h"
 
@@ -63,7 +64,7 @@ std::string address_of(const StreamProtocol::endpoint& client) {
   tcp::endpoint endpoint;
   if (client.protocol().family() == AF_UNIX || client.size() > endpoint.capacity()) return {};
   std::memcpy(endpoint.data(), client.data(), client.size());
-  return endpoint.address().to_string();
+  return unmapped(endpoint.address()).to_string();
 }
 
 }  // namespace
@@ -223,11 +224,12 @@ absl::Status Listener::Core::bind() {
     auto address = boost::asio::ip::make_address(options_.address, error);
     if (error)
       return make_status(absl::StatusCode::kInvalidArgument, fmt::format("not an IP address: {}", options_.address));
-    endpoint = tcp::endpoint(address, options_.port);
+    endpoint = open_for(acceptor_, tcp::endpoint(address, options_.port), error);
     name =
         fmt::format("{}:{}", address.is_v6() ? fmt::format("[{}]", options_.address) : options_.address, options_.port);
   } else if (name.size() < sizeof(sockaddr_un::sun_path)) {
     endpoint = boost::asio::local::stream_protocol::endpoint(name);
+    acceptor_.open(endpoint.protocol(), error);
   } else {
     return make_status(absl::StatusCode::kInvalidArgument, fmt::format("path too long for a unix socket: {}", name));
   }
@@ -239,7 +241,6 @@ absl::Status Listener::Core::bind() {
         absl::StatusCode::kUnavailable,
         fmt::format("listen {} {}: {}: {}", options_.unix_path.empty() ? "tcp" : "unix", name, what, reason));
   };
-  acceptor_.open(endpoint.protocol(), error);
   if (error) return failed("socket");
   if (options_.reuse_address) acceptor_.set_option(Acceptor::reuse_address(true), error);
   if (options_.reuse_port) {

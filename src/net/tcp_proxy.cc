@@ -4,10 +4,11 @@
 #include <memory>
 #include <utility>
 
+#include "base/errors.h"
 #include "boost/asio/buffer.hpp"
-#include "boost/asio/connect.hpp"
 #include "boost/asio/write.hpp"
 #include "fmt/format.h"
+#include "net/dial.h"
 
 namespace holdfast::net {
 
@@ -51,14 +52,13 @@ int EndpointBalancer::choose() {
 // A client's connection and the one to its endpoint. Pending operations keep the object alive.
 class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
  public:
-  Connection(TcpProxy& proxy, tcp::socket client)
-      : proxy_(proxy), client_(std::move(client)), server_(proxy.io_), resolver_(proxy.io_), timer_(proxy.io_) {}
+  Connection(TcpProxy& proxy, tcp::socket client) : proxy_(proxy), client_(std::move(client)), server_(proxy.io_) {}
 
   void connect() {
     const int chosen = proxy_.balancer_.choose();
     if (chosen < 0) return;  // closes the client's connection
-    reach(chosen, [self = shared_from_this(), chosen](const error_code& error) {
-      if (!error) return self->forward();
+    reach(chosen, [self = shared_from_this(), chosen](const absl::Status& error) {
+      if (error.ok()) return self->forward();
       if (self->proxy_.balancer_.is_active(chosen)) {
         self->proxy_.balancer_.set_active(chosen, false);
         self->warn("deactivated endpoint", chosen, error);
@@ -69,8 +69,9 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
 
   // Tries to reach an inactive endpoint.
   void probe(int index) {
-    reach(index, [self = shared_from_this(), index](const error_code& error) {
-      if (error) return self->warn("failed to activate endpoint (stay inactive for another interval)", index, error);
+    reach(index, [self = shared_from_this(), index](const absl::Status& error) {
+      if (!error.ok())
+        return self->warn("failed to activate endpoint (stay inactive for another interval)", index, error);
       self->proxy_.balancer_.set_active(index, true);
       self->proxy_.log_.info("activated", {{"address", self->endpoint(index).address()}});
     });
@@ -79,49 +80,31 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
  private:
   using Buffer = std::array<char, 64 * 1024>;
   struct Direction {
-    tcp::socket& from;
-    tcp::socket& to;
+    StreamSocket& from;
+    StreamSocket& to;
     Buffer buffer;
   };
 
   const ProxyEndpoint& endpoint(int index) const { return proxy_.balancer_.endpoints()[static_cast<size_t>(index)]; }
-  void warn(std::string_view text, int index, const error_code& error) const {
+  void warn(std::string_view text, int index, const absl::Status& error) const {
     const double interval = std::chrono::duration<double>(proxy_.options_.retry_delay).count();
-    proxy_.log_.warn(text,
-                     {{"address", endpoint(index).address()}, {"interval", interval}, {"error", error.message()}});
+    proxy_.log_.warn(text, {{"address", endpoint(index).address()}, {"interval", interval}, {"error", message(error)}});
   }
 
   // Connects server_ to an endpoint. Gives up after the timeout.
   template <class Done>
   void reach(int index, Done done) {
-    server_ = tcp::socket(proxy_.io_);
-    timer_.expires_after(proxy_.options_.connect_timeout);
-    timer_.async_wait([self = shared_from_this()](const error_code& error) {
-      if (error) return;  // canceled
-      self->resolver_.cancel();
-      error_code ignored;
-      self->server_.close(ignored);
-    });
     const ProxyEndpoint& to = endpoint(index);
-    resolver_.async_resolve(
-        to.host, std::to_string(to.port), tcp::resolver::numeric_service,
-        [self = shared_from_this(), done](const error_code& error, const tcp::resolver::results_type& addresses) {
-          if (error) return self->finish(done, error);
-          asio::async_connect(self->server_, addresses, [self, done](const error_code& error, const tcp::endpoint&) {
-            self->finish(done, error);
-          });
-        });
-  }
-  template <class Done>
-  void finish(const Done& done, const error_code& error) {
-    // The timer has fired if there is nothing to cancel.
-    const bool late = timer_.cancel() == 0;
-    done(late ? error_code(asio::error::timed_out) : error);
+    dial(proxy_.io_, {.address = to.host, .port = to.port, .timeout = proxy_.options_.connect_timeout},
+         [self = shared_from_this(), done](const absl::Status& status, StreamSocket socket) {
+           self->server_ = std::move(socket);
+           done(status);
+         });
   }
 
   void forward() {
     error_code ignored;
-    for (tcp::socket* socket : {&client_, &server_}) socket->set_option(tcp::no_delay(true), ignored);
+    for (StreamSocket* socket : {&client_, &server_}) socket->set_option(tcp::no_delay(true), ignored);
     for (Direction* direction : {&up_, &down_}) {
       direction->from.set_option(asio::socket_base::keep_alive(true), ignored);
       copy(*direction);
@@ -143,7 +126,7 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   void end(Direction& d, const error_code& error) {
     error_code ignored;
     if (error == asio::error::eof) {
-      d.to.shutdown(tcp::socket::shutdown_send, ignored);
+      d.to.shutdown(StreamSocket::shutdown_send, ignored);
       return;
     }
     client_.close(ignored);
@@ -151,10 +134,8 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   }
 
   TcpProxy& proxy_;
-  tcp::socket client_;
-  tcp::socket server_;
-  tcp::resolver resolver_;
-  asio::steady_timer timer_;
+  StreamSocket client_;
+  StreamSocket server_;
   Direction up_{client_, server_, {}};
   Direction down_{server_, client_, {}};
 };

@@ -93,7 +93,9 @@ absl::StatusOr<std::vector<std::string>> resolved(env::NameResolver& names, cons
     if (!addresses.ok())
       return make_status(absl::StatusCode::kUnavailable,
                          fmt::format("failed to resolve \"{}\" ({})", url, message(addresses.status())));
-    result.push_back(parts.front + addresses->front() + parts.port);
+    // Like Go, it prefers IPv4.
+    const auto ipv4 = std::ranges::find_if(*addresses, [](const std::string& each) { return !each.starts_with('['); });
+    result.push_back(parts.front + (ipv4 != addresses->end() ? *ipv4 : addresses->front()) + parts.port);
   }
   std::sort(result.begin(), result.end());
   return result;

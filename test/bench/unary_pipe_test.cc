@@ -24,8 +24,8 @@ class Caller : public UnaryPipeEvents {
     caller.wanted_ = wanted;
     pool.at(0).post([&] {
       caller.pipe_ = std::make_unique<UnaryPipe>(
-          pool.at(0), net::ConnectTarget{.address = "127.0.0.1", .port = port, .timeout = std::chrono::seconds(10)},
-          path, caller);
+          pool.at(0), net::DialTarget{.address = "127.0.0.1", .port = port, .timeout = std::chrono::seconds(10)}, path,
+          caller);
     });
     const std::string why = caller.over_.get_future().get();
     std::promise<void> dropped;

@@ -1,0 +1,36 @@
+// dial() connects a socket to a server, like Go's net.Dialer. If a name has several addresses, it tries the next one when
+// the last has failed or hasn't answered for 300 ms, and the first connection wins (Happy Eyeballs, RFC 8305; NET-03).
+#pragma once
+
+#include <boost/asio/generic/stream_protocol.hpp>
+#include <boost/asio/io_context.hpp>
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "absl/status/status.h"
+#include "env/clock.h"
+#include "net/https_proxy.h"
+
+namespace holdfast::net {
+
+using StreamSocket = boost::asio::generic::stream_protocol::socket;
+
+struct DialTarget {
+  std::string address;  // an IP address, or a host name
+  uint16_t port = 0;
+  std::string unix_path;            // of a unix socket, instead of address and port
+  std::string local_address;        // source IP address for TCP; empty: the system's choice
+  std::optional<HttpsProxy> proxy;  // through which a tunnel leads to the server
+  env::Duration timeout;            // for all steps together
+};
+
+// Must be called on the thread that runs `io`. `done` runs there once, never inside the call, with the connected socket
+// or with UNAVAILABLE and the system's error text.
+void dial(boost::asio::io_context& io, DialTarget target, std::function<void(const absl::Status&, StreamSocket)> done);
+
+// True if dial() failed because the host refused the connection: no process listens on the port.
+bool is_refused(const absl::Status& status);
+
+}  // namespace holdfast::net

@@ -1,0 +1,28 @@
+// These functions look up names and addresses in /etc/hosts and in DNS, with c-ares. All look-ups run at the same time,
+// so a name without an answer delays no other (NET-02). Each reads /etc/resolv.conf again.
+//
+// They must be called on the thread that runs `io`. `done` runs there once, never inside the call, unless `io` is
+// destroyed first. Without an answer, that takes some seconds for each name server.
+#pragma once
+
+#include <boost/asio/io_context.hpp>
+#include <boost/asio/ip/address.hpp>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+
+namespace holdfast::net {
+
+using Addresses = std::vector<boost::asio::ip::address>;
+
+// Finds at least one address, in the order of RFC 6724. Error: NOT_FOUND, "lookup HOST: no such host" or another reason.
+void look_up_addresses(boost::asio::io_context& io, const std::string& host,
+                       std::function<void(const absl::StatusOr<Addresses>&)> done);
+
+// Finds all names of the address; none after an error.
+void look_up_names(boost::asio::io_context& io, const boost::asio::ip::address& address,
+                   std::function<void(const std::vector<std::string>&)> done);
+
+}  // namespace holdfast::net
