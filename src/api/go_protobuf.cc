@@ -1,10 +1,15 @@
 #include "api/go_protobuf.h"
 
+#include <memory>
+#include <utility>
 #include <vector>
 
+#include "base/check.h"
 #include "base/text.h"
 #include "base/wire.h"
 #include "google/protobuf/descriptor.h"
+#include "google/protobuf/io/coded_stream.h"
+#include "google/protobuf/message.h"
 
 namespace holdfast::api {
 
@@ -91,23 +96,29 @@ WireFault find_fault(std::string_view bytes, const Descriptor& type, int depth) 
   return reader.ok() ? WireFault::none : WireFault::malformed;
 }
 
-size_t bytes_size(size_t size) { return wire::varint_size(size) + size; }
-
-// Returns the size of all fields in their shortest encoding, without known fields of a wrong wire type and without
-// groups, which the reader skips. A message that is larger contains one of these, or a number in a longer encoding.
-size_t plain_size(std::string_view bytes, const Descriptor& type) {
+// Returns the size of the fields that belong into a canonical encoding. A message that is larger has others too, or a number
+// in a longer encoding.
+size_t canonical_size(std::string_view bytes, const Descriptor& type) {
   size_t size = 0;
+  uint64_t seen = 0;  // by the fields' indexes; a oneof has that of its first field
   wire::Reader reader(bytes);
   Field field;
   while (reader.next(field)) {
     const FieldDescriptor* descriptor = known(type, field);
-    if (descriptor == nullptr && type.FindFieldByNumber(static_cast<int>(field.number)) != nullptr) continue;
+    if (descriptor == nullptr) continue;
+    const bool nested = descriptor->type() == FieldDescriptor::TYPE_MESSAGE;
+    const google::protobuf::OneofDescriptor* oneof = descriptor->containing_oneof();
+    if (!descriptor->is_repeated()) {
+      const uint64_t bit = uint64_t{1} << ((oneof != nullptr ? oneof->field(0) : descriptor)->index() % 64);
+      if ((std::exchange(seen, seen | bit) & bit) != 0) continue;
+      if (!nested && oneof == nullptr && field.varint == 0 && field.bytes.empty()) continue;
+    }
     size += wire::varint_size(uint64_t{field.number} << 3);
     if (field.type == Type::varint) {
       size += wire::varint_size(field.varint);
     } else if (field.type == Type::bytes) {
-      const bool nested = descriptor != nullptr && descriptor->type() == FieldDescriptor::TYPE_MESSAGE;
-      size += bytes_size(nested ? plain_size(field.bytes, *descriptor->message_type()) : field.bytes.size());
+      const size_t inner = nested ? canonical_size(field.bytes, *descriptor->message_type()) : field.bytes.size();
+      size += wire::varint_size(inner) + inner;
     } else {
       size += field.type == Type::fixed64 ? 8 : 4;
     }
@@ -157,7 +168,20 @@ void copy_known(std::string_view bytes, const Descriptor& type, MessageDraft& ou
 
 WireFault find_wire_fault(std::string_view bytes, const Descriptor& type) { return find_fault(bytes, type, 0); }
 
-bool is_plain(std::string_view bytes, const Descriptor& type) { return plain_size(bytes, type) == bytes.size(); }
+bool is_canonical(std::string_view bytes, const Descriptor& type) {
+  return canonical_size(bytes, type) == bytes.size();
+}
+
+std::string canonical(std::string_view bytes, const Descriptor& type) {
+  const std::string known = without_unknown_fields(bytes, type);
+  google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(known.data()),
+                                               static_cast<int>(known.size()));
+  input.SetRecursionLimit(kGoNestingMax);
+  const std::unique_ptr<google::protobuf::Message> message(
+      google::protobuf::MessageFactory::generated_factory()->GetPrototype(&type)->New());
+  CHECK(message->ParseFromCodedStream(&input), "a {} has a fault", type.full_name());
+  return message->SerializeAsString();
+}
 
 std::string without_unknown_fields(std::string_view bytes, const Descriptor& type) {
   MessageDraft draft;

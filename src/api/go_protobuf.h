@@ -3,7 +3,7 @@
 // And we must be able to read every entry that etcd can read.
 // Source: google.golang.org/protobuf v1.36, internal/impl/decode.go. Pure; any thread.
 //
-// Other functions remove unknown fields from a message, and check whether members before 3.7 can read it.
+// Other functions remove unknown fields from a message, and give it the encoding that all members read alike.
 #pragma once
 
 #include <cstdint>
@@ -25,9 +25,11 @@ WireFault find_wire_fault(std::string_view bytes, const google::protobuf::Descri
 
 // Returns the same message without unknown fields, each value in its shortest encoding. `bytes` must have no fault.
 std::string without_unknown_fields(std::string_view bytes, const google::protobuf::Descriptor& type);
-// Returns true if members before 3.7 can read the message too. Their gogo/protobuf rejects a known field with a wrong
-// wire type, which 3.7 treats as an unknown field. Fields with unknown numbers are allowed; groups and numbers in a
-// longer encoding than necessary are not.
-bool is_plain(std::string_view bytes, const google::protobuf::Descriptor& type);
+// Returns true if all releases of etcd read the message alike: it has no unknown field, no single field or oneof twice, no
+// default value outside a oneof, and no number in a longer encoding than necessary. Before 3.7, an empty `range_end` that
+// is present means "all further keys", and a repeated oneof is replaced instead of merged (VD-34, VD-35).
+bool is_canonical(std::string_view bytes, const google::protobuf::Descriptor& type);
+// Returns the message, as 3.7 reads it, in such an encoding. `bytes` must have no fault.
+std::string canonical(std::string_view bytes, const google::protobuf::Descriptor& type);
 
 }  // namespace holdfast::api

@@ -63,7 +63,7 @@ std::optional<PutView> parse_put(std::string_view bytes) {
   return result;
 }
 
-bool is_plain(const PutView& view) {
+bool is_canonical(const PutView& view) {
   const auto bytes_field = [](std::string_view v) {
     return v.empty() ? 0 : 1 + wire::varint_size(v.size()) + v.size();
   };

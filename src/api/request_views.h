@@ -56,9 +56,9 @@ struct RangeView {
 std::optional<PutView> parse_put(std::string_view bytes);
 std::optional<RangeView> parse_range(std::string_view bytes);
 
-// True if `view.bytes` contains nothing but the view's fields: no unknown fields, and no field twice. This holds for
-// almost all requests.
-bool is_plain(const PutView& view);
+// True if `view.bytes` contains nothing but the view's fields: like is_canonical() in go_protobuf.h, but faster. This holds
+// for almost all requests.
+bool is_canonical(const PutView& view);
 
 // Return a view of `request`, which must outlive the view. `bytes` stays empty.
 PutView view_of(const etcdserverpb::PutRequest& request);

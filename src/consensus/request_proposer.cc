@@ -30,9 +30,9 @@ bool RequestProposer::too_far_behind(api::Command command) const {
 
 // Inlined, so that a proposal without tracing needs no further call.
 template <class Announce>
-[[gnu::always_inline]] inline void RequestProposer::submit_plain(const CallContext& context, api::Command command,
-                                                                 std::string_view request, ProposalDone& done,
-                                                                 Announce announce) {
+[[gnu::always_inline]] inline void RequestProposer::submit_canonical(const CallContext& context, api::Command command,
+                                                                     std::string_view request, ProposalDone& done,
+                                                                     Announce announce) {
   const env::Instant now = clock_.now();
   WaitTable::Waiter waiter{context.reply_on, now, std::min(context.deadline, now + options_.request_timeout), command,
                            std::move(done)};
@@ -57,12 +57,12 @@ template <class Announce>
 void RequestProposer::submit(const CallContext& context, api::Command command, std::string_view request,
                              ProposalDone& done, Announce announce) {
   const auto& type = api::message_type(command);
-  if (api::is_plain(request, type)) return submit_plain(context, command, request, done, announce);
-  submit_plain(context, command, api::without_unknown_fields(request, type), done, announce);
+  if (api::is_canonical(request, type)) return submit_canonical(context, command, request, done, announce);
+  submit_canonical(context, command, api::canonical(request, type), done, announce);
 }
 
 void RequestProposer::propose_put(const CallContext& context, const api::PutView& request, ProposalDone done) {
-  if (is_plain(request)) return submit_plain(context, api::Command::put, request.bytes, done, [](uint64_t) {});
+  if (is_canonical(request)) return submit_canonical(context, api::Command::put, request.bytes, done, [](uint64_t) {});
   propose(context, api::Command::put, request.bytes, std::move(done));
 }
 

@@ -50,10 +50,10 @@ class RequestProposer : public Proposer, public V2Proposer, public ConfChangePro
   template <class Announce>
   void submit(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
               Announce announce);
-  // The same for a request without fields that older members can't read.
+  // The same for a request that all releases of etcd read alike (api::is_canonical()).
   template <class Announce>
-  void submit_plain(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
-                    Announce announce);
+  void submit_canonical(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
+                        Announce announce);
   bool too_far_behind(api::Command command) const;
 
   RaftOwner& raft_;

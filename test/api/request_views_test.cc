@@ -82,19 +82,35 @@ TEST(PlainRequests, ViewAndDescriptorAgree) {
   put.set_prev_kv(true);
   put.set_ignore_lease(true);
   const std::string bytes = put.SerializeAsString();
-  EXPECT_TRUE(is_plain(*parse_put(bytes)));
+  EXPECT_TRUE(is_canonical(*parse_put(bytes)));
   for (const std::string& odd : {std::string("\x08\x01"),            // the key as a number
                                  std::string("\x7b\x7c"),            // a group
                                  std::string("\x20\x81\x00", 3)}) {  // a number longer than necessary
-    EXPECT_FALSE(is_plain(*parse_put(bytes + odd))) << odd;
-    EXPECT_FALSE(is_plain(bytes + odd, *pb::PutRequest::descriptor())) << odd;
+    EXPECT_FALSE(is_canonical(*parse_put(bytes + odd))) << odd;
+    EXPECT_FALSE(is_canonical(bytes + odd, *pb::PutRequest::descriptor())) << odd;
   }
-  // Field 15, which a newer member may know, and a key that comes twice.
-  for (const char* more : {"\x78\x01", "\x0a\x03key"}) {
-    EXPECT_FALSE(is_plain(*parse_put(bytes + more)));
-    EXPECT_TRUE(is_plain(bytes + more, *pb::PutRequest::descriptor()));
+  // An unknown field, a key that comes twice, and a default value.
+  for (const std::string& more : {std::string("\x78\x01"), std::string("\x0a\x03key"), std::string("\x28\x00", 2)}) {
+    EXPECT_FALSE(is_canonical(*parse_put(bytes + more)));
+    EXPECT_FALSE(is_canonical(bytes + more, *pb::PutRequest::descriptor()));
+    EXPECT_EQ(canonical(bytes + more, *pb::PutRequest::descriptor()), bytes);
   }
-  EXPECT_TRUE(is_plain(bytes, *pb::PutRequest::descriptor()));
+  EXPECT_TRUE(is_canonical(bytes, *pb::PutRequest::descriptor()));
+}
+
+// VD-34 VD-35
+TEST(Canonical, RemovesWhatOlderMembersReadDifferently) {
+  using namespace std::string_literals;
+  const auto& txn = *pb::TxnRequest::descriptor();
+  const std::pair<std::string, std::string> cases[] = {
+      {"\x12\x07\x1a\x05\x0a\x01k\x12\x00"s, "\x12\x05\x1a\x03\x0a\x01k"s},  // a delete with an empty range_end
+      {"\x12\x0d\x12\x06\x0a\x01k\x12\x01v\x12\x03\x0a\x01k"s, "\x12\x08\x12\x06\x0a\x01k\x12\x01v"s},  // two puts
+      {"\x0a\x07\x1a\x01k\x20\x01\x28\x00"s, "\x0a\x05\x1a\x01k\x28\x00"s}};  // two targets; the last is 0
+  for (const auto& [odd, plain] : cases) {
+    EXPECT_FALSE(is_canonical(odd, txn));
+    EXPECT_EQ(canonical(odd, txn), plain);
+    EXPECT_TRUE(is_canonical(plain, txn));
+  }
 }
 
 }  // namespace

@@ -38,6 +38,7 @@ std::optional<Message> as_go_reads(std::string_view bytes) {
   const std::string known = api::without_unknown_fields(bytes, type);
   Message message, whole;
   CHECK(message.ParseFromString(known) || known.size() > kShallowBytes);  // protobuf's default depth is 100
+  if (known.size() <= kShallowBytes) CHECK(api::is_canonical(api::canonical(bytes, type), type));
   if (whole.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     whole.DiscardUnknownFields();
     CHECK(whole.SerializeAsString() == message.SerializeAsString());
