@@ -36,6 +36,7 @@
 #include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
 #include "server/member.h"
+#include "startup/etcd_data.h"
 #include "tracing/call_tracer.h"
 
 namespace holdfast::app {
@@ -307,9 +308,23 @@ void RunningServer::report_settings() {
     log_.write(LogLevel::info, "starting an etcd server", config::settings_report(config_, facts), __FILE__, __LINE__);
 }
 
+absl::Status RunningServer::check_versions_of_peers() {
+  Parts& w = *parts_;
+  const auto peers = startup::possibly_old_peers({w.files, clock_, log_, w.metrics, w.faults}, w.settings);
+  absl::Status status;
+  Latch asked;
+  const startup::VersionSurvey survey{w.bulk, &w.peers->remote(), log_, std::chrono::seconds(3), LogLevel::debug};
+  survey.ask(peers, [&, done = asked.opener()](const startup::MemberVersions& versions) mutable {
+    status = startup::check_none_too_old(versions);
+    done();
+  });
+  asked.wait();
+  return status;
+}
+
 absl::Status RunningServer::find_cluster(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
-  if (w.has_log) return absl::OkStatus();
+  if (w.has_log) return check_versions_of_peers();
   w.probes.set_step("looking for the other members");
   if (!config_.discovery.endpoints.empty())
     w.meeting = std::make_unique<DiscoveryMeeting>(config_.discovery, clock_, log_);

@@ -40,6 +40,7 @@ class RunningServer {
   absl::Status wait_for_database(const std::function<bool()>& interrupted);
   absl::Status open_peer_side();
   void report_settings();
+  absl::Status check_versions_of_peers();
   absl::Status find_cluster(const std::function<bool()>& interrupted);
   absl::Status open_member();
   absl::Status check_for_corruption();

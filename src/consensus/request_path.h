@@ -3,7 +3,7 @@
 // callback runs exactly once, on the caller's executor, never inside the call.
 //
 // RaftControl transfers leadership and reports a member's replication progress. The proposers are Proposer for
-// commands, V2Proposer for v2 requests and ConfChangeProposer for membership changes.
+// commands and ConfChangeProposer for membership changes.
 #pragma once
 
 #include <memory>
@@ -44,15 +44,6 @@ class Proposer {
   virtual void propose_put(const CallContext& context, const api::PutView& request, ProposalDone done) {
     propose(context, api::Command::put, request.bytes, std::move(done));
   }
-};
-
-class V2Proposer {
- public:
-  virtual ~V2Proposer() = default;
-  // Proposes a PUT of etcd's v2 API, for members that can read no other form of it (membership/v2_store.h). The metrics
-  // count it as `command`.
-  virtual void propose_v2_put(const CallContext& context, api::Command command, std::string_view path,
-                              std::string_view value, ProposalDone done) = 0;
 };
 
 class ConfChangeProposer {

@@ -4,7 +4,6 @@
 #include "api/raft_request.h"
 #include "base/errors.h"
 #include "base/mark.h"
-#include "membership/v2_store.h"
 
 namespace holdfast::consensus {
 
@@ -74,16 +73,6 @@ void RequestProposer::propose(const CallContext& context, api::Command command, 
 void TimedProposer::propose(const CallContext& context, api::Command command, std::string_view request,
                             ProposalDone done) {
   proposer_.submit(context, command, request, done, [&](uint64_t id) { timer_.on_proposed(*context.reply_on, id); });
-}
-
-void RequestProposer::propose_v2_put(const CallContext& context, api::Command command, std::string_view path,
-                                     std::string_view value, ProposalDone done) {
-  const env::Instant now = clock_.now();
-  const uint64_t id = ids_.next();
-  metrics_.on_proposed();
-  waits_.add(id, {context.reply_on, now, std::min(context.deadline, now + options_.request_timeout), command,
-                  std::move(done)});
-  raft_.post_proposal(id, SharedBytes(membership::to_v2_put(id, path, value)));
 }
 
 void RequestProposer::wait_read(const CallContext& context, ReadDone done) {

@@ -23,7 +23,7 @@
 
 namespace holdfast::consensus {
 
-class RequestProposer : public Proposer, public V2Proposer, public ConfChangeProposer, public LinearizableReader {
+class RequestProposer : public Proposer, public ConfChangeProposer, public LinearizableReader {
  public:
   struct Options {
     uint64_t max_request_bytes = 1'572'864;
@@ -40,8 +40,6 @@ class RequestProposer : public Proposer, public V2Proposer, public ConfChangePro
   bool can_read_now() const override;
 
   void propose_put(const CallContext& context, const api::PutView& request, ProposalDone done) override;
-  void propose_v2_put(const CallContext& context, api::Command command, std::string_view path, std::string_view value,
-                      ProposalDone done) override;
   void propose_conf_change(const CallContext& context, raft::ConfChange change, ProposalDone done) override;
 
  private:

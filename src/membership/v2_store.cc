@@ -255,19 +255,6 @@ bool writes_v2_user_data(const V2Request& request) {
   return request.method == "POST" || request.method == "DELETE";
 }
 
-std::string to_v2_put(uint64_t id, std::string_view path, std::string_view value) {
-  std::string out;
-  wire::Writer writer(out);
-  writer.put_uint64(1, id);
-  writer.put_bytes(2, "PUT");
-  writer.put_bytes(3, path);
-  writer.put_bytes(4, value);
-  // gogo's proto2 also writes unset fields such as these. etcd doesn't need them to read the request.
-  writer.put_bool(5, false);
-  writer.put_bytes(6, "");
-  return out;
-}
-
 std::string v2_attributes_path(MemberId id) {
   return fmt::format("{}/{}/{}", kMembersPath, member_key(id), kAttributes);
 }

@@ -37,8 +37,6 @@ std::optional<V2Request> parse_v2_request(std::string_view payload);
 // Returns true if the request changes keys of v2 clients, that is, anything but the membership and the cluster's
 // version.
 bool writes_v2_user_data(const V2Request& request);
-// Returns a bare PUT request.
-std::string to_v2_put(uint64_t id, std::string_view path, std::string_view value);
 
 // /0/version
 inline constexpr std::string_view kV2VersionPath = "/0/version";

@@ -26,7 +26,7 @@ bool older(const Version& a, const Version& b) { return a.major != b.major ? a.m
 http::HttpFields introduction(const Identity& self) {
   http::HttpFields fields = {{"X-Server-From", hex_id(self.member.value)},
                              {"X-Server-Version", std::string(membership::kEtcdVersion)},
-                             {"X-Min-Cluster-Version", std::string(kMinClusterVersion)},
+                             {"X-Min-Cluster-Version", std::string(membership::kOldestPeerVersion)},
                              {"X-Etcd-Cluster-Id", hex_id(self.cluster.value)}};
   if (!self.peer_urls.empty()) {
     std::string urls;
@@ -53,7 +53,7 @@ std::string_view without_newline(std::string_view body) {
 
 std::optional<std::string_view> refusal(const http::HttpRequest& request, const Identity& self, Logger& log) {
   const Version local = *membership::parse_version(membership::kEtcdVersion);
-  const Version local_min = *membership::parse_version(kMinClusterVersion);
+  const Version local_min = *membership::parse_version(membership::kOldestPeerVersion);
   const Version remote = version_field(request, "X-Server-Version");
   const Version remote_min = version_field(request, "X-Min-Cluster-Version");
   const std::string name(request.field("X-Server-From").value_or(""));

@@ -17,7 +17,6 @@ namespace holdfast::peer {
 // Writes and checks the HTTP headers with which members identify themselves to each other (RAFT-02..04; etcd
 // rafthttp/util.go, http.go). No I/O.
 
-inline constexpr std::string_view kMinClusterVersion = "3.0.0";
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";
 inline constexpr std::string_view kClusterIdMismatch = "cluster ID mismatch";
 inline constexpr std::string_view kRemovedMember = "removed member";

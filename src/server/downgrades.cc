@@ -12,9 +12,6 @@ using membership::Version;
 
 namespace {
 
-// The first cluster version in which all members can read a DowngradeInfoSetRequest.
-const Version kFirstWithDowngrade{3, 5, 0, {}};
-
 std::string set_request(bool enabled, const std::string& target) {
   membershippb::DowngradeInfoSetRequest request;
   request.set_enabled(enabled);
@@ -44,7 +41,8 @@ void Downgrades::check(const consensus::CallContext& context, const std::string&
         if (!read.ok()) return done(std::move(read));
         const auto cluster = parts_.member.cluster();
         const Version& current = *cluster->version();
-        if (version != membership::allowed_downgrade(current) || current < kFirstWithDowngrade)
+        if (version != membership::allowed_downgrade(current) ||
+            version < *membership::parse_version(membership::kOldestPeerVersion))
           return done(error(EtcdError::invalid_downgrade_target_version));
         if (cluster->downgrade().enabled) return done(error(EtcdError::downgrade_in_process));
         done(version);

@@ -125,9 +125,9 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                    services.proposer, network.remote, dependencies.environment.log},
           dependencies.config.corruption_checks, dependencies.config.request_timeout()))) {}
 
-AskMemberVersions MemberJobs::ask_versions(env::Duration timeout, LogLevel failures) {
-  return ask_member_versions(
-      shared_.view, {dependencies_.executors.timers, remote_, dependencies_.environment.log, timeout, failures});
+AskMemberVersions MemberJobs::ask_versions(env::Duration timeout) {
+  return ask_member_versions(shared_.view,
+                             {dependencies_.executors.timers, remote_, dependencies_.environment.log, timeout});
 }
 
 std::function<void(LeaderTransfer::Done)> MemberJobs::hand_over(env::Executor& executor) {
@@ -142,22 +142,18 @@ void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
 
 void MemberJobs::listen(Member::Events events) {
   const auto& [config, environment, executors, peers, log] = dependencies_;
-  auto& versions = add(std::make_unique<VersionMonitor>(
-      VersionMonitor::Parts{executors.timers, services_.cluster_attributes, shared_.view, peers,
-                            ask_versions(config.request_timeout()), environment.log},
-      config.request_timeout()));
+  auto& versions = add(
+      std::make_unique<VersionMonitor>(VersionMonitor::Parts{executors.timers, services_.proposer, shared_.view,
+                                                             ask_versions(config.request_timeout()), environment.log},
+                                       config.request_timeout()));
   auto& leases = add(std::make_unique<LeaseExpirer>(executors.apply, state_.machine->leases(), state_.auth,
                                                     services_.leadership, services_.proposer, environment.log,
                                                     environment.metrics, config.election_timeout(), config.thresholds));
   consensus_.apply->add_listener(leases);
   consensus_.raft->add_listener(leases);
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));
-  // Short, so that a member that doesn't answer can't delay this one's start. Repeated every 100 ms, so not worth a
-  // warning.
-  constexpr env::Duration kPublishAskTimeout = std::chrono::seconds(1);
   consensus_.apply->add_listener(add(std::make_unique<Publisher>(
-      Publisher::Parts{executors.timers, services_.cluster_attributes, shared_.view, peers,
-                       ask_versions(kPublishAskTimeout, LogLevel::debug), environment.log},
+      Publisher::Parts{executors.timers, services_.proposer, shared_.view, environment.log},
       Publisher::Attributes{log.member, log.cluster, config.name, config.advertise_client_urls},
       config.request_timeout(), std::move(events.ready))));
   add(std::make_unique<DowngradeMonitor>(

@@ -33,7 +33,7 @@ class MemberJobs {
   void stop();
 
  private:
-  AskMemberVersions ask_versions(env::Duration timeout, LogLevel failures = LogLevel::warn);
+  AskMemberVersions ask_versions(env::Duration timeout);
   std::function<void(LeaderTransfer::Done)> hand_over(env::Executor& executor);
   template <class C>
   C& add(std::unique_ptr<C> job);

@@ -34,7 +34,6 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
       timed_proposer(consensus.proposal_timer
                          ? std::make_unique<consensus::TimedProposer>(proposer, *consensus.proposal_timer)
                          : nullptr),
-      cluster_attributes(proposer, proposer),
       passwords(password_workers(dependencies.executors), dependencies.environment.secrets,
                 bcrypt_cost(dependencies.config, dependencies.environment.log),
                 {dependencies.config.limits.waiting_logins, dependencies.config.limits.hashed_password_cost}),

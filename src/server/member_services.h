@@ -27,7 +27,6 @@ struct MemberServices {
   NoLeaderLessor no_leader_lessor;
   consensus::RequestProposer proposer;
   std::unique_ptr<consensus::Proposer> timed_proposer;  // null without MemberConfig::time_proposals
-  ClusterAttributes cluster_attributes;
   auth::Passwords passwords;
   Authenticator authenticator;
   LongReads readers;

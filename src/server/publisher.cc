@@ -2,7 +2,9 @@
 
 #include <utility>
 
+#include "apply/serialize.h"
 #include "base/errors.h"
+#include "membership.pb.h"
 
 namespace holdfast::server {
 
@@ -24,32 +26,13 @@ void Publisher::stop() {
 
 void Publisher::publish() {
   if (stopped_) return;
-  const auto cluster = parts_.member.cluster();
-  // In a new single-member cluster, or if the cluster version determines the form, there is no need to ask the members.
-  if (cluster->members().size() <= 1 && !cluster->version()) return publish_as(AttributeForm::v3);
-  if (cluster->version() && cluster->version()->minor > 0) return publish_as(attribute_form(cluster->version(), {}));
-  parts_.ask([this](const startup::MemberVersions& versions) {
-    if (!stopped_) on_versions(versions);
-  });
-}
-
-void Publisher::on_versions(const startup::MemberVersions& versions) {
-  const auto cluster = parts_.member.cluster();
-  const env::Duration asked_for = parts_.executor.now() - began_;
-  if (ask_again(missing_version(cluster->version(), versions, parts_.peers), asked_for)) {
-    if (asked_for >= kSilenceMax && !std::exchange(warned_, true))
-      parts_.log.warn("a connected member does not tell its version; publishing waits until it does",
-                      {{"local-member-id", attributes_.member}});
-    parts_.executor.post_after(kSilencePause, [this] { publish(); });
-    return;
-  }
-  publish_as(attribute_form(cluster->version(), versions));
-}
-
-void Publisher::publish_as(AttributeForm form) {
-  parts_.shared.set_attributes({.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
-                               form, attributes_.member, {attributes_.name, attributes_.client_urls},
-                               [this](std::unique_ptr<apply::Result> result) { on_result(result->status); });
+  membershippb::ClusterMemberAttrSetRequest request;
+  request.set_member_id(attributes_.member.value);
+  request.mutable_member_attributes()->set_name(attributes_.name);
+  for (const std::string& url : attributes_.client_urls) request.mutable_member_attributes()->add_client_urls(url);
+  parts_.proposer.propose({.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
+                          api::Command::cluster_member_attr_set, apply::serialize_small(request),
+                          [this](std::unique_ptr<apply::Result> result) { on_result(result->status); });
 }
 
 void Publisher::on_result(const absl::Status& status) {

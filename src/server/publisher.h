@@ -10,10 +10,10 @@
 #include <vector>
 
 #include "base/log.h"
-#include "consensus/peers.h"
+#include "consensus/member_info.h"
+#include "consensus/request_path.h"
 #include "env/executor.h"
 #include "server/background_job.h"
-#include "server/version_monitor.h"
 
 namespace holdfast::server {
 
@@ -27,10 +27,8 @@ class Publisher : public AfterReplayJob {
   };
   struct Parts {
     env::Executor& executor;
-    ClusterAttributes& shared;
+    consensus::Proposer& proposer;
     const consensus::MemberInfo& member;
-    const consensus::Peers& peers;
-    AskMemberVersions ask;  // used while the cluster version doesn't determine the form
     Logger& log;
   };
   // `published` runs once, on the executor.
@@ -40,11 +38,9 @@ class Publisher : public AfterReplayJob {
   void on_installed(Index index) override;
 
  private:
-  void on_started() override { began_ = parts_.executor.now(); }
+  void on_started() override {}
   void on_replayed() override { publish(); }
   void publish();
-  void publish_as(AttributeForm form);
-  void on_versions(const startup::MemberVersions& versions);
   void on_result(const absl::Status& status);
   void look();
   void finish();
@@ -53,8 +49,6 @@ class Publisher : public AfterReplayJob {
   const Attributes attributes_;
   const env::Duration request_timeout_;
   Task published_;
-  env::Instant began_;
-  bool warned_ = false;
   bool stopped_ = false;  // or published
 };
 

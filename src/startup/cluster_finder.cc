@@ -167,10 +167,16 @@ const membership::MemberRecord& ClusterFinder::self() const {
                        [&](const membership::MemberRecord& m) { return m.name == config_.name; });
 }
 
+ClusterFinder::Members ClusterFinder::others() const {
+  Members others = members_;
+  std::erase_if(others, [&](const membership::MemberRecord& member) { return member.name == config_.name; });
+  return others;
+}
+
 std::vector<std::string> ClusterFinder::urls_of_others() const {
   std::vector<std::string> urls;
-  for (const membership::MemberRecord& member : members_)
-    if (member.name != config_.name) urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
+  for (const membership::MemberRecord& member : others())
+    urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
   std::sort(urls.begin(), urls.end());
   return urls;
 }
@@ -219,12 +225,16 @@ void ClusterFinder::found() {
 // MEM-12: a member that lost its disk must not found the cluster again, because it may already have voted.
 void ClusterFinder::ask_bootstrapped() {
   ask_members(urls_of_others(), 0, kBootstrapTimeout, [this](absl::StatusOr<RemoteCluster::Membership> cluster) {
-    if (cluster.ok())
-      for (const membership::MemberRecord& member : cluster->members)
-        if (member.id == self().id && !member.client_urls.empty())
-          return finish(
-              failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
-    discover();
+    if (!cluster.ok()) return discover();
+    for (const membership::MemberRecord& member : cluster->members)
+      if (member.id == self().id && !member.client_urls.empty())
+        return finish(
+            failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
+    const VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, kBootstrapTimeout, LogLevel::debug};
+    survey.ask(others(), [this](const MemberVersions& versions) {
+      if (absl::Status status = check_none_too_old(versions); !status.ok()) return finish(std::move(status));
+      discover();
+    });
   });
 }
 
@@ -312,11 +322,9 @@ void ClusterFinder::match(size_t existing, std::vector<size_t> free) {
 void ClusterFinder::check_compatible() {
   std::sort(members_.begin(), members_.end(),
             [](const membership::MemberRecord& a, const membership::MemberRecord& b) { return a.id < b.id; });
-  std::vector<membership::MemberRecord> others;
-  for (const membership::MemberRecord& member : members_)
-    if (member.name != config_.name) others.push_back(member);
   const VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, config_.request_timeout()};
-  survey.ask(others, [this](MemberVersions versions) {
+  survey.ask(others(), [this](MemberVersions versions) {
+    if (absl::Status status = check_none_too_old(versions); !status.ok()) return finish(std::move(status));
     versions_ = std::move(versions);
     ask_downgrading(0);
   });

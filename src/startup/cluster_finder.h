@@ -79,6 +79,7 @@ class ClusterFinder {
   // Compares two URL lists as etcd does: if the texts differ, by their resolved addresses. Retries until `deadline`
   // while a name can't be resolved.
   void compare_urls(std::vector<std::string> a, std::vector<std::string> b, env::Instant deadline, Next next);
+  Members others() const;
   std::vector<std::string> urls_of_others() const;
   const membership::MemberRecord& self() const;
   void finish(absl::StatusOr<ClusterOrigin> origin);

@@ -15,9 +15,11 @@
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
+#include "membership/initial_cluster.h"
 #include "membership/v2_store.h"
 #include "membership/version.h"
 #include "raft/raftpb.h"
+#include "wal/replay.h"
 #include "wal/segments.h"
 #include "wal/snap_file.h"
 
@@ -302,6 +304,26 @@ bool is_known_storage_version(std::string_view text) {
   const auto version = membership::parse_version(text);
   const auto ours = membership::parse_version(membership::kEtcdVersion);
   return version && !(ours->without_patch() < version->without_patch());
+}
+
+std::vector<membership::MemberRecord> possibly_old_peers(const wal::WalEnvironment& environment,
+                                                         const MemberConfig& config) {
+  const auto database = open_database(environment.files, config.snap_dir() + "/db");
+  if (!database.ok()) return {};
+  const auto version = membership::parse_version(
+      (*database)->get(Bucket::cluster, membership::kClusterVersionKey).value_or(std::nullopt).value_or(""));
+  if (version && *version >= *membership::parse_version(membership::kOldestPeerVersion)) return {};
+  // After a restore by etcdctl 3.4, the database names another cluster's members, and only the flags name these.
+  auto peers = membership::founding_members(config.initial_cluster, config.initial_cluster_token)
+                   .value_or(std::vector<membership::MemberRecord>());
+  std::erase_if(peers, [&](const membership::MemberRecord& member) { return member.name == config.name; });
+  const MemberId self = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{}).node_id;
+  std::vector<membership::MemberRecord> stored;
+  for (auto cursor = (*database)->cursor(Bucket::members); cursor.ok() && cursor->next().value_or(false);)
+    if (auto member = membership::parse_member(cursor->value())) stored.push_back(*std::move(member));
+  if (std::erase_if(stored, [self](const membership::MemberRecord& member) { return member.id == self; }) == 0)
+    return peers;
+  return stored;
 }
 
 absl::StatusOr<bool> has_empty_database(env::FileSystem& files, const MemberConfig& config) {

@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
@@ -77,6 +78,11 @@ struct EtcdData {
   raft::SnapshotMetadata at;  // the snapshot that the log starts from; without its configuration
   std::optional<raft::Snapshot> snapshot;  // content of its .snap file, unless that is missing or damaged
 };
+
+// Returns the other members if the directory is etcd's and its cluster may have members before 3.5, so that they can be
+// asked before anything is changed. Otherwise, and after an error, returns none.
+std::vector<membership::MemberRecord> possibly_old_peers(const wal::WalEnvironment& environment,
+                                                         const MemberConfig& config);
 
 // Returns whether etcd's database has applied no entry.
 absl::StatusOr<bool> has_empty_database(env::FileSystem& files, const MemberConfig& config);

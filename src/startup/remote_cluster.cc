@@ -1,6 +1,8 @@
 #include "startup/remote_cluster.h"
 
 #include "base/errors.h"
+#include "fmt/format.h"
+#include "membership/version.h"
 
 namespace holdfast::startup {
 
@@ -28,6 +30,19 @@ void VersionSurvey::ask(const std::vector<membership::MemberRecord>& members,
     }
     done(std::move(versions));
   });
+}
+
+absl::Status check_none_too_old(const MemberVersions& versions) {
+  for (const auto& [id, answer] : versions) {
+    const auto version = answer ? membership::parse_version(answer->server) : std::nullopt;
+    if (!version || version->without_patch() >= *membership::parse_version(membership::kOldestPeerVersion)) continue;
+    return failed_precondition(fmt::format(
+        "member {} runs etcd {}, and Holdfast can't be in a cluster with etcd 3.4 or older. Nothing was changed. "
+        "Either upgrade all members to etcd 3.5 first, or stop all of them and start Holdfast with their data "
+        "directories or with a snapshot",
+        hex_id(id.value), answer->server));
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace holdfast::startup

@@ -125,6 +125,9 @@ struct MemberSurvey {
 // nullopt for a member that didn't answer.
 using MemberVersions = std::map<MemberId, std::optional<RemoteCluster::Versions>>;
 
+// Returns FailedPrecondition, with the ways forward, if a member is too old to be in a cluster with this server.
+absl::Status check_none_too_old(const MemberVersions& versions);
+
 // VersionSurvey asks the other members which server version and cluster version they run (etcd getMembersVersions).
 struct VersionSurvey {
   env::Executor& executor;

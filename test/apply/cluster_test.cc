@@ -5,6 +5,7 @@
 #include "fmt/format.h"
 #include "raft/raftpb.h"
 #include "test/apply/apply_world.h"
+#include "test/membership/v2_put.h"
 
 namespace holdfast::apply {
 namespace {

@@ -101,8 +101,6 @@ class Mistakes(ThreeMembers):
 
 
 class SwappedAddresses(ThreeMembers):
-    """Not beside etcd 3.4: between the two updates no address reports that version, and a cluster of 3.7 ends the member."""
-
     def test_swapped_addresses(self):
         first, second, third = self.cluster.members
         for member, other in ((second, third), (third, second)):

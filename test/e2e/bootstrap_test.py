@@ -191,7 +191,6 @@ class Readiness(unittest.TestCase):
         manager.settimeout(20)
         second.start()
         self.assertEqual(manager.recv(100), b"READY=1")
-        # The third member doesn't answer and might run etcd 3.4, so publishing may wait up to 5 s for its version.
         harness_wait(lambda: first.has_said("published local member to cluster through raft"), 20, first.log, first)
         harness_wait(lambda: first.has_said("ready to serve client requests"), 20, first.log, first)
         self.assertEqual(first.etcdctl("get", "k").returncode, 0)

@@ -4,7 +4,6 @@ import os
 import pathlib
 import re
 import resource
-import shutil
 import subprocess
 import tarfile
 import tempfile
@@ -143,11 +142,11 @@ class Diagnoses(MonitorCase):
         # Also if the certificate is why the member can't be asked.
         self.expect(member, {"certificate-expires": "--cert-file of m1", "member-down": "m1"}, SHORT)
 
-    @unittest.skipUnless(harness.have("etcd"), "etcd is not installed")
+    @unittest.skipUnless(harness.ETCD_37, harness.NO_ETCD)
     def test_member_of_etcd(self):
         cluster = self.new_cluster(2, "--quota-backend-bytes=16000000")
         ours, theirs = cluster.members
-        theirs.binary = shutil.which("etcd")
+        theirs.binary = harness.ETCD_37
         cluster.start()
         for _ in range(12):
             theirs.etcdctl("put", "key", stdin="x" * 500_000)

@@ -6,8 +6,9 @@ for number in 1 2 3; do ip address add 10.0.0.$number/32 dev lo; done
 
 readonly machine=/var/cache
 mount -t tmpfs tmpfs $machine
-mkdir $machine/{bin,etc,overlay,home,units}
+mkdir $machine/{bin,etcd,etc,overlay,home,units}
 mount --bind "$PROGRAMS" $machine/bin
+mount --bind "$ETCD_PROGRAMS" $machine/etcd
 mount -t overlay overlay -o lowerdir=/etc,upperdir=$machine/etc,workdir=$machine/overlay /etc
 mkdir -p /etc/holdfast
 cp "$SOURCE/contrib/systemd/holdfast.yml" /etc/holdfast
@@ -17,7 +18,7 @@ for user in holdfast etcd; do
   install -d -o $user -g $user -m 0700 /var/lib/$user
 done
 cd $machine/home
-export PATH=$machine/bin:$PATH
+export PATH=$machine/bin:$machine/etcd:$PATH
 export ETCDCTL_DIAL_TIMEOUT=60s ETCDCTL_COMMAND_TIMEOUT=60s # the test's machine may be busy
 trap '[ $? = 0 ] || tail -n 5 $machine/units/*.log' EXIT
 

@@ -131,10 +131,10 @@ class Guides(unittest.TestCase):
     """Has one test for each page with commands."""
 
     def run_page(self, page):
-        harness.require(os.geteuid() == 0 and harness.have("ip", "curl", "etcd"), "needs root, ip, curl and etcd")
+        harness.require(os.geteuid() == 0 and harness.have("ip", "curl") and harness.ETCD_37, "needs root, ip, curl and etcd 3.7")
         before, after = AROUND.get(page, (MEMBER, []))
         script = "\n".join(['. "$SOURCE/test/e2e/docs_machine.sh"', *before, *blocks(page), *after])
-        environment = {**os.environ, "SOURCE": str(ROOT), "PROGRAMS": harness.PROGRAMS}
+        environment = {**os.environ, "SOURCE": str(ROOT), "PROGRAMS": harness.PROGRAMS, "ETCD_PROGRAMS": os.path.dirname(harness.ETCD_37)}
         # All processes of the namespace end with the shell.
         result = subprocess.run(
             ["timeout", "--signal=KILL", "200", "unshare", "--net", "--pid", "--mount-proc", "--kill-child", "bash", "-c", script],

@@ -3,6 +3,7 @@
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "gtest/gtest.h"
+#include "test/membership/v2_put.h"
 
 namespace holdfast::membership {
 namespace {

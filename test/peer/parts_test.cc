@@ -83,7 +83,8 @@ TEST(Headers, RejectIncompatiblePeers) {
                     {"X-Etcd-Cluster-ID", std::move(cluster)}});
   };
   EXPECT_FALSE(refusal(with("3.7.1", "3.0.0", "1f"), kSelf, log));
-  EXPECT_FALSE(refusal(with("3.4.23", "3.0.0", "1f"), kSelf, log));
+  EXPECT_FALSE(refusal(with("3.5.0", "3.0.0", "1f"), kSelf, log));
+  EXPECT_EQ(refusal(with("3.4.23", "3.0.0", "1f"), kSelf, log), kIncompatibleVersion);
   EXPECT_FALSE(refusal(with("3.8.0", "3.7.5", "1f"), kSelf, log));  // patches don't count
   EXPECT_EQ(refusal(with("2.3.7", "2.1.0", "1f"), kSelf, log), kIncompatibleVersion);
   EXPECT_EQ(refusal(with("4.0.0", "3.8.0", "1f"), kSelf, log), kIncompatibleVersion);

@@ -1,7 +1,5 @@
 #include "server/version_monitor.h"
 
-#include <set>
-
 #include "gtest/gtest.h"
 #include "server/downgrades.h"
 
@@ -19,11 +17,6 @@ startup::MemberVersions run(std::initializer_list<const char*> servers) {
   }
   return versions;
 }
-
-struct Connected : consensus::NoPeers {
-  env::Instant active_since(MemberId id) const override { return {ids.contains(id) ? 1 : 0}; }
-  std::set<MemberId> ids;
-};
 
 membership::RaftCluster cluster_at(std::optional<Version> version, const char* downgrade_to = nullptr) {
   membership::RaftCluster cluster;
@@ -66,34 +59,6 @@ TEST(AllRunTest, LooksAtEveryMember) {
   EXPECT_TRUE(all_run(run({"3.6.1", "3.6.9"}), target));
   EXPECT_FALSE(all_run(run({"3.6.1", "3.7.1"}), target));
   EXPECT_FALSE(all_run(run({"3.6.1", nullptr}), target));
-}
-
-// MEM-10: 3.4 dies of the v3 form, 3.7 of the v2 form.
-TEST(FactFormTest, FollowsTheOldestMember) {
-  EXPECT_EQ(attribute_form(Version{3, 4, 0, {}}, {}), AttributeForm::v2);
-  EXPECT_EQ(attribute_form(Version{3, 5, 0, {}}, {}), AttributeForm::v3);
-  EXPECT_EQ(attribute_form(Version{3, 7, 0, {}}, run({"3.4.0"})), AttributeForm::v3);
-  // Not decided, or decided without knowing: the members tell.
-  EXPECT_EQ(attribute_form({}, run({"3.7.1", "3.4.23"})), AttributeForm::v2);
-  EXPECT_EQ(attribute_form({}, run({"3.7.1", nullptr})), AttributeForm::v3);
-  EXPECT_EQ(attribute_form(Version{3, 0, 0, {}}, run({"3.7.1", "3.4.23"})), AttributeForm::v2);
-  EXPECT_EQ(attribute_form(Version{3, 0, 0, {}}, run({"3.7.1"})), AttributeForm::v3);
-  // A silent member may be one of 3.4, unless the cluster's version says that there is none.
-  Connected peers;
-  EXPECT_EQ(missing_version({}, run({"3.7.1", nullptr}), peers), MissingVersion::member_down);
-  EXPECT_EQ(missing_version(Version{3, 0, 0, {}}, run({"3.7.1", nullptr}), peers), MissingVersion::member_down);
-  EXPECT_EQ(missing_version({}, run({"3.7.1", "3.4.23"}), peers), MissingVersion::none);
-  EXPECT_EQ(missing_version(Version{3, 7, 0, {}}, run({"3.7.1", nullptr}), peers), MissingVersion::none);
-  peers.ids = {MemberId(3)};
-  EXPECT_EQ(missing_version({}, run({"3.7.1", nullptr, nullptr}), peers), MissingVersion::member_connected);
-}
-
-// A cluster comes up without a member that is down; one that is only too busy to answer is waited for.
-TEST(FactFormTest, WaitsForConnectedMembers) {
-  EXPECT_TRUE(ask_again(MissingVersion::member_down, kSilenceMax / 2));
-  EXPECT_FALSE(ask_again(MissingVersion::member_down, kSilenceMax));
-  EXPECT_TRUE(ask_again(MissingVersion::member_connected, 100 * kSilenceMax));
-  EXPECT_FALSE(ask_again(MissingVersion::none, env::Duration(0)));
 }
 
 }  // namespace

@@ -12,6 +12,7 @@
 #include "startup/etcd_data.h"
 #include "test/backend/bbolt_fixture.h"
 #include "test/backend/failing_engine.h"
+#include "test/membership/v2_put.h"
 #include "test/throwing_process.h"
 #include "test/wal/wal_fixture.h"
 #include "wal/snap_file.h"
