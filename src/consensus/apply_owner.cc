@@ -35,7 +35,7 @@ void ApplyOwner::apply(raft::Message request) {
 }
 
 void ApplyOwner::install(std::shared_ptr<const raft::Snapshot> snapshot) {
-  parts_.executor.post([this, snapshot = std::move(snapshot)] { enqueue(snapshot->metadata); });
+  parts_.executor.post([this, snapshot = std::move(snapshot)] { enqueue(*snapshot); });
 }
 
 void ApplyOwner::enqueue(Order request) {
@@ -70,7 +70,7 @@ void ApplyOwner::run() {
     }
     Order request = std::move(requests_.front());
     requests_.pop_front();
-    if (const auto* snapshot = std::get_if<raft::SnapshotMetadata>(&request)) return begin_install(*snapshot);
+    if (const auto* snapshot = std::get_if<raft::Snapshot>(&request)) return begin_install(*snapshot);
     auto& entries = std::get<raft::Message>(request);
     if (execute(entries)) {
       finish(std::move(entries));
@@ -81,11 +81,12 @@ void ApplyOwner::run() {
   }
 }
 
-void ApplyOwner::begin_install(const raft::SnapshotMetadata& snapshot) {
-  CHECK(snapshot.index > applied_, "unexpected leader snapshot at index {}, {} applied", snapshot.index.value,
+void ApplyOwner::begin_install(const raft::Snapshot& snapshot) {
+  const raft::SnapshotMetadata& metadata = snapshot.metadata;
+  CHECK(metadata.index > applied_, "unexpected leader snapshot at index {}, {} applied", metadata.index.value,
         applied_.value);
   running_ = true;
-  parts_.installer.install(snapshot, [this, snapshot] { finish_install(snapshot); });
+  parts_.installer.install(snapshot, [this, metadata] { finish_install(metadata); });
 }
 
 void ApplyOwner::finish_install(const raft::SnapshotMetadata& snapshot) {

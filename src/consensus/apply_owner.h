@@ -62,11 +62,11 @@ class ApplyOwner : public ApplySink {
     std::unique_ptr<apply::Result> result;
   };
   // Committed entries to apply, or a snapshot to install.
-  using Order = std::variant<raft::Message, raft::SnapshotMetadata>;
+  using Order = std::variant<raft::Message, raft::Snapshot>;
 
   void enqueue(Order request);
   void run();
-  void begin_install(const raft::SnapshotMetadata& snapshot);
+  void begin_install(const raft::Snapshot& snapshot);
   void finish_install(const raft::SnapshotMetadata& snapshot);
   bool execute(raft::Message& request);
   void apply_entry(const raft::Entry& entry);

@@ -317,7 +317,7 @@ void close_in_background(env::Executor& background, std::weak_ptr<backend::Backe
 
 struct SnapshotInstaller::Job {
   std::shared_ptr<backend::Backend> current;  // shared with its readers
-  raft::SnapshotMetadata snapshot;
+  raft::Snapshot snapshot;
   std::string path;
   Task done;
   std::unique_ptr<backend::Engine> successor;
@@ -331,23 +331,23 @@ SnapshotInstaller::SnapshotInstaller(Parts parts, std::string snap_dir, std::str
       in_progress_(parts_.metrics.gauge("etcd_server_snapshot_apply_in_progress_total",
                                         "1 if the server is applying the incoming snapshot. 0 if none.")) {}
 
-void SnapshotInstaller::install(const raft::SnapshotMetadata& snapshot, Task done) {
+void SnapshotInstaller::install(const raft::Snapshot& snapshot, Task done) {
   in_progress_.set(1);
   parts_.log.info("applying snapshot", {{"current-applied-index", parts_.state.machine->consistent_index()},
-                                        {"incoming-leader-snapshot-index", snapshot.index},
-                                        {"incoming-leader-snapshot-term", snapshot.term}});
+                                        {"incoming-leader-snapshot-index", snapshot.metadata.index},
+                                        {"incoming-leader-snapshot-term", snapshot.metadata.term}});
   // Shared by the steps, which run on three executors one after the other.
   auto job = std::make_shared<Job>();
-  *job = {parts_.state.backend, snapshot, snap_dir_ + "/" + wal::database_file_name(snapshot.index), std::move(done),
-          nullptr};
+  *job = {parts_.state.backend, snapshot, snap_dir_ + "/" + wal::database_file_name(snapshot.metadata.index),
+          std::move(done), nullptr};
   parts_.background.post([this, job = std::move(job)]() mutable { build(std::move(job)); });
 }
 
 bool SnapshotInstaller::failed(const absl::Status& status, const Job& job) {
   if (stopped_.load(std::memory_order_acquire)) return true;
   if (!status.ok())
-    parts_.process.die(
-        fmt::format("failed to install the snapshot at index {}: {}", job.snapshot.index.value, message(status)));
+    parts_.process.die(fmt::format("failed to install the snapshot at index {}: {}", job.snapshot.metadata.index.value,
+                                   message(status)));
   return false;
 }
 
@@ -355,9 +355,9 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
   auto successor = job->current->make_successor();
   if (failed(successor.status(), *job)) return;
   job->successor = *std::move(successor);
-  const absl::Status imported = startup::import_snapshot(
+  const absl::Status imported = startup::import_received_snapshot(
       parts_.files, job->path, job->snapshot, *job->successor,
-      [this] { return stopped_.load(std::memory_order_relaxed); }, parts_.thresholds);
+      [this] { return stopped_.load(std::memory_order_relaxed); }, parts_.log, parts_.thresholds);
   if (failed(imported, *job)) return;
   job->current->release_pages();
   job->old_file = parts_.files.open(backend_path_, env::OpenMode::read_write).value_or(nullptr);
@@ -381,8 +381,8 @@ void SnapshotInstaller::switch_backend(std::shared_ptr<Job> job) {
   mark<"consensus.snapshot_installed">();
   parts_.state.use_backend(std::move(backend));
   in_progress_.set(0);
-  parts_.log.info("applied snapshot", {{"incoming-leader-snapshot-index", job->snapshot.index},
-                                       {"incoming-leader-snapshot-term", job->snapshot.term}});
+  parts_.log.info("applied snapshot", {{"incoming-leader-snapshot-index", job->snapshot.metadata.index},
+                                       {"incoming-leader-snapshot-term", job->snapshot.metadata.term}});
   parts_.background.post([&files = parts_.files, &log = parts_.log, path = job->path] {
     if (absl::Status s = files.remove(path); !s.ok())
       log.warn("failed to remove an installed snapshot", {{"path", path}, {"error", message(s)}});

@@ -216,7 +216,7 @@ class SnapshotInstaller {
 
   // Call it on the apply executor, between two entries, and for one snapshot at a time. `done` runs there. An error
   // ends the process, because the log already contains the snapshot.
-  void install(const raft::SnapshotMetadata& snapshot, Task done);
+  void install(const raft::Snapshot& snapshot, Task done);
   // Any thread. An installation in progress ends at its next step; the next start repeats it.
   void stop() { stopped_.store(true, std::memory_order_release); }
 

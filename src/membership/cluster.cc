@@ -417,6 +417,17 @@ std::string to_json(const raft::ConfState& state) {
   return out + (state.auto_leave ? "\"auto_leave\":true}" : "\"auto_leave\":false}");
 }
 
+std::optional<raft::ConfState> parse_conf_state(std::string_view text) {
+  raft::ConfState state;
+  json::JsonReader reader(text);
+  const bool whole = reader.object([&](std::string_view name, json::JsonReader& value) {
+    if (name != "voters" && name != "learners") return value.skip();
+    auto& ids = name == "voters" ? state.voters : state.learners;
+    return value.array([&](json::JsonReader& id) { return id.unsigned_number(ids.emplace_back().value); });
+  });
+  return whole && reader.at_end() ? std::optional(state) : std::nullopt;
+}
+
 std::string to_json(const DowngradeInfo& info) {
   std::string out = "{\"target-version\":";
   json::append_string(out, info.target_version);

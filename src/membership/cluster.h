@@ -176,6 +176,8 @@ class RaftCluster {
 
 // Format: {"voters":[..],"learners":[..],"auto_leave":false}. Stored in meta as confState (BKT-10).
 std::string to_json(const raft::ConfState& state);
+// Reads only the voters and learners.
+std::optional<raft::ConfState> parse_conf_state(std::string_view json);
 // Format: {"target-version":"3.6.0","enabled":true} (VER-07).
 std::string to_json(const DowngradeInfo& info);
 std::optional<DowngradeInfo> parse_downgrade(std::string_view json);

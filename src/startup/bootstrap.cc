@@ -11,6 +11,7 @@
 #include "raft/raftpb.h"
 #include "startup/data_check.h"
 #include "startup/etcd_data.h"
+#include "startup/member_records.h"
 #include "wal/record.h"
 #include "wal/snap_file.h"
 #include "wal/wal.h"
@@ -133,6 +134,7 @@ absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, con
   log.wal = std::move(opened->wal);
   log.snapshot.index = opened->from.index;
   log.snapshot.term = opened->from.term;
+  log.snapshot.conf_state = opened->from.conf_state.value_or(raft::ConfState());
   log.contents = std::move(opened->contents);
   environment.logger.info("restarting local member", {{"cluster-id", log.cluster},
                                                       {"local-member-id", log.member},
@@ -275,6 +277,9 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
   engine = recover_snapshot_backend(environment.files, config.snap_dir(), log->snapshot, *std::move(engine),
                                     environment.log);
   if (!engine.ok()) return engine.status();
+  const absl::StatusOr<bool> corrected = correct_learners(**engine);
+  if (!corrected.ok()) return corrected.status();
+  if (*corrected) environment.log.warn("corrected the records of members that were promoted under etcd 3.5");
   RETURN_IF_ERROR(defragment_at_start(**engine, config.bootstrap_defragment_threshold_bytes, environment.log));
   return MemberOrigins{*std::move(log), *std::move(engine)};
 }

@@ -1,8 +1,6 @@
 #include "startup/etcd_data.h"
 
 #include <algorithm>
-#include <climits>
-#include <set>
 #include <string>
 #include <utility>
 
@@ -19,108 +17,12 @@
 #include "membership/v2_store.h"
 #include "membership/version.h"
 #include "raft/raftpb.h"
+#include "startup/member_records.h"
 #include "wal/replay.h"
 #include "wal/segments.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::startup {
-
-namespace {
-
-using backend::Bucket;
-
-std::set<MemberId> ids_of(const membership::RaftCluster& cluster) {
-  std::set<MemberId> ids;
-  for (const auto& [id, member] : cluster.members()) ids.insert(id);
-  return ids;
-}
-
-std::set<MemberId> ids_of(const raft::ConfState& conf_state) {
-  std::set<MemberId> ids(conf_state.voters.begin(), conf_state.voters.end());
-  ids.insert(conf_state.learners.begin(), conf_state.learners.end());
-  return ids;
-}
-
-void apply_v2_request(const membership::V2Request& request, membership::RaftCluster& cluster,
-                      membership::RecordChanges& records) {
-  if (request.method != "PUT") return;
-  if (request.path == membership::kV2VersionPath) {
-    if (const auto version = membership::parse_version(request.value)) cluster.set_version(*version, records);
-    return;
-  }
-  const auto id = membership::parse_v2_attributes_path(request.path);
-  const auto attributes = membership::parse_attributes(request.value);
-  if (id && attributes && cluster.find(*id) != nullptr)
-    cluster.update_attributes(*id, attributes->name, attributes->client_urls, records);
-}
-
-using Pairs = std::set<std::pair<std::string, std::string>>;
-Pairs pairs_in(backend::Engine::Reader& state, Bucket bucket) {
-  Pairs pairs;
-  state.scan(bucket, {}, {}, [&](std::string_view key, std::string_view value) {
-    pairs.emplace(key, value);
-    return true;
-  });
-  return pairs;
-}
-
-}  // namespace
-
-std::optional<membership::RaftCluster> members_by_v2_store(const raft::Snapshot& snapshot, const StoredLog& log,
-                                                           Index until) {
-  auto cluster = membership::from_v2_store_json(snapshot.data.view(), log.cluster);
-  if (!cluster || ids_of(*cluster) != ids_of(snapshot.metadata.conf_state)) return std::nullopt;
-  membership::RecordChanges records;
-  for (const raft::Entry& entry : log.contents.entries) {
-    if (entry.index > until) break;
-    if (entry.type == raft::EntryType::conf_change) {
-      const auto change = raft::decode_conf_change(entry.data);
-      // A change that was rejected when it was applied changed nothing (MEM-06).
-      if (change.ok() && change->node_id && cluster->validate(*change, INT_MAX).ok()) cluster->apply(*change, records);
-    } else if (const auto request = membership::parse_v2_request(entry.data.view())) {
-      apply_v2_request(*request, *cluster, records);
-    }
-  }
-  return cluster;
-}
-
-absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapshot& snapshot, const StoredLog& log,
-                                     Index until) {
-  auto state = engine.make_reader();
-  state->begin();
-  const Pairs members_there = pairs_in(*state, Bucket::members);
-  const Pairs removed_there = pairs_in(*state, Bucket::members_removed);
-  state->end();
-  std::set<MemberId> ids_there;
-  for (const auto& [key, value] : members_there)
-    if (const auto id = membership::parse_member_key(key)) ids_there.insert(*id);
-
-  const auto cluster = members_by_v2_store(snapshot, log, until);
-  if (!cluster) {
-    const std::set<MemberId> known = ids_of(snapshot.metadata.conf_state);
-    const bool strangers_only =
-        std::none_of(ids_there.begin(), ids_there.end(), [&](MemberId id) { return known.contains(id); });
-    if (known.empty() || !strangers_only) return false;
-    return make_status(absl::StatusCode::kFailedPrecondition,
-                       "its database names the members of another cluster, and its .snap file none; restore it with "
-                       "etcdutl or holdfastutl");
-  }
-  if (ids_of(*cluster) == ids_there) return false;
-  Pairs members, removed;
-  for (const auto& [id, member] : cluster->members())
-    members.emplace(membership::member_key(id), membership::to_json(member));
-  for (const MemberId id : cluster->removed()) removed.emplace(membership::member_key(id), "removed");
-  absl::Status status = engine.commit([&](backend::Engine::Writer& writer) {
-    const auto replace = [&writer](Bucket bucket, const Pairs& before, const Pairs& after) {
-      for (const auto& [key, value] : before) writer.erase(bucket, key);
-      for (const auto& [key, value] : after) writer.put(bucket, key, value);
-    };
-    replace(Bucket::members, members_there, members);
-    replace(Bucket::members_removed, removed_there, removed);
-  });
-  if (!status.ok()) return status;
-  return true;
-}
 
 namespace {
 
@@ -152,6 +54,29 @@ absl::Status complete(const raft::SnapshotMetadata& snapshot, backend::Engine& s
       writer.put(Bucket::meta, backend::kConsistentIndexKey, number(snapshot.index.value));
     if (snapshot.term != Term(0)) writer.put(Bucket::meta, backend::kTermKey, number(snapshot.term.value));
   });
+}
+
+// Returns the snapshot from its .snap file, or without data if that is missing or damaged.
+absl::StatusOr<raft::Snapshot> with_snap_file(env::FileSystem& files, Logger& log, const std::string& snap_dir,
+                                              const raft::SnapshotMetadata& snapshot) {
+  if (snapshot.index == Index(0)) return raft::Snapshot();
+  constexpr uint64_t kFileBytesMax = uint64_t{1} << 30;
+  const std::string path = snap_dir + "/" + wal::snapshot_file_name(snapshot.term, snapshot.index);
+  auto bytes = env::read_file(files, path, kFileBytesMax);
+  // The import happens only once, so an error that may pass must not switch off the checks that use the file.
+  if (!bytes.ok() && !absl::IsNotFound(bytes.status())) return bytes.status();
+  auto decoded = bytes.ok() ? wal::decode_snapshot_file(*bytes) : absl::StatusOr<raft::Snapshot>(bytes.status());
+  if (decoded.ok()) return decoded;
+  // The file isn't needed: the log decides which snapshot is valid (WAL-14).
+  log.warn("failed to read a snap file", {{"path", path}, {"error", message(decoded.status())}});
+  return raft::Snapshot{.metadata = snapshot};
+}
+
+absl::Status report_correction(const absl::StatusOr<bool>& corrected, const std::string& path, Logger& log) {
+  if (corrected.value_or(false))
+    log.warn("corrected the member records that etcd had stored, by Raft's configuration and etcd's v2 store",
+             {{"path", path}});
+  return corrected.status();
 }
 
 // Planted bug for the simulator: loses the last key.
@@ -186,6 +111,18 @@ absl::Status import_snapshot(env::FileSystem& files, const std::string& path, co
   return successor.sync();
 }
 
+absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
+                                      backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
+                                      const Thresholds& thresholds) {
+  RETURN_IF_ERROR(import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds));
+  // A database that is ahead of its snapshot may rightly have other members. Raft has accepted the snapshot, so it can't be
+  // refused any more.
+  const bool is_ahead = consistent_index_of(successor) > snapshot.metadata.index;
+  return report_correction(is_ahead ? correct_learners(successor)
+                                    : correct_members(successor, snapshot, {}, UnknownMember::added_without_urls),
+                           path, log);
+}
+
 absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::FileSystem& files,
                                                                           const std::string& snap_dir,
                                                                           const raft::SnapshotMetadata& snapshot,
@@ -202,7 +139,9 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
            {{"path", path}, {"snapshot-index", snapshot.index}, {"consistent-index", consistent}});
   auto successor = engine->make_successor();
   if (!successor.ok()) return successor.status();
-  RETURN_IF_ERROR(import_snapshot(files, path, snapshot, **successor, [] { return false; }));
+  const absl::StatusOr<raft::Snapshot> whole = with_snap_file(files, log, snap_dir, snapshot);
+  if (!whole.ok()) return whole.status();
+  RETURN_IF_ERROR(import_received_snapshot(files, path, *whole, **successor, [] { return false; }, log));
   RETURN_IF_ERROR((*successor)->take_place_of(*engine));
   if (absl::Status s = files.remove(path); !s.ok())
     log.warn("failed to remove a snapshot that was taken over", {{"path", path}, {"error", message(s)}});
@@ -261,29 +200,12 @@ absl::Status check_versions(BboltFile& database, const MemberConfig& config) {
                                      ours->major_minor()));
 }
 
-// Reads the .snap file of the log's newest snapshot. Returns nothing if it is missing or damaged.
-absl::StatusOr<std::optional<raft::Snapshot>> read_snap_file(const wal::WalEnvironment& environment,
-                                                             const MemberConfig& config,
-                                                             const wal::SnapshotRecord& snapshot) {
-  if (snapshot.index == Index(0)) return std::nullopt;
-  constexpr uint64_t kFileBytesMax = uint64_t{1} << 30;
-  const std::string path = config.snap_dir() + "/" + wal::snapshot_file_name(snapshot.term, snapshot.index);
-  auto bytes = env::read_file(environment.files, path, kFileBytesMax);
-  // The takeover happens only once, so an error that may pass must not switch off the checks that use the file.
-  if (!bytes.ok() && !absl::IsNotFound(bytes.status())) return bytes.status();
-  auto decoded = bytes.ok() ? wal::decode_snapshot_file(*bytes) : absl::StatusOr<raft::Snapshot>(bytes.status());
-  if (decoded.ok()) return *std::move(decoded);
-  // The file isn't needed: the log decides which snapshot is valid (WAL-14).
-  environment.logger.warn("failed to read a snap file", {{"path", path}, {"error", message(decoded.status())}});
-  return std::nullopt;
-}
-
 // Rejects a directory that holds keys of the v2 API, as etcd does since 3.6, because they would be lost. Until 3.5,
 // etcd kept them in a second store, which is in the .snap file and in the log entries after it.
 absl::Status check_v2_keys(const wal::WalEnvironment& environment, const MemberConfig& config, const EtcdData& data) {
   static constexpr std::string_view kAdvice =
       "Copy what is needed to v3 keys, delete the v2 keys, and start that etcd once more with --snapshot-count=1";
-  if (data.snapshot && membership::holds_v2_user_data(data.snapshot->data.view()))
+  if (membership::holds_v2_user_data(data.snapshot.data.view()))
     return refused(config, fmt::format("it holds keys of etcd's v2 API, which would be lost. {}", kAdvice));
   const auto entries =
       wal::read_entries(environment, config.wal_path(), {.index = data.at.index, .term = data.at.term});
@@ -380,7 +302,8 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environmen
     if (!database.ok()) return database.status();
   }
   RETURN_IF_ERROR(check_versions(**database, config));
-  auto snapshot = read_snap_file(environment, config, last);
+  auto snapshot = with_snap_file(environment.files, environment.logger, config.snap_dir(),
+                                 {last.conf_state.value_or(raft::ConfState()), last.index, last.term});
   if (!snapshot.ok()) return snapshot.status();
   data.snapshot = *std::move(snapshot);
   RETURN_IF_ERROR(check_v2_keys(environment, config, data));
@@ -401,14 +324,12 @@ Term term_at(const EtcdData& data, const StoredLog& log) {
 
 absl::Status check_members(const EtcdData& data, const wal::WalEnvironment& environment, const MemberConfig& config,
                            const StoredLog& log, backend::Engine& engine) {
-  if (!data.snapshot) return absl::OkStatus();
-  auto corrected = correct_members(engine, *data.snapshot, log, data.consistent);
-  if (!corrected.ok()) return refused(config, message(corrected.status()));
-  if (*corrected)
-    environment.logger.warn(
-        "the database names members of another cluster; those of etcd's v2 store were taken instead",
-        {{"path", data.source}});
-  return absl::OkStatus();
+  const auto& entries = log.contents.entries;
+  const auto unapplied =
+      std::ranges::find_if(entries, [&](const raft::Entry& entry) { return entry.index > data.consistent; });
+  const auto corrected = correct_members(engine, data.snapshot, {entries.begin(), unapplied}, UnknownMember::refused);
+  if (absl::IsFailedPrecondition(corrected.status())) return refused(config, message(corrected.status()));
+  return report_correction(corrected, data.source, environment.logger);
 }
 
 absl::Status keep_database_aside(const EtcdData& data, const wal::WalEnvironment& environment,

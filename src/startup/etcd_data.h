@@ -1,5 +1,5 @@
 // Imports data in etcd's format: the data directory of an etcd member, and database files that were received as
-// snapshots. Also corrects the member list from etcd's v2 store, finishes a snapshot import that a crash interrupted,
+// snapshots. Also finishes a snapshot import that a crash interrupted,
 // reads a backend's consistent index and checks its schema version.
 #pragma once
 
@@ -24,21 +24,6 @@
 
 namespace holdfast::startup {
 
-// Corrects the member list of a database that etcd wrote. The database may list the members of another cluster: when
-// etcdctl 3.4 restores a snapshot, it keeps the members of the cluster that the snapshot was taken from. Before 3.5,
-// etcd read its members from the v2 store instead, which is in the .snap file and in the log entries after it.
-
-// Returns the members at index `until`: those in the v2 store of `snapshot`, with the changes from `log`, which starts
-// after the snapshot. Returns nothing if the v2 store and the snapshot's configuration list different members.
-std::optional<membership::RaftCluster> members_by_v2_store(const raft::Snapshot& snapshot, const StoredLog& log,
-                                                           Index until);
-
-// Compares the members in `engine`, whose state is that of index `until`, with those in the v2 store. If they differ,
-// replaces them and returns true. FailedPrecondition if the engine lists only members of another cluster and the v2
-// store has no valid list.
-absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapshot& snapshot, const StoredLog& log,
-                                     Index until);
-
 // import_snapshot() converts a received snapshot file to a backend, and recover_snapshot_backend() repeats that after a
 // crash.
 
@@ -48,6 +33,11 @@ absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapsh
 absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
                              backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
                              const Thresholds& thresholds = {});
+
+// The same for a snapshot that another member has sent. Also corrects the member records (member_records.h).
+absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
+                                      backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
+                                      const Thresholds& thresholds = {});
 
 // Returns the consistent index that the backend has stored; 0 if there is none.
 Index consistent_index_of(backend::Engine& engine);
@@ -76,7 +66,8 @@ struct EtcdData {
   std::string source;         // what to import: `database`, or a received snapshot that etcd hadn't moved there yet
   Index consistent;           // consistent index of `source`
   raft::SnapshotMetadata at;  // the snapshot that the log starts from; without its configuration
-  std::optional<raft::Snapshot> snapshot;  // content of its .snap file, unless that is missing or damaged
+  // The same from its .snap file. If that is missing or damaged, there is no data, and the configuration is the log's.
+  raft::Snapshot snapshot;
 };
 
 // Returns the other members if the directory is etcd's and its cluster may have members before 3.5, so that they can be

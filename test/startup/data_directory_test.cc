@@ -239,7 +239,7 @@ TEST(DataDirectory, TakeoverIsRefusedIfItIsUnclearWhichDataCounts) {
     EXPECT_THAT(refusal(), HasSubstr("data directory /data is in use by another process"));
   }
   directory.write_snap_file("{");
-  EXPECT_THAT(refusal(), HasSubstr("its database names the members of another cluster, and its .snap file none"));
+  EXPECT_THAT(refusal(), HasSubstr("neither its database nor its .snap file has member 1 of Raft's configuration"));
   directory.write_backend(database_at(6));
   EXPECT_THAT(refusal(), HasSubstr("holdfast.lmdb is newer (index 6) than etcd's /data/member/snap/db (index 5)"));
   EXPECT_TRUE(*directory.disk.exists(kEtcdDatabase));

@@ -1,0 +1,30 @@
+// These functions make the member records in a database that etcd wrote agree with Raft's configuration
+// (docs/decisions/0089). Holdfast takes the voters from the records, so a wrong one means a wrong quorum.
+//
+// etcd 3.5.1 to 3.5.19 write only additions and removals there, and old restore tools leave other clusters' members in
+// it (VD-36). Until 3.5, etcd itself reads the members from its v2 store, which is in the .snap file and in the log
+// entries after it.
+#pragma once
+
+#include <span>
+
+#include "absl/status/statusor.h"
+#include "backend/engine.h"
+#include "raft/raftpb.h"
+
+namespace holdfast::startup {
+
+// What to do with a member of Raft's configuration for which there is no record at all.
+enum class UnknownMember : uint8_t { refused, added_without_urls };
+
+// Corrects the records in `engine` durably, and returns true if any was wrong. `entries` lead from `snapshot` to the
+// engine's state. The snapshot may lack its data or its configuration. Errors: FailedPrecondition for an unknown member,
+// DataLoss, those of the engine.
+absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapshot& snapshot,
+                                     std::span<const raft::Entry> entries, UnknownMember unknown);
+
+// Corrects learners that are voters in the configuration that the database itself has stored, and returns true if there
+// were any. Earlier versions of Holdfast took over such records.
+absl::StatusOr<bool> correct_learners(backend::Engine& engine);
+
+}  // namespace holdfast::startup
