@@ -46,7 +46,8 @@ struct Parsed {
 // Parses "-name", "--name", "-name=value" and "-name value", as Go's flag package does.
 class FlagScanner {
  public:
-  FlagScanner(const Arguments& arguments, ServerConfig& config) : arguments_(arguments), config_(config) {}
+  FlagScanner(const Arguments& arguments, ServerConfig& config, std::vector<Notice>& notices)
+      : arguments_(arguments), config_(config), notices_(notices) {}
 
   std::variant<Parsed, FlagError> run() {
     while (next_ < arguments_.size()) {
@@ -77,30 +78,21 @@ class FlagScanner {
     }
     if (is_ignored(name)) return std::nullopt;
     if (name == "version") return take_version(std::move(value));
+    if (const RemovedFlag* removed = find_removed_flag(name)) return take_value(*removed, std::move(value));
     const ServerFlag* flag = find_flag(name);
     if (flag == nullptr) {
-      if (name != "help" && name != "h")
-        return FlagError{fmt::format("flag provided but not defined: -{}{}", name, removed_flag_hints())};
+      if (name != "help" && name != "h") return FlagError{fmt::format("flag provided but not defined: -{}", name)};
       parsed_.special = Special::help;
       return std::nullopt;
     }
     return take_value(*flag, std::move(value));
   }
 
-  // Returns a line for each removed flag of an older etcd, from the current argument to the last one. Go's parser
-  // reports only the first unknown flag, but the user has to replace all of them.
-  std::string removed_flag_hints() const {
-    std::string lines;
-    for (size_t i = next_ - 1; i < arguments_.size(); ++i) {
-      std::string_view name = arguments_[i];
-      if (name.substr(0, 1) != "-") continue;
-      name.remove_prefix(name.substr(0, 2) == "--" ? 2 : 1);
-      const size_t equal = name.find('=');
-      const std::string_view value = equal == std::string_view::npos ? "" : name.substr(equal + 1);
-      if (const RemovedFlag* removed = find_removed_flag(name.substr(0, equal)))
-        lines += fmt::format("\n--{}: {}", removed->name, replacement_hint(*removed, Source::command_line, value));
-    }
-    return lines;
+  absl::Status set(const ServerFlag& flag, std::string_view value) { return set_from_text(flag, value, config_); }
+  absl::Status set(const RemovedFlag& flag, std::string_view value) {
+    notices_.push_back(
+        deprecation_notice(fmt::format("--{}", flag.name), replacement_hint(flag, Source::command_line, value)));
+    return apply_removed_flag(flag, value, config_);
   }
 
   std::optional<FlagError> take_version(std::optional<std::string> value) {
@@ -110,11 +102,11 @@ class FlagScanner {
     return std::nullopt;
   }
 
-  std::optional<FlagError> take_value(const ServerFlag& flag, std::optional<std::string> value) {
+  std::optional<FlagError> take_value(const auto& flag, std::optional<std::string> value) {
     if (!value && is_bool(flag)) value = "true";
     if (!value && next_ < arguments_.size()) value = arguments_[next_++];
     if (!value) return FlagError{fmt::format("flag needs an argument: -{}", flag.name)};
-    if (auto status = set_from_text(flag, *value, config_); !status.ok())
+    if (auto status = set(flag, *value); !status.ok())
       return FlagError{fmt::format("invalid {}value {} for {}-{}: {}", is_bool(flag) ? "boolean " : "",
                                    go_quote(*value), is_bool(flag) ? "" : "flag ", flag.name,
                                    std::string(status.message()))};
@@ -124,18 +116,15 @@ class FlagScanner {
 
   const Arguments& arguments_;
   ServerConfig& config_;
+  std::vector<Notice>& notices_;
   Parsed parsed_;
   size_t next_ = 0;
 };
 
-Notice unrecognized_variable(const std::string& variable, const std::string& value) {
-  Notice notice{LogLevel::warn,
-                "unrecognized environment variable",
-                {{"environment-variable", fmt::format("{}={}", variable, value)}}};
+const RemovedFlag* removed_flag_of(const std::string& variable) {
   for (const RemovedFlag& removed : removed_flags())
-    if (environment_name(removed.name) == variable)
-      notice.fields.push_back({"hint", replacement_hint(removed, Source::environment, value)});
-  return notice;
+    if (environment_name(removed.name) == variable) return &removed;
+  return nullptr;
 }
 
 std::string environment_value(const Surroundings& surroundings, std::string_view name) {
@@ -164,21 +153,32 @@ absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& c
   std::vector<Notice> unrecognized;
   for (const auto& [variable, value] : variables) {
     if (variable.rfind("ETCD_", 0) != 0) continue;
+    const auto invalid_value = [&variable = variable, &value = value](const absl::Status& why) {
+      return absl::InvalidArgumentError(
+          fmt::format("invalid value {} for {}: {}", go_quote(value), variable, std::string(why.message())));
+    };
     const auto known = by_variable.find(variable);
     if (known != by_variable.end() && config.explicitly_set.count(std::string(known->second->name)) > 0)
       return absl::InvalidArgumentError(
           fmt::format("conflicting environment variable is shadowed by corresponding command-line flag (either "
                       "unset environment variable or disable flag)): {}",
                       variable));
+    if (const RemovedFlag* removed = removed_flag_of(variable); removed != nullptr && !value.empty()) {
+      notices.push_back(deprecation_notice(variable, replacement_hint(*removed, Source::environment, value)));
+      if (config.explicitly_set.contains(std::string(removed->name))) continue;
+      if (auto status = apply_removed_flag(*removed, value, config); !status.ok()) failure = invalid_value(status);
+      continue;
+    }
     if (value.empty() || (known == by_variable.end() && ignored.count(variable) == 0)) {
-      unrecognized.push_back(unrecognized_variable(variable, value));
+      unrecognized.push_back({LogLevel::warn,
+                              "unrecognized environment variable",
+                              {{"environment-variable", fmt::format("{}={}", variable, value)}}});
       continue;
     }
     if (known == by_variable.end()) continue;
     const ServerFlag& flag = *known->second;
     if (auto status = set_from_text(flag, value, config); !status.ok()) {
-      failure = absl::InvalidArgumentError(
-          fmt::format("invalid value {} for {}: {}", go_quote(value), variable, std::string(status.message())));
+      failure = invalid_value(status);
       continue;
     }
     notices.push_back({LogLevel::info,
@@ -321,11 +321,16 @@ absl::Status complete(Surroundings& surroundings, Outcome& outcome) {
 
 }  // namespace
 
+Notice deprecation_notice(std::string_view setting, std::string hint) {
+  return {
+      LogLevel::warn, "this setting of an older etcd is deprecated", {{"setting", setting}, {"hint", std::move(hint)}}};
+}
+
 Outcome read_configuration(const Arguments& arguments, Surroundings& surroundings) {
   Outcome outcome;
   outcome.config = default_config();
   if (!is_supported(surroundings, outcome.notices)) return leave(std::move(outcome), 1);
-  const auto scanned = FlagScanner(arguments, outcome.config).run();
+  const auto scanned = FlagScanner(arguments, outcome.config, outcome.notices).run();
   if (const auto* error = std::get_if<FlagError>(&scanned)) {
     outcome.to_stderr = error->text + "\n" + usage_text();
     return leave(std::move(outcome), 2);

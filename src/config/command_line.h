@@ -35,6 +35,9 @@ struct Notice {
   std::vector<LogField> fields;
 };
 
+// Returns the warning that a setting of an older etcd was given, with what to write instead.
+Notice deprecation_notice(std::string_view setting, std::string hint);
+
 struct Outcome {
   enum class Next : uint8_t { run, leave };
   Next next = Next::run;

@@ -126,13 +126,18 @@ absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, Serve
       flag.field);
 }
 
-void warn_of_removed_key(const std::string& key, const YAML::Node& value, std::vector<Notice>& notices) {
-  if (const RemovedFlag* removed = find_removed_flag(key))
-    notices.push_back(
-        {LogLevel::warn,
-         "ignored a configuration key of an older etcd",
-         {{"key", key},
-          {"hint", replacement_hint(*removed, Source::file, yaml_bool(value).value_or(true) ? "" : "false")}}});
+absl::Status apply_removed_key(const RemovedFlag& flag, const YAML::Node& node, ServerConfig& config,
+                               std::vector<Notice>& notices) {
+  if (node.IsNull()) return absl::OkStatus();
+  std::string text = node.IsScalar() ? node.Scalar() : "";
+  if (const auto on = yaml_bool(node); on && is_bool(flag)) text = *on ? "true" : "false";
+  notices.push_back(deprecation_notice(flag.name, replacement_hint(flag, Source::file, text)));
+  // Durations and lists have other forms in a file.
+  if (flag.effect == RemovedFlag::Effect::renamed && !config.explicitly_set.contains(std::string(flag.replacement)))
+    return set_from_node(*find_flag(flag.replacement), node, config);
+  const absl::Status status = apply_removed_flag(flag, text, config);
+  return status.ok() ? status
+                     : absl::InvalidArgumentError(fmt::format("{}: {}", flag.name, std::string(status.message())));
 }
 
 // Applies the keys of a map whose path in the file is `prefix`. Maps that no flag uses aren't entered, so the table
@@ -157,8 +162,8 @@ absl::Status apply_map(const YAML::Node& map, const std::string& prefix, ServerC
       if (auto status = apply_map(entry.second, section, config, notices); !status.ok()) return status;
     } else if (is_section && !entry.second.IsNull()) {
       return absl::InvalidArgumentError(fmt::format("invalid {}", path));
-    } else if (!is_section) {
-      warn_of_removed_key(path, entry.second, notices);
+    } else if (const RemovedFlag* removed = find_removed_flag(path)) {
+      if (auto status = apply_removed_key(*removed, entry.second, config, notices); !status.ok()) return status;
     }
   }
   return absl::OkStatus();

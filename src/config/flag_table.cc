@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/errors.h"
 #include "config/go_values.h"
 #include "fmt/format.h"
 
@@ -325,45 +326,51 @@ constexpr std::string_view kIgnored[] = {"cluster-active-size",
                                          "test.outputdir"};
 
 // Columns: name, replacement, the replacement's value if it isn't the old flag's.
+using Effect = RemovedFlag::Effect;
+
 constexpr RemovedFlag kRemoved[] = {
-    {"debug", "log-level", "debug"},
-    {"discovery", "discovery-endpoints", ""},
-    {"discovery-proxy", "", ""},
-    {"enable-v2", "", ""},
-    {"experimental-backend-bbolt-freelist-type", "backend-bbolt-freelist-type", ""},
-    {"experimental-bootstrap-defrag-threshold-megabytes", "bootstrap-defrag-threshold-megabytes", ""},
-    {"experimental-compact-hash-check-enabled", "feature-gates", "CompactHashCheck=true"},
-    {"experimental-compact-hash-check-time", "compact-hash-check-time", ""},
-    {"experimental-compaction-batch-limit", "compaction-batch-limit", ""},
-    {"experimental-compaction-sleep-interval", "compaction-sleep-interval", ""},
-    {"experimental-corrupt-check-time", "corrupt-check-time", ""},
-    {"experimental-distributed-tracing-address", "distributed-tracing-address", ""},
-    {"experimental-distributed-tracing-instance-id", "distributed-tracing-instance-id", ""},
-    {"experimental-distributed-tracing-sampling-rate", "distributed-tracing-sampling-rate", ""},
-    {"experimental-distributed-tracing-service-name", "distributed-tracing-service-name", ""},
-    {"experimental-downgrade-check-time", "downgrade-check-time", ""},
-    {"experimental-enable-distributed-tracing", "enable-distributed-tracing", ""},
-    {"experimental-enable-lease-checkpoint", "feature-gates", "LeaseCheckpoint=true"},
-    {"experimental-enable-lease-checkpoint-persist", "feature-gates", "LeaseCheckpointPersist=true"},
-    {"experimental-enable-v2v3", "", ""},
-    {"experimental-initial-corrupt-check", "feature-gates", "InitialCorruptCheck=true"},
-    {"experimental-memory-mlock", "memory-mlock", ""},
-    {"experimental-peer-skip-client-san-verification", "peer-skip-client-san-verification", ""},
-    {"experimental-snapshot-catch-up-entries", "snapshot-catchup-entries", ""},  // the key in configuration files
-    {"experimental-snapshot-catchup-entries", "snapshot-catchup-entries", ""},
-    {"experimental-stop-grpc-service-on-defrag", "feature-gates", "StopGRPCServiceOnDefrag=true"},
-    {"experimental-txn-mode-write-with-shared-buffer", "feature-gates", "TxnModeWriteWithSharedBuffer=true"},
-    {"experimental-warning-apply-duration", "warning-apply-duration", ""},
-    {"experimental-warning-unary-request-duration", "warning-unary-request-duration", ""},
-    {"experimental-watch-progress-notify-interval", "watch-progress-notify-interval", ""},
-    {"log-output", "log-outputs", ""},
-    {"log-package-levels", "log-level", ""},
-    {"proxy", "", ""},
-    {"proxy-dial-timeout", "", ""},
-    {"proxy-failure-wait", "", ""},
-    {"proxy-read-timeout", "", ""},
-    {"proxy-refresh-interval", "", ""},
-    {"proxy-write-timeout", "", ""},
+    {"debug", Effect::switched, "log-level", "debug"},
+    {"discovery", Effect::refused, "discovery-endpoints"},
+    {"discovery-proxy", Effect::ignored},
+    {"enable-v2", Effect::ignored_bool},
+    {"experimental-backend-bbolt-freelist-type", Effect::renamed, "backend-bbolt-freelist-type"},
+    {"experimental-bootstrap-defrag-threshold-megabytes", Effect::renamed, "bootstrap-defrag-threshold-megabytes"},
+    {"experimental-compact-hash-check-enabled", Effect::switched, "feature-gates", "CompactHashCheck=true"},
+    {"experimental-compact-hash-check-time", Effect::renamed, "compact-hash-check-time"},
+    {"experimental-compaction-batch-limit", Effect::renamed, "compaction-batch-limit"},
+    {"experimental-compaction-sleep-interval", Effect::renamed, "compaction-sleep-interval"},
+    {"experimental-corrupt-check-time", Effect::renamed, "corrupt-check-time"},
+    {"experimental-distributed-tracing-address", Effect::renamed, "distributed-tracing-address"},
+    {"experimental-distributed-tracing-instance-id", Effect::renamed, "distributed-tracing-instance-id"},
+    {"experimental-distributed-tracing-sampling-rate", Effect::renamed, "distributed-tracing-sampling-rate"},
+    {"experimental-distributed-tracing-service-name", Effect::renamed, "distributed-tracing-service-name"},
+    {"experimental-downgrade-check-time", Effect::renamed, "downgrade-check-time"},
+    {"experimental-enable-distributed-tracing", Effect::renamed, "enable-distributed-tracing"},
+    {"experimental-enable-lease-checkpoint", Effect::switched, "feature-gates", "LeaseCheckpoint=true"},
+    {"experimental-enable-lease-checkpoint-persist", Effect::switched, "feature-gates", "LeaseCheckpointPersist=true"},
+    {"experimental-enable-v2v3", Effect::ignored},
+    {"experimental-initial-corrupt-check", Effect::switched, "feature-gates", "InitialCorruptCheck=true"},
+    {"experimental-max-learners", Effect::renamed, "max-learners"},
+    {"experimental-memory-mlock", Effect::renamed, "memory-mlock"},
+    {"experimental-peer-skip-client-san-verification", Effect::renamed, "peer-skip-client-san-verification"},
+    {"experimental-snapshot-catch-up-entries", Effect::renamed,
+     "snapshot-catchup-entries"},  // the key in configuration files
+    {"experimental-snapshot-catchup-entries", Effect::renamed, "snapshot-catchup-entries"},
+    {"experimental-stop-grpc-service-on-defrag", Effect::switched, "feature-gates", "StopGRPCServiceOnDefrag=true"},
+    {"experimental-txn-mode-write-with-shared-buffer", Effect::switched, "feature-gates",
+     "TxnModeWriteWithSharedBuffer=true"},
+    {"experimental-wait-cluster-ready-timeout", Effect::ignored},
+    {"experimental-warning-apply-duration", Effect::renamed, "warning-apply-duration"},
+    {"experimental-warning-unary-request-duration", Effect::renamed, "warning-unary-request-duration"},
+    {"experimental-watch-progress-notify-interval", Effect::renamed, "watch-progress-notify-interval"},
+    {"log-output", Effect::renamed, "log-outputs"},
+    {"log-package-levels", Effect::ignored, "log-level"},
+    {"proxy", Effect::refused, "", "off"},
+    {"proxy-dial-timeout", Effect::ignored},
+    {"proxy-failure-wait", Effect::ignored},
+    {"proxy-read-timeout", Effect::ignored},
+    {"proxy-refresh-interval", Effect::ignored},
+    {"proxy-write-timeout", Effect::ignored},
 };
 
 }  // namespace
@@ -383,14 +390,39 @@ const RemovedFlag* find_removed_flag(std::string_view name) {
   return found == std::end(kRemoved) ? nullptr : found;
 }
 
+bool is_bool(const RemovedFlag& flag) {
+  if (flag.effect == Effect::renamed) return is_bool(*find_flag(flag.replacement));
+  return flag.effect == Effect::switched || flag.effect == Effect::ignored_bool;
+}
+
+absl::Status apply_removed_flag(const RemovedFlag& flag, std::string_view text, ServerConfig& config) {
+  if (flag.effect == Effect::refused && !text.empty() && text != flag.value)
+    return absl::InvalidArgumentError(
+        flag.replacement.empty()
+            ? "etcd's v2 proxy is gone; use `holdfast gateway` or `holdfast grpc-proxy`"
+            : "etcd's v2 discovery is gone; remove this setting from a member that has data, and use "
+              "--discovery-endpoints for a new one");
+  const absl::StatusOr<bool> on = is_bool(flag) ? parse_go_bool(text) : true;
+  if (!on.ok()) return absl::InvalidArgumentError("parse error");
+  if (flag.effect != Effect::renamed && flag.effect != Effect::switched) return absl::OkStatus();
+  if (flag.replacement == "feature-gates") {
+    const std::string chosen = config.feature_gates.text();
+    RETURN_IF_ERROR(config.feature_gates.set(fmt::format("{}={}", flag.value.substr(0, flag.value.find('=')), *on)));
+    return config.feature_gates.set(chosen);
+  }
+  if (config.explicitly_set.contains(std::string(flag.replacement))) return absl::OkStatus();
+  if (flag.effect == Effect::renamed) return set_from_text(*find_flag(flag.replacement), text, config);
+  return *on ? set_from_text(*find_flag(flag.replacement), flag.value, config) : absl::OkStatus();
+}
+
 std::string replacement_hint(const RemovedFlag& flag, Source source, std::string_view given) {
-  std::string value(flag.value);
+  std::string value(flag.effect == Effect::switched ? flag.value : "");
   if (const auto on = parse_go_bool(given); !value.empty() && on.ok() && !*on) {
     // The user turned the old flag off. That was the default, but the replacing feature may be on by default.
-    if (flag.replacement != "feature-gates") return "etcd removed this setting; remove it here too";
+    if (flag.replacement != "feature-gates") return "it has no effect; remove it";
     value = value.substr(0, value.find('=')) + "=false";
   }
-  if (flag.replacement.empty()) return "etcd removed this setting without a replacement; remove it here too";
+  if (flag.replacement.empty()) return "it has no effect; remove it";
   const char* separator = value.empty() ? "" : source == Source::file ? ": " : "=";
   switch (source) {
     case Source::command_line:

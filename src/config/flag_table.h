@@ -66,18 +66,30 @@ std::string_view file_key(const ServerFlag& flag);
 // Old flags that etcd accepts and ignores (FLG-10).
 std::span<const std::string_view> ignored_flags();
 
-// A setting of etcd 3.4 to 3.6 that etcd 3.7 doesn't have any more. etcd 3.7 rejects the flag, logs a warning about the
-// environment variable, and ignores the key in the configuration file.
+// A setting of etcd 3.4 to 3.6 that etcd 3.7 doesn't have any more. Installers still write them, so they work here.
 struct RemovedFlag {
+  enum class Effect : uint8_t {
+    renamed,   // the replacement gets its value
+    switched,  // a bool that sets the replacement to `value`
+    ignored,
+    ignored_bool,
+    refused  // unless it is empty or has `value`; to ignore it would start a member of another cluster
+  };
   std::string_view name;
-  std::string_view replacement;  // name of another flag, or "" if there is none
-  std::string_view value;        // the replacement's value for a bool that was true; "" to keep the old flag's value
+  Effect effect;
+  std::string_view replacement;  // name of another flag; may be empty if this one has no effect
+  std::string_view value;
 };
 std::span<const RemovedFlag> removed_flags();
 const RemovedFlag* find_removed_flag(std::string_view name);
 
+bool is_bool(const RemovedFlag& flag);
+
 // Where a setting was given.
 enum class Source : uint8_t { command_line, environment, file };
+// Applies the setting with the value `text`. Its replacement wins if that is given too. Errors: those of set_from_text(),
+// or the reason why the setting is refused.
+absl::Status apply_removed_flag(const RemovedFlag& flag, std::string_view text, ServerConfig& config);
 // Tells the user what to write instead of the flag with the value `given`: "use --log-level=debug" on the command line,
 // "use ETCD_LOG_LEVEL=debug" in the environment.
 std::string replacement_hint(const RemovedFlag& flag, Source source, std::string_view given);

@@ -110,17 +110,20 @@ This page is generated from `flag_table.cc`. After a change there, run `config_h
   text += R"(
 ## Flags of older etcd versions
 
-etcd 3.7 rejects these flags of etcd 3.4 to 3.6, and so does Holdfast. Environment variables and configuration keys with these
-names are ignored, with a warning in the log.
+etcd 3.7 rejects these flags of etcd 3.4 to 3.6. Holdfast accepts them, also as environment variables and in configuration files,
+and logs a warning that names the successor. If both are given, the successor wins.
 
-| flag | use instead |
+| flag | effect |
 |---|---|
 )";
-  for (const RemovedFlag& removed : removed_flags())
-    text += fmt::format("| `--{}` | {} |\n", removed.name,
-                        removed.replacement.empty() ? "nothing; remove it"
-                                                    : fmt::format("`--{}{}{}`", removed.replacement,
-                                                                  removed.value.empty() ? "" : "=", removed.value));
+  for (const RemovedFlag& removed : removed_flags()) {
+    using Effect = RemovedFlag::Effect;
+    std::string effect = "none";
+    if (removed.effect == Effect::renamed) effect = fmt::format("as `--{}`", removed.replacement);
+    if (removed.effect == Effect::switched) effect = fmt::format("as `--{}={}`", removed.replacement, removed.value);
+    if (removed.effect == Effect::refused) effect = "refused, unless it is turned off";
+    text += fmt::format("| `--{}` | {} |\n", removed.name, effect);
+  }
   return text;
 }
 

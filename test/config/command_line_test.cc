@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+
 #include "config/flag_table.h"
 #include "fmt/format.h"
 
@@ -126,43 +128,52 @@ TEST(CommandLine, NegativeDurationsAreRefused) {
   EXPECT_GT(durations, 10);
 }
 
-// RM-01 to RM-04: etcd's error comes first, then what to write instead.
-TEST(CommandLine, FlagsOfOlderEtcdsAreRejectedWithTheirReplacement) {
-  const auto error = [](const std::vector<std::string>& arguments) {
-    const Outcome outcome = run(arguments);
-    EXPECT_EQ(outcome.exit_code, 2);
-    return outcome.to_stderr.substr(0, outcome.to_stderr.find("\nUsage:"));
-  };
-  EXPECT_EQ(error({"--name=a", "--debug"}), "flag provided but not defined: -debug\n--debug: use --log-level=debug");
-  EXPECT_EQ(error({"-enable-v2=true"}),
-            "flag provided but not defined: -enable-v2\n"
-            "--enable-v2: etcd removed this setting without a replacement; remove it here too");
-  // All of them are named, so that the user doesn't find them one by one.
-  EXPECT_EQ(error({"--experimental-corrupt-check-time", "5m", "--name", "proxy",
-                   "--experimental-initial-corrupt-check=true"}),
-            "flag provided but not defined: -experimental-corrupt-check-time\n"
-            "--experimental-corrupt-check-time: use --corrupt-check-time\n"
-            "--experimental-initial-corrupt-check: use --feature-gates=InitialCorruptCheck=true");
-  // A feature that was turned off stays off.
-  EXPECT_EQ(error({"--experimental-txn-mode-write-with-shared-buffer=false", "--debug=0"}),
-            "flag provided but not defined: -experimental-txn-mode-write-with-shared-buffer\n"
-            "--experimental-txn-mode-write-with-shared-buffer: use "
-            "--feature-gates=TxnModeWriteWithSharedBuffer=false\n"
-            "--debug: etcd removed this setting; remove it here too");
-  EXPECT_EQ(error({"--nope"}), "flag provided but not defined: -nope");
+std::vector<std::string> hints(const Outcome& outcome) {
+  std::vector<std::string> all;
+  for (const Notice& notice : outcome.notices)
+    if (notice.message == "this setting of an older etcd is deprecated") all.push_back(notice.fields.at(1).json);
+  return all;
 }
 
-TEST(CommandLine, VariablesOfOlderEtcdsAreIgnoredWithAHint) {
+// RM-01 to RM-04
+TEST(CommandLine, FlagsOfOlderEtcdsWorkAndNameTheirSuccessors) {
   const Outcome outcome =
-      run({"--name=a"}, {{"ETCD_DEBUG", "true"}, {"ETCD_ENABLE_V2", "true"}, {"ETCD_NO_SUCH", "1"}});
-  EXPECT_EQ(outcome.next, Outcome::Next::run);
-  std::vector<std::string> hints;
-  for (const Notice& notice : outcome.notices)
-    if (notice.message == "unrecognized environment variable")
-      hints.push_back(notice.fields.size() > 1 ? notice.fields[1].json : "none");
-  EXPECT_EQ(hints, (std::vector<std::string>{"\"use ETCD_LOG_LEVEL=debug\"",
-                                             "\"etcd removed this setting without a replacement; remove it here too\"",
-                                             "none"}));
+      run({"--experimental-initial-corrupt-check=true", "--experimental-watch-progress-notify-interval", "5s",
+           "--enable-v2", "--experimental-txn-mode-write-with-shared-buffer=false", "--debug", "--proxy=off", "--name",
+           "a"});
+  ASSERT_EQ(outcome.next, Outcome::Next::run) << outcome.to_stderr;
+  EXPECT_EQ(outcome.config.feature_gates.text(), "InitialCorruptCheck=true,TxnModeWriteWithSharedBuffer=false");
+  EXPECT_EQ(outcome.config.watch_progress_notify_interval, std::chrono::seconds(5));
+  EXPECT_EQ(outcome.config.resolved.log_level, LogLevel::debug);
+  EXPECT_EQ(hints(outcome),
+            (std::vector<std::string>{R"("use --feature-gates=InitialCorruptCheck=true")",
+                                      R"("use --watch-progress-notify-interval")", R"("it has no effect; remove it")",
+                                      R"("use --feature-gates=TxnModeWriteWithSharedBuffer=false")",
+                                      R"("use --log-level=debug")", R"("it has no effect; remove it")"}));
+  for (const char* refused :
+       {"--proxy=on", "--discovery=http://a/b", "--experimental-corrupt-check-time=soon", "--debug=maybe"})
+    EXPECT_EQ(run({refused}).exit_code, 2) << refused;
+}
+
+TEST(CommandLine, TheSuccessorOfAnOldFlagWinsInAnyOrder) {
+  std::vector<std::string> flags = {"--experimental-max-learners=2", "--max-learners=3",
+                                    "--experimental-initial-corrupt-check",
+                                    "--feature-gates=InitialCorruptCheck=false"};
+  for (int i = 0; i < 2; ++i, std::reverse(flags.begin(), flags.end())) {
+    const Outcome outcome = run(flags);
+    EXPECT_EQ(outcome.config.max_learners, 3);
+    EXPECT_FALSE(outcome.config.feature_gates.enabled(Feature::initial_corrupt_check));
+  }
+}
+
+TEST(CommandLine, VariablesOfOlderEtcdsWork) {
+  const Outcome outcome =
+      run({}, {{"ETCD_DEBUG", "true"}, {"ETCD_EXPERIMENTAL_MAX_LEARNERS", "2"}, {"ETCD_NO_SUCH", "1"}});
+  ASSERT_EQ(outcome.next, Outcome::Next::run);
+  EXPECT_EQ(outcome.config.max_learners, 2);
+  EXPECT_EQ(hints(outcome), (std::vector<std::string>{R"("use ETCD_LOG_LEVEL=debug")", R"("use ETCD_MAX_LEARNERS")"}));
+  EXPECT_TRUE(has_notice(outcome, "unrecognized environment variable"));
+  EXPECT_NE(refusal(run({}, {{"ETCD_DISCOVERY", "http://a/b"}})).find("v2 discovery"), std::string::npos);
 }
 
 TEST(CommandLine, StrayArgument) {

@@ -103,24 +103,26 @@ TEST(ConfigFile, KeysIgnoreCaseAndNullChangesNothing) {
   EXPECT_EQ(read("# nothing").name, "default");
 }
 
-TEST(ConfigFile, KeysOfOlderEtcdsAreIgnoredWithAHint) {
+TEST(ConfigFile, KeysOfOlderEtcdsWorkAndNameTheirSuccessors) {
   ServerConfig config = default_config();
   std::vector<Notice> notices;
-  ASSERT_TRUE(apply_config_file("name: m1\nenable-v2: true\nexperimental-initial-corrupt-check: no\n"
-                                "experimental-peer-skip-client-san-verification: true\nno-such-key: 1\n"
-                                "socket-options: {debug: true}\n",
-                                config, notices)
-                  .ok());
+  ASSERT_TRUE(
+      apply_config_file("name: m1\nenable-v2: true\nexperimental-initial-corrupt-check: yes\n"
+                        "experimental-peer-skip-client-san-verification: true\nno-such-key: 1\n"
+                        "socket-options: {debug: true}\nexperimental-corrupt-check-time: 7\nproxy: off\ndiscovery:\n",
+                        config, notices)
+          .ok());
   EXPECT_EQ(config.name, "m1");
-  EXPECT_FALSE(config.feature_gates.enabled(Feature::initial_corrupt_check));
-  ASSERT_EQ(notices.size(), 3u);
+  EXPECT_TRUE(config.feature_gates.enabled(Feature::initial_corrupt_check));
+  EXPECT_EQ(config.corrupt_check_time.count(), 7);
+  ASSERT_EQ(notices.size(), 5u);
   const auto hint = [&](size_t i) {
     EXPECT_EQ(notices[i].level, LogLevel::warn);
     return notices[i].fields.at(1).json;
   };
   EXPECT_EQ(notices[0].fields.at(0).json, "\"enable-v2\"");
-  EXPECT_EQ(hint(0), "\"etcd removed this setting without a replacement; remove it here too\"");
-  EXPECT_EQ(hint(1), "\"use feature-gates: InitialCorruptCheck=false\"");
+  EXPECT_EQ(hint(0), "\"it has no effect; remove it\"");
+  EXPECT_EQ(hint(1), "\"use feature-gates: InitialCorruptCheck=true\"");
   EXPECT_EQ(hint(2), "\"use peer-transport-security/skip-client-san-verification\"");
 }
 

@@ -30,7 +30,7 @@ TEST(FlagTable, HasEveryFlagOfEtcd) {
 }
 
 TEST(FlagTable, RemovedFlagsAreGoneAndTheirReplacementsExist) {
-  EXPECT_EQ(removed_flags().size(), 38u);  // 37 flags, and a key that only configuration files had
+  EXPECT_EQ(removed_flags().size(), 40u);  // 39 flags, and a key that only configuration files had
   for (const RemovedFlag& removed : removed_flags()) {
     EXPECT_EQ(find_flag(removed.name), nullptr) << removed.name;
     if (removed.replacement.empty()) continue;
