@@ -125,8 +125,7 @@ absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoi
     // NET-05: without a host, Go connects to this machine.
     client.authority = port == 0 ? "localhost" + rest : rest;
     client.address = port == 0 ? "localhost" : rest.substr(0, port);
-    if (const size_t zone = client.address.find("%25"); zone != std::string::npos && !scheme.empty())
-      client.address.erase(zone + 1, 2);
+    if (const size_t zone = client.address.find("%25"); zone != std::string::npos) client.address.erase(zone + 1, 2);
     if (client.address.starts_with('[') && client.address.ends_with(']'))
       client.address = client.address.substr(1, client.address.size() - 2);
     server_name = client.address;

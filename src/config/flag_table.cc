@@ -157,8 +157,8 @@ const ServerFlag kFlags[] = {
     {"auto-compaction-retention", at<&C::auto_compaction_retention>, "0", "", built, clustering, "",
      "History to keep: hours, a duration such as 5m, or a number of revisions (0: no automatic compaction)."},
     {"v2-deprecation",
-     Choice{at<&C::v2_deprecation>, "write-only|gone|write-only-drop-data|write-only-skip-check", true}, "write-only",
-     "", no_effect, clustering, "", "Has no effect in etcd 3.7 either."},
+     Choice{at<&C::v2_deprecation>, "not-yet|write-only|gone|write-only-drop-data|write-only-skip-check", true},
+     "write-only", "", no_effect, clustering, "", "Has no effect in etcd 3.7 either."},
 
     // Security
     {"cert-file", at<&C::client_tls, &T::cert_file>, "", "", built, security, "client-transport-security/cert-file",
@@ -406,7 +406,7 @@ absl::Status apply_removed_flag(const RemovedFlag& flag, std::string_view text, 
   if (!on.ok()) return absl::InvalidArgumentError("parse error");
   if (flag.effect != Effect::renamed && flag.effect != Effect::switched) return absl::OkStatus();
   if (flag.replacement == "feature-gates") {
-    const std::string chosen = config.feature_gates.text();
+    const std::string chosen = config.explicitly_set.contains("feature-gates") ? config.feature_gates.text() : "";
     RETURN_IF_ERROR(config.feature_gates.set(fmt::format("{}={}", flag.value.substr(0, flag.value.find('=')), *on)));
     return config.feature_gates.set(chosen);
   }

@@ -31,7 +31,9 @@ TEST(Endpoint, HostsAndUrls) {
   EXPECT_EQ(endpoint("unix:relative").unix_path, "relative");
   EXPECT_EQ(endpoint("unix:///run/m:1").authority, "m:1");
   EXPECT_EQ(endpoint("unix:no host").authority, "localhost");
-  for (const char* bad : {"", "host", ":2379", "http://host", "http://:1", "host:port", "host:99999", "unix://"})
+  EXPECT_EQ(endpoint(":2379").address, "localhost");
+  EXPECT_EQ(endpoint("http://[fe80::1%25eth0]:1").address, "fe80::1%eth0");
+  for (const char* bad : {"", "host", "http://host", "host:port", "host:99999", "unix://"})
     EXPECT_FALSE(parse_endpoint(bad, {}).ok()) << bad;
 }
 

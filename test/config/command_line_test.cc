@@ -84,9 +84,6 @@ TEST(CommandLine, FlagErrorsExitWithStatusTwo) {
   const std::vector<std::pair<std::vector<std::string>, std::string>> cases = {
       {{"--nope"}, "flag provided but not defined: -nope"},
       {{"--experimental-pre-vote"}, "flag provided but not defined: -experimental-pre-vote"},  // RM-01
-      {{"--discovery=x"}, "flag provided but not defined: -discovery"},                        // RM-02
-      {{"--enable-v2"}, "flag provided but not defined: -enable-v2"},                          // RM-03
-      {{"--proxy=on"}, "flag provided but not defined: -proxy"},                               // RM-04
       {{"--name"}, "flag needs an argument: -name"},
       {{"---name"}, "bad flag syntax: ---name"},
       {{"-=x"}, "bad flag syntax: -=x"},
@@ -102,7 +99,6 @@ TEST(CommandLine, FlagErrorsExitWithStatusTwo) {
        "invalid value \"tcp://x:1\" for flag -listen-client-urls: URL scheme must be http, https, "
        "unix, or unixs: tcp://x:1"},
       {{"--initial-cluster-state=old"}, "invalid value \"old\" for flag -initial-cluster-state: invalid value"},
-      {{"--v2-deprecation=not-yet"}, "invalid value \"not-yet\" for flag -v2-deprecation: invalid value \"not-yet\""},
       {{"--v2-deprecation=gone,no"}, "invalid value \"gone,no\" for flag -v2-deprecation: invalid value \"no\""},
       {{"--feature-gates=X=true"}, "invalid value \"X=true\" for flag -feature-gates: unrecognized feature gate: X"},
   };
@@ -164,6 +160,11 @@ TEST(CommandLine, TheSuccessorOfAnOldFlagWinsInAnyOrder) {
     EXPECT_EQ(outcome.config.max_learners, 3);
     EXPECT_FALSE(outcome.config.feature_gates.enabled(Feature::initial_corrupt_check));
   }
+}
+
+TEST(CommandLine, TheLastValueOfAnOldFlagWins) {
+  EXPECT_FALSE(run({"--experimental-initial-corrupt-check", "--experimental-initial-corrupt-check=false"})
+                   .config.feature_gates.enabled(Feature::initial_corrupt_check));
 }
 
 TEST(CommandLine, VariablesOfOlderEtcdsWork) {
@@ -288,10 +289,7 @@ TEST(CommandLine, AdvertisesTheMachineWhenListeningEverywhere) {
 // FLG-10, FLG-11, VD-15
 TEST(CommandLine, OldFlagsAndShortTimeouts) {
   EXPECT_EQ(run({"--snapshot", "-v", "--max-retry-attempts=3"}).next, Outcome::Next::run);
-  // What 3.7 took out is as unknown as what never was; one that stayed means nothing any more.
-  for (const char* gone : {"--discovery=http://a", "--discovery-proxy=a", "--enable-v2=true", "--proxy=off",
-                           "--experimental-initial-corrupt-check", "--experimental-compaction-batch-limit=5"})
-    EXPECT_EQ(run({gone}).exit_code, 2) << gone;
+  EXPECT_EQ(run({"--v2-deprecation=not-yet"}).next, Outcome::Next::run);
   EXPECT_EQ(run({"--v2-deprecation=gone"}).next, Outcome::Next::run);
   EXPECT_EQ(run({"--v2-deprecation=gone,write-only"}).next, Outcome::Next::run);
   const Outcome outcome = run({"--raft-read-timeout=1s"});

@@ -8,14 +8,14 @@ endfunction()
 
 # `make test`. The part `threads` runs once more with a server under TSan.
 holdfast_e2e_tests(cluster hanging_disk snapshot stop watch OPTIONS PARTS core threads)
-holdfast_e2e_tests(auth auth_tokens beside_etcd bootstrap catch_up check corruption ctl data_dir gateway kv lease limits
+holdfast_e2e_tests(auth auth_tokens beside_etcd bootstrap catch_up certificates check corruption ctl data_dir gateway kv lease limits
                    membership metrics mixed not_grpc peer_refusals peer_tls ports restore takeover tls
                    OPTIONS PARTS core)
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
 # `make test-long`.
 holdfast_e2e_tests(addresses changes cluster_metrics diagnoses discovery docs doctor large_answers lease_scale load_generator
-                   network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
+                   names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
                    OPTIONS PARTS e2e)
 holdfast_e2e_tests(space OPTIONS PARTS e2e SELECT "not reads_")
 holdfast_e2e_tests(console monitoring OPTIONS PARTS console)

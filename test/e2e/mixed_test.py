@@ -8,7 +8,7 @@ import unittest
 
 import harness
 import rpc
-from cluster_harness import Cluster, harness_wait
+from cluster_harness import Cluster, Member, harness_wait
 
 VERSION = harness.version_of(harness.ETCD)
 
@@ -57,6 +57,43 @@ class Mixed(unittest.TestCase):
             self.cluster.leader([m for m in self.cluster.members if m is not leader])
             leader.start().wait_ready()
             leader = self.cluster.leader()
+
+    # VD-34 VD-35
+    @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
+    def test_odd_encodings(self):
+        theirs, ours = self.start(self.etcd, harness.HOLDFAST)
+        client = rpc.Client(f"{ours.host}:{ours.client_port}")
+        self.addCleanup(client.close)
+        for key in "abc":
+            ours.put(key, "v")
+        for method, request in (("DeleteRange", b"\x0a\x01a\x12\x00"),  # an empty range_end
+                                ("Txn", b"\x12\x0d\x12\x06\x0a\x01k\x12\x01v\x12\x03\x0a\x01k")):  # two puts in one operation
+            client.channel.unary_unary("/etcdserverpb.KV/" + method)(request, 60)
+        self.assertEqual([theirs.get(key) for key in "abck"], ["", "v", "v", "v"])
+        self.cluster.assert_equal_hashes(self)
+
+    # VD-36
+    def test_takeover_in_a_cluster_that_has_grown_by_learners(self):
+        for snapshot_count in 3, 100_000:
+            with self.subTest(snapshot_count=snapshot_count):
+                self.cluster = Cluster(self.etcd, flags=[f"--snapshot-count={snapshot_count}"])
+                self.addCleanup(self.cluster.close)
+                first, = self.cluster.start().members
+                second = Member(self.cluster, "m2", self.etcd)
+                self.cluster.members.append(second)
+                added = first.etcdctl_when_healthy("member", "add", "m2", "--learner", "--peer-urls", second.peer_url)
+                second.start(state="existing")
+                first.etcdctl_when_healthy("member", "promote", added.split()[1])
+                second.wait_ready()
+                for number in range(5):
+                    first.put("key", str(number))
+                members = first.etcdctl("member", "list").stdout
+                first.stop()
+                first.binary = harness.HOLDFAST
+                self.assertEqual(first.start().wait_ready().etcdctl("member", "list").stdout, members)
+                second.kill()
+                self.assertNotEqual(first.etcdctl("put", "key", "alone", check=False, timeout="1s").returncode, 0)
+                first.kill()
 
     def test_leader_on_either_side(self):
         theirs, ours, also_ours = self.start(self.etcd, harness.HOLDFAST, harness.HOLDFAST)

@@ -3,6 +3,7 @@ Directories that can't be converted must be rejected and stay unchanged. etcd's 
 restore our snapshots. (TRP-58, DIR-06, SNP-05, MNT-08, UTL-03, UTL-04)"""
 import json
 import os
+import shutil
 import subprocess
 import unittest
 
@@ -328,3 +329,23 @@ class Snapshots(unittest.TestCase):
         self.assertFalse(strangers & {m["ID"] for m in members})
         first.put("k", "w")
         cluster.assert_equal_hashes(self)
+
+
+@unittest.skipUnless(harness.have("etcd", "etcdctl") and harness.version_of(shutil.which("etcd"))[:2] == (3, 4), "needs Debian 12's etcd 3.4")
+class FromEtcd34(unittest.TestCase):
+    def test_only_all_members_together(self):
+        cluster = Cluster("etcd", "etcd", "etcd", flags=["--snapshot-count=5"])
+        self.addCleanup(cluster.close)
+        first, *others = cluster.start().members
+        for number in range(10):
+            first.put("key", str(number))
+        first.stop()
+        first.binary = HOLDFAST
+        before = files_under(first.data_dir)
+        self.assertIn("upgrade all members to etcd 3.5 first", first.start_in_vain())
+        self.assertEqual(files_under(first.data_dir), before)
+        self.assertIn("runs etcd 3.4", first.start_in_vain("--data-dir", first.data_dir + "-new", state="existing"))
+        for member in others:
+            member.kill()
+            member.binary = HOLDFAST
+        self.assertEqual([member.get("key") for member in cluster.start().members], ["9"] * 3)

@@ -150,7 +150,10 @@ class StartErrorTest : public testing::TestWithParam<DirectoryKind> {
     ASSERT_TRUE(origins.ok()) << origins.status();
     EXPECT_EQ(origins->log.member, MemberId(1));
     EXPECT_EQ(last_index(origins->log), Index(6));
-    EXPECT_EQ(directory.image->state->buckets, backend::image_of(database_at(GetParam().applied))->state->buckets);
+    Contents expected = database_at(GetParam().applied);
+    if (std::string_view(GetParam().name).ends_with("AnotherCluster"))
+      expected[{"meta", "confState"}] = R"({"voters":[1],"auto_leave":false})";
+    EXPECT_EQ(directory.image->state->buckets, backend::image_of(expected)->state->buckets);
     EXPECT_FALSE(*directory.disk.exists(kEtcdDatabase));
   }
 };

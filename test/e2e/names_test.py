@@ -1,0 +1,115 @@
+"""Tests host names and IPv6 in a network namespace with a name server of its own. The same tests run on etcd.
+NET-01 NET-02 NET-03 NET-05 TLS-05"""
+import ipaddress
+import socket
+import struct
+import subprocess
+import tempfile
+import threading
+import unittest
+
+import harness
+import network
+from authority import Authority
+from cluster_harness import Cluster, harness_wait
+
+A, PTR, AAAA = 1, 12, 28
+DEAD = "10.9.9.9"  # packets to it vanish
+RECORDS = {}  # lists of addresses or names, by name; None: queries get no answer
+
+
+def encoded(kind, value):
+    """Returns the data of a record, or None if the value is of another kind."""
+    try:
+        packed = ipaddress.ip_address(value).packed
+        return packed if kind == (A if len(packed) == 4 else AAAA) else None
+    except ValueError:
+        return b"".join(bytes([len(label)]) + label.encode() for label in value.split(".")) + b"\0" if kind == PTR else None
+
+
+def serve_names(server):
+    while True:
+        query, sender = server.recvfrom(1500)
+        end, labels = 12, []
+        while query[end]:
+            labels.append(query[end + 1:end + 1 + query[end]].decode().lower())
+            end += 1 + query[end]
+        name, kind = ".".join(labels), int.from_bytes(query[end + 1:end + 3], "big")
+        if RECORDS.get(name, []) is None:
+            continue
+        found = [data for value in RECORDS.get(name, []) if (data := encoded(kind, value))]
+        server.sendto(query[:2] + struct.pack(">5H", 0x8180 if name in RECORDS else 0x8183, 1, len(found), 0, 0) +
+                      query[12:end + 5] + b"".join(struct.pack(">3HIH", 0xc00c, kind, 1, 0, len(data)) + data for data in found),
+                      sender)
+
+
+def setUpModule():
+    network.enter()
+    harness.require(network.sh("ip address add fd00::1/128 dev lo", check=False).returncode == 0, "there is no IPv6")
+    network.sh("ip address add 10.9.8.1/32 dev lo && ip link add hole type veth peer name end && ip link set hole up &&"
+               " ip link set end up && ip address add 10.9.9.1/24 dev hole &&"
+               f" ip neighbour add {DEAD} lladdr 02:00:00:00:00:09 dev hole &&"
+               " ip address add fd00:9::1/64 dev hole nodad && ip neighbour add fd00:9::9 lladdr 02:00:00:00:00:09 dev hole")
+    with tempfile.NamedTemporaryFile("w") as settings:
+        print("nameserver 127.0.0.53\nsearch cluster.test", file=settings, flush=True)
+        network.sh(f"mount --bind {settings.name} /etc/resolv.conf")
+    server = socket.socket(type=socket.SOCK_DGRAM)
+    server.bind(("127.0.0.53", 53))
+    threading.Thread(target=serve_names, args=[server], daemon=True).start()
+
+
+class Names:
+    """Its subclasses choose the `server` and the `client`."""
+
+    def setUp(self):
+        harness.require(self.server, harness.NO_ETCD)
+        RECORDS.clear()
+
+    def start_everywhere(self):
+        server = harness.Server(self.server)
+        server.listen_urls = f"http://0.0.0.0:{server.client_port}"
+        self.addCleanup(server.close)
+        return server.start().client_port
+
+    def assert_reaches(self, endpoints):
+        result = subprocess.run([self.client, "--endpoints", endpoints, "--dial-timeout=30s", "--command-timeout=30s", "get", "k"],
+                                capture_output=True, text=True)
+        self.assertEqual(result.returncode, 0, f"{endpoints}: {result.stderr}")
+
+    def test_forms_of_endpoints(self):
+        port = self.start_everywhere()
+        RECORDS.update({"one.cluster.test": ["10.9.8.1"], "six.test": ["fd00::1"]})
+        for host in "[::1]", "[fd00::1]", "[::1%25lo]", "", "localhost", "one", "one.cluster.test.", "http://six.test":
+            self.assert_reaches(f"{host}:{port}")
+        self.assert_reaches(f"127.0.0.1:{port},")
+
+    def test_dead_address_and_silent_names(self):
+        port = self.start_everywhere()
+        RECORDS.update({"half.test": ["fd00:9::9", "10.9.8.1"], "good.test": ["10.9.8.1"]})
+        self.assert_reaches(f"half.test:{port}")
+        silent = [f"silent{number}.test" for number in range(8)]
+        RECORDS.update(dict.fromkeys(silent))
+        self.assert_reaches(",".join(f"{host}:{port}" for host in [*silent, "good.test"]))
+
+    def test_peers_with_a_wildcard_that_fits_one_reverse_name(self):
+        RECORDS.update({"m.cluster.test": ["fd00:9::9", "10.9.8.1"],
+                        "1.8.9.10.in-addr.arpa": ["first.test", "m.cluster.test", "last.test"]})
+        authority = Authority()
+        self.addCleanup(authority.folder.cleanup)
+        certificate, key = authority.issue("peer", "DNS:*.cluster.test")
+        cluster = Cluster(self.server, self.server, flags=[
+            "--peer-cert-file", certificate, "--peer-key-file", key, "--peer-trusted-ca-file", authority.certificate])
+        self.addCleanup(cluster.close)
+        urls = [f"https://m.cluster.test:{member.peer_port}" for member in cluster.members]
+        for member, url in zip(cluster.members, urls):
+            member.bootstrap = ["--initial-cluster", f"m1={urls[0]},m2={urls[1]}"]
+            member.start(f"--listen-peer-urls=https://0.0.0.0:{member.peer_port}", f"--initial-advertise-peer-urls={url}")
+        harness_wait(lambda: harness.serves(cluster.members[0]), 60, cluster.members[0].log)
+
+
+class OnHoldfast(Names, unittest.TestCase):
+    server, client = harness.HOLDFAST, harness.CTL
+
+
+class OnEtcd(Names, unittest.TestCase):
+    server, client = harness.ETCD_37, harness.ETCDCTL_37
