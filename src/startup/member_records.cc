@@ -7,13 +7,13 @@
 #include <set>
 #include <string>
 
-#include "api/raft_request.h"
+#include "api/command.h"
 #include "backend/backend.h"
 #include "base/errors.h"
+#include "base/wire.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
-#include "raft_internal.pb.h"
 
 namespace holdfast::startup {
 namespace {
@@ -66,34 +66,71 @@ absl::StatusOr<Stored> read_stored(backend::Engine& engine) {
   return stored;
 }
 
+// Returns the last field `number` of a message.
+wire::Field field_of(std::string_view message, uint32_t number) {
+  wire::Field found;
+  wire::Reader reader(message);
+  for (wire::Field field; reader.next(field);)
+    if (field.number == number) found = field;
+  return found;
+}
+
+// Returns the member and its attributes, if the entry sets them: with a v2 request, or with a ClusterMemberAttrSetRequest.
+std::optional<std::pair<MemberId, membership::Attributes>> attributes_in(std::string_view entry) {
+  if (const auto request = membership::parse_v2_request(entry)) {
+    const auto id = membership::parse_v2_attributes_path(request->path);
+    const auto attributes =
+        id && request->method == "PUT" ? membership::parse_attributes(request->value) : std::nullopt;
+    return attributes ? std::optional(std::pair(*id, *attributes)) : std::nullopt;
+  }
+  const std::string_view request = field_of(entry, static_cast<uint32_t>(api::Command::cluster_member_attr_set)).bytes;
+  if (request.empty()) return std::nullopt;
+  membership::Attributes attributes;
+  wire::Reader reader(field_of(request, 2).bytes);
+  for (wire::Field field; reader.next(field);) {
+    if (field.number == 1) attributes.name = field.bytes;
+    if (field.number == 2) attributes.client_urls.emplace_back(field.bytes);
+  }
+  return std::pair(MemberId(field_of(request, 1).varint), attributes);
+}
+
 // Follows the log as Raft and etcd's v2 store did.
 class Replay {
  public:
   Replay(const RaftCluster& stored, RaftCluster start, Roles roles)
-      : stored_(stored), cluster_(std::move(start)), roles_(std::move(roles)) {}
+      : stored_(stored), cluster_(std::move(start)), roles_(std::move(roles)) {
+    for (const auto& [id, member] : cluster_.members())
+      if (is_learner(id) && !member.is_learner) updated_learners_.insert(id);
+  }
 
   void apply(const raft::Entry& entry) {
     if (entry.type == raft::EntryType::conf_change) {
       if (const auto change = raft::decode_conf_change(entry.data); change.ok()) apply(*change);
-    } else if (entry.type == raft::EntryType::normal && !entry.data.empty() && request_.parse(entry.data.view()) &&
-               request_.command() == api::Command::cluster_member_attr_set) {
-      const auto& command = request_.message().cluster_member_attr_set();
-      const auto& urls = command.member_attributes().client_urls();
-      cluster_.update_attributes(MemberId(command.member_id()), command.member_attributes().name(),
-                                 {urls.begin(), urls.end()}, ignored_);
+    } else if (const auto set = attributes_in(entry.data.view())) {
+      cluster_.update_attributes(set->first, set->second.name, set->second.client_urls, ignored_);
     }
     ignored_.clear();
   }
   const RaftCluster& cluster() const { return cluster_; }
-  const Roles& roles() const { return roles_; }
-  bool changed_roles() const { return changed_roles_; }
+  // Old releases take an updated learner for a voter, and refuse its promotion (VD-45). Only for those members does the
+  // `stored` configuration count, because a start of etcd that is interrupted can leave an older one there.
+  Roles roles(const Roles& stored) const {
+    Roles roles = roles_;
+    for (const MemberId id : updated_learners_)
+      if (roles.contains(id) && stored.contains(id)) roles[id] = stored.at(id);
+    return roles;
+  }
 
  private:
+  bool is_learner(MemberId id) const { return roles_.contains(id) && roles_.at(id) == Role::learner; }
+
   // A change that was rejected when it was applied changed nothing (MEM-06).
   void apply(const raft::ConfChange& change) {
     const MemberId id = change.node_id;
     if (change.type == raft::ConfChangeType::update_node) {
-      if (cluster_.validate(change, INT_MAX).ok()) cluster_.apply(change, ignored_);
+      if (!cluster_.validate(change, INT_MAX).ok()) return;
+      cluster_.apply(change, ignored_);
+      if (is_learner(id)) updated_learners_.insert(id);
       return;
     }
     if (change.type == raft::ConfChangeType::remove_node) {
@@ -111,14 +148,12 @@ class Replay {
       roles_[id] = change.type == raft::ConfChangeType::add_learner_node ? Role::learner : Role::voter;
       cluster_.add(context->member, ignored_);
     }
-    changed_roles_ = true;
   }
 
   const RaftCluster& stored_;
   RaftCluster cluster_;
   Roles roles_;
-  bool changed_roles_ = false;
-  api::ParsedRequest request_;
+  std::set<MemberId> updated_learners_;
   membership::RecordChanges ignored_;
 };
 
@@ -153,9 +188,7 @@ absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapsh
       is_whole_log ? RaftCluster() : membership::from_v2_store_json(snapshot.data.view(), ClusterId());
   Replay replay(stored->cluster, v2_store.value_or(stored->cluster), first_roles);
   for (const raft::Entry& entry : entries) replay.apply(entry);
-  // What etcd has stored after its last change is exact: old releases refuse some promotions (VD-45).
-  const Roles& roles =
-      replay.changed_roles() && have_same_ids(stored->roles, replay.roles()) ? stored->roles : replay.roles();
+  const Roles roles = replay.roles(stored->roles);
   if (roles.empty() || roles.contains(MemberId(0))) return false;
 
   const RaftCluster& preferred = stored->is_since_3_6 ? stored->cluster : replay.cluster();

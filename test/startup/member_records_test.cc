@@ -84,8 +84,10 @@ TEST_F(MemberRecords, FollowRaftWithoutTheSnapFile) {
   take_snapshot({voter(1), voter(2), learner(3)});
   snapshot.data = {};
   log(ConfChangeType::add_node, voter(3), true);
+  // A ClusterMemberAttrSetRequest: member 3 has the name "c".
+  entries.push_back({.data = SharedBytes(std::string("\xaa\x51\x07\x08\x03\x12\x03\x0a\x01") + "c")});
   EXPECT_TRUE(*correct());
-  EXPECT_EQ(stored(), (Members{voter(1), voter(2), voter(3)}));
+  EXPECT_EQ(stored(), (Members{voter(1), voter(2), {.id = MemberId(3), .peer_urls = {"http://3"}, .name = "c"}}));
 }
 
 // VD-45
@@ -97,6 +99,15 @@ TEST_F(MemberRecords, KeepALearnerWhosePromotionEtcdHasRefused) {
   log(ConfChangeType::add_node, voter(2), true);
   EXPECT_TRUE(*correct());
   EXPECT_EQ(stored(), (Members{voter(1), learner(2)}));
+}
+
+TEST_F(MemberRecords, IgnoreAnOlderStoredConfiguration) {
+  store({voter(1), learner(2)});
+  contents[{"meta", "confState"}] = R"({"voters":[1],"learners":[2]})";
+  take_snapshot({voter(1), learner(2)});
+  log(ConfChangeType::add_node, voter(2), true);
+  EXPECT_TRUE(*correct());
+  EXPECT_EQ(stored(), (Members{voter(1), voter(2)}));
 }
 
 TEST_F(MemberRecords, NeverLackAVoter) {
