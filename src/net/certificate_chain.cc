@@ -6,8 +6,11 @@
 
 #include <algorithm>
 #include <memory>
+#include <span>
 #include <string_view>
 #include <vector>
+
+#include "net/name_constraints.h"
 
 namespace holdfast::net {
 namespace {
@@ -52,12 +55,22 @@ bool is_same_entity(X509* a, X509* b) {
          raw_extension(a, NID_subject_alt_name) == raw_extension(b, NID_subject_alt_name);
 }
 
+bool has_named_curve(const EVP_PKEY* key) {
+  char name[64] = "";
+  int was_explicit = 0;
+  EVP_PKEY_get_group_name(key, name, sizeof name, nullptr);
+  EVP_PKEY_get_int_param(key, OSSL_PKEY_PARAM_EC_DECODED_FROM_EXPLICIT_PARAMS, &was_explicit);
+  const int curve = OBJ_sn2nid(name);
+  return was_explicit == 0 &&
+         (curve == NID_secp224r1 || curve == NID_X9_62_prime256v1 || curve == NID_secp384r1 || curve == NID_secp521r1);
+}
+
 bool has_usable_key(X509* certificate) {
-  constexpr int kRsaBitsMin = 1024, kEllipticBitsMin = 224, kExponentBitsMax = 31;
+  constexpr int kRsaBitsMin = 1024, kExponentBitsMax = 31;
   const EVP_PKEY* key = X509_get0_pubkey(certificate);
   if (key == nullptr) return false;
   const int kind = EVP_PKEY_get_base_id(key);
-  if (kind == EVP_PKEY_EC) return EVP_PKEY_get_bits(key) >= kEllipticBitsMin;
+  if (kind == EVP_PKEY_EC) return has_named_curve(key);
   if (kind != EVP_PKEY_RSA) return kind == EVP_PKEY_ED25519;
   BIGNUM* exponent = nullptr;
   EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &exponent);
@@ -86,34 +99,44 @@ bool is_signed_by(X509* certificate, X509* issuer) {
          X509_verify(certificate, X509_get0_pubkey(issuer)) == 1;
 }
 
-// Go knows these kinds of names, and ignores the others.
-bool is_known(const GENERAL_NAME* name) {
-  return name->type == GEN_DNS || name->type == GEN_IPADD || name->type == GEN_EMAIL || name->type == GEN_URI;
-}
-
-// Returns true if there were subtrees of other kinds.
-bool remove_unknown(NAME_CONSTRAINTS& constraints) {
-  bool found = false;
-  for (STACK_OF(GENERAL_SUBTREE) * subtrees : {constraints.permittedSubtrees, constraints.excludedSubtrees}) {
-    for (int i = sk_GENERAL_SUBTREE_num(subtrees) - 1; i >= 0; --i) {
-      if (is_known(sk_GENERAL_SUBTREE_value(subtrees, i)->base)) continue;
-      GENERAL_SUBTREE_free(sk_GENERAL_SUBTREE_delete(subtrees, i));
-      found = true;
-    }
+// Go can't parse a certificate if an extension that it knows is malformed. Here, it would look as if it were absent.
+bool is_readable(X509_EXTENSION* each, int kind) {
+  constexpr int kKinds[] = {NID_subject_alt_name,
+                            NID_key_usage,
+                            NID_ext_key_usage,
+                            NID_basic_constraints,
+                            NID_name_constraints,
+                            NID_subject_key_identifier,
+                            NID_authority_key_identifier,
+                            NID_certificate_policies,
+                            NID_crl_distribution_points,
+                            NID_info_access};
+  if (std::ranges::count(kKinds, kind) == 0) return true;
+  void* value = X509V3_EXT_d2i(each);
+  bool readable = value != nullptr;
+  const auto* names = kind == NID_subject_alt_name ? static_cast<GENERAL_NAMES*>(value) : nullptr;
+  for (int i = 0; i < sk_GENERAL_NAME_num(names); ++i) {
+    const GENERAL_NAME& name = *sk_GENERAL_NAME_value(names, i);
+    if (!is_known(name)) continue;
+    const std::span bytes(ASN1_STRING_get0_data(name.d.ia5), static_cast<size_t>(ASN1_STRING_length(name.d.ia5)));
+    readable =
+        readable && (name.type == GEN_IPADD ? bytes.size() == 4 || bytes.size() == 16
+                                            : std::ranges::all_of(bytes, [](unsigned char c) { return c < 0x80; }));
   }
-  return found;
+  ASN1_item_free(static_cast<ASN1_VALUE*>(value), ASN1_ITEM_ptr(X509V3_EXT_get(each)->it));
+  return readable;
 }
 
 bool is_understood(X509* certificate, int kind) {
   switch (kind) {
     case NID_name_constraints: {
       const auto constraints = extension(certificate, kind, NAME_CONSTRAINTS_free);
-      return constraints && !remove_unknown(*constraints);
+      return constraints && is_known(*constraints);
     }
     case NID_subject_alt_name: {
       const auto names = extension(certificate, kind, GENERAL_NAMES_free);
       for (int i = 0; i < sk_GENERAL_NAME_num(names.get()); ++i)
-        if (is_known(sk_GENERAL_NAME_value(names.get(), i))) return true;
+        if (is_known(*sk_GENERAL_NAME_value(names.get(), i))) return true;
       return false;
     }
     case NID_key_usage:
@@ -132,10 +155,14 @@ bool is_understood(X509* certificate, int kind) {
 
 // Checks what doesn't depend on the certificate's place in a chain.
 int check_alone(X509* certificate) {
+  const long version = X509_get_version(certificate);
+  if (version > X509_VERSION_3 || (version < X509_VERSION_3 && X509_get_ext_count(certificate) > 0))
+    return X509_V_ERR_EXTENSIONS_REQUIRE_VERSION_3;
   for (int i = 0; i < X509_get_ext_count(certificate); ++i) {
     X509_EXTENSION* each = X509_get_ext(certificate, i);
     const ASN1_OBJECT* name = X509_EXTENSION_get_object(each);
-    if (X509_get_ext_by_OBJ(certificate, name, i) >= 0) return X509_V_ERR_INVALID_EXTENSION;  // it comes twice
+    const bool comes_twice = X509_get_ext_by_OBJ(certificate, name, i) >= 0;
+    if (comes_twice || !is_readable(each, OBJ_obj2nid(name))) return X509_V_ERR_INVALID_EXTENSION;
     if (X509_EXTENSION_get_critical(each) == 1 && !is_understood(certificate, OBJ_obj2nid(name)))
       return X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION;
   }
@@ -165,11 +192,9 @@ int check_issuer(const Chain& chain, size_t position) {
     return X509_V_ERR_PATH_LENGTH_EXCEEDED;
   const auto names = extension(issuer, NID_name_constraints, NAME_CONSTRAINTS_free);
   if (!names) return has_extension(issuer, NID_name_constraints) ? X509_V_ERR_INVALID_EXTENSION : X509_V_OK;
-  remove_unknown(*names);
-  for (size_t i = 0; i < position; ++i) {
-    X509_get_extension_flags(chain[i]);  // parses the alternative names for the next call
-    if (NAME_CONSTRAINTS_check(chain[i], names.get()) != X509_V_OK) return X509_V_ERR_PERMITTED_VIOLATION;
-  }
+  for (size_t i = 0; i < position; ++i)
+    if (!satisfies(extension(chain[i], NID_subject_alt_name, GENERAL_NAMES_free).get(), *names))
+      return X509_V_ERR_PERMITTED_VIOLATION;
   return X509_V_OK;
 }
 
@@ -251,6 +276,15 @@ class ChainSearch {
 };
 
 }  // namespace
+
+void allow_signing(X509* certificate) {
+  if (!extension(certificate, NID_key_usage, ASN1_BIT_STRING_free)) return;
+  // The encoded certificate, which is sent and whose signature is checked, stays as it is.
+  static constexpr unsigned char kAllUsages[] = {0x03, 0x02, 0x00, 0xff};
+  ASN1_OCTET_STRING_set(
+      X509_EXTENSION_get_data(X509_get_ext(certificate, X509_get_ext_by_NID(certificate, NID_key_usage, -1))),
+      kAllUsages, sizeof kAllUsages);
+}
 
 int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store, CertificateUse use) {
   // A chain that is rejected must leave no error behind if a later one is valid.

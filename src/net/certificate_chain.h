@@ -15,4 +15,8 @@ enum class CertificateUse : uint8_t { server, client };
 // Returns X509_V_OK, or the X509_V_ERR_ code that comes closest to Go's error. Doesn't check the leaf's host names.
 int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store, CertificateUse use);
 
+// With TLS 1.2, OpenSSL itself refuses a server's ECDSA certificate whose key usage lacks digitalSignature. This changes
+// the usage in the parsed copy of a leaf. It must be called before OpenSSL has looked at the extensions.
+void allow_signing(X509* certificate);
+
 }  // namespace holdfast::net

@@ -203,6 +203,7 @@ int TlsContext::verify(X509_STORE_CTX* chain, void*) {
   TlsFilter& filter = *static_cast<TlsFilter*>(SSL_get_app_data(ssl));
   const TlsContext& self = *filter.context_;
   X509* certificate = X509_STORE_CTX_get0_cert(chain);
+  if (self.client_) allow_signing(certificate);
   const int code = verify_chain(certificate, X509_STORE_CTX_get0_untrusted(chain), chain,
                                 self.client_ ? CertificateUse::server : CertificateUse::client);
   const bool is_out_of_time = code == X509_V_ERR_CERT_HAS_EXPIRED || code == X509_V_ERR_CERT_NOT_YET_VALID;

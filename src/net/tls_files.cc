@@ -19,6 +19,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "net/certificate_chain.h"
 
 namespace holdfast::net {
 
@@ -131,6 +132,13 @@ absl::Status unusable(std::string_view what, const std::string& file) {
 
 absl::Status load_pair(SSL_CTX* context, const std::string& certificate_file, const std::string& key_file) {
   if (SSL_CTX_use_certificate_chain_file(context, certificate_file.c_str()) != 1)
+    return unusable("cannot use certificate", certificate_file);
+  // A second copy replaces the leaf, because OpenSSL has already read the first one's key usage.
+  const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(certificate_file.c_str(), "r"), BIO_free);
+  const std::unique_ptr<X509, decltype(&X509_free)> leaf(
+      file ? PEM_read_bio_X509_AUX(file.get(), nullptr, nullptr, nullptr) : nullptr, X509_free);
+  if (leaf) allow_signing(leaf.get());
+  if (!leaf || SSL_CTX_use_certificate(context, leaf.get()) != 1)
     return unusable("cannot use certificate", certificate_file);
   if (SSL_CTX_use_PrivateKey_file(context, key_file.c_str(), SSL_FILETYPE_PEM) != 1)
     return unusable("cannot use key", key_file);

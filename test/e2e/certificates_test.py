@@ -78,6 +78,18 @@ def cases():
             (CA + "nameConstraints=excluded;IP:127.0.0.0/255.0.0.0", False)):
         yield "root: " + extension, valid, *chain(extension, NAME)
         yield "intermediate: " + extension, valid, *chain(CA, extension, NAME)
+    for constraint, name, valid in (
+            ("excluded;DNS:etcd.test", "DNS:*.test", False), ("excluded;DNS:etcd.test", "DNS:etcd.test.", False),
+            ("excluded;DNS:etcd.test", "DNS:notetcd.test", True), ("permitted;DNS:.a.test", "DNS:b.a.test", False),
+            ("excluded;URI:b.test", "URI:spiffe://c.b.test/d", False), ("permitted;URI:b.test", "URI:spiffe://c.b.test:1/d", True),
+            ("permitted;email:b.test", "email:a@c.b.test", True), ("permitted;email:a@b.test", "email:c@b.test", False),
+            ("permitted;IP:127.0.0.0/255.0.0.0", "IP:127.1.2.3", True), ("permitted;IP:127.0.0.0/255.0.0.0", "IP:::1", False)):
+        yield f"{name} under {constraint}", valid, *chain(CA + "nameConstraints=" + constraint, f"{NAME.strip()},{name}")
+    yield "unreadable names", False, *chain(CA, "2.5.29.17=DER:0500")
+    yield "unreadable key usage", False, *chain(CA, NAME + "2.5.29.15=DER:0500")
+    root = Certificate(CA)
+    middle = Certificate(CA, root, kind=[*EC[:2], "ec_paramgen_curve:secp256k1"])
+    yield "CA with secp256k1", False, [root], [Certificate(NAME, middle), middle]
     yield "path too long", False, *chain("basicConstraints=CA:TRUE,pathlen:0", CA, NAME)
     yield "longest path", True, *chain("basicConstraints=CA:TRUE,pathlen:1", CA, NAME)
     policy = "certificatePolicies=1.2.3\n"
@@ -183,6 +195,16 @@ class Certificates:
 
     def test_of_servers(self):
         self.assertEqual([name for name, valid, *files in CASES if self.client_accepts(*files) != valid], [])
+
+    def test_key_usage_of_a_server_with_tls_1_2(self):
+        (root,), (own,) = chain(CA, NAME + "keyUsage=keyEncipherment,dataEncipherment")
+        server = harness.Server(self.server, "--cert-file", own.pem, "--key-file", own.key, "--tls-max-version=TLS1.2")
+        server.url = server.url.replace("http:", "https:")
+        self.addCleanup(server.close)
+        server.launch()
+        for client in filter(None, {self.client, harness.ETCDCTL_37}):
+            command = [client, "--endpoints", server.url, "--cacert", root.pem, "get", "k"]
+            harness_wait(lambda: subprocess.run(command, capture_output=True).returncode == 0, 60, server.log)
 
     # NET-04
     def test_names_of_servers(self):
