@@ -55,6 +55,7 @@ class Dial : public std::enable_shared_from_this<Dial> {
       endpoints_ = {asio::local::stream_protocol::endpoint(target_.unix_path)};
       return try_next();
     }
+    if (target_.proxy && !target_.proxy->is_plain_http) return fail("the proxy's URL must begin with http://");
     error_code is_name;
     const asio::ip::address address = asio::ip::make_address(host(), is_name);
     if (!is_name) return try_all({address});

@@ -77,9 +77,12 @@ std::string percent_decoded(std::string_view text) {
 
 std::optional<HttpsProxy> parse_proxy(std::string_view url) {
   constexpr uint32_t kHttpPort = 80;
-  if (const size_t scheme = url.find("://"); scheme != std::string_view::npos) url.remove_prefix(scheme + 3);
-  url = url.substr(0, url.find('/'));
   HttpsProxy proxy;
+  if (const size_t scheme = url.find("://"); scheme != std::string_view::npos) {
+    proxy.is_plain_http = absl::AsciiStrToLower(std::string(url.substr(0, scheme))) == "http";
+    url.remove_prefix(scheme + 3);
+  }
+  url = url.substr(0, url.find('/'));
   if (const size_t at = url.rfind('@'); at != std::string_view::npos) {
     const std::string_view user = url.substr(0, at);
     proxy.credentials = percent_decoded(user) + (user.find(':') == std::string_view::npos ? ":" : "");

@@ -12,7 +12,8 @@ namespace holdfast::net {
 struct HttpsProxy {
   std::string host;  // a name, or an IP address without brackets
   uint16_t port = 0;
-  std::string credentials;  // "user:password"; may be empty
+  std::string credentials;    // "user:password"; may be empty
+  bool is_plain_http = true;  // no other kind can be used
 
   // Returns the request that asks for a tunnel to `host_and_port`.
   std::string connect_request(std::string_view host_and_port) const;

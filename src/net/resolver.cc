@@ -14,6 +14,7 @@
 #include <sstream>
 #include <utility>
 
+#include "base/text.h"
 #include "fmt/format.h"
 
 namespace holdfast::net {
@@ -33,11 +34,14 @@ class Query : public std::enable_shared_from_this<Query> {
     ares_options options{};
     options.timeout = kFirstTimeoutMs;
     options.tries = kRounds;
+    char only_dns[] = "b";
+    options.lookups = only_dns;
     options.sock_state_cb_data = this;
     options.sock_state_cb = [](void* self, ares_socket_t socket, int reads, int writes) {
       static_cast<Query*>(self)->on_socket_state(socket, reads != 0, writes != 0);
     };
-    status_ = ares_init_options(&channel_, &options, ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_SOCK_STATE_CB);
+    status_ = ares_init_options(&channel_, &options,
+                                ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB);
     finished_ = status_ != ARES_SUCCESS;
   }
   Query(const Query&) = delete;
@@ -162,23 +166,40 @@ class Query : public std::enable_shared_from_this<Query> {
   std::vector<std::string> names_;
 };
 
-// c-ares would stop at the first line with the address.
-std::vector<std::string> names_in_hosts_file(const asio::ip::address& address) {
-  std::vector<std::string> names;
+// Returns each address of /etc/hosts with each of its names. c-ares would stop at the first line with an address, and some
+// versions merge lines that share a name.
+std::vector<std::pair<asio::ip::address, std::string>> read_hosts_file() {
+  std::vector<std::pair<asio::ip::address, std::string>> hosts;
   std::ifstream file("/etc/hosts");
   for (std::string line; std::getline(file, line);) {
     std::istringstream words(line.substr(0, line.find('#')));
     std::string word;
+    words >> word;
     error_code error;
-    if (!(words >> word) || asio::ip::make_address(word, error) != address || error) continue;
-    while (words >> word) names.push_back(word);
+    const asio::ip::address address = asio::ip::make_address(word, error);
+    while (!error && words >> word) hosts.emplace_back(address, word);
   }
-  return names;
+  return hosts;
 }
+
+Addresses local_addresses(const std::string& host) {
+  const auto plain = [](const std::string& name) {
+    return ascii_lower(name.substr(0, name.find_last_not_of('.') + 1));
+  };
+  const std::string wanted = plain(host);
+  Addresses addresses;
+  for (const auto& [address, name] : read_hosts_file())
+    if (plain(name) == wanted) addresses.push_back(address);
+  if (addresses.empty() && (wanted == "localhost" || wanted.ends_with(".localhost")))
+    addresses = {asio::ip::address_v4::loopback(), asio::ip::address_v6::loopback()};
+  return addresses;
+}
+
+bool is_unknown(int status) { return status == ARES_SUCCESS || status == ARES_ENOTFOUND || status == ARES_ENODATA; }
 
 // Returns Go's text, where it has one.
 std::string_view reason(int status) {
-  if (status == ARES_SUCCESS || status == ARES_ENOTFOUND || status == ARES_ENODATA) return "no such host";
+  if (is_unknown(status)) return "no such host";
   return status == ARES_ETIMEOUT ? "i/o timeout" : ares_strerror(status);
 }
 
@@ -186,18 +207,24 @@ std::string_view reason(int status) {
 
 void look_up_addresses(asio::io_context& io, const std::string& host,
                        std::function<void(const absl::StatusOr<Addresses>&)> done) {
+  if (Addresses addresses = local_addresses(host); !addresses.empty())
+    return asio::post(io, [addresses = std::move(addresses), done = std::move(done)] { done(addresses); });
   const auto query = std::make_shared<Query>(io);
   query->find_addresses(host);
-  query->wait([host, done = std::move(done)](const Query& found) {
+  query->wait([&io, host, done = std::move(done)](const Query& found) {
     if (!found.addresses().empty()) return done(found.addresses());
+    // c-ares gives up if a domain of the search list has a broken server. Go still tries the name itself.
+    if (!is_unknown(found.status()) && !host.ends_with('.')) return look_up_addresses(io, host + '.', done);
     done(absl::NotFoundError(fmt::format("lookup {}: {}", host, reason(found.status()))));
   });
 }
 
 void look_up_names(asio::io_context& io, const asio::ip::address& address,
                    std::function<void(const std::vector<std::string>&)> done) {
-  if (std::vector<std::string> names = names_in_hosts_file(address); !names.empty())
-    return asio::post(io, [names = std::move(names), done = std::move(done)] { done(names); });
+  std::vector<std::string> names;
+  for (auto& [listed, name] : read_hosts_file())
+    if (listed == address) names.push_back(std::move(name));
+  if (!names.empty()) return asio::post(io, [names = std::move(names), done = std::move(done)] { done(names); });
   const auto query = std::make_shared<Query>(io);
   query->find_names(address);
   query->wait([done = std::move(done)](const Query& found) { done(found.names()); });

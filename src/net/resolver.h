@@ -17,7 +17,7 @@ namespace holdfast::net {
 
 using Addresses = std::vector<boost::asio::ip::address>;
 
-// Finds at least one address, in the order of RFC 6724. Error: NOT_FOUND, "lookup HOST: no such host" or another reason.
+// Finds at least one address, in the order of the file or of RFC 6724. Error: NOT_FOUND, "lookup HOST: no such host" or another reason.
 void look_up_addresses(boost::asio::io_context& io, const std::string& host,
                        std::function<void(const absl::StatusOr<Addresses>&)> done);
 

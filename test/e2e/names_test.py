@@ -14,6 +14,7 @@ from authority import Authority
 from cluster_harness import Cluster, harness_wait
 
 A, PTR, AAAA = 1, 12, 28
+SERVER_FAILURE, NO_SUCH_NAME = 0x8182, 0x8183
 DEAD = "10.9.9.9"  # packets to it vanish
 RECORDS = {}  # lists of addresses or names, by name; None: queries get no answer
 
@@ -38,7 +39,8 @@ def serve_names(server):
         if RECORDS.get(name, []) is None:
             continue
         found = [data for value in RECORDS.get(name, []) if (data := encoded(kind, value))]
-        server.sendto(query[:2] + struct.pack(">5H", 0x8180 if name in RECORDS else 0x8183, 1, len(found), 0, 0) +
+        flags = 0x8180 if name in RECORDS else SERVER_FAILURE if name.endswith(".broken.test") else NO_SUCH_NAME
+        server.sendto(query[:2] + struct.pack(">5H", flags, 1, len(found), 0, 0) +
                       query[12:end + 5] + b"".join(struct.pack(">3HIH", 0xc00c, kind, 1, 0, len(data)) + data for data in found),
                       sender)
 
@@ -51,7 +53,7 @@ def setUpModule():
                f" ip neighbour add {DEAD} lladdr 02:00:00:00:00:09 dev hole &&"
                " ip address add fd00:9::1/64 dev hole nodad && ip neighbour add fd00:9::9 lladdr 02:00:00:00:00:09 dev hole")
     with tempfile.NamedTemporaryFile("w") as settings:
-        print("nameserver 127.0.0.53\nsearch cluster.test", file=settings, flush=True)
+        print("nameserver 127.0.0.53\nsearch cluster.test broken.test\noptions ndots:2", file=settings, flush=True)
         network.sh(f"mount --bind {settings.name} /etc/resolv.conf")
     server = socket.socket(type=socket.SOCK_DGRAM)
     server.bind(("127.0.0.53", 53))

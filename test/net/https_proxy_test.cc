@@ -14,6 +14,7 @@ TEST(HttpsProxy, IsReadFromItsUrl) {
   EXPECT_EQ(proxy->connect_request("etcd:2379"),
             "CONNECT etcd:2379 HTTP/1.1\r\nHost: etcd:2379\r\nProxy-Authorization: Basic bWU6YUBi\r\n\r\n");
   EXPECT_EQ(find_https_proxy("proxy", "", "etcd", 2379)->port, 80);
+  EXPECT_FALSE(find_https_proxy("https://proxy", "", "etcd", 2379)->is_plain_http);
   for (const char* url : {"", "http://", "proxy:port", "proxy:65536"})
     EXPECT_FALSE(find_https_proxy(url, "", "etcd", 2379)) << url;
 }
