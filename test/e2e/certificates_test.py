@@ -85,8 +85,8 @@ def cases():
             ("permitted;email:b.test", "email:a@c.b.test", True), ("permitted;email:a@b.test", "email:c@b.test", False),
             ("permitted;IP:127.0.0.0/255.0.0.0", "IP:127.1.2.3", True), ("permitted;IP:127.0.0.0/255.0.0.0", "IP:::1", False)):
         yield f"{name} under {constraint}", valid, *chain(CA + "nameConstraints=" + constraint, f"{NAME.strip()},{name}")
-    yield "unreadable names", False, *chain(CA, "2.5.29.17=DER:0500")
-    yield "unreadable key usage", False, *chain(CA, NAME + "2.5.29.15=DER:0500")
+    yield "unreadable names", False, *chain(CA, CA + "2.5.29.17=DER:0500", NAME)
+    yield "unreadable key usage", False, *chain(CA, "basicConstraints=CA:TRUE\n2.5.29.15=DER:0500", NAME)
     root = Certificate(CA)
     middle = Certificate(CA, root, kind=[*EC[:2], "ec_paramgen_curve:secp256k1"])
     yield "CA with secp256k1", False, [root], [Certificate(NAME, middle), middle]
@@ -171,6 +171,7 @@ class Certificates:
         self.assertEqual([name for name, valid, _, sent in CASES if accepts(sent) != valid], [])
 
     def client_accepts(self, roots, sent, host="127.0.0.1"):
+        context = context_with(ssl.PROTOCOL_TLS_SERVER, sent)
         with socket.create_server(("127.0.0.1", 0)) as listener:
             listener.settimeout(60)
             port = listener.getsockname()[1]
@@ -185,7 +186,7 @@ class Certificates:
                     if host != "127.0.0.1":
                         self.assertIn(f"CONNECT {host}:{port} ".encode(), connection.recv(4096))
                         connection.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
-                    context_with(ssl.PROTOCOL_TLS_SERVER, sent).wrap_socket(connection, server_side=True).close()
+                    context.wrap_socket(connection, server_side=True).close()
                 return True
             except (ssl.SSLError, ConnectionError):
                 return False
