@@ -7,8 +7,6 @@ import unittest
 import harness
 from cluster_harness import Cluster, Member, harness_wait
 
-DEBIAN_ETCD = "/usr/bin/etcd"
-
 
 class ThreeMembers:
     """Starts the members that a subclass chooses."""
@@ -135,11 +133,11 @@ class WithCurrentEtcd(SwappedAddresses, unittest.TestCase):
     binaries = [harness.HOLDFAST, harness.ETCD_37, harness.HOLDFAST]
 
 
-@unittest.skipUnless(harness.have("etcdctl", DEBIAN_ETCD), "etcd is not installed")
+@unittest.skipUnless(harness.have("etcdctl") and harness.ETCD_37, "etcdctl or etcd 3.7 is not installed")
 class WithOneEtcd(Mistakes, unittest.TestCase):
-    binaries = [harness.HOLDFAST, DEBIAN_ETCD, harness.HOLDFAST]
+    binaries = [harness.HOLDFAST, harness.ETCD_37, harness.HOLDFAST]
 
 
-@unittest.skipUnless(harness.have("etcdctl", DEBIAN_ETCD), "etcd is not installed")
+@unittest.skipUnless(harness.have("etcdctl") and harness.ETCD_37, "etcdctl or etcd 3.7 is not installed")
 class WithTwoEtcds(Mistakes, unittest.TestCase):
-    binaries = [DEBIAN_ETCD, harness.HOLDFAST, DEBIAN_ETCD]
+    binaries = [harness.ETCD_37, harness.HOLDFAST, harness.ETCD_37]

@@ -151,7 +151,7 @@ class Diagnoses(MonitorCase):
         for _ in range(12):
             theirs.etcdctl("put", "key", stdin="x" * 500_000)
         theirs.etcdctl("compaction", "--physical", str(put(ours, "key")))
-        self.expect(ours, {"mixed-versions": "m2", "unused-space": "m2"}, load=lambda: theirs.put("key", "v"))
+        self.expect(ours, {"unused-space": "m2"}, load=lambda: theirs.put("key", "v"))
         self.assertNotIn("not-examined", [finding["id"] for finding in self.findings(ours)])
         self.assertIn("only members of Holdfast", ctl(theirs, "top").stderr)
 
