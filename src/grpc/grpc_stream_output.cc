@@ -32,10 +32,13 @@ void GrpcStream::finish_unary(OutMessage&& message) {
   size_t limit = session_.grpc_options().max_send_message_bytes;
   if (size > limit) return finish_call(too_large_to_send(size, limit));
   const bool is_large = size > Http2DelayedCalls::kSmallAnswer;
-  const bool refused = session_.refuses_answer(is_large && message.pieces == nullptr);
+  const bool is_costly = is_large && message.pieces == nullptr;
+  const bool refused = session_.refuses_answer(is_costly);
   const bool may_repeat = attempt_ == Attempt::small_answer || (attempt_ == Attempt::first && message.repeatable) ||
                           (refused && (message.repeatable || attempt_ == Attempt::any_answer));
-  if (may_repeat && is_large && session_.delayed().holds_back()) {
+  const bool is_read = message.repeatable || attempt_ != Attempt::first;
+  if ((may_repeat && is_large && session_.delayed().holds_back()) ||
+      (is_costly && is_read && session_.delayed().must_wait_for_room(size))) {
     end_attempt();
     return session_.delayed().repeat_large(id_, UnaryCallRef(life_.unary()));
   }
@@ -47,6 +50,7 @@ void GrpcStream::finish_unary(OutMessage&& message) {
   finishing_ = true;
   submit_headers();
   account();
+  if (is_large) session_.report_memory();  // hundreds of connections may get one in this turn
 }
 
 void GrpcStream::finish_call(const absl::Status& status) {

@@ -1,6 +1,7 @@
 #include "grpc/http2_delayed_calls.h"
 
 #include <algorithm>
+#include <chrono>
 #include <utility>
 
 #include "grpc/http2_session.h"
@@ -16,6 +17,10 @@ constexpr size_t kUnreadMax = 32 * 1024 * 1024;
 constexpr size_t kRepeatingMax = 8;
 // A stream's message is made on a reader thread, without a round trip.
 constexpr size_t kProducingMax = 4;
+// The wait for room is limited, because small connections may fill the budget for ever.
+constexpr size_t kAnswerNeedsRoom = 256 * 1024;
+constexpr std::chrono::milliseconds kRoomCheckInterval{50};
+constexpr int kRoomChecksMax = 200;
 
 }  // namespace
 
@@ -112,6 +117,28 @@ void Http2DelayedCalls::output_written() {
   if (!large_reads_.empty()) run_soon();
 }
 
+bool Http2DelayedCalls::must_wait_for_room(size_t answer_bytes) {
+  if (answer_bytes <= kAnswerNeedsRoom) return false;
+  if (!session_.memory().lacks_room()) {
+    room_checks_ = 0;
+    return false;
+  }
+  if (room_checks_ >= kRoomChecksMax) return false;
+  session_.memory().limits().total.count_action();
+  if (!std::exchange(waiting_for_room_, true)) check_room_later();
+  return true;
+}
+
+void Http2DelayedCalls::check_room_later() {
+  session_.thread().post_after(kRoomCheckInterval, [this, weak = session_.connection_.weak_from_this()] {
+    const auto connection = weak.lock();
+    if (!connection || connection->closed()) return;
+    if (session_.memory().lacks_room() && ++room_checks_ < kRoomChecksMax) return check_room_later();
+    waiting_for_room_ = false;
+    run_soon();
+  });
+}
+
 void Http2DelayedCalls::run_soon() {
   if (std::exchange(posted_, true)) return;
   session_.thread().post([this, weak = session_.connection_.weak_from_this()] {
@@ -141,8 +168,9 @@ bool Http2DelayedCalls::run_one() {
   if (may_produce(false) && start_first(producers_, produce)) return true;
   if (start_first(starts_, start) || (requests_running_ < kRequestsMax && start_first(requests_, start))) return true;
   if (repeating_ >= kRepeatingMax) return false;
-  return repeat_first(reads_) ||
-         (!holding_back_ && (repeating_ == 0 || !session_.memory().scarce()) && repeat_first(large_reads_));
+  if (repeat_first(reads_)) return true;
+  if (holding_back_ || waiting_for_room_) return false;
+  return (repeating_ == 0 || !session_.memory().scarce()) && repeat_first(large_reads_);
 }
 
 bool Http2DelayedCalls::start_first(std::deque<int32_t>& streams, void (*start)(Http2Stream&)) {

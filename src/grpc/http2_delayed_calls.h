@@ -6,6 +6,7 @@
 // A client may not read its answers. While many are unread, reads are held back: a running read ends without an answer,
 // and its method runs again (StopReason::held_back). If the answer is small, it is sent. If not, the method runs once
 // more when the client has read more. So neither does the memory fill, nor do small reads wait behind a large answer.
+// A read with a large answer is also repeated if the client's other connections have nearly filled the budget.
 //
 // Many calls may have a large message to send at once. Only some encode theirs at a time: the chunks of streams, and
 // answers in pieces.
@@ -43,6 +44,8 @@ class Http2DelayedCalls {
 
   bool has_too_much_unread() const;
   bool holds_back() const { return holding_back_; }
+  // True if a read with an answer of this size must be passed to repeat_large(), because the budget is nearly full.
+  bool must_wait_for_room(size_t answer_bytes);
   // Runs a read's method again. `large`: its answer is known to be large.
   void repeat(int32_t stream, UnaryCallRef call) { delay(reads_, stream, std::move(call)); }
   void repeat_large(int32_t stream, UnaryCallRef call) { delay(large_reads_, stream, std::move(call)); }
@@ -84,6 +87,7 @@ class Http2DelayedCalls {
   bool may_send_pieces() const;
   void wake_waiting_streams();
   bool repeat_first(Reads& reads);
+  void check_room_later();
   void run_soon();
   void run();
   bool run_one();
@@ -96,6 +100,8 @@ class Http2DelayedCalls {
   size_t repeating_ = 0;         // repeated reads without an answer
   size_t producing_ = 0;
   size_t sending_pieces_ = 0;
+  int room_checks_ = 0;  // failed ones, in a row
+  bool waiting_for_room_ = false;
   bool holding_back_ = false;
   bool posted_ = false;
 };

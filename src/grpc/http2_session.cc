@@ -291,10 +291,14 @@ void Http2Session::count_cancellation() {
   });
 }
 
-bool Http2Session::lacks_memory(bool costly) {
+void Http2Session::report_memory() {
   publish_counters();
-  connection_.report_memory();  // the budget must know the answers of this turn
-  delayed_.answer_queued();     // memory may have become scarce since the last one
+  connection_.report_memory();
+}
+
+bool Http2Session::lacks_memory(bool costly) {
+  report_memory();
+  delayed_.answer_queued();  // memory may have become scarce since the last one
   if (!memory().exhausted()) return false;
   const bool above_own_limit = unread_bytes() > memory().limits().connection.value;
   if (!above_own_limit && !(costly && memory().overdrawn())) return false;

@@ -99,6 +99,8 @@ class Http2Session final : public net::Protocol {
   }
   // The same for header fields. Returns the bytes of all streams.
   size_t account_head(size_t& accounted, size_t now) { return head_bytes_ += now - std::exchange(accounted, now); }
+  // Tells the budget now what the connection holds, not at the end of the turn.
+  void report_memory();
   // Must be asked before each piece of a large answer is encoded. If it returns false, the connection has used up its
   // turn, and produce() will be called again in the next one.
   bool may_read_piece();

@@ -64,8 +64,9 @@ inline constexpr LimitRow kLimitTable[] = {
      "Memory for the requests, watchers and unread answers of all clients (0: a quarter of the container's memory, "
      "from 64 MiB to 1 GiB).",
      "A connection's large reads wait while it has an eighth of it to read, or 32 MiB once a quarter is in use. From "
-     "half of it on, reads and events wait until clients have read more. From three quarters on, hosts that hold "
-     "more than their share send large requests in turns. They lose the connections that hold over 256 KiB and move "
+     "half of it on, reads and events wait until clients have read more. From five eighths on, hosts that hold "
+     "more than their share wait up to ten seconds for a read of over 256 KiB that can't be sent in pieces. From three "
+     "quarters on, they send large requests in turns. They lose the connections that hold over 256 KiB and move "
      "less than 64 KiB in a second. One that waits for the server gets ten seconds, and more while others finish their "
      "turns. From an eighth and at least 128 MiB above the limit, they lose those that hold over 16 KiB, unless an "
      "eighth of that moves in a second, and large answers that can't wait fail while over 1 MiB is unread.",

@@ -86,9 +86,9 @@ void MemoryShare::count_closed(const Limit& limit) {
 
 // The last quarter of the budget is for the hosts that hold less than an equal share of the rest. They are never
 // affected, even if others exceed the budget.
-bool MemoryShare::holds_more_than_its_share() const {
+bool MemoryShare::holds_more_than_its_share(int64_t eighths) const {
   const auto total = static_cast<int64_t>(limits().total.value);
-  const int64_t rest = total - total / 4;
+  const int64_t rest = total - total / 8 * (8 - eighths);
   const int64_t held = budget_->held();
   if (held <= rest) return false;
   const int64_t hosts = std::max<int64_t>(1, budget_->holding_hosts_.load(std::memory_order_relaxed));

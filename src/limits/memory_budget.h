@@ -140,6 +140,8 @@ class MemoryShare {
   bool scarce() const { return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total.value / 2); }
   // True if memory must be taken back, and this connection is among those that hold most.
   bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
+  // True if memory is nearly exhausted for this connection's host. Large answers should then wait.
+  bool lacks_room() const { return budget_ != nullptr && holds_more_than_its_share(5); }
 
   // True if memory is exhausted so far that even connections that wait for the server must give it back.
   bool overdrawn() const;
@@ -185,7 +187,8 @@ class MemoryShare {
   bool above_budget() const {
     return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total.value);
   }
-  bool holds_more_than_its_share() const;
+  // True if more than these eighths of the budget are in use, and the host holds more than an equal share of them.
+  bool holds_more_than_its_share(int64_t eighths = 6) const;
   size_t pass_bytes() const;
   void report(int64_t bytes);
   void update_allowance();

@@ -8,6 +8,7 @@ import resource
 import socket
 import sys
 import time
+import types
 import unittest
 
 sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e")]
@@ -298,6 +299,18 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
         with concurrent.futures.ThreadPoolExecutor(600) as threads:
             self.assertEqual(set(threads.map(lambda stream: len(list(stream)), chunks)), {1})
         self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"old/%d" % n, prev_kv=True)) for n in range(600)])
+
+    def test_a_large_answer_for_each_of_many_clients_behind_a_long_link(self):
+        server = self.start_server(self.FLAG)
+        client = self.connect(server)
+        client.LeaseGrant(ID=7, TTL=600)
+        for n in range(3):
+            client.Put(key=b"%d" % n * 1_000_000, lease=7)
+        link = types.SimpleNamespace(client_port=harness.free_ports(1)[0])
+        self.addCleanup(Relay(link.client_port, server.client_port, 0.6).close)
+        clients = [self.connect(link) for _ in range(24)]
+        request = rpc.pb.LeaseTimeToLiveRequest(ID=7, keys=True)
+        self.wait_for([start(each, "Lease/LeaseTimeToLive", request) for each in clients])
 
     def test_streams_that_are_read_one_after_the_other(self):
         client = self.connect(self.start_server(self.FLAG))
