@@ -20,7 +20,7 @@ constexpr size_t kProducingMax = 4;
 // The wait for room is limited, because small connections may fill the budget for ever.
 constexpr size_t kAnswerNeedsRoom = 256 * 1024;
 constexpr std::chrono::milliseconds kRoomCheckInterval{50};
-constexpr int kRoomChecksMax = 200;
+constexpr int kRoomChecksMax = 180;  // it ends before a waiting connection may be closed
 
 }  // namespace
 
@@ -120,7 +120,7 @@ void Http2DelayedCalls::output_written() {
 bool Http2DelayedCalls::must_wait_for_room(size_t answer_bytes) {
   if (answer_bytes <= kAnswerNeedsRoom) return false;
   if (!session_.memory().lacks_room()) {
-    room_checks_ = 0;
+    if (large_reads_.empty()) room_checks_ = 0;
     return false;
   }
   if (room_checks_ >= kRoomChecksMax) return false;
@@ -133,7 +133,7 @@ void Http2DelayedCalls::check_room_later() {
   session_.thread().post_after(kRoomCheckInterval, [this, weak = session_.connection_.weak_from_this()] {
     const auto connection = weak.lock();
     if (!connection || connection->closed()) return;
-    if (session_.memory().lacks_room() && ++room_checks_ < kRoomChecksMax) return check_room_later();
+    if (++room_checks_ < kRoomChecksMax && session_.memory().lacks_room()) return check_room_later();
     waiting_for_room_ = false;
     run_soon();
   });
