@@ -14,6 +14,7 @@ VERSION = harness.version_of(harness.ETCD)
 
 
 @unittest.skipUnless(harness.have("etcdctl") and VERSION, "etcd or etcdctl is not installed")
+@unittest.skipIf(VERSION[:2] == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
 class Mixed(unittest.TestCase):
     etcd = harness.ETCD
     has_short_log = VERSION >= (3, 6)  # --snapshot-catchup-entries

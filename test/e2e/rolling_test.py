@@ -16,6 +16,7 @@ SERIES = harness.version_of(ETCD)[:2]
 
 
 @unittest.skipUnless(SERIES and rpc.available and harness.have("etcdctl"), "etcd, etcdctl or python3-grpcio is not installed")
+@unittest.skipIf(SERIES == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
 class Rolling(unittest.TestCase):
     def start(self, binary):
         from history import Load

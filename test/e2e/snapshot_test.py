@@ -81,8 +81,9 @@ class CatchUp(unittest.TestCase):
         cluster.assert_equal_hashes(self)
 
 
-@unittest.skipUnless(harness.have("etcdctl") and os.path.exists(BENCH) and harness.version_of(ETCD) >= (3, 4),
+@unittest.skipUnless(harness.have("etcdctl") and os.path.exists(BENCH) and harness.version_of(ETCD),
                      "etcd 3.7, etcdctl or holdfast-bench is missing")
+@unittest.skipIf(harness.version_of(ETCD)[:2] == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
 class AmongEtcd(CatchUp):
     test_behind_and_under_load = None
 
