@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "apply/serialize.h"
+#include "base/check.h"
 #include "base/errors.h"
 #include "rpc.pb.h"
 
@@ -82,7 +83,11 @@ void serve_call(Machine& machine, const api::CallContext& context, std::string_v
   };
   const api::Services to = machine.member().services();
   const std::string_view method = method_name(path);
-  if (method == "Put") return to.kv.put(context, *api::parse_put(bytes), reading_slowly(machine, std::move(done)));
+  if (method == "Put") {
+    const auto request = api::parse_put(bytes);
+    CHECK(request.has_value(), "the client library sent a malformed Put");
+    return to.kv.put(context, *request, reading_slowly(machine, std::move(done)));
+  }
   if (method == "Range") return serve_range(machine, context, *api::parse_range(bytes), std::move(done));
   if (method == "Txn")
     return to.kv.txn(context, decode_owned<pb::TxnRequest>(bytes), bytes, limits::kOwnRequest,

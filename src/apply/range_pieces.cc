@@ -240,7 +240,7 @@ absl::Status RangePieces::produce(std::string& out) {
       if (out.size() >= full) return false;
       if (!passes_filters(request_, indexed)) return true;
       append_pair(out, field_, request_.keys_only ? indexed : reader.get(record));
-      --unlisted_;
+      unlisted_ -= 1;
       return true;
     });
   }
@@ -257,7 +257,7 @@ void RangePieces::append_listed(Pin::Reader& reader, std::string& out) {
   const RevisionPair record = next_record(read_);
   if (!copy) return append_pair(out, field_, answered(reader, record));
   out.append(copy.mapped());
-  reserved_->release(copy_bytes(copy.mapped()));
+  if (reserved_) reserved_->release(copy_bytes(copy.mapped()));
 }
 
 bool RangePieces::save(Revision at, limits::MemoryBudget& memory) {
@@ -281,7 +281,7 @@ bool RangePieces::list_some(Pin::Reader& reader) {
     }
     return unlisted > 0;
   });
-  if (!reserved_->try_add(2 * records.size())) return false;  // a string doubles its capacity
+  if (!reserved_ || !reserved_->try_add(2 * records.size())) return false;  // a string doubles its capacity
   list_.append(records);
   from_ = std::move(from);
   unlisted_ = more ? unlisted : 0;
@@ -301,7 +301,7 @@ bool RangePieces::copy_some(Pin::Reader& reader) {
       if (!pair.key.empty() && reader.find(pair.key, saving_for_) != record) {
         std::string copy;
         append_pair(copy, field_, pair);
-        if (!reserved_->try_add(copy_bytes(copy))) return i > 0;
+        if (!reserved_ || !reserved_->try_add(copy_bytes(copy))) return i > 0;
         copied += copy.size();
         copies_.emplace(checked_, std::move(copy));
       }

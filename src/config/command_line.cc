@@ -321,9 +321,8 @@ absl::Status complete(Surroundings& surroundings, Outcome& outcome) {
 
 }  // namespace
 
-Notice deprecation_notice(std::string_view setting, std::string hint) {
-  return {
-      LogLevel::warn, "this setting of an older etcd is deprecated", {{"setting", setting}, {"hint", std::move(hint)}}};
+Notice deprecation_notice(std::string_view setting, const std::string& hint) {
+  return {LogLevel::warn, "this setting of an older etcd is deprecated", {{"setting", setting}, {"hint", hint}}};
 }
 
 Outcome read_configuration(const Arguments& arguments, Surroundings& surroundings) {

@@ -36,7 +36,7 @@ struct Notice {
 };
 
 // Returns the warning that a setting of an older etcd was given, with what to write instead.
-Notice deprecation_notice(std::string_view setting, std::string hint);
+Notice deprecation_notice(std::string_view setting, const std::string& hint);
 
 struct Outcome {
   enum class Next : uint8_t { run, leave };

@@ -56,7 +56,7 @@ CallLife::Start LocalCall::call_start() {
 }
 
 void LocalCall::send(std::string message) {
-  unaccepted_bytes_ += sizeof message + message.size();
+  unaccepted_bytes_ += sizeof(std::string) + message.size();
   if (unaccepted_bytes_ > kUnacceptedHigh) was_full_ = true;
   waiting_.push_back(std::move(message));
   post([](LocalCall& self) { self.deliver(); });
@@ -72,7 +72,7 @@ void LocalCall::deliver() {
   while (!over_ && !paused_ && !waiting_.empty()) {
     std::string message = std::move(waiting_.front());
     waiting_.pop_front();
-    unaccepted_bytes_ -= sizeof message + message.size();
+    unaccepted_bytes_ -= sizeof(std::string) + message.size();
     deliver_message(std::move(message));
   }
   if (over_ || paused_) return;

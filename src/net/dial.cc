@@ -110,7 +110,7 @@ class Dial : public std::enable_shared_from_this<Dial> {
     if (!error) {
       connected_ = std::move(socket);
       stop_racing();
-      return target_.proxy ? ask_for_tunnel() : finish(absl::OkStatus());
+      return target_.proxy ? ask_for_tunnel(target_.proxy->connect_request(server())) : finish(absl::OkStatus());
     }
     // An address of a family that this machine can't reach says nothing about the server.
     if (!error_ || error == asio::error::connection_refused) error_ = error;
@@ -125,8 +125,8 @@ class Dial : public std::enable_shared_from_this<Dial> {
     next_address_.cancel();
   }
 
-  void ask_for_tunnel() {
-    request_ = target_.proxy->connect_request(server());
+  void ask_for_tunnel(std::string request) {
+    request_ = std::move(request);
     asio::async_write(connected_, asio::buffer(request_), [self = shared_from_this()](const error_code& error, size_t) {
       error ? self->fail(error.message()) : self->read_answer_of_proxy();
     });
