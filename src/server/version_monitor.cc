@@ -90,13 +90,14 @@ void VersionMonitor::decide(const startup::MemberVersions& versions) {
   const auto cluster = parts_.member.cluster();
   const auto next = next_cluster_version(*cluster, lowest_version(versions));
   if (!next.ok()) return parts_.log.error("Failed to monitor cluster version", {{"error", message(next.status())}});
-  if (!*next) return;
-  if (cluster->version())
+  const std::optional<Version>& version = *next;
+  if (!version) return;
+  if (const std::optional<Version> current = cluster->version())
     parts_.log.info("updating cluster version using v3 API",
-                    {{"from", cluster->version()->major_minor()}, {"to", (*next)->major_minor()}});
+                    {{"from", current->major_minor()}, {"to", version->major_minor()}});
   else
-    parts_.log.info("setting up initial cluster version using v3 API", {{"cluster-version", (*next)->major_minor()}});
-  propose(**next);
+    parts_.log.info("setting up initial cluster version using v3 API", {{"cluster-version", version->major_minor()}});
+  propose(*version);
 }
 
 void VersionMonitor::propose(const Version& version) {

@@ -234,7 +234,7 @@ std::vector<membership::MemberRecord> possibly_old_peers(const wal::WalEnvironme
   if (!database.ok()) return {};
   const auto version = membership::parse_version(
       (*database)->get(Bucket::cluster, membership::kClusterVersionKey).value_or(std::nullopt).value_or(""));
-  if (version && *version >= *membership::parse_version(membership::kOldestPeerVersion)) return {};
+  if (version && *version >= membership::parse_version(membership::kOldestPeerVersion)) return {};
   // After a restore by etcdctl 3.4, the database names another cluster's members, and only the flags name these.
   auto peers = membership::founding_members(config.initial_cluster, config.initial_cluster_token)
                    .value_or(std::vector<membership::MemberRecord>());
