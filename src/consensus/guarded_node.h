@@ -76,6 +76,8 @@ class GuardedNode : private raft::RawNode {
   std::deque<raft::Message> delayed_changes_;
 };
 
+// LogRetention compacts raft's log in memory, and keeps the entries that slow followers need. Use it on the raft
+// executor.
 class LogRetention {
  public:
   struct Options {
@@ -91,6 +93,9 @@ class LogRetention {
   // (RAFT-18). If more than held_bytes_max bytes are appended meanwhile, the log is compacted anyway, and the follower
   // needs another snapshot.
   void hold(bool held);
+  // Doubles the limit if it has made the delivered snapshot useless. Otherwise, steady writes would make the follower
+  // need snapshots without end. A transfer that stalls never raises the limit.
+  void on_snapshot_delivered();
   void on_appended(const raft::Entries& entries);
   // Compacts the log if that is due.
   void on_applied(const GuardedNode& node);
@@ -108,8 +113,10 @@ class LogRetention {
   std::deque<Appended> appends_;  // those that are still in the log
   uint64_t bytes_ = 0;            // of appends_
   bool held_ = false;
-  uint64_t held_bytes_ = 0;  // appended since hold() or the last compaction
-  Index compacted_at_;       // applied index at the last compaction
+  bool compacted_while_held_ = false;
+  uint64_t held_bytes_max_ = options_.held_bytes_max;  // reset after a hold for which it was enough
+  uint64_t held_bytes_ = 0;                            // appended since hold() or the last compaction
+  Index compacted_at_;                                 // applied index at the last compaction
 };
 
 }  // namespace holdfast::consensus

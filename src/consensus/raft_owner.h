@@ -77,6 +77,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void report_snapshot(MemberId id, raft::SnapshotStatus status);
   // See LogRetention::hold().
   void hold_compaction(bool hold) { retention_.hold(hold); }
+  void on_snapshot_delivered() { retention_.on_snapshot_delivered(); }
 
   const raft::RawNode& node() const { return node_.raw(); }
   bool has_missed_entries() const { return node_.has_missed_entries(); }

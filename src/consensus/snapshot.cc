@@ -268,6 +268,7 @@ void SnapshotSender::on_report(MemberId to, raft::SnapshotStatus status) {
   if (stopped_ || found == under_way_.end()) return;
   if (--found->second == 0) under_way_.erase(found);
   if (status == raft::SnapshotStatus::failed) return release();
+  parts_.raft.executor().post([raft = &parts_.raft] { raft->on_snapshot_delivered(); });
   recheck_later(to, kLooksMax, Index(UINT64_MAX));
 }
 

@@ -68,7 +68,8 @@ struct MemberConfig {
   uint64_t snapshot_count = 10'000;
   uint64_t snapshot_catchup_entries = 5'000;
   // Limit on the log entries, in bytes, that are kept in memory while a follower receives a snapshot. etcd has no such
-  // limit. The default lets the follower take ten seconds at 50 MB/s of writes.
+  // limit. The default lets the follower take ten seconds at 50 MB/s of writes. It doubles while it is too small for a
+  // follower to catch up (consensus::LogRetention).
   uint64_t held_log_bytes_max = uint64_t{512} << 20;
   int max_snapshots = 5;
   int max_wals = 5;

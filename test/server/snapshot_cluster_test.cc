@@ -351,6 +351,23 @@ TEST(SnapshotCluster, LogRetainedForASlowSnapshotIsBounded) {
   EXPECT_EQ(snapshots_needed(64 << 10), 2);
 }
 
+TEST(SnapshotCluster, AFollowerCatchesUpAlthoughEachTransferExceedsTheRetainedLog) {
+  Cluster cluster(4, 64 << 10);
+  Machine& leader = *cluster.leader();
+  Machine& late = fall_behind(cluster, leader);
+  for (int round = 1; round < 8 && !leader.held.empty(); ++round) {
+    cluster.put(round * 600, (round + 1) * 600);  // some 250 kB
+    leader.hold_snapshots = false;
+    leader.send_snapshot(std::move(leader.held[0]));
+    leader.held.clear();
+    leader.hold_snapshots = true;
+    cluster.run(seconds(5));
+  }
+  EXPECT_TRUE(cluster.converged());
+  EXPECT_GT(late.snapshots_received, 1);
+  EXPECT_EQ(late.died, "");
+}
+
 TEST(SnapshotCluster, SurvivesPowerLossAtAnyPoint) {
   int cuts = 0;
   for (uint64_t nth = 1; nth < 400; nth += 1 + nth / 40) {
