@@ -1,14 +1,16 @@
 """Tests clusters with members of both Holdfast and the release of etcd that $HOLDFAST_ETCD names. Whoever leads, all members must
 return the same responses and have the same data. RAFT-03..16 RAL-01 RAL-15 MEM-01..04 MEM-08 VER-01 MNT-07 TRP-40
 TRP-41 TRP-44 TRP-45"""
-import random
+import json
 import pathlib
+import random
 import threading
 import unittest
 
 import harness
 import rpc
 from cluster_harness import Cluster, Member, harness_wait
+from monitor_case import ctl
 
 VERSION = harness.version_of(harness.ETCD)
 
@@ -58,6 +60,13 @@ class Mixed(unittest.TestCase):
             self.cluster.leader([m for m in self.cluster.members if m is not leader])
             leader.start().wait_ready()
             leader = self.cluster.leader()
+
+    @unittest.skipIf(VERSION == (3, 7, 4), "not for this release of etcd: Holdfast reports the same version")
+    def test_doctor_notes_the_versions(self):
+        _, ours = self.start(self.etcd, harness.HOLDFAST)
+        findings = {f["id"]: f["problem"] for f in json.loads(ctl(ours, "doctor", "-w", "json").stdout)["findings"]}
+        for name, text in {"mixed-versions": "m1"}.items():
+            self.assertIn(text, findings[name])
 
     # VD-34 VD-35
     @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
