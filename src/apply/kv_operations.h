@@ -1,6 +1,6 @@
-// Executes Put, DeleteRange and Txn requests in a write transaction of the store (etcd server/etcdserver/txn;
-// KV-20..26, TXN-05..17). Also evaluates a txn's compares, checks operations before they run, and recognises and
-// executes read-only txns.
+// These functions execute Put, DeleteRange and Txn requests in a write transaction of the store (etcd
+// server/etcdserver/txn; KV-20..26, TXN-05..17). They also evaluate a txn's compares, check operations before they run,
+// and recognise and execute read-only txns.
 #pragma once
 
 #include <functional>

@@ -1,6 +1,7 @@
-// These interfaces pass requests to consensus. Proposers propose a write and return its result once this member has
-// applied it. LinearizableReader waits until this member may serve a linearizable read. All are thread-safe. Each
-// callback runs exactly once, on the caller's executor, never inside the call.
+// The interfaces in this file let the request path use consensus without knowing its threads. Proposers propose a write
+// and return its result once this member has applied it. LinearizableReader waits until this member may serve a
+// linearizable read. All are thread-safe. Each callback runs exactly once, on the caller's executor, never inside the
+// call.
 //
 // RaftControl transfers leadership and reports a member's replication progress. The proposers are Proposer for
 // commands and ConfChangeProposer for membership changes.

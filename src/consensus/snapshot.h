@@ -1,6 +1,6 @@
-// Creates, sends and installs snapshots of a member's state. BackendSnapshots streams the backend as a bbolt file, and
-// SnapshotPieces reads that stream in pieces for a client. SnapshotSaver saves raft snapshots to disk, so that the log
-// before them can be deleted. SnapshotSender and SnapshotInstaller bring a lagging follower up to date.
+// These classes create, send and install snapshots of a member's state. BackendSnapshots streams the backend as a bbolt
+// file, and SnapshotPieces reads that stream in pieces for a client. SnapshotSaver saves raft snapshots to disk, so
+// that the log before them can be deleted. SnapshotSender and SnapshotInstaller bring a lagging follower up to date.
 //
 // The steps of a snapshot to a lagging follower (RAFT-17..19, SNP-03):
 //

@@ -88,6 +88,10 @@ std::optional<Version> parse_version_or_major_minor(std::string_view text) {
   return parse_version(std::string(text) + ".0");
 }
 
+bool is_too_old_for_a_peer(const Version& version) {
+  return version.without_patch() < parse_version(kOldestPeerVersion);
+}
+
 bool is_valid_cluster_version_change(const Version& from, const Version& to) {
   const Version old_version = from.without_patch();
   const Version new_version = to.without_patch();

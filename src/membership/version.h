@@ -35,6 +35,9 @@ std::optional<Version> parse_version(std::string_view text);
 // Also accepts "X.Y" (MNT-10).
 std::optional<Version> parse_version_or_major_minor(std::string_view text);
 
+// Whether `version` is older than kOldestPeerVersion. Ignores the patch number and a pre-release.
+bool is_too_old_for_a_peer(const Version& version);
+
 // Allows one minor version down, or any minor version up within the same major version (VER-03). Ignores the patch
 // number.
 bool is_valid_cluster_version_change(const Version& from, const Version& to);

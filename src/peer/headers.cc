@@ -53,18 +53,17 @@ std::string_view without_newline(std::string_view body) {
 
 std::optional<std::string_view> refusal(const http::HttpRequest& request, const Identity& self, Logger& log) {
   const Version local = *membership::parse_version(membership::kEtcdVersion);
-  const Version local_min = membership::parse_version(membership::kOldestPeerVersion).value_or(local);
   const Version remote = version_field(request, "X-Server-Version");
   const Version remote_min = version_field(request, "X-Min-Cluster-Version");
   const std::string name(request.field("X-Server-From").value_or(""));
-  const bool remote_too_low = older(remote, local_min);
+  const bool remote_too_low = membership::is_too_old_for_a_peer(remote);
   if (remote_too_low || older(local, remote_min)) {
     log.warn(
         "failed version compatibility check",
         {{"local-member-id", self.member},
          {"local-member-cluster-id", self.cluster},
          {"local-member-server-version", local.to_string()},
-         {"local-member-server-minimum-cluster-version", local_min.to_string()},
+         {"local-member-server-minimum-cluster-version", membership::kOldestPeerVersion},
          {"remote-peer-server-name", name},
          {"remote-peer-server-version", remote.to_string()},
          {"remote-peer-server-minimum-cluster-version", remote_min.to_string()},
@@ -74,14 +73,15 @@ std::optional<std::string_view> refusal(const http::HttpRequest& request, const 
   }
   const std::string_view cluster = request.field("X-Etcd-Cluster-Id").value_or("");
   if (cluster != hex_id(self.cluster.value)) {
-    log.warn("request cluster ID mismatch", {{"local-member-id", self.member},
-                                             {"local-member-cluster-id", self.cluster},
-                                             {"local-member-server-version", local.to_string()},
-                                             {"local-member-server-minimum-cluster-version", local_min.to_string()},
-                                             {"remote-peer-server-name", name},
-                                             {"remote-peer-server-version", remote.to_string()},
-                                             {"remote-peer-server-minimum-cluster-version", remote_min.to_string()},
-                                             {"remote-peer-cluster-id", cluster}});
+    log.warn("request cluster ID mismatch",
+             {{"local-member-id", self.member},
+              {"local-member-cluster-id", self.cluster},
+              {"local-member-server-version", local.to_string()},
+              {"local-member-server-minimum-cluster-version", membership::kOldestPeerVersion},
+              {"remote-peer-server-name", name},
+              {"remote-peer-server-version", remote.to_string()},
+              {"remote-peer-server-minimum-cluster-version", remote_min.to_string()},
+              {"remote-peer-cluster-id", cluster}});
     return kClusterIdMismatch;
   }
   return std::nullopt;

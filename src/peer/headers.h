@@ -1,6 +1,6 @@
-// The HTTP headers and answers of the peer port, in the format of etcd's handlers and Go's net/http. No I/O. The
-// functions build and parse the headers with which a member introduces itself, check a sender's version and cluster id,
-// and write error answers.
+// These functions build and parse the HTTP headers with which a member introduces itself at the peer port, check a
+// sender's version and cluster id, and write error answers. The format is that of etcd's handlers and Go's net/http. No
+// I/O.
 #pragma once
 
 #include <optional>

@@ -41,8 +41,7 @@ void Downgrades::check(const consensus::CallContext& context, const std::string&
         if (!read.ok()) return done(std::move(read));
         const auto cluster = parts_.member.cluster();
         const Version& current = *cluster->version();
-        if (version != membership::allowed_downgrade(current) ||
-            version < *membership::parse_version(membership::kOldestPeerVersion))
+        if (version != membership::allowed_downgrade(current) || membership::is_too_old_for_a_peer(version))
           return done(error(EtcdError::invalid_downgrade_target_version));
         if (cluster->downgrade().enabled) return done(error(EtcdError::downgrade_in_process));
         done(version);

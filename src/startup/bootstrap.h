@@ -1,6 +1,7 @@
-// Prepares a member's start from its data directory: creates the log of a new member or reopens an existing one, and
-// builds the storage that raft starts from (etcd server/etcdserver/bootstrap.go; MEM-01..13, DIR-01..06, WAL-14). Runs
-// once, before any executor of the member runs. No data is lost if a step returns an error.
+// These functions prepare a member's start from its data directory: they create the log of a new member or reopen an
+// existing one, and build the storage that raft starts from (etcd server/etcdserver/bootstrap.go; MEM-01..13,
+// DIR-01..06, WAL-14). They run once, before any executor of the member runs. No data is lost if a step returns an
+// error.
 //
 // find_origins() opens the directory, the log and the backend. force_new_cluster() removes all other members for
 // --force-new-cluster. defragment_at_start() rewrites a backend that has much free space.

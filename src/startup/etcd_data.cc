@@ -115,8 +115,8 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
                                       backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
                                       const Thresholds& thresholds) {
   RETURN_IF_ERROR(import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds));
-  // A database that is ahead of its snapshot may rightly have other members. Raft has accepted the snapshot, so it can't be
-  // refused any more.
+  // A database that is ahead of its snapshot may rightly have other members. Raft has accepted the snapshot, so it
+  // can't be refused any more.
   const bool is_ahead = consistent_index_of(successor) > snapshot.metadata.index;
   return report_correction(is_ahead ? correct_learners(successor)
                                     : correct_members(successor, snapshot, {}, UnknownMember::added_without_urls),
@@ -234,7 +234,7 @@ std::vector<membership::MemberRecord> possibly_old_peers(const wal::WalEnvironme
   if (!database.ok()) return {};
   const auto version = membership::parse_version(
       (*database)->get(Bucket::cluster, membership::kClusterVersionKey).value_or(std::nullopt).value_or(""));
-  if (version && *version >= membership::parse_version(membership::kOldestPeerVersion)) return {};
+  if (version && !membership::is_too_old_for_a_peer(*version)) return {};
   // After a restore by etcdctl 3.4, the database names another cluster's members, and only the flags name these.
   auto peers = membership::founding_members(config.initial_cluster, config.initial_cluster_token)
                    .value_or(std::vector<membership::MemberRecord>());

@@ -35,7 +35,7 @@ void VersionSurvey::ask(const std::vector<membership::MemberRecord>& members,
 absl::Status check_none_too_old(const MemberVersions& versions) {
   for (const auto& [id, answer] : versions) {
     const auto version = answer ? membership::parse_version(answer->server) : std::nullopt;
-    if (!version || version->without_patch() >= membership::parse_version(membership::kOldestPeerVersion)) continue;
+    if (!version || !membership::is_too_old_for_a_peer(*version)) continue;
     return failed_precondition(fmt::format(
         "member {} runs etcd {}, and Holdfast can't be in a cluster with etcd 3.4 or older. Nothing was changed. "
         "Either upgrade all members to etcd 3.5 first, or stop all of them and start Holdfast with their data "
