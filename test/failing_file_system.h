@@ -144,6 +144,7 @@ class FailingFileSystem final : public env::FileSystem {
     absl::Status sync_data() override { return call("sync", &env::File::sync_data); }
     absl::Status settle() override { return call("sync", &env::File::settle); }
     absl::Status try_lock() override { return call("lock", &env::File::try_lock); }
+    absl::StatusOr<std::optional<uint64_t>> find_lock() override { return file_->find_lock(); }
 
    private:
     // Returns about half of `size`, so that a write at `offset` ends with a sector.

@@ -36,7 +36,7 @@
 #include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
 #include "server/member.h"
-#include "startup/etcd_data.h"
+#include "startup/data_check.h"
 #include "tracing/call_tracer.h"
 
 namespace holdfast::app {
@@ -264,10 +264,13 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
 absl::Status RunningServer::wait_for_database(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
   const std::string path = w.settings.backend_path();
-  if (!backend::is_in_use(w.files, path)) return absl::OkStatus();
+  const auto is_in_use = [&] {
+    return backend::is_in_use(w.files, path) || backend::is_in_use(w.files, w.settings.interim_backend_path());
+  };
+  if (!is_in_use()) return absl::OkStatus();
   w.probes.set_step("waiting for another process to close the database");
   log_.warn("db file is flocked by another process, or taking too long", {{"path", path}});
-  while (backend::is_in_use(w.files, path)) {
+  while (is_in_use()) {
     if (interrupted()) return absl::CancelledError("interrupted while waiting for another process");
     Latch().wait_for(kAskInterval);
   }
@@ -310,11 +313,17 @@ void RunningServer::report_settings() {
 
 absl::Status RunningServer::check_versions_of_peers() {
   Parts& w = *parts_;
-  const auto peers = startup::possibly_old_peers({w.files, clock_, log_, w.metrics, w.faults}, w.settings);
+  const std::string path = w.settings.backend_path();
+  // The takeover reports errors.
+  if (backend::format_of(w.files, path).value_or(backend::FileFormat::unknown) != backend::FileFormat::bbolt)
+    return absl::OkStatus();
+  const auto peers = startup::read_stored_peers({w.files, clock_, log_, w.metrics, w.faults}, w.settings, path);
+  if (!peers.ok() || (peers->cluster_version && !membership::is_too_old_for_a_peer(*peers->cluster_version)))
+    return absl::OkStatus();
   absl::Status status;
   Latch asked;
   const startup::VersionSurvey survey{w.bulk, &w.peers->remote(), log_, std::chrono::seconds(3), LogLevel::debug};
-  survey.ask(peers, [&, done = asked.opener()](const startup::MemberVersions& versions) mutable {
+  survey.ask(peers->members, [&, done = asked.opener()](const startup::MemberVersions& versions) mutable {
     status = startup::check_none_too_old(versions);
     done();
   });

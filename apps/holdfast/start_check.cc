@@ -14,7 +14,7 @@
 #include "apps/holdfast/inspection.h"
 #include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_settings.h"
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -241,7 +241,7 @@ class StartCheck {
     const auto directory = startup::look_at_data_directory(files_, settings_);
     if (!expect_access(directory.status(), settings_.data_dir)) return "";
     if (directory->has_log) return check_restart();
-    if (directory->has_backend || directory->has_etcd_database)
+    if (!directory->backend.empty() || directory->has_etcd_database)
       report_.problem(fmt::format("{} has a database, but there is no log in {}; check --wal-dir", settings_.data_dir,
                                   settings_.wal_path()));
     else
@@ -251,12 +251,11 @@ class StartCheck {
   }
 
   std::string check_restart() {
-    os::ProcessExit process(report_);
     env::NullMetrics metrics;
     env::NoFaults faults;
-    const auto data = startup::check_data_directory(
-        {files_, clock_, report_, metrics, faults}, settings_,
-        [&](const std::string& path) { return backend::open_lmdb_engine({.path = path}, files_, process, report_); });
+    const auto data =
+        startup::check_data_directory({files_, clock_, report_, metrics, faults}, settings_,
+                                      [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     for (const absl::Status& status : {data->log, data->database, data->both})
       expect_access(status, settings_.data_dir);

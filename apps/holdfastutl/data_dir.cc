@@ -8,14 +8,15 @@
 #include "backend/backend.h"
 #include "backend/bbolt_writer.h"
 #include "backend/lmdb_engine.h"
+#include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
 #include "membership/version.h"
 #include "startup/data_check.h"
+#include "startup/takeover.h"
 #include "wal/record.h"
-#include "wal/segments.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::utl {
@@ -38,39 +39,28 @@ auto when_unlocked(Console& console, Attempt attempt) {
   }
 }
 
-absl::StatusOr<std::unique_ptr<backend::Engine>> open_lmdb(Console& console, const backend::LmdbOptions& options) {
-  return when_unlocked(console,
-                       [&] { return backend::open_lmdb_engine(options, console.files, console.process, console.log); });
-}
-
-void remove_lock_files(Console& console, const std::string& lmdb) {
-  for (const char* suffix : {"-lock", ".guard"}) console.files.remove_all(lmdb + suffix).IgnoreError();
-}
-
 // Returns NotFound if the directory has no database at all.
 absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
-  const auto ours = console.files.exists(dir.backend());
-  if (!ours.ok()) return ours;
-  const auto theirs = console.files.exists(dir.etcd_database());
-  if (!theirs.ok()) return theirs;
-  if (*ours != *theirs) return *theirs;
-  if (*ours)
+  const auto found = startup::look_for_databases(console.files, dir.paths());
+  if (!found.ok()) return found.status();
+  if (found->backend.empty() == found->has_etcd_database) return found->has_etcd_database;
+  if (found->has_etcd_database)
     return failed_precondition(fmt::format(
         "{} has databases of both etcd and Holdfast; start holdfast there once, which finds the valid one", dir.path));
-  return absl::NotFoundError(fmt::format("{} is no data directory: there is no database in {}", dir.path, dir.snap()));
+  return absl::NotFoundError(
+      fmt::format("{} is no data directory: there is no database in {}", dir.path, dir.paths().snap_dir()));
 }
 
-// Locks the newest file of the log, which a running etcd has locked and a starting one needs.
 absl::StatusOr<std::unique_ptr<env::File>> lock_log(Console& console, const DataDir& dir) {
-  const auto segments = wal::list_segments(console.files, console.log, dir.wal());
-  if (!segments.ok())
-    return failed_precondition(fmt::format("{}; use --wal-dir if the log is elsewhere", message(segments.status())));
-  auto file = console.files.open(dir.wal() + "/" + segments->back().text(), env::OpenMode::read_write);
-  const absl::Status locked = file.ok() ? (*file)->try_lock() : file.status();
-  if (absl::IsUnavailable(locked))
-    return absl::UnavailableError(fmt::format("{} is in use by another process", dir.path));
-  if (!locked.ok()) return locked;
-  return file;
+  if (!wal::exists(console.files, dir.paths().wal_path()).value_or(true))
+    return failed_precondition(
+        fmt::format("there is no log in {}; use --wal-dir if the log is elsewhere", dir.paths().wal_path()));
+  return startup::lock_log(console.wal_environment(), dir.paths());
+}
+
+absl::StatusOr<std::unique_ptr<backend::Engine>> open_backend(Console& console, const DataDir& dir) {
+  RETURN_IF_ERROR(startup::finish_conversion(console.wal_environment(), dir.paths()));
+  return backend::open_lmdb_engine({.path = dir.paths().backend_path()}, console.files, console.process, console.log);
 }
 
 absl::Status write_database(Console& console, backend::Engine::Reader& state, const std::string& path) {
@@ -96,25 +86,31 @@ absl::Status write_database(Console& console, backend::Engine& engine, const std
   return status;
 }
 
+// If a conversion is interrupted, the next start of etcd or Holdfast deletes this file (DIR-03).
+std::string temporary_database(const DataDir& dir) { return dir.paths().backend_path() + ".tmp-holdfast"; }
+
+absl::Status rename_durably(Console& console, const DataDir& dir, const std::string& from, const std::string& to) {
+  RETURN_IF_ERROR(console.files.rename(from, to));
+  return console.files.sync_directory(dir.paths().snap_dir());
+}
+
 // Writes the engine's state as etcd's database, atomically.
 absl::Status replace_etcd_database(Console& console, const DataDir& dir, backend::Engine& engine) {
-  // If this is interrupted, the next start of etcd or Holdfast deletes the file (DIR-03).
-  const std::string temporary = dir.etcd_database() + ".tmp-holdfast";
-  RETURN_IF_ERROR(write_database(console, engine, temporary));
-  RETURN_IF_ERROR(console.files.rename(temporary, dir.etcd_database()));
-  return console.files.sync_directory(dir.snap());
+  RETURN_IF_ERROR(write_database(console, engine, temporary_database(dir)));
+  return rename_durably(console, dir, temporary_database(dir), dir.paths().backend_path());
 }
 
 // Copies etcd's database into an engine whose files have no names. The log must be locked.
 absl::StatusOr<std::unique_ptr<backend::Engine>> copy_etcd_database(Console& console, const DataDir& dir) {
-  const auto source = open_database(console, dir.etcd_database());
+  const auto source = open_database(console, dir.paths().backend_path());
   if (!source.ok()) return source.status();
-  const std::string path = dir.etcd_database() + ".tmp-lmdb";
+  const std::string path = dir.paths().backend_path() + ".tmp-lmdb";
   RETURN_IF_ERROR(console.files.remove_all(path));
-  auto engine = open_lmdb(console, {.path = path, .sync = backend::Sync::no});
-  const absl::Status status = engine.ok() ? backend::import_bbolt(**source, **engine) : engine.status();
+  auto engine =
+      backend::open_lmdb_engine({.path = path, .sync = backend::Sync::no}, console.files, console.process, console.log);
+  const absl::Status status = engine.ok() ? backend::import_database(**source, **engine) : engine.status();
   console.files.remove_all(path).IgnoreError();
-  remove_lock_files(console, path);
+  backend::remove_helper_files(console.files, path);
   if (!status.ok()) return status;
   return engine;
 }
@@ -134,7 +130,8 @@ absl::StatusOr<LockedDatabase> lock_database(Console& console, const DataDir& di
     if (!log.ok()) return log.status();
     database.etcd_log = *std::move(log);
   }
-  auto engine = *is_etcd ? copy_etcd_database(console, dir) : open_lmdb(console, {.path = dir.backend()});
+  auto engine =
+      *is_etcd ? copy_etcd_database(console, dir) : when_unlocked(console, [&] { return open_backend(console, dir); });
   if (!engine.ok()) return engine.status();
   database.engine = *std::move(engine);
   return database;
@@ -160,7 +157,7 @@ absl::StatusOr<membership::RaftCluster> read_members(backend::Engine::Reader& st
 // may not know.
 absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine::Reader& state,
                            raft::SnapshotMetadata at) {
-  auto opened = wal::Wal::open_newest(console.wal_environment(), {}, dir.wal());
+  auto opened = wal::Wal::open_newest(console.wal_environment(), {}, dir.paths().wal_path());
   if (!opened.ok()) return opened.status();
   auto metadata = wal::decode_metadata(opened->contents.metadata);
   if (!metadata.ok()) return metadata.status();
@@ -169,7 +166,7 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
   if (at.index <= opened->from.index) return opened->wal->close();
   at.conf_state = cluster->conf_state();
   raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(*cluster)), at};
-  wal::Snapshotter snapshotter(console.wal_environment(), dir.snap());
+  wal::Snapshotter snapshotter(console.wal_environment(), dir.paths().snap_dir());
   RETURN_IF_ERROR(snapshotter.save_snap(snapshot));
   RETURN_IF_ERROR(opened->wal->save_snapshot({at.index, at.term, at.conf_state}));
   // A snapshot is valid only up to the log's commit index. All applied entries are committed.
@@ -239,20 +236,21 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
   return status;
 }
 
-absl::Status set_backend_aside(Console& console, const DataDir& dir, Index applied) {
-  const std::string kept = fmt::format("{}.kept-{:016x}", dir.backend(), applied.value);
-  RETURN_IF_ERROR(console.files.rename(dir.backend(), kept));
-  remove_lock_files(console, dir.backend());
-  RETURN_IF_ERROR(console.files.sync_directory(dir.snap()));
+// The steps of a takeover in reverse, so that Holdfast can start after each (startup/takeover.h).
+absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabase database, Index applied) {
+  const std::string interim = dir.paths().interim_backend_path();
+  const std::string kept = fmt::format("{}.kept-{:016x}", interim, applied.value);
+  RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
+  const auto log = lock_log(console, dir);
+  if (!log.ok()) return log.status();
+  RETURN_IF_ERROR(write_database(console, *database.engine, temporary_database(dir)));
+  RETURN_IF_ERROR(rename_durably(console, dir, dir.paths().backend_path(), interim));
+  RETURN_IF_ERROR(rename_durably(console, dir, temporary_database(dir), dir.paths().backend_path()));
+  RETURN_IF_ERROR(rename_durably(console, dir, interim, kept));
+  database.engine.reset();
+  backend::remove_helper_files(console.files, dir.paths().backend_path());
   fmt::print("{} is etcd's now; holdfast's own file is kept as {}\n", dir.path, kept);
   return absl::OkStatus();
-}
-
-absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabase database, Index applied) {
-  RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
-  RETURN_IF_ERROR(replace_etcd_database(console, dir, *database.engine));
-  database.engine.reset();
-  return set_backend_aside(console, dir, applied);
 }
 
 // The log can't be opened while it is locked. The database is read again afterwards, because etcd may have run between.
@@ -265,30 +263,18 @@ absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, Locked
   return again.status();
 }
 
-// Checks for LMDB's magic number, which is 16 bytes into the file.
-bool is_lmdb(env::File& file) {
-  char magic[4] = {};
-  return file.read_at(16, magic, sizeof magic).ok() && std::string_view(magic, sizeof magic) == "\xDE\xC0\xEF\xBE";
-}
-
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<backend::BboltFile>> open_database(Console& console, const std::string& path) {
-  auto file = console.files.open(path, env::OpenMode::read);
-  if (absl::IsNotFound(file.status()) && path.ends_with("/db")) {
-    const std::string ours = path.substr(0, path.size() - 2) + "holdfast.lmdb";
-    if (console.files.exists(ours).value_or(false)) return open_database(console, ours);
+absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& console, const std::string& path) {
+  if (("/" + path).ends_with("/db") && !console.files.exists(path).value_or(true)) {
+    const std::string early = path.substr(0, path.size() - 2) + "holdfast.lmdb";
+    if (console.files.exists(early).value_or(false)) return backend::open_database_file(console.files, early);
   }
-  if (file.ok() && is_lmdb(**file)) {
-    const auto engine = open_lmdb(console, {.path = path});
-    if (!engine.ok()) return engine.status();
-    const std::string copy = path + ".tmp-bbolt";
-    RETURN_IF_ERROR(write_database(console, **engine, copy));
-    file = console.files.open(copy, env::OpenMode::read);
-    console.files.remove(copy).IgnoreError();
-  }
-  if (!file.ok()) return file.status();
-  return backend::BboltFile::open(*std::move(file), path);
+  return backend::open_database_file(console.files, path);
+}
+
+startup::OpenBackendFile backend_reader(Console& console) {
+  return [&console](const std::string& path) { return backend::open_lmdb_file(console.files, path); };
 }
 
 absl::Status defragment(Console& console, const DataDir& dir) {
@@ -324,15 +310,12 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
 }
 
 absl::Status check(Console& console, const DataDir& dir) {
-  startup::MemberConfig config;
-  config.data_dir = dir.path;
-  config.wal_dir = dir.wal_dir;
-  const auto open_engine = [&](const std::string& path) {
-    return backend::open_lmdb_engine({.path = path}, console.files, console.process, console.log);
-  };
-  const auto found = startup::check_data_directory(console.wal_environment(), config, open_engine);
+  const auto found = startup::check_data_directory(console.wal_environment(), dir.paths(), backend_reader(console));
   if (!found.ok()) return found.status();
   fmt::print("{} is a data directory of {}.\n", dir.path, found->is_etcd ? "etcd" : "Holdfast");
+  if (absl::IsAborted(found->database)) return found->database;
+  if (found->is_in_use)
+    fmt::print("A member is running there. What follows holds for the time after it has stopped.\n");
   if (found->log.ok())
     fmt::print("Log: good. It starts from the snapshot at entry {}, and ends at entry {}. Committed: {}. Term: {}.\n",
                found->snapshot.value, found->last.value, found->state.commit.value, found->state.term.value);
@@ -344,6 +327,8 @@ absl::Status check(Console& console, const DataDir& dir) {
     fmt::print("Database: can't be used. {}\n", message(found->database));
   if (!found->both.ok()) fmt::print("Log and database don't belong together: {}\n", message(found->both));
   if (!found->can_start()) return failed_precondition("a start would fail");
+  if (found->is_etcd)
+    RETURN_IF_ERROR(startup::check_room_for_takeover(console.files, dir.paths(), found->takeover_bytes));
   fmt::print("A start {}.\n", found->is_etcd ? "would take the directory over and succeed" : "would succeed");
   return absl::OkStatus();
 }

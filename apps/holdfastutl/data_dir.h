@@ -1,5 +1,5 @@
-// Opens, defragments, converts and checks the data directory of a member of Holdfast or etcd that isn't running. While
-// one runs, all functions but check() wait for Console::lock_timeout and then return Unavailable.
+// These functions open, defragment, convert and check the data directory of a member of Holdfast or etcd. While a
+// member runs there, those that write wait for Console::lock_timeout and then return Unavailable.
 #pragma once
 
 #include <memory>
@@ -8,23 +8,21 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "apps/holdfastutl/console.h"
-#include "backend/bbolt_reader.h"
-#include "backend/engine.h"
+#include "backend/database_file.h"
+#include "startup/member_config.h"
 
 namespace holdfast::utl {
 
 struct DataDir {
   std::string path;     // --data-dir
   std::string wal_dir;  // --wal-dir; empty: inside `path`
-  std::string snap() const { return path + "/member/snap"; }
-  std::string wal() const { return wal_dir.empty() ? path + "/member/wal" : wal_dir; }
-  std::string backend() const { return snap() + "/holdfast.lmdb"; }
-  std::string etcd_database() const { return snap() + "/db"; }
+  startup::MemberConfig paths() const { return {.data_dir = path, .wal_dir = wal_dir}; }
 };
 
-// Opens a snapshot, or the database of etcd or Holdfast. Holdfast's is copied to a temporary file beside it, and is
-// also found under etcd's name, member/snap/db.
-absl::StatusOr<std::unique_ptr<backend::BboltFile>> open_database(Console& console, const std::string& path);
+// Opens a snapshot, or the database of etcd or Holdfast, for reading. member/snap/db also stands for the holdfast.lmdb
+// of early versions.
+absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& console, const std::string& path);
+startup::OpenBackendFile backend_reader(Console& console);
 
 // Implements `defrag`: rewrites the database without its free pages, in the format that it has (UTL-02).
 absl::Status defragment(Console& console, const DataDir& dir);
@@ -35,7 +33,7 @@ absl::Status defragment(Console& console, const DataDir& dir);
 // holdfast.lmdb.kept-{consistent index}.
 //
 // The rename of the new file to `db` is the commit point. Before it, the directory belongs to Holdfast. After it, both
-// can start there; Holdfast would convert the directory again (startup/etcd_data.h).
+// can start there; Holdfast would convert the directory again (startup/takeover.h).
 //
 // `target_version` ("3.6") is the storage version to write (UTL-08); empty: the cluster's. The log needn't be checked
 // for newer entries, because the snapshot contains them. In a directory of etcd, only this version changes.

@@ -1,9 +1,5 @@
 #include "apps/holdfastutl/recover_command.h"
 
-#include <sys/resource.h>
-#include <sys/wait.h>
-#include <unistd.h>
-
 #include <iostream>
 #include <set>
 
@@ -47,20 +43,6 @@ startup::OpenEngine lmdb_opener(Console& console) {
   };
 }
 
-// LMDB trusts its pages, so a damaged database can end the process that reads it. A child process tries it first.
-bool survives_reading(Console& console, const startup::MemberConfig& paths) {
-  std::fflush(nullptr);
-  const pid_t child = fork();
-  if (child == 0) {
-    const rlimit no_core_dump{};
-    setrlimit(RLIMIT_CORE, &no_core_dump);
-    recovery::examine(console.wal_environment(), paths, lmdb_opener(console)).IgnoreError();
-    _exit(0);
-  }
-  int status = 0;
-  return child < 0 || waitpid(child, &status, 0) < 0 || status == 0;
-}
-
 void print_survivor(const recovery::Survivor& survivor) {
   const startup::DataCheck& data = survivor.data;
   fmt::print("{}{}\n", survivor.paths.data_dir,
@@ -78,12 +60,10 @@ void print_survivor(const recovery::Survivor& survivor) {
 
 std::vector<recovery::Survivor> examine_all(Console& console, const cli::Arguments& directories,
                                             const std::vector<std::string>& wal_dirs) {
-  const startup::OpenEngine refuse = [](const std::string& path) { return absl::DataLossError(path + " is damaged"); };
   std::vector<recovery::Survivor> survivors;
   for (size_t i = 0; i < directories.size(); ++i) {
     const startup::MemberConfig paths{.data_dir = directories[i], .wal_dir = wal_dirs.empty() ? "" : wal_dirs[i]};
-    survivors.push_back(value_of(recovery::examine(console.wal_environment(), paths,
-                                                   survives_reading(console, paths) ? lmdb_opener(console) : refuse)));
+    survivors.push_back(value_of(recovery::examine(console.wal_environment(), paths, backend_reader(console))));
     print_survivor(survivors.back());
   }
   return survivors;
@@ -190,8 +170,9 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   };
   expect(console.files.remove_all(config.data_dir));
   expect(console.files.create_directories(config.snap_dir()));
-  const recovery::Salvage salvage = value_of(
-      recovery::salvage(console.wal_environment(), console.process, lmdb_opener(console), plan, config.backend_path()));
+  const recovery::Salvage salvage =
+      value_of(recovery::salvage(console.wal_environment(), console.process, lmdb_opener(console),
+                                 backend_reader(console), plan, config.backend_path()));
   print_kept_and_lost(plan, salvage);
   print_advice(survivors, salvage);
   if (options.dry_run) return;

@@ -9,7 +9,8 @@
 #include <set>
 #include <vector>
 
-#include "backend/bbolt_reader.h"
+#include "absl/cleanup/cleanup.h"
+#include "apply/database_check.h"
 #include "backend/lmdb_engine.h"
 #include "base/check.h"
 #include "base/crc32c.h"
@@ -51,28 +52,23 @@ absl::StatusOr<StoredRecord> parse_stored_record(std::string_view stored_key, st
   return record;
 }
 
-absl::Status for_each_record(backend::BboltFile& file, absl::FunctionRef<void(const StoredRecord&)> visit) {
-  auto cursor = file.cursor(backend::Bucket::key);
-  if (!cursor.ok()) return cursor.status();
-  while (true) {
-    auto more = cursor->next();
-    if (!more.ok()) return more.status();
-    if (!*more) return absl::OkStatus();
-    auto record = parse_stored_record(cursor->key(), cursor->value());
-    if (!record.ok()) return record.status();
-    visit(*record);
-  }
+absl::Status for_each_record(backend::DatabaseFile& file, absl::FunctionRef<void(const StoredRecord&)> visit) {
+  return file.for_each(backend::Bucket::key, [&](const backend::DatabaseFile::Cursor& at) {
+    const auto record = parse_stored_record(at.key(), at.value());
+    if (record.ok()) visit(*record);
+    return record.status();
+  });
 }
 
 namespace {
 
-using backend::BboltFile;
 using backend::Bucket;
+using backend::DatabaseFile;
 using backend::RevisionKey;
 using backend::RevisionPair;
 
 // Returns the compacted revision, even if the compaction hasn't deleted all records yet.
-absl::StatusOr<int64_t> compact_revision_of(BboltFile& file) {
+absl::StatusOr<int64_t> compact_revision_of(DatabaseFile& file) {
   int64_t compacted = -1;
   for (const std::string_view key : {backend::kScheduledCompactKey, backend::kFinishedCompactKey}) {
     auto value = file.get(Bucket::meta, key);
@@ -84,7 +80,7 @@ absl::StatusOr<int64_t> compact_revision_of(BboltFile& file) {
   return compacted;
 }
 
-absl::StatusOr<int64_t> last_revision_of(BboltFile& file, int64_t compact_revision) {
+absl::StatusOr<int64_t> last_revision_of(DatabaseFile& file, int64_t compact_revision) {
   int64_t last = std::max<int64_t>(compact_revision, 1);  // a store without records is at revision 1
   absl::Status status =
       for_each_record(file, [&](const StoredRecord& record) { last = std::max(last, record.at.revision.main); });
@@ -93,7 +89,7 @@ absl::StatusOr<int64_t> last_revision_of(BboltFile& file, int64_t compact_revisi
 }
 
 // Returns the revisions up to `revision` that a compaction at `revision` would keep.
-absl::StatusOr<std::vector<RevisionPair>> kept_at(BboltFile& file, int64_t revision) {
+absl::StatusOr<std::vector<RevisionPair>> kept_at(DatabaseFile& file, int64_t revision) {
   std::map<std::string, RevisionKey, std::less<>> newest;
   absl::Status status = for_each_record(file, [&](const StoredRecord& record) {
     if (record.at.revision.main <= revision) newest.insert_or_assign(std::string(record.key), record.at);
@@ -107,35 +103,41 @@ absl::StatusOr<std::vector<RevisionPair>> kept_at(BboltFile& file, int64_t revis
 
 absl::Status refused(std::string_view text) { return make_status(absl::StatusCode::kOutOfRange, text); }
 
-}  // namespace
-
-absl::StatusOr<HashKv> hash_kv(Console& console, const std::string& path, int64_t revision) {
-  auto file = open_database(console, path);
-  if (!file.ok()) return file.status();
-  auto compacted = compact_revision_of(**file);
+absl::StatusOr<HashKv> hash_of(DatabaseFile& file, int64_t revision) {
+  auto compacted = compact_revision_of(file);
   if (!compacted.ok()) return compacted.status();
-  auto last = last_revision_of(**file, *compacted);
+  auto last = last_revision_of(file, *compacted);
   if (!last.ok()) return last.status();
   if (revision > 0 && revision < *compacted) return refused("mvcc: required revision has been compacted");
   if (revision > *last) return refused("mvcc: required revision is a future revision");
   HashKv result{0, revision > 0 ? revision : *last, *compacted};
-  auto kept_revisions = kept_at(**file, result.revision);
+  auto kept_revisions = kept_at(file, result.revision);
   if (!kept_revisions.ok()) return kept_revisions.status();
 
   mvcc::KeptRevisions kept(*kept_revisions);
   const bool nothing_kept = kept.empty();
   // Without live keys, all records count, except those that etcd's compaction deletes (docs/decisions/0084).
-  auto compacted_live = nothing_kept ? kept_at(**file, *compacted) : std::vector<RevisionPair>();
+  auto compacted_live = nothing_kept ? kept_at(file, *compacted) : std::vector<RevisionPair>();
   if (!compacted_live.ok()) return compacted_live.status();
   mvcc::KeptRevisions last_changes(*compacted_live);
   mvcc::RevisionHash hash(result.compact_revision, result.revision);
-  absl::Status status = for_each_record(**file, [&](const StoredRecord& record) {
+  absl::Status status = for_each_record(file, [&](const StoredRecord& record) {
     if (nothing_kept && record.at.revision.main == *compacted && !last_changes.contains(record.at.revision)) return;
     hash.add(record.at, record.value, kept.contains(record.at.revision), nothing_kept);
   });
   if (!status.ok()) return status;
   result.hash = hash.value();
   return result;
+}
+
+}  // namespace
+
+absl::StatusOr<HashKv> hash_kv(Console& console, const std::string& path, int64_t revision) {
+  const auto file = open_database(console, path);
+  if (!file.ok()) return file.status();
+  auto hash = hash_of(**file, revision);
+  RETURN_IF_ERROR((*file)->confirm(hash.status()));
+  return hash;
 }
 
 std::vector<Value> values_of(const HashKv& hash) {
@@ -167,21 +169,17 @@ absl::StatusOr<SnapshotStatus> snapshot_status(Console& console, const std::stri
   SnapshotStatus status;
   status.total_bytes = static_cast<int64_t>((*database)->bytes());
   std::set<std::string, std::less<>> live;
+  absl::Status read;
   for (const backend::Bucket bucket : backend::kBucketsByName) {
     status.hash = crc32c_extend(status.hash, backend::name(bucket));
-    auto cursor = (*database)->cursor(bucket);
-    if (!cursor.ok()) return cursor.status();
-    while (true) {
-      auto more = cursor->next();
-      if (!more.ok()) return more.status();
-      if (!*more) break;
-      status.hash = crc32c_extend(crc32c_extend(status.hash, cursor->key()), cursor->value());
-      if (bucket == backend::Bucket::meta && cursor->key() == backend::kStorageVersionKey)
-        status.version = cursor->value();
-      if (bucket != backend::Bucket::key) continue;
-      RETURN_IF_ERROR(add_record(cursor->key(), cursor->value(), live, status));
-    }
+    read.Update((*database)->for_each(bucket, [&](const DatabaseFile::Cursor& at) {
+      status.hash = crc32c_extend(crc32c_extend(status.hash, at.key()), at.value());
+      ++status.records;
+      if (bucket == backend::Bucket::meta && at.key() == backend::kStorageVersionKey) status.version = at.value();
+      return bucket == backend::Bucket::key ? add_record(at.key(), at.value(), live, status) : absl::OkStatus();
+    }));
   }
+  RETURN_IF_ERROR((*database)->confirm(read));
   status.total_keys = static_cast<int64_t>(live.size());
   return status;
 }
@@ -296,12 +294,15 @@ Revision last_stored_revision(backend::Engine& engine) {
 absl::Status write_member(Console& console, const startup::MemberConfig& config, const RestoreOptions& options) {
   auto source = open_database(console, options.file);
   if (!source.ok()) return source.status();
+  // Without a hash, nothing else shows that the file is whole.
+  if (options.skip_hash_check) RETURN_IF_ERROR((*source)->confirm(apply::check_database(**source)));
   RETURN_IF_ERROR(console.files.create_directories(config.snap_dir()));
   // Synced once at the end. Until the log exists, no member starts in this directory.
   auto engine = backend::open_lmdb_engine({.path = config.backend_path(), .sync = backend::Sync::no}, console.files,
                                           console.process, console.log);
   if (!engine.ok()) return engine.status();
-  RETURN_IF_ERROR(backend::import_bbolt(**source, **engine));
+  RETURN_IF_ERROR((*source)->confirm(backend::import_database(**source, **engine)));
+  source->reset();
   const auto bump = static_cast<int64_t>(options.bump_revision);
   return recovery::create_cluster(console.wal_environment(), config, **engine,
                                   bump > 0 ? last_stored_revision(**engine) + bump : Revision(0));
@@ -319,7 +320,12 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   if (!config.ok()) return config.status();
   RETURN_IF_ERROR(check_target(console, *config));
   RETURN_IF_ERROR(check_digest(console, options));
+  absl::Cleanup undo = [&] {
+    console.files.remove_all(config->wal_path()).IgnoreError();
+    console.files.remove_all(config->member_dir()).IgnoreError();
+  };
   RETURN_IF_ERROR(write_member(console, *config, options));
+  std::move(undo).Cancel();
   if (options.bump_revision == 0)
     console.log.warn(
         "The revision is that of the snapshot. If clients such as Kubernetes have cached later ones, restore with "

@@ -12,12 +12,12 @@
 #include "absl/status/statusor.h"
 #include "apps/holdfastutl/console.h"
 #include "apps/holdfastutl/data_dir.h"
-#include "backend/bbolt_reader.h"
+#include "backend/database_file.h"
 #include "backend/engine.h"
 
 namespace holdfast::utl {
 
-// Reads the records in the bucket `key` of a bbolt file, in order of revision.
+// Reads the records in the bucket `key` of a database file, in order of revision.
 
 struct StoredRecord {
   backend::RevisionKey at;
@@ -26,10 +26,10 @@ struct StoredRecord {
 };
 // Returns DataLoss if the record is malformed.
 absl::StatusOr<StoredRecord> parse_stored_record(std::string_view stored_key, std::string_view value);
-absl::Status for_each_record(backend::BboltFile& file, absl::FunctionRef<void(const StoredRecord&)> visit);
+absl::Status for_each_record(backend::DatabaseFile& file, absl::FunctionRef<void(const StoredRecord&)> visit);
 
-// Implements `hashkv FILE` (UTL-07; etcdutl hashkv): computes the hash of a bbolt file's keys up to a revision. Members
-// return the same hash for HashKV (BKT-13). The file is only read.
+// Implements `hashkv FILE` (UTL-07; etcdutl hashkv): computes the hash of a database file's keys up to a revision.
+// Members return the same hash for HashKV (BKT-13). The file is only read.
 struct HashKv {
   uint32_t hash = 0;
   int64_t revision = 0;
@@ -40,12 +40,13 @@ struct HashKv {
 absl::StatusOr<HashKv> hash_kv(Console& console, const std::string& path, int64_t revision);
 std::vector<Value> values_of(const HashKv& hash);
 
-// Implements `snapshot status FILE` (UTL-03; etcdutl snapshot status): reads and checks a bbolt file of Holdfast or
+// Implements `snapshot status FILE` (UTL-03; etcdutl snapshot status): reads and checks a database file of Holdfast or
 // etcd.
 struct SnapshotStatus {
   uint32_t hash = 0;  // CRC-32C of the buckets' names, keys and values
   int64_t revision = 0;
-  int64_t total_keys = 0;
+  int64_t total_keys = 0;  // that exist at `revision`
+  int64_t records = 0;     // in all buckets; etcd 3.5 reports these as the keys
   int64_t total_bytes = 0;
   std::string version;  // storage version; empty before 3.6
 };

@@ -9,7 +9,7 @@
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
-#include "startup/etcd_data.h"
+#include "startup/snapshot_import.h"
 
 namespace holdfast::sim {
 

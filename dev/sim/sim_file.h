@@ -91,6 +91,12 @@ class SimFile final : public env::File {
     return absl::OkStatus();
   }
 
+  absl::StatusOr<std::optional<uint64_t>> find_lock() override {
+    MutexLock lock(disk_.mutex_);
+    if (node_->lock_holder == nullptr || node_->lock_holder == this) return std::nullopt;
+    return uint64_t{0};
+  }
+
   absl::Status settle() override {
     RETURN_IF_ERROR(persist("fsync"));
     MutexLock lock(disk_.mutex_);

@@ -75,7 +75,7 @@ class RecordCheck {
 
 }  // namespace
 
-absl::Status check_database(backend::BboltFile& database) {
+absl::Status check_database(backend::DatabaseFile& database) {
   RecordCheck records;
   const absl::Status status = database.check([&](Bucket bucket, std::string_view key, std::string_view value) {
     return records.is_valid(bucket, key, value);

@@ -2,12 +2,12 @@
 #pragma once
 
 #include "absl/status/status.h"
-#include "backend/bbolt_reader.h"
+#include "backend/database_file.h"
 
 namespace holdfast::apply {
 
 // Reads the whole file and parses each record, so it may block for minutes. Returns DataLoss for a damaged page or
 // record, FailedPrecondition if the cluster's version is newer than this server's, or the file system's error.
-absl::Status check_database(backend::BboltFile& database);
+absl::Status check_database(backend::DatabaseFile& database);
 
 }  // namespace holdfast::apply

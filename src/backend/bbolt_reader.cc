@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "base/errors.h"
-#include "base/mark.h"
 #include "fmt/format.h"
 
 namespace holdfast::backend {
@@ -155,41 +154,29 @@ absl::Status BboltFile::read_run(uint64_t id, std::string& run) {
                       path_);
 }
 
-absl::StatusOr<BboltCursor> BboltFile::cursor(Bucket bucket) {
-  for (const Named& named : buckets_)
-    if (named.name == name(bucket)) return BboltCursor(*this, named.root);
-  BboltCursor nothing(*this, {});
-  nothing.started_ = true;
-  return nothing;
+std::unique_ptr<DatabaseFile::Cursor> BboltFile::cursor(Bucket bucket) {
+  const auto named = std::ranges::find(buckets_, name(bucket), &Named::name);
+  std::unique_ptr<BboltCursor> cursor(new BboltCursor(*this, named == buckets_.end() ? Root() : named->root));
+  cursor->started_ = named == buckets_.end();
+  return cursor;
 }
 
-absl::StatusOr<std::optional<std::string>> BboltFile::get(Bucket bucket, std::string_view key) {
-  auto at = cursor(bucket);
-  if (!at.ok()) return at.status();
-  while (true) {
-    auto more = at->next();
-    if (!more.ok()) return more.status();
-    if (!*more || at->key() > key) return std::nullopt;
-    if (at->key() == key) return std::string(at->value());
+// The pages that a commit frees may be overwritten by the next one, which may have begun.
+absl::StatusOr<bool> BboltFile::is_intact() {
+  for (const uint64_t offset : {uint64_t{0}, uint64_t{meta_.page_bytes}}) {
+    char bytes[kMetaBytes];
+    RETURN_IF_ERROR(read_exactly(*file_, offset + kPageHeaderBytes, bytes, sizeof bytes, path_));
+    Meta meta;
+    if (decode_meta({bytes, sizeof bytes}, meta) == MetaFault::none && meta.transaction > meta_.transaction &&
+        meta.page_bytes == meta_.page_bytes)
+      return false;
   }
-}
-
-absl::Status BboltFile::check(absl::FunctionRef<bool(Bucket, std::string_view, std::string_view)> is_valid) {
-  for (const Bucket bucket : kBucketsByName) {
-    auto at = cursor(bucket);
-    if (!at.ok()) return at.status();
-    while (true) {
-      auto more = at->next();
-      if (!more.ok()) return more.status();
-      if (!*more) break;
-      if (!is_valid(bucket, at->key(), at->value()))
-        return damaged(at->frames_.back().page, fmt::format("a record of the bucket \"{}\" is damaged", name(bucket)));
-    }
-  }
-  return absl::OkStatus();
+  return true;
 }
 
 // --- cursor ---
+
+absl::Status BboltCursor::damaged(std::string_view what) const { return file_->damaged(frames_.back().page, what); }
 
 absl::Status BboltCursor::descend(uint64_t page) {
   Frame frame;
@@ -278,41 +265,6 @@ absl::StatusOr<bool> BboltCursor::next() {
     RETURN_IF_ERROR(descend(*child));
   }
   return false;
-}
-
-namespace {
-
-// Limits the memory of a commit whose records are tiny.
-constexpr size_t kPieceRecords = 50'000;
-
-absl::Status import_bucket(BboltFile& file, Engine& engine, Bucket bucket,
-                           absl::FunctionRef<absl::Status()> after_commit, size_t commit_bytes) {
-  auto cursor = file.cursor(bucket);
-  if (!cursor.ok()) return cursor.status();
-  absl::StatusOr<bool> more = cursor->next();
-  while (more.ok() && *more) {
-    absl::Status committed = engine.commit([&](Engine::Writer& writer) {
-      size_t bytes = 0;
-      for (size_t n = 0; n < kPieceRecords && bytes < commit_bytes && more.ok() && *more; ++n) {
-        writer.put(bucket, cursor->key(), cursor->value());
-        bytes += cursor->key().size() + cursor->value().size();
-        more = cursor->next();
-      }
-    });
-    if (!committed.ok()) return committed;
-    if (more.ok() && *more) mark<"backend.import_in_several_commits">();
-    RETURN_IF_ERROR(after_commit());
-  }
-  return more.status();
-}
-
-}  // namespace
-
-absl::Status import_bbolt(BboltFile& file, Engine& engine, absl::FunctionRef<absl::Status()> after_commit,
-                          size_t commit_bytes) {
-  for (const Bucket bucket : kBucketsByName)
-    RETURN_IF_ERROR(import_bucket(file, engine, bucket, after_commit, commit_bytes));
-  return absl::OkStatus();
 }
 
 }  // namespace holdfast::backend

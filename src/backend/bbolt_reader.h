@@ -1,7 +1,6 @@
-// Reads and checks a bbolt file from another program: a member's snapshot, etcd's data directory, a file to restore
-// from. The contents are not trusted: every size and position is checked before use, and a run of pages longer than
-// kBboltRunBytesMax is rejected. BboltFile is the open file, and BboltCursor iterates over one bucket. import_bbolt()
-// copies the file's contents into an engine.
+// BboltFile reads and checks a bbolt file from another program: a member's snapshot, etcd's data directory, a file to
+// restore from. The contents are not trusted: every size and position is checked before use, and a run of pages longer
+// than kBboltRunBytesMax is rejected. BboltCursor iterates over one bucket.
 //
 // The format has no checksums for values. The reader checks that the pages form a tree of ascending keys.
 //
@@ -11,17 +10,14 @@
 
 #include <cstdint>
 #include <memory>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "backend/bbolt_format.h"
-#include "backend/engine.h"
-#include "base/thresholds.h"
+#include "backend/database_file.h"
 #include "env/file_system.h"
 
 namespace holdfast::backend {
@@ -32,20 +28,14 @@ inline constexpr uint64_t kBboltRunBytesMax = uint64_t{512} << 20;
 
 class BboltCursor;
 
-// An open bbolt file. Only one thread at a time may use it and its cursors.
-class BboltFile {
+class BboltFile final : public DatabaseFile {
  public:
   // Reads the meta pages and the names of the buckets. `path` is used in messages only. A bucket that etcd doesn't have
   // is an error unless it is empty: the file then comes from an unknown program.
   static absl::StatusOr<std::unique_ptr<BboltFile>> open(std::unique_ptr<env::File> file, std::string path);
 
-  uint64_t bytes() const { return meta_.pages * meta_.page_bytes; }  // length of the used part of the file
-  // Returns a cursor before the bucket's first key. A missing bucket counts as empty.
-  absl::StatusOr<BboltCursor> cursor(Bucket bucket);
-  // Finds one key by scanning the bucket from its beginning. Meant for small buckets.
-  absl::StatusOr<std::optional<std::string>> get(Bucket bucket, std::string_view key);
-  // Reads all records once. Returns the first error that a cursor finds, or DataLoss if `is_valid` rejects a record.
-  absl::Status check(absl::FunctionRef<bool(Bucket, std::string_view key, std::string_view value)> is_valid);
+  uint64_t bytes() const override { return meta_.pages * meta_.page_bytes; }
+  std::unique_ptr<Cursor> cursor(Bucket bucket) override;
 
  private:
   friend class BboltCursor;
@@ -59,7 +49,9 @@ class BboltFile {
     Root root;
   };
 
-  BboltFile(std::unique_ptr<env::File> file, std::string path) : file_(std::move(file)), path_(std::move(path)) {}
+  BboltFile(std::unique_ptr<env::File> file, std::string path)
+      : DatabaseFile(std::move(path)), file_(std::move(file)) {}
+  absl::StatusOr<bool> is_intact() override;
   absl::Status read_meta();
   absl::StatusOr<bool> try_meta(uint64_t offset, bbolt::MetaFault& fault);
   absl::Status read_buckets();
@@ -70,21 +62,16 @@ class BboltFile {
   absl::Status read_run(uint64_t id, std::string& run);
 
   const std::unique_ptr<env::File> file_;
-  const std::string path_;
   uint64_t file_bytes_ = 0;
   bool found_ = false;
   bbolt::Meta meta_;
   std::vector<Named> buckets_;
 };
 
-// Iterates over one bucket in ascending order of keys. The file must outlive the cursor. key() and value() are valid
-// until the next call of next().
-class BboltCursor {
+class BboltCursor final : public DatabaseFile::Cursor {
  public:
-  // Moves to the next element. Returns false at the end.
-  absl::StatusOr<bool> next();
-  std::string_view key() const { return key_; }
-  std::string_view value() const { return value_; }
+  absl::StatusOr<bool> next() override;
+  absl::Status damaged(std::string_view what) const override;
 
  private:
   friend class BboltFile;
@@ -107,16 +94,7 @@ class BboltCursor {
   std::vector<Frame> frames_;  // from the root down; the last is a leaf while next() returns true
   uint64_t visited_ = 0;       // number of pages visited, to detect loops
   std::string last_key_;       // last key of the previous leaf
-  std::string_view key_;
-  std::string_view value_;
-  uint32_t holds_ = 0;  // the flags that every element must have: 0 for values, kBucketElement in the root
+  uint32_t holds_ = 0;         // the flags that every element must have: 0 for values, kBucketElement in the root
 };
-
-// Copies all buckets of a bbolt file into `engine`, which must be empty, in commits
-// of `commit_bytes`. Calls `after_commit` after each, and stops if that returns an error. Other errors come from
-// the file or the engine.
-absl::Status import_bbolt(BboltFile& file, Engine& engine,
-                          absl::FunctionRef<absl::Status()> after_commit = absl::OkStatus,
-                          size_t commit_bytes = Thresholds().import_commit_bytes);
 
 }  // namespace holdfast::backend

@@ -14,6 +14,7 @@
 
 #include "backend/free_pages.h"
 #include "backend/lmdb_env.h"
+#include "backend/lmdb_file.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/mutex.h"
@@ -176,6 +177,7 @@ class LmdbEngine : public Engine {
   std::string last_key_;
   FreePages free_pages_;
   bool releases_all_ = false;
+  bool disk_full_ = false;
   uint64_t reserved_to_ = 0;  // offset in the file up to which it has disk space
   std::unique_ptr<LmdbReader> own_reader_;
 
@@ -312,6 +314,7 @@ void LmdbWriter::erase(Bucket bucket, std::string_view key) {
 // --- engine ---
 
 absl::Status LmdbEngine::commit(absl::FunctionRef<void(Writer&)> fill) {
+  own_env().pin().update(disk_full_);
   MDB_txn* txn = nullptr;
   if (int rc = mdb_txn_begin(own_env().env(), nullptr, 0, &txn); rc != 0)
     return lmdb_status(rc, "begin write of", options_.path);
@@ -347,7 +350,7 @@ EngineSizes LmdbEngine::sizes() {
   if (mdb_txn_begin(own_env().env(), nullptr, MDB_RDONLY, &txn) != 0) return {};
   EngineSizes sizes = own_env().sizes(txn);
   mdb_txn_abort(txn);
-  sizes.disk_full = !reserve_space();
+  sizes.disk_full = disk_full_ = !reserve_space();
   // Free pages may have been returned to the file system. The reserve behind the last page isn't part of the database.
   const uint64_t counted = own_env().counted_bytes();
   const uint64_t reserve = reserved_to_ > counted ? reserved_to_ - counted : 0;
@@ -359,9 +362,16 @@ EngineSizes LmdbEngine::sizes() {
 }
 
 Engine::Released LmdbEngine::release_space(FreeSpace which) {
+  if (own_env().pin().update(disk_full_)) {
+    releases_all_ = false;
+    return Released::finished;
+  }
   if (which == FreeSpace::excess) return free_pages_.release(own_env(), which);
   // Those that the last transaction has freed can't be returned before the next one.
-  if (!std::exchange(releases_all_, true)) commit_without_changes();
+  if (!std::exchange(releases_all_, true)) {
+    commit_without_changes();
+    return Released::more;
+  }
   const Released released = free_pages_.release(own_env(), which);
   releases_all_ = released == Released::more;
   return released;
@@ -569,8 +579,15 @@ absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& opti
 }
 
 bool is_in_use(env::FileSystem& files, const std::string& path) {
-  const auto guard = files.open(path + std::string(kGuardSuffix), env::OpenMode::read_write);
-  return guard.ok() && absl::IsUnavailable((*guard)->try_lock());
+  const auto guard = files.open(path + std::string(kGuardSuffix), env::OpenMode::read);
+  return guard.ok() && (*guard)->find_lock().value_or(std::nullopt).has_value();
+}
+
+void remove_helper_files(env::FileSystem& files, const std::string& path) {
+  for (const std::string_view suffix : {kDefragmentSuffix, kSuccessorSuffix})
+    remove_file(files, path + std::string(suffix)).IgnoreError();
+  for (const std::string_view suffix : {kLockSuffix, kGuardSuffix})
+    files.remove_all(path + std::string(suffix)).IgnoreError();
 }
 
 }  // namespace holdfast::backend

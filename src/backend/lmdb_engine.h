@@ -36,5 +36,7 @@ absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& opti
                                                          env::Process& process, Logger& log);
 // Returns true if another process has the file `path` open.
 bool is_in_use(env::FileSystem& files, const std::string& path);
+// Removes the files next to `path`, which must not be open. Ignores errors.
+void remove_helper_files(env::FileSystem& files, const std::string& path);
 
 }  // namespace holdfast::backend

@@ -6,8 +6,6 @@
 
 #include <cerrno>
 #include <cstring>
-#include <optional>
-#include <vector>
 
 #include "backend/backend.h"
 #include "base/errors.h"
@@ -49,7 +47,7 @@ absl::StatusCode code_of(int rc) {
 // LMDB would create its lock file sparse and write to it through a memory map, which on a full disk raises SIGBUS.
 // Returns an errno if there is no space. LMDB reports other errors itself.
 int reserve_lock_file(const std::string& path) {
-  constexpr off_t kBytes = 4096 + (kReadersMax + 2) * 64;  // a header, and a cache line for each reader
+  constexpr off_t kBytes = 4096 + (kReadersMax + 3) * 64;  // a header, and a cache line for each reader
   const int file = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
   const int rc = file < 0 ? errno : posix_fallocate(file, 0, kBytes);
   if (file >= 0) ::close(file);
@@ -73,7 +71,7 @@ absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& option
   for (uint64_t map_bytes = options.map_bytes;; map_bytes /= 2) {
     if (int rc = mdb_env_create(&self->env_); rc != 0) return lmdb_status(rc, "mdb_env_create", options.path);
     mdb_env_set_maxdbs(self->env_, kBucketCount + 1);
-    mdb_env_set_maxreaders(self->env_, kReadersMax + 2);  // and the committer's own
+    mdb_env_set_maxreaders(self->env_, kReadersMax + 3);  // and the committer's own
     int rc = mdb_env_set_mapsize(self->env_, map_bytes);
     if (rc == 0)
       rc = mdb_env_open(self->env_, options.path.c_str(), kFlags | (options.sync == Sync::no ? MDB_NOSYNC : 0), 0600);
@@ -86,10 +84,12 @@ absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& option
   int dead = 0;
   mdb_reader_check(self->env_, &dead);
   RETURN_IF_ERROR(self->open_buckets());
+  self->pin_ = std::make_unique<PagePin>(self->env_);
   return self;
 }
 
 LmdbEnv::~LmdbEnv() {
+  pin_.reset();
   if (env_ != nullptr) mdb_env_close(env_);
 }
 
@@ -184,16 +184,6 @@ std::string number(uint32_t n) {
   return std::string(reinterpret_cast<const char*>(&n), sizeof n);
 }
 
-bool split(std::string_view stored, std::string_view& key, std::string_view& value) {
-  uint32_t length = 0;
-  if (stored.size() < kLengthBytes) return false;
-  std::memcpy(&length, stored.data(), kLengthBytes);
-  if (stored.size() - kLengthBytes < length) return false;
-  key = stored.substr(kLengthBytes, length);
-  value = stored.substr(kLengthBytes + length);
-  return true;
-}
-
 // Finds the database key under which `key` is stored. If it isn't there, returns MDB_NOTFOUND and sets `place` to the
 // first free one.
 int find(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::string& place, std::string_view& value) {
@@ -207,12 +197,22 @@ int find(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::st
     if (rc == MDB_NOTFOUND) return rc;
     if (rc != 0) return rc;
     std::string_view found;
-    if (!split(to_view(stored), found, value)) return MDB_CORRUPTED;
+    if (!split_long_entry(to_view(stored), found, value)) return MDB_CORRUPTED;
     if (found == key) return 0;
   }
 }
 
 }  // namespace
+
+bool split_long_entry(std::string_view stored, std::string_view& key, std::string_view& value) {
+  uint32_t length = 0;
+  if (stored.size() < kLengthBytes) return false;
+  std::memcpy(&length, stored.data(), kLengthBytes);
+  if (stored.size() - kLengthBytes < length) return false;
+  key = stored.substr(kLengthBytes, length);
+  value = stored.substr(kLengthBytes + length);
+  return true;
+}
 
 int long_get(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::string_view& value) {
   std::string place;
@@ -275,7 +275,7 @@ int long_all(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::map<std::string_view
   int rc = mdb_cursor_get(cursor, &at, &stored, MDB_SET_RANGE);
   for (; rc == 0 && to_view(at).substr(0, 1) == prefix; rc = mdb_cursor_get(cursor, &at, &stored, MDB_NEXT)) {
     std::string_view key, value;
-    if (!split(to_view(stored), key, value)) {
+    if (!split_long_entry(to_view(stored), key, value)) {
       rc = MDB_CORRUPTED;
       break;
     }
@@ -283,150 +283,6 @@ int long_all(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::map<std::string_view
   }
   mdb_cursor_close(cursor);
   return rc == MDB_NOTFOUND ? 0 : rc;
-}
-
-namespace {
-
-// The format of LMDB 0.9 on a little-endian 64-bit machine (lmdb mdb.c: MDB_page, MDB_meta, MDB_db,
-// MDB_node).
-constexpr size_t kPageHeaderBytes = 16;  // page number 8, pad 2, flags 2, lower 2, upper 2 (or: pages 4)
-constexpr size_t kFlagsOffset = 10;
-constexpr size_t kLowerOffset = 12;
-constexpr size_t kMetaOffset = kPageHeaderBytes;
-constexpr size_t kDatabasesOffset = kMetaOffset + 24;
-constexpr size_t kDatabaseBytes = 48;
-constexpr size_t kRootOffset = 40;  // inside a database record
-constexpr size_t kLastPageOffset = kDatabasesOffset + 2 * kDatabaseBytes;
-constexpr size_t kTransactionOffset = kLastPageOffset + 8;
-constexpr size_t kMetaBytes = kTransactionOffset + 8;
-constexpr size_t kNodeHeaderBytes = 8;  // size or page number 4, flags 2, key size 2
-constexpr uint32_t kLmdbMagic = 0xBEEFC0DE;
-constexpr uint32_t kBoltMagic = 0xED0CDAED;
-constexpr uint64_t kNoPage = ~uint64_t{0};
-constexpr uint16_t kBranchPage = 1, kLeafPage = 2, kOverflowPage = 4;
-constexpr uint16_t kBigNode = 1, kDatabaseNode = 2;
-constexpr int kTreeDepthMax = 32;
-constexpr uint64_t kLmdbPageBytesMin = 256, kLmdbPageBytesMax = 64 << 10;
-
-template <class T>
-T load(const char* from) {
-  T v;
-  std::memcpy(&v, from, sizeof v);
-  return v;
-}
-
-struct LmdbMeta {
-  uint64_t page_bytes;
-  uint64_t free_root, main_root;
-  uint64_t last_page;
-  uint64_t transaction;
-};
-
-// Reads parts of a file, and keeps the first error of the disk, which is no sign of a damaged file.
-struct CheckedFile {
-  // Returns false after an error, and if the file is too short.
-  bool read(uint64_t offset, char* to, size_t size) {
-    const absl::StatusOr<size_t> got = file.read_at(offset, to, size);
-    error.Update(got.status());
-    return got.ok() && *got == size;
-  }
-  env::File& file;
-  absl::Status error;
-};
-
-class PageWalk {
- public:
-  PageWalk(CheckedFile& file, uint64_t page_bytes, uint64_t pages)
-      : file_(file), page_bytes_(page_bytes), pages_(pages) {}
-
-  // Checks all pages of the tree below `root`. Returns false if one is missing or invalid.
-  bool tree(uint64_t root, int depth) {
-    if (root == kNoPage) return true;
-    // No tree has more pages than the file. This ends loops in damaged files.
-    if (depth > kTreeDepthMax || root >= pages_ || ++visited_ > pages_) return false;
-    std::vector<char> page(page_bytes_);
-    if (!file_.read(root * page_bytes_, page.data(), page.size()) || load<uint64_t>(page.data()) != root) return false;
-    const uint16_t flags = load<uint16_t>(&page[kFlagsOffset]);
-    const uint16_t lower = load<uint16_t>(&page[kLowerOffset]);
-    if (lower < kPageHeaderBytes || lower > page_bytes_) return false;
-    if ((flags & (kBranchPage | kLeafPage)) == 0) return false;
-    for (size_t at = kPageHeaderBytes; at + 2 <= lower; at += 2) {
-      const uint16_t node = load<uint16_t>(&page[at]);
-      if (node + kNodeHeaderBytes > page_bytes_) return false;
-      if (!(flags & kBranchPage ? branch(&page[node], depth) : leaf(page, node, depth))) return false;
-    }
-    return true;
-  }
-
- private:
-  bool branch(const char* node, int depth) {
-    const uint64_t child = load<uint32_t>(node) | uint64_t{load<uint16_t>(node + 4)} << 32;
-    return tree(child, depth + 1);
-  }
-  bool leaf(const std::vector<char>& page, size_t node, int depth) {
-    const uint16_t flags = load<uint16_t>(&page[node + 4]);
-    const size_t data = node + kNodeHeaderBytes + load<uint16_t>(&page[node + 6]);
-    if (flags & kBigNode) return data + 8 <= page_bytes_ && overflow(load<uint64_t>(&page[data]));
-    if (flags & kDatabaseNode)
-      return data + kDatabaseBytes <= page_bytes_ && tree(load<uint64_t>(&page[data + kRootOffset]), depth + 1);
-    return data <= page_bytes_;
-  }
-  bool overflow(uint64_t first) {
-    char header[kPageHeaderBytes];
-    if (first >= pages_) return false;
-    return file_.read(first * page_bytes_, header, sizeof header) && load<uint64_t>(header) == first &&
-           (load<uint16_t>(header + kFlagsOffset) & kOverflowPage) != 0 &&
-           load<uint32_t>(header + kLowerOffset) <= pages_ - first;
-  }
-
-  CheckedFile& file_;
-  const uint64_t page_bytes_;
-  const uint64_t pages_;
-  uint64_t visited_ = 0;
-};
-
-std::optional<LmdbMeta> read_meta(CheckedFile& file, uint64_t offset) {
-  char bytes[kMetaBytes];
-  if (!file.read(offset, bytes, sizeof bytes) || load<uint32_t>(bytes + kMetaOffset) != kLmdbMagic) return std::nullopt;
-  return LmdbMeta{.page_bytes = load<uint32_t>(bytes + kDatabasesOffset),
-                  .free_root = load<uint64_t>(bytes + kDatabasesOffset + kRootOffset),
-                  .main_root = load<uint64_t>(bytes + kDatabasesOffset + kDatabaseBytes + kRootOffset),
-                  .last_page = load<uint64_t>(bytes + kLastPageOffset),
-                  .transaction = load<uint64_t>(bytes + kTransactionOffset)};
-}
-
-}  // namespace
-
-absl::Status check_lmdb_file(env::File& file, const std::string& path) {
-  auto size = file.size();
-  if (!size.ok()) return size.status();
-  if (*size == 0) return absl::OkStatus();
-  char head[kMetaOffset + 4] = {};
-  auto got = file.read_at(0, head, sizeof head);
-  if (!got.ok()) return got.status();
-  const uint32_t magic = load<uint32_t>(head + kMetaOffset);
-  if (magic == kBoltMagic)
-    return make_status(absl::StatusCode::kFailedPrecondition,
-                       fmt::format("backend: {} is a bbolt file, as etcd writes it", path));
-  if (magic != kLmdbMagic)
-    return make_status(absl::StatusCode::kFailedPrecondition, fmt::format("backend: {} is not a backend file", path));
-
-  CheckedFile checked{file};
-  const auto damaged = [&] {
-    if (!checked.error.ok()) return checked.error;
-    return make_status(absl::StatusCode::kDataLoss,
-                       fmt::format("backend: {} is cut off or damaged ({} bytes)", path, *size));
-  };
-  std::optional<LmdbMeta> newest = read_meta(checked, 0);
-  if (!newest || newest->page_bytes < kLmdbPageBytesMin || newest->page_bytes > kLmdbPageBytesMax) return damaged();
-  const uint64_t page_bytes = newest->page_bytes;
-  std::optional<LmdbMeta> other = read_meta(checked, page_bytes);
-  if (!other || *size < 2 * page_bytes) return damaged();
-  if (other->transaction > newest->transaction) newest = other;
-  const uint64_t pages = *size / page_bytes;
-  if (newest->last_page < pages) return absl::OkStatus();
-  PageWalk walk(checked, page_bytes, pages);
-  return walk.tree(newest->free_root, 0) && walk.tree(newest->main_root, 0) ? absl::OkStatus() : damaged();
 }
 
 }  // namespace holdfast::backend

@@ -1,6 +1,5 @@
-// An open LMDB file with its databases, and helpers for LMDB's types and error codes. The long_*() functions store
-// entries whose keys are too long for LMDB. check_lmdb_file() looks for missing pages before a file is opened. Private
-// to backend/.
+// LmdbEnv holds an open LMDB file with its databases. The long_*() functions store entries whose keys are too long for
+// LMDB. Private to backend/.
 #pragma once
 
 #include <lmdb.h>
@@ -15,7 +14,7 @@
 #include "absl/status/statusor.h"
 #include "backend/engine.h"
 #include "backend/lmdb_engine.h"
-#include "env/file_system.h"
+#include "backend/page_pin.h"
 
 namespace holdfast::backend {
 
@@ -42,6 +41,7 @@ class LmdbEnv {
   LmdbEnv& operator=(const LmdbEnv&) = delete;
 
   MDB_env* env() const { return env_; }
+  PagePin& pin() { return *pin_; }
   MDB_dbi dbi(Bucket bucket) const { return dbis_[static_cast<size_t>(bucket)]; }
   MDB_dbi long_keys() const { return long_keys_; }
   // Size in bytes of all pages up to the last one that LMDB has allocated. The file itself may be shorter.
@@ -57,6 +57,7 @@ class LmdbEnv {
   absl::Status open_buckets();
 
   MDB_env* env_ = nullptr;
+  std::unique_ptr<PagePin> pin_;
   std::string path_;
   MDB_dbi main_ = 0;
   std::array<MDB_dbi, kBucketCount> dbis_{};
@@ -64,19 +65,13 @@ class LmdbEnv {
 };
 
 // Stores the entries whose keys are too long for LMDB; see kLongKeysName for the format. They are very rare. Private to
-// backend/. All functions return LMDB's error codes.
+// backend/. The other functions return LMDB's error codes.
+bool split_long_entry(std::string_view stored, std::string_view& key, std::string_view& value);  // false if malformed
 int long_get(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::string_view& value);
 int long_put(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::string_view value);
 int long_erase(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key);
 // Reads all long entries of a bucket, ordered by key. The views point into the file and are valid until the transaction
 // ends.
 int long_all(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::map<std::string_view, std::string_view>& entries);
-
-// Checks an LMDB file for missing pages before LMDB opens it. LMDB itself would crash the process when it reads such a
-// page. Private to backend/. Returns OK if the file is empty, or if it contains all pages that its newest state uses.
-// Returns FailedPrecondition if it isn't an LMDB file, DataLoss if it is truncated or damaged. The pages are read only
-// if the file is shorter than LMDB's page count. That alone is no damage: LMDB never writes pages that were allocated
-// and freed within one transaction.
-absl::Status check_lmdb_file(env::File& file, const std::string& path);
 
 }  // namespace holdfast::backend

@@ -27,7 +27,7 @@
 #include "fmt/format.h"
 #include "membership/version.h"
 #include "mvcc/watch_feed.h"
-#include "startup/etcd_data.h"
+#include "startup/snapshot_import.h"
 
 namespace holdfast::consensus {
 

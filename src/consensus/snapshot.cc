@@ -18,7 +18,7 @@
 #include "consensus/replicated_state.h"
 #include "fmt/format.h"
 #include "membership/v2_store.h"
-#include "startup/etcd_data.h"
+#include "startup/snapshot_import.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::consensus {
@@ -302,8 +302,8 @@ void SnapshotSender::stop() {
 
 namespace {
 
-// The thread that closes a replaced database last has to free its space, which can take seconds. So `file` keeps it open
-// until its readers are gone.
+// The thread that closes a replaced database last has to free its space, which can take seconds. So `file` keeps it
+// open until its readers are gone.
 void close_in_background(env::Executor& background, std::weak_ptr<backend::Backend> backend,
                          std::unique_ptr<env::File> file) {
   constexpr env::Duration kInterval = std::chrono::seconds(5);

@@ -15,6 +15,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -45,6 +46,10 @@ class File {
   virtual absl::Status settle() { return sync(); }
   // Takes an exclusive lock, which is released with the File. Returns Unavailable if it is held elsewhere.
   virtual absl::Status try_lock() = 0;
+  // Takes a shared lock on one byte, which may lie behind the end. This and find_lock() work on read-only mounts too.
+  virtual absl::Status try_lock_shared(uint64_t offset) { return absl::OkStatus(); }
+  // Returns where an exclusive lock of another File begins, if there is one.
+  virtual absl::StatusOr<std::optional<uint64_t>> find_lock() { return std::nullopt; }
 };
 
 enum class OpenMode : uint8_t {

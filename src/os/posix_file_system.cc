@@ -134,6 +134,19 @@ class PosixFile final : public env::File {
     return errno_status(errno, "lock", path_);
   }
 
+  absl::Status try_lock_shared(uint64_t offset) override {
+    struct flock byte = {.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_start = static_cast<off_t>(offset), .l_len = 1};
+    if (repeat_interrupted([&] { return ::fcntl(fd_, F_OFD_SETLK, &byte); }) == 0) return absl::OkStatus();
+    return errno_status(errno, "lock", path_);
+  }
+
+  absl::StatusOr<std::optional<uint64_t>> find_lock() override {
+    struct flock found = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
+    if (::fcntl(fd_, F_OFD_GETLK, &found) != 0) return errno_status(errno, "look for locks of", path_);
+    if (found.l_type == F_UNLCK) return std::nullopt;
+    return static_cast<uint64_t>(found.l_start);
+  }
+
  private:
   // Frees the space of a removed file in steps. All at once, it can delay the log's syncs for hundreds of milliseconds.
   void shrink_if_removed() {

@@ -114,11 +114,12 @@ std::vector<DroppedEntry> dropped_by(const Candidate& chosen, const std::vector<
 }  // namespace
 
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
-                                 const startup::OpenEngine& open_engine) {
-  auto data = startup::read_data_directory(environment, paths, open_engine);
+                                 const startup::OpenBackendFile& open_backend) {
+  auto data = startup::read_data_directory(environment, paths, open_backend);
   if (!data.ok()) return data.status();
+  if (data->is_in_use) return absl::UnavailableError(paths.data_dir + " is in use by another process");
   for (const absl::Status& status : {data->database, data->log})
-    if (absl::IsUnavailable(status) || absl::IsPermissionDenied(status)) return status;
+    if (absl::IsAborted(status) || absl::IsPermissionDenied(status)) return status;
   return Survivor{paths, *std::move(data)};
 }
 

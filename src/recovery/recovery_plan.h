@@ -20,7 +20,7 @@ struct Survivor {
 // Damage is reported in `data`. Errors: NotFound if there is neither a log nor a database, Unavailable if the member
 // is running, PermissionDenied.
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
-                                 const startup::OpenEngine& open_engine);
+                                 const startup::OpenBackendFile& open_backend);
 
 struct DroppedEntry {
   const Survivor* found_in;

@@ -5,7 +5,7 @@
 
 #include "apply/state_machine.h"
 #include "base/errors.h"
-#include "startup/etcd_data.h"
+#include "startup/snapshot_import.h"
 
 namespace holdfast::recovery {
 
@@ -34,44 +34,16 @@ class TaskQueue final : public env::Executor {
   std::deque<Task> tasks_;
 };
 
-absl::Status copy_bucket(backend::Engine::Reader& from, backend::Engine& to, backend::Bucket bucket) {
-  constexpr size_t kCommitBytes = 32 << 20;  // limits the memory of a transaction
-  std::string next;
-  do {
-    const std::string first = std::exchange(next, "");
-    size_t bytes = 0;
-    absl::Status status = to.commit([&](backend::Engine::Writer& writer) {
-      from.scan(bucket, first, {}, [&](std::string_view key, std::string_view value) {
-        if (bytes >= kCommitBytes) {
-          next = key;
-          return false;
-        }
-        writer.put(bucket, key, value);
-        bytes += key.size() + value.size();
-        return true;
-      });
-    });
-    if (!status.ok()) return status;
-  } while (!next.empty());
-  return absl::OkStatus();
-}
-
-absl::Status copy_database(env::FileSystem& files, const startup::OpenEngine& open_engine, const Survivor& survivor,
-                           backend::Engine& to) {
+absl::Status copy_database(env::FileSystem& files, const startup::OpenBackendFile& open_backend,
+                           const Survivor& survivor, backend::Engine& to) {
   if (!survivor.data.bbolt_file.empty()) {
     raft::SnapshotMetadata at;
     at.index = survivor.data.applied;
     return startup::import_snapshot(files, survivor.data.bbolt_file, at, to, [] { return false; });
   }
-  const auto engine = open_engine(survivor.paths.backend_path());
-  if (!engine.ok()) return engine.status();
-  const auto reader = (*engine)->make_reader();
-  reader->begin();
-  absl::Status status;
-  for (const backend::Bucket bucket : backend::kBucketsByName)
-    if (status.ok()) status = copy_bucket(*reader, to, bucket);
-  reader->end();
-  return status;
+  const auto file = open_backend(survivor.data.backend_file);
+  if (!file.ok()) return file.status();
+  return (*file)->confirm(backend::import_database(**file, to));
 }
 
 struct ChangeRecorder : apply::StateObserver {
@@ -116,11 +88,12 @@ Salvage apply_entries(apply::StateMachine& machine, TaskQueue& tasks, const Plan
 }  // namespace
 
 absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& environment, env::Process& process,
-                                const startup::OpenEngine& open_engine, const Plan& plan, const std::string& path) {
+                                const startup::OpenEngine& open_engine, const startup::OpenBackendFile& open_backend,
+                                const Plan& plan, const std::string& path) {
   auto engine = open_engine(path);
   if (!engine.ok()) return engine.status();
   if (plan.database != nullptr) {
-    RETURN_IF_ERROR(copy_database(environment.files, open_engine, *plan.database, **engine));
+    RETURN_IF_ERROR(copy_database(environment.files, open_backend, *plan.database, **engine));
     if (startup::consistent_index_of(**engine) != plan.database->data.applied)
       return absl::AbortedError(plan.database->paths.data_dir + " has changed since it was examined");
   }

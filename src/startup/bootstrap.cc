@@ -10,8 +10,9 @@
 #include "membership/initial_cluster.h"
 #include "raft/raftpb.h"
 #include "startup/data_check.h"
-#include "startup/etcd_data.h"
 #include "startup/member_records.h"
+#include "startup/snapshot_import.h"
+#include "startup/takeover.h"
 #include "wal/record.h"
 #include "wal/snap_file.h"
 #include "wal/wal.h"
@@ -78,7 +79,7 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, Log
   if (absl::Status s = sync_names(files, config); !s.ok()) return with_prefix("cannot sync data directory", s);
 
   auto found = look_at_data_directory(files, config);
-  if (found.ok() && !found->has_log && found->has_backend)
+  if (found.ok() && !found->has_log && !found->backend.empty())
     log.warn("found a backend without a log; the log directory may have been moved or removed",
              {{"path", config.backend_path()}, {"wal-dir", config.wal_path()}});
   return found;
@@ -249,31 +250,15 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
   }
   const wal::WalEnvironment wal_environment{environment.files, environment.clock, environment.log, environment.metrics,
                                             environment.faults};
-  absl::StatusOr<std::unique_ptr<backend::Engine>> engine = nullptr;
-  if (directory->has_log && directory->has_backend && directory->has_etcd_database) {
-    engine = open_engine(config.backend_path());
-    if (!engine.ok()) return engine.status();
-    if (consistent_index_of(**engine) > Index(0)) {
-      const auto aside = set_aside_empty_database(wal_environment, config);
-      if (!aside.ok()) return aside.status();
-      directory->has_etcd_database = !*aside;
-    }
-  }
-  std::optional<EtcdData> etcd_data;
-  if (directory->has_etcd_database) {
-    auto examined = examine_etcd_data(wal_environment, config);
-    if (!examined.ok()) return examined.status();
-    etcd_data = *std::move(examined);
-  }
+  if (directory->has_etcd_database) RETURN_IF_ERROR(take_over_etcd_data(wal_environment, config, open_engine));
+  RETURN_IF_ERROR(finish_conversion(wal_environment, config));
   // Open the backend first: its lock keeps a second process out before anything is written.
-  if (*engine == nullptr) engine = open_engine(config.backend_path());
+  auto engine = open_engine(config.backend_path());
   if (!engine.ok()) return engine.status();
   // A log without a backend is rejected at startup, so the backend's name must be durable before the log exists.
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
   auto log = directory->has_log ? reopen_log(wal_environment, config) : begin_log(wal_environment, config, *origin);
   if (!log.ok()) return log.status();
-  if (etcd_data) engine = take_over_etcd_data(*etcd_data, wal_environment, config, *log, *std::move(engine));
-  if (!engine.ok()) return engine.status();
   engine = recover_snapshot_backend(environment.files, config.snap_dir(), log->snapshot, *std::move(engine),
                                     environment.log);
   if (!engine.ok()) return engine.status();

@@ -32,8 +32,8 @@ namespace holdfast::startup {
 // true if the member has run before.
 struct DataDirectory {
   bool has_log = false;
-  bool has_backend = false;
-  bool has_etcd_database = false;  // must be imported first, see startup/etcd_data.h
+  std::string backend;             // path of Holdfast's database; empty if there is none
+  bool has_etcd_database = false;  // must be converted first, see startup/takeover.h
 };
 absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, Logger& log, const MemberConfig& config);
 

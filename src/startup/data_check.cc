@@ -1,44 +1,32 @@
 #include "startup/data_check.h"
 
+#include "apply/database_check.h"
 #include "backend/backend.h"
 #include "base/errors.h"
+#include "base/wire.h"
 #include "fmt/format.h"
+#include "membership/initial_cluster.h"
 #include "membership/version.h"
-#include "startup/etcd_data.h"
+#include "startup/snapshot_import.h"
+#include "startup/takeover.h"
 #include "wal/record.h"
 #include "wal/replay.h"
+#include "wal/segments.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::startup {
 
 namespace {
 
-// Checks for bbolt's magic number, which is 16 bytes into the file.
-absl::StatusOr<bool> is_bbolt(env::FileSystem& files, const std::string& path) {
-  auto present = files.exists(path);
-  if (!present.ok() || !*present) return present;
-  auto file = files.open(path, env::OpenMode::read);
-  if (!file.ok()) return file.status();
-  char head[20] = {};
-  auto n = (*file)->read_at(0, head, sizeof head);
-  if (!n.ok()) return n.status();
-  constexpr std::string_view kMagic("\xED\xDA\x0C\xED", 4);
-  return std::string_view(head + 16, 4) == kMagic;
+uint64_t number_of(const std::optional<std::string>& bytes) {
+  return bytes && bytes->size() == sizeof(uint64_t) ? wire::read_be64(bytes->data()) : 0;
 }
 
-// Returns DataLoss if the log ends before the last applied entry. Entries are synced to the log before they are
-// applied, so in this case the disk has lost synced data. This member may have acknowledged entries and given votes
-// that it no longer knows. It would also skip the entries that replace the lost ones, because its database already has
-// their indexes. etcd doesn't check this.
-absl::Status check_log_reaches(const StoredLog& log, Index consistent_index) {
-  const Index last = last_index(log);
-  if (!log.reopened || consistent_index <= last) return absl::OkStatus();
-  return make_status(
-      absl::StatusCode::kDataLoss,
-      fmt::format(
-          "the log ends at index {}, before what the database has applied (index {}); entries that were synced are "
-          "lost: remove this member and add it anew",
-          last.value, consistent_index.value));
+bool is_log_locked(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  const auto segments = wal::list_segments(environment.files, environment.logger, config.wal_path());
+  if (!segments.ok()) return false;
+  const auto file = environment.files.open(config.wal_path() + "/" + segments->back().text(), env::OpenMode::read);
+  return file.ok() && (*file)->find_lock().value_or(std::nullopt).has_value();
 }
 
 // Reads the log like reopen_log(), but without repairing or locking it.
@@ -58,44 +46,42 @@ absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& environment, const
   return log;
 }
 
-// Reads all buckets, and returns the last applied entry.
-absl::StatusOr<backend::ConsistentIndex> read_backend(backend::Engine& engine, const MemberConfig& config) {
-  const auto reader = engine.make_reader();
-  reader->begin();
-  const backend::ConsistentIndex applied = backend::read_consistent_index(*reader);
-  std::string_view found;
-  const std::string version =
-      reader->get(backend::Bucket::meta, backend::kStorageVersionKey, found) ? std::string(found) : "";
-  for (const backend::Bucket bucket : backend::kBucketsByName)
-    reader->scan(bucket, {}, {}, [](std::string_view, std::string_view) { return true; });
-  reader->end();
-  engine.release_pages();
-  if (version.empty() || is_known_storage_version(version)) return applied;
-  return failed_precondition(fmt::format("the storage version {} of {} is newer than this server's, {}", version,
-                                         config.backend_path(), membership::kEtcdVersion));
+// Checks all records of Holdfast's database, and notes the last applied entry in `check`.
+absl::Status read_backend(backend::DatabaseFile& database, const std::string& path, DataCheck& check) {
+  const auto index = consistent_index_of(database);
+  const auto term = database.get(backend::Bucket::meta, backend::kTermKey);
+  const auto version = database.get(backend::Bucket::meta, backend::kStorageVersionKey);
+  for (const absl::Status& status : {index.status(), term.status(), version.status()}) RETURN_IF_ERROR(status);
+  if (const std::string text = version->value_or(""); !text.empty() && !is_known_storage_version(text))
+    return failed_precondition(fmt::format("the storage version {} of {} is newer than this server's, {}", text, path,
+                                           membership::kEtcdVersion));
+  RETURN_IF_ERROR(apply::check_database(database));
+  check.applied = *index;
+  check.applied_term = Term(number_of(*term));
+  check.backend_file = path;
+  return absl::OkStatus();
 }
 
 // Reads the database that a start would use, and describes it in `check`.
 absl::Status read_database(const wal::WalEnvironment& environment, const MemberConfig& config,
-                           const OpenEngine& open_engine, const DataDirectory& directory, DataCheck& check) {
-  if (directory.has_backend) {
-    const auto engine = open_engine(config.backend_path());
-    if (!engine.ok()) return engine.status();
-    const auto applied = read_backend(**engine, config);
-    if (!applied.ok()) return applied.status();
-    absl::StatusOr<bool> is_used = !directory.has_etcd_database;
-    if (directory.has_etcd_database && applied->index > 0) is_used = has_empty_database(environment.files, config);
-    if (!is_used.ok()) return is_used.status();
-    if (*is_used) {
-      check.applied = Index(applied->index);
-      check.applied_term = Term(applied->term);
-      return absl::OkStatus();
-    }
+                           const OpenBackendFile& open_backend, const DataDirectory& directory, DataCheck& check) {
+  if (!directory.backend.empty()) {
+    const auto ours = open_backend(directory.backend);
+    if (!ours.ok()) return ours.status();
+    RETURN_IF_ERROR((*ours)->confirm(read_backend(**ours, directory.backend, check)));
+    if (!directory.has_etcd_database) return absl::OkStatus();
+    const auto theirs = backend::open_database_file(environment.files, config.backend_path());
+    const absl::StatusOr<Index> applied = theirs.ok() ? consistent_index_of(**theirs) : theirs.status();
+    if (!applied.ok() || (*applied == Index(0) && check.applied > Index(0))) return applied.status();
   }
   check.is_etcd = true;
   const auto data = examine_etcd_data(environment, config);
   if (!data.ok()) return data.status();
+  if (check.applied > data->consistent)
+    return failed_precondition(fmt::format("{} is newer than etcd's {}", directory.backend, data->source));
   check.applied = data->consistent;
+  check.applied_term = Term(0);
+  check.takeover_bytes = data->converted_bytes;
   check.bbolt_file = data->source;
   return absl::OkStatus();
 }
@@ -110,16 +96,24 @@ absl::Status no_database(const MemberConfig& config) {
                      fmt::format("database file ({}) of the backend is missing", config.backend_path()));
 }
 
-// Like look_at_data_directory(), but doesn't look for the log.
-absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const MemberConfig& config) {
-  const auto backend = files.exists(config.backend_path());
-  if (!backend.ok()) return backend.status();
-  const auto foreign = is_bbolt(files, config.snap_dir() + "/db");
-  if (!foreign.ok()) return foreign.status();
-  return DataDirectory{.has_backend = *backend, .has_etcd_database = *foreign};
-}
-
 }  // namespace
+
+absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const MemberConfig& config) {
+  using backend::FileFormat;
+  const auto has_interim = files.exists(config.interim_backend_path());
+  if (!has_interim.ok()) return has_interim.status();
+  const auto format = backend::format_of(files, config.backend_path());
+  if (!format.ok()) return format.status();
+  DataDirectory found{.has_etcd_database = *format == FileFormat::bbolt};
+  if (*has_interim && (*format == FileFormat::lmdb || *format == FileFormat::unknown))
+    return failed_precondition(fmt::format("there are two databases, {} and {}; move the one that shall not count away",
+                                           config.backend_path(), config.interim_backend_path()));
+  if (*has_interim)
+    found.backend = config.interim_backend_path();
+  else if (*format != FileFormat::missing && *format != FileFormat::bbolt)
+    found.backend = config.backend_path();
+  return found;
+}
 
 absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, const MemberConfig& config) {
   auto result = look_for_databases(files, config);
@@ -127,7 +121,7 @@ absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, con
   const auto has_log = wal::exists(files, config.wal_path());
   if (!has_log.ok()) return has_log.status();
   result->has_log = *has_log;
-  if (result->has_log && !result->has_backend && !result->has_etcd_database) return no_database(config);
+  if (result->has_log && result->backend.empty() && !result->has_etcd_database) return no_database(config);
   return result;
 }
 
@@ -135,33 +129,51 @@ Index last_index(const StoredLog& log) {
   return log.contents.entries.empty() ? log.snapshot.index : log.contents.entries.back().index;
 }
 
+absl::StatusOr<Index> consistent_index_of(backend::DatabaseFile& database) {
+  const auto bytes = database.get(backend::Bucket::meta, backend::kConsistentIndexKey);
+  if (!bytes.ok()) return bytes.status();
+  return Index(number_of(*bytes));
+}
+
+// Entries are synced to the log before they are applied, so in this case the disk has lost synced data. This member may
+// have acknowledged entries and given votes that it no longer knows. It would also skip the entries that replace the
+// lost ones, because its database already has their indexes. etcd doesn't check this.
+absl::Status check_log_reaches(Index last, Index consistent_index) {
+  if (consistent_index <= last) return absl::OkStatus();
+  return absl::DataLossError(
+      fmt::format("the log ends at index {}, before what the database has applied (index {}); entries that were synced "
+                  "are lost: remove this member and add it anew",
+                  last.value, consistent_index.value));
+}
+
 absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path) {
   if (consistent_index < log.snapshot.index)
     return make_status(absl::StatusCode::kDataLoss,
                        fmt::format("database file ({} index {}) does not match with snapshot (index {})", backend_path,
                                    consistent_index.value, log.snapshot.index.value));
-  return check_log_reaches(log, consistent_index);
+  return log.reopened ? check_log_reaches(last_index(log), consistent_index) : absl::OkStatus();
 }
 
 absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                               const OpenEngine& open_engine) {
+                                               const OpenBackendFile& open_backend) {
   const auto directory = look_at_data_directory(environment.files, config);
   if (!directory.ok()) return directory.status();
   if (!directory->has_log) return no_log(config);
-  return read_data_directory(environment, config, open_engine);
+  return read_data_directory(environment, config, open_backend);
 }
 
 absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                              const OpenEngine& open_engine) {
+                                              const OpenBackendFile& open_backend) {
   auto directory = look_for_databases(environment.files, config);
-  if (directory.ok() && !directory->has_backend && !directory->has_etcd_database) {
+  if (directory.ok() && directory->backend.empty() && !directory->has_etcd_database) {
     if (!wal::exists(environment.files, config.wal_path()).value_or(true)) return no_log(config);
     directory = no_database(config);
   }
   DataCheck check;
+  check.is_in_use = is_log_locked(environment, config);
   check.identity = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{});
   check.database =
-      directory.ok() ? read_database(environment, config, open_engine, *directory, check) : directory.status();
+      directory.ok() ? read_database(environment, config, open_backend, *directory, check) : directory.status();
   auto log = read_log(environment, config);
   check.log = log.status();
   if (!log.ok()) return check;
@@ -169,7 +181,8 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
   check.snapshot = log->snapshot.index;
   check.snapshot_term = log->snapshot.term;
   check.last = last_index(*log);
-  if (check.database.ok()) {
+  // A running member may have taken a snapshot since its database was read.
+  if (check.database.ok() && !check.is_in_use) {
     // The start installs a snapshot that was received, but not yet installed, before a crash.
     const std::string received = config.snap_dir() + "/" + wal::database_file_name(check.snapshot);
     const auto is_pending = check.applied < check.snapshot ? environment.files.exists(received) : false;
@@ -179,10 +192,29 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
       check.applied_term = check.snapshot_term;
       check.bbolt_file = received;
     }
-    check.both.Update(check_log_matches(*log, check.applied, check.is_etcd ? check.bbolt_file : config.backend_path()));
+    check.both.Update(check_log_matches(*log, check.applied, check.is_etcd ? check.bbolt_file : check.backend_file));
   }
   check.entries = std::move(log->contents.entries);
   return check;
+}
+
+absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environment, const MemberConfig& config,
+                                              const std::string& path) {
+  const auto database = backend::open_database_file(environment.files, path);
+  if (!database.ok()) return database.status();
+  const auto version = (*database)->get(backend::Bucket::cluster, membership::kClusterVersionKey);
+  if (!version.ok()) return version.status();
+  StoredPeers peers{.cluster_version = membership::parse_version(version->value_or(""))};
+  RETURN_IF_ERROR((*database)->for_each(backend::Bucket::members, [&](const backend::DatabaseFile::Cursor& at) {
+    if (auto member = membership::parse_member(at.value())) peers.members.push_back(*std::move(member));
+    return absl::OkStatus();
+  }));
+  const MemberId self = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{}).node_id;
+  if (std::erase_if(peers.members, [self](const auto& member) { return member.id == self; }) > 0) return peers;
+  peers.members = membership::founding_members(config.initial_cluster, config.initial_cluster_token)
+                      .value_or(std::vector<membership::MemberRecord>());
+  std::erase_if(peers.members, [&](const auto& member) { return member.name == config.name; });
+  return peers;
 }
 
 }  // namespace holdfast::startup

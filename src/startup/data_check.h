@@ -1,11 +1,14 @@
-// Checks whether a member can start in a data directory, without changing anything. The start makes the same checks.
+// These functions check whether a member can start in a data directory, without changing anything. The start makes the
+// same checks.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "membership/version.h"
 #include "raft/raftpb.h"
 #include "startup/bootstrap.h"
 #include "startup/member_config.h"
@@ -13,18 +16,27 @@
 
 namespace holdfast::startup {
 
-// Returns what a data directory contains. DataLoss if there is a log, but no database.
+// Returns which databases a data directory contains, but doesn't look for the log. FailedPrecondition if it has two of
+// Holdfast.
+absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const MemberConfig& config);
+// Also looks for the log. DataLoss if there is one, but no database.
 absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, const MemberConfig& config);
 
 // Returns the index of the log's last entry, or of its snapshot if there is none.
 Index last_index(const StoredLog& log);
 
+// Returns the last applied entry; 0 if there is none.
+absl::StatusOr<Index> consistent_index_of(backend::DatabaseFile& database);
+
+// Returns DataLoss if the log, which ends at `last`, lacks entries that the database has applied.
+absl::Status check_log_reaches(Index last, Index consistent_index);
 // Returns DataLoss if the backend is older than the log's snapshot (DIR-06), or has applied entries that the log
 // doesn't contain.
 absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path);
 
 struct DataCheck {
-  bool is_etcd = false;  // the start would take it over
+  bool is_etcd = false;    // the start would take it over
+  bool is_in_use = false;  // a member runs there
   // Why the log can't be read, why the database can't, and why they don't belong together.
   absl::Status log, database, both;
 
@@ -36,18 +48,29 @@ struct DataCheck {
   Term snapshot_term;
   Term applied_term;                 // 0: unknown
   std::vector<raft::Entry> entries;  // after the snapshot
-  std::string bbolt_file;  // etcd's database or a received snapshot, if a start would import it as the database
-  wal::Metadata identity;  // usually known even for a damaged log; 0 otherwise
+  std::string bbolt_file;       // etcd's database or a received snapshot, if a start would import it as the database
+  std::string backend_file;     // otherwise: Holdfast's database
+  uint64_t takeover_bytes = 0;  // for the converted database
+  wal::Metadata identity;       // usually known even for a damaged log; 0 otherwise
 
   bool can_start() const { return log.ok() && database.ok() && both.ok(); }
 };
 
-// Reads the log and the whole database. Only `data_dir` and `wal_dir` of the configuration matter. Errors: NotFound if
-// no member has run there, Unavailable if one is running.
+// Reads the log and the whole database, also while a member runs. Only `data_dir` and `wal_dir` of the configuration
+// matter. NotFound if no member has run there.
 absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                               const OpenEngine& open_engine);
+                                               const OpenBackendFile& open_backend);
 // The same, but a missing log or a missing database counts as damage. NotFound if both are missing.
 absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                              const OpenEngine& open_engine);
+                                              const OpenBackendFile& open_backend);
+
+// What the database says about the other members, so that they can be asked before anything is changed.
+struct StoredPeers {
+  std::optional<membership::Version> cluster_version;
+  std::vector<membership::MemberRecord> members;  // without this one
+};
+// Returns the members of --initial-cluster if the database doesn't list this one, as after a restore by etcdctl 3.4.
+absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environment, const MemberConfig& config,
+                                              const std::string& path);
 
 }  // namespace holdfast::startup

@@ -10,6 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "auth/json_web_tokens.h"
+#include "backend/database_file.h"
 #include "backend/engine.h"
 #include "base/log.h"
 #include "base/thresholds.h"
@@ -112,7 +113,10 @@ struct MemberConfig {
   std::string snap_dir() const { return member_dir() + "/snap"; }
   std::string wal_path() const { return wal_dir.empty() ? member_dir() + "/wal" : wal_dir; }
   std::string tokens_path() const { return member_dir() + "/tokens"; }
-  std::string backend_path() const { return snap_dir() + "/holdfast.lmdb"; }
+  // The database, in Holdfast's format or in etcd's.
+  std::string backend_path() const { return snap_dir() + "/db"; }
+  // Holdfast's database during a conversion from or to etcd's format. Early versions always kept it there.
+  std::string interim_backend_path() const { return snap_dir() + "/holdfast.lmdb"; }
 };
 
 // Environment holds the interfaces through which a member reaches the world outside: clock, files, randomness, metrics
@@ -130,5 +134,7 @@ struct Environment {
 
 // Opens the backend's storage engine, or creates it if `path` doesn't exist.
 using OpenEngine = std::function<absl::StatusOr<std::unique_ptr<backend::Engine>>(const std::string& path)>;
+// Opens the file of such an engine for reading.
+using OpenBackendFile = std::function<absl::StatusOr<std::unique_ptr<backend::DatabaseFile>>(const std::string& path)>;
 
 }  // namespace holdfast::startup

@@ -14,12 +14,16 @@
 
 namespace holdfast::startup {
 
+// The message for the log if a function here has returned true.
+inline constexpr std::string_view kMembersCorrected =
+    "corrected the member records that etcd had stored, by Raft's configuration and etcd's v2 store";
+
 // What to do with a member of Raft's configuration for which there is no record at all.
 enum class UnknownMember : uint8_t { refused, added_without_urls };
 
 // Corrects the records in `engine` durably, and returns true if any was wrong. `entries` lead from `snapshot` to the
-// engine's state. The snapshot may lack its data or its configuration. Errors: FailedPrecondition for an unknown member,
-// DataLoss, those of the engine.
+// engine's state. The snapshot may lack its data or its configuration. Errors: FailedPrecondition for an unknown
+// member, DataLoss, those of the engine.
 absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapshot& snapshot,
                                      std::span<const raft::Entry> entries, UnknownMember unknown);
 

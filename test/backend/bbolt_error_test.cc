@@ -110,7 +110,7 @@ TEST(BboltError, ImportReportsEveryError) {
     failure.begin();
     const auto database = BboltFile::open(std::move(file), "db");
     const absl::Status status =
-        database.ok() ? import_bbolt(**database, engine, [&] { return engine.sync(); }) : database.status();
+        database.ok() ? import_database(**database, engine, [&] { return engine.sync(); }) : database.status();
     EXPECT_EQ(is_injected(status), !failure.failed().empty()) << status;
     EXPECT_TRUE(!status.ok() || image->state->buckets == image_of(contents)->state->buckets);
   });

@@ -75,7 +75,6 @@ inline absl::StatusOr<Contents> read_bbolt(std::string_view bytes) {
   Contents contents;
   for (const Bucket bucket : kBucketsByName) {
     auto cursor = (*file)->cursor(bucket);
-    if (!cursor.ok()) return cursor.status();
     while (true) {
       auto more = cursor->next();
       if (!more.ok()) return more.status();

@@ -129,7 +129,7 @@ TEST_P(Succession, ImportsABboltFile) {
   auto old = open();
   auto next = old->make_successor();
   ASSERT_TRUE(next.ok());
-  absl::Status imported = import_bbolt(**file, **next);
+  absl::Status imported = import_database(**file, **next);
   ASSERT_TRUE(imported.ok()) << imported;
   auto reader = (*next)->make_reader();
   reader->begin();
@@ -137,7 +137,7 @@ TEST_P(Succession, ImportsABboltFile) {
   reader->end();
   int asked = 0;
   EXPECT_EQ(
-      import_bbolt(**file, **next, [&] { return ++asked == 3 ? absl::CancelledError() : absl::OkStatus(); }).code(),
+      import_database(**file, **next, [&] { return ++asked == 3 ? absl::CancelledError() : absl::OkStatus(); }).code(),
       absl::StatusCode::kCancelled);
 }
 

@@ -8,6 +8,7 @@
 #include "recovery/salvage.h"
 #include "sim/cluster_run.h"
 #include "sim/workload.h"
+#include "test/backend/image_file.h"
 #include "test/manual_executor.h"
 #include "test/sim/sim_cluster.h"
 #include "test/throwing_process.h"
@@ -61,6 +62,9 @@ struct Wreck {
   std::vector<Directory> directories;
   std::map<std::string, std::shared_ptr<backend::MemoryImage>> images;
   const startup::OpenEngine open = [this](const std::string& path) { return backend::make_memory_engine(image(path)); };
+  const startup::OpenBackendFile read = [this](const std::string& path) {
+    return std::make_unique<backend::ImageFile>(*image(path));
+  };
   ManualClock clock;
   NullLogger log;
   env::NullMetrics metrics;
@@ -150,7 +154,7 @@ void recover_wreck(uint64_t seed, WreckCounts& counts) {
   Revision served;
   bool damaged = false;
   for (const Wreck::Directory& directory : wreck.directories) {
-    auto survivor = recovery::examine(wreck.world_on(wreck.disk), directory.paths, wreck.open);
+    auto survivor = recovery::examine(wreck.world_on(wreck.disk), directory.paths, wreck.read);
     ASSERT_EQ(survivor.status(), absl::OkStatus());
     if (survivor->data.can_start()) served = std::max(served, directory.served);
     damaged = damaged || !survivor->data.can_start();
@@ -160,7 +164,7 @@ void recover_wreck(uint64_t seed, WreckCounts& counts) {
   if (absl::IsDataLoss(plan.status()) && served <= Revision(1)) return;
   ASSERT_EQ(plan.status(), absl::OkStatus());
   ThrowingProcess process;
-  const auto report = recovery::salvage(wreck.world_on(wreck.disk), process, wreck.open, *plan, "new");
+  const auto report = recovery::salvage(wreck.world_on(wreck.disk), process, wreck.open, wreck.read, *plan, "new");
   ASSERT_EQ(report.status(), absl::OkStatus());
   EXPECT_GE(report->revision, served);
 

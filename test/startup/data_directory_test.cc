@@ -9,9 +9,10 @@
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
 #include "startup/data_check.h"
-#include "startup/etcd_data.h"
+#include "startup/snapshot_import.h"
 #include "test/backend/bbolt_fixture.h"
 #include "test/backend/failing_engine.h"
+#include "test/backend/image_file.h"
 #include "test/membership/v2_put.h"
 #include "test/throwing_process.h"
 #include "test/wal/wal_fixture.h"
@@ -24,6 +25,7 @@ using backend::Contents;
 using testing::HasSubstr;
 
 constexpr char kEtcdDatabase[] = "/data/member/snap/db";
+constexpr char kInterim[] = "/data/member/snap/holdfast.lmdb";
 constexpr char kReceived[] = "/data/member/snap/0000000000000004.snap.db";
 constexpr char kSnapFile[] = "/data/member/snap/0000000000000002-0000000000000004.snap";
 
@@ -58,8 +60,8 @@ struct Directory {
     for (const char* directory : {"/", "/data", "/data/member", "/data/member/snap"})
       CHECK(disk.sync_directory(directory).ok());
   }
-  void write_backend(const Contents& contents) {
-    write(config.backend_path(), "");
+  void write_backend(const Contents& contents, const std::string& path = kEtcdDatabase) {
+    write(path, "");
     image = backend::image_of(contents);
   }
   // Writes the log of member 1: a snapshot at 4 with its file, and the entries 5 and 6.
@@ -88,12 +90,15 @@ struct Directory {
   // Returns the first reason why check_data_directory() expects a start to fail.
   absl::Status check(Failure& failure) {
     files.emplace(disk, failure);
-    const auto found = check_data_directory(wal::TestWorld(*files).world, config, engine_opener(failure));
+    const auto found = check_data_directory(wal::TestWorld(*files).world, config, backend_reader());
     if (!found.ok()) return found.status();
     checked_index = found->applied;
     return !found->log.ok() ? found->log : !found->database.ok() ? found->database : found->both;
   }
   absl::Status check() { return check(no_failure); }
+  OpenBackendFile backend_reader() {
+    return [this](const std::string&) { return std::make_unique<backend::ImageFile>(*image); };
+  }
   OpenEngine engine_opener(Failure& failure) {
     return [this, &failure](const std::string& path) -> absl::StatusOr<std::unique_ptr<backend::Engine>> {
       if (auto file = files->open(path, env::OpenMode::create_or_open); !file.ok()) return file.status();
@@ -122,6 +127,7 @@ void PrintTo(const DirectoryKind& kind, std::ostream* out) { *out << kind.name; 
 
 const DirectoryKind kDirectoryKinds[] = {
     {"Own", [](Directory& d) { d.write_backend(database_at(5)); }, 5},
+    {"OwnUnderItsEarlyName", [](Directory& d) { d.write_backend(database_at(5), kInterim); }, 5},
     {"OwnWithAReceivedSnapshot",  // SNP-04
      [](Directory& d) {
        d.write_backend(database_at(2));
@@ -130,7 +136,7 @@ const DirectoryKind kDirectoryKinds[] = {
      4},
     {"OwnWithAnEmptyDatabaseOfEtcd",
      [](Directory& d) {
-       d.write_backend(database_at(5));
+       d.write_backend(database_at(5), kInterim);
        d.write(kEtcdDatabase, backend::write_bbolt(Contents{}));
      },
      5},
@@ -154,7 +160,8 @@ class StartErrorTest : public testing::TestWithParam<DirectoryKind> {
     if (std::string_view(GetParam().name).ends_with("AnotherCluster"))
       expected[{"meta", "confState"}] = R"({"voters":[1],"auto_leave":false})";
     EXPECT_EQ(directory.image->state->buckets, backend::image_of(expected)->state->buckets);
-    EXPECT_FALSE(*directory.disk.exists(kEtcdDatabase));
+    EXPECT_EQ(*backend::format_of(directory.disk, kEtcdDatabase), backend::FileFormat::empty);
+    EXPECT_FALSE(*directory.disk.exists(kInterim));
   }
 };
 
@@ -204,7 +211,7 @@ TEST(DataDirectory, UnusableDirectoriesAreRefusedAndKept) {
   };
   const auto without = [](std::string path) { return [=](Directory& d) { CHECK(d.disk.remove_all(path).ok()); }; };
   const std::pair<std::function<void(Directory&)>, std::string> cases[] = {
-      {without(kEtcdDatabase), "database file (/data/member/snap/holdfast.lmdb) of the backend is missing"},  // DIR-06
+      {without(kEtcdDatabase), "database file (/data/member/snap/db) of the backend is missing"},  // DIR-06
       {with_record("meta", "consistent_index", big_endian(3)),
        "database file (/data/member/snap/db index 3) does not match with snapshot (index 4)"},
       {with_record("meta", "storageVersion", "3.8.0"), "its storage version 3.8.0 is newer than 3.7"},
@@ -243,7 +250,9 @@ TEST(DataDirectory, TakeoverIsRefusedIfItIsUnclearWhichDataCounts) {
   }
   directory.write_snap_file("{");
   EXPECT_THAT(refusal(), HasSubstr("neither its database nor its .snap file has member 1 of Raft's configuration"));
-  directory.write_backend(database_at(6));
+  EXPECT_THAT(message(directory.check()), HasSubstr("neither its database nor its .snap file has member 1"));
+  directory.write(kEtcdDatabase, backend::write_bbolt(database_at(5)));
+  directory.write_backend(database_at(6), kInterim);
   EXPECT_THAT(refusal(), HasSubstr("holdfast.lmdb is newer (index 6) than etcd's /data/member/snap/db (index 5)"));
   EXPECT_TRUE(*directory.disk.exists(kEtcdDatabase));
 }
@@ -269,7 +278,7 @@ TEST(DataDirectory, CheckNamesWhatIsMissingOrTooNew) {
   EXPECT_EQ(read_data_directory(directory.healthy.world, directory.config, nullptr).status(), no_log);
   directory.write_log();
   directory.write_backend({{{"meta", "storageVersion"}, "3.8.0"}});
-  EXPECT_THAT(message(directory.check()), HasSubstr("the storage version 3.8.0 of /data/member/snap/holdfast.lmdb"));
+  EXPECT_THAT(message(directory.check()), HasSubstr("the storage version 3.8.0 of /data/member/snap/db"));
   directory.write_backend(database_at(3));
   EXPECT_THAT(message(directory.check()), HasSubstr("index 3) does not match with snapshot (index 4)"));
 }
@@ -279,8 +288,7 @@ TEST(DataDirectory, LogAndDatabaseAreReadWithoutEachOther) {
   Directory directory;
   directory.files.emplace(directory.disk, directory.no_failure);
   const auto read = [&] {
-    return read_data_directory(directory.healthy.world, directory.config,
-                               directory.engine_opener(directory.no_failure));
+    return read_data_directory(directory.healthy.world, directory.config, directory.backend_reader());
   };
   directory.write_log();
   EXPECT_TRUE(absl::IsDataLoss(read().value().database));

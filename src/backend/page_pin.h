@@ -1,0 +1,47 @@
+// PagePin keeps LMDB from reusing pages while another process reads the file with open_lmdb_file(). That process may
+// see the file on a read-only mount, where it can't enter LMDB's table of readers. So the two talk through locks on
+// bytes far behind the file's end (docs/decisions/0090):
+//
+//  - A reader takes a shared lock at kPinRequestOffset, and then reads the newest state, T.
+//  - Before each commit, the writer looks for such a lock, and keeps a read transaction open while there is one. It may
+//    have begun commit T + 1 before. That commit doesn't touch T's pages, and a transaction at T + 1 keeps LMDB from
+//    reusing them.
+//  - The writer has a lock at kPinPromiseOffset + P, which says that it has done so for all states since P. It moves the
+//    lock if it gives up on a reader. The reader checks P <= T after its last read.
+//
+// Private to backend/. Only the thread that writes may use it.
+#pragma once
+
+#include <lmdb.h>
+
+#include <cstdint>
+
+namespace holdfast::backend {
+
+inline constexpr uint64_t kPinRequestOffset = uint64_t{1} << 61;
+inline constexpr uint64_t kPinPromiseOffset = kPinRequestOffset + 1;
+
+class PagePin {
+ public:
+  // `env` must be open, and outlive the pin.
+  explicit PagePin(MDB_env* env);
+  ~PagePin() { release(); }
+  PagePin(const PagePin&) = delete;
+  PagePin& operator=(const PagePin&) = delete;
+
+  // Call it before pages are reused or punched out. Returns true if there are readers; then none may be punched out.
+  // Gives up on the present readers if the disk is full, or if the file has doubled and grown by 256 MiB for them.
+  bool update(bool disk_full);
+
+ private:
+  void release();
+  void promise_from_now();
+  uint64_t file_bytes() const;
+
+  MDB_env* const env_;
+  mdb_filehandle_t file_ = -1;
+  MDB_txn* txn_ = nullptr;
+  uint64_t bytes_max_ = 0;
+};
+
+}  // namespace holdfast::backend

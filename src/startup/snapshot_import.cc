@@ -1,0 +1,141 @@
+#include "startup/snapshot_import.h"
+
+#include <utility>
+
+#include "backend/backend.h"
+#include "backend/bbolt_reader.h"
+#include "base/errors.h"
+#include "base/mark.h"
+#include "base/mutant.h"
+#include "base/wire.h"
+#include "membership/version.h"
+#include "startup/member_records.h"
+#include "wal/snap_file.h"
+
+namespace holdfast::startup {
+
+namespace {
+
+using backend::Bucket;
+
+std::string number(uint64_t value) {
+  std::string bytes;
+  wire::append_be64(bytes, value);
+  return bytes;
+}
+
+backend::ConsistentIndex progress_of(backend::Engine& engine) {
+  auto reader = engine.make_reader();
+  reader->begin();
+  const backend::ConsistentIndex progress = backend::read_consistent_index(*reader);
+  reader->end();
+  return progress;
+}
+
+absl::Status complete(const raft::SnapshotMetadata& snapshot, backend::Engine& successor) {
+  const backend::ConsistentIndex progress = progress_of(successor);
+  const Index index(progress.index);
+  const Term term(progress.term);
+  // etcdctl 3.4 restores a backend with the old cluster's term; the log has the right one.
+  const bool term_fits = snapshot.term == Term(0) ? term != Term(0) : term == snapshot.term;
+  if (index > snapshot.index || (index == snapshot.index && term_fits)) return absl::OkStatus();
+  return successor.commit([&](backend::Engine::Writer& writer) {
+    if (snapshot.index != Index(0))
+      writer.put(Bucket::meta, backend::kConsistentIndexKey, number(snapshot.index.value));
+    if (snapshot.term != Term(0)) writer.put(Bucket::meta, backend::kTermKey, number(snapshot.term.value));
+  });
+}
+
+// Planted bug for the simulator: loses the last key.
+absl::Status without_last_key(backend::Engine& engine) {
+  std::string last;
+  auto reader = engine.make_reader();
+  reader->begin();
+  reader->scan_back(Bucket::key, {}, [&](std::string_view key, std::string_view) {
+    last = key;
+    return false;
+  });
+  reader->end();
+  return engine.commit([&](backend::Engine::Writer& writer) { writer.erase(Bucket::key, last); });
+}
+
+}  // namespace
+
+Index consistent_index_of(backend::Engine& engine) { return Index(progress_of(engine).index); }
+
+absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
+                             backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
+                             const Thresholds& thresholds) {
+  auto file = files.open(path, env::OpenMode::read);
+  if (!file.ok()) return file.status();
+  auto opened = backend::BboltFile::open(*std::move(file), path);
+  if (!opened.ok()) return opened.status();
+  // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
+  const auto sync = [&] { return cancelled() ? absl::CancelledError("the import was cancelled") : successor.sync(); };
+  RETURN_IF_ERROR(backend::import_database(**opened, successor, sync, thresholds.import_commit_bytes));
+  if (mutant("server.snapshot_received_without_last_entries")) RETURN_IF_ERROR(without_last_key(successor));
+  RETURN_IF_ERROR(complete(snapshot, successor));
+  return successor.sync();
+}
+
+absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
+                                      backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
+                                      const Thresholds& thresholds) {
+  RETURN_IF_ERROR(import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds));
+  // A database that is ahead of its snapshot may rightly have other members. Raft has accepted the snapshot, so it
+  // can't be refused any more.
+  const bool is_ahead = consistent_index_of(successor) > snapshot.metadata.index;
+  const absl::StatusOr<bool> corrected =
+      is_ahead ? correct_learners(successor)
+               : correct_members(successor, snapshot, {}, UnknownMember::added_without_urls);
+  if (corrected.value_or(false)) log.warn(kMembersCorrected, {{"path", path}});
+  return corrected.status();
+}
+
+absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::FileSystem& files,
+                                                                          const std::string& snap_dir,
+                                                                          const raft::SnapshotMetadata& snapshot,
+                                                                          std::unique_ptr<backend::Engine> engine,
+                                                                          Logger& log) {
+  const Index consistent = consistent_index_of(*engine);
+  if (consistent >= snapshot.index) return engine;
+  const std::string path = snap_dir + "/" + wal::database_file_name(snapshot.index);
+  auto present = files.exists(path);
+  if (!present.ok()) return present.status();
+  if (!*present) return engine;
+  mark<"startup.snapshot_installed_at_start">();
+  log.info("recovering the backend from a received snapshot",
+           {{"path", path}, {"snapshot-index", snapshot.index}, {"consistent-index", consistent}});
+  auto successor = engine->make_successor();
+  if (!successor.ok()) return successor.status();
+  const absl::StatusOr<raft::Snapshot> whole = with_snap_file(files, log, snap_dir, snapshot);
+  if (!whole.ok()) return whole.status();
+  RETURN_IF_ERROR(import_received_snapshot(files, path, *whole, **successor, [] { return false; }, log));
+  RETURN_IF_ERROR((*successor)->take_place_of(*engine));
+  if (absl::Status s = files.remove(path); !s.ok())
+    log.warn("failed to remove a snapshot that was taken over", {{"path", path}, {"error", message(s)}});
+  return *std::move(successor);
+}
+
+bool is_known_storage_version(std::string_view text) {
+  const auto version = membership::parse_version(text);
+  const auto ours = membership::parse_version(membership::kEtcdVersion);
+  return version && !(ours->without_patch() < version->without_patch());
+}
+
+absl::StatusOr<raft::Snapshot> with_snap_file(env::FileSystem& files, Logger& log, const std::string& snap_dir,
+                                              const raft::SnapshotMetadata& snapshot) {
+  if (snapshot.index == Index(0)) return raft::Snapshot();
+  constexpr uint64_t kFileBytesMax = uint64_t{1} << 30;
+  const std::string path = snap_dir + "/" + wal::snapshot_file_name(snapshot.term, snapshot.index);
+  auto bytes = env::read_file(files, path, kFileBytesMax);
+  // The import happens only once, so an error that may pass must not switch off the checks that use the file.
+  if (!bytes.ok() && !absl::IsNotFound(bytes.status())) return bytes.status();
+  auto decoded = bytes.ok() ? wal::decode_snapshot_file(*bytes) : absl::StatusOr<raft::Snapshot>(bytes.status());
+  if (decoded.ok()) return decoded;
+  // The file isn't needed: the log decides which snapshot is valid (WAL-14).
+  log.warn("failed to read a snap file", {{"path", path}, {"error", message(decoded.status())}});
+  return raft::Snapshot{.metadata = snapshot};
+}
+
+}  // namespace holdfast::startup

@@ -1,0 +1,51 @@
+// These functions fill a backend from a database in etcd's format, such as a received snapshot, and finish an import
+// that a crash has interrupted.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "backend/engine.h"
+#include "base/log.h"
+#include "base/thresholds.h"
+#include "env/file_system.h"
+#include "raft/raftpb.h"
+
+namespace holdfast::startup {
+
+// Fills `successor` durably with the state in the bbolt file `path`, which belongs to `snapshot`. Members before 3.5
+// don't store the term, and may store an older index (BKT-03); both are then taken from `snapshot`. Returns Cancelled
+// if `cancelled` returns true.
+absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
+                             backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
+                             const Thresholds& thresholds = {});
+
+// The same for a snapshot that another member has sent. Also corrects the member records (member_records.h).
+absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
+                                      backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
+                                      const Thresholds& thresholds = {});
+
+// Returns the consistent index that the backend has stored; 0 if there is none.
+Index consistent_index_of(backend::Engine& engine);
+
+// Repairs the backend at startup if a crash came after a snapshot was received and before its backend was in place
+// (SNP-04, TRP-54; etcd RecoverSnapshotBackend). If `engine` is behind the log's snapshot and the received file exists,
+// returns a new backend with the file's state. Otherwise returns `engine`.
+absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::FileSystem& files,
+                                                                          const std::string& snap_dir,
+                                                                          const raft::SnapshotMetadata& snapshot,
+                                                                          std::unique_ptr<backend::Engine> engine,
+                                                                          Logger& log);
+
+// Returns whether this server can read a backend with this schema version: not a newer one, such as "3.8.0".
+bool is_known_storage_version(std::string_view text);
+
+// Returns the snapshot from its .snap file, or without data if that is missing or damaged.
+absl::StatusOr<raft::Snapshot> with_snap_file(env::FileSystem& files, Logger& log, const std::string& snap_dir,
+                                              const raft::SnapshotMetadata& snapshot);
+
+}  // namespace holdfast::startup

@@ -1,0 +1,270 @@
+#include "startup/takeover.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/cleanup/cleanup.h"
+#include "apply/database_check.h"
+#include "backend/lmdb_engine.h"
+#include "backend/memory_engine.h"
+#include "base/errors.h"
+#include "base/text.h"
+#include "fmt/format.h"
+#include "membership/v2_store.h"
+#include "membership/version.h"
+#include "startup/data_check.h"
+#include "startup/member_records.h"
+#include "startup/snapshot_import.h"
+#include "wal/replay.h"
+#include "wal/segments.h"
+#include "wal/snap_file.h"
+
+namespace holdfast::startup {
+
+namespace {
+
+using backend::Bucket;
+using backend::DatabaseFile;
+
+absl::Status refused(const MemberConfig& config, std::string_view why) {
+  return make_status(
+      absl::StatusCode::kFailedPrecondition,
+      fmt::format("data directory {} was written by etcd and can't be taken over: {}. Nothing was changed.",
+                  config.data_dir, why));
+}
+
+absl::Status check_versions(DatabaseFile& database, const MemberConfig& config) {
+  const auto ours = membership::parse_version(membership::kEtcdVersion);
+  auto storage = database.get(Bucket::meta, backend::kStorageVersionKey);
+  if (!storage.ok()) return storage.status();
+  if (*storage && !is_known_storage_version(**storage))
+    return refused(config, fmt::format("its storage version {} is newer than {}, the one of this "
+                                       "server",
+                                       **storage, ours->major_minor()));
+  auto cluster = database.get(Bucket::cluster, membership::kClusterVersionKey);
+  if (!cluster.ok()) return cluster.status();
+  if (!*cluster) return absl::OkStatus();
+  const auto version = membership::parse_version(**cluster);
+  if (version && membership::check_not_older(*ours, *version).ok()) return absl::OkStatus();
+  return refused(config, fmt::format("its cluster version {} is newer than {}, the one of this server", **cluster,
+                                     ours->major_minor()));
+}
+
+// Rejects a directory that holds keys of the v2 API, as etcd does since 3.6, because they would be lost. Until 3.5,
+// etcd kept them in a second store, which is in the .snap file and in the log entries after it.
+absl::Status check_v2_keys(const MemberConfig& config, const EtcdData& data) {
+  static constexpr std::string_view kAdvice =
+      "Copy what is needed to v3 keys, delete the v2 keys, and start that etcd once more with --snapshot-count=1";
+  if (membership::holds_v2_user_data(data.snapshot.data.view()))
+    return refused(config, fmt::format("it holds keys of etcd's v2 API, which would be lost. {}", kAdvice));
+  for (const raft::Entry& entry : data.entries) {
+    if (entry.type != raft::EntryType::normal) continue;
+    const auto request = membership::parse_v2_request(entry.data.view());
+    if (!request || !membership::writes_v2_user_data(*request)) continue;
+    return refused(config, fmt::format("its log holds keys of etcd's v2 API, which would be lost (entry {}: {} {}). {}",
+                                       entry.index.value, request->method, request->path, kAdvice));
+  }
+  return absl::OkStatus();
+}
+
+// A large value occupies whole pages in LMDB, and smaller ones leave the rest of a page empty.
+absl::StatusOr<uint64_t> estimate_converted_bytes(DatabaseFile& database) {
+  constexpr uint64_t kPageBytes = 4096, kRecordHeaderBytes = 12;
+  uint64_t total = 0;
+  RETURN_IF_ERROR(database.check([&](Bucket, std::string_view key, std::string_view value) {
+    const uint64_t bytes = kRecordHeaderBytes + key.size() + value.size();
+    total += bytes > kPageBytes / 2 ? (bytes / kPageBytes + 1) * kPageBytes : kPageBytes / (kPageBytes / bytes);
+    return true;
+  }));
+  return total + total / 32;
+}
+
+absl::StatusOr<bool> correct_members(const MemberConfig& config, const EtcdData& data, backend::Engine& engine) {
+  auto corrected = correct_members(engine, data.snapshot, data.entries, UnknownMember::refused);
+  if (absl::IsFailedPrecondition(corrected.status())) return refused(config, message(corrected.status()));
+  return corrected;
+}
+
+// Tries the correction of the member records on a copy in memory.
+absl::Status check_members(DatabaseFile& database, const MemberConfig& config, const EtcdData& data) {
+  const auto image = std::make_shared<backend::MemoryImage>();
+  for (const Bucket bucket : {Bucket::members, Bucket::members_removed, Bucket::meta})
+    RETURN_IF_ERROR(database.for_each(bucket, [&](const DatabaseFile::Cursor& at) {
+      image->state->buckets[static_cast<size_t>(bucket)].emplace(at.key(), at.value());
+      return absl::OkStatus();
+    }));
+  return correct_members(config, data, *backend::make_memory_engine(image)).status();
+}
+
+absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& environment, const MemberConfig& config,
+                            const wal::SnapshotRecord& last, EtcdData& data) {
+  RETURN_IF_ERROR(check_versions(database, config));
+  auto snapshot = with_snap_file(environment.files, environment.logger, config.snap_dir(),
+                                 {last.conf_state.value_or(raft::ConfState()), last.index, last.term});
+  if (!snapshot.ok()) return snapshot.status();
+  data.snapshot = *std::move(snapshot);
+  auto entries = wal::read_entries(environment, config.wal_path(), last);
+  if (!entries.ok()) return entries.status();
+  data.entries = *std::move(entries);
+  RETURN_IF_ERROR(check_v2_keys(config, data));
+  RETURN_IF_ERROR(check_log_reaches(data.entries.empty() ? last.index : data.entries.back().index, data.consistent));
+  std::erase_if(data.entries, [&](const raft::Entry& entry) { return entry.index > data.consistent; });
+  RETURN_IF_ERROR(apply::check_database(database));
+  RETURN_IF_ERROR(check_members(database, config, data));
+  const auto bytes = estimate_converted_bytes(database);
+  data.converted_bytes = bytes.value_or(0);
+  return bytes.status();
+}
+
+// Step 1.
+absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environment, const MemberConfig& config,
+                     backend::Engine& engine) {
+  environment.logger.info("taking over a data directory of etcd",
+                          {{"data-dir", config.data_dir}, {"path", data.source}});
+  const auto successor = engine.make_successor();
+  if (!successor.ok()) return successor.status();
+  // Members before 3.5 don't store the term.
+  const raft::SnapshotMetadata at{
+      .index = data.consistent, .term = data.entries.empty() ? data.snapshot.metadata.term : data.entries.back().term};
+  RETURN_IF_ERROR(import_snapshot(environment.files, data.source, at, **successor, [] { return false; }));
+  const absl::StatusOr<bool> corrected = correct_members(config, data, **successor);
+  if (!corrected.ok()) return corrected.status();
+  if (*corrected) environment.logger.warn(kMembersCorrected, {{"path", data.source}});
+  RETURN_IF_ERROR(check_room_for_takeover(environment.files, config, 0));
+  return (*successor)->take_place_of(engine);
+}
+
+absl::Status rename_durably(env::FileSystem& files, const MemberConfig& config, const std::string& from,
+                            const std::string& to) {
+  RETURN_IF_ERROR(files.rename(from, to));
+  return files.sync_directory(config.snap_dir());
+}
+
+// An etcd that is started by mistake where only holdfast.lmdb exists creates an empty database, and then ends.
+absl::StatusOr<bool> set_aside_if_empty(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  const auto database = backend::open_database_file(environment.files, config.backend_path());
+  if (!database.ok()) return database.status();
+  const auto applied = consistent_index_of(**database);
+  if (!applied.ok()) return applied.status();
+  if (*applied != Index(0)) return false;
+  const std::string aside = config.backend_path() + ".empty";
+  RETURN_IF_ERROR(rename_durably(environment.files, config, config.backend_path(), aside));
+  environment.logger.warn("an etcd was started on this data directory and left an empty database, which is not used",
+                          {{"data-dir", config.data_dir}, {"renamed-to", aside}});
+  return true;
+}
+
+// Returns the consistent index of holdfast.lmdb; 0 if there is none.
+absl::StatusOr<Index> interim_index(env::FileSystem& files, const MemberConfig& config, const OpenEngine& open_engine) {
+  const auto exists = files.exists(config.interim_backend_path());
+  if (!exists.ok()) return exists.status();
+  if (!*exists) return Index(0);
+  const auto engine = open_engine(config.interim_backend_path());
+  if (!engine.ok()) return engine.status();
+  return consistent_index_of(**engine);
+}
+
+}  // namespace
+
+absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  const auto last = wal::newest_snapshot_entry(environment, config.wal_path());
+  if (!last.ok()) return last.status();
+  EtcdData data{.source = config.backend_path()};
+  auto database = backend::open_database_file(environment.files, data.source);
+  if (!database.ok()) return database.status();
+  const auto consistent = consistent_index_of(**database);
+  if (!consistent.ok()) return (*database)->confirm(consistent.status());
+  data.consistent = *consistent;
+  if (data.consistent < last->index) {
+    const std::string received = config.snap_dir() + "/" + wal::database_file_name(last->index);
+    database = backend::open_database_file(environment.files, received);
+    if (absl::IsNotFound(database.status()))
+      return refused(config, fmt::format("database file ({} index {}) does not match with snapshot (index {})",
+                                         data.source, data.consistent.value, last->index.value));
+    if (!database.ok()) return database.status();
+    data.source = received;
+    data.consistent = last->index;
+  }
+  RETURN_IF_ERROR((*database)->confirm(examine_source(**database, environment, config, *last, data)));
+  return data;
+}
+
+absl::Status check_room_for_takeover(env::FileSystem& files, const MemberConfig& config, uint64_t bytes) {
+  const auto space = files.disk_space(config.snap_dir());
+  if (!space.ok()) return absl::IsUnimplemented(space.status()) ? absl::OkStatus() : space.status();
+  // With less, the member would raise the alarm NOSPACE, which stops the writes of the whole cluster.
+  const uint64_t needed = bytes + space->low_bytes() + (config.wal_dir.empty() ? config.wal_segment_bytes : 0);
+  if (space->available_bytes >= needed) return absl::OkStatus();
+  return absl::ResourceExhaustedError(fmt::format(
+      "no space left on device: the takeover of {} needs {} more, for a copy of the database and for the log. Nothing "
+      "was changed, and etcd can still start there",
+      config.data_dir, human_bytes(static_cast<int64_t>(needed - space->available_bytes))));
+}
+
+absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config,
+                                 const OpenEngine& open_engine) {
+  env::FileSystem& files = environment.files;
+  const std::string database = config.backend_path(), interim = config.interim_backend_path();
+  const auto has_log = wal::exists(files, config.wal_path());
+  if (!has_log.ok()) return has_log.status();
+  if (!*has_log)
+    return refused(config, fmt::format("it has a database ({}) but no log in {}", database, config.wal_path()));
+  const auto lock = lock_log(environment, config);
+  if (!lock.ok()) return lock.status();
+  const auto present = interim_index(files, config, open_engine);
+  if (!present.ok()) return present.status();
+  if (*present > Index(0)) {
+    if (const auto aside = set_aside_if_empty(environment, config); aside.value_or(true)) return aside.status();
+  }
+  const auto data = examine_etcd_data(environment, config);
+  if (!data.ok()) return data.status();
+  if (*present > data->consistent)
+    return refused(config, fmt::format("{} is newer (index {}) than etcd's {} (index {}); move the one that shall not "
+                                       "count away",
+                                       interim, present->value, data->source, data->consistent.value));
+  const auto remove_copy = [&] {
+    files.remove_all(interim).IgnoreError();
+    backend::remove_helper_files(files, interim);
+  };
+  remove_copy();
+  RETURN_IF_ERROR(check_room_for_takeover(files, config, data->converted_bytes));
+  const std::string aside = fmt::format("{}.etcd-{:016x}", database, data->consistent.value);
+  {
+    absl::Cleanup undo = remove_copy;
+    const auto engine = open_engine(interim);
+    if (!engine.ok()) return engine.status();
+    RETURN_IF_ERROR(convert(*data, environment, config, **engine));
+    RETURN_IF_ERROR(files.sync_directory(config.snap_dir()));
+    std::move(undo).Cancel();
+  }
+  RETURN_IF_ERROR(rename_durably(files, config, database, aside));
+  environment.logger.info(
+      "took over a data directory of etcd; its database is kept",
+      {{"data-dir", config.data_dir}, {"kept-path", aside}, {"consistent-index", data->consistent}});
+  return absl::OkStatus();
+}
+
+absl::Status finish_conversion(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  const std::string interim = config.interim_backend_path();
+  if (const auto exists = environment.files.exists(interim); !exists.value_or(false)) return exists.status();
+  if (backend::is_in_use(environment.files, interim))
+    return absl::UnavailableError(fmt::format("backend: {} is in use by another process", interim));
+  backend::remove_helper_files(environment.files, interim);
+  return rename_durably(environment.files, config, interim, config.backend_path());
+}
+
+absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& environment,
+                                                    const MemberConfig& config) {
+  const auto segments = wal::list_segments(environment.files, environment.logger, config.wal_path());
+  if (!segments.ok()) return segments.status();
+  const std::string path = config.wal_path() + "/" + segments->back().text();
+  auto file = environment.files.open(path, env::OpenMode::read_write);
+  const absl::Status locked = file.ok() ? (*file)->try_lock() : file.status();
+  if (absl::IsUnavailable(locked))
+    return absl::UnavailableError(
+        fmt::format("data directory {} is in use by another process ({} is locked)", config.data_dir, path));
+  if (!locked.ok()) return locked;
+  return file;
+}
+
+}  // namespace holdfast::startup

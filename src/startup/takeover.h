@@ -1,0 +1,49 @@
+// These functions take over a data directory that etcd wrote (DIR-01, DIR-06, SNP-04, TRP-58, VER-04, VER-05). etcd's
+// log and snapshot files are used unchanged. Its database is converted in three steps:
+//
+//  1. member/snap/db is copied to holdfast.lmdb. etcd can still use the directory, and a start repeats this step.
+//  2. db is renamed to db.etcd-{consistent index}, and kept.
+//  3. holdfast.lmdb is renamed to db. etcd refuses that file, so it can't start with an old database and a newer log.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "env/file_system.h"
+#include "membership/cluster.h"
+#include "raft/raftpb.h"
+#include "startup/member_config.h"
+#include "wal/wal.h"
+
+namespace holdfast::startup {
+
+struct EtcdData {
+  std::string source;  // what to import: the database, or a received snapshot that etcd hadn't moved there yet
+  Index consistent;    // consistent index of `source`
+  // The snapshot that the log starts from. If its .snap file is missing or damaged, it has no data.
+  raft::Snapshot snapshot;
+  std::vector<raft::Entry> entries;  // after the snapshot, up to `consistent`
+  uint64_t converted_bytes = 0;      // an estimate of the size in Holdfast's format
+};
+
+// Checks whether the directory can be taken over; writes nothing. Errors, with the path and the reason: DataLoss,
+// FailedPrecondition (newer than this server, holds data of the v2 API, or lacks a member's record), Aborted (etcd
+// wrote to the database meanwhile).
+absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config);
+// Returns ResourceExhausted unless the disk has room for `bytes` more, and for a member to run afterwards.
+absl::Status check_room_for_takeover(env::FileSystem& files, const MemberConfig& config, uint64_t bytes);
+
+// Makes steps 1 and 2. After an error in step 1, the directory is as it was. Errors: those above, Unavailable (etcd
+// still runs), FailedPrecondition (holdfast.lmdb is newer than etcd's database).
+absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config,
+                                 const OpenEngine& open_engine);
+// Makes step 3 if there is a holdfast.lmdb. There must be no other database.
+absl::Status finish_conversion(const wal::WalEnvironment& environment, const MemberConfig& config);
+
+// Locks the newest file of the log, so that neither etcd nor Holdfast can start. Unavailable if one of them runs.
+absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& environment, const MemberConfig& config);
+
+}  // namespace holdfast::startup
