@@ -6,6 +6,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
+#include "api/etcd_rules.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -38,6 +39,7 @@ class Examination {
       check_alarms();
       check_data();
       check_versions();
+      check_old_etcds();
       check_clocks();
       check_voters();
     } else {
@@ -161,6 +163,15 @@ class Examination {
               "Run `{0} snapshot save` for each member, and then `{0} member replace` for those with wrong data.",
               program_));
     }
+  }
+
+  void check_old_etcds() {
+    for (const MemberReport& member : cluster_.members)
+      if (const auto release = api::parse_release(member.status.version());
+          release && !api::is_safe_in_mixed_clusters(*release))
+        add(Severity::warning, "old-etcd", fmt::format("{} runs etcd {}.", member.name(), member.status.version()),
+            "It applies some requests differently from later releases, and lacks checks of permissions.",
+            fmt::format("Replace it soon, or upgrade it to at least {}.", api::safe_releases()));
   }
 
   void check_versions() {

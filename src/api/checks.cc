@@ -94,6 +94,25 @@ bool collect(const Operations& operations, Writes& writes) {
   return true;
 }
 
+// Returns true if a put needs the old value or lease of a key that an earlier delete without an upper bound has
+// removed. Every release of etcd ends its process when it applies that (VD-47). `deleted_from` is the lowest key of
+// such deletes.
+bool reuses_deleted_key(const pb::TxnRequest& txn, std::optional<std::string_view>& deleted_from) {
+  const std::optional<std::string_view> before = deleted_from;
+  for (const Operations* branch : {&txn.success(), &txn.failure()}) {
+    std::optional<std::string_view> from = before;
+    for (const pb::RequestOp& operation : *branch) {
+      const pb::PutRequest& put = operation.request_put();
+      if (from && (put.ignore_value() || put.ignore_lease()) && put.key() >= *from) return true;
+      if (operation.has_request_txn() && reuses_deleted_key(operation.request_txn(), from)) return true;
+      const pb::DeleteRangeRequest& range = operation.request_delete_range();
+      if (range.range_end() == std::string_view("\0", 1) && (!from || range.key() < *from)) from = range.key();
+    }
+    if (from && (!deleted_from || *from < *deleted_from)) deleted_from = from;
+  }
+  return false;
+}
+
 absl::Status check_txn_fields(const pb::TxnRequest& request, int max_ops);
 
 absl::Status check_operation(const pb::RequestOp& operation, int max_ops) {
@@ -220,6 +239,7 @@ std::vector<Overlap> find_overlaps(const pb::TxnRequest& request, int64_t times)
 
 absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops) {
   RETURN_IF_ERROR(check_txn_fields(request, max_ops));
+  if (std::optional<std::string_view> from; reuses_deleted_key(request, from)) return error(EtcdError::duplicate_key);
   for (const Operations* branch : {&request.success(), &request.failure()}) {
     Writes writes;
     if (!collect(*branch, writes)) return error(EtcdError::duplicate_key);
@@ -232,11 +252,13 @@ namespace {
 namespace pb = etcdserverpb;
 
 absl::Status check_operation(const auth::Permissions& permissions, const FirstLeaseKey& first_key,
-                             const auth::Caller& caller, const pb::RequestOp& operation) {
+                             const auth::Caller& caller, const pb::RequestOp& operation, Release rules) {
   switch (operation.request_case()) {
     case pb::RequestOp::kRequestRange:
       return permissions.may_range(caller, operation.request_range().key(), operation.request_range().range_end());
     case pb::RequestOp::kRequestPut:
+      if (!has(rules, Rule::txn_put_options_need_permissions))
+        return permissions.may_put(caller, operation.request_put().key());
       return check_put(permissions, first_key, caller, view_of(operation.request_put()));
     case pb::RequestOp::kRequestDeleteRange: {
       // Not in the order of check_delete(): clients can see which error comes first.
@@ -245,7 +267,8 @@ absl::Status check_operation(const auth::Permissions& permissions, const FirstLe
       return permissions.may_delete(caller, request.key(), request.range_end());
     }
     case pb::RequestOp::kRequestTxn:
-      return check_txn(permissions, first_key, caller, operation.request_txn());
+      if (!has(rules, Rule::nested_txns_need_permissions)) break;
+      return check_txn(permissions, first_key, caller, operation.request_txn(), rules);
     case pb::RequestOp::REQUEST_NOT_SET:
       break;
   }
@@ -269,12 +292,12 @@ absl::Status check_delete(const auth::Permissions& permissions, const auth::Call
 }
 
 absl::Status check_txn(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
-                       const pb::TxnRequest& txn) {
+                       const pb::TxnRequest& txn, Release rules) {
   for (const pb::Compare& compare : txn.compare())
     RETURN_IF_ERROR(permissions.may_range(caller, compare.key(), compare.range_end()));
   for (const auto* branch : {&txn.success(), &txn.failure()})
     for (const pb::RequestOp& operation : *branch)
-      RETURN_IF_ERROR(check_operation(permissions, first_key, caller, operation));
+      RETURN_IF_ERROR(check_operation(permissions, first_key, caller, operation, rules));
   return absl::OkStatus();
 }
 

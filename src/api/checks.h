@@ -12,6 +12,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
+#include "api/etcd_rules.h"
 #include "api/request_views.h"
 #include "auth/permissions.h"
 #include "base/types.h"
@@ -28,11 +29,11 @@ absl::Status check_range_stream_request(const RangeView& request);
 absl::Status check_put_request(const PutView& request);
 absl::Status check_delete_request(const etcdserverpb::DeleteRangeRequest& request);
 // Checks first the number of operations and their fields, then whether one branch puts a key twice or puts and deletes
-// it (`duplicate_key`). The first check limits the cost of the second. `max_ops` is --max-txn-ops.
+// it (`duplicate_key`, also for VD-47). The first check limits the cost of the second. `max_ops` is --max-txn-ops.
 absl::Status check_txn_request(const etcdserverpb::TxnRequest& request, int max_ops);
 
-// Returns the largest sum of `weight(key)` over the puts with ignore_value that the txn can execute. Each of them copies
-// a stored value.
+// Returns the largest sum of `weight(key)` over the puts with ignore_value that the txn can execute. Each of them
+// copies a stored value.
 uint64_t weigh_value_copies(const etcdserverpb::TxnRequest& request,
                             absl::FunctionRef<uint64_t(std::string_view key)> weight);
 
@@ -58,7 +59,7 @@ absl::Status check_delete(const auth::Permissions& permissions, const auth::Call
                           const etcdserverpb::DeleteRangeRequest& request);
 // Checks both branches (TXN-14).
 absl::Status check_txn(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
-                       const etcdserverpb::TxnRequest& txn);
+                       const etcdserverpb::TxnRequest& txn, Release rules = kOwnRelease);
 // Requires the permission for all keys of the lease (LEA-04). Always OK for an admin. Looks at one key in each of the
 // caller's ranges, however many the lease has.
 absl::Status check_lease_keys(const auth::Permissions& permissions, const FirstLeaseKey& first_key,

@@ -6,6 +6,8 @@
 #include <cstdint>
 #include <string_view>
 
+#include "api/etcd_rules.h"
+
 namespace etcdserverpb {
 class PutRequest;
 class TxnRequest;
@@ -24,7 +26,7 @@ inline int64_t put_cost(std::string_view key, std::string_view value) {
 }
 int64_t cost(const etcdserverpb::PutRequest& request);
 // Returns the cost of the more expensive branch. A txn without puts costs 0 and is always accepted.
-int64_t cost(const etcdserverpb::TxnRequest& request);
+int64_t cost(const etcdserverpb::TxnRequest& request, Release rules = kOwnRelease);
 
 // Immutable, so thread-safe.
 class Quota {

@@ -63,6 +63,12 @@ bool may_administrate(const State& state, const Invocation& call, Result& result
   return result.status.ok();
 }
 
+// The same for a command that changes something.
+bool may_change(const State& state, const Invocation& call, Result& result) {
+  result.status = state.permissions().require_admin(call.request.caller());
+  return result.status.ok();
+}
+
 // Stores the records of a change, and logs it with etcd's message.
 void finish(State& state, const absl::StatusOr<auth::RecordChanges>& changes, std::string_view done,
             const std::vector<LogField>& fields, Result& result) {
@@ -77,12 +83,12 @@ void finish(State& state, const absl::StatusOr<auth::RecordChanges>& changes, st
 }  // namespace
 
 void apply_auth_enable(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   finish(state, state.environment.auth.enable(), "enabled authentication", {}, result);
 }
 
 void apply_auth_disable(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   finish(state, state.environment.auth.disable(), "disabled authentication", {}, result);
   state.environment.tokens.clear();
 }
@@ -113,7 +119,7 @@ void apply_authenticate(State& state, const Invocation& call, Result& result) {
 // --- users ---
 
 void apply_user_add(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   const pb::AuthUserAddRequest& add = call.request.message().auth_user_add();
   const bool no_password = add.options().no_password();
   const auto hash = no_password ? std::nullopt : password_hash(add, call.request.id());
@@ -122,14 +128,14 @@ void apply_user_add(State& state, const Invocation& call, Result& result) {
 }
 
 void apply_user_delete(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   const std::string& name = call.request.message().auth_user_delete().name();
   finish(state, state.environment.auth.delete_user(name), "deleted a user", {{"user-name", name}}, result);
   if (result.status.ok()) state.environment.tokens.remove_user(name);
 }
 
 void apply_user_change_password(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   const pb::AuthUserChangePasswordRequest& change = call.request.message().auth_user_change_password();
   finish(state, state.environment.auth.change_password(change.name(), password_hash(change, call.request.id())),
          "changed a password of a user", {{"user-name", change.name()}}, result);
@@ -137,14 +143,14 @@ void apply_user_change_password(State& state, const Invocation& call, Result& re
 }
 
 void apply_user_grant_role(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   const pb::AuthUserGrantRoleRequest& grant = call.request.message().auth_user_grant_role();
   finish(state, state.environment.auth.grant_role(grant.user(), grant.role()), "granted a role to a user",
          {{"user-name", grant.user()}, {"added-role-name", grant.role()}}, result);
 }
 
 void apply_user_revoke_role(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   const pb::AuthUserRevokeRoleRequest& revoke = call.request.message().auth_user_revoke_role();
   finish(state, state.environment.auth.revoke_role(revoke.name(), revoke.role()), "revoked a role from a user",
          {{"user-name", revoke.name()}, {"revoked-role-name", revoke.role()}}, result);
@@ -172,28 +178,29 @@ void apply_user_list(State& state, const Invocation& call, Result& result) {
 // --- roles ---
 
 void apply_role_add(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   const std::string& name = call.request.message().auth_role_add().name();
   finish(state, state.environment.auth.add_role(name), "created a role", {{"role-name", name}}, result);
 }
 
 void apply_role_delete(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   const std::string& name = call.request.message().auth_role_delete().role();
   finish(state, state.environment.auth.delete_role(name), "deleted a role", {{"role-name", name}}, result);
 }
 
 void apply_role_grant_permission(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   const pb::AuthRoleGrantPermissionRequest& grant = call.request.message().auth_role_grant_permission();
   const auth::Permission permission{grant.perm().permtype(), grant.perm().key(), grant.perm().range_end()};
-  finish(state, state.environment.auth.grant_permission(grant.name(), grant.has_perm() ? &permission : nullptr),
+  const auto ranges = state.follows(api::Rule::roles_and_users_are_validated) ? auth::Ranges::valid : auth::Ranges::any;
+  finish(state, state.environment.auth.grant_permission(grant.name(), grant.has_perm() ? &permission : nullptr, ranges),
          "granted/updated a permission to a user",
          {{"user-name", grant.name()}, {"key", permission.key}, {"range-end", permission.range_end}}, result);
 }
 
 void apply_role_revoke_permission(State& state, const Invocation& call, Result& result) {
-  if (!may_administrate(state, call, result)) return;
+  if (!may_change(state, call, result)) return;
   const pb::AuthRoleRevokePermissionRequest& revoke = call.request.message().auth_role_revoke_permission();
   finish(state, state.environment.auth.revoke_permission(revoke.role(), revoke.key(), revoke.range_end()),
          "revoked a permission on range",

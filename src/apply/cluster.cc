@@ -130,10 +130,27 @@ void apply_updated(State& state, const raft::ConfChange& change, bool should_app
     return;
   }
   state.write(records);
+  if (member->is_learner)
+    state.releases.mistaken_learners().erase(member->id);
+  else if (state.cluster.find(member->id)->is_learner && !state.follows(api::Rule::update_keeps_learner))
+    state.releases.mistaken_learners().insert(member->id);
   state.environment.log.info("updated member", {{"cluster-id", state.cluster.id()},
                                                 {"local-member-id", state.options.self},
                                                 {"updated-remote-peer-id", member->id},
                                                 {"updated-remote-peer-urls", member->peer_urls}});
+}
+
+// Validates a change as the oldest member does (VD-45, VD-46).
+absl::Status validate(State& state, const raft::ConfChange& change) {
+  std::set<MemberId>& mistaken = state.releases.mistaken_learners();
+  std::erase_if(mistaken, [&](MemberId id) {
+    const membership::MemberRecord* member = state.cluster.find(id);
+    return member == nullptr || !member->is_learner || state.releases.oldest() == api::kOwnRelease;
+  });
+  const int limit = state.follows(api::Rule::several_learners) ? state.options.max_learners : 1;
+  RETURN_IF_ERROR(state.cluster.validate(change, limit + static_cast<int>(mistaken.size())));
+  const bool promotes = change.type == raft::ConfChangeType::add_node && mistaken.contains(change.node_id);
+  return promotes ? error(EtcdError::member_not_learner) : absl::OkStatus();
 }
 
 }  // namespace
@@ -143,7 +160,7 @@ ConfChangeOutcome apply_conf_change(State& state, const raft::ConfChange& change
   outcome.for_raft = change;
   if (should_apply) {
     outcome.tell_raft = true;
-    outcome.status = state.cluster.validate(change, state.options.max_learners);
+    outcome.status = validate(state, change);
     if (!outcome.status.ok()) {
       state.environment.log.error("Validation on configuration change failed", {{"error", message(outcome.status)}});
       outcome.for_raft.node_id = MemberId(0);

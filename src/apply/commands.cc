@@ -67,6 +67,7 @@ namespace pb = etcdserverpb;
 void apply_alarm(State& state, const Invocation& call, Result& result) {
   const pb::AlarmRequest& command = call.request.message().alarm();
   const Alarm alarm{MemberId(command.memberid()), static_cast<AlarmType>(command.alarm())};
+  const bool restricts = alarm.type == AlarmType::nospace || alarm.type == AlarmType::corrupt;
   auto response = std::make_unique<pb::AlarmResponse>();
   const auto tell = [&](const Alarm& which) {
     pb::AlarmMember& member = *response->add_alarms();
@@ -79,11 +80,14 @@ void apply_alarm(State& state, const Invocation& call, Result& result) {
       break;
     case pb::AlarmRequest::ACTIVATE:
       if (alarm.type == AlarmType::none) break;
+      if (restricts && state.alarms.list(alarm.type).empty()) state.last_alarm = alarm.type;
       state.alarms.activate(alarm, *state.backend);
       tell(alarm);
       break;
     case pb::AlarmRequest::DEACTIVATE:
-      if (state.alarms.deactivate(alarm, *state.backend)) tell(alarm);
+      if (!state.alarms.deactivate(alarm, *state.backend)) break;
+      if (restricts && state.alarms.list(alarm.type).empty()) state.last_alarm = AlarmType::none;
+      tell(alarm);
       break;
     default:
       break;
@@ -126,7 +130,10 @@ void apply_lease_grant(State& state, const Invocation& call, Result& result) {
 
 void apply_lease_revoke(State& state, const Invocation& call, Result& result) {
   const LeaseId id(call.request.message().lease_revoke().id());
-  result.status = api::check_lease_keys(state.environment.auth, state.leases.key_finder(), call.request.caller(), id);
+  result.status = api::check_lease_keys(state.permissions(), state.leases.key_finder(), call.request.caller(), id);
+  if (!state.follows(api::Rule::root_always_revokes))
+    if (const std::optional<std::string> key = state.leases.key_finder()(id, ""))
+      result.status.Update(state.permissions().may_put(call.request.caller(), *key));
   if (!result.status.ok()) return;
   if (!state.leases.contains(id)) {
     result.status = error(EtcdError::lease_not_found);

@@ -49,6 +49,7 @@ class RecordCheck {
       case Bucket::auth_roles:
         return auth::parse_role(value).value_or(auth::Role()).name == key;
       case Bucket::index:
+      case Bucket::local:
         break;
     }
     return false;

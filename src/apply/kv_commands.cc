@@ -17,7 +17,8 @@ namespace pb = etcdserverpb;
 
 namespace {
 
-// A write can't wait until its client has read other answers. So while memory isn't plentiful, its answer copies little.
+// A write can't wait until its client has read other answers. So while memory isn't plentiful, its answer copies
+// little.
 AnswerRoom room_for(const State& state, Result& result) {
   constexpr size_t kCopiedBytesMin = 4096;
   const mvcc::StoreOptions& store = state.options.store;
@@ -65,7 +66,7 @@ void apply_put(State& state, const Invocation& call, Result& result) {
 
 void apply_delete_range(State& state, const Invocation& call, Result& result) {
   const pb::DeleteRangeRequest& range = call.request.message().delete_range();
-  result.status = api::check_delete(state.environment.auth, call.request.caller(), range);
+  result.status = api::check_delete(state.permissions(), call.request.caller(), range);
   if (!result.status.ok()) return;
   std::unique_ptr<pb::DeleteRangeResponse> response;
   if (call.has_waiter) response = std::make_unique<pb::DeleteRangeResponse>();
@@ -78,13 +79,14 @@ void apply_delete_range(State& state, const Invocation& call, Result& result) {
 
 void apply_txn(State& state, const Invocation& call, Result& result) {
   const pb::TxnRequest& txn = call.request.message().txn();
-  const int64_t cost = api::cost(txn);
-  if (cost > 0 && state.alarms.has_nospace()) {
+  const api::Release rules = state.releases.oldest();
+  const int64_t cost = api::cost(txn, rules);
+  if (cost > 0 && state.is_restricted_by(AlarmType::nospace)) {
     mark<"apply.txn_refused_by_alarm">();
     result.status = error(EtcdError::no_space);
     return;
   }
-  result.status = api::check_txn(state.environment.auth, state.leases.key_finder(), call.request.caller(), txn);
+  result.status = api::check_txn(state.permissions(), state.leases.key_finder(), call.request.caller(), txn, rules);
   if (!result.status.ok()) return;
   const bool has_room = state.quota.has_room(state.backend->quota_size(), cost);
   if (is_txn_read_only(txn)) {

@@ -118,9 +118,17 @@ State::State(membership::RaftCluster members, const Options& options, const Envi
       metrics(std::make_unique<ApplyMetrics>(environment.metrics)),
       leases(options.lease, environment.metrics),
       alarms(environment.metrics),
+      releases(options.self),
       cluster(std::move(members)) {}
 
 State::~State() = default;
+
+const auth::Permissions& State::permissions() const {
+  static const auth::AllowAll kAllowAll;
+  if (last_alarm.value_or(AlarmType::none) == AlarmType::none || follows(api::Rule::permissions_hold_during_alarms))
+    return environment.auth;
+  return kAllowAll;
+}
 
 std::shared_ptr<const membership::RaftCluster> State::published_cluster() const {
   MutexLock lock(published_mutex_);

@@ -94,6 +94,8 @@ absl::Status StateMachine::load(backend::Backend& backend) {
   {
     backend::ReadView view = backend.view();
     RETURN_IF_ERROR(state_.alarms.restore(view));
+    state_.last_alarm.reset();
+    state_.releases.load(view);
     RETURN_IF_ERROR(load_members(view));
   }
   RETURN_IF_ERROR(load_auth(backend));
@@ -176,6 +178,7 @@ void StateMachine::save_progress(backend::Backend& backend) {
   if (mutant("apply.index_before_its_entry")) ++progress.index;
   backend::put_consistent_index(backend, progress);
   state_.write(std::exchange(state_.new_auth_records, {}));
+  state_.releases.save(backend);
   if (!std::exchange(state_.conf_state_changed, false)) return;
   backend.put(Bucket::meta, backend::kConfStateKey, membership::to_json(state_.cluster.conf_state()));
 }
@@ -231,8 +234,8 @@ std::unique_ptr<Result> StateMachine::apply(const api::ParsedRequest& request, c
 
 // Returns an error if an alarm forbids the command. The corrupt alarm comes before nospace (MNT-03).
 absl::Status StateMachine::refuse(const Handler& handler) const {
-  if (handler.refused_if_corrupt && state_.alarms.has_corrupt()) return error(EtcdError::corrupt);
-  if (handler.refused_if_full && state_.alarms.has_nospace()) return error(EtcdError::no_space);
+  if (handler.refused_if_corrupt && state_.is_restricted_by(AlarmType::corrupt)) return error(EtcdError::corrupt);
+  if (handler.refused_if_full && state_.is_restricted_by(AlarmType::nospace)) return error(EtcdError::no_space);
   return absl::OkStatus();
 }
 

@@ -90,6 +90,7 @@ class StateMachine {
   const std::shared_ptr<mvcc::Store>& store() const { return state_.store; }
   GuardedLessor& leases() { return state_.leases; }           // thread-safe as its header says
   const AlarmStore& alarms() const { return state_.alarms; }  // thread-safe as its header says
+  PeerReleases& releases() { return state_.releases; }        // thread-safe as its header says
   const api::Quota& quota() const { return state_.quota; }    // any thread
   // An immutable copy, which is replaced after each change. Any thread.
   std::shared_ptr<const membership::RaftCluster> cluster() const { return state_.published_cluster(); }

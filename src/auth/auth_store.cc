@@ -232,12 +232,11 @@ void UserRights::merge() const {
   }
 }
 
-namespace {
-
-// Returns false for ranges that contain nothing. An empty key is no valid key.
 bool is_valid_range(std::string_view key, std::string_view range_end) {
   return !key.empty() && (range_end.empty() || key < range_end || range_end == std::string_view("\0", 1));
 }
+
+namespace {
 
 AuthRecordChange enabled_record(bool enabled) {
   return {RecordBucket::auth, std::string(kEnabledKey), std::string(1, enabled ? '\1' : '\0')};
@@ -473,9 +472,11 @@ absl::StatusOr<RecordChanges> AuthStore::delete_role(std::string_view name) {
   return commit(std::move(changes));
 }
 
-absl::StatusOr<RecordChanges> AuthStore::grant_permission(std::string_view name, const Permission* permission) {
+absl::StatusOr<RecordChanges> AuthStore::grant_permission(std::string_view name, const Permission* permission,
+                                                          Ranges accepted) {
   if (permission == nullptr) return error(EtcdError::permission_not_given);
-  if (!is_valid_range(permission->key, permission->range_end)) return error(EtcdError::invalid_auth_mgmt);
+  if (accepted == Ranges::valid && !is_valid_range(permission->key, permission->range_end))
+    return error(EtcdError::invalid_auth_mgmt);
   const auto& found = state_.roles.find(name);
   if (found == nullptr) return error(EtcdError::role_not_found);
   Role role = found->role();

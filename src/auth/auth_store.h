@@ -52,6 +52,10 @@ struct Role {
   bool operator==(const Role&) const = default;
 };
 
+// Returns false for ranges that contain nothing. An empty key is no valid key.
+bool is_valid_range(std::string_view key, std::string_view range_end);
+enum class Ranges : uint8_t { valid, any };
+
 struct User {
   std::string name;
   std::string password;            // bcrypt hash; empty if the user has no password
@@ -281,7 +285,8 @@ class AuthStore : public Permissions {
   absl::StatusOr<RecordChanges> add_role(std::string_view name);                            // AUT-14
   absl::StatusOr<RecordChanges> delete_role(std::string_view name);                         // AUT-14
   // `permission` may be null, as in a request without one.
-  absl::StatusOr<RecordChanges> grant_permission(std::string_view role, const Permission* permission);  // AUT-15
+  absl::StatusOr<RecordChanges> grant_permission(std::string_view role, const Permission* permission,
+                                                 Ranges accepted = Ranges::valid);  // AUT-15
   absl::StatusOr<RecordChanges> revoke_permission(std::string_view role, std::string_view key,
                                                   std::string_view range_end);  // AUT-15
 

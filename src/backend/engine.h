@@ -30,9 +30,11 @@ enum class Bucket : uint8_t {
   auth,
   auth_users,
   auth_roles,
-  index  // only in Holdfast: the snapshot of the key index, which is never hashed or sent (mvcc/index_snapshot.h)
+  // Only in Holdfast, and never hashed or sent:
+  index,  // the snapshot of the key index (mvcc/index_snapshot.h)
+  local   // what this member has learned about the others (apply/peer_releases.h)
 };
-inline constexpr size_t kBucketCount = 11;
+inline constexpr size_t kBucketCount = 12;
 
 std::string_view name(Bucket bucket);
 

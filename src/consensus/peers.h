@@ -89,6 +89,8 @@ class PeerListener {
   // Reports that the other member's process has ended or hasn't started: its address refuses connections. May be called
   // repeatedly.
   virtual void report_gone(MemberId id) = 0;
+  // Reports the server version with which a member has answered a connection, before any message that it sends on it.
+  virtual void report_version(MemberId id, std::string_view version) {}
   virtual void report_snapshot(MemberId id, raft::SnapshotStatus status) = 0;
   // Reports that a peer has rejected this member, because it was removed from the cluster (RAFT-07, RAFT-16). May be
   // called repeatedly.

@@ -283,7 +283,8 @@ void StreamReader::dial() {
                       });
 }
 
-void StreamReader::on_head(const http::HttpResponse&) {
+void StreamReader::on_head(const http::HttpResponse& head) {
+  environment_.member.report_version(remote_, head.field("X-Server-Version").value_or(""));
   heard_at_ = environment_.thread.now();
   established_ = true;
   parts_.status.activate();

@@ -146,6 +146,10 @@ void Member::report_gone(MemberId id) {
   parts_->dependencies.executors.raft.post([loss = parts_->consensus.exit_election.get(), id] { loss->on_gone(id); });
 }
 
+void Member::report_version(MemberId id, std::string_view version) {
+  if (const auto release = api::parse_release(version)) parts_->state.machine->releases().observe(id, *release);
+}
+
 void Member::report_snapshot(MemberId id, raft::SnapshotStatus status) {
   parts_->dependencies.executors.raft.post(
       [raft = parts_->consensus.raft.get(), id, status] { raft->report_snapshot(id, status); });

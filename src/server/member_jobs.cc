@@ -160,6 +160,8 @@ void MemberJobs::listen(Member::Events events) {
       DowngradeMonitor::Parts{executors.timers, services_.proposer, shared_.view,
                               ask_versions(config.request_timeout()), environment.log},
       config.downgrade_check_time, config.request_timeout()));
+  add(std::make_unique<ReleaseMonitor>(ReleaseMonitor::Parts{executors.timers, services_.proposer, shared_.view,
+                                                             state_.machine->releases(), environment.log}));
   if (state_.machine->cluster()->members().size() <= 1) {
     consensus_.apply->add_listener(
         add(std::make_unique<SingleVoterElection>(*consensus_.raft, shared_.view, config.election_ticks)));

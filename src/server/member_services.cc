@@ -34,6 +34,8 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
       timed_proposer(consensus.proposal_timer
                          ? std::make_unique<consensus::TimedProposer>(proposer, *consensus.proposal_timer)
                          : nullptr),
+      guarded_proposer({timed_proposer ? *timed_proposer : proposer, proposer, shared.view, state.machine->releases(),
+                        state.machine->alarms(), state.machine->leases(), state.auth}),
       passwords(password_workers(dependencies.executors), dependencies.environment.secrets,
                 bcrypt_cost(dependencies.config, dependencies.environment.log),
                 {dependencies.config.limits.waiting_logins, dependencies.config.limits.hashed_password_cost}),
@@ -59,7 +61,7 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
           LeaderTransfer::Parts{*consensus.raft, shared.view, state.auth, network.peers, dependencies.environment.log},
           LeaderTransfer::Options{dependencies.config.heartbeat_interval, dependencies.config.request_timeout()}),
       downgrades(Downgrades::Parts{proposer, proposer, shared.view, state.auth, dependencies.environment.log}),
-      v3(V3Server::Parts{timed_proposer ? *timed_proposer : proposer,
+      v3(V3Server::Parts{guarded_proposer,
                          proposer,
                          shared.view,
                          shared.operations,

@@ -175,7 +175,11 @@ void MembershipChanges::update(const consensus::CallContext& context, MemberId i
   raft::ConfChange change;
   change.type = raft::ConfChangeType::update_node;
   change.node_id = id;
-  change.context = SharedBytes(membership::to_json(membership::MemberRecord{.id = id, .peer_urls = std::move(urls)}));
+  // Old releases take the flag from the change (VD-45).
+  const auto cluster = parts_.member.cluster();
+  const bool is_learner = cluster->find(id) != nullptr && cluster->find(id)->is_learner;
+  change.context = SharedBytes(
+      membership::to_json(membership::MemberRecord{.id = id, .peer_urls = std::move(urls), .is_learner = is_learner}));
   configure(context, std::move(change), std::move(done));
 }
 

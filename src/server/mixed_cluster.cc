@@ -1,0 +1,174 @@
+#include "server/mixed_cluster.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "api/checks.h"
+#include "apply/commands.h"
+#include "base/errors.h"
+#include "fmt/format.h"
+#include "rpc.pb.h"
+
+namespace holdfast::server {
+
+namespace pb = etcdserverpb;
+using api::Command;
+using api::Rule;
+
+namespace {
+
+// The services have parsed the request before.
+template <class Request>
+Request parse_as(std::string_view bytes) {
+  Request request;
+  request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+  return request;
+}
+
+bool changes_auth(Command command) {
+  using enum Command;
+  constexpr Command kChanges[] = {auth_enable,
+                                  auth_disable,
+                                  auth_user_add,
+                                  auth_user_delete,
+                                  auth_user_change_password,
+                                  auth_user_grant_role,
+                                  auth_user_revoke_role,
+                                  auth_role_add,
+                                  auth_role_delete,
+                                  auth_role_grant_permission,
+                                  auth_role_revoke_permission};
+  return std::ranges::find(kChanges, command) != std::end(kChanges);
+}
+
+// Builds with Go before 1.19 sort seven or more permissions differently, if some have the same key.
+bool is_sorted_differently(const auth::Role& role, const std::string& new_key) {
+  constexpr size_t kStableSortMax = 6;
+  const auto& all = role.permissions;
+  return all.size() >= kStableSortMax && (std::ranges::find(all, new_key, &auth::Permission::key) != all.end() ||
+                                          std::ranges::adjacent_find(all, {}, &auth::Permission::key) != all.end());
+}
+
+}  // namespace
+
+void MixedClusterGuard::propose_put(const api::CallContext& context, const api::PutView& request,
+                                    consensus::ProposalDone done) {
+  if (parts_.releases.oldest() != api::kOwnRelease)
+    return propose(context, Command::put, request.bytes, std::move(done));
+  parts_.proposer.propose_put(context, request, std::move(done));
+}
+
+void MixedClusterGuard::propose(const api::CallContext& context, Command command, std::string_view request,
+                                consensus::ProposalDone done) {
+  const Verdict first =
+      parts_.releases.oldest() == api::kOwnRelease ? Verdict() : check(context.caller, command, request);
+  if (first.status.ok() && !first.depends_on_revisions)
+    return parts_.proposer.propose(context, command, request, std::move(done));
+  parts_.reader.wait_read(context, [this, context, command, request = std::string(request),
+                                    done = std::move(done)](absl::Status status) mutable {
+    if (status.ok()) status = check(context.caller, command, request).status;
+    if (status.ok()) return parts_.proposer.propose(context, command, request, std::move(done));
+    auto result = std::make_unique<apply::Result>();
+    result->status = std::move(status);
+    done(std::move(result));
+  });
+}
+
+MixedClusterGuard::Verdict MixedClusterGuard::check(const auth::Caller& caller, Command command,
+                                                    std::string_view request) const {
+  if (!api::has(parts_.releases.oldest(), command)) return {refusal(api::name(command))};
+  if (lacks(Rule::all_alarms_hold)) {
+    const apply::Handler& handler = apply::handler_of(command);
+    if (handler.refused_if_corrupt && parts_.alarms.has_corrupt()) return {error(EtcdError::corrupt)};
+    if (handler.refused_if_full && parts_.alarms.has_nospace()) return {error(EtcdError::no_space)};
+  }
+  if (command == Command::txn) return check_txn(caller, request);
+  absl::Status status = check_permission(caller, command, request);
+  return {status.ok() ? check_fields(command, request) : status};
+}
+
+// VD-37 to VD-40.
+MixedClusterGuard::Verdict MixedClusterGuard::check_txn(const auth::Caller& caller, std::string_view request) const {
+  const auto txn = parse_as<pb::TxnRequest>(request);
+  if (parts_.alarms.has_nospace() && api::cost(txn) > 0) return {error(EtcdError::no_space)};
+  Verdict verdict{api::check_txn(parts_.auth, parts_.leases.key_finder(), caller, txn)};
+  if (!verdict.status.ok() || !lacks(Rule::all_members_check_txn_ranges)) return verdict;
+  // Which branch will run isn't known yet, so both count.
+  for (const auto* branch : {&txn.success(), &txn.failure()})
+    for (const pb::RequestOp& operation : *branch) {
+      const Revision revision(operation.request_range().revision());
+      if (revision == Revision(0)) continue;
+      verdict.depends_on_revisions = true;
+      const auto store = parts_.member.store();
+      if (revision > store->current_revision()) verdict.status.Update(error(EtcdError::future_rev));
+      if (revision < store->compact_revision()) verdict.status.Update(error(EtcdError::compacted));
+    }
+  return verdict;
+}
+
+// VD-43.
+absl::Status MixedClusterGuard::check_permission(const auth::Caller& caller, Command command,
+                                                 std::string_view request) const {
+  if (!lacks(Rule::permissions_hold_during_alarms)) return absl::OkStatus();
+  if (command == Command::delete_range)
+    return api::check_delete(parts_.auth, caller, parse_as<pb::DeleteRangeRequest>(request));
+  if (command == Command::lease_revoke)
+    return api::check_lease_keys(parts_.auth, parts_.leases.key_finder(), caller,
+                                 LeaseId(parse_as<pb::LeaseRevokeRequest>(request).id()));
+  return changes_auth(command) ? parts_.auth.require_admin(caller) : absl::OkStatus();
+}
+
+// VD-42, VD-44, VD-49.
+absl::Status MixedClusterGuard::check_fields(Command command, std::string_view request) const {
+  if (command == Command::alarm && lacks(Rule::all_alarms_hold)) {
+    const auto alarm = parse_as<pb::AlarmRequest>(request);
+    if (alarm.action() == pb::AlarmRequest::ACTIVATE && !pb::AlarmType_IsValid(alarm.alarm()))
+      return refusal("an alarm of an unknown type");
+  }
+  if (command == Command::lease_grant && lacks(Rule::all_lease_ids_are_loaded)) {
+    const int64_t id = parse_as<pb::LeaseGrantRequest>(request).id();
+    if (id < 0 || id == INT64_MAX) return refusal("a lease with this ID");
+  }
+  if (!lacks(Rule::roles_and_users_are_validated)) return absl::OkStatus();
+  const auto stored = parts_.auth.state();
+  if (command == Command::auth_role_grant_permission) {
+    const auto grant = parse_as<pb::AuthRoleGrantPermissionRequest>(request);
+    if (grant.has_perm() && !auth::is_valid_range(grant.perm().key(), grant.perm().range_end()))
+      return error(EtcdError::invalid_auth_mgmt);
+    const auto& role = stored->roles.find(grant.name());
+    if (role != nullptr && is_sorted_differently(role->role(), grant.perm().key()))
+      return refusal("a role with seven permissions, of which two have the same key");
+  }
+  if (command == Command::auth_user_change_password) {
+    const auto& user = stored->users.find(parse_as<pb::AuthUserChangePasswordRequest>(request).name());
+    if (user != nullptr && !user->user().has_options) return refusal("a new password for a user without options");
+  }
+  return absl::OkStatus();
+}
+
+absl::Status MixedClusterGuard::refusal(std::string_view what) const {
+  const MemberId member = parts_.releases.oldest_member();
+  return failed_precondition(fmt::format(
+      "etcdserver: {} runs etcd {}, which can't handle {}; upgrade or replace it first",
+      member ? fmt::format("member {:x}", member.value) : "a member", parts_.releases.oldest().to_string(), what));
+}
+
+void ReleaseMonitor::run() {
+  const api::Release oldest = parts_.releases.oldest();
+  if (std::exchange(logged_, oldest) != oldest) {
+    parts_.log.info("applying entries by the rules of the oldest member", {{"version", oldest.to_string()}});
+    if (!api::is_safe_in_mixed_clusters(oldest))
+      parts_.log.warn("a member runs a release of etcd that applies some entries differently from later ones",
+                      {{"version", oldest.to_string()}, {"safe-since", api::safe_releases()}});
+  }
+  if (busy_ || oldest == api::kOwnRelease) return;
+  const api::Release present = parts_.releases.oldest_present(*parts_.member.cluster()).value_or(oldest);
+  if (present <= oldest) return;
+  busy_ = true;
+  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, present](const absl::Status& status) {
+    busy_ = false;
+    if (status.ok() && !stopped()) parts_.releases.raise(*parts_.member.cluster(), present);
+  });
+}
+
+}  // namespace holdfast::server
