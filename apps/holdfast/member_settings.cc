@@ -62,6 +62,13 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   member.advertise_client_urls = config::url_texts(config.advertise_client_urls);
   member.strict_reconfig_check = config.strict_reconfig_check;
   member.max_learners = static_cast<int>(config.max_learners);
+  if (!config.max_cluster_version.empty()) {
+    const auto version = membership::parse_version_or_major_minor(config.max_cluster_version);
+    if (!version || membership::is_too_old_for_a_peer(*version))
+      return invalid_argument(fmt::format(
+          "--max-cluster-version must be 3.5 or a later version, as X.Y, and not \"{}\"", config.max_cluster_version));
+    member.max_cluster_version = version->without_patch().to_string();
+  }
   member.force_new_cluster = config.force_new_cluster;
   member.downgrade_check_time = config.downgrade_check_time;
   member.heartbeat_interval = std::chrono::milliseconds(config.heartbeat_interval_ms);

@@ -211,7 +211,8 @@ absl::Status set_storage_version(backend::Engine& engine, const membership::Vers
 
 struct StoredState {
   raft::SnapshotMetadata at;
-  membership::Version version{3, 5, 0, {}};
+  membership::Version version{3, 5, 0, {}};  // of the storage
+  membership::Version cluster{3, 0, 0, {}};
 };
 
 StoredState read_stored_state(backend::Engine& engine) {
@@ -223,6 +224,8 @@ StoredState read_stored_state(backend::Engine& engine) {
   stored.at.term = Term(progress.term);
   if (std::string_view text; reader->get(Bucket::meta, backend::kStorageVersionKey, text))
     stored.version = membership::parse_version(text).value_or(stored.version);
+  if (std::string_view text; reader->get(Bucket::cluster, membership::kClusterVersionKey, text))
+    stored.cluster = membership::parse_version(text).value_or(stored.cluster);
   reader->end();
   return stored;
 }
@@ -297,6 +300,11 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
   const bool changes = version != stored.version;
   if (is_etcd && stored.at.term == Term(0) && !options.force)
     return failed_precondition("the database is older than etcd 3.5: start etcd 3.5 or Holdfast on it first");
+  if (!is_etcd && *target && version < stored.cluster && !options.force)
+    return failed_precondition(fmt::format(
+        "etcd {0} wouldn't start there, because the cluster's version is {1}. Nothing was changed. Lower it first with "
+        "`holdfastctl downgrade enable`, one minor version at a time",
+        version.major_minor(), stored.cluster.major_minor()));
   absl::Status status;
   if (is_etcd && version < stored.version) status = prepare_etcd_downgrade(console, dir, *database);
   if (status.ok() && changes) status = set_storage_version(*database->engine, version);

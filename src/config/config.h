@@ -128,6 +128,7 @@ struct ServerConfig {
   bool strict_reconfig_check = false;
   bool pre_vote = false;
   int64_t max_learners = 0;
+  std::string max_cluster_version;
   std::string auto_compaction_mode;
   std::string auto_compaction_retention;
   std::string v2_deprecation;  // no effect

@@ -152,6 +152,9 @@ const ServerFlag kFlags[] = {
     {"pre-vote", at<&C::pre_vote>, "true", "", built, clustering, "",
      "Ask other members before starting an election, so that a returning member doesn't disturb the leader."},
     {"max-learners", at<&C::max_learners>, "1", "members", built, clustering, "", "Learners allowed in the cluster."},
+    {"max-cluster-version", at<&C::max_cluster_version>, "", "", built, clustering, "",
+     "Keeps the cluster's version from rising above X.Y, so that each member can return to that release of etcd. "
+     "etcd has no such flag."},
     {"auto-compaction-mode", at<&C::auto_compaction_mode>, "periodic", "", built, clustering, "",
      "Unit of --auto-compaction-retention: periodic (time) or revision."},
     {"auto-compaction-retention", at<&C::auto_compaction_retention>, "0", "", built, clustering, "",

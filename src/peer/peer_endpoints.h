@@ -48,6 +48,7 @@ class PeerEndpoints final : public http::HttpHandler {
     const consensus::MemberInfo& member;
     consensus::MemberOperations& operations;
     consensus::LinearizableReader& reader;
+    std::string max_cluster_version = {};
   };
   // Sets the member that answers. Must be called before the port is served, and after RaftTransport::start().
   void use(const Parts& parts);

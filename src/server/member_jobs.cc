@@ -127,7 +127,8 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
 
 AskMemberVersions MemberJobs::ask_versions(env::Duration timeout) {
   return ask_member_versions(shared_.view,
-                             {dependencies_.executors.timers, remote_, dependencies_.environment.log, timeout});
+                             {dependencies_.executors.timers, remote_, dependencies_.environment.log, timeout},
+                             dependencies_.config.max_cluster_version);
 }
 
 std::function<void(LeaderTransfer::Done)> MemberJobs::hand_over(env::Executor& executor) {
@@ -208,6 +209,11 @@ void MemberJobs::listen(Member::Events events) {
 }
 
 void MemberJobs::start() {
+  const auto limit = membership::parse_version(dependencies_.config.max_cluster_version);
+  if (const auto current = state_.machine->cluster()->version(); limit && current && *limit < *current)
+    dependencies_.environment.log.warn(
+        "the cluster's version is above --max-cluster-version already; `holdfastctl downgrade enable` lowers it",
+        {{"cluster-version", current->major_minor()}, {"max-cluster-version", limit->major_minor()}});
   for (auto& job : jobs_) job->start();
 }
 

@@ -22,9 +22,11 @@
 
 namespace holdfast::server {
 
-// Returns the versions of all members, including this one. The callback runs on the executor of the `survey`.
+// Returns the versions of all members, including this one. The callback runs on the executor of the `survey`. A member
+// with --max-cluster-version counts as one that runs that version, or the cluster's if that is higher.
 using AskMemberVersions = std::function<void(UniqueFunction<void(startup::MemberVersions)>)>;
-AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, startup::VersionSurvey survey);
+AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, startup::VersionSurvey survey,
+                                      std::string max_cluster_version = {});
 
 class VersionMonitor : public PeriodicJob {
  public:
