@@ -527,9 +527,10 @@ void RunningServer::open_monitor() {
   Parts& w = *parts_;
   auto inspect = [inspection = Inspection(config_, w.settings.wal_path(), log_, w.files, clock_)](
                      holdfastpb::InspectResponse& response) mutable { inspection.describe(response); };
-  w.monitor = std::make_unique<rpc::MonitorService>(rpc::MonitorService::Parts{
-      w.services->rpc(), w.member->info(), w.member->lessor(), w.member->permissions(), *w.watch, *w.traffic,
-      w.io.at(0), w.peers->remote(), log_, std::move(inspect), w.inspector});
+  w.monitor = std::make_unique<rpc::MonitorService>(
+      rpc::MonitorService::Parts{w.services->rpc(), w.member->info(), w.member->lessor(), w.member->permissions(),
+                                 *w.watch, *w.traffic, w.io.at(0), w.peers->remote(), log_, std::move(inspect),
+                                 w.inspector, w.member->proposer(), w.member->operations()});
   w.monitor->register_on(*w.grpc);
 }
 

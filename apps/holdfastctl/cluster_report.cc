@@ -203,6 +203,10 @@ ClusterReport collect_report(CommandContext& session) {
   if (!members.ok()) return report;
 
   compare_data(session, report.members);
+  std::vector<std::string> endpoints;
+  for (const MemberReport& member : report.members)
+    if (!member.inspection.version().empty()) endpoints.push_back(member.endpoint);
+  if (endpoints.size() > 1) report.state = compare_state(session, endpoints);
   if (const auto alarms = session.client().call(pb::AlarmRequest(), session.short_call()); alarms.ok())
     report.alarms.assign(alarms->alarms().begin(), alarms->alarms().end());
   return report;

@@ -8,6 +8,7 @@
 
 #include "absl/status/status.h"
 #include "apps/holdfastctl/session.h"
+#include "apps/holdfastctl/state_comparison.h"
 #include "monitor.pb.h"
 
 // Lets client::Client call Holdfast's own methods; see client/methods.h.
@@ -15,6 +16,9 @@ namespace holdfastpb {
 constexpr holdfast::client::Method<TopResponse> method_of(const TopRequest*) { return {"/holdfastpb.Monitor/Top"}; }
 constexpr holdfast::client::Method<InspectResponse> method_of(const InspectRequest*) {
   return {"/holdfastpb.Monitor/Inspect"};
+}
+constexpr holdfast::client::Method<HashStateResponse> method_of(const HashStateRequest*) {
+  return {"/holdfastpb.Monitor/HashState"};
 }
 }  // namespace holdfastpb
 
@@ -44,6 +48,7 @@ struct ClusterReport {
   absl::Status error;                 // why no member could list the others
   std::vector<MemberReport> members;  // after `error`: the given endpoints, with what they tell without gRPC
   std::vector<pb::AlarmMember> alarms;
+  StateComparison state;
 };
 
 // Asks all members at the same time. Takes at most a few times --command-timeout.

@@ -163,6 +163,12 @@ class Examination {
               "Run `{0} snapshot save` for each member, and then `{0} member replace` for those with wrong data.",
               program_));
     }
+    for (const auto& [part, groups] : cluster_.state.different)
+      add(Severity::critical, "different-data", fmt::format("The members' {} differ: {}.", part, to_text(groups)),
+          "Members may accept different requests, and their keys then differ too.",
+          fmt::format(
+              "Run `{0} snapshot save` for each member, and then `{0} member replace` for those with wrong data.",
+              program_));
   }
 
   void check_old_etcds() {

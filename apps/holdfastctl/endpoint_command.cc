@@ -1,9 +1,11 @@
+#include <map>
 #include <memory>
 #include <optional>
 #include <thread>
 
 #include "absl/strings/str_join.h"
 #include "apps/holdfastctl/ctl_commands.h"
+#include "apps/holdfastctl/state_comparison.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/table.h"
@@ -193,14 +195,64 @@ void status(CommandContext& session, bool cluster) {
   if (!failure.ok()) throw cli::Exit{cli::kExitError, "", ""};
 }
 
-void hash(CommandContext& session, bool cluster, int64_t revision) {
+// Returns a revision that all endpoints have. A failure is reported when the hash is asked for.
+int64_t common_revision(CommandContext& session, const std::vector<std::string>& endpoints) {
+  int64_t lowest = 0;
+  for (const std::string& endpoint : endpoints) {
+    const auto status = session.client().call(pb::StatusRequest(),
+                                              {.timeout = session.options().command_timeout, .endpoint = endpoint});
+    if (status.ok() && (lowest == 0 || status->header().revision() < lowest)) lowest = status->header().revision();
+  }
+  return lowest;
+}
+
+// The endpoints by compacted revision and hash. Only hashes with the same compacted revision are comparable.
+using KeyHashes = std::map<int64_t, std::map<uint32_t, std::vector<std::string>>>;
+
+// Compares everything, and fails unless it is equal on all endpoints. Writes to stderr, which keeps the output's
+// format.
+void require_equal(CommandContext& session, const std::vector<std::string>& endpoints, const KeyHashes& keys) {
+  StateComparison state = compare_state(session, endpoints);
+  if (keys.size() > 1) state.unsettled.insert("keys");
+  for (const auto& [compacted, hashes] : keys) {
+    StateComparison::Groups groups;
+    for (const auto& [hash, group] : hashes) groups.push_back(group);
+    if (groups.size() > 1) state.different.emplace("keys", groups);
+  }
+  for (const auto& [part, groups] : state.different) fmt::print(stderr, "The {} differ: {}.\n", part, to_text(groups));
+  for (const std::string& part : state.unsettled)
+    fmt::print(stderr, "The {} changed while they were compared; try again.\n", part);
+  bool is_complete = state.unsettled.empty();
+  for (const auto& [endpoint, status] : state.left_out) {
+    is_complete = is_complete && absl::IsUnimplemented(status);
+    fmt::print(stderr, "Only the keys of {} were compared: {}.\n", endpoint,
+               absl::IsUnimplemented(status) ? "it is a member of etcd" : error_text(status));
+  }
+  if (!state.different.empty()) throw cli::Exit{cli::kExitError, "the members differ", ""};
+  if (!is_complete) throw cli::Exit{cli::kExitError, "the comparison is incomplete", ""};
+  if (endpoints.size() < 2) return fmt::print(stderr, "There is only one endpoint, so nothing was compared.\n");
+  fmt::print(stderr, "The keys are equal on {} endpoints.\n", endpoints.size());
+  if (state.compared > 1)
+    fmt::print(stderr, "Users, roles, leases, members and alarms are equal on {} endpoints.\n", state.compared);
+}
+
+struct EndpointOptions {
+  bool cluster = false;
+  bool compare = false;
+  int64_t revision = 0;
+};
+
+void hash(CommandContext& session, const EndpointOptions& options) {
   require_known_format(session);
+  const std::vector<std::string> endpoints = session.endpoints(options.cluster);
+  KeyHashes keys;
   Answers answers{{"endpoint", "hash", "hash_revision"}, {}, "", {}};
   pb::HashKVRequest request;
-  request.set_revision(revision);
+  request.set_revision(options.compare && options.revision == 0 ? common_revision(session, endpoints)
+                                                                : options.revision);
   const absl::Status failure = ask_each<pb::HashKVRequest>(
-      session, session.endpoints(cluster), request, "hash",
-      [&](const std::string& endpoint, const pb::HashKVResponse& hash) {
+      session, endpoints, request, "hash", [&](const std::string& endpoint, const pb::HashKVResponse& hash) {
+        keys[hash.compact_revision()][hash.hash()].push_back(endpoint);
         answers.rows.push_back({endpoint, fmt::format("{}", hash.hash()), fmt::format("{}", hash.hash_revision())});
         answers.fields += header_fields(hash.header(), session.options().hex) +
                           fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n", go_quote(endpoint),
@@ -210,16 +262,13 @@ void hash(CommandContext& session, bool cluster, int64_t revision) {
       });
   print(session, answers);
   if (!failure.ok()) throw cli::Exit{cli::kExitError, error_text(failure), ""};
+  if (options.compare) require_equal(session, endpoints, keys);
 }
 
 }  // namespace
 
 cli::Command endpoint_command(CommandContext& session) {
-  struct Options {
-    bool cluster = false;
-    int64_t revision = 0;
-  };
-  const auto options = std::make_shared<Options>();  // shared by the flags and the functions
+  const auto options = std::make_shared<EndpointOptions>();  // shared by the flags and the functions
   cli::Command command;
   command.usage = "endpoint <subcommand>";
   command.summary = "Show the health, the status or the hash of members";
@@ -237,8 +286,10 @@ raft term, raft index, raft applied index, errors, downgrade target version, dow
        .run = [&session, options](const cli::Arguments&) { status(session, options->cluster); }},
       {.usage = "hashkv",
        .summary = "Show the hash of the keys of each endpoint, which must be equal at the same revision",
-       .flags = {{"rev", &options->revision, "leave out later revisions; 0 means the newest"}},
-       .run = [&session, options](const cli::Arguments&) { hash(session, options->cluster, options->revision); }},
+       .flags = {{"rev", &options->revision, "leave out later revisions; 0 means the newest"},
+                 {"compare", &options->compare,
+                  "compare the keys, and also users, roles, leases, members and alarms; fail if they differ"}},
+       .run = [&session, options](const cli::Arguments&) { hash(session, *options); }},
   };
   return command;
 }

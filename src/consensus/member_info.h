@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -90,6 +91,9 @@ class MemberOperations {
   };
   // Hashes the whole backend (MNT-06). Also returns the store's revision at that moment.
   virtual void hash(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<BackendHash>)> done) = 0;
+  // Runs apply::hash_state() outside the I/O threads.
+  using StateHashes = std::map<std::string, uint32_t>;
+  virtual void hash_state(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<StateHashes>)> done) = 0;
   // Runs mvcc::Store::hash_kv() outside the I/O threads (MNT-07). Errors: compacted, future_rev.
   virtual void hash_kv(env::Executor& reply_on, Revision revision,
                        UniqueFunction<void(absl::StatusOr<mvcc::HashResult>)> done) = 0;

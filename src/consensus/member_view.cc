@@ -1,5 +1,6 @@
 #include "consensus/member_view.h"
 
+#include "apply/state_hashes.h"
 #include "consensus/snapshot.h"
 #include "mvcc/store.h"
 
@@ -76,6 +77,15 @@ void BackendOperations::hash(env::Executor& reply_on, UniqueFunction<void(absl::
             const BackendHash hash{backend->hash(std::move(view)), revision};
             reply_on.post([done = std::move(done), hash]() mutable { done(hash); });
           });
+    });
+  });
+}
+
+void BackendOperations::hash_state(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<StateHashes>)> done) {
+  apply_.post([this, &reply_on, done = std::move(done)]() mutable {
+    background_.post([backend = backend_, &reply_on, done = std::move(done)]() mutable {
+      backend::ReadView view = backend->view();
+      reply_on.post([done = std::move(done), hashes = apply::hash_state(view)]() mutable { done(std::move(hashes)); });
     });
   });
 }

@@ -81,6 +81,7 @@ class BackendOperations : public MemberOperations {
   void commit_backend(env::Executor& reply_on, Done done) override;
   void open_snapshot(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<ReadSnapshot>)> done) override;
   void hash(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<BackendHash>)> done) override;
+  void hash_state(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<StateHashes>)> done) override;
   void hash_kv(env::Executor& reply_on, Revision revision,
                UniqueFunction<void(absl::StatusOr<mvcc::HashResult>)> done) override;
 

@@ -77,7 +77,14 @@ void export_traffic(const Traffic::Report& report, env::Metrics& metrics) {
   }
 }
 
-MonitorService::MonitorService(Parts parts) : parts_(std::move(parts)) {
+MonitorService::MonitorService(Parts parts)
+    : parts_(std::move(parts)), state_hashes_([this](int64_t, env::Executor& reply_on, auto done) {
+        parts_.reader.wait_read({.reply_on = &reply_on},
+                                [this, &reply_on, done = std::move(done)](absl::Status read) mutable {
+                                  if (!read.ok()) return done(std::move(read));
+                                  parts_.operations.hash_state(reply_on, std::move(done));
+                                });
+      }) {
   parts_.traffic.start([this](env::Executor& thread, Traffic::Found found) { survey(thread, found); });
 }
 
@@ -118,6 +125,21 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
         response.set_unix_time_ns(call->executor().clock().unix_nanoseconds());
         parts_.rpc.replies.answer(*call, response);
       });
+  register_unary<holdfastpb::HashStateRequest>(
+      server, rpc, "/holdfastpb.Monitor/HashState", OnLearner::served,
+      [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
+        if (permitted(*call, permissions.require_admin(context.caller))) hash_state(std::move(call), context);
+      });
+}
+
+void MonitorService::hash_state(grpc::UnaryCallRef call, const api::CallContext& context) {
+  const limits::Requester& client = *call;
+  state_hashes_.join(0, context, client, [this, call = std::move(call)](const auto& hashes) {
+    if (!hashes.ok()) return parts_.rpc.replies.answer(*call, hashes.status());
+    holdfastpb::HashStateResponse response;
+    response.mutable_hashes()->insert(hashes->begin(), hashes->end());
+    parts_.rpc.replies.answer(*call, response);
+  });
 }
 
 void MonitorService::overview(grpc::UnaryCall& call) {

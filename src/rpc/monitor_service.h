@@ -13,10 +13,12 @@
 #include "auth/permissions.h"
 #include "base/mutex.h"
 #include "consensus/member_info.h"
+#include "consensus/request_path.h"
 #include "env/metrics.h"
 #include "rpc/rpc.h"
 #include "rpc/traffic.h"
 #include "rpc/watch_service.h"
+#include "server/shared_runs.h"
 #include "startup/remote_cluster.h"
 
 namespace holdfastpb {
@@ -41,6 +43,8 @@ class MonitorService {
     // Describes the process and its machine. Runs on `inspector`, and may block.
     std::function<void(holdfastpb::InspectResponse&)> inspect;
     env::Executor& inspector;
+    consensus::LinearizableReader& reader;
+    consensus::MemberOperations& operations;
   };
   // Starts `traffic`.
   explicit MonitorService(Parts parts);
@@ -61,8 +65,10 @@ class MonitorService {
   Contacts contacts();
   void top(grpc::UnaryCall& call);
   void inspect(grpc::UnaryCallRef call);
+  void hash_state(grpc::UnaryCallRef call, const api::CallContext& context);
 
   const Parts parts_;
+  server::SharedRuns<absl::StatusOr<consensus::MemberOperations::StateHashes>> state_hashes_;
   std::atomic<int> inspections_{0};  // running or waiting
 
   Mutex mutex_;

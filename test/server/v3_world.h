@@ -158,6 +158,9 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
   void hash(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<BackendHash>)> done) override {
     reply_on.post([done = std::move(done)]() mutable { done(BackendHash{42, Revision(5)}); });
   }
+  void hash_state(env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<StateHashes>)> done) override {
+    reply_on.post([done = std::move(done)]() mutable { done(StateHashes()); });
+  }
   void hash_kv(env::Executor& reply_on, Revision revision,
                UniqueFunction<void(absl::StatusOr<mvcc::HashResult>)> done) override {
     ++hashes;

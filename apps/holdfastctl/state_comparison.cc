@@ -1,0 +1,89 @@
+#include "apps/holdfastctl/state_comparison.h"
+
+#include <algorithm>
+#include <future>
+
+#include "absl/strings/str_join.h"
+#include "apps/holdfastctl/cluster_report.h"
+
+namespace holdfast::ctl {
+
+namespace {
+
+constexpr int kRoundsMax = 30;
+// A part that changes and changes back between two rounds looks the same. That is unlikely to happen twice.
+constexpr int kRepetitionsOfADifference = 2;
+
+using PartHashes = std::map<std::string, uint32_t>;  // by endpoint
+
+// Asks all endpoints that haven't failed at the same time. Returns their hashes by part.
+std::map<std::string, PartHashes> ask_round(CommandContext& session, const std::vector<std::string>& endpoints,
+                                            StateComparison& result) {
+  client::Client& client = session.client();
+  std::map<std::string, std::future<absl::StatusOr<holdfastpb::HashStateResponse>>> calls;
+  for (const std::string& endpoint : endpoints) {
+    const client::CallOptions options{.timeout = session.options().command_timeout, .endpoint = endpoint};
+    if (!result.left_out.contains(endpoint))
+      calls[endpoint] = std::async(std::launch::async,
+                                   [&client, options] { return client.call(holdfastpb::HashStateRequest(), options); });
+  }
+  std::map<std::string, PartHashes> parts;
+  result.compared = 0;
+  for (auto& [endpoint, call] : calls) {
+    const auto answer = call.get();
+    if (!answer.ok()) {
+      result.left_out[endpoint] = answer.status();
+      continue;
+    }
+    ++result.compared;
+    for (const auto& part : answer->hashes()) parts[part.first][endpoint] = part.second;
+  }
+  return parts;
+}
+
+StateComparison::Groups group_by_hash(const PartHashes& hashes) {
+  std::map<uint32_t, std::vector<std::string>> by_hash;
+  for (const auto& [endpoint, hash] : hashes) by_hash[hash].push_back(endpoint);
+  StateComparison::Groups groups;
+  for (auto& [hash, endpoints] : by_hash) groups.push_back(std::move(endpoints));
+  std::ranges::sort(groups);
+  return groups;
+}
+
+// Returns "leases" for "leases/7".
+std::string whole_of(const std::string& part) { return part.substr(0, part.find('/')); }
+
+}  // namespace
+
+StateComparison compare_state(CommandContext& session, const std::vector<std::string>& endpoints) {
+  struct History {
+    PartHashes last;
+    int repetitions = 0;
+    bool settled = false;
+  };
+  StateComparison result;
+  std::map<std::string, History> histories;
+  for (int round = 0; round < kRoundsMax && (round == 0 || !result.unsettled.empty()); ++round) {
+    result.unsettled.clear();
+    for (const auto& [part, hashes] : ask_round(session, endpoints, result)) {
+      History& history = histories[part];
+      if (history.settled) continue;
+      const StateComparison::Groups groups = group_by_hash(hashes);
+      history.repetitions = std::exchange(history.last, hashes) == hashes ? history.repetitions + 1 : 0;
+      history.settled = groups.size() == 1 || history.repetitions == kRepetitionsOfADifference;
+      if (!history.settled)
+        result.unsettled.insert(whole_of(part));
+      else if (groups.size() > 1)
+        result.different.emplace(whole_of(part), groups);
+    }
+  }
+  return result;
+}
+
+std::string to_text(const StateComparison::Groups& groups) {
+  std::vector<std::string> texts;
+  for (const auto& group : groups) texts.push_back(absl::StrJoin(group, ", "));
+  return absl::StrJoin(texts, " and ");
+}
+
+}  // namespace holdfast::ctl

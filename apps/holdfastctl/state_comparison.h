@@ -1,0 +1,31 @@
+// compare_state() compares what members of Holdfast replicate besides the keys: users, roles, leases, members and
+// alarms.
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "apps/holdfastctl/session.h"
+
+namespace holdfast::ctl {
+
+struct StateComparison {
+  // For each part that differs, such as "leases": the endpoints, grouped by what they have.
+  using Groups = std::vector<std::vector<std::string>>;
+  std::map<std::string, Groups> different;
+  std::set<std::string> unsettled;               // parts that changed during each attempt
+  std::map<std::string, absl::Status> left_out;  // by endpoint; Unimplemented for a member of etcd
+  size_t compared = 0;                           // endpoints
+};
+
+// Works while clients write. Members answer at different moments, so a part counts as different only if it stays the
+// same on each member during two rounds of linearizable calls.
+StateComparison compare_state(CommandContext& session, const std::vector<std::string>& endpoints);
+
+// Returns "a, b and c" for the groups {a, b} and {c}.
+std::string to_text(const StateComparison::Groups& groups);
+
+}  // namespace holdfast::ctl
