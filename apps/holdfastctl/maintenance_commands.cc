@@ -4,6 +4,7 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
+#include "apps/holdfastutl/snapshot_commands.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -287,12 +288,25 @@ void save(CommandContext& session, const cli::Arguments& arguments) {
                     version.empty() ? "" : fmt::format("Server version {}\n", version)));
 }
 
+// As in etcdctl 3.5, the last release with this command: the "keys" are all records, and there is no version.
+void show_snapshot(CommandContext& session, const cli::Arguments& arguments) {
+  const std::string& file = utl::only_file(arguments, "snapshot status");
+  const utl::Format format = utl::output_format(session.options().format);
+  utl::Console console;
+  auto status = utl::snapshot_status(console, file);
+  utl::expect(status.status());
+  status->total_keys = status->records;
+  std::vector<utl::Value> values = utl::values_of(*status);
+  values.pop_back();
+  write(utl::render(format, values));
+}
+
 }  // namespace
 
 cli::Command snapshot_command(CommandContext& session) {
   cli::Command command;
   command.usage = "snapshot <subcommand>";
-  command.summary = "Save the database of a member to a file";
+  command.summary = "Save the database of a member to a file, check such a file, or restore from it";
   command.examples = fmt::format(R"(  {0} snapshot save backup.db
   {0} snapshot save --endpoints=10.0.0.1:2379 "backup_$(date +%F).db")",
                                  session.program());
@@ -303,7 +317,11 @@ cli::Command snapshot_command(CommandContext& session) {
                                       "holdfastutl or etcdutl\nmakes a new cluster. The file has its final name only "
                                       "when it is complete and checked.",
                        .examples = command.examples,
-                       .run = [&session](const cli::Arguments& arguments) { save(session, arguments); }}};
+                       .run = [&session](const cli::Arguments& arguments) { save(session, arguments); }},
+                      utl::restore_command(),
+                      {.usage = "status <filename>",
+                       .summary = "Check a snapshot and show its hash, revision, number of records and size",
+                       .run = [&session](const cli::Arguments& arguments) { show_snapshot(session, arguments); }}};
   return command;
 }
 

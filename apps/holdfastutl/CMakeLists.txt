@@ -1,5 +1,10 @@
-holdfast_app(holdfastutl SOURCES console.cc data_dir.cc main.cc recover_command.cc snapshot_commands.cc
-             DEPENDS backend cli wal membership mvcc recovery startup os)
-target_include_directories(holdfastutl PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(holdfastutl PRIVATE OpenSSL::Crypto)
+# holdfastctl has the snapshot commands too, as etcdctl 3.5 did.
+add_library(holdfast_utl STATIC console.cc data_dir.cc snapshot_commands.cc)
+target_include_directories(holdfast_utl PUBLIC ${CMAKE_SOURCE_DIR})
+target_link_libraries(holdfast_utl
+                      PUBLIC holdfast_backend holdfast_cli holdfast_wal holdfast_membership holdfast_mvcc
+                             holdfast_recovery holdfast_startup holdfast_os
+                      PRIVATE holdfast_flags OpenSSL::Crypto)
+
+holdfast_app(holdfastutl SOURCES main.cc recover_command.cc DEPENDS utl)
 set_source_files_properties(main.cc PROPERTIES COMPILE_DEFINITIONS HOLDFAST_VERSION="${PROJECT_VERSION}")

@@ -13,12 +13,18 @@
 
 namespace holdfast::utl {
 
-std::optional<Format> parse_format(std::string_view name) {
+Format output_format(std::string_view name) {
   if (name == "simple") return Format::simple;
   if (name == "fields") return Format::fields;
   if (name == "json") return Format::json;
   if (name == "table") return Format::table;
-  return std::nullopt;
+  throw cli::Exit{cli::kExitBadFeature,
+                  name == "protobuf" ? "protobuf not supported as output format" : "unsupported output format", ""};
+}
+
+const std::string& only_file(const std::vector<std::string>& arguments, std::string_view command) {
+  if (arguments.size() != 1) expect(invalid_argument(fmt::format("{} requires exactly one argument", command)));
+  return arguments[0];
 }
 
 Value number(std::string name, std::string json_name, std::string field_name, int64_t value) {

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -19,7 +18,8 @@ namespace holdfast::utl {
 // Formats a command's result for -w simple, fields, json or table, as etcdutl prints it.
 
 enum class Format : uint8_t { simple, fields, json, table };
-std::optional<Format> parse_format(std::string_view name);
+// Ends the program if there is no such format.
+Format output_format(std::string_view name);
 
 struct Value {
   std::string name;        // "hash revision", for the table
@@ -36,6 +36,9 @@ std::string render(Format format, const std::vector<Value>& values);
 
 // Ends the program if the status is an error, by throwing cli::Exit.
 void expect(const absl::Status& status);
+
+// Returns the only argument, or ends the program.
+const std::string& only_file(const std::vector<std::string>& arguments, std::string_view command);
 
 class Warnings : public Logger {
  public:

@@ -19,72 +19,32 @@ using cli::Arguments;
 using cli::Command;
 using cli::Flag;
 using utl::expect;
+using utl::only_file;
 
 struct Options {
   std::string format = "simple";
   utl::Console console;
   utl::DataDir dir;
-  utl::RestoreOptions restore;  // only its flags, not `file` and `dir`
-  uint64_t initial_map_bytes = 0;
   int64_t revision = 0;
   utl::MigrateOptions migrate;
 };
 
-const std::string& only_file(const Arguments& arguments, std::string_view command) {
-  if (arguments.size() != 1) expect(invalid_argument(fmt::format("{} requires exactly one argument", command)));
-  return arguments[0];
-}
-
-utl::Format format_of(const Options& options) {
-  const auto format = utl::parse_format(options.format);
-  if (!format)
-    throw cli::Exit{
-        cli::kExitBadFeature,
-        options.format == "protobuf" ? "protobuf not supported as output format" : "unsupported output format", ""};
-  return *format;
-}
-
 template <class Answer>
 void print(const Options& options, const absl::StatusOr<Answer>& answer) {
   expect(answer.status());
-  fmt::print("{}", utl::render(format_of(options), utl::values_of(*answer)));
+  fmt::print("{}", utl::render(utl::output_format(options.format), utl::values_of(*answer)));
 }
 
 Command snapshot_command(Options& options) {
-  utl::RestoreOptions& restore = options.restore;
   Command command{.usage = "snapshot <subcommand>", .summary = "Check a snapshot, or make a data directory from it"};
   command.commands = {
-      {.usage = "restore <filename> --data-dir {output dir} [options]",
-       .summary = "Create the data directory of a member of a new cluster",
-       .description =
-           "Create the data directory of one member of a new cluster from a snapshot. Do this for each member, "
-           "with\nthe same --initial-cluster, and then start them with the same flags.",
-       .flags = {{"data-dir", &options.dir.path, "`DIRECTORY` to create; the default is NAME.etcd"},
-                 {"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log; the default is inside the data directory"},
-                 {"name", &restore.name, "name of the member"},
-                 {"initial-cluster", &restore.initial_cluster, "all members, as `NAME=URL,...`"},
-                 {"initial-cluster-token", &restore.token, "distinguishes the new cluster from others"},
-                 {"initial-advertise-peer-urls", &restore.advertise_peer_urls, "`URLS` of the member for the others"},
-                 {"skip-hash-check", &restore.skip_hash_check,
-                  "the file was copied from a data directory and has no hash"},
-                 {"bump-revision", &restore.bump_revision,
-                  "add `N` to the revision, so that clients never see it decrease; needs --mark-compacted"},
-                 {"mark-compacted", &restore.mark_compacted, "compact the old revisions, so that old watches end"},
-                 {"initial-memory-map-size", &options.initial_map_bytes, "has no effect; scripts pass it to etcdutl"}},
-       .run =
-           [&options](const Arguments& arguments) {
-             options.restore.file = only_file(arguments, "snapshot restore");
-             options.restore.dir = options.dir;
-             expect(utl::restore_snapshot(options.console, options.restore));
-             fmt::print(stderr, "added member {} of the new cluster {}\n", options.restore.name,
-                        options.restore.initial_cluster);
-           }},
+      utl::restore_command(),
       {.usage = "status <filename>",
        .summary = "Check a snapshot and show its hash, revision, number of keys and size",
        .run =
            [&options](const Arguments& arguments) {
              const std::string& file = only_file(arguments, "snapshot status");
-             format_of(options);
+             utl::output_format(options.format);
              print(options, utl::snapshot_status(options.console, file));
            }},
   };
@@ -97,7 +57,7 @@ Command hash_command(Options& options) {
           .flags = {{"rev", &options.revision, "leave out later revisions; 0 means the newest"}},
           .run = [&options](const Arguments& arguments) {
             const std::string& file = only_file(arguments, "hashkv");
-            format_of(options);
+            utl::output_format(options.format);
             print(options, utl::hash_kv(options.console, file, options.revision));
           }};
 }

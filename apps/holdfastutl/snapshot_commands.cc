@@ -333,4 +333,38 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   return absl::OkStatus();
 }
 
+cli::Command restore_command() {
+  struct State {
+    RestoreOptions options;
+    uint64_t initial_map_bytes = 0;
+  };
+  const auto state = std::make_shared<State>();  // shared by the flags and the function
+  RestoreOptions& restore = state->options;
+  return {
+      .usage = "restore <filename> --data-dir {output dir} [options]",
+      .summary = "Create the data directory of a member of a new cluster",
+      .description =
+          "Create the data directory of one member of a new cluster from a snapshot. Do this for each member, "
+          "with\nthe same --initial-cluster, and then start them with the same flags.",
+      .flags = {{"data-dir", &restore.dir.path, "`DIRECTORY` to create; the default is NAME.etcd"},
+                {"wal-dir", &restore.dir.wal_dir, "`DIRECTORY` of the log; the default is inside the data directory"},
+                {"name", &restore.name, "name of the member"},
+                {"initial-cluster", &restore.initial_cluster, "all members, as `NAME=URL,...`"},
+                {"initial-cluster-token", &restore.token, "distinguishes the new cluster from others"},
+                {"initial-advertise-peer-urls", &restore.advertise_peer_urls, "`URLS` of the member for the others"},
+                {"skip-hash-check", &restore.skip_hash_check,
+                 "the file was copied from a data directory and has no hash"},
+                {"bump-revision", &restore.bump_revision,
+                 "add `N` to the revision, so that clients never see it decrease; needs --mark-compacted"},
+                {"mark-compacted", &restore.mark_compacted, "compact the old revisions, so that old watches end"},
+                {"initial-memory-map-size", &state->initial_map_bytes, "has no effect; scripts pass it to etcdutl"}},
+      .run = [state](const cli::Arguments& arguments) {
+        state->options.file = only_file(arguments, "snapshot restore");
+        Console console;
+        expect(restore_snapshot(console, state->options));
+        fmt::print(stderr, "added member {} of the new cluster {}\n", state->options.name,
+                   state->options.initial_cluster);
+      }};
+}
+
 }  // namespace holdfast::utl

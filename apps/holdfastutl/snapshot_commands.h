@@ -14,6 +14,7 @@
 #include "apps/holdfastutl/data_dir.h"
 #include "backend/database_file.h"
 #include "backend/engine.h"
+#include "cli/command_tree.h"
 
 namespace holdfast::utl {
 
@@ -70,5 +71,6 @@ struct RestoreOptions {
 // Returns InvalidArgument for contradicting options, DataLoss for a damaged file, and otherwise errors with etcd's
 // texts.
 absl::Status restore_snapshot(Console& console, RestoreOptions options);
+cli::Command restore_command();
 
 }  // namespace holdfast::utl
