@@ -10,14 +10,17 @@
 #include <future>
 
 #include "api/quota.h"
+#include "apps/holdfast/check_report.h"
 #include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/inspection.h"
 #include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_settings.h"
+#include "apps/holdfast/peer_check.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
+#include "membership/initial_cluster.h"
 #include "net/tls.h"
 #include "os/posix_file_system.h"
 #include "os/system.h"
@@ -25,6 +28,7 @@
 #include "os/thread_executor.h"
 #include "peer/remote_calls.h"
 #include "startup/data_check.h"
+#include "startup/takeover.h"
 
 namespace holdfast::app {
 
@@ -35,40 +39,6 @@ constexpr int kCertificateDaysMin = 30;
 constexpr size_t kProbeSyncs = 200;
 constexpr env::Duration kProbeTime = std::chrono::seconds(2);
 constexpr env::Duration kSlowSync = std::chrono::milliseconds(10);  // etcd's advice for the 99th percentile
-
-// Prints one line for each result. As a logger, it prints the warnings that a start would log.
-class CheckReport : public Logger {
- public:
-  void begin(std::string_view topic) { topic_ = topic; }
-  void good(std::string_view text) { print("ok", text); }
-  void warning(std::string_view text) { print("warning", text); }
-  void problem(std::string_view text) {
-    failed_ = true;
-    print("PROBLEM", text);
-  }
-  // Reports an error as a problem, and returns false for it.
-  bool expect(const absl::Status& status) {
-    if (!status.ok()) problem(message(status));
-    return status.ok();
-  }
-  bool failed() const { return failed_; }
-
-  bool enabled(LogLevel level) const override { return level >= LogLevel::warn; }
-  void write(LogLevel level, std::string_view text, const std::vector<LogField>& fields, const char*, int) override {
-    std::string line(text);
-    for (const LogField& field : fields) line += fmt::format(" {}={}", field.name, field.json);
-    level == LogLevel::warn ? warning(line) : problem(line);
-  }
-
- private:
-  void print(std::string_view result, std::string_view text) {
-    fmt::print("{:8} {}: {}\n", result, topic_, text);
-    std::fflush(stdout);
-  }
-
-  std::string_view topic_;
-  bool failed_ = false;
-};
 
 std::string directory_of(const std::string& path) {
   const std::string parent = std::filesystem::path(path).parent_path();
@@ -160,14 +130,15 @@ class StartCheck {
   }
 
   void check_certificates() {
-    check_certificates("clients", client_tls_, config_.advertise_client_urls);
-    check_certificates("peers", peer_tls_, config_.initial_advertise_peer_urls);
+    check_certificates("clients", client_tls_, config_.advertise_client_urls, config_.advertise_client_urls);
+    check_certificates("peers", peer_tls_, config_.initial_advertise_peer_urls, {});  // check_peers() tries the names
   }
 
-  void check_certificates(std::string_view use, const config::TlsFiles& tls, const std::vector<config::Url>& urls) {
+  void check_certificates(std::string_view use, const config::TlsFiles& tls, const std::vector<config::Url>& urls,
+                          const std::vector<config::Url>& named) {
     if (std::ranges::none_of(urls, &config::Url::is_tls)) return report_.good(fmt::format("{} don't use TLS", use));
     if (tls.auto_tls) return report_.good(fmt::format("{} get a self-signed certificate", use));
-    check_certificate(tls.cert_file, urls);
+    check_certificate(tls.cert_file, named);
     check_certificate(tls.client_cert_file, {});
     if (!tls.client_cert_file.empty())
       report_.expect(
@@ -259,13 +230,49 @@ class StartCheck {
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     for (const absl::Status& status : {data->log, data->database, data->both})
       expect_access(status, settings_.data_dir);
+    check_permissions(data->is_etcd);
+    if (data->is_in_use)
+      report_.problem(fmt::format("{} is in use by another process; stop it first", settings_.data_dir));
     if (!data->can_start()) return "";
+    if (data->is_etcd) report_.expect(startup::check_room_for_takeover(files_, settings_, data->takeover_bytes));
     report_.good(fmt::format("the log in {} ends at entry {}, and the database at entry {}", settings_.data_dir,
                              data->last.value, data->applied.value));
+    report_version(*data);
+    PeerCheckTask peers{.self = data->identity.node_id, .cluster = data->identity.cluster_id};
+    if (!settings_.force_new_cluster) peers.members = data->members;
+    check_peers(config_, settings_, peer_tls_, {.local_address = config::find_local_address(config_, report_)}, peers,
+                report_);
     return fmt::format("{}continue as member {:x} of cluster {:x}{}", data->is_etcd ? "convert etcd's data and " : "",
                        data->identity.node_id.value, data->identity.cluster_id.value,
                        settings_.force_new_cluster ? ", and REMOVE ALL OTHER MEMBERS (--force-new-cluster)"
                                                    : ". It would ignore the --initial-cluster flags");
+  }
+
+  // The check only reads, but a start writes.
+  void check_permissions(bool is_etcd) {
+    std::vector<std::string> written = {settings_.member_dir(), settings_.snap_dir(), settings_.wal_path()};
+    for (const std::string& name : files_.list(settings_.wal_path()).value_or(std::vector<std::string>()))
+      if (name.ends_with(".wal")) written.push_back(settings_.wal_path() + "/" + name);
+    for (const char* suffix : {"", "-lock", ".guard"})
+      if (!is_etcd) written.push_back(settings_.backend_path() + suffix);
+    for (const std::string& path : written)
+      if (!expect_access(check_writable(path), path)) return;
+  }
+
+  void report_version(const startup::DataCheck& data) {
+    if (!data.cluster_version) return;
+    const std::string version = data.cluster_version->major_minor();
+    const auto limit = membership::parse_version(settings_.max_cluster_version);
+    if (limit && *limit < *data.cluster_version)
+      report_.warning(fmt::format("the cluster's version is {} already, above --max-cluster-version", version));
+    else if (limit == data.cluster_version)
+      report_.good(fmt::format("the cluster's version stays {0}, so this member can return to etcd {0}", version));
+    else if (*data.cluster_version < membership::parse_version(membership::kEtcdVersion)->without_patch() &&
+             !membership::is_too_old_for_a_peer(*data.cluster_version))
+      report_.good(
+          fmt::format("the cluster's version is {0}, and rises when the last etcd has left; --max-cluster-version={0} "
+                      "keeps the way back open",
+                      version));
   }
 
   // Asks the other members what a start would ask them. That changes nothing there.
@@ -288,9 +295,19 @@ class StartCheck {
     const auto origin = found.get_future().get();
     io_.stop();
     executor.stop();
-    if (!report_.expect(origin.status())) return "";
-    if (origin->kind == startup::ClusterOrigin::Kind::joined)
-      return fmt::format("join cluster {:x} as member {:x}", origin->cluster.value, origin->self.value);
+    if (!report_.expect(origin.status())) {
+      // Shows why members didn't answer.
+      PeerCheckTask peers{.members =
+                              membership::founding_members(settings_.initial_cluster, settings_.initial_cluster_token)
+                                  .value_or(std::vector<membership::MemberRecord>())};
+      std::erase_if(peers.members, [this](const auto& member) { return member.name == settings_.name; });
+      check_peers(config_, settings_, peer_tls_, dialling, peers, report_);
+      return "";
+    }
+    const bool joins = origin->kind == startup::ClusterOrigin::Kind::joined;
+    check_peers(config_, settings_, peer_tls_, dialling,
+                {origin->self, origin->cluster, joins ? origin->remotes : origin->members}, report_);
+    if (joins) return fmt::format("join cluster {:x} as member {:x}", origin->cluster.value, origin->self.value);
     const size_t members = origin->members.size();
     if (members == 1) return "create a new cluster with this member alone";
     return fmt::format("create a new cluster of {} members, and serve when {} of them run", members, members / 2 + 1);

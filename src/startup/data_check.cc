@@ -46,6 +46,17 @@ absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& environment, const
   return log;
 }
 
+absl::StatusOr<StoredPeers> read_members(backend::DatabaseFile& database) {
+  const auto version = database.get(backend::Bucket::cluster, membership::kClusterVersionKey);
+  if (!version.ok()) return version.status();
+  StoredPeers all{.cluster_version = membership::parse_version(version->value_or(""))};
+  RETURN_IF_ERROR(database.for_each(backend::Bucket::members, [&](const backend::DatabaseFile::Cursor& at) {
+    if (auto member = membership::parse_member(at.value())) all.members.push_back(*std::move(member));
+    return absl::OkStatus();
+  }));
+  return all;
+}
+
 // Checks all records of Holdfast's database, and notes the last applied entry in `check`.
 absl::Status read_backend(backend::DatabaseFile& database, const std::string& path, DataCheck& check) {
   const auto index = consistent_index_of(database);
@@ -56,6 +67,10 @@ absl::Status read_backend(backend::DatabaseFile& database, const std::string& pa
     return failed_precondition(fmt::format("the storage version {} of {} is newer than this server's, {}", text, path,
                                            membership::kEtcdVersion));
   RETURN_IF_ERROR(apply::check_database(database));
+  const auto all = read_members(database);
+  if (!all.ok()) return all.status();
+  check.members = all->members;
+  check.cluster_version = all->cluster_version;
   check.applied = *index;
   check.applied_term = Term(number_of(*term));
   check.backend_file = path;
@@ -82,6 +97,8 @@ absl::Status read_database(const wal::WalEnvironment& environment, const MemberC
   check.applied = data->consistent;
   check.applied_term = Term(0);
   check.takeover_bytes = data->converted_bytes;
+  check.members = data->members;
+  check.cluster_version = data->cluster_version;
   check.bbolt_file = data->source;
   return absl::OkStatus();
 }
@@ -202,13 +219,9 @@ absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environ
                                               const std::string& path) {
   const auto database = backend::open_database_file(environment.files, path);
   if (!database.ok()) return database.status();
-  const auto version = (*database)->get(backend::Bucket::cluster, membership::kClusterVersionKey);
-  if (!version.ok()) return version.status();
-  StoredPeers peers{.cluster_version = membership::parse_version(version->value_or(""))};
-  RETURN_IF_ERROR((*database)->for_each(backend::Bucket::members, [&](const backend::DatabaseFile::Cursor& at) {
-    if (auto member = membership::parse_member(at.value())) peers.members.push_back(*std::move(member));
-    return absl::OkStatus();
-  }));
+  auto all = read_members(**database);
+  if (!all.ok()) return all;
+  StoredPeers peers = *std::move(all);
   const MemberId self = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{}).node_id;
   if (std::erase_if(peers.members, [self](const auto& member) { return member.id == self; }) > 0) return peers;
   peers.members = membership::founding_members(config.initial_cluster, config.initial_cluster_token)

@@ -51,7 +51,9 @@ struct DataCheck {
   std::string bbolt_file;       // etcd's database or a received snapshot, if a start would import it as the database
   std::string backend_file;     // otherwise: Holdfast's database
   uint64_t takeover_bytes = 0;  // for the converted database
-  wal::Metadata identity;       // usually known even for a damaged log; 0 otherwise
+  std::vector<membership::MemberRecord> members;  // as a start would have them
+  std::optional<membership::Version> cluster_version;
+  wal::Metadata identity;  // usually known even for a damaged log; 0 otherwise
 
   bool can_start() const { return log.ok() && database.ok() && both.ok(); }
 };

@@ -86,14 +86,19 @@ absl::StatusOr<bool> correct_members(const MemberConfig& config, const EtcdData&
 }
 
 // Tries the correction of the member records on a copy in memory.
-absl::Status check_members(DatabaseFile& database, const MemberConfig& config, const EtcdData& data) {
+absl::Status check_members(DatabaseFile& database, const MemberConfig& config, EtcdData& data) {
   const auto image = std::make_shared<backend::MemoryImage>();
   for (const Bucket bucket : {Bucket::members, Bucket::members_removed, Bucket::meta})
     RETURN_IF_ERROR(database.for_each(bucket, [&](const DatabaseFile::Cursor& at) {
       image->state->buckets[static_cast<size_t>(bucket)].emplace(at.key(), at.value());
       return absl::OkStatus();
     }));
-  return correct_members(config, data, *backend::make_memory_engine(image)).status();
+  RETURN_IF_ERROR(correct_members(config, data, *backend::make_memory_engine(image)).status());
+  for (const auto& [key, value] : image->state->buckets[static_cast<size_t>(Bucket::members)])
+    if (auto member = membership::parse_member(value)) data.members.push_back(*std::move(member));
+  const auto version = database.get(Bucket::cluster, membership::kClusterVersionKey);
+  if (version.ok()) data.cluster_version = membership::parse_version(version->value_or(""));
+  return version.status();
 }
 
 absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& environment, const MemberConfig& config,

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -25,8 +26,10 @@ struct EtcdData {
   Index consistent;    // consistent index of `source`
   // The snapshot that the log starts from. If its .snap file is missing or damaged, it has no data.
   raft::Snapshot snapshot;
-  std::vector<raft::Entry> entries;  // after the snapshot, up to `consistent`
-  uint64_t converted_bytes = 0;      // an estimate of the size in Holdfast's format
+  std::vector<raft::Entry> entries;               // after the snapshot, up to `consistent`
+  std::vector<membership::MemberRecord> members;  // corrected (member_records.h)
+  std::optional<membership::Version> cluster_version;
+  uint64_t converted_bytes = 0;  // an estimate of the size in Holdfast's format
 };
 
 // Checks whether the directory can be taken over; writes nothing. Errors, with the path and the reason: DataLoss,

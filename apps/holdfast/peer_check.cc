@@ -1,0 +1,283 @@
+#include "apps/holdfast/peer_check.h"
+
+#include <algorithm>
+#include <future>
+#include <set>
+#include <thread>
+
+#include "absl/strings/str_join.h"
+#include "api/etcd_rules.h"
+#include "base/mutex.h"
+#include "grpc/grpc_server.h"
+#include "os/system.h"
+#include "peer/remote_calls.h"
+
+namespace holdfast::app {
+
+namespace {
+
+using membership::MemberRecord;
+using startup::RemoteCluster;
+
+constexpr env::Duration kAnswerTimeout = std::chrono::seconds(3);
+// A peer dials ten times a second, unless its last attempt still waits for a timeout.
+constexpr env::Duration kArrivalTimeout = std::chrono::seconds(6);
+
+std::string name_of(const MemberRecord& member) { return member.name.empty() ? hex_id(member.id.value) : member.name; }
+
+// Returns true if the error only says that no member serves at the address now.
+bool means_absent(const absl::Status& status) {
+  const std::string_view text = message(status);
+  return std::ranges::any_of(std::array{"dial ", "lookup ", "timeout", "deadline", "http status 503"},
+                             [&](std::string_view part) { return text.find(part) != text.npos; });
+}
+
+// Records who has connected to the peer ports, and why connections were rejected. Thread-safe.
+class Arrivals final : public http::HttpHandler, public Logger {
+ public:
+  void handle(http::HttpExchangeRef exchange) override {
+    if (const auto id = peer::parse_hex_id(exchange->request().field("X-Server-From").value_or(""))) {
+      MutexLock lock(mutex_);
+      members_.emplace(*id);
+    }
+    peer::reply_plain_error(*exchange, 503, "this member is being checked, and doesn't run");
+  }
+  bool enabled(LogLevel level) const override { return level >= LogLevel::warn; }
+  void write(LogLevel, std::string_view, const std::vector<LogField>& fields, const char*, int) override {
+    constexpr size_t kRejectionsMax = 8;
+    MutexLock lock(mutex_);
+    for (const LogField& field : fields)
+      if (field.name == "error" && rejections_.size() < kRejectionsMax) rejections_.insert(field.json);
+  }
+
+  bool has(MemberId id) const {
+    MutexLock lock(mutex_);
+    return members_.contains(id);
+  }
+  std::string rejections() const {
+    MutexLock lock(mutex_);
+    return absl::StrJoin(rejections_, ", ");
+  }
+
+ private:
+  mutable Mutex mutex_;
+  std::set<MemberId> members_ ABSL_GUARDED_BY(mutex_);
+  std::set<std::string> rejections_ ABSL_GUARDED_BY(mutex_);
+};
+
+// Runs a handshake in memory. The client comes from `address`, if that is an IP address.
+absl::Status shake_hands(const net::TlsServerOptions& server_options, const net::TlsClientOptions& client_options,
+                         const std::string& address) {
+  NullLogger quiet;
+  const auto server_context = net::TlsContext::for_server(server_options, quiet);
+  if (!server_context.ok()) return server_context.status();
+  const auto client_context = net::TlsContext::for_client(client_options);
+  if (!client_context.ok()) return client_context.status();
+  net::TlsFilter server(*server_context), client(*client_context);
+  std::string buffer(16 << 10, '\0');
+  const auto pass = [&](net::TlsFilter& from, net::TlsFilter& to) {
+    std::string bytes;
+    if (from.encrypt({}, bytes) != net::TlsFilter::Outcome::open) return false;
+    return to.feed(bytes, buffer.data(), buffer.size(), [](std::string_view) {}) == net::TlsFilter::Outcome::open;
+  };
+  constexpr int kRoundTripsMax = 4;
+  for (int i = 0; i < kRoundTripsMax; ++i) {
+    if (!pass(client, server) && !server.error().empty())
+      return failed_precondition("rejects the certificate with which this member calls: " + server.error());
+    if (!pass(server, client))
+      return failed_precondition("rejects the certificate with which this member answers: " + client.error());
+  }
+  const auto names = address.empty() ? std::nullopt : server.names_to_check(address);
+  if (names && names->dns_names.empty())
+    return failed_precondition(fmt::format("rejects calls from {}, which the certificate doesn't name", address));
+  return absl::OkStatus();
+}
+
+class PeerCheck {
+ public:
+  PeerCheck(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
+            const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report)
+      : config_(config),
+        tls_(tls),
+        task_(task),
+        report_(report),
+        transport_(transport_settings(config, settings, tls.auto_tls ? config::TlsFiles{.auto_tls = true} : tls,
+                                      dialling, quiet_)) {
+    for (const MemberRecord& member : task.members)
+      if (member.id != task.self) peers_.push_back(member);
+    io_.start();
+  }
+  ~PeerCheck() { io_.stop(); }
+
+  void run() {
+    report_.begin("peers");
+    const std::vector<MemberRecord> running = call_peers();
+    const bool all_work = task_.self && !running.empty() && await_peers(running) && running.size() == peers_.size();
+    report_.begin("certificates");
+    if (!tls_.auto_tls) check_own_handshakes(all_work);
+  }
+
+ private:
+  template <class T>
+  std::future<typename startup::MemberSurvey<T>::Answers> ask_all(
+      void (RemoteCluster::*question)(const RemoteCluster::Request&, RemoteCluster::Done<T>)) {
+    std::promise<typename startup::MemberSurvey<T>::Answers> answered;
+    auto answers = answered.get_future();
+    const auto ask = [this, question](const auto& request, auto done) {
+      (remote_.*question)(request, std::move(done));
+    };
+    startup::MemberSurvey<T>{io_.at(0), kAnswerTimeout, ask, nullptr}.ask(
+        peers_, [answered = std::move(answered)](auto all) mutable { answered.set_value(std::move(all)); });
+    return answers;
+  }
+
+  // Returns the peers that run and count this member as theirs.
+  std::vector<MemberRecord> call_peers() {
+    auto asked_for_lists = ask_all(&RemoteCluster::get_members);
+    const auto versions = ask_all(&RemoteCluster::get_versions).get();
+    const auto lists = asked_for_lists.get();
+    std::vector<MemberRecord> running;
+    for (const MemberRecord& peer : peers_) {
+      const auto& version = versions.at(peer.id);
+      const auto& list = lists.at(peer.id);
+      const absl::Status& status = version.ok() ? list.status() : version.status();
+      if (status.ok() && version.ok() && list.ok()) {
+        if (check_version(peer, *version) && check_membership(peer, *list)) running.push_back(peer);
+      } else if (!means_absent(status)) {
+        report_.problem(fmt::format("can't talk to {} at {}: {}", name_of(peer), absl::StrJoin(peer.peer_urls, ", "),
+                                    message(status)));
+      } else {
+        report_.unchecked(fmt::format("{} doesn't answer: {}", name_of(peer), message(status)));
+      }
+    }
+    return running;
+  }
+
+  bool check_version(const MemberRecord& peer, const RemoteCluster::Versions& version) {
+    if (!report_.expect(startup::check_none_too_old({{peer.id, version}}))) return false;
+    if (const auto cluster = membership::parse_version(version.cluster);
+        cluster &&
+        !report_.expect(membership::check_not_older(*membership::parse_version(membership::kEtcdVersion), *cluster)))
+      return false;
+    if (const auto release = api::parse_release(version.server); release && !api::is_safe_in_mixed_clusters(*release))
+      report_.warning(fmt::format(
+          "{} runs etcd {}, which applies some requests differently from later releases. Holdfast follows it, but keep "
+          "the move short, or upgrade to at least {} first",
+          name_of(peer), version.server, api::safe_releases()));
+    report_.good(fmt::format("{} runs {}, and accepts calls from this member", name_of(peer),
+                             version.is_holdfast ? "Holdfast" : "etcd " + version.server));
+    return true;
+  }
+
+  bool check_membership(const MemberRecord& peer, const RemoteCluster::Membership& list) {
+    if (!task_.self) return true;
+    if (list.cluster != task_.cluster)
+      return report_.expect(failed_precondition(fmt::format("{} belongs to cluster {:x}, and this member to {:x}",
+                                                            name_of(peer), list.cluster.value, task_.cluster.value)));
+    const auto self = std::ranges::find(list.members, task_.self, &MemberRecord::id);
+    if (self == list.members.end())
+      return report_.expect(failed_precondition(
+          fmt::format("{} doesn't list member {:x}; was it removed?", name_of(peer), task_.self.value)));
+    listed_urls_ = self->peer_urls;
+    const auto ids = [](const std::vector<MemberRecord>& members) {
+      std::set<std::pair<MemberId, bool>> all;
+      for (const MemberRecord& member : members) all.emplace(member.id, member.is_learner);
+      return all;
+    };
+    if (ids(list.members) != ids(task_.members))
+      report_.warning(
+          fmt::format("{} lists other members or learners than this member's data. That is expected only if "
+                      "they were changed since this member stopped",
+                      name_of(peer)));
+    return true;
+  }
+
+  // Returns false, too, if the ports can't be used. That was reported before, or is shared with a running member.
+  bool listen(Arrivals& arrivals, std::vector<std::unique_ptr<net::Listener>>& listeners) {
+    const auto choose = grpc::choose_protocol({.http = &arrivals, .http_options = peer_http_settings(config_)});
+    for (const config::Url& url : config_.listen_peer_urls) {
+      auto options = peer_listener_settings(config_, url, tls_);
+      if (!options.ok() || url.is_unix() || (url.is_tls() && tls_.auto_tls)) return false;
+      options->reuse_port = false;
+      listeners.push_back(std::make_unique<net::Listener>(io_, *std::move(options), arrivals));
+      if (!listeners.back()->start(choose).ok()) return false;
+    }
+    return true;
+  }
+
+  bool await_peers(const std::vector<MemberRecord>& running) {
+    Arrivals arrivals;
+    std::vector<std::unique_ptr<net::Listener>> listeners;
+    if (!listen(arrivals, listeners)) {
+      report_.unchecked("whether the peers can call this member");
+      return false;
+    }
+    const auto has_arrived = [&](const MemberRecord& peer) { return arrivals.has(peer.id); };
+    const env::Instant end = clock_.now() + kArrivalTimeout;
+    while (!std::ranges::all_of(running, has_arrived) && clock_.now() < end)
+      std::this_thread::sleep_for(std::chrono::milliseconds(20));
+    const std::string rejections = arrivals.rejections();
+    for (const MemberRecord& peer : running) {
+      if (has_arrived(peer))
+        report_.good(fmt::format("{} can call this member", name_of(peer)));
+      else
+        report_.problem(fmt::format("{} can't call this member at {}: {}", name_of(peer),
+                                    absl::StrJoin(listed_urls_, ", "),
+                                    rejections.empty() ? "no call arrived; check --listen-peer-urls and the firewall"
+                                                       : "handshakes failed with " + rejections));
+    }
+    return std::ranges::all_of(running, has_arrived);
+  }
+
+  // Peers may have other settings than this member, so a failure counts only if they couldn't all be tried.
+  void check_own_handshakes(bool peers_work) {
+    const auto listen_url = std::ranges::find_if(config_.listen_peer_urls, &config::Url::is_tls);
+    if (listen_url == config_.listen_peer_urls.end()) return;
+    const auto options = peer_listener_settings(config_, *listen_url, tls_);
+    if (!options.ok() || !options->tls) return;
+    const net::TlsServerOptions server = *options->tls;
+    for (const std::string& url : own_urls()) {
+      const auto address = peer::parse_address(url);
+      if (!address || !address->tls || !address->unix_path.empty()) continue;
+      net::TlsClientOptions client = transport_.tls;
+      if (client.server_name.empty()) client.server_name = address->name;
+      const bool is_ip = address->name.find_first_not_of("0123456789.") == std::string::npos;
+      const absl::Status status = shake_hands(server, client, is_ip ? address->name : "");
+      const std::string text = fmt::format("a peer with this member's settings {}", message(status));
+      if (status.ok())
+        report_.good(fmt::format("a peer with this member's settings can call {}, and be called", url));
+      else if (peers_work || peers_.empty())
+        report_.warning(text);
+      else
+        report_.problem(text);
+    }
+  }
+
+  // The URLs that peers dial. The flag counts only at the first start.
+  std::vector<std::string> own_urls() const {
+    if (!listed_urls_.empty()) return listed_urls_;
+    const auto self = std::ranges::find(task_.members, task_.self, &MemberRecord::id);
+    return self != task_.members.end() ? self->peer_urls : config::url_texts(config_.initial_advertise_peer_urls);
+  }
+
+  const config::ServerConfig& config_;
+  const config::TlsFiles& tls_;
+  const PeerCheckTask& task_;
+  CheckReport& report_;
+  NullLogger quiet_;
+  const peer::TransportSettings transport_;
+  os::SystemClock clock_;
+  net::IoPool io_{clock_, 1};
+  peer::RemoteCalls remote_{io_.at(0), transport_};
+  std::vector<MemberRecord> peers_;
+  std::vector<std::string> listed_urls_;  // of this member, as a peer has them
+};
+
+}  // namespace
+
+void check_peers(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
+                 const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report) {
+  PeerCheck(config, settings, tls, dialling, task, report).run();
+}
+
+}  // namespace holdfast::app
