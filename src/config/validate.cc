@@ -119,11 +119,6 @@ absl::Status check_urls(const ServerConfig& config, Notices& notices) {
   for (const auto* urls : {&config.listen_peer_urls, &config.listen_client_urls, &config.listen_client_http_urls,
                            &config.listen_metrics_urls})
     if (auto status = check_listen_urls(*urls); !status.ok()) return status;
-  if (config.listen_client_http_urls.empty())
-    notices.push_back({LogLevel::warn,
-                       "Running http and grpc server on single port. This is not recommended for "
-                       "production.",
-                       {}});
   if (auto status = check_advertised_urls(config.initial_advertise_peer_urls); !status.ok())
     return refuse(fmt::format("--initial-advertise-peer-urls {} must be \"host:port\" ({})",
                               go_quote(join_urls(config.initial_advertise_peer_urls)), std::string(status.message())));

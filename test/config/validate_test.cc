@@ -160,10 +160,9 @@ TEST(Validate, Warnings) {
   ServerConfig config = with({{"max-request-bytes", "10485761"}});
   std::vector<Notice> notices;
   ASSERT_TRUE(validate(config, notices).ok());
-  ASSERT_EQ(notices.size(), 3u);
-  EXPECT_EQ(notices[0].message, "Running http and grpc server on single port. This is not recommended for production.");
-  EXPECT_EQ(notices[1].message.rfind("it isn't recommended to use default name", 0), 0u);
-  EXPECT_EQ(notices[2].message, "exceeded recommended request limit");
+  ASSERT_EQ(notices.size(), 2u);
+  EXPECT_EQ(notices[0].message.rfind("it isn't recommended to use default name", 0), 0u);
+  EXPECT_EQ(notices[1].message, "exceeded recommended request limit");
 }
 
 }  // namespace
