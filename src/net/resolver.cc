@@ -3,11 +3,14 @@
 #include <ares.h>
 #include <netdb.h>
 
+#include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
+#include <charconv>
 #include <cstring>
+#include <deque>
 #include <fstream>
 #include <map>
 #include <memory>
@@ -166,8 +169,8 @@ class Query : public std::enable_shared_from_this<Query> {
   std::vector<std::string> names_;
 };
 
-// Returns each address of /etc/hosts with each of its names. c-ares would stop at the first line with an address, and some
-// versions merge lines that share a name.
+// Returns each address of /etc/hosts with each of its names. c-ares would stop at the first line with an address, and
+// some versions merge lines that share a name.
 std::vector<std::pair<asio::ip::address, std::string>> read_hosts_file() {
   std::vector<std::pair<asio::ip::address, std::string>> hosts;
   std::ifstream file("/etc/hosts");
@@ -195,6 +198,30 @@ Addresses local_addresses(const std::string& host) {
   return addresses;
 }
 
+// Returns the absolute names that the search list makes of `host`, in Go's order. c-ares would give up at the first
+// domain whose server is broken.
+std::deque<std::string> names_to_try(const std::string& host) {
+  if (host.ends_with('.')) return {host};
+  std::deque<std::string> names;
+  int dots_min = 1;
+  std::ifstream file("/etc/resolv.conf");
+  for (std::string line; std::getline(file, line);) {
+    std::istringstream words(line);
+    std::string keyword;
+    words >> keyword;
+    const bool has_domains = keyword == "search" || keyword == "domain";
+    if (has_domains) names.clear();
+    for (std::string word; words >> word;) {
+      if (has_domains && word != ".")
+        names.push_back(fmt::format("{}.{}{}", host, word, word.ends_with('.') ? "" : "."));
+      if (keyword == "options" && word.starts_with("ndots:"))
+        std::from_chars(word.data() + 6, word.data() + word.size(), dots_min);
+    }
+  }
+  names.insert(std::ranges::count(host, '.') >= dots_min ? names.begin() : names.end(), host + '.');
+  return names;
+}
+
 bool is_unknown(int status) { return status == ARES_SUCCESS || status == ARES_ENOTFOUND || status == ARES_ENODATA; }
 
 // Returns Go's text, where it has one.
@@ -203,20 +230,27 @@ std::string_view reason(int status) {
   return status == ARES_ETIMEOUT ? "i/o timeout" : ares_strerror(status);
 }
 
+// `status` is the most telling error so far.
+void try_names(asio::io_context& io, const std::string& host, std::deque<std::string> names, int status,
+               std::function<void(const absl::StatusOr<Addresses>&)> done) {
+  const auto query = std::make_shared<Query>(io);
+  query->find_addresses(names.front());
+  names.pop_front();
+  query->wait([&io, host, names = std::move(names), status, done = std::move(done)](const Query& found) {
+    if (!found.addresses().empty()) return done(found.addresses());
+    const int worst = is_unknown(status) ? found.status() : status;
+    if (!names.empty()) return try_names(io, host, names, worst, done);
+    done(absl::NotFoundError(fmt::format("lookup {}: {}", host, reason(worst))));
+  });
+}
+
 }  // namespace
 
 void look_up_addresses(asio::io_context& io, const std::string& host,
                        std::function<void(const absl::StatusOr<Addresses>&)> done) {
   if (Addresses addresses = local_addresses(host); !addresses.empty())
     return asio::post(io, [addresses = std::move(addresses), done = std::move(done)] { done(addresses); });
-  const auto query = std::make_shared<Query>(io);
-  query->find_addresses(host);
-  query->wait([&io, host, done = std::move(done)](const Query& found) {
-    if (!found.addresses().empty()) return done(found.addresses());
-    // c-ares gives up if a domain of the search list has a broken server. Go still tries the name itself.
-    if (!is_unknown(found.status()) && !host.ends_with('.')) return look_up_addresses(io, host + '.', done);
-    done(absl::NotFoundError(fmt::format("lookup {}: {}", host, reason(found.status()))));
-  });
+  try_names(io, host, names_to_try(host), ARES_SUCCESS, std::move(done));
 }
 
 void look_up_names(asio::io_context& io, const asio::ip::address& address,

@@ -11,11 +11,16 @@
 #include <sys/stat.h>
 
 #include <array>
+#include <filesystem>
+#include <fstream>
 #include <memory>
+#include <set>
+#include <sstream>
 #include <system_error>
 #include <utility>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/str_split.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
@@ -146,9 +151,57 @@ absl::Status load_pair(SSL_CTX* context, const std::string& certificate_file, co
   return absl::OkStatus();
 }
 
+namespace {
+
+// Returns the files in which Go looks for the system's CAs (TLS-21): the first of the usual bundles, and all files of
+// the usual directories. OpenSSL knows only the paths of the distribution that built it, and only files with hashed
+// names.
+std::vector<std::string> system_authority_files() {
+  const auto paths = [](const char* variable, std::vector<std::string> usual) -> std::vector<std::string> {
+    const char* value = std::getenv(variable);
+    if (value == nullptr || *value == '\0') return usual;
+    return absl::StrSplit(value, ':');
+  };
+  std::vector<std::string> files;
+  std::error_code ignored;
+  for (const std::string& bundle :
+       paths("SSL_CERT_FILE",
+             {"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem",
+              "/etc/pki/tls/cacert.pem", "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", "/etc/ssl/cert.pem"}))
+    if (files.empty() && std::filesystem::is_regular_file(bundle, ignored)) files.push_back(bundle);
+  for (const std::string& directory : paths("SSL_CERT_DIR", {"/etc/ssl/certs", "/etc/pki/tls/certs"}))
+    for (std::filesystem::directory_iterator at(directory, ignored), end; at != end; at.increment(ignored))
+      if (at->is_regular_file(ignored)) files.push_back(at->path());
+  return files;
+}
+
+// Most certificates are there three times, and parsing is slow. So equal texts are parsed once.
+void load_system_authorities(SSL_CTX* context) {
+  constexpr std::string_view kBegin = "-----BEGIN CERTIFICATE-----", kEnd = "-----END CERTIFICATE-----";
+  std::set<std::string> blocks;
+  for (const std::string& path : system_authority_files()) {
+    std::ostringstream content;
+    content << std::ifstream(path).rdbuf();
+    const std::string text = content.str();
+    for (size_t at = 0, end = 0;
+         (at = text.find(kBegin, end)) != text.npos && (end = text.find(kEnd, at)) != text.npos;)
+      blocks.insert(text.substr(at, end + kEnd.size() - at));
+  }
+  for (const std::string& block : blocks) {
+    const std::unique_ptr<BIO, decltype(&BIO_free)> pem(BIO_new_mem_buf(block.data(), static_cast<int>(block.size())),
+                                                        BIO_free);
+    const std::unique_ptr<X509, decltype(&X509_free)> certificate(
+        PEM_read_bio_X509(pem.get(), nullptr, nullptr, nullptr), X509_free);
+    if (certificate) X509_STORE_add_cert(SSL_CTX_get_cert_store(context), certificate.get());
+  }
+  ERR_clear_error();
+}
+
+}  // namespace
+
 absl::Status load_authorities(SSL_CTX* context, const std::string& file) {
   if (file.empty()) {
-    SSL_CTX_set_default_verify_paths(context);
+    load_system_authorities(context);
     return absl::OkStatus();
   }
   if (SSL_CTX_load_verify_locations(context, file.c_str(), nullptr) != 1)
