@@ -1,6 +1,7 @@
 # A member as a static pod of a control plane node, in the place of the etcd that kubeadm sets up. Put in the node's name and
 # addresses, and copy this file to /etc/kubernetes/manifests/etcd.yaml. kubeadm makes the certificates
 # (`kubeadm init phase certs`). On a node that runs etcd, the member takes over its data directory.
+# docs/kubeadm.md lets kubeadm write the pod instead, which also lasts through `kubeadm upgrade`.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -25,7 +26,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      image: holdfast:0.1.0
+      image: etcd:3.7.4-holdfast.1  # kubeadm reads the tag as etcd's version
       imagePullPolicy: IfNotPresent
       command:
         - etcd

@@ -14,6 +14,7 @@ import harness
 
 NATIVE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine())
 EMULATORS = {"arm64": "/usr/bin/qemu-aarch64-static", "amd64": "/usr/bin/qemu-x86_64-static"}
+KUBEADM_TAG = "3.7.4-holdfast.1"
 CLONE_NEWPID = 0x20000000
 PR_SET_PDEATHSIG, PR_CAPBSET_DROP, PR_SET_NO_NEW_PRIVS = 1, 24, 38
 
@@ -33,7 +34,7 @@ class Image:
         self.root = os.path.join(self.folder, "root")
         os.mkdir(self.root)
         copy = os.path.join(self.folder, "copy")
-        subprocess.run(["skopeo", "copy", "--quiet", f"oci-archive:{archive}", f"dir:{copy}"], check=True)
+        subprocess.run(["skopeo", "copy", "--quiet", f"oci-archive:{archive}:{KUBEADM_TAG}", f"dir:{copy}"], check=True)
         with open(os.path.join(copy, "manifest.json")) as f:
             manifest = json.load(f)
         for layer in manifest["layers"]:

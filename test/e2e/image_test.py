@@ -30,14 +30,15 @@ class ImageTest(unittest.TestCase):
         cls.image = container.Image(cls.archive)
         cls.addClassCleanup(cls.image.close)
 
-    def inspect(self, transport):
-        command = ["skopeo", "inspect", "--config", f"{transport}:{self.archive}"]
+    def inspect(self, transport, name):
+        command = ["skopeo", "inspect", "--config", f"{transport}:{self.archive}:{name}"]
         return json.loads(subprocess.run(command, check=True, capture_output=True, text=True).stdout)
 
     def test_read_as_both_formats(self):
-        found = self.inspect("oci-archive")
+        found = self.inspect("oci-archive", "0.1.0")
+        self.assertEqual(self.inspect("oci-archive", container.KUBEADM_TAG), found)
         # Read by `docker load` of older engines. skopeo omits fields that Docker doesn't have.
-        as_docker = self.inspect("docker-archive")
+        as_docker = self.inspect("docker-archive", f"etcd:{container.KUBEADM_TAG}")
         self.assertEqual(as_docker["config"], found["config"])
         self.assertEqual(as_docker["rootfs"], found["rootfs"])
         config = found["config"]
