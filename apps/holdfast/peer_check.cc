@@ -8,8 +8,10 @@
 #include "absl/strings/str_join.h"
 #include "api/etcd_rules.h"
 #include "base/mutex.h"
-#include "grpc/grpc_server.h"
+#include "grpc/protocol_choice.h"
+#include "net/certificate_names.h"
 #include "os/system.h"
+#include "peer/dialer.h"
 #include "peer/remote_calls.h"
 
 namespace holdfast::app {
@@ -88,7 +90,7 @@ absl::Status shake_hands(const net::TlsServerOptions& server_options, const net:
       return failed_precondition("rejects the certificate with which this member answers: " + client.error());
   }
   const auto names = address.empty() ? std::nullopt : server.names_to_check(address);
-  if (names && names->dns_names.empty())
+  if (names && net::fits_at_once(*names) == false)
     return failed_precondition(fmt::format("rejects calls from {}, which the certificate doesn't name", address));
   return absl::OkStatus();
 }
@@ -241,8 +243,7 @@ class PeerCheck {
       if (!address || !address->tls || !address->unix_path.empty()) continue;
       net::TlsClientOptions client = transport_.tls;
       if (client.server_name.empty()) client.server_name = address->name;
-      const bool is_ip = address->name.find_first_not_of("0123456789.") == std::string::npos;
-      const absl::Status status = shake_hands(server, client, is_ip ? address->name : "");
+      const absl::Status status = shake_hands(server, client, net::is_ip_address(address->name) ? address->name : "");
       const std::string text = fmt::format("a peer with this member's settings {}", message(status));
       if (status.ok())
         report_.good(fmt::format("a peer with this member's settings can call {}, and be called", url));

@@ -164,7 +164,7 @@ class Examination {
               program_));
     }
     for (const auto& [part, groups] : cluster_.state.different)
-      add(Severity::critical, "different-data", fmt::format("The members' {} differ: {}.", part, to_text(groups)),
+      add(Severity::critical, "different-data", fmt::format("The members' {} differ: {}.", part, list_groups(groups)),
           "Members may accept different requests, and their keys then differ too.",
           fmt::format(
               "Run `{0} snapshot save` for each member, and then `{0} member replace` for those with wrong data.",

@@ -219,7 +219,8 @@ void require_equal(CommandContext& session, const std::vector<std::string>& endp
     for (const auto& [hash, group] : hashes) groups.push_back(group);
     if (groups.size() > 1) state.different.emplace("keys", groups);
   }
-  for (const auto& [part, groups] : state.different) fmt::print(stderr, "The {} differ: {}.\n", part, to_text(groups));
+  for (const auto& [part, groups] : state.different)
+    fmt::print(stderr, "The {} differ: {}.\n", part, list_groups(groups));
   for (const std::string& part : state.unsettled)
     fmt::print(stderr, "The {} changed while they were compared; try again.\n", part);
   bool is_complete = state.unsettled.empty();

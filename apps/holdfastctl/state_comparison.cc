@@ -80,7 +80,7 @@ StateComparison compare_state(CommandContext& session, const std::vector<std::st
   return result;
 }
 
-std::string to_text(const StateComparison::Groups& groups) {
+std::string list_groups(const StateComparison::Groups& groups) {
   std::vector<std::string> texts;
   for (const auto& group : groups) texts.push_back(absl::StrJoin(group, ", "));
   return absl::StrJoin(texts, " and ");

@@ -26,6 +26,6 @@ struct StateComparison {
 StateComparison compare_state(CommandContext& session, const std::vector<std::string>& endpoints);
 
 // Returns "a, b and c" for the groups {a, b} and {c}.
-std::string to_text(const StateComparison::Groups& groups);
+std::string list_groups(const StateComparison::Groups& groups);
 
 }  // namespace holdfast::ctl

@@ -5,6 +5,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "apps/holdfastutl/console.h"
+#include "apps/holdfastutl/data_dir.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/text.h"

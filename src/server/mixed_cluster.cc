@@ -62,7 +62,7 @@ void MixedClusterGuard::propose(const api::CallContext& context, Command command
                                 consensus::ProposalDone done) {
   const Verdict first =
       parts_.releases.oldest() == api::kOwnRelease ? Verdict() : check(context.caller, command, request);
-  if (first.status.ok() && !first.depends_on_revisions)
+  if (first.status.ok() && !first.needs_current_state)
     return parts_.proposer.propose(context, command, request, std::move(done));
   parts_.reader.wait_read(context, [this, context, command, request = std::string(request),
                                     done = std::move(done)](absl::Status status) mutable {
@@ -97,11 +97,12 @@ MixedClusterGuard::Verdict MixedClusterGuard::check_txn(const auth::Caller& call
   for (const auto* branch : {&txn.success(), &txn.failure()})
     for (const pb::RequestOp& operation : *branch) {
       const Revision revision(operation.request_range().revision());
+      if (operation.has_request_range() && !caller.username.empty()) verdict.needs_current_state = true;
       if (revision == Revision(0)) continue;
-      verdict.depends_on_revisions = true;
+      verdict.needs_current_state = true;
       const auto store = parts_.member.store();
       if (revision > store->current_revision()) verdict.status.Update(error(EtcdError::future_rev));
-      if (revision < store->compact_revision()) verdict.status.Update(error(EtcdError::compacted));
+      if (revision < store->compacted_revision()) verdict.status.Update(error(EtcdError::compacted));
     }
   return verdict;
 }

@@ -36,7 +36,7 @@ class MixedClusterGuard final : public consensus::Proposer {
  private:
   struct Verdict {
     absl::Status status;
-    bool depends_on_revisions = false;
+    bool needs_current_state = false;
   };
   // Judges by this member's state, which may be behind.
   Verdict check(const auth::Caller& caller, api::Command command, std::string_view request) const;

@@ -14,11 +14,12 @@ holdfast_e2e_tests(auth auth_tokens beside_etcd bootstrap catch_up certificates 
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
 # `make test-long`.
-holdfast_e2e_tests(addresses changes cluster_metrics diagnoses discovery docs doctor large_answers lease_scale load_generator
-                   names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
+holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential discovery docs doctor large_answers lease_scale
+                   load_generator names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
                    OPTIONS PARTS e2e)
 holdfast_e2e_tests(space OPTIONS PARTS e2e SELECT "not reads_")
 holdfast_e2e_tests(console monitoring OPTIONS PARTS console)
+holdfast_e2e_tests(kubeadm OPTIONS PARTS kubeadm TIMEOUT 1200)
 holdfast_e2e_tests(hostile OPTIONS PARTS hostile)
 holdfast_e2e_tests(image kubernetes OPTIONS PARTS packages TIMEOUT 900)
 holdfast_python_test(e2e_faults_five_members faults_test.py SELECT five_members NEEDS programs PARTS endurance TIMEOUT 900)
@@ -26,7 +27,7 @@ holdfast_python_test(e2e_space_slow_readers space_test.py SELECT reads_ NEEDS pr
 
 foreach(release IN LISTS etcd_releases)
   holdfast_etcd_path(etcd ${release})
-  foreach(name mixed rolling takeover)
+  foreach(name differential mixed rolling takeover)
     holdfast_python_test(e2e_${name}_${release} ${name}_test.py NEEDS programs PARTS etcd-releases
                          ENVIRONMENT HOLDFAST_ETCD=${etcd})
   endforeach()

@@ -80,3 +80,49 @@ class Check(unittest.TestCase):
         self.check(1, "PROBLEM +cluster: .*member count is unequal", member=new, state="existing")
         added = self.member.json("member", "add", "new", "--learner", f"--peer-urls={new.peer_url}")["member"]["ID"]
         self.check(0, f"would join cluster .* as member {added:x}", member=new, state="existing")
+
+
+@unittest.skipUnless(harness.ETCD_37, harness.NO_ETCD)
+class CheckBesidePeers(unittest.TestCase):
+    """Checks the move of one member of a cluster of etcd with TLS."""
+    check = Check.check
+
+    def setUp(self):
+        self.authority, self.stranger = Authority(), Authority("stranger")
+        self.addCleanup(self.authority.folder.cleanup)
+        self.addCleanup(self.stranger.folder.cleanup)
+        flags = ["--peer-client-cert-auth", f"--peer-trusted-ca-file={self.authority.certificate}",
+                 *self.flags_for(self.authority.issue("peer"))]
+        self.cluster = Cluster(*[harness.ETCD_37] * 3, flags=flags, peer_scheme="https")
+        self.addCleanup(self.cluster.close)
+        self.member, *self.others = self.cluster.start().members
+        self.member.stop()
+
+    @staticmethod
+    def flags_for(files, use=""):
+        return [f"--peer-{use}cert-file={files[0]}", f"--peer-{use}key-file={files[1]}"]
+
+    def test_both_directions(self):
+        self.check(0, r"(?s)ok +peers: m2 runs etcd 3.7.*ok +peers: m2 can call this member.*convert etcd's data")
+        good = self.flags_for(self.authority.issue("good"), "client-")
+        for problem, flags in [
+                ("can't talk to m2", self.flags_for(self.stranger.issue("foreign"), "client-")),
+                ("can't talk to m2", self.flags_for(self.authority.issue("far", "IP:10.1.1.1"), "client-")),
+                ("m2 can't call this member .*bad certificate", [*self.flags_for(self.authority.issue("named", "DNS:other")), *good]),
+                ("m2 can't call this member .*no call arrived", [f"--listen-peer-urls=https://127.0.0.1:{harness.free_ports(1)[0]}"])]:
+            with self.subTest(flags):
+                self.check(1, "PROBLEM +peers: " + problem, *flags)
+
+    def test_while_all_members_are_stopped(self):
+        for other in self.others:
+            other.stop()
+        self.check(0, "untested peers: m2 doesn't answer")
+        for flags in (self.flags_for(self.stranger.issue("foreign")), self.flags_for(self.authority.issue("far", "IP:10.1.1.1")),
+                      self.flags_for(self.authority.issue("server", usage="serverAuth")), ["--peer-cert-allowed-cn=other"]):
+            with self.subTest(flags):
+                self.check(1, "PROBLEM +certificates: a peer with this member's settings rejects", *flags)
+
+    def test_removed_member(self):
+        m1, = (m for m in self.others[0].json("member", "list")["members"] if m["name"] == "m1")
+        self.others[0].etcdctl_when_healthy("member", "remove", f"{m1['ID']:x}")
+        self.check(1, "PROBLEM +peers: .*was it removed")

@@ -1,21 +1,23 @@
 """Other members must detect that a member's data were changed from outside. OPS-14 MNT-02 MNT-03 FG-03 FG-04 F-095
 F-096"""
+import json
 import unittest
 
 import harness
 from cluster_harness import Cluster, harness_wait
+from monitor_case import ctl
 
 WRITTEN, ALTERED = b"as-it-was-written", b"as-somebody-made-it"[:17]
 
 
-def alter(member):
+def alter(member, written=WRITTEN, altered=ALTERED):
     """Changes a member's data, as a broken disk or a wrong restore would."""
-    path = f"{member.data_dir}/member/snap/holdfast.lmdb"
+    path = f"{member.data_dir}/member/snap/db"
     with open(path, "r+b") as database:
         data = database.read()
-        assert WRITTEN in data
+        assert written in data
         database.seek(0)
-        database.write(data.replace(WRITTEN, ALTERED))
+        database.write(data.replace(written, altered))
 
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
@@ -37,6 +39,27 @@ class Corruption(unittest.TestCase):
         refused = leader.etcdctl("put", "a", "b", check=False)
         self.assertIn("etcdserver: corrupt cluster", refused.stderr)
         self.assertEqual(leader.get("key-1"), "1", "reads go on")
+
+    def test_everything_that_is_replicated_can_be_compared(self):
+        _, leader, victim = self.start()
+        leader.etcdctl("user", "add", "user-one:pw")
+        leader.etcdctl("role", "add", "role-one")
+        lease = int(leader.etcdctl("lease", "grant", "4242").stdout.split()[1], 16)
+        compare = ["endpoint", "hashkv", "--cluster", "--compare"]
+        equal = ctl(leader, *compare)
+        self.assertEqual(equal.returncode, 0, equal.stderr)
+        self.assertIn("are equal on 3 endpoints", equal.stderr.splitlines()[-1])
+        victim.stop()
+        alter(victim, b"user-one", b"user-two")
+        alter(victim, b"role-one", b"role-two")
+        alter(victim, lease.to_bytes(8, "big"), (lease + 1).to_bytes(8, "big"))
+        victim.start().wait_ready()
+        different = ctl(leader, *compare)
+        self.assertEqual(different.returncode, 1)
+        self.assertEqual([line.split()[1] for line in different.stderr.splitlines() if " differ:" in line],
+                         ["leases", "roles", "users"])
+        findings = json.loads(ctl(leader, "doctor", "-w", "json").stdout)["findings"]
+        self.assertEqual([finding["id"] for finding in findings].count("different-data"), 3)
 
     def test_the_data_are_compared_at_start_and_while_serving(self):
         _, leader, victim = self.start("--corrupt-check-time=1s")

@@ -142,7 +142,7 @@ class DataDir(unittest.TestCase):
         server = self.server().start()
         server.etcdctl("put", "k", "v")
         server.kill()
-        for path in glob.glob(self.data(server, "member", "snap", "*.lmdb*")):
+        for path in glob.glob(self.data(server, "member", "snap", "db*")):
             shutil.rmtree(path) if os.path.isdir(path) else os.remove(path)
         self.refused(server, "missing")
 

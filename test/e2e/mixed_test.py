@@ -65,8 +65,9 @@ class Mixed(unittest.TestCase):
     def test_doctor_notes_the_versions(self):
         _, ours = self.start(self.etcd, harness.HOLDFAST)
         findings = {f["id"]: f["problem"] for f in json.loads(ctl(ours, "doctor", "-w", "json").stdout)["findings"]}
-        for name, text in {"mixed-versions": "m1"}.items():
-            self.assertIn(text, findings[name])
+        is_unsafe = VERSION == (3, 5, 16)
+        for name, expected in {"mixed-versions": True, "old-etcd": is_unsafe}.items():
+            self.assertEqual("m1" in findings.get(name, ""), expected, findings)
 
     # VD-34 VD-35
     @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")

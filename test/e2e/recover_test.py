@@ -73,7 +73,7 @@ class Recover(unittest.TestCase):
                 f.seek(start)
                 f.write(b"\xaa" * min(os.path.getsize(path) - start, 1 << 20))
 
-        database = "member/snap/holdfast.lmdb"
+        database = "member/snap/db"
         for number, (damage, text) in enumerate([
                 (lambda d: os.remove(d / database), "The database can't be used"),
                 (lambda d: overwrite(d / database, 2 * os.sysconf("SC_PAGE_SIZE")), "The database can't be used"),

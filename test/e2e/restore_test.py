@@ -30,9 +30,8 @@ def write(path, content):
 
 
 def digests(folder):
-    """Returns the hash of each file below the folder, except those that only hold locks."""
-    return {str(path): hashlib.sha256(path.read_bytes()).hexdigest() for path in pathlib.Path(folder).rglob("*")
-            if path.is_file() and not path.name.endswith(("-lock", ".guard"))}
+    """Returns the hash of each file below the folder."""
+    return {str(path): hashlib.sha256(path.read_bytes()).hexdigest() for path in pathlib.Path(folder).rglob("*") if path.is_file()}
 
 
 @unittest.skipUnless(os.path.exists(UTL) and harness.have("etcdctl"), "holdfastutl or etcdctl is missing")
@@ -220,14 +219,44 @@ class Restore(unittest.TestCase):
         server.start()
         self.assertEqual(server.json("endpoint", "hashkv")[0]["HashKV"]["hash"], hashed)
 
-    # UTL-04 UTL-07: scripts that name etcd's file work as well.
+    # UTL-04 UTL-07
+    @unittest.skipUnless(os.geteuid() == 0, "mounting needs root")
+    def test_tools_read_a_running_member_and_a_copy_on_a_read_only_mount(self):
+        server, data, _ = self.filled(harness.HOLDFAST)
+        server.stop()
+        ctl = os.path.join(harness.PROGRAMS, "holdfastctl")
+
+        def read_only(*command):
+            mounting = f'mount --bind -o ro {data} {data} && exec "$@"'
+            result = run("unshare", "--mount", "sh", "-c", mounting, "sh", *command)
+            self.assertEqual(result.returncode, 0, result.stderr)
+            return result.stdout
+        database = os.path.join(data, "member", "snap", "db")
+        for number, running in enumerate((False, True)):
+            load = None
+            if running:
+                load = subprocess.Popen([f"{harness.PROGRAMS}/holdfast-bench", "put", "--requests=100000000", "--key-space=10",
+                                         f"--endpoint=127.0.0.1:{server.start().client_port}"], stdout=subprocess.DEVNULL)
+                self.addCleanup(load.wait)
+                self.addCleanup(load.kill)
+            read_only(UTL, "hashkv", database)
+            read_only(UTL, "check", data)
+            self.assertEqual(list(json.loads(read_only(ctl, "snapshot", "status", database, "-w", "json"))),
+                             ["hash", "revision", "totalKey", "totalSize"])
+            read_only(ctl, "snapshot", "restore", database, "--skip-hash-check", "--data-dir", f"{data}.{number}")
+        load.kill()
+        server.stop()
+        os.rename(data, data + ".old")
+        os.rename(data + ".1", data)
+        self.assertEqual(server.start().etcdctl("get", "key", "--print-value-only").stdout, "small\n")
+
     def test_hash_and_restore_from_the_database_of_holdfast(self):
         server, data, hashed = self.filled(harness.HOLDFAST)
         server.stop()
         os.rename(data, data + ".old")
-        for name in ("holdfast.lmdb", "db"):
-            database = os.path.join(data + ".old", "member", "snap", name)
-            self.assertEqual(json.loads(run(UTL, "hashkv", database, "-w", "json").stdout)["hash"], hashed)
+        database = os.path.join(data + ".old", "member", "snap", "db")
+        self.assertEqual(json.loads(run(UTL, "hashkv", database, "-w", "json").stdout)["hash"], hashed)
+        os.rename(database, os.path.join(os.path.dirname(database), "holdfast.lmdb"))  # as early versions had it
         result = run(UTL, "snapshot", "restore", database, "--skip-hash-check", "--data-dir", data)
         self.assertEqual(result.returncode, 0, result.stderr)
         self.assertEqual(server.start().pairs(), {"key": "small"})
@@ -243,8 +272,8 @@ class Restore(unittest.TestCase):
             result = run(UTL, "check", data)
             return result.returncode, result.stdout + result.stderr
         code, text = check()
-        self.assertEqual(code, 1)
-        self.assertIn("another process", text)
+        self.assertEqual(code, 0)
+        self.assertIn("A member is running there", text)
         server.stop()
         before = digests(data)
         code, text = check()

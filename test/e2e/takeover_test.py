@@ -10,6 +10,7 @@ import unittest
 import harness
 from cluster_harness import Cluster
 from harness import HOLDFAST, Server
+from restore_test import digests
 
 UTL = harness.UTL
 ETCD = harness.ETCD
@@ -77,7 +78,7 @@ class TakeOver(unittest.TestCase):
 
     def kept(self, server):
         folder = os.path.join(server.folder, "data", "member", "snap")
-        self.assertFalse(os.path.exists(os.path.join(folder, "db")))
+        self.assertTrue(os.path.isfile(os.path.join(folder, "db")))
         return [name for name in os.listdir(folder) if name.startswith("db.etcd-")]
 
     # BKT-08: etcd's file contains no list of free pages.
@@ -124,14 +125,62 @@ class TakeOver(unittest.TestCase):
             server.etcdctl("put", f"key{i}", "value")
         before = server.pairs()
         server.kill()
+        data = os.path.join(server.folder, "data")
+        files = digests(data)
+        server.binary = ETCD
+        wait_for_end(server)
+        self.assertEqual(digests(data), files)
+        # Early versions of Holdfast had the database under another name.
+        database = os.path.join(data, "member", "snap", "db")
+        os.rename(database, os.path.join(data, "member", "snap", "holdfast.lmdb"))
         server.binary = harness.ETCD_37 or ETCD
         wait_for_end(server)
-        database = os.path.join(server.folder, "data", "member", "snap", "db")
         self.assertTrue(os.path.exists(database))
         server.binary = HOLDFAST
         self.assertEqual(server.start().pairs(), before)
-        self.assertFalse(os.path.exists(database))
-        self.assertTrue(os.path.exists(database + ".empty"))
+        self.assertEqual(sorted(name for name in os.listdir(os.path.dirname(database)) if not name.endswith(".snap")),
+                         ["db", "db-lock", "db.empty", "db.guard"])
+
+    @unittest.skipIf(harness.version_of(ETCD)[:2] == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
+    def test_single_member_returns_to_its_release(self):
+        server = self.member()
+        self.fill(server)
+        server.stop()
+        series = "3.%d" % harness.version_of(ETCD)[1]
+        flags = server.flags
+        server.flags = [*flags, f"--max-cluster-version={series}"]
+        self.take_over(server)
+        self.fill_more(server)
+        before = self.state(server)
+        server.stop()
+        subprocess.run([UTL, "migrate", "--data-dir", os.path.join(server.folder, "data")], check=True, capture_output=True)
+        server.binary, server.flags = ETCD, flags
+        self.compare(before, self.state(server.start()))
+
+    def fill_more(self, server):
+        server.etcdctl("user", "add", "someone:pw")
+        server.etcdctl("put", "by", "holdfast")
+        server.kill()  # a new leader checks the cluster's version at once
+        server.start().etcdctl("del", "last")
+
+    @unittest.skipUnless(os.geteuid() == 0, "mounting needs root")
+    def test_too_little_space(self):
+        etcd = self.member()
+        self.fill(etcd)
+        before = self.state(etcd)
+        etcd.stop()
+        data = os.path.join(etcd.folder, "data")
+        script = f"""cp -a {data} {data}.copy && mount -t tmpfs -o size=100m none {data} && cp -a {data}.copy/. {data}
+            find {data} -type f | sort | xargs sha256sum >{data}.before
+            {UTL} check {data} && exit 2
+            {HOLDFAST} --data-dir {data} --listen-client-urls unix://a:1 --advertise-client-urls unix://a:1 \\
+              --listen-peer-urls unix://b:1 && exit 3
+            find {data} -type f | sort | xargs sha256sum | cmp - {data}.before"""
+        result = subprocess.run(["unshare", "--mount", "sh", "-c", script], cwd=etcd.folder, capture_output=True, text=True,
+                                timeout=120)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        self.assertGreaterEqual(result.stderr.count("etcd can still start there"), 2, result.stderr)
+        self.compare(before, self.state(etcd.start()))
 
     def test_refused_while_etcd_runs(self):
         etcd = self.member()
@@ -197,7 +246,7 @@ class TakeOver(unittest.TestCase):
 class GivenBack(unittest.TestCase):
     # VER-06: an older etcd must not read our log entries, so the newest snapshot contains everything that was applied.
     def test_no_older_member_reads_entries_of_ours(self):
-        server = Server(HOLDFAST)
+        server = Server(HOLDFAST, "--max-cluster-version=3.6")
         self.addCleanup(server.close)
         server.start()
         for i in range(20):
@@ -211,6 +260,8 @@ class GivenBack(unittest.TestCase):
                                      text=True)
             self.assertEqual(refused.returncode, 128)
             self.assertIn(error, refused.stderr)
+        refused = subprocess.run([UTL, "migrate", "--data-dir", data, "--target-version", "3.5"], capture_output=True, text=True)
+        self.assertIn("the cluster's version is 3.6", refused.stderr)
         subprocess.run([UTL, "migrate", "--data-dir", data, "--target-version", "3.6"], check=True, capture_output=True)
         status = subprocess.run([UTL, "snapshot", "status", os.path.join(snap, "db"), "-w", "json"], check=True,
                                 capture_output=True, text=True).stdout

@@ -1,0 +1,110 @@
+// Tests that an LMDB file can be read without LMDB: while a writer reuses pages, and when it is damaged.
+#include "backend/lmdb_file.h"
+
+#include <fstream>
+#include <map>
+
+#include "backend/lmdb_engine.h"
+#include "base/log.h"
+#include "base/random.h"
+#include "gtest/gtest.h"
+#include "os/posix_file_system.h"
+#include "test/backend/temporary_folder.h"
+#include "test/throwing_process.h"
+
+namespace holdfast::backend {
+namespace {
+
+class LmdbFileTest : public testing::Test {
+ protected:
+  using Records = std::map<std::string, std::string>;
+
+  void open() { engine = *open_lmdb_engine({.path = path, .sync = Sync::no}, files, process, log); }
+  // Replaces all records by others. Some have keys that are too long for LMDB, and some have pages of their own.
+  void rewrite(size_t count = 300, size_t large_bytes = 9000) {
+    ASSERT_TRUE(engine
+                    ->commit([&](Engine::Writer& writer) {
+                      for (const auto& [key, value] : std::exchange(records, {})) writer.erase(Bucket::auth_roles, key);
+                      while (records.size() < count)
+                        records[std::to_string(random.next()) + std::string(random.chance(1, 20) ? 600 : 0, 'k')] =
+                            std::string(random.chance(1, 5) ? large_bytes : random.below(200),
+                                        static_cast<char>(random.next()));
+                      for (const auto& [key, value] : records) writer.put(Bucket::auth_roles, key, value);
+                    })
+                    .ok());
+    while (engine->release_space(Engine::FreeSpace::all) == Engine::Released::more) {
+    }
+  }
+  static absl::StatusOr<Records> read(DatabaseFile& file) {
+    Records found;
+    const absl::Status status = file.confirm(file.for_each(Bucket::auth_roles, [&](const DatabaseFile::Cursor& at) {
+      EXPECT_TRUE(found.empty() || found.rbegin()->first <= at.key());
+      found.emplace(at.key(), at.value());
+      return absl::OkStatus();
+    }));
+    if (!status.ok()) return status;
+    return found;
+  }
+
+  TemporaryFolder folder;
+  const std::string path = folder.path() + "/db";
+  os::PosixFileSystem files;
+  ThrowingProcess process;
+  NullLogger log;
+  Random random{1};
+  std::unique_ptr<Engine> engine;
+  Records records;
+};
+
+TEST_F(LmdbFileTest, WriterKeepsThePagesOfReaders) {
+  open();
+  for (int round = 0; round < 3; ++round) {
+    rewrite();
+    const Records expected = records;
+    const auto file = *open_database_file(files, path);
+    for (int i = 0; i < 6; ++i) rewrite();
+    EXPECT_EQ(read(*file).value(), expected);
+  }
+  const int64_t with_readers = engine->sizes().file_bytes;
+  for (int i = 0; i < 3; ++i) rewrite();
+  EXPECT_LE(engine->sizes().file_bytes, with_readers);
+}
+
+TEST_F(LmdbFileTest, ReaderNoticesThatItsPagesWereNotKept) {
+  open();
+  rewrite();
+  const auto across_a_restart = *open_lmdb_file(files, path);
+  rewrite();
+  engine.reset();
+  open();
+  rewrite();
+  EXPECT_TRUE(absl::IsAborted(read(*across_a_restart).status()));
+
+  const auto stalled = *open_lmdb_file(files, path);
+  for (int i = 0; i < 20; ++i) rewrite(100, 1 << 20);
+  EXPECT_TRUE(absl::IsAborted(read(*stalled).status()));
+}
+
+TEST_F(LmdbFileTest, DamageIsAnErrorOrAnotherValue) {
+  open();
+  rewrite(300, 3000);
+  engine.reset();
+  const std::string whole = *env::read_file(files, path, 1 << 30);
+  int errors = 0;
+  for (int i = 0; i < 400; ++i) {
+    std::string bytes = whole.substr(0, random.chance(1, 10) ? 1 + random.below(whole.size()) : whole.size());
+    // Most of the structure is at the beginning of the pages.
+    for (int flips = 0; flips < 4; ++flips)
+      bytes[(random.below(bytes.size()) / 4096 * 4096 + random.below(160)) % bytes.size()] ^=
+          static_cast<char>(1 << random.below(8));
+    std::ofstream(path, std::ios::binary) << bytes;
+    const auto file = open_lmdb_file(files, path);
+    const absl::Status status = file.ok() ? (*file)->check([](auto...) { return true; }) : file.status();
+    EXPECT_TRUE(status.ok() || absl::IsDataLoss(status) || absl::IsFailedPrecondition(status)) << status;
+    errors += status.ok() ? 0 : 1;
+  }
+  EXPECT_GT(errors, 40);
+}
+
+}  // namespace
+}  // namespace holdfast::backend
