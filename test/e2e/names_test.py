@@ -53,7 +53,7 @@ def setUpModule():
                f" ip neighbour add {DEAD} lladdr 02:00:00:00:00:09 dev hole &&"
                " ip address add fd00:9::1/64 dev hole nodad && ip neighbour add fd00:9::9 lladdr 02:00:00:00:00:09 dev hole")
     with tempfile.NamedTemporaryFile("w") as settings:
-        print("nameserver 127.0.0.53\nsearch cluster.test broken.test\noptions ndots:2", file=settings, flush=True)
+        print("nameserver 127.0.0.53\nsearch broken.test cluster.test\noptions ndots:2", file=settings, flush=True)
         network.sh(f"mount --bind {settings.name} /etc/resolv.conf")
     server = socket.socket(type=socket.SOCK_DGRAM)
     server.bind(("127.0.0.53", 53))
