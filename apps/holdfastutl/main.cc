@@ -1,4 +1,4 @@
-// holdfastutl: works on the data directories and snapshots of members that don't run. It has the commands, flags and
+// holdfastutl: works on the data directories and snapshots of members. It has the commands, flags and
 // output of etcdutl.
 #include <cstdio>
 #include <string>
@@ -128,7 +128,7 @@ int main(int argc, char** argv) {
   format.choices = {"fields", "json", "simple", "table"};
   program.root = {
       .usage = name,
-      .summary = "Work on the data directories and snapshots of members that don't run",
+      .summary = "Work on the data directories and snapshots of members",
       .family_flags = {format,
                        {"timeout", &options.console.lock_timeout, "time to wait for the member to stop; 0: no limit"}},
       .commands = {snapshot_command(options), hash_command(options), defrag_command(options), migrate_command(options),

@@ -177,7 +177,6 @@ class LmdbEngine : public Engine {
   std::string last_key_;
   FreePages free_pages_;
   bool releases_all_ = false;
-  bool disk_full_ = false;
   uint64_t reserved_to_ = 0;  // offset in the file up to which it has disk space
   std::unique_ptr<LmdbReader> own_reader_;
 
@@ -314,7 +313,7 @@ void LmdbWriter::erase(Bucket bucket, std::string_view key) {
 // --- engine ---
 
 absl::Status LmdbEngine::commit(absl::FunctionRef<void(Writer&)> fill) {
-  own_env().pin().update(disk_full_);
+  own_env().pin().update();
   MDB_txn* txn = nullptr;
   if (int rc = mdb_txn_begin(own_env().env(), nullptr, 0, &txn); rc != 0)
     return lmdb_status(rc, "begin write of", options_.path);
@@ -350,7 +349,7 @@ EngineSizes LmdbEngine::sizes() {
   if (mdb_txn_begin(own_env().env(), nullptr, MDB_RDONLY, &txn) != 0) return {};
   EngineSizes sizes = own_env().sizes(txn);
   mdb_txn_abort(txn);
-  sizes.disk_full = disk_full_ = !reserve_space();
+  sizes.disk_full = !reserve_space();
   // Free pages may have been returned to the file system. The reserve behind the last page isn't part of the database.
   const uint64_t counted = own_env().counted_bytes();
   const uint64_t reserve = reserved_to_ > counted ? reserved_to_ - counted : 0;
@@ -362,9 +361,10 @@ EngineSizes LmdbEngine::sizes() {
 }
 
 Engine::Released LmdbEngine::release_space(FreeSpace which) {
-  if (own_env().pin().update(disk_full_)) {
-    releases_all_ = false;
-    return Released::finished;
+  PagePin& pin = own_env().pin();
+  if (pin.update()) {
+    if (which == FreeSpace::excess) return Released::finished;
+    pin.give_up();  // the operator wants the space
   }
   if (which == FreeSpace::excess) return free_pages_.release(own_env(), which);
   // Those that the last transaction has freed can't be returned before the next one.

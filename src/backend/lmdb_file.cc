@@ -245,6 +245,8 @@ class TreeCursor final : public DatabaseFile::Cursor {
     if (key_ <= last_key_) return damaged("has keys out of order");
     last_key_.assign(key_);
     ++entries_;
+    bytes_ += key_bytes + value_bytes;
+    if (bytes_ > file_.bytes()) return damaged("leads to more data than the file has");
     value_ = node.substr(key_bytes, value_bytes);
     if (!is_big) return absl::OkStatus();
     const auto first = load<uint64_t>(node.data() + key_bytes);
@@ -258,7 +260,7 @@ class TreeCursor final : public DatabaseFile::Cursor {
   const LmdbTree tree_;
   std::vector<Frame> frames_;  // from the root down
   std::string last_key_, overflow_;
-  uint64_t visited_ = 0, entries_ = 0;
+  uint64_t visited_ = 0, entries_ = 0, bytes_ = 0;
 };
 
 // Merges the records of a bucket's tree with those whose keys are too long for it.
@@ -329,14 +331,12 @@ absl::Status LmdbFile::read_trees() {
 }
 
 absl::Status LmdbFile::read_long_entries(const LmdbTree& tree) {
-  uint64_t total = 0;
   for (TreeCursor at(*this, tree);;) {
     const absl::StatusOr<bool> more = at.next();
     if (!more.value_or(false)) return more.status();
     const auto bucket = static_cast<uint8_t>(at.key().front());
     std::string_view key, value;
-    total += at.value().size();
-    if (bucket >= kBucketCount || total > bytes() || !split_long_entry(at.value(), key, value))
+    if (bucket >= kBucketCount || !split_long_entry(at.value(), key, value))
       return at.damaged("has a malformed record");
     long_entries_[bucket].emplace(key, value);
   }

@@ -1,9 +1,12 @@
 #include "backend/page_pin.h"
 
 #include <fcntl.h>
+#include <sys/statvfs.h>
 
 #include <algorithm>
 #include <utility>
+
+#include "env/file_system.h"
 
 namespace holdfast::backend {
 
@@ -23,21 +26,36 @@ PagePin::PagePin(MDB_env* env) : env_(env) {
   promise_from_now();
 }
 
-bool PagePin::update(bool disk_full) {
+bool PagePin::update() {
   struct flock request = byte_range(F_WRLCK, kPinRequestOffset, 1);
   const bool is_known = fcntl(file_, F_OFD_GETLK, &request) == 0;
   if (is_known && request.l_type == F_UNLCK) {
     release();
+    if (std::exchange(gave_up_, false)) promise_from_now();
     return false;
   }
-  if (is_known && !disk_full) {
+  if (is_known && !gave_up_ && !is_disk_nearly_full()) {
     if (txn_ == nullptr && mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn_) == 0)
       bytes_max_ = file_bytes() + std::max(file_bytes(), kPinnedGrowthBytesMin);
     if (txn_ != nullptr && file_bytes() <= bytes_max_) return true;
   }
-  release();
-  promise_from_now();
+  give_up();
   return false;
+}
+
+void PagePin::give_up() {
+  release();
+  gave_up_ = true;
+  struct flock promise = byte_range(F_UNLCK, kPinPromiseOffset, 0);
+  fcntl(file_, F_OFD_SETLK, &promise);
+}
+
+// This comes well before the alarm NOSPACE.
+bool PagePin::is_disk_nearly_full() const {
+  struct statvfs disk{};
+  if (fstatvfs(file_, &disk) != 0) return false;
+  const env::DiskSpace space{disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize};
+  return space.available_bytes < 3 * space.low_bytes();
 }
 
 void PagePin::release() {
@@ -48,9 +66,8 @@ void PagePin::release() {
 void PagePin::promise_from_now() {
   MDB_envinfo info;
   mdb_env_info(env_, &info);
-  struct flock old = byte_range(F_UNLCK, kPinPromiseOffset, 0);
   struct flock promise = byte_range(F_WRLCK, kPinPromiseOffset + info.me_last_txnid, 1);
-  if (fcntl(file_, F_OFD_SETLK, &old) == 0) fcntl(file_, F_OFD_SETLK, &promise);
+  fcntl(file_, F_OFD_SETLK, &promise);
 }
 
 uint64_t PagePin::file_bytes() const {

@@ -6,7 +6,7 @@
 //  - Before each commit, the writer looks for such a lock, and keeps a read transaction open while there is one. It may
 //    have begun commit T + 1 before. That commit doesn't touch T's pages, and a transaction at T + 1 keeps LMDB from
 //    reusing them.
-//  - The writer has a lock at kPinPromiseOffset + P, which says that it has done so for all states since P. It moves the
+//  - The writer has a lock at kPinPromiseOffset + P, which says that it has done so for all states since P. It drops the
 //    lock if it gives up on a reader. The reader checks P <= T after its last read.
 //
 // Private to backend/. Only the thread that writes may use it.
@@ -30,18 +30,22 @@ class PagePin {
   PagePin& operator=(const PagePin&) = delete;
 
   // Call it before pages are reused or punched out. Returns true if there are readers; then none may be punched out.
-  // Gives up on the present readers if the disk is full, or if the file has doubled and grown by 256 MiB for them.
-  bool update(bool disk_full);
+  // Gives up if the disk is nearly full, or if the file has doubled and grown by 256 MiB for them.
+  bool update();
+  // Keeps no pages until all present readers have gone. Their reads fail.
+  void give_up();
 
  private:
   void release();
   void promise_from_now();
   uint64_t file_bytes() const;
+  bool is_disk_nearly_full() const;
 
   MDB_env* const env_;
   mdb_filehandle_t file_ = -1;
   MDB_txn* txn_ = nullptr;
   uint64_t bytes_max_ = 0;
+  bool gave_up_ = false;
 };
 
 }  // namespace holdfast::backend

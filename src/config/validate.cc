@@ -115,7 +115,7 @@ absl::Status check_advertised_urls(const std::vector<Url>& urls) {
   return absl::OkStatus();
 }
 
-absl::Status check_urls(const ServerConfig& config, Notices& notices) {
+absl::Status check_urls(const ServerConfig& config) {
   for (const auto* urls : {&config.listen_peer_urls, &config.listen_client_urls, &config.listen_client_http_urls,
                            &config.listen_metrics_urls})
     if (auto status = check_listen_urls(*urls); !status.ok()) return status;
@@ -288,7 +288,7 @@ absl::Status validate_tls(const ServerConfig& config) {
 }
 
 absl::Status validate(ServerConfig& config, Notices& notices) {
-  if (auto status = check_urls(config, notices); !status.ok()) return status;
+  if (auto status = check_urls(config); !status.ok()) return status;
   if (auto status = check_bootstrap(config); !status.ok()) return status;
   if (auto status = check_timing(config); !status.ok()) return status;
   if (!config.listen_client_urls.empty() && config.advertise_client_urls.empty())

@@ -73,6 +73,8 @@ class FileSystem {
 
   virtual absl::StatusOr<std::unique_ptr<File>> open(const std::string& path, OpenMode mode) = 0;  // files get 0600
   virtual absl::Status rename(const std::string& from, const std::string& to) = 0;                 // replaces `to`
+  // Gives a file the second name `to`, which must not exist. Fails on file systems without hard links.
+  virtual absl::Status link(const std::string& from, const std::string& to) { return absl::UnimplementedError(to); }
   virtual absl::Status remove(const std::string& path) = 0;              // a file or an empty directory
   virtual absl::Status remove_all(const std::string& path) = 0;          // OK if absent
   virtual absl::Status create_directories(const std::string& path) = 0;  // 0700; OK if present

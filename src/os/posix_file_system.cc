@@ -208,6 +208,11 @@ absl::Status PosixFileSystem::rename(const std::string& from, const std::string&
   return absl::OkStatus();
 }
 
+absl::Status PosixFileSystem::link(const std::string& from, const std::string& to) {
+  if (::link(from.c_str(), to.c_str()) != 0) return errno_status(errno, "link", fmt::format("{} to {}", from, to));
+  return absl::OkStatus();
+}
+
 absl::Status PosixFileSystem::remove(const std::string& path) {
   std::error_code ignored;
   absl::StatusOr<std::unique_ptr<env::File>> file;  // frees the space when it is closed

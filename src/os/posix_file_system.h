@@ -21,6 +21,7 @@ class PosixFileSystem final : public env::FileSystem {
  public:
   absl::StatusOr<std::unique_ptr<env::File>> open(const std::string& path, env::OpenMode mode) override;
   absl::Status rename(const std::string& from, const std::string& to) override;
+  absl::Status link(const std::string& from, const std::string& to) override;
   absl::Status remove(const std::string& path) override;
   absl::Status remove_all(const std::string& path) override;
   absl::Status create_directories(const std::string& path) override;

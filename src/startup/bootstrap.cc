@@ -250,15 +250,21 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
   }
   const wal::WalEnvironment wal_environment{environment.files, environment.clock, environment.log, environment.metrics,
                                             environment.faults};
-  if (directory->has_etcd_database) RETURN_IF_ERROR(take_over_etcd_data(wal_environment, config, open_engine));
+  absl::StatusOr<StoredLog> log;
+  const auto open_log = [&] {
+    log = directory->has_log ? reopen_log(wal_environment, config)
+                             : begin_log(wal_environment, config, origin.value_or(ClusterOrigin()));
+    return log.status();
+  };
+  if (directory->has_etcd_database)
+    RETURN_IF_ERROR(take_over_etcd_data(wal_environment, config, open_engine, open_log));
   RETURN_IF_ERROR(finish_conversion(wal_environment, config));
   // Open the backend first: its lock keeps a second process out before anything is written.
   auto engine = open_engine(config.backend_path());
   if (!engine.ok()) return engine.status();
   // A log without a backend is rejected at startup, so the backend's name must be durable before the log exists.
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
-  auto log = directory->has_log ? reopen_log(wal_environment, config) : begin_log(wal_environment, config, *origin);
-  if (!log.ok()) return log.status();
+  if (!log.ok()) RETURN_IF_ERROR(open_log());
   engine = recover_snapshot_backend(environment.files, config.snap_dir(), log->snapshot, *std::move(engine),
                                     environment.log);
   if (!engine.ok()) return engine.status();

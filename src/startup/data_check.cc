@@ -2,6 +2,7 @@
 
 #include "apply/database_check.h"
 #include "backend/backend.h"
+#include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/wire.h"
 #include "fmt/format.h"
@@ -96,6 +97,7 @@ absl::Status read_database(const wal::WalEnvironment& environment, const MemberC
     return failed_precondition(fmt::format("{} is newer than etcd's {}", directory.backend, data->source));
   check.applied = data->consistent;
   check.applied_term = Term(0);
+  check.both = data->mismatch;
   check.takeover_bytes = data->converted_bytes;
   check.members = data->members;
   check.cluster_version = data->cluster_version;
@@ -187,7 +189,9 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
     directory = no_database(config);
   }
   DataCheck check;
-  check.is_in_use = is_log_locked(environment, config);
+  check.is_in_use = is_log_locked(environment, config) ||
+                    backend::is_in_use(environment.files, config.backend_path()) ||
+                    backend::is_in_use(environment.files, config.interim_backend_path());
   check.identity = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{});
   check.database =
       directory.ok() ? read_database(environment, config, open_backend, *directory, check) : directory.status();
@@ -203,7 +207,7 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
     // The start installs a snapshot that was received, but not yet installed, before a crash.
     const std::string received = config.snap_dir() + "/" + wal::database_file_name(check.snapshot);
     const auto is_pending = check.applied < check.snapshot ? environment.files.exists(received) : false;
-    check.both = is_pending.status();
+    check.both.Update(is_pending.status());
     if (is_pending.value_or(false)) {
       check.applied = check.snapshot;
       check.applied_term = check.snapshot_term;

@@ -93,7 +93,7 @@ absl::Status check_members(DatabaseFile& database, const MemberConfig& config, E
       image->state->buckets[static_cast<size_t>(bucket)].emplace(at.key(), at.value());
       return absl::OkStatus();
     }));
-  RETURN_IF_ERROR(correct_members(config, data, *backend::make_memory_engine(image)).status());
+  data.mismatch.Update(correct_members(config, data, *backend::make_memory_engine(image)).status());
   for (const auto& [key, value] : image->state->buckets[static_cast<size_t>(Bucket::members)])
     if (auto member = membership::parse_member(value)) data.members.push_back(*std::move(member));
   const auto version = database.get(Bucket::cluster, membership::kClusterVersionKey);
@@ -112,13 +112,25 @@ absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& e
   if (!entries.ok()) return entries.status();
   data.entries = *std::move(entries);
   RETURN_IF_ERROR(check_v2_keys(config, data));
-  RETURN_IF_ERROR(check_log_reaches(data.entries.empty() ? last.index : data.entries.back().index, data.consistent));
+  data.mismatch = check_log_reaches(data.entries.empty() ? last.index : data.entries.back().index, data.consistent);
   std::erase_if(data.entries, [&](const raft::Entry& entry) { return entry.index > data.consistent; });
   RETURN_IF_ERROR(apply::check_database(database));
   RETURN_IF_ERROR(check_members(database, config, data));
   const auto bytes = estimate_converted_bytes(database);
   data.converted_bytes = bytes.value_or(0);
   return bytes.status();
+}
+
+absl::Status check_room(env::FileSystem& files, const std::string& directory, uint64_t bytes) {
+  const auto space = files.disk_space(directory);
+  if (!space.ok()) return absl::IsUnimplemented(space.status()) ? absl::OkStatus() : space.status();
+  // With less, the member would raise the alarm NOSPACE, which stops the writes of the whole cluster.
+  const uint64_t needed = bytes + space->low_bytes();
+  if (space->available_bytes >= needed) return absl::OkStatus();
+  return absl::ResourceExhaustedError(fmt::format(
+      "no space left on device: the takeover needs {} more in {}, for a copy of the database and for the log. Nothing "
+      "was changed, and etcd can still start there",
+      human_bytes(static_cast<int64_t>(needed - space->available_bytes)), directory));
 }
 
 // Step 1.
@@ -195,26 +207,20 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environmen
 }
 
 absl::Status check_room_for_takeover(env::FileSystem& files, const MemberConfig& config, uint64_t bytes) {
-  const auto space = files.disk_space(config.snap_dir());
-  if (!space.ok()) return absl::IsUnimplemented(space.status()) ? absl::OkStatus() : space.status();
-  // With less, the member would raise the alarm NOSPACE, which stops the writes of the whole cluster.
-  const uint64_t needed = bytes + space->low_bytes() + (config.wal_dir.empty() ? config.wal_segment_bytes : 0);
-  if (space->available_bytes >= needed) return absl::OkStatus();
-  return absl::ResourceExhaustedError(fmt::format(
-      "no space left on device: the takeover of {} needs {} more, for a copy of the database and for the log. Nothing "
-      "was changed, and etcd can still start there",
-      config.data_dir, human_bytes(static_cast<int64_t>(needed - space->available_bytes))));
+  const uint64_t segment = config.wal_segment_bytes;
+  RETURN_IF_ERROR(check_room(files, config.snap_dir(), bytes + (config.wal_dir.empty() ? segment : 0)));
+  return config.wal_dir.empty() ? absl::OkStatus() : check_room(files, config.wal_dir, segment);
 }
 
 absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                 const OpenEngine& open_engine) {
+                                 const OpenEngine& open_engine, absl::FunctionRef<absl::Status()> open_log) {
   env::FileSystem& files = environment.files;
   const std::string database = config.backend_path(), interim = config.interim_backend_path();
   const auto has_log = wal::exists(files, config.wal_path());
   if (!has_log.ok()) return has_log.status();
   if (!*has_log)
     return refused(config, fmt::format("it has a database ({}) but no log in {}", database, config.wal_path()));
-  const auto lock = lock_log(environment, config);
+  auto lock = lock_log(environment, config);
   if (!lock.ok()) return lock.status();
   const auto present = interim_index(files, config, open_engine);
   if (!present.ok()) return present.status();
@@ -223,6 +229,7 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const M
   }
   const auto data = examine_etcd_data(environment, config);
   if (!data.ok()) return data.status();
+  RETURN_IF_ERROR(data->mismatch);
   if (*present > data->consistent)
     return refused(config, fmt::format("{} is newer (index {}) than etcd's {} (index {}); move the one that shall not "
                                        "count away",
@@ -239,10 +246,16 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const M
     const auto engine = open_engine(interim);
     if (!engine.ok()) return engine.status();
     RETURN_IF_ERROR(convert(*data, environment, config, **engine));
+    lock->reset();
+    RETURN_IF_ERROR(open_log());
     RETURN_IF_ERROR(files.sync_directory(config.snap_dir()));
     std::move(undo).Cancel();
   }
-  RETURN_IF_ERROR(rename_durably(files, config, database, aside));
+  // With a hard link, start scripts find a db at every moment.
+  RETURN_IF_ERROR(files.remove_all(aside));
+  if (!files.link(database, aside).ok()) RETURN_IF_ERROR(files.rename(database, aside));
+  RETURN_IF_ERROR(files.sync_directory(config.snap_dir()));
+  RETURN_IF_ERROR(finish_conversion(environment, config));
   environment.logger.info(
       "took over a data directory of etcd; its database is kept",
       {{"data-dir", config.data_dir}, {"kept-path", aside}, {"consistent-index", data->consistent}});
@@ -252,8 +265,9 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const M
 absl::Status finish_conversion(const wal::WalEnvironment& environment, const MemberConfig& config) {
   const std::string interim = config.interim_backend_path();
   if (const auto exists = environment.files.exists(interim); !exists.value_or(false)) return exists.status();
-  if (backend::is_in_use(environment.files, interim))
-    return absl::UnavailableError(fmt::format("backend: {} is in use by another process", interim));
+  for (const std::string& path : {interim, config.backend_path()})
+    if (backend::is_in_use(environment.files, path))
+      return absl::UnavailableError(fmt::format("backend: {} is in use by another process", path));
   backend::remove_helper_files(environment.files, interim);
   return rename_durably(environment.files, config, interim, config.backend_path());
 }

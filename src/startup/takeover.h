@@ -2,8 +2,8 @@
 // log and snapshot files are used unchanged. Its database is converted in three steps:
 //
 //  1. member/snap/db is copied to holdfast.lmdb. etcd can still use the directory, and a start repeats this step.
-//  2. db is renamed to db.etcd-{consistent index}, and kept.
-//  3. holdfast.lmdb is renamed to db. etcd refuses that file, so it can't start with an old database and a newer log.
+//  2. The log is opened. db gets the second name db.etcd-{consistent index}, under which it is kept.
+//  3. holdfast.lmdb replaces db. etcd refuses that file, so it can't start with an old database and a newer log.
 #pragma once
 
 #include <memory>
@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "env/file_system.h"
@@ -29,21 +30,24 @@ struct EtcdData {
   std::vector<raft::Entry> entries;               // after the snapshot, up to `consistent`
   std::vector<membership::MemberRecord> members;  // corrected (member_records.h)
   std::optional<membership::Version> cluster_version;
+  // Why the database, which is whole, doesn't fit the log: it is ahead, or lacks the record of a member.
+  absl::Status mismatch;
   uint64_t converted_bytes = 0;  // an estimate of the size in Holdfast's format
 };
 
 // Checks whether the directory can be taken over; writes nothing. Errors, with the path and the reason: DataLoss,
-// FailedPrecondition (newer than this server, holds data of the v2 API, or lacks a member's record), Aborted (etcd
+// FailedPrecondition (newer than this server, or holds data of the v2 API), Aborted (etcd
 // wrote to the database meanwhile).
 absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config);
 // Returns ResourceExhausted unless the disk has room for `bytes` more, and for a member to run afterwards.
 absl::Status check_room_for_takeover(env::FileSystem& files, const MemberConfig& config, uint64_t bytes);
 
-// Makes steps 1 and 2. After an error in step 1, the directory is as it was. Errors: those above, Unavailable (etcd
+// Makes the three steps. It calls `open_log`, unless holdfast.lmdb turns out to be the valid database; then it only
+// sets etcd's aside. After an error before step 3, etcd can still start there. Errors: those above, Unavailable (etcd
 // still runs), FailedPrecondition (holdfast.lmdb is newer than etcd's database).
 absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                 const OpenEngine& open_engine);
-// Makes step 3 if there is a holdfast.lmdb. There must be no other database.
+                                 const OpenEngine& open_engine, absl::FunctionRef<absl::Status()> open_log);
+// Makes step 3 if there is a holdfast.lmdb. Unavailable if a process has either database open.
 absl::Status finish_conversion(const wal::WalEnvironment& environment, const MemberConfig& config);
 
 // Locks the newest file of the log, so that neither etcd nor Holdfast can start. Unavailable if one of them runs.

@@ -6,6 +6,7 @@
 
 #include "backend/backend.h"
 #include "backend/lmdb_env.h"
+#include "backend/lmdb_file.h"
 #include "gtest/gtest.h"
 #include "os/posix_file_system.h"
 #include "test/backend/bbolt_fixture.h"

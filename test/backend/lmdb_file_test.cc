@@ -32,7 +32,7 @@ class LmdbFileTest : public testing::Test {
                       for (const auto& [key, value] : records) writer.put(Bucket::auth_roles, key, value);
                     })
                     .ok());
-    while (engine->release_space(Engine::FreeSpace::all) == Engine::Released::more) {
+    while (engine->release_space(Engine::FreeSpace::excess) == Engine::Released::more) {
     }
   }
   static absl::StatusOr<Records> read(DatabaseFile& file) {
@@ -65,9 +65,10 @@ TEST_F(LmdbFileTest, WriterKeepsThePagesOfReaders) {
     for (int i = 0; i < 6; ++i) rewrite();
     EXPECT_EQ(read(*file).value(), expected);
   }
-  const int64_t with_readers = engine->sizes().file_bytes;
-  for (int i = 0; i < 3; ++i) rewrite();
-  EXPECT_LE(engine->sizes().file_bytes, with_readers);
+  const auto size = [&] { return *(*files.open(path, env::OpenMode::read))->size(); };
+  const uint64_t with_readers = size();
+  for (int i = 0; i < 30; ++i) rewrite();
+  EXPECT_LT(size(), with_readers * 5 / 4);
 }
 
 TEST_F(LmdbFileTest, ReaderNoticesThatItsPagesWereNotKept) {
@@ -79,9 +80,14 @@ TEST_F(LmdbFileTest, ReaderNoticesThatItsPagesWereNotKept) {
   open();
   rewrite();
   EXPECT_TRUE(absl::IsAborted(read(*across_a_restart).status()));
+}
 
+TEST_F(LmdbFileTest, StalledReaderCostsBoundedSpace) {
+  open();
+  rewrite();
   const auto stalled = *open_lmdb_file(files, path);
-  for (int i = 0; i < 20; ++i) rewrite(100, 1 << 20);
+  for (int i = 0; i < 30; ++i) rewrite(100, 1 << 20);
+  EXPECT_LT(*(*files.open(path, env::OpenMode::read))->size(), uint64_t{400} << 20);
   EXPECT_TRUE(absl::IsAborted(read(*stalled).status()));
 }
 

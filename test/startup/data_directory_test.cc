@@ -270,6 +270,25 @@ TEST(DataDirectory, TakeoverNeedsNoSnapFile) {
   }
 }
 
+TEST(DataDirectory, WithoutASnapFileTheLogSaysWhoTheMembersAre) {
+  Directory directory;
+  directory.write_log();
+  directory.write(kEtcdDatabase, backend::write_bbolt(database_at(5, 7)));
+  ASSERT_TRUE(directory.disk.remove(kSnapFile).ok());
+  EXPECT_THAT(message(directory.start().status()), HasSubstr("has member 1 of Raft's configuration"));
+}
+
+// `holdfastutl recover` needs the database then.
+TEST(DataDirectory, DatabaseOfEtcdThatIsAheadOfItsLogIsStillGood) {
+  Directory directory;
+  directory.write_log();
+  directory.write(kEtcdDatabase, backend::write_bbolt(database_at(9)));
+  const auto found = *read_data_directory(directory.healthy.world, directory.config, nullptr);
+  EXPECT_EQ(found.database, absl::OkStatus());
+  EXPECT_TRUE(absl::IsDataLoss(found.both));
+  EXPECT_EQ(directory.start().status(), found.both);
+}
+
 TEST(DataDirectory, CheckNamesWhatIsMissingOrTooNew) {
   Directory directory;
   const absl::Status no_log = absl::NotFoundError(
