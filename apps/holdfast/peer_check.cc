@@ -161,7 +161,8 @@ class PeerCheck {
         cluster &&
         !report_.expect(membership::check_not_older(*membership::parse_version(membership::kEtcdVersion), *cluster)))
       return false;
-    if (const auto release = api::parse_release(version.server); release && !api::is_safe_in_mixed_clusters(*release))
+    if (const auto release = api::parse_release(version.server);
+        release && !version.is_holdfast && !api::is_safe_in_mixed_clusters(*release))
       report_.warning(fmt::format(
           "{} runs etcd {}, which applies some requests differently from later releases. Holdfast follows it, but keep "
           "the move short, or upgrade to at least {} first",

@@ -145,14 +145,23 @@ void examine(CommandContext& session, const client::Options& options, MemberRepo
   if (report.answers()) report.inspection_error = inspect_member(session, report);
 }
 
-// Hashes are comparable at a revision that all members have. The lowest one may be compacted soon, so a failure isn't
-// an error.
-void compare_data(CommandContext& session, std::vector<MemberReport>& members) {
+// The revision may be compacted soon, so a failure isn't an error.
+void compare_data(CommandContext& session, ClusterReport& report) {
+  std::vector<MemberReport>& members = report.members;
+  std::vector<std::string> with_leader, of_holdfast;
   pb::HashKVRequest request;
   for (const MemberReport& member : members) {
-    const int64_t revision = member.status.header().revision();
-    if (member.answers() && (request.revision() == 0 || revision < request.revision())) request.set_revision(revision);
+    if (!member.answers()) continue;
+    request.set_revision(std::max(request.revision(), member.status.header().revision()));
+    if (member.status.leader() == 0) continue;
+    with_leader.push_back(member.endpoint);
+    if (!member.inspection.version().empty()) of_holdfast.push_back(member.endpoint);
   }
+  if (with_leader.size() > 1) {
+    report.common = find_common_revision(session, with_leader);
+    request.set_revision(report.common.revision);
+  }
+  if (of_holdfast.size() > 1) report.state = compare_state(session, of_holdfast);
   for (MemberReport& member : members) {
     if (!member.answers()) continue;
     auto hash =
@@ -202,11 +211,7 @@ ClusterReport collect_report(CommandContext& session) {
   for (std::thread& thread : threads) thread.join();
   if (!members.ok()) return report;
 
-  compare_data(session, report.members);
-  std::vector<std::string> endpoints;
-  for (const MemberReport& member : report.members)
-    if (!member.inspection.version().empty()) endpoints.push_back(member.endpoint);
-  if (endpoints.size() > 1) report.state = compare_state(session, endpoints);
+  compare_data(session, report);
   if (const auto alarms = session.client().call(pb::AlarmRequest(), session.short_call()); alarms.ok())
     report.alarms.assign(alarms->alarms().begin(), alarms->alarms().end());
   return report;

@@ -48,6 +48,7 @@ struct ClusterReport {
   absl::Status error;                 // why no member could list the others
   std::vector<MemberReport> members;  // after `error`: the given endpoints, with what they tell without gRPC
   std::vector<pb::AlarmMember> alarms;
+  CommonRevision common;
   StateComparison state;
 };
 

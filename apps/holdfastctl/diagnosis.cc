@@ -147,6 +147,12 @@ class Examination {
   }
 
   void check_data() {
+    const auto add_difference = [this](const std::string& problem) {
+      add(Severity::critical, "different-data", problem, "Clients get different answers from different members.",
+          fmt::format(
+              "Run `{0} snapshot save` for each member, and then `{0} member replace` for those with wrong data.",
+              program_));
+    };
     // Members that were compacted at different revisions have different hashes.
     std::map<int64_t, std::map<uint32_t, std::vector<std::string>>> hashes;
     for (const MemberReport& member : cluster_.members)
@@ -156,19 +162,24 @@ class Examination {
       std::vector<std::string> groups;
       for (const auto& [hash, names] : members)
         groups.push_back(fmt::format("{} ({})", absl::StrJoin(names, ", "), hash));
-      add(Severity::critical, "different-data",
-          fmt::format("The members' data differ: {}.", absl::StrJoin(groups, " and ")),
-          "Clients get different answers from different members.",
-          fmt::format(
-              "Run `{0} snapshot save` for each member, and then `{0} member replace` for those with wrong data.",
-              program_));
+      add_difference(fmt::format("The members' data differ: {}.", absl::StrJoin(groups, " and ")));
     }
-    for (const auto& [part, groups] : cluster_.state.different)
-      add(Severity::critical, "different-data", fmt::format("The members' {} differ: {}.", part, list_groups(groups)),
-          "Members may accept different requests, and their keys then differ too.",
-          fmt::format(
-              "Run `{0} snapshot save` for each member, and then `{0} member replace` for those with wrong data.",
-              program_));
+    if (!cluster_.common.lacking.empty())
+      add_difference(fmt::format("The members' data differ: revision {} is missing at {}.", cluster_.common.revision,
+                                 absl::StrJoin(cluster_.common.lacking, ", ")));
+    const StateComparison& state = cluster_.state;
+    for (const auto& [part, groups] : state.different)
+      add_difference(fmt::format("The members' {} differ: {}.", part, list_groups(groups)));
+    if (!state.passwords.empty())
+      add(Severity::warning, "different-passwords",
+          fmt::format("The members have different hashes of passwords: {}.", list_groups(state.passwords)),
+          "That is harmless for passwords that were set under etcd 3.4. Otherwise, logins depend on the member.",
+          fmt::format("Set the passwords again with `{} user passwd`.", program_));
+    if (!state.left_out.empty() || !state.unsettled.empty())
+      add(Severity::note, "not-examined",
+          "Users, roles, leases, members and alarms couldn't be compared on all members.",
+          "A difference between members may have gone unnoticed.",
+          fmt::format("Run `{} endpoint hashkv --cluster --compare`.", program_));
   }
 
   void check_old_etcds() {

@@ -195,17 +195,6 @@ void status(CommandContext& session, bool cluster) {
   if (!failure.ok()) throw cli::Exit{cli::kExitError, "", ""};
 }
 
-// Returns a revision that all endpoints have. A failure is reported when the hash is asked for.
-int64_t common_revision(CommandContext& session, const std::vector<std::string>& endpoints) {
-  int64_t lowest = 0;
-  for (const std::string& endpoint : endpoints) {
-    const auto status = session.client().call(pb::StatusRequest(),
-                                              {.timeout = session.options().command_timeout, .endpoint = endpoint});
-    if (status.ok() && (lowest == 0 || status->header().revision() < lowest)) lowest = status->header().revision();
-  }
-  return lowest;
-}
-
 // The endpoints by compacted revision and hash. Only hashes with the same compacted revision are comparable.
 using KeyHashes = std::map<int64_t, std::map<uint32_t, std::vector<std::string>>>;
 
@@ -221,6 +210,10 @@ void require_equal(CommandContext& session, const std::vector<std::string>& endp
   }
   for (const auto& [part, groups] : state.different)
     fmt::print(stderr, "The {} differ: {}.\n", part, list_groups(groups));
+  if (!state.passwords.empty())
+    fmt::print(stderr,
+               "The hashes of passwords aren't the same on {}. Unless they were set under etcd 3.4, set them again.\n",
+               list_groups(state.passwords));
   for (const std::string& part : state.unsettled)
     fmt::print(stderr, "The {} changed while they were compared; try again.\n", part);
   bool is_complete = state.unsettled.empty();
@@ -249,8 +242,16 @@ void hash(CommandContext& session, const EndpointOptions& options) {
   KeyHashes keys;
   Answers answers{{"endpoint", "hash", "hash_revision"}, {}, "", {}};
   pb::HashKVRequest request;
-  request.set_revision(options.compare && options.revision == 0 ? common_revision(session, endpoints)
-                                                                : options.revision);
+  request.set_revision(options.revision);
+  if (options.compare && options.revision == 0) {
+    const CommonRevision common = find_common_revision(session, endpoints);
+    if (!common.lacking.empty())
+      throw cli::Exit{cli::kExitError,
+                      fmt::format("the members differ: revision {} is missing at {}", common.revision,
+                                  absl::StrJoin(common.lacking, ", ")),
+                      ""};
+    request.set_revision(common.revision);
+  }
   const absl::Status failure = ask_each<pb::HashKVRequest>(
       session, endpoints, request, "hash", [&](const std::string& endpoint, const pb::HashKVResponse& hash) {
         keys[hash.compact_revision()][hash.hash()].push_back(endpoint);

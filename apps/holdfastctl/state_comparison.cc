@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <future>
 
-#include "absl/strings/str_join.h"
 #include "apps/holdfastctl/cluster_report.h"
 
 namespace holdfast::ctl {
@@ -73,6 +72,8 @@ StateComparison compare_state(CommandContext& session, const std::vector<std::st
       history.settled = groups.size() == 1 || history.repetitions == kRepetitionsOfADifference;
       if (!history.settled)
         result.unsettled.insert(whole_of(part));
+      else if (groups.size() > 1 && part == "passwords")
+        result.passwords = groups;
       else if (groups.size() > 1)
         result.different.emplace(whole_of(part), groups);
     }
@@ -80,10 +81,22 @@ StateComparison compare_state(CommandContext& session, const std::vector<std::st
   return result;
 }
 
-std::string list_groups(const StateComparison::Groups& groups) {
-  std::vector<std::string> texts;
-  for (const auto& group : groups) texts.push_back(absl::StrJoin(group, ", "));
-  return absl::StrJoin(texts, " and ");
+CommonRevision find_common_revision(CommandContext& session, const std::vector<std::string>& endpoints) {
+  const auto at = [&](const std::string& endpoint) {
+    return client::CallOptions{.timeout = session.options().command_timeout, .endpoint = endpoint};
+  };
+  CommonRevision common;
+  for (const std::string& endpoint : endpoints)
+    if (const auto status = session.client().call(pb::StatusRequest(), at(endpoint)); status.ok())
+      common.revision = std::max(common.revision, status->header().revision());
+  pb::RangeRequest read;
+  read.set_key("health");
+  read.set_count_only(true);
+  for (const std::string& endpoint : endpoints)
+    if (const auto answer = session.client().call(read, at(endpoint));
+        answer.ok() && answer->header().revision() < common.revision)
+      common.lacking.push_back(endpoint);
+  return common;
 }
 
 }  // namespace holdfast::ctl

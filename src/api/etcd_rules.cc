@@ -10,7 +10,6 @@ namespace holdfast::api {
 
 namespace {
 
-constexpr uint16_t kOldestMinor = 5;
 constexpr uint16_t kNever = UINT16_MAX;
 
 struct RuleRow {

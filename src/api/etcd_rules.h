@@ -23,6 +23,7 @@ struct alignas(4) Release {
   std::string to_string() const;
 };
 inline constexpr Release kOwnRelease{7, 4};
+inline constexpr uint16_t kOldestMinor = 5;  // of the releases that can be members
 // Returns nothing for a text that is no version. Versions after kOwnRelease count as that one.
 std::optional<Release> parse_release(std::string_view text);
 

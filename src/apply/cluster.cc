@@ -29,6 +29,7 @@ void apply_cluster_version(State& state, const Invocation& call, Result&) {
                                                                {"cluster-version", version->major_minor()}});
   RecordChanges records;
   state.cluster.set_version(*version, records);
+  if (call.should_apply) state.releases.set_cluster_version(version);
   if (call.should_apply) state.write(records);
   state.publish_cluster();
   if (previous && *version < *previous) {
@@ -131,9 +132,9 @@ void apply_updated(State& state, const raft::ConfChange& change, bool should_app
   }
   state.write(records);
   if (member->is_learner)
-    state.releases.mistaken_learners().erase(member->id);
+    state.releases.mistaken_learners.erase(member->id);
   else if (state.cluster.find(member->id)->is_learner && !state.follows(api::Rule::update_keeps_learner))
-    state.releases.mistaken_learners().insert(member->id);
+    state.releases.mistaken_learners.insert(member->id);
   state.environment.log.info("updated member", {{"cluster-id", state.cluster.id()},
                                                 {"local-member-id", state.options.self},
                                                 {"updated-remote-peer-id", member->id},
@@ -142,12 +143,14 @@ void apply_updated(State& state, const raft::ConfChange& change, bool should_app
 
 // Validates a change as the oldest member does (VD-45, VD-46).
 absl::Status validate(State& state, const raft::ConfChange& change) {
-  std::set<MemberId>& mistaken = state.releases.mistaken_learners();
+  std::set<MemberId>& mistaken = state.releases.mistaken_learners;
   std::erase_if(mistaken, [&](MemberId id) {
     const membership::MemberRecord* member = state.cluster.find(id);
     return member == nullptr || !member->is_learner || state.releases.oldest() == api::kOwnRelease;
   });
-  const int limit = state.follows(api::Rule::several_learners) ? state.options.max_learners : 1;
+  // The cluster's version says this, so all members agree on it.
+  const int limit =
+      api::has(state.releases.oldest_possible(), api::Rule::several_learners) ? state.options.max_learners : 1;
   RETURN_IF_ERROR(state.cluster.validate(change, limit + static_cast<int>(mistaken.size())));
   const bool promotes = change.type == raft::ConfChangeType::add_node && mistaken.contains(change.node_id);
   return promotes ? error(EtcdError::member_not_learner) : absl::OkStatus();

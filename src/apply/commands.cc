@@ -80,13 +80,13 @@ void apply_alarm(State& state, const Invocation& call, Result& result) {
       break;
     case pb::AlarmRequest::ACTIVATE:
       if (alarm.type == AlarmType::none) break;
-      if (restricts && state.alarms.list(alarm.type).empty()) state.last_alarm = alarm.type;
+      if (restricts && state.alarms.list(alarm.type).empty()) state.releases.last_alarm = alarm.type;
       state.alarms.activate(alarm, *state.backend);
       tell(alarm);
       break;
     case pb::AlarmRequest::DEACTIVATE:
       if (!state.alarms.deactivate(alarm, *state.backend)) break;
-      if (restricts && state.alarms.list(alarm.type).empty()) state.last_alarm = AlarmType::none;
+      if (restricts && state.alarms.list(alarm.type).empty()) state.releases.last_alarm = AlarmType::none;
       tell(alarm);
       break;
     default:

@@ -1,22 +1,29 @@
 // PeerReleases knows the oldest release of etcd in the cluster, whose rules this member follows when it applies entries
 // (api/etcd_rules.h, docs/decisions/0091). Holdfast's members count as api::kOwnRelease.
 //
-// The release falls as soon as a connection to an older member is made, before any entry arrives on it. It rises only
-// through raise(). It is committed with the entries, so a restart applies them by the same rules.
+// The release falls as soon as a connection to an older member is made, before any entry arrives on it. It rises with
+// the cluster's version, at the same entry on all members, and within a series through raise(). It is committed with
+// the entries, together with the state that only the old rules have.
 #pragma once
 
 #include <atomic>
 #include <map>
 #include <optional>
 #include <set>
+#include <string>
+#include <string_view>
 
 #include "api/etcd_rules.h"
+#include "apply/alarm_store.h"
 #include "backend/backend.h"
 #include "base/mutex.h"
 #include "base/types.h"
 #include "membership/cluster.h"
 
 namespace holdfast::apply {
+
+// The key in Bucket::local for the IDs of PeerReleases::mistaken_learners, each as 8 bytes, big-endian.
+inline constexpr std::string_view kMistakenLearnersKey = "mistakenLearners";
 
 class PeerReleases {
  public:
@@ -25,6 +32,8 @@ class PeerReleases {
   // --- any thread ---
 
   api::Release oldest() const { return oldest_.load(std::memory_order_acquire); }
+  // Returns the oldest release whose rules another member may follow, because it is behind or has seen other peers.
+  api::Release oldest_possible() const { return oldest_possible_.load(std::memory_order_acquire); }
   // Returns a member that runs oldest(); 0 if none was seen since the start.
   MemberId oldest_member() const;
   void observe(MemberId member, api::Release release);
@@ -36,23 +45,29 @@ class PeerReleases {
 
   // --- apply owner only ---
 
-  // The learners that old releases take for voters, because their URLs were updated (VD-45).
-  std::set<MemberId>& mistaken_learners() { return mistaken_learners_; }
-  // Adds what a backend has stored. That of a received snapshot has nothing.
+  void set_cluster_version(const std::optional<membership::Version>& version);
+  // Loads what a backend has stored. After a received snapshot, the release stays.
   void load(backend::ReadView& view);
-  // Stores the state if it has changed.
+  // Stores what has changed.
   void save(backend::Backend& backend);
+
+  // The learners that old releases take for voters, because their URLs were updated (VD-45).
+  std::set<MemberId> mistaken_learners;
+  // The type whose first alarm was raised last, or `none` if a type's last alarm was cleared after that. Empty after a
+  // snapshot. etcd 3.5 goes by this instead of the alarms (VD-43, VD-44).
+  std::optional<AlarmType> last_alarm;
 
  private:
   std::optional<api::Release> oldest_of(const membership::RaftCluster& cluster) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void set_oldest(api::Release release) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const MemberId self_;
   mutable Mutex mutex_;
-  std::atomic<api::Release> oldest_ = api::kOwnRelease;  // written with the lock
+  std::atomic<api::Release> oldest_ = api::kOwnRelease, oldest_possible_ = api::kOwnRelease;  // written with the lock
+  std::optional<uint16_t> cluster_minor_ ABSL_GUARDED_BY(mutex_);
   std::map<MemberId, api::Release> seen_ ABSL_GUARDED_BY(mutex_);
-  std::set<MemberId> mistaken_learners_;
-  std::string stored_;
+  std::string stored_release_, stored_learners_;
 };
 
 }  // namespace holdfast::apply

@@ -10,7 +10,6 @@
 #include <cstdint>
 #include <map>
 #include <memory>
-#include <optional>
 #include <span>
 #include <string>
 #include <vector>
@@ -104,7 +103,7 @@ struct State {
   // Returns true if the alarm refuses commands (MNT-03, VD-44).
   bool is_restricted_by(AlarmType type) const {
     return (type == AlarmType::corrupt ? alarms.has_corrupt() : alarms.has_nospace()) &&
-           (last_alarm.value_or(type) == type || follows(api::Rule::all_alarms_hold));
+           (releases.last_alarm.value_or(type) == type || follows(api::Rule::all_alarms_hold));
   }
   // The permissions for commands that change something (VD-43).
   const auth::Permissions& permissions() const;
@@ -128,10 +127,7 @@ struct State {
   GuardedLessor leases;                // thread-safe as its header says
   std::shared_ptr<mvcc::Store> store;  // shared with readers on other threads
   AlarmStore alarms;                   // thread-safe as its header says
-  // The type whose first alarm was raised last, or `none` if a type's last alarm was cleared after that. Empty after a
-  // start or a snapshot. etcd 3.5 goes by this instead of the alarms.
-  std::optional<AlarmType> last_alarm;
-  PeerReleases releases;  // thread-safe as its header says
+  PeerReleases releases;               // thread-safe as its header says
   membership::RaftCluster cluster;
   bool conf_state_changed = false;       // since the last commit
   auth::RecordChanges new_auth_records;  // of a new database; stored with the first commit

@@ -32,7 +32,10 @@ std::string canonical_record(Bucket bucket, std::string_view value) {
   if (bucket == Bucket::members)
     if (const auto member = membership::parse_member(value)) return membership::to_json(*member);
   if (bucket == Bucket::auth_users)
-    if (const auto user = auth::parse_user(value)) return auth::encode(*user);
+    if (auto user = auth::parse_user(value)) {
+      user->password.clear();
+      return auth::encode(*user);
+    }
   if (bucket == Bucket::auth_roles)
     if (const auto role = auth::parse_role(value)) return auth::encode(*role);
   return std::string(value);
@@ -54,6 +57,12 @@ std::map<std::string, uint32_t> hash_state(backend::ReadView& view) {
       return true;
     });
   }
+  // Apart from the users, because each member of etcd 3.4 hashed a password with its own salt.
+  uint32_t& passwords = hashes["passwords"];
+  view.scan(Bucket::auth_users, {}, {}, [&](std::string_view, std::string_view value) {
+    add_record(passwords, {}, auth::parse_user(value).value_or(auth::User()).password);
+    return true;
+  });
   // A new database may lack these records.
   add_record(hashes["auth settings"], view.get(Bucket::auth, auth::kEnabledKey).value_or(std::string(1, '\0')),
              view.get(Bucket::auth, auth::kRevisionKey).value_or(std::string(7, '\0') + '\1'));

@@ -94,9 +94,9 @@ absl::Status StateMachine::load(backend::Backend& backend) {
   {
     backend::ReadView view = backend.view();
     RETURN_IF_ERROR(state_.alarms.restore(view));
-    state_.last_alarm.reset();
     state_.releases.load(view);
     RETURN_IF_ERROR(load_members(view));
+    state_.releases.set_cluster_version(state_.cluster.version());
   }
   RETURN_IF_ERROR(load_auth(backend));
   state_.conf_state_changed = false;

@@ -92,6 +92,12 @@ bool is_too_old_for_a_peer(const Version& version) {
   return version.without_patch() < parse_version(kOldestPeerVersion);
 }
 
+std::string limited_server_version(std::string_view limit, const std::optional<Version>& cluster) {
+  const std::optional<Version> highest = std::max(parse_version(limit), cluster);
+  if (limit.empty() || !highest || highest >= parse_version(kEtcdVersion)) return std::string(kEtcdVersion);
+  return highest->to_string();
+}
+
 bool is_valid_cluster_version_change(const Version& from, const Version& to) {
   const Version old_version = from.without_patch();
   const Version new_version = to.without_patch();

@@ -24,7 +24,7 @@ inline constexpr std::string_view kRemovedMember = "removed member";
 inline constexpr std::string_view kHoldfastField = "X-Holdfast";
 inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";     // the applied index, in hexadecimal
 inline constexpr std::string_view kSlowDiskField = "X-Holdfast-Slow-Disk";  // "true" or "false"
-inline constexpr std::string_view kMaxClusterVersionField = "X-Holdfast-Max-Cluster-Version";  // may be empty
+inline constexpr std::string_view kUnlimitedVersionField = "X-Holdfast-Server-Version";
 
 // This member, as its headers describe it.
 struct Identity {

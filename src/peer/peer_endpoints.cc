@@ -144,9 +144,10 @@ void PeerEndpoints::serve_version(const http::HttpExchangeRef& exchange) {
                     {{"Content-Type", std::string(kJson)},
                      {std::string(kHoldfastField), "true"},
                      {std::string(kAppliedField), hex_id(parts_->member.applied().value)},
-                     {std::string(kMaxClusterVersionField), parts_->max_cluster_version},
+                     {std::string(kUnlimitedVersionField), std::string(membership::kEtcdVersion)},
                      {std::string(kSlowDiskField), parts_->member.has_slow_disk() ? "true" : "false"}},
-                    fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}})", membership::kEtcdVersion,
+                    fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}})",
+                                membership::limited_server_version(parts_->max_cluster_version, version),
                                 version ? version->to_string() : "not_decided", storage.empty() ? "unknown" : storage));
 }
 

@@ -76,7 +76,7 @@ void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
     versions->is_holdfast = response->field(kHoldfastField).has_value();
     versions->applied = Index(parse_hex_id(response->field(kAppliedField).value_or("")).value_or(0));
     versions->has_slow_disk = response->field(kSlowDiskField) == "true";
-    versions->max_cluster_version = response->field(kMaxClusterVersionField).value_or("");
+    versions->unlimited_server = response->field(kUnlimitedVersionField).value_or("");
     done(*std::move(versions));
   });
 }

@@ -184,7 +184,7 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
     const auto& answer = found->second;
     to.set_contact(answer ? Shown::ANSWERS : Shown::SILENT);
     if (!answer) continue;
-    to.set_version(answer->server);
+    to.set_version(answer->unlimited_server.empty() ? answer->server : answer->unlimited_server);
     to.set_is_holdfast(answer->is_holdfast);
     const Index expected = id == self.member_id() ? newest : known.committed;
     if (answer->is_holdfast && answer->applied < expected)

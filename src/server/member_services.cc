@@ -52,7 +52,7 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
           LeaseRequests::Options{dependencies.config.fast_lease_keep_alive, dependencies.config.request_timeout(),
                                  dependencies.config.election_timeout()}),
       membership(
-          MembershipChanges::Parts{proposer, shared.view, state.auth, *consensus.raft, *consensus.applied,
+          MembershipChanges::Parts{proposer, proposer, shared.view, state.auth, *consensus.raft, *consensus.applied,
                                    network.peers, network.remote, dependencies.environment.clock,
                                    dependencies.environment.metrics, dependencies.environment.log},
           MembershipChanges::Options{dependencies.config.strict_reconfig_check, dependencies.config.request_timeout(),

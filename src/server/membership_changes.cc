@@ -172,15 +172,22 @@ void MembershipChanges::update(const consensus::CallContext& context, MemberId i
     if (!parsed.ok()) return done(error(EtcdError::member_bad_urls));
     urls.push_back(parsed->front());
   }
-  raft::ConfChange change;
-  change.type = raft::ConfChangeType::update_node;
-  change.node_id = id;
-  // Old releases take the flag from the change (VD-45).
-  const auto cluster = parts_.member.cluster();
-  const bool is_learner = cluster->find(id) != nullptr && cluster->find(id)->is_learner;
-  change.context = SharedBytes(
-      membership::to_json(membership::MemberRecord{.id = id, .peer_urls = std::move(urls), .is_learner = is_learner}));
-  configure(context, std::move(change), std::move(done));
+  // Old releases take the learner flag from the change (VD-45). A learner may just have been promoted.
+  const auto is_learner = [this, id] {
+    const auto cluster = parts_.member.cluster();
+    return cluster->find(id) != nullptr && cluster->find(id)->is_learner;
+  };
+  consensus::ReadDone propose = [this, context, id, is_learner, urls = std::move(urls),
+                                 done = std::move(done)](absl::Status read) mutable {
+    if (!read.ok()) return done(std::move(read));
+    const membership::MemberRecord record{.id = id, .peer_urls = std::move(urls), .is_learner = is_learner()};
+    configure(
+        context,
+        {.type = raft::ConfChangeType::update_node, .node_id = id, .context = SharedBytes(membership::to_json(record))},
+        std::move(done));
+  };
+  if (is_learner()) return parts_.reader.wait_read(context, std::move(propose));
+  propose(absl::OkStatus());
 }
 
 // --- promote ---

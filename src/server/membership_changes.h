@@ -31,6 +31,7 @@ class MembershipChanges {
  public:
   struct Parts {
     consensus::ConfChangeProposer& proposer;
+    consensus::LinearizableReader& reader;
     const consensus::MemberInfo& member;
     const auth::Permissions& permissions;
     consensus::RaftControl& raft;

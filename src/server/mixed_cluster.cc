@@ -53,15 +53,13 @@ bool is_sorted_differently(const auth::Role& role, const std::string& new_key) {
 
 void MixedClusterGuard::propose_put(const api::CallContext& context, const api::PutView& request,
                                     consensus::ProposalDone done) {
-  if (parts_.releases.oldest() != api::kOwnRelease)
-    return propose(context, Command::put, request.bytes, std::move(done));
+  if (is_needed()) return propose(context, Command::put, request.bytes, std::move(done));
   parts_.proposer.propose_put(context, request, std::move(done));
 }
 
 void MixedClusterGuard::propose(const api::CallContext& context, Command command, std::string_view request,
                                 consensus::ProposalDone done) {
-  const Verdict first =
-      parts_.releases.oldest() == api::kOwnRelease ? Verdict() : check(context.caller, command, request);
+  const Verdict first = is_needed() ? check(context.caller, command, request) : Verdict();
   if (first.status.ok() && !first.needs_current_state)
     return parts_.proposer.propose(context, command, request, std::move(done));
   parts_.reader.wait_read(context, [this, context, command, request = std::string(request),
@@ -77,14 +75,19 @@ void MixedClusterGuard::propose(const api::CallContext& context, Command command
 MixedClusterGuard::Verdict MixedClusterGuard::check(const auth::Caller& caller, Command command,
                                                     std::string_view request) const {
   if (!api::has(parts_.releases.oldest(), command)) return {refusal(api::name(command))};
-  if (lacks(Rule::all_alarms_hold)) {
+  if (may_lack(Rule::all_alarms_hold)) {
     const apply::Handler& handler = apply::handler_of(command);
     if (handler.refused_if_corrupt && parts_.alarms.has_corrupt()) return {error(EtcdError::corrupt)};
     if (handler.refused_if_full && parts_.alarms.has_nospace()) return {error(EtcdError::no_space)};
   }
-  if (command == Command::txn) return check_txn(caller, request);
-  absl::Status status = check_permission(caller, command, request);
-  return {status.ok() ? check_fields(command, request) : status};
+  Verdict verdict =
+      command == Command::txn ? check_txn(caller, request) : Verdict{check_permission(caller, command, request)};
+  if (verdict.status.ok()) verdict.status = check_fields(command, request);
+  // Apply may not check again, so a permission that was just revoked must be known here.
+  if (may_lack(Rule::permissions_hold_during_alarms) &&
+      (changes_auth(command) || parts_.alarms.has_nospace() || parts_.alarms.has_corrupt()))
+    verdict.needs_current_state = true;
+  return verdict;
 }
 
 // VD-37 to VD-40.
@@ -92,12 +95,14 @@ MixedClusterGuard::Verdict MixedClusterGuard::check_txn(const auth::Caller& call
   const auto txn = parse_as<pb::TxnRequest>(request);
   if (parts_.alarms.has_nospace() && api::cost(txn) > 0) return {error(EtcdError::no_space)};
   Verdict verdict{api::check_txn(parts_.auth, parts_.leases.key_finder(), caller, txn)};
-  if (!verdict.status.ok() || !lacks(Rule::all_members_check_txn_ranges)) return verdict;
   // Which branch will run isn't known yet, so both count.
   for (const auto* branch : {&txn.success(), &txn.failure()})
     for (const pb::RequestOp& operation : *branch) {
-      const Revision revision(operation.request_range().revision());
-      if (operation.has_request_range() && !caller.username.empty()) verdict.needs_current_state = true;
+      const bool needs_more_permissions =
+          operation.has_request_range() || operation.request_put().prev_kv() || operation.request_put().lease() != 0;
+      if (operation.has_request_txn() || (needs_more_permissions && !caller.username.empty()))
+        verdict.needs_current_state = true;
+      const Revision revision(lacks(Rule::all_members_check_txn_ranges) ? operation.request_range().revision() : 0);
       if (revision == Revision(0)) continue;
       verdict.needs_current_state = true;
       const auto store = parts_.member.store();
@@ -110,7 +115,7 @@ MixedClusterGuard::Verdict MixedClusterGuard::check_txn(const auth::Caller& call
 // VD-43.
 absl::Status MixedClusterGuard::check_permission(const auth::Caller& caller, Command command,
                                                  std::string_view request) const {
-  if (!lacks(Rule::permissions_hold_during_alarms)) return absl::OkStatus();
+  if (!may_lack(Rule::permissions_hold_during_alarms)) return absl::OkStatus();
   if (command == Command::delete_range)
     return api::check_delete(parts_.auth, caller, parse_as<pb::DeleteRangeRequest>(request));
   if (command == Command::lease_revoke)
@@ -130,17 +135,18 @@ absl::Status MixedClusterGuard::check_fields(Command command, std::string_view r
     const int64_t id = parse_as<pb::LeaseGrantRequest>(request).id();
     if (id < 0 || id == INT64_MAX) return refusal("a lease with this ID");
   }
-  if (!lacks(Rule::roles_and_users_are_validated)) return absl::OkStatus();
+  if (!may_lack(Rule::roles_and_users_are_validated)) return absl::OkStatus();
   const auto stored = parts_.auth.state();
   if (command == Command::auth_role_grant_permission) {
     const auto grant = parse_as<pb::AuthRoleGrantPermissionRequest>(request);
     if (grant.has_perm() && !auth::is_valid_range(grant.perm().key(), grant.perm().range_end()))
       return error(EtcdError::invalid_auth_mgmt);
     const auto& role = stored->roles.find(grant.name());
-    if (role != nullptr && is_sorted_differently(role->role(), grant.perm().key()))
+    if (lacks(Rule::roles_and_users_are_validated) && role != nullptr &&
+        is_sorted_differently(role->role(), grant.perm().key()))
       return refusal("a role with seven permissions, of which two have the same key");
   }
-  if (command == Command::auth_user_change_password) {
+  if (command == Command::auth_user_change_password && lacks(Rule::roles_and_users_are_validated)) {
     const auto& user = stored->users.find(parse_as<pb::AuthUserChangePasswordRequest>(request).name());
     if (user != nullptr && !user->user().has_options) return refusal("a new password for a user without options");
   }

@@ -1,6 +1,8 @@
 // MixedClusterGuard refuses the requests that the releases of etcd in the cluster would apply differently, before they
 // are proposed (api/etcd_rules.h, docs/decisions/0091). Where an old release lacks a check, the guard makes it, so the
-// client gets the answer of the newest release. Without an older member, it only passes requests on. Thread-safe.
+// client gets the answer of the newest release. It makes them for every release that the cluster's version allows,
+// because other members may follow older rules than this one. In a cluster of the newest version, it only passes
+// requests on. Thread-safe.
 //
 // ReleaseMonitor lets apply follow newer rules once the oldest member has been upgraded or has left.
 #pragma once
@@ -43,6 +45,8 @@ class MixedClusterGuard final : public consensus::Proposer {
   Verdict check_txn(const auth::Caller& caller, std::string_view request) const;
   absl::Status check_permission(const auth::Caller& caller, api::Command command, std::string_view request) const;
   absl::Status check_fields(api::Command command, std::string_view request) const;
+  bool is_needed() const { return parts_.releases.oldest_possible() != api::kOwnRelease; }
+  bool may_lack(api::Rule rule) const { return !api::has(parts_.releases.oldest_possible(), rule); }
   bool lacks(api::Rule rule) const { return !api::has(parts_.releases.oldest(), rule); }
   absl::Status refusal(std::string_view what) const;
 

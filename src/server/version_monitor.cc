@@ -16,15 +16,6 @@ constexpr env::Duration kVersionCheckInterval = std::chrono::seconds(4);
 const Version kFirstVersion{3, 0, 0, {}};
 
 absl::Status invalid_target() { return make_status(absl::StatusCode::kFailedPrecondition, "invalid downgrade target"); }
-
-void apply_limits(startup::MemberVersions& versions, const std::optional<Version>& current) {
-  for (auto& [id, answer] : versions) {
-    const auto limit = answer ? membership::parse_version(answer->max_cluster_version) : std::nullopt;
-    if (!answer || !limit) continue;
-    const Version highest = std::max(*limit, current.value_or(*limit));
-    if (highest < membership::parse_version(answer->server)) answer->server = highest.to_string();
-  }
-}
 }  // namespace
 
 AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, startup::VersionSurvey survey,
@@ -35,15 +26,13 @@ AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, start
     for (const auto& [id, other] : cluster->members())
       if (id != member.member_id()) others.push_back(other);
     const std::string version = cluster->version() ? cluster->version()->to_string() : std::string("not_decided");
-    const startup::RemoteCluster::Versions own{.server = std::string(membership::kEtcdVersion),
-                                               .cluster = version,
-                                               .is_holdfast = true,
-                                               .max_cluster_version = limit};
-    survey.ask(others, [&member, own, done = std::move(done)](startup::MemberVersions versions) mutable {
-      versions[member.member_id()] = own;
-      apply_limits(versions, member.cluster()->version());
-      done(std::move(versions));
-    });
+    const startup::RemoteCluster::Versions own{membership::limited_server_version(limit, cluster->version()), version,
+                                               true};
+    survey.ask(others,
+               [self = member.member_id(), own, done = std::move(done)](startup::MemberVersions versions) mutable {
+                 versions[self] = own;
+                 done(std::move(versions));
+               });
   };
 }
 

@@ -8,6 +8,7 @@
 #include <string>
 
 #include "api/command.h"
+#include "apply/peer_releases.h"
 #include "backend/backend.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -75,7 +76,8 @@ wire::Field field_of(std::string_view message, uint32_t number) {
   return found;
 }
 
-// Returns the member and its attributes, if the entry sets them: with a v2 request, or with a ClusterMemberAttrSetRequest.
+// Returns the member and its attributes, if the entry sets them: with a v2 request, or with a
+// ClusterMemberAttrSetRequest.
 std::optional<std::pair<MemberId, membership::Attributes>> attributes_in(std::string_view entry) {
   if (const auto request = membership::parse_v2_request(entry)) {
     const auto id = membership::parse_v2_attributes_path(request->path);
@@ -112,6 +114,7 @@ class Replay {
     ignored_.clear();
   }
   const RaftCluster& cluster() const { return cluster_; }
+  bool was_updated_as_learner(MemberId id) const { return updated_learners_.contains(id); }
   // Old releases take an updated learner for a voter, and refuse its promotion (VD-45). Only for those members does the
   // `stored` configuration count, because a start of etcd that is interrupted can leave an older one there.
   Roles roles(const Roles& stored) const {
@@ -131,6 +134,8 @@ class Replay {
       if (!cluster_.validate(change, INT_MAX).ok()) return;
       cluster_.apply(change, ignored_);
       if (is_learner(id)) updated_learners_.insert(id);
+      if (membership::parse_member(change.context.view()).value_or(MemberRecord()).is_learner)
+        updated_learners_.erase(id);
       return;
     }
     if (change.type == raft::ConfChangeType::remove_node) {
@@ -156,6 +161,13 @@ class Replay {
   std::set<MemberId> updated_learners_;
   membership::RecordChanges ignored_;
 };
+
+// For a learner (VD-45). 3.5.1 to 3.5.19 don't write an update to the database, nor a member's name.
+bool is_taken_for_a_voter(MemberId id, const Stored& stored, const Replay& replay) {
+  const MemberRecord* record = stored.cluster.find(id);
+  if (record == nullptr) return false;
+  return !record->is_learner || (!stored.is_since_3_6 && record->name.empty() && replay.was_updated_as_learner(id));
+}
 
 // Replaces the stored members by `members`, unless they are the same.
 absl::StatusOr<bool> store(backend::Engine& engine, const Stored& stored,
@@ -194,6 +206,7 @@ absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapsh
   const RaftCluster& preferred = stored->is_since_3_6 ? stored->cluster : replay.cluster();
   const RaftCluster& other = stored->is_since_3_6 ? replay.cluster() : stored->cluster;
   std::map<MemberId, MemberRecord> members;
+  std::string mistaken_learners;
   for (const auto& [id, role] : roles) {
     const MemberRecord* record = preferred.find(id) != nullptr ? preferred.find(id) : other.find(id);
     if (record == nullptr && unknown == UnknownMember::refused)
@@ -202,8 +215,14 @@ absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapsh
                       "etcdutl or holdfastutl",
                       hex_id(id.value)));
     members[id] = record != nullptr ? *record : MemberRecord{.id = id};
+    if (role == Role::learner && is_taken_for_a_voter(id, *stored, replay))
+      wire::append_be64(mistaken_learners, id.value);
     members[id].is_learner = role == Role::learner;
   }
+  if (!mistaken_learners.empty())
+    RETURN_IF_ERROR(engine.commit([&](backend::Engine::Writer& writer) {
+      writer.put(Bucket::local, apply::kMistakenLearnersKey, mistaken_learners);
+    }));
   return store(engine, *stored, members, preferred.removed());
 }
 

@@ -50,10 +50,10 @@ class RemoteCluster {
   struct Versions {
     std::string server;
     std::string cluster;
-    bool is_holdfast = false;         // otherwise etcd
-    Index applied = Index(0);         // etcd doesn't tell
-    bool has_slow_disk = false;       // nor this
-    std::string max_cluster_version;  // nor this; empty: no limit
+    bool is_holdfast = false;           // otherwise etcd
+    Index applied = Index(0);           // etcd doesn't tell
+    bool has_slow_disk = false;         // nor this
+    std::string unlimited_server = {};  // nor this: `server` without --max-cluster-version
   };
   virtual void get_versions(const Request& request, Done<Versions> done) = 0;
 

@@ -170,16 +170,16 @@ class Certificates:
         harness_wait(lambda: accepts(CASES[0][3]), 60, server.log, None)
         self.assertEqual([name for name, valid, _, sent in CASES if accepts(sent) != valid], [])
 
-    def client_accepts(self, roots, sent, host="127.0.0.1"):
+    def client_accepts(self, roots, sent, host="127.0.0.1", **variables):
         context = context_with(ssl.PROTOCOL_TLS_SERVER, sent)
         with socket.create_server(("127.0.0.1", 0)) as listener:
             listener.settimeout(60)
             port = listener.getsockname()[1]
             # The proxy's variable lets any name lead to the listener.
             client = subprocess.Popen(
-                [self.client, f"--endpoints=https://{host}:{port}", "--cacert", joined(roots), "--dial-timeout=60s",
-                 "--command-timeout=60s", "get", "k"], stderr=subprocess.DEVNULL,
-                env={"HTTPS_PROXY": f"http://127.0.0.1:{port}"})
+                [self.client, f"--endpoints=https://{host}:{port}", *(["--cacert", joined(roots)] if roots else []),
+                 "--dial-timeout=60s", "--command-timeout=60s", "get", "k"], stderr=subprocess.DEVNULL,
+                env={"HTTPS_PROXY": f"http://127.0.0.1:{port}", **variables})
             try:
                 with listener.accept()[0] as connection:
                     connection.settimeout(60)
@@ -196,6 +196,15 @@ class Certificates:
 
     def test_of_servers(self):
         self.assertEqual([name for name, valid, *files in CASES if self.client_accepts(*files) != valid], [])
+
+    # TLS-21
+    def test_authorities_of_the_system(self):
+        (root,), sent = chain(CA, NAME)
+        folder = tempfile.mkdtemp(dir=".")
+        os.link(root.pem, os.path.join(folder, "any-name"))
+        self.assertTrue(self.client_accepts([], sent, SSL_CERT_DIR=f"/no/such/folder:{folder}"))
+        self.assertTrue(self.client_accepts([], sent, SSL_CERT_FILE=root.pem))
+        self.assertFalse(self.client_accepts([], sent))
 
     def test_key_usage_of_a_server_with_tls_1_2(self):
         (root,), (own,) = chain(CA, NAME + "keyUsage=keyEncipherment,dataEncipherment")

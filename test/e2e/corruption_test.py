@@ -51,6 +51,7 @@ class Corruption(unittest.TestCase):
         self.assertIn("are equal on 3 endpoints", equal.stderr.splitlines()[-1])
         victim.stop()
         alter(victim, b"user-one", b"user-two")
+        alter(victim, b"$2a$10$", b"$2a$11$")
         alter(victim, b"role-one", b"role-two")
         alter(victim, lease.to_bytes(8, "big"), (lease + 1).to_bytes(8, "big"))
         victim.start().wait_ready()
@@ -59,7 +60,8 @@ class Corruption(unittest.TestCase):
         self.assertEqual([line.split()[1] for line in different.stderr.splitlines() if " differ:" in line],
                          ["leases", "roles", "users"])
         findings = json.loads(ctl(leader, "doctor", "-w", "json").stdout)["findings"]
-        self.assertEqual([finding["id"] for finding in findings].count("different-data"), 3)
+        for name, count in {"different-data": 3, "different-passwords": 1}.items():
+            self.assertEqual([finding["id"] for finding in findings].count(name), count)
 
     def test_the_data_are_compared_at_start_and_while_serving(self):
         _, leader, victim = self.start("--corrupt-check-time=1s")

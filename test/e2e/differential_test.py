@@ -270,6 +270,37 @@ class Differential(unittest.TestCase):
         ours.get("key")
         self.assertEqual(any(m.get("isLearner") for m in ours.json("member", "list")["members"]), not is_kept)
 
+    # VD-45
+    def test_learner_that_was_updated_before_the_takeover(self):
+        self.cluster.start()
+        ours = self.add_voter(harness.ETCD)
+        learner, id_ = self.add_learner(harness.ETCD)
+        self.must(self.etcd, "MemberUpdate", ID=int(id_, 16), peerURLs=[learner.peer_url])
+        is_kept = any(m.isLearner for m in self.must(self.etcd, "MemberList").members)
+        self.must(ours, "Range", key=b"key")
+        self.replace(ours, harness.HOLDFAST)
+        harness_wait(lambda: "in sync" not in self.etcd.etcdctl("member", "promote", id_, check=False).stderr, 60, self.etcd.log)
+        ours.get("key")
+        self.assertEqual(any(m.get("isLearner") for m in ours.json("member", "list")["members"]), not is_kept)
+
+    # VD-39: a member that has missed the last etcd's departure still follows its rules.
+    def test_member_that_is_behind(self):
+        self.cluster.start()
+        late, other = self.add_voter(harness.HOLDFAST), self.add_voter(harness.HOLDFAST)
+        self.enable_auth()
+        late.stop()
+        self.etcd.flags = other.flags = [f"--max-cluster-version=3.{VERSION[1]}"]
+        self.etcd.stop()
+        self.etcd.binary = harness.HOLDFAST
+        other.stop()
+        for member in (self.etcd.start(), other.start()):
+            member.wait_ready()
+        nested = rpc.pb.TxnRequest(success=[{"request_txn": {"success": [{"request_put": {"key": b"/forbidden"}}]}}])
+        self.assertIn("user name is empty", self.call(self.etcd, "Txn", nested, user=None))
+        late.start().wait_ready()
+        self.tokens["root"] = [("token", self.must(late, "Authenticate", name="root", password="pw").token)]
+        self.assertEqual(self.must(late, "Range", key=b"/forbidden").count, 0)
+
     def test_rules_follow_the_last_etcd(self):
         self.cluster.start()
         ours = self.add_voter(harness.HOLDFAST)

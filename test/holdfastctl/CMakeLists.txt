@@ -1,3 +1,3 @@
 holdfast_test(holdfastctl_diagnosis_test
               SOURCES diagnosis_test.cc ${CMAKE_SOURCE_DIR}/apps/holdfastctl/diagnosis.cc
-              DEPENDS client base proto)
+              DEPENDS api client base proto)

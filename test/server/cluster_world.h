@@ -74,7 +74,8 @@ struct ClusterWorld {
       : conf_changes(w.member),
         raft(w.member),
         applied(apply, raft_state),
-        membership({conf_changes, w.member, w.access, raft, applied, peers, &remote, clock, w.metrics, w.log}, options),
+        membership({conf_changes, w.reader, w.member, w.access, raft, applied, peers, &remote, clock, w.metrics, w.log},
+                   options),
         transfer({raft, w.member, w.access, peers, w.log}, {std::chrono::milliseconds(100), options.request_timeout}),
         downgrades({w.proposer, w.reader, w.member, w.access, w.log}) {}
 
