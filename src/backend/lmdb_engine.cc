@@ -368,10 +368,7 @@ Engine::Released LmdbEngine::release_space(FreeSpace which) {
   }
   if (which == FreeSpace::excess) return free_pages_.release(own_env(), which);
   // Those that the last transaction has freed can't be returned before the next one.
-  if (!std::exchange(releases_all_, true)) {
-    commit_without_changes();
-    return Released::more;
-  }
+  if (!std::exchange(releases_all_, true)) commit_without_changes();
   const Released released = free_pages_.release(own_env(), which);
   releases_all_ = released == Released::more;
   return released;

@@ -135,7 +135,6 @@ absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, con
   log.wal = std::move(opened->wal);
   log.snapshot.index = opened->from.index;
   log.snapshot.term = opened->from.term;
-  log.snapshot.conf_state = opened->from.conf_state.value_or(raft::ConfState());
   log.contents = std::move(opened->contents);
   environment.logger.info("restarting local member", {{"cluster-id", log.cluster},
                                                       {"local-member-id", log.member},

@@ -45,7 +45,7 @@ struct StoredLog {
   MemberId member;
   ClusterId cluster;
   std::unique_ptr<wal::Wal> wal;
-  raft::SnapshotMetadata snapshot;  // the snapshot that the log starts from; etcd 3.4 stores no configuration
+  raft::SnapshotMetadata snapshot;  // the snapshot that the log starts from, without its configuration
   wal::Contents contents;
   std::vector<MemberId> founders;                       // only at the first start of a new cluster
   std::vector<membership::MemberRecord> known_members;  // only for a new member: known before its log lists them

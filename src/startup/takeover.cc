@@ -108,7 +108,7 @@ absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& e
                                  {last.conf_state.value_or(raft::ConfState()), last.index, last.term});
   if (!snapshot.ok()) return snapshot.status();
   data.snapshot = *std::move(snapshot);
-  auto entries = wal::read_entries(environment, config.wal_path(), last);
+  auto entries = wal::read_entries(environment, config.wal_path(), {.index = last.index, .term = last.term});
   if (!entries.ok()) return entries.status();
   data.entries = *std::move(entries);
   RETURN_IF_ERROR(check_v2_keys(config, data));
@@ -184,25 +184,28 @@ absl::StatusOr<Index> interim_index(env::FileSystem& files, const MemberConfig& 
 }  // namespace
 
 absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config) {
-  const auto last = wal::newest_snapshot_entry(environment, config.wal_path());
-  if (!last.ok()) return last.status();
+  const auto snapshots = wal::valid_snapshot_entries(environment, config.wal_path());
+  if (!snapshots.ok()) return snapshots.status();
+  wal::SnapshotRecord last;
+  for (const wal::SnapshotRecord& snapshot : *snapshots)
+    if (snapshot.index > last.index) last = snapshot;
   EtcdData data{.source = config.backend_path()};
   auto database = backend::open_database_file(environment.files, data.source);
   if (!database.ok()) return database.status();
   const auto consistent = consistent_index_of(**database);
   if (!consistent.ok()) return (*database)->confirm(consistent.status());
   data.consistent = *consistent;
-  if (data.consistent < last->index) {
-    const std::string received = config.snap_dir() + "/" + wal::database_file_name(last->index);
+  if (data.consistent < last.index) {
+    const std::string received = config.snap_dir() + "/" + wal::database_file_name(last.index);
     database = backend::open_database_file(environment.files, received);
     if (absl::IsNotFound(database.status()))
       return refused(config, fmt::format("database file ({} index {}) does not match with snapshot (index {})",
-                                         data.source, data.consistent.value, last->index.value));
+                                         data.source, data.consistent.value, last.index.value));
     if (!database.ok()) return database.status();
     data.source = received;
-    data.consistent = last->index;
+    data.consistent = last.index;
   }
-  RETURN_IF_ERROR((*database)->confirm(examine_source(**database, environment, config, *last, data)));
+  RETURN_IF_ERROR((*database)->confirm(examine_source(**database, environment, config, last, data)));
   return data;
 }
 

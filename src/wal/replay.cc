@@ -234,7 +234,7 @@ std::optional<std::vector<raft::Entry>> Replay::take_entries_behind(const Snapsh
 SnapshotRecord newest_of(const std::vector<SnapshotRecord>& snapshots) {
   SnapshotRecord newest;
   for (const SnapshotRecord& snapshot : snapshots)
-    if (snapshot.index > newest.index) newest = snapshot;
+    if (snapshot.index > newest.index) newest = {snapshot.index, snapshot.term, {}};
   return newest;
 }
 

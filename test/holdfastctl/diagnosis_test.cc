@@ -137,7 +137,8 @@ TEST(Diagnosis, CertificatesClocksAndVersions) {
   cluster.members[1].clock_ahead = 9;
   cluster.members[2].status.set_version("3.6.1");
   EXPECT_EQ(summary(cluster),
-            "critical certificate-expires, warning clocks-differ, warning certificate-expires, note mixed-versions");
+            "critical certificate-expires, warning old-etcd, warning clocks-differ, warning certificate-expires, note "
+            "mixed-versions");
 }
 
 TEST(Diagnosis, MembersWithoutVote) {
