@@ -9,8 +9,7 @@ namespace holdfast::apply {
 
 namespace {
 
-// The record has big-endian 64-bit numbers: minor and patch of the release, and last_alarm if there is one. There is no
-// record for api::kOwnRelease.
+// The record has minor and patch of the release as big-endian 64-bit numbers. There is none for api::kOwnRelease.
 constexpr std::string_view kOldestReleaseKey = "oldestRelease";
 constexpr size_t kNumberBytes = sizeof(uint64_t);
 
@@ -39,10 +38,28 @@ MemberId PeerReleases::oldest_member() const {
   return MemberId(0);
 }
 
-void PeerReleases::observe(MemberId member, api::Release release) {
+// Members that are older than the cluster's version must have been upgraded since they were seen.
+std::optional<api::Release> PeerReleases::oldest_etcd() const {
+  api::Release oldest = api::kOwnRelease;
+  for (const auto& [member, release] : seen_)
+    if (release.minor >= cluster_minor_) oldest = std::min(oldest, release);
+  return oldest == api::kOwnRelease ? std::nullopt : std::optional(oldest);
+}
+
+void PeerReleases::observe(MemberId member, api::Release release, std::optional<api::Release> followed) {
   MutexLock lock(mutex_);
   seen_[member] = release;
-  if (release.minor >= cluster_minor_) set_oldest(std::min(oldest(), release));
+  // An upgraded etcd proposes by its new rules at once, and a member that is behind can't tell from which entry on.
+  if (const std::optional<api::Release> etcd = oldest_etcd())
+    set_oldest(*etcd);
+  else if (followed && *followed != api::kOwnRelease && followed->minor >= cluster_minor_)
+    set_oldest(*followed);
+}
+
+void PeerReleases::on_gone(MemberId member) {
+  MutexLock lock(mutex_);
+  if (const auto found = seen_.find(member); found != seen_.end() && found->second != api::kOwnRelease)
+    last_alarm = std::nullopt;
 }
 
 void PeerReleases::set_oldest(api::Release release) {
@@ -57,10 +74,7 @@ void PeerReleases::set_cluster_version(const std::optional<membership::Version>&
   const auto minor = static_cast<uint16_t>(version->minor);
   MutexLock lock(mutex_);
   if (std::exchange(cluster_minor_, minor) == minor) return;
-  api::Release release = oldest().minor >= minor ? oldest() : api::kOwnRelease;
-  for (const auto& [member, seen] : seen_)
-    if (seen.minor >= minor) release = std::min(release, seen);
-  set_oldest(release);
+  set_oldest(oldest_etcd().value_or(oldest().minor >= minor ? oldest() : api::kOwnRelease));
 }
 
 std::optional<api::Release> PeerReleases::oldest_of(const membership::RaftCluster& cluster) const {
@@ -81,7 +95,9 @@ std::optional<api::Release> PeerReleases::oldest_present(const membership::RaftC
 
 void PeerReleases::raise(const membership::RaftCluster& cluster, api::Release release) {
   MutexLock lock(mutex_);
-  if (oldest_of(cluster) == release) set_oldest(release);
+  if (oldest_of(cluster) != release) return;
+  std::erase_if(seen_, [&](const auto& seen) { return cluster.find(seen.first) == nullptr; });
+  set_oldest(release);
 }
 
 void PeerReleases::load(backend::ReadView& view) {
@@ -89,7 +105,7 @@ void PeerReleases::load(backend::ReadView& view) {
   for (const uint64_t id : numbers_in(stored_learners_)) mistaken_learners.emplace(id);
   stored_release_ = view.get(backend::Bucket::local, kOldestReleaseKey).value_or("");
   const std::vector<uint64_t> numbers = numbers_in(stored_release_);
-  last_alarm = numbers.size() > 2 ? std::optional(static_cast<AlarmType>(numbers[2])) : std::nullopt;
+  last_alarm = std::nullopt;
   if (numbers.size() < 2) return;
   MutexLock lock(mutex_);
   set_oldest(std::min(oldest(), {static_cast<uint16_t>(numbers[0]), static_cast<uint16_t>(numbers[1])}));
@@ -100,7 +116,6 @@ void PeerReleases::save(backend::Backend& backend) {
   if (const api::Release release = oldest(); release != api::kOwnRelease) {
     wire::append_be64(release_record, release.minor);
     wire::append_be64(release_record, release.patch);
-    if (last_alarm) wire::append_be64(release_record, static_cast<uint64_t>(*last_alarm));
   }
   for (const MemberId id : mistaken_learners) wire::append_be64(learners_record, id.value);
   store_if_changed(backend, kOldestReleaseKey, std::move(release_record), stored_release_);

@@ -1,9 +1,9 @@
 // PeerReleases knows the oldest release of etcd in the cluster, whose rules this member follows when it applies entries
 // (api/etcd_rules.h, docs/decisions/0091). Holdfast's members count as api::kOwnRelease.
 //
-// The release falls as soon as a connection to an older member is made, before any entry arrives on it. It rises with
-// the cluster's version, at the same entry on all members, and within a series through raise(). It is committed with
-// the entries, together with the state that only the old rules have.
+// It learns the release when a connection is made, before any entry arrives on it: from members of etcd, or else from
+// what a member of Holdfast follows. The release also rises with the cluster's version, at the same entry on all
+// members, and through raise() when no etcd is left. It is committed with the entries.
 #pragma once
 
 #include <atomic>
@@ -36,7 +36,10 @@ class PeerReleases {
   api::Release oldest_possible() const { return oldest_possible_.load(std::memory_order_acquire); }
   // Returns a member that runs oldest(); 0 if none was seen since the start.
   MemberId oldest_member() const;
-  void observe(MemberId member, api::Release release);
+  // `followed` is the oldest() of a member of Holdfast.
+  void observe(MemberId member, api::Release release, std::optional<api::Release> followed);
+  // The member's process has ended.
+  void on_gone(MemberId member);
   // Returns the oldest release that the members run now; nothing unless all were seen since the start.
   std::optional<api::Release> oldest_present(const membership::RaftCluster& cluster) const;
   // Sets oldest() to `release` if that is still oldest_present(). This member must have applied all entries that were
@@ -53,13 +56,15 @@ class PeerReleases {
 
   // The learners that old releases take for voters, because their URLs were updated (VD-45).
   std::set<MemberId> mistaken_learners;
-  // The type whose first alarm was raised last, or `none` if a type's last alarm was cleared after that. Empty after a
-  // snapshot. etcd 3.5 goes by this instead of the alarms (VD-43, VD-44).
-  std::optional<AlarmType> last_alarm;
+  // The type whose first alarm was raised last, or `none` if a type's last alarm was cleared after that. etcd 3.5 goes
+  // by this instead of the alarms (VD-43, VD-44), until it restarts or installs a snapshot. So it is empty after those,
+  // here or at an etcd. Any thread.
+  std::atomic<std::optional<AlarmType>> last_alarm;
 
  private:
   std::optional<api::Release> oldest_of(const membership::RaftCluster& cluster) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  std::optional<api::Release> oldest_etcd() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void set_oldest(api::Release release) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const MemberId self_;

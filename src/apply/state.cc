@@ -125,7 +125,7 @@ State::~State() = default;
 
 const auth::Permissions& State::permissions() const {
   static const auth::AllowAll kAllowAll;
-  if (releases.last_alarm.value_or(AlarmType::none) == AlarmType::none ||
+  if (releases.last_alarm.load().value_or(AlarmType::none) == AlarmType::none ||
       follows(api::Rule::permissions_hold_during_alarms))
     return environment.auth;
   return kAllowAll;

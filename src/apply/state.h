@@ -103,7 +103,7 @@ struct State {
   // Returns true if the alarm refuses commands (MNT-03, VD-44).
   bool is_restricted_by(AlarmType type) const {
     return (type == AlarmType::corrupt ? alarms.has_corrupt() : alarms.has_nospace()) &&
-           (releases.last_alarm.value_or(type) == type || follows(api::Rule::all_alarms_hold));
+           (releases.last_alarm.load().value_or(type) == type || follows(api::Rule::all_alarms_hold));
   }
   // The permissions for commands that change something (VD-43).
   const auth::Permissions& permissions() const;

@@ -90,7 +90,10 @@ class PeerListener {
   // repeatedly.
   virtual void report_gone(MemberId id) = 0;
   // Reports the server version with which a member has answered a connection, before any message that it sends on it.
-  virtual void report_version(MemberId id, std::string_view version) {}
+  // `rules` is the rules_version() of a member of Holdfast, and empty for etcd.
+  virtual void report_version(MemberId id, std::string_view version, std::string_view rules) {}
+  // The release of etcd by whose rules this member applies entries.
+  virtual std::string rules_version() const { return {}; }
   virtual void report_snapshot(MemberId id, raft::SnapshotStatus status) = 0;
   // Reports that a peer has rejected this member, because it was removed from the cluster (RAFT-07, RAFT-16). May be
   // called repeatedly.

@@ -25,6 +25,8 @@ inline constexpr std::string_view kHoldfastField = "X-Holdfast";
 inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";     // the applied index, in hexadecimal
 inline constexpr std::string_view kSlowDiskField = "X-Holdfast-Slow-Disk";  // "true" or "false"
 inline constexpr std::string_view kUnlimitedVersionField = "X-Holdfast-Server-Version";
+// In the answer that opens a stream; see consensus::PeerListener::rules_version().
+inline constexpr std::string_view kRulesField = "X-Holdfast-Rules";
 
 // This member, as its headers describe it.
 struct Identity {

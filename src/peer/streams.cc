@@ -145,6 +145,7 @@ void StreamWriter::attach(http::HttpExchangeRef exchange) {
     if (connection->writer) connection->writer->pump();
   });
   exchange->start(200, {{"X-Server-Version", std::string(membership::kEtcdVersion)},
+                        {std::string(kRulesField), environment_.member.rules_version()},
                         {"X-Etcd-Cluster-Id", hex_id(environment_.self.cluster.value)}});
   status_.activate();
   environment_.log.info("established TCP streaming connection with remote peer",
@@ -284,7 +285,8 @@ void StreamReader::dial() {
 }
 
 void StreamReader::on_head(const http::HttpResponse& head) {
-  environment_.member.report_version(remote_, head.field("X-Server-Version").value_or(""));
+  environment_.member.report_version(remote_, head.field("X-Server-Version").value_or(""),
+                                     head.field(kRulesField).value_or(""));
   heard_at_ = environment_.thread.now();
   established_ = true;
   parts_.status.activate();

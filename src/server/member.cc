@@ -38,7 +38,7 @@ struct Member::Parts {
 };
 
 bool Member::has_log(env::FileSystem& files, const startup::MemberConfig& config) {
-  return wal::exists(files, config.wal_path()).value_or(false);  // open() looks again, and reports errors
+  return wal::exists(files, config.wal_path()).value_or(true);  // open() looks again, and reports errors
 }
 
 Member::Member(std::unique_ptr<Parts> parts) : parts_(std::move(parts)) {}
@@ -143,12 +143,16 @@ void Member::report_unreachable(MemberId id) {
 }
 
 void Member::report_gone(MemberId id) {
+  parts_->state.machine->releases().on_gone(id);
   parts_->dependencies.executors.raft.post([loss = parts_->consensus.exit_election.get(), id] { loss->on_gone(id); });
 }
 
-void Member::report_version(MemberId id, std::string_view version) {
-  if (const auto release = api::parse_release(version)) parts_->state.machine->releases().observe(id, *release);
+void Member::report_version(MemberId id, std::string_view version, std::string_view rules) {
+  if (const auto release = api::parse_release(version))
+    parts_->state.machine->releases().observe(id, *release, api::parse_release(rules));
 }
+
+std::string Member::rules_version() const { return parts_->state.machine->releases().oldest().to_string(); }
 
 void Member::report_snapshot(MemberId id, raft::SnapshotStatus status) {
   parts_->dependencies.executors.raft.post(

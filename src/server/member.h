@@ -96,7 +96,8 @@ class Member final : public consensus::PeerListener {
   bool is_removed(MemberId id) const override;
   void report_unreachable(MemberId id) override;
   void report_gone(MemberId id) override;
-  void report_version(MemberId id, std::string_view version) override;
+  void report_version(MemberId id, std::string_view version, std::string_view rules) override;
+  std::string rules_version() const override;
   void report_snapshot(MemberId id, raft::SnapshotStatus status) override;
   void removed_by_peers() override;
   // For tests and simulations: the raft node. Read it on the raft executor only.

@@ -283,6 +283,37 @@ class Differential(unittest.TestCase):
         ours.get("key")
         self.assertEqual(any(m.get("isLearner") for m in ours.json("member", "list")["members"]), not is_kept)
 
+    def put_nested_without_space(self):
+        self.must(self.etcd, "Alarm", action="ACTIVATE", memberID=1, alarm="NOSPACE")
+        nested = rpc.pb.TxnRequest(success=[{"request_txn": {"success": [{"request_put": {"key": b"/nested"}}]}}])
+        self.call(self.etcd, "Txn", nested)
+        self.disarm()
+        return self.must(self.etcd, "Range", key=b"/nested").count
+
+    # VD-38
+    def test_member_that_joins_while_etcd_is_down(self):
+        self.cluster.start()
+        first, _ = self.add_voter(harness.HOLDFAST), self.add_voter(harness.HOLDFAST)
+        count = self.put_nested_without_space()
+        new = Member(self.cluster, "new", harness.HOLDFAST)
+        self.must(first, "MemberAdd", peerURLs=[new.peer_url], isLearner=True)
+        self.cluster.members.append(new)
+        self.etcd.stop()
+        new.start(state="existing")
+        harness_wait(lambda: new.has_said("ready to serve client requests"), 60, new.log)
+        self.assertEqual(self.must(new, "Range", key=b"/nested", serializable=True).count, count)
+
+    # VD-38
+    def test_member_that_is_down_during_an_upgrade_of_etcd(self):
+        self.etcd.binary = previous_release() or harness.ETCD
+        self.cluster.start()
+        other, late = self.add_voter(self.etcd.binary), self.add_voter(harness.HOLDFAST)
+        late.stop()
+        for member in (other, self.etcd):
+            self.replace(member, harness.ETCD)
+        count = self.put_nested_without_space()
+        self.assertEqual(self.must(late.start().wait_ready(), "Range", key=b"/nested").count, count)
+
     # VD-39: a member that has missed the last etcd's departure still follows its rules.
     def test_member_that_is_behind(self):
         self.cluster.start()
