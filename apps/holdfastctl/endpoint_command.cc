@@ -225,7 +225,8 @@ void require_equal(CommandContext& session, const std::vector<std::string>& endp
   if (!state.different.empty()) throw cli::Exit{cli::kExitError, "the members differ", ""};
   if (!is_complete) throw cli::Exit{cli::kExitError, "the comparison is incomplete", ""};
   if (endpoints.size() < 2) return fmt::print(stderr, "There is only one endpoint, so nothing was compared.\n");
-  fmt::print(stderr, "The keys are equal on {} endpoints.\n", endpoints.size());
+  if (const size_t count = keys.empty() ? 0 : keys.begin()->second.begin()->second.size(); count > 1)
+    fmt::print(stderr, "The keys are equal on {} endpoints.\n", count);
   if (state.compared > 1)
     fmt::print(stderr, "Users, roles, leases, members and alarms are equal on {} endpoints.\n", state.compared);
 }
@@ -236,6 +237,44 @@ struct EndpointOptions {
   int64_t revision = 0;
 };
 
+using HashReport = std::function<void(const std::string& endpoint, const pb::HashKVResponse&)>;
+
+// Hashes the keys of all voters at one revision. Tries again if a compaction comes between.
+absl::Status hash_at_common_revision(CommandContext& session, std::vector<std::string> endpoints,
+                                     const HashReport& add) {
+  const auto at = [&](const std::string& endpoint) {
+    return client::CallOptions{.timeout = session.options().command_timeout, .endpoint = endpoint};
+  };
+  std::erase_if(endpoints, [&](const std::string& endpoint) {
+    const auto status = session.client().call(pb::StatusRequest(), at(endpoint));
+    const bool is_learner = status.ok() && status->islearner();
+    if (is_learner) fmt::print(stderr, "The keys of {} aren't compared, because it is a learner.\n", endpoint);
+    return is_learner;
+  });
+  constexpr int kAttempts = 5;
+  for (int attempt = 1;; ++attempt) {
+    const CommonRevision common = find_common_revision(session, endpoints);
+    if (!common.lacking.empty())
+      throw cli::Exit{cli::kExitError,
+                      fmt::format("the members differ: revision {} is missing at {}", common.revision,
+                                  absl::StrJoin(common.lacking, ", ")),
+                      ""};
+    pb::HashKVRequest request;
+    request.set_revision(common.revision);
+    std::vector<pb::HashKVResponse> hashes;
+    for (const std::string& endpoint : endpoints) {
+      const auto answer = session.client().call(request, at(endpoint));
+      if (!answer.ok() || (!hashes.empty() && answer->compact_revision() != hashes.front().compact_revision())) break;
+      hashes.push_back(*answer);
+    }
+    if (hashes.size() == endpoints.size()) {
+      for (size_t i = 0; i < hashes.size(); ++i) add(endpoints[i], hashes[i]);
+      return absl::OkStatus();
+    }
+    if (attempt == kAttempts) return ask_each(session, endpoints, request, "hash", add);
+  }
+}
+
 void hash(CommandContext& session, const EndpointOptions& options) {
   require_known_format(session);
   const std::vector<std::string> endpoints = session.endpoints(options.cluster);
@@ -243,25 +282,18 @@ void hash(CommandContext& session, const EndpointOptions& options) {
   Answers answers{{"endpoint", "hash", "hash_revision"}, {}, "", {}};
   pb::HashKVRequest request;
   request.set_revision(options.revision);
-  if (options.compare && options.revision == 0) {
-    const CommonRevision common = find_common_revision(session, endpoints);
-    if (!common.lacking.empty())
-      throw cli::Exit{cli::kExitError,
-                      fmt::format("the members differ: revision {} is missing at {}", common.revision,
-                                  absl::StrJoin(common.lacking, ", ")),
-                      ""};
-    request.set_revision(common.revision);
-  }
-  const absl::Status failure = ask_each<pb::HashKVRequest>(
-      session, endpoints, request, "hash", [&](const std::string& endpoint, const pb::HashKVResponse& hash) {
-        keys[hash.compact_revision()][hash.hash()].push_back(endpoint);
-        answers.rows.push_back({endpoint, fmt::format("{}", hash.hash()), fmt::format("{}", hash.hash_revision())});
-        answers.fields += header_fields(hash.header(), session.options().hex) +
-                          fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n", go_quote(endpoint),
-                                      hash.hash(), hash.hash_revision());
-        answers.json.push_back(
-            fmt::format("{{\"Endpoint\":{},\"HashKV\":{}}}", quoted_json(endpoint), json_text(hash, false)));
-      });
+  const HashReport add = [&](const std::string& endpoint, const pb::HashKVResponse& hash) {
+    keys[hash.compact_revision()][hash.hash()].push_back(endpoint);
+    answers.rows.push_back({endpoint, fmt::format("{}", hash.hash()), fmt::format("{}", hash.hash_revision())});
+    answers.fields += header_fields(hash.header(), session.options().hex) +
+                      fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n", go_quote(endpoint),
+                                  hash.hash(), hash.hash_revision());
+    answers.json.push_back(
+        fmt::format("{{\"Endpoint\":{},\"HashKV\":{}}}", quoted_json(endpoint), json_text(hash, false)));
+  };
+  const absl::Status failure = options.compare && options.revision == 0
+                                   ? hash_at_common_revision(session, endpoints, add)
+                                   : ask_each(session, endpoints, request, "hash", add);
   print(session, answers);
   if (!failure.ok()) throw cli::Exit{cli::kExitError, error_text(failure), ""};
   if (options.compare) require_equal(session, endpoints, keys);
