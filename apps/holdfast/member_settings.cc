@@ -64,9 +64,11 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   member.max_learners = static_cast<int>(config.max_learners);
   if (!config.max_cluster_version.empty()) {
     const auto version = membership::parse_version_or_major_minor(config.max_cluster_version);
-    if (!version || membership::is_too_old_for_a_peer(*version))
-      return invalid_argument(fmt::format(
-          "--max-cluster-version must be 3.5 or a later version, as X.Y, and not \"{}\"", config.max_cluster_version));
+    if (!version || membership::is_too_old_for_a_peer(*version) ||
+        version->without_patch() > membership::parse_version(membership::kEtcdVersion))
+      return invalid_argument(fmt::format("--max-cluster-version must be a version from {} to {}, and not \"{}\"",
+                                          membership::kOldestPeerVersion, membership::kEtcdVersion,
+                                          config.max_cluster_version));
     member.max_cluster_version = version->without_patch().to_string();
   }
   member.force_new_cluster = config.force_new_cluster;

@@ -1,15 +1,18 @@
 #include "apps/holdfast/peer_check.h"
 
 #include <algorithm>
+#include <filesystem>
 #include <future>
 #include <set>
 #include <thread>
 
 #include "absl/strings/str_join.h"
 #include "api/etcd_rules.h"
+#include "apps/holdfast/client_ports.h"
 #include "base/mutex.h"
 #include "grpc/protocol_choice.h"
 #include "net/certificate_names.h"
+#include "os/posix_file_system.h"
 #include "os/system.h"
 #include "peer/dialer.h"
 #include "peer/remote_calls.h"
@@ -100,6 +103,7 @@ class PeerCheck {
   PeerCheck(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
             const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report)
       : config_(config),
+        settings_(settings),
         tls_(tls),
         task_(task),
         report_(report),
@@ -109,34 +113,68 @@ class PeerCheck {
       if (member.id != task.self) peers_.push_back(member);
     io_.start();
   }
-  ~PeerCheck() { io_.stop(); }
+  ~PeerCheck() {
+    io_.stop();
+    if (!certificate_folder_.empty()) files_.remove_all(certificate_folder_).IgnoreError();
+  }
 
-  void run() {
+  bool run() {
     report_.begin("peers");
+    if (task_.has_run) check_identity();
     const std::vector<MemberRecord> running = call_peers();
-    const bool all_work = task_.self && !running.empty() && await_peers(running) && running.size() == peers_.size();
+    const bool all_work = task_.self && !peers_.empty() && check_incoming_calls(running);
     report_.begin("certificates");
     if (!tls_.auto_tls) check_own_handshakes(all_work);
+    const auto voters = [](const auto& members) {
+      return std::ranges::count(members, false, &MemberRecord::is_learner);
+    };
+    return 2 * (voters(task_.members) - voters(peers_) + voters(running)) > voters(task_.members) || peers_.empty();
   }
 
  private:
+  // A start ignores these flags, so nothing else would notice the wrong data directory.
+  void check_identity() {
+    const auto self = std::ranges::find(task_.members, task_.self, &MemberRecord::id);
+    const auto has_own_url = [this](const MemberRecord& member) {
+      return std::ranges::find_first_of(member.peer_urls, settings_.advertise_peer_urls) != member.peer_urls.end();
+    };
+    for (const MemberRecord& peer : peers_)
+      if (self != task_.members.end() && has_own_url(peer) && !has_own_url(*self))
+        report_.problem(fmt::format("the data directory belongs to {}, but the settings are those of {}",
+                                    name_of(*self), name_of(peer)));
+    std::vector<MemberRecord> strangers;
+    for (const auto& [name, urls] : settings_.initial_cluster) {
+      const MemberRecord named{.id = MemberId(strangers.size() + 1), .peer_urls = urls, .name = name};
+      const auto is_known = [&](const MemberRecord& member) { return member.peer_urls == named.peer_urls; };
+      if (name != settings_.name && std::ranges::none_of(task_.members, is_known)) strangers.push_back(named);
+    }
+    const auto lists = ask_all(&RemoteCluster::get_members, strangers).get();
+    for (const MemberRecord& stranger : strangers)
+      if (const auto& list = lists.at(stranger.id);
+          list.ok() && list->cluster != task_.cluster && !settings_.force_new_cluster)
+        report_.problem(
+            fmt::format("{} of --initial-cluster runs in cluster {:x}, but the data directory belongs to cluster {:x}",
+                        stranger.name, list->cluster.value, task_.cluster.value));
+  }
+
   template <class T>
   std::future<typename startup::MemberSurvey<T>::Answers> ask_all(
-      void (RemoteCluster::*question)(const RemoteCluster::Request&, RemoteCluster::Done<T>)) {
+      void (RemoteCluster::*question)(const RemoteCluster::Request&, RemoteCluster::Done<T>),
+      const std::vector<MemberRecord>& members) {
     std::promise<typename startup::MemberSurvey<T>::Answers> answered;
     auto answers = answered.get_future();
     const auto ask = [this, question](const auto& request, auto done) {
       (remote_.*question)(request, std::move(done));
     };
     startup::MemberSurvey<T>{io_.at(0), kAnswerTimeout, ask, nullptr}.ask(
-        peers_, [answered = std::move(answered)](auto all) mutable { answered.set_value(std::move(all)); });
+        members, [answered = std::move(answered)](auto all) mutable { answered.set_value(std::move(all)); });
     return answers;
   }
 
   // Returns the peers that run and count this member as theirs.
   std::vector<MemberRecord> call_peers() {
-    auto asked_for_lists = ask_all(&RemoteCluster::get_members);
-    const auto versions = ask_all(&RemoteCluster::get_versions).get();
+    auto asked_for_lists = ask_all(&RemoteCluster::get_members, peers_);
+    const auto versions = ask_all(&RemoteCluster::get_versions, peers_).get();
     const auto lists = asked_for_lists.get();
     std::vector<MemberRecord> running;
     for (const MemberRecord& peer : peers_) {
@@ -145,7 +183,8 @@ class PeerCheck {
       const absl::Status& status = version.ok() ? list.status() : version.status();
       if (status.ok() && version.ok() && list.ok()) {
         if (check_version(peer, *version) && check_membership(peer, *list)) running.push_back(peer);
-      } else if (!means_absent(status)) {
+      } else if (!means_absent(status) ||
+                 (task_.has_run && message(status).find("lookup ") != std::string_view::npos)) {
         report_.problem(fmt::format("can't talk to {} at {}: {}", name_of(peer), absl::StrJoin(peer.peer_urls, ", "),
                                     message(status)));
       } else {
@@ -195,12 +234,42 @@ class PeerCheck {
     return true;
   }
 
-  // Returns false, too, if the ports can't be used. That was reported before, or is shared with a running member.
+  // For --peer-auto-tls, in a temporary folder.
+  absl::StatusOr<config::TlsFiles> make_certificate() {
+    std::error_code error;
+    std::string folder = std::filesystem::temp_directory_path(error) / "holdfast-check-XXXXXX";
+    if (mkdtemp(folder.data()) == nullptr) return absl::UnavailableError(folder);
+    certificate_folder_ = folder;
+    return self_signed_files(files_, quiet_, {.auto_tls = true}, net::SelfSignedUse::peers, folder,
+                             config_.listen_peer_urls, clock_.unix_nanoseconds() / 1'000'000'000, 1);
+  }
+
+  // Stands in for peers that don't run. An address that isn't this machine's may lead here only for them.
+  void call_own_urls() {
+    for (const std::string& url : own_urls()) {
+      const MemberRecord self{.id = task_.self, .peer_urls = {url}};
+      const absl::Status status = ask_all(&RemoteCluster::get_versions, {self}).get().at(self.id).status();
+      const std::string_view text = message(status);
+      if (text.find("status 503") != text.npos) return;
+      const auto address = peer::parse_address(url);
+      const bool is_local = address && net::Listener(io_, {.address = address->name}, quiet_).bind().ok();
+      const std::string finding =
+          fmt::format("peers call this member at {}, which doesn't lead to --listen-peer-urls: {}", url, text);
+      // check_own_handshakes() explains errors of certificates.
+      if (!tls_.auto_tls && address && address->tls && !means_absent(status) && text.find("first record") == text.npos)
+        continue;
+      is_local ? report_.problem(finding) : report_.warning(finding);
+    }
+  }
+
+  // Returns false if the ports can't be used. That was reported before, or is shared with a running member.
   bool listen(Arrivals& arrivals, std::vector<std::unique_ptr<net::Listener>>& listeners) {
     const auto choose = grpc::choose_protocol({.http = &arrivals, .http_options = peer_http_settings(config_)});
+    const auto tls = tls_.auto_tls ? make_certificate() : tls_;
+    if (!tls.ok()) return false;
     for (const config::Url& url : config_.listen_peer_urls) {
-      auto options = peer_listener_settings(config_, url, tls_);
-      if (!options.ok() || url.is_unix() || (url.is_tls() && tls_.auto_tls)) return false;
+      auto options = peer_listener_settings(config_, url, *tls);
+      if (!options.ok() || url.is_unix()) return false;
       options->reuse_port = false;
       listeners.push_back(std::make_unique<net::Listener>(io_, *std::move(options), arrivals));
       if (!listeners.back()->start(choose).ok()) return false;
@@ -208,13 +277,15 @@ class PeerCheck {
     return true;
   }
 
-  bool await_peers(const std::vector<MemberRecord>& running) {
+  // Returns true if all peers have called.
+  bool check_incoming_calls(const std::vector<MemberRecord>& running) {
     Arrivals arrivals;
     std::vector<std::unique_ptr<net::Listener>> listeners;
     if (!listen(arrivals, listeners)) {
       report_.unchecked("whether the peers can call this member");
       return false;
     }
+    if (running.empty()) call_own_urls();
     const auto has_arrived = [&](const MemberRecord& peer) { return arrivals.has(peer.id); };
     const env::Instant end = clock_.now() + kArrivalTimeout;
     while (!std::ranges::all_of(running, has_arrived) && clock_.now() < end)
@@ -229,7 +300,7 @@ class PeerCheck {
                                     rejections.empty() ? "no call arrived; check --listen-peer-urls and the firewall"
                                                        : "handshakes failed with " + rejections));
     }
-    return std::ranges::all_of(running, has_arrived);
+    return running.size() == peers_.size() && std::ranges::all_of(running, has_arrived);
   }
 
   // Peers may have other settings than this member, so a failure counts only if they couldn't all be tried.
@@ -263,12 +334,15 @@ class PeerCheck {
   }
 
   const config::ServerConfig& config_;
+  const startup::MemberConfig& settings_;
   const config::TlsFiles& tls_;
   const PeerCheckTask& task_;
   CheckReport& report_;
   NullLogger quiet_;
   const peer::TransportSettings transport_;
   os::SystemClock clock_;
+  os::PosixFileSystem files_;
+  std::string certificate_folder_;
   net::IoPool io_{clock_, 1};
   peer::RemoteCalls remote_{io_.at(0), transport_};
   std::vector<MemberRecord> peers_;
@@ -277,9 +351,9 @@ class PeerCheck {
 
 }  // namespace
 
-void check_peers(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
+bool check_peers(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
                  const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report) {
-  PeerCheck(config, settings, tls, dialling, task, report).run();
+  return PeerCheck(config, settings, tls, dialling, task, report).run();
 }
 
 }  // namespace holdfast::app

@@ -17,10 +17,12 @@ struct PeerCheckTask {
   MemberId self;                                  // 0: unknown, so the peers are only called
   ClusterId cluster;                              // likewise
   std::vector<membership::MemberRecord> members;  // may include this one
+  bool has_run = false;                           // otherwise, the others may not exist yet
 };
 
-// `tls` are the peer certificates; those of --peer-auto-tls needn't exist. Takes at most about ten seconds.
-void check_peers(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
+// `tls` are the peer certificates; those of --peer-auto-tls needn't exist. Takes at most about fifteen seconds. Returns
+// false if the members that answered are no majority with this one.
+bool check_peers(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
                  const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report);
 
 }  // namespace holdfast::app

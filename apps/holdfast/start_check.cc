@@ -238,14 +238,15 @@ class StartCheck {
     report_.good(fmt::format("the log in {} ends at entry {}, and the database at entry {}", settings_.data_dir,
                              data->last.value, data->applied.value));
     report_version(*data);
-    PeerCheckTask peers{.self = data->identity.node_id, .cluster = data->identity.cluster_id};
+    PeerCheckTask peers{.self = data->identity.node_id, .cluster = data->identity.cluster_id, .has_run = true};
     if (!settings_.force_new_cluster) peers.members = data->members;
-    check_peers(config_, settings_, peer_tls_, {.local_address = config::find_local_address(config_, report_)}, peers,
-                report_);
+    const bool has_majority = check_peers(
+        config_, settings_, peer_tls_, {.local_address = config::find_local_address(config_, report_)}, peers, report_);
     return fmt::format("{}continue as member {:x} of cluster {:x}{}", data->is_etcd ? "convert etcd's data and " : "",
                        data->identity.node_id.value, data->identity.cluster_id.value,
                        settings_.force_new_cluster ? ", and REMOVE ALL OTHER MEMBERS (--force-new-cluster)"
-                                                   : ". It would ignore the --initial-cluster flags");
+                       : has_majority              ? ". It would ignore the --initial-cluster flags"
+                                      : ", but serve only when more members run. Most of them couldn't be tested");
   }
 
   // The check only reads, but a start writes.
@@ -269,7 +270,7 @@ class StartCheck {
       report_.good(fmt::format("the cluster's version stays {0}, so this member can return to etcd {0}", version));
     else if (*data.cluster_version < membership::parse_version(membership::kEtcdVersion)->without_patch() &&
              !membership::is_too_old_for_a_peer(*data.cluster_version))
-      report_.good(
+      report_.warning(
           fmt::format("the cluster's version is {0}, and rises when the last etcd has left; --max-cluster-version={0} "
                       "keeps the way back open",
                       version));

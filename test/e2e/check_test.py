@@ -122,6 +122,28 @@ class CheckBesidePeers(unittest.TestCase):
             with self.subTest(flags):
                 self.check(1, "PROBLEM +certificates: a peer with this member's settings rejects", *flags)
 
+    def test_mistakes_that_a_start_would_ignore(self):
+        other, last = self.others
+        other.stop()
+        self.check(1, "PROBLEM +peers: the data directory belongs to m2", f"--data-dir={other.data_dir}")
+        alone = Cluster(harness.ETCD_37).start()
+        self.addCleanup(alone.close)
+        alone.members[0].stop()
+        self.check(1, "PROBLEM +peers: m3 of --initial-cluster runs in cluster", f"--data-dir={alone.members[0].data_dir}")
+        last.stop()
+        self.check(0, "serve only when more members run")
+        elsewhere = f"--listen-peer-urls=https://127.0.0.1:{harness.free_ports(1)[0]}"
+        self.check(1, "PROBLEM +peers: .*doesn't lead to --listen-peer-urls", elsewhere)
+        self.check(1, "PROBLEM +settings: --max-cluster-version", "--max-cluster-version=3.50")
+
+    def test_self_signed_certificates(self):
+        cluster = Cluster(*[harness.ETCD_37] * 2, flags=["--peer-auto-tls"], peer_scheme="https")
+        self.addCleanup(cluster.close)
+        member = cluster.start().members[0]
+        member.stop()
+        self.check(0, "m2 can call this member", member=member)
+        self.check(1, "m2 can't call this member", f"--listen-peer-urls=http://127.0.0.1:{member.peer_port}", member=member)
+
     def test_removed_member(self):
         m1, = (m for m in self.others[0].json("member", "list")["members"] if m["name"] == "m1")
         self.others[0].etcdctl_when_healthy("member", "remove", f"{m1['ID']:x}")
