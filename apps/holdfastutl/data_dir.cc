@@ -1,15 +1,21 @@
 #include "apps/holdfastutl/data_dir.h"
 
 #include <poll.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <optional>
+#include <set>
 
+#include "absl/cleanup/cleanup.h"
 #include "backend/backend.h"
 #include "backend/bbolt_writer.h"
 #include "backend/lmdb_engine.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
+#include "base/text.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
@@ -38,6 +44,39 @@ auto when_unlocked(Console& console, Attempt attempt) {
     poll(nullptr, 0, kLockPollMilliseconds);
   }
 }
+
+// Gives the files that root creates during its lifetime to the owner of their directory, who must be able to open them.
+class NewFileOwner {
+ public:
+  explicit NewFileOwner(const DataDir& dir) : directories_{dir.paths().snap_dir(), dir.paths().wal_path()} {
+    for_each_file_of_root([this](const std::string& path, const struct stat& file, const struct stat&) {
+      before_.emplace(path, file.st_ino);
+    });
+  }
+  NewFileOwner(const NewFileOwner&) = delete;
+  ~NewFileOwner() {
+    for_each_file_of_root([this](const std::string& path, const struct stat& file, const struct stat& directory) {
+      if (before_.contains({path, file.st_ino}) || file.st_nlink != 1) return;
+      if (lchown(path.c_str(), directory.st_uid, directory.st_gid) != 0)
+        fmt::print(stderr, "failed to change the owner of {}\n", path);
+    });
+  }
+
+ private:
+  void for_each_file_of_root(
+      absl::FunctionRef<void(const std::string&, const struct stat&, const struct stat&)> visit) {
+    for (const std::string& path : directories_) {
+      struct stat directory{}, file{};
+      if (geteuid() != 0 || stat(path.c_str(), &directory) != 0 || directory.st_uid == 0) continue;
+      std::error_code ignored;
+      for (std::filesystem::directory_iterator at(path, ignored), end; at != end; at.increment(ignored))
+        if (lstat(at->path().c_str(), &file) == 0 && file.st_uid == 0) visit(at->path(), file, directory);
+    }
+  }
+
+  const std::array<std::string, 2> directories_;
+  std::set<std::pair<std::string, ino_t>> before_;
+};
 
 // Returns NotFound if the directory has no database at all.
 absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
@@ -243,10 +282,17 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
 absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabase database, Index applied) {
   const std::string interim = dir.paths().interim_backend_path();
   const std::string kept = fmt::format("{}.kept-{:016x}", interim, applied.value);
+  RETURN_IF_ERROR(lock_log(console, dir).status());
+  const absl::Status written = write_database(console, *database.engine, temporary_database(dir));
+  if (absl::IsResourceExhausted(written))
+    return absl::ResourceExhaustedError(
+        fmt::format("{}. The copy of the database needs about {}; the directory is still Holdfast's", message(written),
+                    human_bytes(database.engine->sizes().in_use_bytes)));
+  RETURN_IF_ERROR(written);
+  const absl::Cleanup remove_copy = [&] { console.files.remove_all(temporary_database(dir)).IgnoreError(); };
   RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
   const auto log = lock_log(console, dir);
   if (!log.ok()) return log.status();
-  RETURN_IF_ERROR(write_database(console, *database.engine, temporary_database(dir)));
   RETURN_IF_ERROR(rename_durably(console, dir, dir.paths().backend_path(), interim));
   RETURN_IF_ERROR(rename_durably(console, dir, temporary_database(dir), dir.paths().backend_path()));
   RETURN_IF_ERROR(rename_durably(console, dir, interim, kept));
@@ -281,6 +327,7 @@ startup::OpenBackendFile backend_reader(Console& console) {
 }
 
 absl::Status defragment(Console& console, const DataDir& dir) {
+  const NewFileOwner owner(dir);
   const auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
   absl::Status status =
@@ -292,6 +339,7 @@ absl::Status defragment(Console& console, const DataDir& dir) {
 absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const MigrateOptions& options) {
   const auto target = parse_target_version(options);
   if (!target.ok()) return target.status();
+  const NewFileOwner owner(dir);
   auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
   const StoredState stored = read_stored_state(*database->engine);

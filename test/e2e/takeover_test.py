@@ -292,8 +292,11 @@ class AndBack(unittest.TestCase):
         self.assertEqual(refused.returncode, 1)
         self.assertIn("in use", refused.stderr)
         server.stop()
+        owner = os.geteuid() or 12345
+        subprocess.run(["chown", "-R", str(owner), data], check=True)
         subprocess.run([UTL, "defrag", "--data-dir", data], check=True)
         subprocess.run([UTL, "migrate", "--data-dir", data], check=True, capture_output=True)
+        self.assertEqual({os.stat(path).st_uid for path in digests(data)}, {owner})
         database = os.path.join(data, "member", "snap", "db")
         ours = json.loads(subprocess.run([UTL, "snapshot", "status", database, "-w", "json"], check=True,
                                          capture_output=True, text=True).stdout)
