@@ -2,6 +2,7 @@
 
 #include <ares.h>
 #include <netdb.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
@@ -203,6 +204,10 @@ Addresses local_addresses(const std::string& host) {
 std::deque<std::string> names_to_try(const std::string& host) {
   if (host.ends_with('.')) return {host};
   std::deque<std::string> names;
+  const auto add_domain = [&](std::string_view domain) {
+    if (domain != ".") names.push_back(fmt::format("{}.{}{}", host, domain, domain.ends_with('.') ? "" : "."));
+  };
+  bool has_list = false;
   int dots_min = 1;
   std::ifstream file("/etc/resolv.conf");
   for (std::string line; std::getline(file, line);) {
@@ -211,13 +216,17 @@ std::deque<std::string> names_to_try(const std::string& host) {
     words >> keyword;
     const bool has_domains = keyword == "search" || keyword == "domain";
     if (has_domains) names.clear();
+    has_list = has_list || has_domains;
     for (std::string word; words >> word;) {
-      if (has_domains && word != ".")
-        names.push_back(fmt::format("{}.{}{}", host, word, word.ends_with('.') ? "" : "."));
+      if (has_domains) add_domain(word);
       if (keyword == "options" && word.starts_with("ndots:"))
         std::from_chars(word.data() + 6, word.data() + word.size(), dots_min);
     }
   }
+  // Without a list, the domain of this machine's name is searched.
+  std::array<char, 256> own{};
+  if (!has_list && gethostname(own.data(), own.size() - 1) == 0)
+    if (const char* dot = std::strchr(own.data(), '.'); dot != nullptr && dot[1] != '\0') add_domain(dot + 1);
   names.insert(std::ranges::count(host, '.') >= dots_min ? names.begin() : names.end(), host + '.');
   return names;
 }
