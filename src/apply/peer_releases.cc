@@ -49,6 +49,8 @@ std::optional<api::Release> PeerReleases::oldest_etcd() const {
 void PeerReleases::observe(MemberId member, api::Release release, std::optional<api::Release> followed) {
   MutexLock lock(mutex_);
   seen_[member] = release;
+  running_etcds_.erase(member);
+  if (release != api::kOwnRelease) running_etcds_.insert(member);
   // An upgraded etcd proposes by its new rules at once, and a member that is behind can't tell from which entry on.
   if (const std::optional<api::Release> etcd = oldest_etcd())
     set_oldest(*etcd);
@@ -58,8 +60,7 @@ void PeerReleases::observe(MemberId member, api::Release release, std::optional<
 
 void PeerReleases::on_gone(MemberId member) {
   MutexLock lock(mutex_);
-  if (const auto found = seen_.find(member); found != seen_.end() && found->second != api::kOwnRelease)
-    last_alarm = std::nullopt;
+  if (running_etcds_.erase(member) > 0 && running_etcds_.empty()) last_alarm = std::nullopt;
 }
 
 void PeerReleases::set_oldest(api::Release release) {

@@ -38,7 +38,7 @@ class PeerReleases {
   MemberId oldest_member() const;
   // `followed` is the oldest() of a member of Holdfast.
   void observe(MemberId member, api::Release release, std::optional<api::Release> followed);
-  // The member's process has ended.
+  // The member's process has ended. May be called repeatedly.
   void on_gone(MemberId member);
   // Returns the oldest release that the members run now; nothing unless all were seen since the start.
   std::optional<api::Release> oldest_present(const membership::RaftCluster& cluster) const;
@@ -58,7 +58,7 @@ class PeerReleases {
   std::set<MemberId> mistaken_learners;
   // The type whose first alarm was raised last, or `none` if a type's last alarm was cleared after that. etcd 3.5 goes
   // by this instead of the alarms (VD-43, VD-44), until it restarts or installs a snapshot. So it is empty after those,
-  // here or at an etcd. Any thread.
+  // here or at the last etcd. Any thread.
   std::atomic<std::optional<AlarmType>> last_alarm;
 
  private:
@@ -72,6 +72,7 @@ class PeerReleases {
   std::atomic<api::Release> oldest_ = api::kOwnRelease, oldest_possible_ = api::kOwnRelease;  // written with the lock
   std::optional<uint16_t> cluster_minor_ ABSL_GUARDED_BY(mutex_);
   std::map<MemberId, api::Release> seen_ ABSL_GUARDED_BY(mutex_);
+  std::set<MemberId> running_etcds_ ABSL_GUARDED_BY(mutex_);
   std::string stored_release_, stored_learners_;
 };
 
