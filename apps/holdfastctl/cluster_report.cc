@@ -152,7 +152,9 @@ void compare_data(CommandContext& session, ClusterReport& report) {
   pb::HashKVRequest request;
   for (const MemberReport& member : members) {
     if (!member.answers()) continue;
-    request.set_revision(std::max(request.revision(), member.status.header().revision()));
+    // Without a leader, members can't catch up.
+    const int64_t revision = member.status.header().revision();
+    if (request.revision() == 0 || revision < request.revision()) request.set_revision(revision);
     if (member.status.leader() == 0) continue;
     with_leader.push_back(member.endpoint);
     if (!member.inspection.version().empty()) of_holdfast.push_back(member.endpoint);
