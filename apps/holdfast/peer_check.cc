@@ -4,7 +4,6 @@
 #include <filesystem>
 #include <future>
 #include <set>
-#include <thread>
 
 #include "absl/strings/str_join.h"
 #include "api/etcd_rules.h"
@@ -27,14 +26,17 @@ using startup::RemoteCluster;
 constexpr env::Duration kAnswerTimeout = std::chrono::seconds(3);
 // A peer dials ten times a second, unless its last attempt still waits for a timeout.
 constexpr env::Duration kArrivalTimeout = std::chrono::seconds(6);
+constexpr int kAttempts = 3;
+constexpr env::Duration kRetryPause = std::chrono::milliseconds(400);
+
+bool has_text(const absl::Status& status, std::string_view part) { return message(status).find(part) != part.npos; }
 
 std::string name_of(const MemberRecord& member) { return member.name.empty() ? hex_id(member.id.value) : member.name; }
 
 // Returns true if the error only says that no member serves at the address now.
 bool means_absent(const absl::Status& status) {
-  const std::string_view text = message(status);
   return std::ranges::any_of(std::array{"dial ", "lookup ", "timeout", "deadline", "http status 503"},
-                             [&](std::string_view part) { return text.find(part) != text.npos; });
+                             [&](std::string_view part) { return has_text(status, part); });
 }
 
 // Records who has connected to the peer ports, and why connections were rejected. Thread-safe.
@@ -120,19 +122,17 @@ class PeerCheck {
 
   bool run() {
     report_.begin("peers");
-    if (task_.has_run) check_identity();
     const std::vector<MemberRecord> running = call_peers();
+    if (task_.has_run) check_identity();
+    if (task_.has_run && running.empty()) check_initial_cluster();
     const bool all_work = task_.self && !peers_.empty() && check_incoming_calls(running);
     report_.begin("certificates");
     if (!tls_.auto_tls) check_own_handshakes(all_work);
-    const auto voters = [](const auto& members) {
-      return std::ranges::count(members, false, &MemberRecord::is_learner);
-    };
-    return 2 * (voters(task_.members) - voters(peers_) + voters(running)) > voters(task_.members) || peers_.empty();
+    return peers_.empty() || is_majority(running);
   }
 
  private:
-  // A start ignores these flags, so nothing else would notice the wrong data directory.
+  // A start ignores the flags that these two use, so nothing else would notice the wrong data directory.
   void check_identity() {
     const auto self = std::ranges::find(task_.members, task_.self, &MemberRecord::id);
     const auto has_own_url = [this](const MemberRecord& member) {
@@ -142,6 +142,9 @@ class PeerCheck {
       if (self != task_.members.end() && has_own_url(peer) && !has_own_url(*self))
         report_.problem(fmt::format("the data directory belongs to {}, but the settings are those of {}",
                                     name_of(*self), name_of(peer)));
+  }
+
+  void check_initial_cluster() {
     std::vector<MemberRecord> strangers;
     for (const auto& [name, urls] : settings_.initial_cluster) {
       const MemberRecord named{.id = MemberId(strangers.size() + 1), .peer_urls = urls, .name = name};
@@ -173,25 +176,54 @@ class PeerCheck {
 
   // Returns the peers that run and count this member as theirs.
   std::vector<MemberRecord> call_peers() {
-    auto asked_for_lists = ask_all(&RemoteCluster::get_members, peers_);
-    const auto versions = ask_all(&RemoteCluster::get_versions, peers_).get();
-    const auto lists = asked_for_lists.get();
-    std::vector<MemberRecord> running;
-    for (const MemberRecord& peer : peers_) {
-      const auto& version = versions.at(peer.id);
-      const auto& list = lists.at(peer.id);
-      const absl::Status& status = version.ok() ? list.status() : version.status();
-      if (status.ok() && version.ok() && list.ok()) {
-        if (check_version(peer, *version) && check_membership(peer, *list)) running.push_back(peer);
-      } else if (!means_absent(status) ||
-                 (task_.has_run && message(status).find("lookup ") != std::string_view::npos)) {
-        report_.problem(fmt::format("can't talk to {} at {}: {}", name_of(peer), absl::StrJoin(peer.peer_urls, ", "),
-                                    message(status)));
-      } else {
-        report_.unchecked(fmt::format("{} doesn't answer: {}", name_of(peer), message(status)));
-      }
+    std::vector<MemberRecord> running, left = peers_;
+    std::map<MemberId, absl::Status> errors;
+    // A peer that is being checked too, or is starting, may hang up.
+    for (int attempt = 0; attempt < kAttempts && !left.empty(); ++attempt) {
+      if (attempt > 0) pause(kRetryPause);
+      auto asked_for_lists = ask_all(&RemoteCluster::get_members, left);
+      const auto versions = ask_all(&RemoteCluster::get_versions, left).get();
+      const auto lists = asked_for_lists.get();
+      std::erase_if(left, [&](const MemberRecord& peer) {
+        const auto& version = versions.at(peer.id);
+        const auto& list = lists.at(peer.id);
+        errors[peer.id] = version.ok() ? list.status() : version.status();
+        if (version.ok() && list.ok() && check_version(peer, *version) && check_membership(peer, *list))
+          running.push_back(peer);
+        return errors[peer.id].ok() || means_absent(errors[peer.id]);
+      });
     }
+    for (const MemberRecord& peer : peers_)
+      if (!errors[peer.id].ok()) report_silence(peer, errors[peer.id], is_majority(running));
     return running;
+  }
+
+  // A stopped peer may have no name, or a proxy that hangs up. But etcd also hangs up on a certificate that doesn't
+  // name the caller's address. So those errors count only if the other peers aren't enough.
+  void report_silence(const MemberRecord& peer, const absl::Status& error, bool others_suffice) {
+    const bool has_no_name = task_.has_run && has_text(error, "lookup ");
+    if (means_absent(error) && !has_no_name)
+      return report_.unchecked(fmt::format("{} doesn't answer: {}", name_of(peer), message(error)));
+    const std::string text =
+        fmt::format("can't talk to {} at {}: {}", name_of(peer), absl::StrJoin(peer.peer_urls, ", "), message(error));
+    others_suffice && !has_text(error, "tls: ") && !has_text(error, "x509: ") ? report_.warning(text)
+                                                                              : report_.problem(text);
+  }
+
+  bool is_majority(const std::vector<MemberRecord>& running) const {
+    const auto voters = [](const auto& members) {
+      return std::ranges::count(members, false, &MemberRecord::is_learner);
+    };
+    return 2 * (voters(task_.members) - voters(peers_) + voters(running)) > voters(task_.members);
+  }
+
+  void pause(env::Duration time) {
+    std::promise<void> passed;
+    std::future<void> waited = passed.get_future();
+    io_.at(0).post([this, time, passed = std::move(passed)]() mutable {
+      io_.at(0).post_after(time, [passed = std::move(passed)]() mutable { passed.set_value(); });
+    });
+    waited.wait();
   }
 
   bool check_version(const MemberRecord& peer, const RemoteCluster::Versions& version) {
@@ -288,8 +320,7 @@ class PeerCheck {
     if (running.empty()) call_own_urls();
     const auto has_arrived = [&](const MemberRecord& peer) { return arrivals.has(peer.id); };
     const env::Instant end = clock_.now() + kArrivalTimeout;
-    while (!std::ranges::all_of(running, has_arrived) && clock_.now() < end)
-      std::this_thread::sleep_for(std::chrono::milliseconds(20));
+    while (!std::ranges::all_of(running, has_arrived) && clock_.now() < end) pause(std::chrono::milliseconds(20));
     const std::string rejections = arrivals.rejections();
     for (const MemberRecord& peer : running) {
       if (has_arrived(peer))

@@ -136,6 +136,10 @@ class Differential(unittest.TestCase):
         self.assertNotIsInstance(answer, str, f"{method} at {member.name}")
         return answer
 
+    def await_service(self, member):
+        """Like wait_ready(), while a login is needed."""
+        harness_wait(lambda: "name is empty" in member.etcdctl("get", "key", check=False).stderr, 60, member.log, member)
+
     def add_learner(self, binary):
         member = Member(self.cluster, f"m{len(self.cluster.members) + 1}", binary)
         added = self.must(self.etcd, "MemberAdd", peerURLs=[member.peer_url], isLearner=True)
@@ -325,10 +329,10 @@ class Differential(unittest.TestCase):
         self.etcd.binary = harness.HOLDFAST
         other.stop()
         for member in (self.etcd.start(), other.start()):
-            member.wait_ready()
+            self.await_service(member)
         nested = rpc.pb.TxnRequest(success=[{"request_txn": {"success": [{"request_put": {"key": b"/forbidden"}}]}}])
         self.assertIn("user name is empty", self.call(self.etcd, "Txn", nested, user=None))
-        late.start().wait_ready()
+        self.await_service(late.start())
         self.tokens["root"] = [("token", self.must(late, "Authenticate", name="root", password="pw").token)]
         self.assertEqual(self.must(late, "Range", key=b"/forbidden").count, 0)
 
