@@ -162,11 +162,15 @@ class Replay {
   membership::RecordChanges ignored_;
 };
 
-// For a learner (VD-45). 3.5.1 to 3.5.19 don't write an update to the database, nor a member's name.
+// For a learner (VD-45). 3.5.1 to 3.5.19 write neither updates nor client URLs to the database, so the log must tell.
 bool is_taken_for_a_voter(MemberId id, const Stored& stored, const Replay& replay) {
-  const MemberRecord* record = stored.cluster.find(id);
-  if (record == nullptr) return false;
-  return !record->is_learner || (!stored.is_since_3_6 && record->name.empty() && replay.was_updated_as_learner(id));
+  const auto is_voter = [id](const RaftCluster& cluster) {
+    return cluster.find(id) != nullptr && !cluster.find(id)->is_learner;
+  };
+  if (is_voter(stored.cluster) || (!stored.is_since_3_6 && is_voter(replay.cluster()))) return true;
+  return replay.was_updated_as_learner(id) && std::ranges::all_of(stored.cluster.members(), [](const auto& member) {
+           return member.second.client_urls.empty();
+         });
 }
 
 // Replaces the stored members by `members`, unless they are the same.

@@ -147,6 +147,15 @@ class Differential(unittest.TestCase):
         member.start(state="existing")
         return member, f"{added.member.ID:x}"
 
+    def try_to_promote(self, id_):
+        """Returns when the promotion was applied, or refused because the member is no learner."""
+        errors = []
+
+        def is_decided():
+            errors.append(self.etcd.etcdctl("member", "promote", id_, check=False).stderr.rstrip())
+            return not errors[-1] or errors[-1].endswith("can only promote a learner member")
+        harness_wait(is_decided, 60, lambda: errors[-1])
+
     def add_voter(self, binary):
         member, id_ = self.add_learner(binary)
         self.etcd.etcdctl_when_healthy("member", "promote", id_)
@@ -270,7 +279,7 @@ class Differential(unittest.TestCase):
             is_kept = any(m.isLearner for m in self.must(self.etcd, "MemberList").members)
             self.assertTrue(is_kept or proposer is self.etcd)
         self.replace(ours, harness.HOLDFAST)
-        harness_wait(lambda: "in sync" not in self.etcd.etcdctl("member", "promote", id_, check=False).stderr, 60, self.etcd.log)
+        self.try_to_promote(id_)
         ours.get("key")
         self.assertEqual(any(m.get("isLearner") for m in ours.json("member", "list")["members"]), not is_kept)
 
@@ -283,7 +292,7 @@ class Differential(unittest.TestCase):
         is_kept = any(m.isLearner for m in self.must(self.etcd, "MemberList").members)
         self.must(ours, "Range", key=b"key")
         self.replace(ours, harness.HOLDFAST)
-        harness_wait(lambda: "in sync" not in self.etcd.etcdctl("member", "promote", id_, check=False).stderr, 60, self.etcd.log)
+        self.try_to_promote(id_)
         ours.get("key")
         self.assertEqual(any(m.get("isLearner") for m in ours.json("member", "list")["members"]), not is_kept)
 
