@@ -134,8 +134,6 @@ bool is_blank(const std::string& text) { return text.find_first_not_of(" \t\r\n"
 
 absl::Status check_bootstrap(ServerConfig& config) {
   const DiscoveryConfig& discovery = config.discovery;
-  if (discovery.fallback == "proxy")
-    return refuse("v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"");
   if (config.initial_cluster_state != "new" && config.initial_cluster_state != "existing")
     return refuse(fmt::format("unexpected clusterState {}", go_quote(config.initial_cluster_state)));
   config.resolved.cluster_state = config.initial_cluster_state == "new" ? ClusterState::fresh : ClusterState::existing;
@@ -169,8 +167,8 @@ absl::Status check_timing(const ServerConfig& config) {
 // A plain number is in hours or revisions, depending on the mode. Anything else is a duration (etcd embed/etcd.go
 // parseCompactionRetention). In revision mode, a duration's nanoseconds are the number of revisions, as in etcd.
 absl::Status check_compaction(ServerConfig& config) {
+  if (config.auto_compaction_mode.empty()) config.auto_compaction_mode = "periodic";  // as in etcd 3.5
   const std::string& mode = config.auto_compaction_mode;
-  if (mode.empty()) return refuse("undefined auto-compaction-mode");
   if (mode != "periodic" && mode != "revision")
     return refuse(fmt::format("unknown auto-compaction-mode {}", go_quote(mode)));
   Resolved& resolved = config.resolved;
@@ -240,6 +238,8 @@ void warn_of_unwise_values(const ServerConfig& config, Notices& notices) {
                        "Note that etcd might run into issue when multiple members have the same "
                        "default name",
                        {{"name", config.name}}});
+  if (config.discovery.fallback == "proxy")  // the default of etcd 3.5
+    notices.push_back({LogLevel::warn, "there is no v2 proxy, so --discovery-fallback=proxy means exit", {}});
   if (config.max_request_bytes > kRecommendedRequestBytesMax)
     notices.push_back({LogLevel::warn,
                        "exceeded recommended request limit",

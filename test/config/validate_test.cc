@@ -54,8 +54,7 @@ TEST(Validate, OneWayToBootstrap) {
             "both --discovery-token and --discovery-endpoints must be set");
   EXPECT_EQ(error({{"initial-cluster", ""}, {"discovery-endpoints", "a, "}, {"discovery-token", "t"}}),
             "--discovery-endpoints must not contain empty endpoints");
-  EXPECT_EQ(error({{"discovery-fallback", "proxy"}}),
-            "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"");
+  EXPECT_EQ(error({{"discovery-fallback", "proxy"}}), error({}));  // as in etcd 3.5
   ServerConfig config = default_config();
   config.initial_cluster_state = "old";  // possible in a file
   std::vector<Notice> notices;
@@ -100,7 +99,7 @@ TEST(Validate, Compaction) {
   EXPECT_EQ(resolve("periodic", "010").compaction_period, std::chrono::hours(10));
   EXPECT_EQ(resolve("revision", "1000").compaction_revisions, 1000);
   EXPECT_EQ(resolve("revision", "1000").compaction_mode, CompactionMode::revision);
-  EXPECT_EQ(error({{"auto-compaction-mode", ""}}), "undefined auto-compaction-mode");
+  EXPECT_EQ(resolve("", "5").compaction_period, std::chrono::hours(5));  // as in etcd 3.5
   EXPECT_EQ(error({{"auto-compaction-mode", "daily"}}), "unknown auto-compaction-mode \"daily\"");
   EXPECT_EQ(error({{"auto-compaction-retention", "x"}}),
             "error parsing CompactionRetention: time: invalid duration \"x\"");
