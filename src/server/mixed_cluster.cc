@@ -126,7 +126,7 @@ absl::Status MixedClusterGuard::check_permission(const auth::Caller& caller, Com
 
 // VD-42, VD-44, VD-49.
 absl::Status MixedClusterGuard::check_fields(Command command, std::string_view request) const {
-  if (command == Command::alarm && lacks(Rule::all_alarms_hold)) {
+  if (command == Command::alarm && may_lack(Rule::all_alarms_hold)) {
     const auto alarm = parse_as<pb::AlarmRequest>(request);
     if (alarm.action() == pb::AlarmRequest::ACTIVATE && !pb::AlarmType_IsValid(alarm.alarm()))
       return refusal("an alarm of an unknown type");
@@ -154,6 +154,9 @@ absl::Status MixedClusterGuard::check_fields(Command command, std::string_view r
 }
 
 absl::Status MixedClusterGuard::refusal(std::string_view what) const {
+  if (parts_.releases.oldest() == api::kOwnRelease)
+    return failed_precondition(fmt::format("etcdserver: the cluster's version is 3.{}, whose members can't handle {}",
+                                           parts_.releases.oldest_possible().minor, what));
   const MemberId member = parts_.releases.oldest_member();
   return failed_precondition(fmt::format(
       "etcdserver: {} runs etcd {}, which can't handle {}; upgrade or replace it first",
