@@ -251,7 +251,7 @@ absl::Status hash_at_common_revision(CommandContext& session, std::vector<std::s
     if (is_learner) fmt::print(stderr, "The keys of {} aren't compared, because it is a learner.\n", endpoint);
     return is_learner;
   });
-  constexpr int kAttempts = 5;
+  constexpr int kAttempts = 7;
   for (int attempt = 1;; ++attempt) {
     const CommonRevision common = find_common_revision(session, endpoints);
     if (!common.lacking.empty())
@@ -260,11 +260,14 @@ absl::Status hash_at_common_revision(CommandContext& session, std::vector<std::s
                                   absl::StrJoin(common.lacking, ", ")),
                       ""};
     pb::HashKVRequest request;
-    request.set_revision(common.revision);
+    // etcd 3.5 has another hash for a revision that was compacted exactly. In an idle cluster, 0 means the same
+    // revision.
+    request.set_revision(attempt % 2 == 0 ? 0 : common.revision);
     std::vector<pb::HashKVResponse> hashes;
     for (const std::string& endpoint : endpoints) {
       const auto answer = session.client().call(request, at(endpoint));
       if (!answer.ok() || (!hashes.empty() && answer->compact_revision() != hashes.front().compact_revision())) break;
+      if (request.revision() == 0 && answer->header().revision() != common.revision) break;
       hashes.push_back(*answer);
     }
     if (hashes.size() == endpoints.size()) {

@@ -69,6 +69,21 @@ class Mixed(unittest.TestCase):
         for name, expected in {"mixed-versions": True, "old-etcd": is_unsafe}.items():
             self.assertEqual("m1" in findings.get(name, ""), expected, findings)
 
+    def test_comparison_of_an_idle_compacted_cluster_with_a_learner(self):
+        theirs, ours = self.start(self.etcd, harness.HOLDFAST)
+        for value in "abc":
+            theirs.put("key", value)
+        theirs.etcdctl("compact", "--physical", "4")
+        learner = Member(self.cluster, "m3", harness.HOLDFAST)
+        theirs.etcdctl_when_healthy("member", "add", "m3", "--learner", f"--peer-urls={learner.peer_url}")
+        ours.get("key")
+        self.cluster.members.append(learner)
+        learner.start(state="existing")
+        harness_wait(lambda: learner.url in ours.etcdctl("member", "list").stdout, 60, learner.log)
+        result = ctl(ours, "endpoint", "hashkv", "--cluster", "--compare")
+        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertIn("The keys are equal on 2 endpoints", result.stderr)
+
     # VD-34 VD-35
     @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
     def test_odd_encodings(self):
