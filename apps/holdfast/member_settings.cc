@@ -64,8 +64,7 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   member.max_learners = static_cast<int>(config.max_learners);
   if (!config.max_cluster_version.empty()) {
     const auto version = membership::parse_version_or_major_minor(config.max_cluster_version);
-    if (!version || membership::is_too_old_for_a_peer(*version) ||
-        version->without_patch() > membership::parse_version(membership::kEtcdVersion))
+    if (!version || membership::is_too_old_for_a_peer(*version) || version->without_patch() > membership::own_version())
       return invalid_argument(fmt::format("--max-cluster-version must be a version from {} to {}, and not \"{}\"",
                                           membership::kOldestPeerVersion, membership::kEtcdVersion,
                                           config.max_cluster_version));

@@ -229,8 +229,7 @@ class PeerCheck {
   bool check_version(const MemberRecord& peer, const RemoteCluster::Versions& version) {
     if (!report_.expect(startup::check_none_too_old({{peer.id, version}}))) return false;
     if (const auto cluster = membership::parse_version(version.cluster);
-        cluster &&
-        !report_.expect(membership::check_not_older(*membership::parse_version(membership::kEtcdVersion), *cluster)))
+        cluster && !report_.expect(membership::check_not_older(membership::own_version(), *cluster)))
       return false;
     if (const auto release = api::parse_release(version.server);
         release && !version.is_holdfast && !api::is_safe_in_mixed_clusters(*release))
@@ -339,8 +338,8 @@ class PeerCheck {
     const auto listen_url = std::ranges::find_if(config_.listen_peer_urls, &config::Url::is_tls);
     if (listen_url == config_.listen_peer_urls.end()) return;
     const auto options = peer_listener_settings(config_, *listen_url, tls_);
-    if (!options.ok() || !options->tls) return;
-    const net::TlsServerOptions server = *options->tls;
+    if (!options.ok()) return;
+    const auto server = options->tls.value_or(net::TlsServerOptions());
     for (const std::string& url : own_urls()) {
       const auto address = peer::parse_address(url);
       if (!address || !address->tls || !address->unix_path.empty()) continue;

@@ -318,7 +318,7 @@ absl::Status RunningServer::check_versions_of_peers() {
   if (backend::format_of(w.files, path).value_or(backend::FileFormat::unknown) != backend::FileFormat::bbolt)
     return absl::OkStatus();
   const auto peers = startup::read_stored_peers({w.files, clock_, log_, w.metrics, w.faults}, w.settings, path);
-  if (!peers.ok() || (peers->cluster_version && !membership::is_too_old_for_a_peer(*peers->cluster_version)))
+  if (!peers.ok() || !membership::is_too_old_for_a_peer(peers->cluster_version.value_or(membership::Version())))
     return absl::OkStatus();
   absl::Status status;
   Latch asked;

@@ -268,7 +268,7 @@ class StartCheck {
       report_.warning(fmt::format("the cluster's version is {} already, above --max-cluster-version", version));
     else if (limit == data.cluster_version)
       report_.good(fmt::format("the cluster's version stays {0}, so this member can return to etcd {0}", version));
-    else if (*data.cluster_version < membership::parse_version(membership::kEtcdVersion)->without_patch() &&
+    else if (*data.cluster_version < membership::own_version().without_patch() &&
              !membership::is_too_old_for_a_peer(*data.cluster_version))
       report_.warning(
           fmt::format("the cluster's version is {0}, and rises when the last etcd has left; --max-cluster-version={0} "

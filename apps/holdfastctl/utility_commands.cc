@@ -69,10 +69,10 @@ cli::Command version_command(CommandContext& session) {
   command.summary = "Show the versions of the program and of the API";
   command.group = kUtilityGroup;
   command.run = [&session](const cli::Arguments&) {
-    const auto api = membership::parse_version(membership::kEtcdVersion);
+    const auto api = membership::own_version();
     // Scripts that call etcdctl expect etcd's version.
     const std::string_view version = session.program() == "etcdctl" ? membership::kEtcdVersion : HOLDFAST_VERSION;
-    write(fmt::format("{} version: {}\nAPI version: {}\n", session.program(), version, api->major_minor()));
+    write(fmt::format("{} version: {}\nAPI version: {}\n", session.program(), version, api.major_minor()));
   };
   return command;
 }

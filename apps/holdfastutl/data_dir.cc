@@ -231,7 +231,7 @@ absl::StatusOr<std::optional<membership::Version>> parse_target_version(const Mi
   const membership::Version kOldest{3, 5, 0, {}};
   if (*version < kOldest)
     return invalid_argument(fmt::format("target version \"{}\" not supported. Minimal \"3.5\"", text));
-  if (!options.force && membership::parse_version(membership::kEtcdVersion)->without_patch() < *version)
+  if (!options.force && membership::own_version().without_patch() < *version)
     return invalid_argument(fmt::format("target version \"{}\" is unknown. This program knows etcd up to {}", text,
                                         membership::kEtcdVersion));
   return version;

@@ -111,9 +111,9 @@ Command version_command(const std::string& program) {
   return {.usage = "version",
           .summary = "Show the versions of the program and of the API",
           .run = [program](const Arguments&) {
-            const auto api = membership::parse_version(membership::kEtcdVersion);
+            const auto api = membership::own_version();
             fmt::print("{} version: {}\nAPI version: {}\n", program,
-                       program == "etcdutl" ? membership::kEtcdVersion : HOLDFAST_VERSION, api->major_minor());
+                       program == "etcdutl" ? membership::kEtcdVersion : HOLDFAST_VERSION, api.major_minor());
           }};
 }
 

@@ -58,7 +58,7 @@ class RecordCheck {
   absl::Status check_versions() const {
     const auto cluster = membership::RaftCluster::from_records(ClusterId(0), cluster_);
     if (!cluster.ok() || !cluster->version()) return cluster.status();
-    return membership::check_not_older(*membership::parse_version(membership::kEtcdVersion), *cluster->version());
+    return membership::check_not_older(membership::own_version(), *cluster->version());
   }
 
  private:

@@ -15,10 +15,7 @@ namespace holdfast::apply {
 
 namespace {
 
-const membership::Version& own_version() {
-  static const membership::Version version = *membership::parse_version(membership::kEtcdVersion);
-  return version;
-}
+using membership::own_version;
 
 std::string_view find_fault(const raft::ConfChange& change) {
   if (!change.node_id || raft::is_local_target(change.node_id)) return "the member id of a conf change is reserved";

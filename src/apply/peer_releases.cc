@@ -16,7 +16,7 @@ constexpr size_t kNumberBytes = sizeof(uint64_t);
 std::vector<uint64_t> numbers_in(std::string_view record) {
   std::vector<uint64_t> numbers;
   for (; record.size() >= kNumberBytes; record.remove_prefix(kNumberBytes))
-    numbers.push_back(wire::read_be64(record.data()));
+    numbers.push_back(wire::read_be64(&record.front()));
   return numbers;
 }
 

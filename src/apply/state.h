@@ -75,7 +75,7 @@ class StateObserver {
 struct State {
   struct Options {
     MemberId self;
-    membership::Version server_version = *membership::parse_version(membership::kEtcdVersion);
+    membership::Version server_version = membership::own_version();
     int64_t quota_backend_bytes = 0;  // --quota-backend-bytes
     env::Duration warning_apply_duration = std::chrono::milliseconds(100);
     int max_learners = 1;

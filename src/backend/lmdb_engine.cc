@@ -138,7 +138,7 @@ class LmdbEngine : public Engine {
     current_ = env_.get();
     own_reader_ = std::make_unique<LmdbReader>(*this);
     read_last_key();
-    find_map() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+    find_map();
   }
 
   std::unique_ptr<Reader> make_reader() override { return std::make_unique<LmdbReader>(*this); }
@@ -165,7 +165,7 @@ class LmdbEngine : public Engine {
   void read_last_key();
   bool reserve_space();
   void commit_without_changes();
-  void find_map();
+  void find_map() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::StatusOr<std::shared_ptr<LmdbEnv>> make_compact_copy(const std::string& copy_path);
 
   LmdbOptions options_;  // a successor's path and sync change once, when it replaces its predecessor

@@ -204,7 +204,7 @@ class TreeCursor final : public DatabaseFile::Cursor {
         RETURN_IF_ERROR(take_record(rest));
         return true;
       }
-      RETURN_IF_ERROR(descend(load<uint32_t>(rest.data()) | uint64_t{load<uint16_t>(rest.data() + 4)} << 32));
+      RETURN_IF_ERROR(descend(load<uint32_t>(&rest[0]) | uint64_t{load<uint16_t>(&rest[4])} << 32));
     }
     if (entries_ == tree_.entries) return false;
     return damaged(fmt::format("leads to {} records instead of {}", entries_, tree_.entries));
@@ -236,7 +236,7 @@ class TreeCursor final : public DatabaseFile::Cursor {
 
   // `node` reaches to the end of the page.
   absl::Status take_record(std::string_view node) {
-    const uint64_t value_bytes = load<uint32_t>(node.data());
+    const uint64_t value_bytes = load<uint32_t>(&node[0]);
     const bool is_big = (load<uint16_t>(node.data() + 4) & kBigNode) != 0;
     const size_t key_bytes = load<uint16_t>(node.data() + 6);
     node.remove_prefix(kNodeHeaderBytes);

@@ -88,6 +88,8 @@ std::optional<Version> parse_version_or_major_minor(std::string_view text) {
   return parse_version(std::string(text) + ".0");
 }
 
+Version own_version() { return parse_version(kEtcdVersion).value_or(Version()); }
+
 bool is_too_old_for_a_peer(const Version& version) {
   return version.without_patch() < parse_version(kOldestPeerVersion);
 }

@@ -30,6 +30,9 @@ struct Version {
   std::strong_ordering operator<=>(const Version& other) const;
 };
 
+// Returns kEtcdVersion.
+Version own_version();
+
 // Accepts "X.Y.Z", "X.Y.Z-pre" and "X.Y.Z+metadata" (the metadata is dropped). Returns nothing for other texts.
 std::optional<Version> parse_version(std::string_view text);
 // Also accepts "X.Y" (MNT-10).

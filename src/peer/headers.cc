@@ -52,7 +52,7 @@ std::string_view without_newline(std::string_view body) {
 }
 
 std::optional<std::string_view> refusal(const http::HttpRequest& request, const Identity& self, Logger& log) {
-  const Version local = *membership::parse_version(membership::kEtcdVersion);
+  const Version local = membership::own_version();
   const Version remote = version_field(request, "X-Server-Version");
   const Version remote_min = version_field(request, "X-Min-Cluster-Version");
   const std::string name(request.field("X-Server-From").value_or(""));

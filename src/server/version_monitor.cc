@@ -82,7 +82,7 @@ void VersionMonitor::run() {
 }
 
 void VersionMonitor::decide(const startup::MemberVersions& versions) {
-  const Version own = *membership::parse_version(membership::kEtcdVersion);
+  const Version own = membership::own_version();
   for (const auto& [id, version] : versions) {
     const auto parsed = version ? membership::parse_version(version->server) : std::nullopt;
     if (parsed && own < *parsed)

@@ -356,7 +356,7 @@ void ClusterFinder::check_versions(bool downgrading) {
 
 bool is_compatible(const MemberVersions& versions, bool downgrading, Logger& log) {
   Version lowest{3, 0, 0, {}};
-  Version highest = membership::parse_version(membership::kEtcdVersion)->without_patch();
+  Version highest = membership::own_version().without_patch();
   if (downgrading) lowest = highest = Version{highest.major, highest.minor + 1, 0, {}};
   bool any = false;
   for (const auto& [id, answer] : versions) {

@@ -119,8 +119,8 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
 
 bool is_known_storage_version(std::string_view text) {
   const auto version = membership::parse_version(text);
-  const auto ours = membership::parse_version(membership::kEtcdVersion);
-  return version && !(ours->without_patch() < version->without_patch());
+  const auto ours = membership::own_version();
+  return version && !(ours.without_patch() < version->without_patch());
 }
 
 absl::StatusOr<raft::Snapshot> with_snap_file(env::FileSystem& files, Logger& log, const std::string& snap_dir,

@@ -34,20 +34,19 @@ absl::Status refused(const MemberConfig& config, std::string_view why) {
 }
 
 absl::Status check_versions(DatabaseFile& database, const MemberConfig& config) {
-  const auto ours = membership::parse_version(membership::kEtcdVersion);
-  auto storage = database.get(Bucket::meta, backend::kStorageVersionKey);
-  if (!storage.ok()) return storage.status();
-  if (*storage && !is_known_storage_version(**storage))
-    return refused(config, fmt::format("its storage version {} is newer than {}, the one of this "
-                                       "server",
-                                       **storage, ours->major_minor()));
-  auto cluster = database.get(Bucket::cluster, membership::kClusterVersionKey);
-  if (!cluster.ok()) return cluster.status();
-  if (!*cluster) return absl::OkStatus();
-  const auto version = membership::parse_version(**cluster);
-  if (version && membership::check_not_older(*ours, *version).ok()) return absl::OkStatus();
-  return refused(config, fmt::format("its cluster version {} is newer than {}, the one of this server", **cluster,
-                                     ours->major_minor()));
+  const auto ours = membership::own_version();
+  const auto stored = database.get(Bucket::meta, backend::kStorageVersionKey);
+  if (!stored.ok()) return stored.status();
+  if (const std::string storage = stored->value_or(""); !storage.empty() && !is_known_storage_version(storage))
+    return refused(config, fmt::format("its storage version {} is newer than {}, the one of this server", storage,
+                                       ours.major_minor()));
+  const auto recorded = database.get(Bucket::cluster, membership::kClusterVersionKey);
+  if (!recorded.ok()) return recorded.status();
+  const std::string cluster = recorded->value_or("");
+  const auto version = membership::parse_version(cluster);
+  if (cluster.empty() || (version && membership::check_not_older(ours, *version).ok())) return absl::OkStatus();
+  return refused(config, fmt::format("its cluster version {} is newer than {}, the one of this server", cluster,
+                                     ours.major_minor()));
 }
 
 // Rejects a directory that holds keys of the v2 API, as etcd does since 3.6, because they would be lost. Until 3.5,
@@ -281,7 +280,7 @@ absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& e
   if (!segments.ok()) return segments.status();
   const std::string path = config.wal_path() + "/" + segments->back().text();
   auto file = environment.files.open(path, env::OpenMode::read_write);
-  const absl::Status locked = file.ok() ? (*file)->try_lock() : file.status();
+  absl::Status locked = file.ok() ? (*file)->try_lock() : file.status();
   if (absl::IsUnavailable(locked))
     return absl::UnavailableError(
         fmt::format("data directory {} is in use by another process ({} is locked)", config.data_dir, path));

@@ -37,7 +37,7 @@ class LmdbFileTest : public testing::Test {
   }
   static absl::StatusOr<Records> read(DatabaseFile& file) {
     Records found;
-    const absl::Status status = file.confirm(file.for_each(Bucket::auth_roles, [&](const DatabaseFile::Cursor& at) {
+    absl::Status status = file.confirm(file.for_each(Bucket::auth_roles, [&](const DatabaseFile::Cursor& at) {
       EXPECT_TRUE(found.empty() || found.rbegin()->first <= at.key());
       found.emplace(at.key(), at.value());
       return absl::OkStatus();
