@@ -57,8 +57,8 @@ class RecordCheck {
 
   absl::Status check_versions() const {
     const auto cluster = membership::RaftCluster::from_records(ClusterId(0), cluster_);
-    if (!cluster.ok() || !cluster->version()) return cluster.status();
-    return membership::check_not_older(membership::own_version(), *cluster->version());
+    if (!cluster.ok()) return cluster.status();
+    return membership::check_not_older(membership::own_version(), cluster->version().value_or(membership::Version()));
   }
 
  private:
