@@ -1,5 +1,6 @@
-// Injects an error into each operation of a scenario in turn. for_each_failure() repeats the scenario, Failure decides
-// which operations of one run fail, and FailingFileSystem applies that to a real or simulated file system.
+// These helpers test error handling: they make each file operation of a scenario fail in turn. for_each_failure()
+// repeats the scenario, Failure decides which operations of one run fail, and FailingFileSystem applies that to a real
+// or simulated file system.
 #pragma once
 
 #include <algorithm>

@@ -108,7 +108,7 @@ void read_pages(const client::Options& options, env::Duration timeout, MemberRep
 
 // Asks for what only members of Holdfast tell.
 absl::Status inspect_member(CommandContext& session, MemberReport& report) {
-  const client::CallOptions call{.timeout = session.options().command_timeout, .endpoint = report.endpoint};
+  const client::CallOptions call = session.short_call(report.endpoint);
   holdfastpb::InspectRequest clock_only;
   clock_only.set_clock_only(true);
   const double asked_at = unix_time();
@@ -132,8 +132,7 @@ void examine(CommandContext& session, const client::Options& options, MemberRepo
     return;
   }
   for (const std::string& url : report.member.clienturls()) {
-    auto status =
-        session.client().call(pb::StatusRequest(), {.timeout = session.options().command_timeout, .endpoint = url});
+    auto status = session.client().call(pb::StatusRequest(), session.short_call(url));
     report.error = status.status();
     if (report.endpoint.empty()) report.endpoint = url;
     if (!status.ok()) continue;
@@ -166,8 +165,7 @@ void compare_data(CommandContext& session, ClusterReport& report) {
   if (of_holdfast.size() > 1) report.state = compare_state(session, of_holdfast);
   for (MemberReport& member : members) {
     if (!member.answers()) continue;
-    auto hash =
-        session.client().call(request, {.timeout = session.options().command_timeout, .endpoint = member.endpoint});
+    auto hash = session.client().call(request, session.short_call(member.endpoint));
     if (hash.ok()) member.hash = *std::move(hash);
   }
 }

@@ -126,8 +126,7 @@ absl::Status ask_each(CommandContext& session, const std::vector<std::string>& e
                       const std::function<void(const std::string&, const client::ResponseTo<Request>&)>& add) {
   absl::Status failure;
   for (const std::string& endpoint : endpoints) {
-    const auto response =
-        session.client().call(request, {.timeout = session.options().command_timeout, .endpoint = endpoint});
+    const auto response = session.client().call(request, session.short_call(endpoint));
     if (response.ok()) {
       add(endpoint, *response);
       continue;
@@ -242,11 +241,8 @@ using HashReport = std::function<void(const std::string& endpoint, const pb::Has
 // Hashes the keys of all voters at one revision. Tries again if a compaction comes between.
 absl::Status hash_at_common_revision(CommandContext& session, std::vector<std::string> endpoints,
                                      const HashReport& add) {
-  const auto at = [&](const std::string& endpoint) {
-    return client::CallOptions{.timeout = session.options().command_timeout, .endpoint = endpoint};
-  };
   std::erase_if(endpoints, [&](const std::string& endpoint) {
-    const auto status = session.client().call(pb::StatusRequest(), at(endpoint));
+    const auto status = session.client().call(pb::StatusRequest(), session.short_call(endpoint));
     const bool is_learner = status.ok() && status->islearner();
     if (is_learner) fmt::print(stderr, "The keys of {} aren't compared, because it is a learner.\n", endpoint);
     return is_learner;
@@ -265,7 +261,7 @@ absl::Status hash_at_common_revision(CommandContext& session, std::vector<std::s
     request.set_revision(attempt % 2 == 0 ? 0 : common.revision);
     std::vector<pb::HashKVResponse> hashes;
     for (const std::string& endpoint : endpoints) {
-      const auto answer = session.client().call(request, at(endpoint));
+      const auto answer = session.client().call(request, session.short_call(endpoint));
       if (!answer.ok() || (!hashes.empty() && answer->compact_revision() != hashes.front().compact_revision())) break;
       if (request.revision() == 0 && answer->header().revision() != common.revision) break;
       hashes.push_back(*answer);

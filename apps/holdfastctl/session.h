@@ -62,6 +62,9 @@ class CommandContext {
   void spread_load() { spread_load_ = true; }
   // The limits of a short call: --command-timeout.
   client::CallOptions short_call() { return {.timeout = options().command_timeout}; }
+  client::CallOptions short_call(const std::string& endpoint) {
+    return {.timeout = options().command_timeout, .endpoint = endpoint};
+  }
   // Returns the endpoints as the user gave them, or the client URLs of all members.
   std::vector<std::string> endpoints(bool whole_cluster);
 

@@ -21,7 +21,7 @@ std::map<std::string, PartHashes> ask_round(CommandContext& session, const std::
   client::Client& client = session.client();
   std::map<std::string, std::future<absl::StatusOr<holdfastpb::HashStateResponse>>> calls;
   for (const std::string& endpoint : endpoints) {
-    const client::CallOptions options{.timeout = session.options().command_timeout, .endpoint = endpoint};
+    const client::CallOptions options = session.short_call(endpoint);
     if (!result.left_out.contains(endpoint))
       calls[endpoint] = std::async(std::launch::async,
                                    [&client, options] { return client.call(holdfastpb::HashStateRequest(), options); });
@@ -82,18 +82,15 @@ StateComparison compare_state(CommandContext& session, const std::vector<std::st
 }
 
 CommonRevision find_common_revision(CommandContext& session, const std::vector<std::string>& endpoints) {
-  const auto at = [&](const std::string& endpoint) {
-    return client::CallOptions{.timeout = session.options().command_timeout, .endpoint = endpoint};
-  };
   CommonRevision common;
   for (const std::string& endpoint : endpoints)
-    if (const auto status = session.client().call(pb::StatusRequest(), at(endpoint)); status.ok())
+    if (const auto status = session.client().call(pb::StatusRequest(), session.short_call(endpoint)); status.ok())
       common.revision = std::max(common.revision, status->header().revision());
   pb::RangeRequest read;
   read.set_key("health");
   read.set_count_only(true);
   for (const std::string& endpoint : endpoints)
-    if (const auto answer = session.client().call(read, at(endpoint));
+    if (const auto answer = session.client().call(read, session.short_call(endpoint));
         answer.ok() && answer->header().revision() < common.revision)
       common.lacking.push_back(endpoint);
   return common;

@@ -1,4 +1,4 @@
-// Implements the commands that read a snapshot file: `snapshot status`, `snapshot restore` and `hashkv`.
+// These functions implement the commands that read a snapshot file: `snapshot status`, `snapshot restore` and `hashkv`.
 #pragma once
 
 #include <cstdint>

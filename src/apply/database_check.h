@@ -1,4 +1,4 @@
-// Checks that a StateMachine can load a database from elsewhere, before it replaces the member's own.
+// check_database() verifies that a member can load a database file, such as a received snapshot or etcd's database.
 #pragma once
 
 #include "absl/status/status.h"

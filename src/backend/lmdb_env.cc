@@ -84,7 +84,7 @@ absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& option
   int dead = 0;
   mdb_reader_check(self->env_, &dead);
   RETURN_IF_ERROR(self->open_buckets());
-  self->pin_ = std::make_unique<PagePin>(self->env_);
+  self->pin_ = std::make_unique<PagePin>(*self);
   return self;
 }
 

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "backend/lmdb_env.h"
 #include "env/file_system.h"
 
 namespace holdfast::backend {
@@ -21,8 +22,8 @@ struct flock byte_range(int16_t type, uint64_t offset, off_t bytes) {
 
 }  // namespace
 
-PagePin::PagePin(MDB_env* env) : env_(env) {
-  mdb_env_get_fd(env_, &file_);
+PagePin::PagePin(const LmdbEnv& env) : env_(env) {
+  mdb_env_get_fd(env_.env(), &file_);
   promise_from_now();
 }
 
@@ -35,9 +36,9 @@ bool PagePin::update() {
     return false;
   }
   if (is_known && !gave_up_ && !is_disk_nearly_full()) {
-    if (txn_ == nullptr && mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn_) == 0)
-      bytes_max_ = file_bytes() + std::max(file_bytes(), kPinnedGrowthBytesMin);
-    if (txn_ != nullptr && file_bytes() <= bytes_max_) return true;
+    if (txn_ == nullptr && mdb_txn_begin(env_.env(), nullptr, MDB_RDONLY, &txn_) == 0)
+      bytes_max_ = env_.counted_bytes() + std::max(env_.counted_bytes(), kPinnedGrowthBytesMin);
+    if (txn_ != nullptr && env_.counted_bytes() <= bytes_max_) return true;
   }
   give_up();
   return false;
@@ -65,17 +66,9 @@ void PagePin::release() {
 // Without the lock, readers accept only a file that doesn't change.
 void PagePin::promise_from_now() {
   MDB_envinfo info;
-  mdb_env_info(env_, &info);
+  mdb_env_info(env_.env(), &info);
   struct flock promise = byte_range(F_WRLCK, kPinPromiseOffset + info.me_last_txnid, 1);
   fcntl(file_, F_OFD_SETLK, &promise);
-}
-
-uint64_t PagePin::file_bytes() const {
-  MDB_envinfo info;
-  MDB_stat stat;
-  mdb_env_info(env_, &info);
-  mdb_env_stat(env_, &stat);
-  return (info.me_last_pgno + 1) * stat.ms_psize;
 }
 
 }  // namespace holdfast::backend

@@ -21,10 +21,12 @@ namespace holdfast::backend {
 inline constexpr uint64_t kPinRequestOffset = uint64_t{1} << 61;
 inline constexpr uint64_t kPinPromiseOffset = kPinRequestOffset + 1;
 
+class LmdbEnv;
+
 class PagePin {
  public:
   // `env` must be open, and outlive the pin.
-  explicit PagePin(MDB_env* env);
+  explicit PagePin(const LmdbEnv& env);
   ~PagePin() { release(); }
   PagePin(const PagePin&) = delete;
   PagePin& operator=(const PagePin&) = delete;
@@ -38,10 +40,9 @@ class PagePin {
  private:
   void release();
   void promise_from_now();
-  uint64_t file_bytes() const;
   bool is_disk_nearly_full() const;
 
-  MDB_env* const env_;
+  const LmdbEnv& env_;
   mdb_filehandle_t file_ = -1;
   MDB_txn* txn_ = nullptr;
   uint64_t bytes_max_ = 0;

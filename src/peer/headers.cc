@@ -56,32 +56,26 @@ std::optional<std::string_view> refusal(const http::HttpRequest& request, const 
   const Version remote = version_field(request, "X-Server-Version");
   const Version remote_min = version_field(request, "X-Min-Cluster-Version");
   const std::string name(request.field("X-Server-From").value_or(""));
+  const auto warn = [&](std::string_view text, LogField detail) {
+    log.warn(text, {{"local-member-id", self.member},
+                    {"local-member-cluster-id", self.cluster},
+                    {"local-member-server-version", local.to_string()},
+                    {"local-member-server-minimum-cluster-version", membership::kOldestPeerVersion},
+                    {"remote-peer-server-name", name},
+                    {"remote-peer-server-version", remote.to_string()},
+                    {"remote-peer-server-minimum-cluster-version", remote_min.to_string()},
+                    std::move(detail)});
+  };
   const bool remote_too_low = membership::is_too_old_for_a_peer(remote);
   if (remote_too_low || older(local, remote_min)) {
-    log.warn(
-        "failed version compatibility check",
-        {{"local-member-id", self.member},
-         {"local-member-cluster-id", self.cluster},
-         {"local-member-server-version", local.to_string()},
-         {"local-member-server-minimum-cluster-version", membership::kOldestPeerVersion},
-         {"remote-peer-server-name", name},
-         {"remote-peer-server-version", remote.to_string()},
-         {"remote-peer-server-minimum-cluster-version", remote_min.to_string()},
+    warn("failed version compatibility check",
          {"error", fmt::format("{} version is too low: remote[{}]={}, local={}", remote_too_low ? "remote" : "local",
-                               name, remote.to_string(), local.to_string())}});
+                               name, remote.to_string(), local.to_string())});
     return kIncompatibleVersion;
   }
   const std::string_view cluster = request.field("X-Etcd-Cluster-Id").value_or("");
   if (cluster != hex_id(self.cluster.value)) {
-    log.warn("request cluster ID mismatch",
-             {{"local-member-id", self.member},
-              {"local-member-cluster-id", self.cluster},
-              {"local-member-server-version", local.to_string()},
-              {"local-member-server-minimum-cluster-version", membership::kOldestPeerVersion},
-              {"remote-peer-server-name", name},
-              {"remote-peer-server-version", remote.to_string()},
-              {"remote-peer-server-minimum-cluster-version", remote_min.to_string()},
-              {"remote-peer-cluster-id", cluster}});
+    warn("request cluster ID mismatch", {"remote-peer-cluster-id", cluster});
     return kClusterIdMismatch;
   }
   return std::nullopt;

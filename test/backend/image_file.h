@@ -1,4 +1,4 @@
-// ImageFile presents the state of a MemoryImage as a DatabaseFile.
+// ImageFile lets tests read a simulated database (MemoryImage) through the interface for database files.
 #pragma once
 
 #include <memory>

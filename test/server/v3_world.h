@@ -1,4 +1,4 @@
-// V3World has what V3Server's parts need, with a real store.
+// V3World gives tests a V3Server with a real store and a fake cluster.
 // The test sets the member's state, and proposals are applied at once.
 #pragma once
 
