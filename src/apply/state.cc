@@ -131,18 +131,10 @@ const auth::Permissions& State::permissions() const {
   return kAllowAll;
 }
 
-std::shared_ptr<const membership::RaftCluster> State::published_cluster() const {
-  MutexLock lock(published_mutex_);
-  return published_;
-}
-
 void State::publish_cluster() {
   auto copy = std::make_shared<const membership::RaftCluster>(cluster);
   metrics->export_metrics(*copy, options.self);
-  {
-    MutexLock lock(published_mutex_);
-    published_ = copy;
-  }
+  published_.store(copy);
   if (observer != nullptr) observer->on_cluster_changed(copy);
 }
 

@@ -23,7 +23,7 @@
 #include "auth/tokens.h"
 #include "backend/backend.h"
 #include "base/log.h"
-#include "base/mutex.h"
+#include "base/published.h"
 #include "env/executor.h"
 #include "env/metrics.h"
 #include "env/process.h"
@@ -115,7 +115,7 @@ struct State {
   void write(const auth::RecordChanges& records);
   // Publishes a copy of `cluster`. Must be called after each change.
   void publish_cluster();
-  std::shared_ptr<const membership::RaftCluster> published_cluster() const;  // any thread
+  std::shared_ptr<const membership::RaftCluster> published_cluster() const { return published_.load(); }  // any thread
 
   const Options options;
   const Environment environment;
@@ -134,8 +134,7 @@ struct State {
   backend::ConsistentIndex consistent;   // of the current entry, or of the last one applied
 
  private:
-  mutable Mutex published_mutex_;
-  std::shared_ptr<const membership::RaftCluster> published_ ABSL_GUARDED_BY(published_mutex_);  // shared with readers
+  Published<const membership::RaftCluster> published_;
 };
 
 }  // namespace holdfast::apply

@@ -27,6 +27,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "auth/permissions.h"
+#include "base/published.h"
 
 namespace holdfast::auth {
 
@@ -318,7 +319,7 @@ class AuthStore : public Permissions {
   // The users who have a role, by the role's name.
   absl::flat_hash_map<std::string, absl::btree_set<std::string>> holders_;
 
-  std::atomic<std::shared_ptr<const AuthState>> published_;
+  Published<const AuthState> published_;
   // Copies of the published state's fields. While auth is off, a check reads only `enabled_`.
   std::atomic<bool> enabled_ = false;
   std::atomic<uint64_t> revision_ = 0;

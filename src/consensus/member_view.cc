@@ -8,8 +8,8 @@ namespace holdfast::consensus {
 
 void MemberView::use_backend(const apply::StateMachine& machine, std::shared_ptr<const backend::Backend> backend) {
   if (machine_ == nullptr) machine_ = &machine;  // it stays the same, and other threads read it
-  store_.store(machine.store(), std::memory_order_release);
-  backend_.store(std::move(backend), std::memory_order_release);
+  store_.store(machine.store());
+  backend_.store(std::move(backend));
 }
 
 void MemberView::set_storage_version(std::string version) {

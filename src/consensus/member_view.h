@@ -10,6 +10,7 @@
 #include "apply/state_machine.h"
 #include "backend/backend.h"
 #include "base/mutex.h"
+#include "base/published.h"
 #include "consensus/member_info.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/snapshot.h"
@@ -36,7 +37,7 @@ class MemberView : public MemberInfo {
   Index committed() const override { return raft_state_.committed(); }
   Index applied() const override { return raft_state_.applied(); }
   bool is_learner() const override { return raft_state_.is_learner(); }
-  std::shared_ptr<mvcc::Store> store() const override { return store_.load(std::memory_order_acquire); }
+  std::shared_ptr<mvcc::Store> store() const override { return store_.load(); }
 
   int64_t db_size() const override { return backend()->size(); }
   int64_t quota_size() const override { return backend()->quota_size(); }
@@ -50,15 +51,14 @@ class MemberView : public MemberInfo {
   std::string raft_status_json() const override;
 
  private:
-  std::shared_ptr<const backend::Backend> backend() const { return backend_.load(std::memory_order_acquire); }
+  std::shared_ptr<const backend::Backend> backend() const { return backend_.load(); }
 
   const MemberId member_;
   const ClusterId cluster_;
   const PublishedRaftState& raft_state_;
-  const apply::StateMachine* machine_ = nullptr;     // set before the first read
-  std::atomic<std::shared_ptr<mvcc::Store>> store_;  // shared with readers
-
-  std::atomic<std::shared_ptr<const backend::Backend>> backend_;  // shared with its owner
+  const apply::StateMachine* machine_ = nullptr;  // set before the first read
+  Published<mvcc::Store> store_;
+  Published<const backend::Backend> backend_;
   std::atomic<bool> slow_disk_ = false;
 
   mutable Mutex mutex_;

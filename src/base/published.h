@@ -1,0 +1,33 @@
+// Published holds a shared pointer that one thread replaces while others read it. Thread-safe.
+//
+// It stands in for std::atomic<std::shared_ptr>, whose load() releases its lock with relaxed order in libstdc++ 12.
+// That is a data race with the next store().
+#pragma once
+
+#include <memory>
+#include <utility>
+
+#include "base/mutex.h"
+
+namespace holdfast {
+
+template <class T>
+class Published {
+ public:
+  // The result is shared with the other readers. Null before the first store().
+  std::shared_ptr<T> load() const {
+    MutexLock lock(mutex_);
+    return value_;
+  }
+  // Readers keep the former value alive. Otherwise it is destroyed here, outside the lock.
+  void store(std::shared_ptr<T> value) {
+    MutexLock lock(mutex_);
+    value_.swap(value);
+  }
+
+ private:
+  mutable Mutex mutex_;
+  std::shared_ptr<T> value_ ABSL_GUARDED_BY(mutex_);  // shared with the readers
+};
+
+}  // namespace holdfast
