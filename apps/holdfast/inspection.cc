@@ -38,7 +38,8 @@ std::string settings_without_secrets(const config::ServerConfig& config) {
   std::string text;
   for (const config::ServerFlag& flag : config::flag_table()) {
     const std::string value = config::value_text(flag, config);
-    text += fmt::format("--{}={}\n", flag.name, holds_secret(flag, value) ? "(secret)" : value);
+    text += fmt::format("--{}={}\n", flag.name,
+                        holds_secret(flag, value) ? "(secret)" : config::without_password(flag.name, value));
   }
   return text;
 }

@@ -5,6 +5,8 @@
 #include <cstdint>
 #include <ctime>
 #include <iterator>
+#include <numeric>
+#include <vector>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
@@ -72,6 +74,26 @@ void append_json_string(std::string& out, std::string_view text, Html html) {
     text.remove_prefix(std::max<size_t>(character.size(), 1));
   }
   out += '"';
+}
+
+size_t edit_distance(std::string_view a, std::string_view b) {
+  std::vector<size_t> row(b.size() + 1);
+  std::iota(row.begin(), row.end(), 0);
+  for (size_t i = 1; i <= a.size(); ++i) {
+    size_t diagonal = row[0]++;
+    for (size_t j = 1; j <= b.size(); ++j) {
+      const size_t changed = diagonal + (a[i - 1] == b[j - 1] ? 0 : 1);
+      diagonal = row[j];
+      row[j] = std::min({changed, row[j] + 1, row[j - 1] + 1});
+    }
+  }
+  return row.back();
+}
+
+std::string abbreviate(std::string_view text, size_t bytes_max) {
+  if (text.size() <= bytes_max) return std::string(text);
+  while (bytes_max > 0 && (text[bytes_max] & 0xc0) == 0x80) --bytes_max;
+  return std::string(text.substr(0, bytes_max)) + "...";
 }
 
 std::string ascii_lower(std::string_view text) { return absl::AsciiStrToLower({text.data(), text.size()}); }

@@ -29,6 +29,12 @@ std::string_view trim(std::string_view text, std::string_view which = kWhiteSpac
 // Converts A to Z to lower case, in every locale.
 std::string ascii_lower(std::string_view text);
 
+// Returns the Levenshtein distance. Takes time for the product of the sizes.
+size_t edit_distance(std::string_view a, std::string_view b);
+
+// Cuts a text that is longer than `bytes_max` between two characters, and appends "...".
+std::string abbreviate(std::string_view text, size_t bytes_max);
+
 // Returns the value of a hexadecimal digit in either case, or -1 for any other character.
 int hex_value(char c);
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <numeric>
 #include <optional>
 
 #include "base/errors.h"
@@ -26,26 +25,11 @@ Command* find_child(Command& command, std::string_view name) {
   return matches == 1 ? found : nullptr;
 }
 
-// Returns the Levenshtein distance.
-size_t distance(std::string_view a, std::string_view b) {
-  std::vector<size_t> row(b.size() + 1);
-  std::iota(row.begin(), row.end(), 0);
-  for (size_t i = 1; i <= a.size(); ++i) {
-    size_t diagonal = row[0]++;
-    for (size_t j = 1; j <= b.size(); ++j) {
-      const size_t changed = diagonal + (a[i - 1] == b[j - 1] ? 0 : 1);
-      diagonal = row[j];
-      row[j] = std::min({changed, row[j] + 1, row[j - 1] + 1});
-    }
-  }
-  return row.back();
-}
-
 constexpr size_t kTypingErrorsMax = 2;
 
 bool is_similar(std::string_view typed, std::string_view name) {
   const std::string lower = ascii_lower(typed);
-  return name.starts_with(lower) || distance(lower, name) <= kTypingErrorsMax;
+  return name.starts_with(lower) || edit_distance(lower, name) <= kTypingErrorsMax;
 }
 
 std::string suggestions(const Command& command, std::string_view typed) {
@@ -65,9 +49,9 @@ std::string similar_flag(const Flags& flags, std::string_view error) {
   if (!error.starts_with(kUnknown)) return "";
   const std::string_view typed = error.substr(kUnknown.size());
   const auto best = std::min_element(flags.begin(), flags.end(), [&](const Flag* a, const Flag* b) {
-    return distance(typed, a->name) < distance(typed, b->name);
+    return edit_distance(typed, a->name) < edit_distance(typed, b->name);
   });
-  return best != flags.end() && distance(typed, (*best)->name) <= kTypingErrorsMax ? (*best)->name : "";
+  return best != flags.end() && edit_distance(typed, (*best)->name) <= kTypingErrorsMax ? (*best)->name : "";
 }
 
 int fail(const Exit& exit) {

@@ -15,7 +15,7 @@ else()
 endif()
 holdfast_library(config
   SOURCES command_line.cc config.cc config_file.cc feature_gates.cc flag_table.cc go_values.cc help.cc
-          settings_report.cc url.cc validate.cc
+          settings_report.cc unknown_settings.cc url.cc validate.cc
   DEPENDS base env limits membership
   PACKAGES ${yaml_cpp})
 add_dependencies(holdfast_config holdfast_git_sha)

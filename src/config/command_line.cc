@@ -10,6 +10,7 @@
 #include "config/config_file.h"
 #include "config/flag_table.h"
 #include "config/go_values.h"
+#include "config/unknown_settings.h"
 #include "config/validate.h"
 #include "fmt/format.h"
 
@@ -39,8 +40,7 @@ enum class Special : uint8_t { none, help, version };
 
 struct Parsed {
   Special special = Special::none;
-  std::string stray;  // the first argument that isn't a flag
-  bool has_stray = false;
+  std::optional<size_t> stray;  // index of the first argument that isn't a flag
 };
 
 // Parses "-name", "--name", "-name=value" and "-name value", as Go's flag package does.
@@ -58,10 +58,7 @@ class FlagScanner {
       if (auto error = take(argument)) return *error;
       if (parsed_.special == Special::help) return parsed_;
     }
-    if (next_ < arguments_.size()) {
-      parsed_.has_stray = true;
-      parsed_.stray = arguments_[next_];
-    }
+    if (next_ < arguments_.size()) parsed_.stray = next_;
     return parsed_;
   }
 
@@ -170,9 +167,12 @@ absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& c
       continue;
     }
     if (value.empty() || (known == by_variable.end() && ignored.count(variable) == 0)) {
-      unrecognized.push_back({LogLevel::warn,
-                              "unrecognized environment variable",
-                              {{"environment-variable", fmt::format("{}={}", variable, value)}}});
+      // Without the value, which may be a password for another program.
+      unrecognized.push_back(
+          {LogLevel::warn, "unrecognized environment variable", {{"environment-variable", variable}}});
+      if (const ServerFlag* nearest = nearest_flag(variable); nearest != nullptr && known == by_variable.end())
+        unrecognized.back().fields.emplace_back("hint",
+                                                fmt::format("did you mean {}?", environment_name(nearest->name)));
       continue;
     }
     if (known == by_variable.end()) continue;
@@ -183,7 +183,7 @@ absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& c
     }
     notices.push_back({LogLevel::info,
                        "recognized and used environment variable",
-                       {{"variable-name", variable}, {"variable-value", value}}});
+                       {{"variable-name", variable}, {"variable-value", without_password(flag.name, value)}}});
     config.explicitly_set.emplace(flag.name);
   }
   notices.insert(notices.end(), unrecognized.begin(), unrecognized.end());
@@ -228,6 +228,20 @@ void settle_command_line(ServerConfig& config, std::vector<Notice>& notices) {
   if (discovers && !given("initial-cluster")) config.initial_cluster.clear();
 }
 
+// The file replaces all other settings, which surprises those who add a flag to a unit.
+void note_ignored_settings(const Surroundings& surroundings, const ServerConfig& config, std::vector<Notice>& notices) {
+  std::vector<std::string> ignored;
+  for (const ServerFlag& flag : flag_table()) {
+    if (flag.name == "config-file") continue;
+    const std::string variable = environment_name(flag.name);
+    if (config.explicitly_set.contains(std::string(flag.name))) ignored.push_back(fmt::format("--{}", flag.name));
+    if (!environment_value(surroundings, variable).empty()) ignored.push_back(variable);
+  }
+  if (!ignored.empty())
+    notices.push_back(
+        {LogLevel::warn, "these settings have no effect beside a configuration file", {{"settings", ignored}}});
+}
+
 absl::Status read_file_settings(Surroundings& surroundings, const std::string& path, ServerConfig& config,
                                 std::vector<Notice>& notices) {
   const auto text = surroundings.read_file(path);
@@ -235,6 +249,7 @@ absl::Status read_file_settings(Surroundings& surroundings, const std::string& p
   if (text->size() > kConfigFileBytesMax)
     return absl::InvalidArgumentError(
         fmt::format("config file {} has {} bytes, more than {}", path, text->size(), kConfigFileBytesMax));
+  note_ignored_settings(surroundings, config, notices);
   config = default_config();
   config.config_file = path;
   return apply_config_file(*text, config, notices);
@@ -319,6 +334,22 @@ absl::Status complete(Surroundings& surroundings, Outcome& outcome) {
   return absl::OkStatus();
 }
 
+std::vector<std::string> command_without_passwords(const Arguments& arguments) {
+  std::vector<std::string> command = {"holdfast"};
+  std::string_view flag;  // the previous argument, if this one may be its value
+  for (const std::string& argument : arguments) {
+    const size_t equal = argument.find('=');
+    const std::string_view name = trim(std::string_view(argument).substr(0, equal), "-");
+    const std::string as_value = without_password(flag, argument);
+    if (as_value != argument || equal == std::string::npos)
+      command.push_back(as_value);
+    else
+      command.push_back(argument.substr(0, equal + 1) + without_password(name, argument.substr(equal + 1)));
+    flag = equal == std::string::npos || equal + 1 == argument.size() ? name : "";
+  }
+  return command;
+}
+
 }  // namespace
 
 Notice deprecation_notice(std::string_view setting, const std::string& hint) {
@@ -341,17 +372,16 @@ Outcome read_configuration(const Arguments& arguments, Surroundings& surrounding
     return leave(std::move(outcome), 0);
   }
   absl::Status status;
-  if (parsed.has_stray) {
-    status = absl::InvalidArgumentError(fmt::format("{} is not a valid flag", go_quote(parsed.stray)));
+  const std::vector<std::string> command = command_without_passwords(arguments);
+  if (parsed.stray) {
+    status = absl::InvalidArgumentError(fmt::format("{} is not a valid flag", go_quote(command[*parsed.stray + 1])));
   } else if (parsed.special == Special::version) {
     outcome.to_stdout = version_text();
     return leave(std::move(outcome), 0);
   } else {
     status = complete(surroundings, outcome);
   }
-  std::vector<std::string> args = {"holdfast"};
-  args.insert(args.end(), arguments.begin(), arguments.end());
-  outcome.notices.push_back({LogLevel::info, "Running: ", {{"args", args}}});
+  outcome.notices.push_back({LogLevel::info, "Running: ", {{"args", command}}});
   if (!status.ok()) {
     outcome.notices.push_back({LogLevel::warn, "failed to verify flags", {{"error", std::string(status.message())}}});
     return leave(std::move(outcome), 1);

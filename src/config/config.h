@@ -34,7 +34,7 @@ struct TlsFiles {
   std::string client_key_file;
   std::string trusted_ca_file;
   std::string crl_file;
-  std::vector<std::string> allowed_cns;  // peer side only
+  std::vector<std::string> allowed_cns;
   std::vector<std::string> allowed_hostnames;
   bool client_cert_auth = false;
   bool skip_client_san_verification = false;  // peer side only

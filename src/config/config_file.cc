@@ -1,12 +1,20 @@
 #include "config/config_file.h"
 
 #include <algorithm>
+#include <list>
+#include <map>
 #include <optional>
+#include <set>
+#include <sstream>
 
+#include "absl/strings/str_replace.h"
+#include "base/errors.h"
 #include "base/text.h"
 #include "config/flag_table.h"
 #include "config/go_values.h"
+#include "config/unknown_settings.h"
 #include "fmt/format.h"
+#include "yaml-cpp/eventhandler.h"
 #include "yaml-cpp/yaml.h"
 
 namespace holdfast::config {
@@ -140,34 +148,222 @@ absl::Status apply_removed_key(const RemovedFlag& flag, const YAML::Node& node, 
                      : absl::InvalidArgumentError(fmt::format("{}: {}", flag.name, std::string(status.message())));
 }
 
-// Applies the keys of a map whose path in the file is `prefix`. Maps that no flag uses aren't entered, so the table
-// limits the depth.
-absl::Status apply_map(const YAML::Node& map, const std::string& prefix, ServerConfig& config,
-                       std::vector<Notice>& notices) {
-  for (const auto& entry : map) {
-    if (!entry.first.IsScalar()) continue;
-    const std::string path = prefix + ascii_lower(entry.first.Scalar());
-    const std::string section = path + "/";
-    bool is_section = false;
-    const ServerFlag* found = nullptr;
-    for (const ServerFlag& flag : flag_table()) {
-      const std::string_view key = file_key(flag);
-      if (key == path) found = &flag;
-      is_section = is_section || key.substr(0, section.size()) == section;
-    }
-    if (found != nullptr) {
-      if (auto status = set_from_node(*found, entry.second, config); !status.ok()) return status;
-      config.explicitly_set.emplace(found->name);
-    } else if (is_section && entry.second.IsMap()) {
-      if (auto status = apply_map(entry.second, section, config, notices); !status.ok()) return status;
-    } else if (is_section && !entry.second.IsNull()) {
-      return absl::InvalidArgumentError(fmt::format("invalid {}", path));
-    } else if (const RemovedFlag* removed = find_removed_flag(path)) {
-      if (auto status = apply_removed_key(*removed, entry.second, config, notices); !status.ok()) return status;
-    }
+// Finds out what yaml-cpp's nodes don't show: which of them are used through an alias, and whether more documents
+// follow.
+class Outline final : public YAML::EventHandler {
+ public:
+  explicit Outline(const std::string& text) {
+    std::istringstream input(text);
+    YAML::Parser parser(input);
+    constexpr int kDocumentsMax = 10;  // yaml-cpp finds empty ones without end in some malformed texts
+    while (documents_ < kDocumentsMax && parser.HandleNextDocument(*this)) ++documents_;
   }
-  return absl::OkStatus();
+  // True if the value of `key` is written behind it, and is used elsewhere through an alias.
+  bool defines_template(const YAML::Node& key, const YAML::Node& value) const {
+    return value.Mark().pos > key.Mark().pos && aliased_.contains(value.Mark().pos);
+  }
+  bool has_later_settings() const { return has_later_settings_; }
+
+ private:
+  using Style = YAML::EmitterStyle::value;
+  void on_node(const YAML::Mark& mark, YAML::anchor_t anchor) {
+    if (anchor != YAML::NullAnchor) anchors_[anchor] = mark.pos;
+  }
+  void OnAlias(const YAML::Mark&, YAML::anchor_t anchor) override { aliased_.insert(anchors_[anchor]); }
+  void OnNull(const YAML::Mark& mark, YAML::anchor_t anchor) override { on_node(mark, anchor); }
+  void OnScalar(const YAML::Mark& mark, const std::string&, YAML::anchor_t anchor, const std::string&) override {
+    on_node(mark, anchor);
+  }
+  void OnSequenceStart(const YAML::Mark& mark, const std::string&, YAML::anchor_t anchor, Style) override {
+    on_node(mark, anchor);
+  }
+  void OnMapStart(const YAML::Mark& mark, const std::string&, YAML::anchor_t anchor, Style) override {
+    on_node(mark, anchor);
+    has_later_settings_ = has_later_settings_ || documents_ > 0;
+  }
+  void OnDocumentStart(const YAML::Mark&) override {}
+  void OnDocumentEnd() override {}
+  void OnSequenceEnd() override {}
+  void OnMapEnd() override {}
+
+  int documents_ = 0;
+  std::map<YAML::anchor_t, int> anchors_;  // positions in the text
+  std::set<int> aliased_;
+  bool has_later_settings_ = false;
+};
+
+bool is_tls_section(std::string_view prefix) {
+  return prefix == "client-transport-security/" || prefix == "peer-transport-security/" ||
+         prefix == "discovery-config/client/secure/";
 }
+
+// etcd reads both TLS sections into the same structure, so the first two keys exist without a flag.
+const ServerFlag kKeysWithoutFlag[] = {
+    {.name = "allowed-cn",
+     .field = OrderedTexts{[](ServerConfig& config) -> auto& { return config.client_tls.allowed_cns; }},
+     .file_key = "client-transport-security/allowed-cn"},
+    {.name = "skip-client-san-verification",
+     .field = +[](ServerConfig& config) -> auto& { return config.client_tls.skip_client_san_verification; },
+     .file_key = "client-transport-security/skip-client-san-verification"},
+    {.name = "server-name",
+     .field = +[](ServerConfig& config) -> auto& { return config.discovery.server_name; },
+     .file_key = "discovery-config/client/secure/server-name"}};
+
+const ServerFlag* flag_at(std::string_view path) {
+  for (const std::span<const ServerFlag> flags : {flag_table(), std::span<const ServerFlag>(kKeysWithoutFlag)})
+    if (const auto found = std::ranges::find(flags, path, file_key); found != flags.end() && path != "-")
+      return &*found;
+  return nullptr;
+}
+
+bool is_section(const std::string& path) {
+  return std::ranges::any_of(flag_table(),
+                             [&](const ServerFlag& flag) { return flag.file_key.starts_with(path + "/"); });
+}
+
+// Applies the keys of a file. A key's path is written like ServerFlag::file_key.
+class FileReader {
+ public:
+  FileReader(const Outline& outline, ServerConfig& config, std::vector<Notice>& notices)
+      : outline_(outline), config_(config), notices_(notices) {}
+
+  absl::Status apply_map(const YAML::Node& map, const std::string& prefix) {
+    Entries entries;
+    RETURN_IF_ERROR(collect(map, prefix, 0, entries));
+    for (const Entry& entry : entries) {
+      if (is_tls_section(prefix) && is_harmless_leftover(entry, entries))
+        warn("unknown key in the configuration file", prefix + entry.key, "remove it");
+      else
+        RETURN_IF_ERROR(apply_entry(entry, prefix));
+    }
+    return absl::OkStatus();
+  }
+
+ private:
+  // Aliases can make a small file endless.
+  static constexpr size_t kKeysMax = 4096;
+  static constexpr int kDepthMax = 16;
+  static constexpr size_t kKeyBytesMax = 200;  // in messages
+
+  struct Entry {
+    const std::string key;  // in lower case
+    const YAML::Node written, value;
+    const int depth;  // of merges; 0: it is written in the map itself
+  };
+  using Entries = std::list<Entry>;
+
+  // Lists the keys of a map, with those that it merges. As in etcd, the last of equal keys counts, and a merge counts
+  // where it stands. Of the maps in one merge, the first counts.
+  absl::Status collect(const YAML::Node& map, const std::string& prefix, int depth, Entries& entries) {
+    for (const auto& pair : map) {
+      if (++keys_ > kKeysMax || depth > kDepthMax) return invalid_argument("the file has too many keys or merges");
+      if (!pair.first.IsScalar()) return invalid_argument("a key must be a text");
+      if (!is_plain(pair.first) || pair.first.Scalar() != "<<") {
+        RETURN_IF_ERROR(add({ascii_lower(pair.first.Scalar()), pair.first, pair.second, depth}, prefix, entries));
+        continue;
+      }
+      const bool is_list = pair.second.IsSequence();
+      for (size_t i = is_list ? pair.second.size() : 1; i > 0; --i) {
+        const YAML::Node merged = is_list ? pair.second[i - 1] : pair.second;
+        if (!merged.IsMap()) return invalid_argument("map merge requires map or sequence of maps as the value");
+        RETURN_IF_ERROR(collect(merged, prefix, depth + 1, entries));
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  absl::Status add(const Entry& entry, const std::string& prefix, Entries& entries) {
+    if (const auto earlier = std::ranges::find(entries, entry.key, &Entry::key); earlier != entries.end()) {
+      const std::string path = prefix + entry.key;
+      if (is_tls_section(path + "/"))
+        return invalid_argument(
+            fmt::format("the section `{}` is given or merged twice, and only one would count", path));
+      if (earlier->depth == 0)
+        warn("a later key or merge in the configuration file replaces this key", path, "keep one, or put `<<` first");
+      entries.erase(earlier);
+    }
+    entries.push_back(entry);
+    return absl::OkStatus();
+  }
+
+  // Many files have two keys from the sample of etcd 3.2. They do no harm if they ask for nothing, or if the section
+  // has a trusted CA, which demands certificates anyway (TLS-03).
+  static bool is_harmless_leftover(const Entry& entry, const Entries& section) {
+    const auto trusted = std::ranges::find(section, "trusted-ca-file", &Entry::key);
+    const std::string authority = trusted != section.end() ? trusted->value.Scalar() : "";
+    if (entry.key == "ca-file") return entry.value.Scalar().empty() || entry.value.Scalar() == authority;
+    return entry.key == "peer-client-cert-auth" && (yaml_bool(entry.value) == false || !authority.empty());
+  }
+
+  absl::Status apply_entry(const Entry& entry, const std::string& prefix) {
+    const std::string path = prefix + entry.key;
+    if (const ServerFlag* flag = flag_at(path)) {
+      RETURN_IF_ERROR(set_from_node(*flag, entry.value, config_));
+      config_.explicitly_set.emplace(flag->name);
+      return absl::OkStatus();
+    }
+    if (is_section(path)) {
+      if (entry.value.IsMap()) return apply_map(entry.value, path + "/");
+      return entry.value.IsNull() ? absl::OkStatus() : invalid_argument(fmt::format("invalid {}", path));
+    }
+    if (const RemovedFlag* removed = find_removed_flag(path))
+      return apply_removed_key(*removed, entry.value, config_, notices_);
+    return judge_unknown(entry, prefix);
+  }
+
+  absl::Status judge_unknown(const Entry& entry, const std::string& prefix) {
+    const std::string path = abbreviate(prefix + entry.key, kKeyBytesMax);
+    const ServerFlag* meant = flag_meant_by(entry.key);
+    const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !entry.value.IsNull() &&
+                              (meant->name == entry.key || is_security_flag(*meant));
+    if (is_misplaced) return misplaced(path, *meant);
+    const ServerFlag* nearest = nearest_flag(entry.key);
+    std::string hint = nearest != nullptr ? fmt::format("did you mean {}?", place_in_file(*nearest)) : "remove it";
+    if (is_tls_section(prefix)) {
+      if (nearest != nullptr && nearest->file_key.find('/') != std::string_view::npos)
+        hint = fmt::format("did you mean `{}`?", nearest->file_key.substr(nearest->file_key.rfind('/') + 1));
+      return invalid_argument(fmt::format("unknown key `{}`; {}", path, hint));
+    }
+    const auto is_template = search_unknown(entry.written, entry.value, path, 0);
+    if (is_template.ok() && (!*is_template || (nearest != nullptr && entry.value.IsScalar())))
+      warn("unknown key in the configuration file", path, hint);
+    return is_template.status();
+  }
+
+  // Refuses security settings below an unknown key, such as a misspelled section. Returns true if the key holds
+  // templates for other keys.
+  absl::StatusOr<bool> search_unknown(const YAML::Node& key, const YAML::Node& value, const std::string& path,
+                                      int depth) {
+    if (outline_.defines_template(key, value)) return true;
+    if (const ServerFlag* meant = flag_meant_by(key.Scalar());
+        depth > 0 && meant != nullptr && is_security_flag(*meant))
+      return misplaced(path, *meant);
+    bool holds_template = false;
+    for (const auto& inner : value) {
+      if (++keys_ > kKeysMax || depth > kDepthMax) return invalid_argument("the file has too many keys or merges");
+      const auto found = value.IsMap()
+                             ? search_unknown(inner.first, inner.second,
+                                              path + "/" + abbreviate(inner.first.Scalar(), kKeyBytesMax), depth + 1)
+                             : search_unknown(key, inner, path, depth + 1);
+      if (!found.ok()) return found.status();
+      holds_template = holds_template || *found;
+    }
+    return holds_template;
+  }
+
+  static absl::Status misplaced(const std::string& path, const ServerFlag& flag) {
+    return invalid_argument(fmt::format("the key `{}` would have no effect; write {}", path, place_in_file(flag)));
+  }
+
+  void warn(std::string message, const std::string& path, const std::string& hint) {
+    notices_.push_back({LogLevel::warn, std::move(message), {{"key", path}, {"hint", hint}}});
+  }
+
+  const Outline& outline_;
+  ServerConfig& config_;
+  std::vector<Notice>& notices_;
+  size_t keys_ = 0;
+};
 
 // Adjusts settings that depend on each other (etcd embed/config.go configFromFile).
 void settle(ServerConfig& config) {
@@ -181,14 +377,20 @@ void settle(ServerConfig& config) {
 
 absl::Status apply_config_file(std::string_view text, ServerConfig& config, std::vector<Notice>& notices) {
   try {
-    const YAML::Node root = YAML::Load(std::string(text));
+    // etcd's parser knows more line breaks than ours, for which a comment would swallow the next line.
+    const std::string yaml =
+        absl::StrReplaceAll({text.data(), text.size()},
+                            {{"\r\n", "\n"}, {"\r", "\n"}, {"\xc2\x85", "\n"}, {"\u2028", "\n"}, {"\u2029", "\n"}});
+    const YAML::Node root = YAML::Load(yaml);
+    const Outline outline(yaml);
+    if (outline.has_later_settings()) return invalid_argument("the settings after the line `---` would have no effect");
     if (root.IsNull()) return absl::OkStatus();
     if (!root.IsMap())
       return absl::InvalidArgumentError(
           fmt::format("error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {} into Go value of "
                       "type embed.configYAML",
                       kind_of(root)));
-    if (auto status = apply_map(root, "", config, notices); !status.ok()) return status;
+    RETURN_IF_ERROR(FileReader(outline, config, notices).apply_map(root, ""));
   } catch (const YAML::Exception& error) {
     return absl::InvalidArgumentError(fmt::format("error converting YAML to JSON: yaml: {}", error.what()));
   }

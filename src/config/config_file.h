@@ -1,7 +1,8 @@
 // Reads the configuration file (--config-file) in etcd's format, YAML or JSON (FLG-03). Durations are integer
 // nanoseconds.
-// TLS settings are in the sections client-transport-security and peer-transport-security. Keys aren't case-sensitive,
-// and unknown keys are ignored.
+// TLS settings are in the sections client-transport-security and peer-transport-security. Keys aren't case-sensitive.
+// etcd ignores unknown keys. Here, they are errors if they could leave the member less protected than intended, and
+// warnings otherwise (docs/decisions/0092).
 //
 // parse_log_rotation() parses the JSON value of --log-rotation-config-json.
 #pragma once
@@ -15,9 +16,9 @@
 
 namespace holdfast::config {
 
-// Applies the settings in `text` to `config`, which must contain the defaults. Returns InvalidArgument with the key if
-// a value has the wrong type. Adds a warning to `notices` for each key that etcd 3.7 no longer has. Doesn't check
-// whether settings fit together.
+// Applies the settings in `text` to `config`, which must contain the defaults. Returns InvalidArgument with the key for
+// a value of the wrong type, an unknown key in a TLS section, and a flag's name in the wrong place. Adds a warning to
+// `notices` for each other unknown key. Doesn't check whether settings fit together.
 absl::Status apply_config_file(std::string_view text, ServerConfig& config, std::vector<Notice>& notices);
 
 // One flat JSON object of log rotation settings (--log-rotation-config-json), with etcd's error texts.

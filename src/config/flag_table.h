@@ -87,8 +87,8 @@ bool is_bool(const RemovedFlag& flag);
 
 // Where a setting was given.
 enum class Source : uint8_t { command_line, environment, file };
-// Applies the setting with the value `text`. Its replacement wins if that is given too. Errors: those of set_from_text(),
-// or the reason why the setting is refused.
+// Applies the setting with the value `text`. Its replacement wins if that is given too. Errors: those of
+// set_from_text(), or the reason why the setting is refused.
 absl::Status apply_removed_flag(const RemovedFlag& flag, std::string_view text, ServerConfig& config);
 // Tells the user what to write instead of the flag with the value `given`: "use --log-level=debug" on the command line,
 // "use ETCD_LOG_LEVEL=debug" in the environment.
@@ -102,6 +102,8 @@ absl::Status set_from_text(const ServerFlag& flag, std::string_view text, Server
 // Returns the value in the format of etcd's flag package.
 std::string value_text(const ServerFlag& flag, const ServerConfig& config);
 bool is_bool(const ServerFlag& flag);
+// Returns a value of the flag for logs: without a password, also in "user:password" and in URLs.
+std::string without_password(std::string_view flag_name, std::string_view value);
 
 // Returns "ETCD_" and the name in upper case, with '_' for '-' (FLG-02).
 std::string environment_name(std::string_view flag_name);

@@ -305,6 +305,20 @@ ServerConfig default_config() {
   return config;
 }
 
+std::string without_password(std::string_view flag_name, std::string_view value) {
+  constexpr std::string_view kHidden = "(secret)";
+  if (flag_name == "discovery-password" && !value.empty()) return std::string(kHidden);
+  std::string text(value);
+  if (const size_t colon = text.find(':'); flag_name == "discovery-user" && colon != std::string::npos)
+    return text.replace(colon + 1, std::string::npos, kHidden);
+  for (size_t at = 0; (at = text.find("://", at)) != std::string::npos;) {
+    at += 3;
+    const size_t end = std::string_view(text).substr(at, text.find_first_of("/,", at) - at).rfind('@');
+    if (end != std::string_view::npos) text.replace(at, end, kHidden);
+  }
+  return text;
+}
+
 std::string environment_name(std::string_view flag_name) {
   std::string name = "ETCD_";
   for (char c : flag_name) name.push_back(c == '-' ? '_' : c >= 'a' && c <= 'z' ? static_cast<char>(c - 32) : c);

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "config/flag_table.h"
+#include "config/settings_report.h"
 #include "fmt/format.h"
 
 namespace holdfast::config {
@@ -246,6 +247,19 @@ TEST(CommandLine, UnsupportedArchitecturesRequireOptIn) {
   EXPECT_TRUE(has_notice(on("amd64", {{"ETCD_UNSUPPORTED_ARCH", "amd64"}}), "unrecognized environment variable"));
   const std::string_view here = built_for();
   EXPECT_NE(here, "unknown");
+}
+
+TEST(CommandLine, NoPasswordIsLogged) {
+  for (const Outcome& outcome :
+       {run({"--discovery-password=hunter2"}), run({"--discovery-password=", "hunter2"}),
+        run({"-discovery-password", "hunter2=="}), run({"--discovery-user", "ann:hunter2"}),
+        run({"--discovery-endpoints=http://a:1,https://ann:hunter2@b:1"}),
+        run({}, {{"ETCD_DISCOVERY_PASSWORD", "hunter2"}}), run({}, {{"ETCD_ROOT_PASSWORD", "hunter2"}})}) {
+    std::vector<LogField> fields = settings_report(outcome.config, {});
+    for (const Notice& notice : outcome.notices)
+      fields.insert(fields.end(), notice.fields.begin(), notice.fields.end());
+    for (const LogField& field : fields) EXPECT_EQ(field.json.find("hunter2"), std::string::npos) << field.json;
+  }
 }
 
 // FLG-03, TRP-61

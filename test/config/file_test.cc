@@ -1,8 +1,11 @@
 // Tests the configuration file. FLG-03
 #include <gtest/gtest.h>
 
+#include <algorithm>
+
 #include "config/config_file.h"
 #include "config/flag_table.h"
+#include "fmt/format.h"
 
 namespace holdfast::config {
 namespace {
@@ -68,7 +71,7 @@ discovery-config:
   client:
     endpoints: [a, b]
     dial-timeout: 1000000000
-    secure: {cacert: /ca}
+    secure: {cacert: /ca, server-name: ""}
 feature-gates: LeaseCheckpoint=true
 )");
   EXPECT_EQ(config.client_tls.cert_file, "/c");
@@ -86,11 +89,96 @@ feature-gates: LeaseCheckpoint=true
   EXPECT_EQ(config.explicitly_set.count("peer-auto-tls"), 1u);
 }
 
-TEST(ConfigFile, FlagNamesThatAreNotFileKeys) {
-  const ServerConfig config = read("cert-file: /x\nsocket-reuse-port: true\nclient-crl-file: /y\n");
-  EXPECT_EQ(config.client_tls.cert_file, "");
-  EXPECT_FALSE(config.socket_reuse_port);
-  EXPECT_EQ(config.client_tls.crl_file, "");
+// Returns the fields of the warnings.
+std::string warnings(std::string_view text) {
+  ServerConfig config = default_config();
+  std::vector<Notice> notices;
+  EXPECT_EQ(apply_config_file(text, config, notices), absl::OkStatus());
+  std::string all;
+  for (const Notice& notice : notices)
+    for (const LogField& field : notice.fields) all += field.json;
+  return all;
+}
+
+TEST(ConfigFile, NoFlagIsIgnoredInTheWrongPlace) {  // FLG-03
+  for (const ServerFlag& flag : flag_table()) {
+    const std::string name(flag.name);
+    for (const std::string section : {"", "client-transport-security", "peer-transport-security", "socket-options"}) {
+      const std::string path = section.empty() ? name : fmt::format("{}/{}", section, name);
+      if (file_key(flag) == "-" || std::ranges::count(flag_table(), path, file_key) > 0) continue;
+      EXPECT_NE(error(fmt::format("{}{}{}: 1", section, section.empty() ? "" : ":\n  ", name))
+                    .find("would have no effect; write `"),
+                std::string::npos)
+          << path;
+    }
+  }
+  EXPECT_EQ(error("peer-client-cert-auth: true"),
+            "the key `peer-client-cert-auth` would have no effect; write `client-cert-auth` in the section "
+            "`peer-transport-security`");
+}
+
+TEST(ConfigFile, SecuritySettingsThatWouldBeLostAreRefused) {
+  for (const char* text : {
+           "client_cert_auth: true",
+           "ETCD_TLS_MIN_VERSION: TLS1.3",
+           "allowed-cn: [a]",
+           "clientCertAuth: true",
+           "client-transport-security.client-cert-auth: true",
+           "peer-transport-security: {client-cert-aut: true}",
+           "peer-transport-security: {anything: }",
+           "peer-transport-securty: {client-cert-auth: true}",
+           "tls: [{peer: {trusted-ca-file: /ca}}]",
+           "a: &a {client-cert-auth: true}\npeer_transport_security: *a",
+           "a: &a {client-cert-auth: true}\npeer_transport_security: {<<: *a}",
+           "unused: &a {client-cert-auth: true}",
+           "a: &a {client-cert-auth: true}\n<<: *a",
+           R"({"peer-transport-security": {"<<": {"client-cert-auth": true}}})",
+           "peer-transport-security: {client-cert-auth: true}\npeer-transport-security: {cert-file: /c}",
+           "name: a\n---\npeer-transport-security: {client-cert-auth: true}",
+           "peer-transport-security: {<<: 1}",
+           "peer-transport-security: {ca-file: /ca}",
+           "<<: {peer-transport-security: {trusted-ca-file: /ca}}\npeer-transport-security: {cert-file: /c}",
+           "discovery-config: {client: {secure: {ca-cert: /ca}}}",
+           "peer-transport-security: &a {<<: *a}",
+       })
+    EXPECT_NE(error(text), "") << text;
+  EXPECT_EQ(error("peer-transport-security: {trusted-ca: /ca}"),
+            "unknown key `peer-transport-security/trusted-ca`; remove it");
+  EXPECT_EQ(error("peer-transport-security: {certfile: /c}"),
+            "unknown key `peer-transport-security/certfile`; did you mean `cert-file`?");
+}
+
+TEST(ConfigFile, OtherUnknownKeysGetAWarningWithTheNearestName) {
+  EXPECT_EQ(warnings("max_cluster_version: '3.6'"),
+            R"("max_cluster_version""did you mean `max-cluster-version` at the top level?")");
+  EXPECT_EQ(warnings("metadata: {name: x}"), R"("metadata""remove it")");
+  EXPECT_EQ(warnings("name: a\nname: b"), R"("name""keep one, or put `<<` first")");
+  EXPECT_NE(warnings("peer-transport-security: {ca-file: , peer-client-cert-auth: true, trusted-ca-file: /ca}"), "");
+  EXPECT_EQ(warnings("---\nname: a\n---\n"), "");
+}
+
+TEST(ConfigFile, MergesWorkAsInEtcd) {
+  const std::string text = R"(
+templates:
+  verify: &verify {client-cert-auth: true, trusted-ca-file: /ca, cert-file: /first}
+  other: &other {<<: *verify, trusted-ca-file: /other, key-file: /key, allowed-cn: [a], crl-file: /crl}
+top: &top {name: merged}
+<<: *top
+client-transport-security: {<<: [*verify, *other], cert-file: /own}
+peer-transport-security: *other
+)";
+  EXPECT_EQ(warnings(text), "");
+  const ServerConfig config = read(text);
+  EXPECT_EQ(config.name, "merged");
+  EXPECT_TRUE(config.client_tls.client_cert_auth && config.peer_tls.client_cert_auth);
+  EXPECT_EQ(config.client_tls.trusted_ca_file, "/ca");
+  EXPECT_EQ(config.peer_tls.trusted_ca_file, "/other");
+  EXPECT_EQ(config.client_tls.cert_file, "/own");
+  EXPECT_EQ(config.client_tls.key_file, "/key");
+  EXPECT_EQ(config.client_tls.crl_file, "/crl");
+  EXPECT_EQ(config.client_tls.allowed_cns, std::vector<std::string>{"a"});
+  EXPECT_EQ(read("name: a\n<<: {name: b}").name, "b");
+  EXPECT_NE(warnings("name: a\n<<: {name: b}"), "");
 }
 
 TEST(ConfigFile, KeysIgnoreCaseAndNullChangesNothing) {
@@ -101,17 +189,18 @@ TEST(ConfigFile, KeysIgnoreCaseAndNullChangesNothing) {
   EXPECT_EQ(config.initial_cluster_token, "123");
   EXPECT_EQ(read("").name, "default");
   EXPECT_EQ(read("# nothing").name, "default");
+  for (const std::string line_break : {"\r", "\r\n", "\u2028"})
+    EXPECT_EQ(read("# c" + line_break + "name: x").name, "x");
 }
 
 TEST(ConfigFile, KeysOfOlderEtcdsWorkAndNameTheirSuccessors) {
   ServerConfig config = default_config();
   std::vector<Notice> notices;
-  ASSERT_TRUE(
-      apply_config_file("name: m1\nenable-v2: true\nexperimental-initial-corrupt-check: yes\n"
-                        "experimental-peer-skip-client-san-verification: true\nno-such-key: 1\n"
-                        "socket-options: {debug: true}\nexperimental-corrupt-check-time: 7\nproxy: off\ndiscovery:\n",
-                        config, notices)
-          .ok());
+  ASSERT_TRUE(apply_config_file("name: m1\nenable-v2: true\nexperimental-initial-corrupt-check: yes\n"
+                                "experimental-peer-skip-client-san-verification: true\n"
+                                "experimental-corrupt-check-time: 7\nproxy: off\ndiscovery:\n",
+                                config, notices)
+                  .ok());
   EXPECT_EQ(config.name, "m1");
   EXPECT_TRUE(config.feature_gates.enabled(Feature::initial_corrupt_check));
   EXPECT_EQ(config.corrupt_check_time.count(), 7);
@@ -153,7 +242,7 @@ TEST(ConfigFile, DeepAndAliasedInputEndsInBoundedTime) {
   std::string bomb = "a: &a [x, x]\n";
   for (char c = 'b'; c <= 'z'; ++c)
     bomb += std::string(1, c) + ": &" + c + " [*" + char(c - 1) + ", *" + char(c - 1) + "]\n";
-  EXPECT_EQ(read(bomb + "name: ok\n").name, "ok");
+  EXPECT_EQ(error(bomb), "the file has too many keys or merges");
 }
 
 // TLS-13

@@ -1,0 +1,23 @@
+// These functions explain a setting that Holdfast doesn't read where it was written: which flag was probably meant, and
+// where that belongs in the configuration file (FLG-03). Pure functions.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "config/flag_table.h"
+
+namespace holdfast::config {
+
+// Returns the flag that has this name, or this key in a TLS section. Only the letters count, and no prefix ETCD_. Null
+// if there is none.
+const ServerFlag* flag_meant_by(std::string_view name);
+// Returns the flag whose name is most like `name`; null if none comes close.
+const ServerFlag* nearest_flag(std::string_view name);
+// True for the flags that decide who may connect and log in.
+bool is_security_flag(const ServerFlag& flag);
+
+// Returns "`cert-file` in the section `peer-transport-security`", or "`name` at the top level".
+std::string place_in_file(const ServerFlag& flag);
+
+}  // namespace holdfast::config
