@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/errors.h"
+#include "base/text.h"
 #include "cli/flags.h"
 #include "fmt/format.h"
 
@@ -26,11 +27,12 @@ constexpr std::pair<std::string_view, Operation> kOperations[] = {
 
 // Parses host:port, with or without http:// or https://.
 absl::Status set_endpoint(std::string_view text, BenchOptions& options) {
-  if (text.starts_with("https://")) {
-    text.remove_prefix(8);
-    if (!options.tls) options.tls.emplace();
-  } else if (text.starts_with("http://")) {
-    text.remove_prefix(7);
+  if (const size_t end = text.find("://"); end != std::string_view::npos) {
+    const std::string scheme = ascii_lower(text.substr(0, end));
+    if (scheme != "http" && scheme != "https")
+      return invalid_argument("the scheme of --endpoint must be http or https");
+    if (scheme == "https" && !options.tls) options.tls.emplace();
+    text.remove_prefix(end + 3);
   }
   const size_t colon = text.rfind(':');
   const uint64_t port = cli::parse_uint(text.substr(colon + 1), 10).value_or(0);

@@ -1,9 +1,8 @@
 #include "apps/holdfastctl/http_page.h"
 
-#include <charconv>
 #include <future>
 
-#include "config/url.h"
+#include "client_grpc/network_transport.h"
 #include "net/io_thread.h"
 #include "os/system.h"
 
@@ -12,25 +11,11 @@ namespace holdfast::ctl {
 namespace {
 
 absl::StatusOr<http::HttpClientOptions> address_of(const std::string& endpoint, const client::Options& options) {
-  const auto urls = config::parse_urls(endpoint.find("://") == std::string::npos ? "http://" + endpoint : endpoint);
-  if (!urls.ok()) return urls.status();
-  const config::Url& url = urls->front();
-  http::HttpClientOptions to;
-  if (url.is_unix()) {
-    to.unix_path = url.socket_path();
-  } else {
-    to.address = url.hostname();
-    const std::string port = url.port();
-    std::from_chars(port.data(), port.data() + port.size(), to.port);
-  }
-  if (!url.is_tls()) return to;
-  const client::TlsOptions tls = options.tls.value_or(client::TlsOptions());
-  to.tls = net::TlsClientOptions{.trusted_ca_file = tls.ca_file,
-                                 .certificate_file = tls.certificate_file,
-                                 .key_file = tls.key_file,
-                                 .server_name = tls.server_name.empty() ? url.hostname() : tls.server_name,
-                                 .protocols = net::TlsClientOptions::Protocols::http1};
-  if (!tls.verify_server) to.tls->verify = net::TlsClientOptions::Verify::nothing;
+  auto member = client::parse_endpoint(endpoint, options);
+  if (!member.ok()) return member.status();
+  http::HttpClientOptions to{
+      .address = member->address, .port = member->port, .unix_path = member->unix_path, .tls = member->tls};
+  if (to.tls) to.tls->protocols = net::TlsClientOptions::Protocols::http1;
   return to;
 }
 

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/errors.h"
+#include "base/text.h"
 #include "fmt/format.h"
 
 namespace holdfast::client {
@@ -95,10 +96,13 @@ std::vector<std::string> files_of(const Options& options) {
 
 absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoint, const Options& options) {
   const size_t colon = endpoint.find(':');
-  std::string scheme = endpoint.substr(0, colon == std::string::npos ? 0 : colon);
+  std::string scheme = ascii_lower(endpoint.substr(0, colon == std::string::npos ? 0 : colon));
   std::string rest = endpoint;
   const bool is_unix = scheme == "unix" || scheme == "unixs";
   if (colon != std::string::npos && endpoint.compare(colon, 3, "://") == 0) {
+    if (!is_unix && scheme != "http" && scheme != "https")
+      return invalid_argument(
+          fmt::format("endpoint \"{}\" has an unknown scheme; use https, http, unixs or unix", endpoint));
     rest = endpoint.substr(colon + 3);
   } else if (is_unix) {
     rest = endpoint.substr(colon + 1);
@@ -131,7 +135,10 @@ absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoi
     server_name = client.address;
   }
   const bool must_encrypt = scheme == "https" || scheme == "unixs";
-  if (must_encrypt || (options.tls && scheme != "http")) {
+  // In etcd's client, the first endpoint's scheme holds for the others.
+  const bool first_encrypts =
+      !options.endpoints.empty() && ascii_lower(options.endpoints.front()).starts_with("https://");
+  if (must_encrypt || (options.tls && scheme != "http") || (first_encrypts && scheme.empty())) {
     client.tls = tls_options(options.tls.value_or(TlsOptions()));
     if (client.tls->server_name.empty()) client.tls->server_name = server_name;
   }
