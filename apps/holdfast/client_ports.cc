@@ -22,36 +22,29 @@ absl::Status write_file(env::FileSystem& files, const std::string& path, std::st
 
 }  // namespace
 
-absl::StatusOr<std::string> openssl_cipher_list(const std::vector<std::string>& suites) {
-  std::string list;
-  for (const std::string& suite : suites) {
-    const auto cipher = config::openssl_cipher(suite);
-    if (!cipher) return invalid_argument(fmt::format("unexpected TLS cipher suite \"{}\"", suite));
-    if (cipher->empty()) continue;
-    if (!list.empty()) list += ':';
-    list += *cipher;
-  }
-  return list;
+net::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files) {
+  using Version = net::TlsRestrictions::Version;
+  net::TlsRestrictions restrictions{
+      .allowed_common_names = files.allowed_cns,
+      .allowed_hostnames = files.allowed_hostnames,
+      .revocation_file = files.crl_file,
+      .min_version = config.tls_min_version == "TLS1.3" ? Version::tls13 : Version::tls12,
+      .max_version = config.tls_max_version == "TLS1.2" ? Version::tls12 : Version::tls13};
+  std::string& ciphers = restrictions.cipher_list;
+  for (const std::string& suite : config.cipher_suites)
+    if (const std::string_view cipher = config::openssl_cipher(suite).value_or(""); !cipher.empty())
+      ciphers.append(ciphers.empty() ? "" : ":").append(cipher);
+  // Without a suite for TLS 1.2, Go accepts no such peer.
+  if (!config.cipher_suites.empty() && ciphers.empty()) restrictions.min_version = Version::tls13;
+  return restrictions;
 }
 
-absl::StatusOr<net::TlsServerOptions> tls_settings(const config::ServerConfig& config, const config::TlsFiles& files) {
-  net::TlsServerOptions tls;
-  tls.certificate_file = files.cert_file;
-  tls.key_file = files.key_file;
-  tls.trusted_ca_file = files.trusted_ca_file;
-  if (files.client_cert_auth || !files.trusted_ca_file.empty())  // TLS-03
-    tls.client_certificate = net::TlsServerOptions::ClientCertificate::required;
-  tls.revocation_file = files.crl_file;
-  tls.allowed_common_names = files.allowed_cns;
-  tls.allowed_hostnames = files.allowed_hostnames;
-  using Version = net::TlsServerOptions::Version;
-  tls.min_version = config.tls_min_version == "TLS1.3" ? Version::tls13 : Version::tls12;
-  tls.max_version = config.tls_max_version == "TLS1.2" ? Version::tls12 : Version::tls13;
-  auto ciphers = openssl_cipher_list(config.cipher_suites);
-  if (!ciphers.ok()) return ciphers.status();
-  tls.cipher_list = *std::move(ciphers);
-  // Without a suite for TLS 1.2, Go accepts no such client.
-  if (!config.cipher_suites.empty() && tls.cipher_list.empty()) tls.min_version = Version::tls13;
+net::TlsServerOptions tls_settings(const config::ServerConfig& config, const config::TlsFiles& files) {
+  net::TlsServerOptions tls{.certificate_file = files.cert_file,
+                            .key_file = files.key_file,
+                            .trusted_ca_file = files.trusted_ca_file,
+                            .restrictions = tls_restrictions(config, files)};
+  if (files.requires_certificates()) tls.client_certificate = net::TlsServerOptions::ClientCertificate::required;
   return tls;
 }
 
@@ -68,7 +61,7 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
     return kept;
   }
   if (years == 0) return invalid_argument("selfSignedCertValidity is invalid,it should be greater than 0");
-  // As in etcd, the other given TLS settings are dropped.
+  // As in etcd, the other given TLS settings are dropped. describe_protection() shows the result.
   config::TlsFiles made;
   made.auto_tls = true;
   made.cert_file = directory + "/cert.pem";
@@ -95,18 +88,14 @@ namespace {
 // TLS-09.
 std::string address_of(const config::Url& url) { return url.is_unix() ? url.socket_path() : url.host; }
 
-absl::Status add_url(const config::ServerConfig& config, const config::TlsFiles& tls, const config::Url& url,
-                     Port& port) {
+void add_url(const config::ServerConfig& config, const config::TlsFiles& tls, const config::Url& url, Port& port) {
   port.secure = port.secure || url.is_tls();
   port.insecure = port.insecure || !url.is_tls();
   if (url.is_tls()) {
-    auto settings = tls_settings(config, tls);
-    if (!settings.ok()) return settings.status();
-    port.options.tls = *std::move(settings);
+    port.options.tls = tls_settings(config, tls);
     port.options.refusal_message = "rejected connection on client endpoint";
   }
   if (port.secure && port.insecure) port.options.plain_text_beside_tls = net::ListenerOptions::PlainText::served;
-  return absl::OkStatus();
 }
 
 absl::Status check_certificates(const config::TlsFiles& tls, const config::Url& url, Logger& log) {
@@ -145,7 +134,8 @@ absl::Status add(const config::ServerConfig& config, const config::TlsFiles& tls
     opened->http_options.max_body_bytes = std::max(opened->http_options.max_body_bytes, json_bytes_max(config));
     port = &ports.emplace_back(*std::move(opened));
   }
-  return add_url(config, tls, url, *port);
+  add_url(config, tls, url, *port);
+  return absl::OkStatus();
 }
 
 }  // namespace

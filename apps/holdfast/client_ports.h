@@ -20,12 +20,10 @@ namespace holdfast::app {
 
 // Converts the TLS flags into options of net/, and creates self-signed certificates (TLS-06, TLS-07).
 
-// Converts the names in --cipher-suites into an OpenSSL cipher list in the same order. It applies only to TLS 1.2, as
-// in Go; suites of TLS 1.3 are left out, so the list may be empty. Returns InvalidArgument for an unknown name.
-absl::StatusOr<std::string> openssl_cipher_list(const std::vector<std::string>& suites);
-
-// Returns the server options for a port with the certificates `files`.
-absl::StatusOr<net::TlsServerOptions> tls_settings(const config::ServerConfig& config, const config::TlsFiles& files);
+// Return what the flags demand of the other end, and the server options for a port with the certificates `files`.
+// `config` must have passed config::validate_tls().
+net::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files);
+net::TlsServerOptions tls_settings(const config::ServerConfig& config, const config::TlsFiles& files);
 
 // Returns the certificate files to use. With --auto-tls or --peer-auto-tls and no given certificate, these are cert.pem
 // and key.pem in `directory`, which are created unless both exist. Otherwise returns the given ones.

@@ -181,12 +181,10 @@ absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Server
   if (!port.ok()) return port.status();
   net::ListenerOptions options = std::move(port->options);
   if (url.is_tls()) {
-    auto tls = tls_settings(config, files);
-    if (!tls.ok()) return tls.status();
+    net::TlsServerOptions& tls = options.tls.emplace(tls_settings(config, files));
     // TLS-05. A client of a unix socket has no address to check.
     if (!files.skip_client_san_verification && !url.is_unix())
-      tls->client_address = net::TlsServerOptions::ClientAddress::named;
-    options.tls = *std::move(tls);
+      tls.client_address = net::TlsServerOptions::ClientAddress::named;
     options.refusal_message = "rejected connection on peer endpoint";
   }
   options.write_timeout = config.raft_write_timeout;
@@ -216,6 +214,7 @@ peer::TransportSettings transport_settings(const config::ServerConfig& config, c
   tls.certificate_file = files.client_cert_file.empty() ? files.cert_file : files.client_cert_file;
   tls.key_file = files.client_key_file.empty() ? files.key_file : files.client_key_file;
   tls.trusted_ca_file = files.trusted_ca_file;
+  tls.restrictions = tls_restrictions(config, files);   // the answers to our calls carry raft messages too
   if (files.auto_tls && files.trusted_ca_file.empty())  // TLS-06: each member has its own self-signed certificate
     tls.verify = net::TlsClientOptions::Verify::nothing;
   tls.protocols = net::TlsClientOptions::Protocols::http1;

@@ -165,8 +165,7 @@ class StartCheck {
       report_.good(fmt::format("{} is valid for {} more days", path, days));
     for (const config::Url& url : urls) {
       const std::string host = url.hostname();
-      if (url.is_tls() && !url.is_unix() && X509_check_ip_asc(certificate.get(), host.c_str(), 0) != 1 &&
-          X509_check_host(certificate.get(), host.c_str(), 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, nullptr) != 1)
+      if (url.is_tls() && !url.is_unix() && !net::carries_name(certificate.get(), host))
         report_.warning(fmt::format("{} doesn't name {}, so it is rejected at {}", path, host, url.text()));
     }
   }

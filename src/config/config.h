@@ -41,6 +41,7 @@ struct TlsFiles {
   bool auto_tls = false;
 
   bool empty() const { return cert_file.empty() && key_file.empty(); }
+  bool requires_certificates() const { return client_cert_auth || !trusted_ca_file.empty(); }  // TLS-03
 };
 
 struct DiscoveryConfig {

@@ -29,6 +29,7 @@ bool is_ip_address(const std::string& name);
 
 // Returns Go's error text for a certificate that isn't valid for `wanted`.
 std::string names_do_not_fit(const AlternativeNames& names, const std::string& wanted);
+std::string names_do_not_fit(X509* certificate, const std::string& wanted);
 
 // Checks whether a client's address matches the alternative names of its certificate (TLS-05; etcd client/pkg/transport
 // listener_tls.go checkCertSAN).

@@ -28,8 +28,8 @@ int select_protocol(SSL*, const unsigned char** out, unsigned char* out_size, co
   return SSL_TLSEXT_ERR_OK;
 }
 
-int version_number(TlsServerOptions::Version version) {
-  return version == TlsServerOptions::Version::tls13 ? TLS1_3_VERSION : TLS1_2_VERSION;
+int version_number(TlsRestrictions::Version version) {
+  return version == TlsRestrictions::Version::tls13 ? TLS1_3_VERSION : TLS1_2_VERSION;
 }
 
 using CertificateHandle = std::unique_ptr<X509, decltype(&X509_free)>;
@@ -66,7 +66,8 @@ constexpr const char* kGroups = "X25519:P-256:P-384:P-521";
 constexpr const char* kSignatures =
     "ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:ed25519:rsa_pss_rsae_sha256:rsa_pss_rsae_sha384:rsa_pss_rsae_sha512:"
     "RSA+SHA256:RSA+SHA384:RSA+SHA512";
-// These lists and verify_chain() decide what is secure. A higher level would refuse to load certificates that etcd serves.
+// These lists and verify_chain() decide what is secure. A higher level would refuse to load certificates that etcd
+// serves.
 constexpr int kSecurityLevel = 0;
 
 // Maximum number of records without application data in a row, as in Go: KeyUpdates, attempts to renegotiate.
@@ -74,10 +75,13 @@ constexpr int kUselessRecordsMax = 16;
 // Maximum size of unsent answers to such records.
 constexpr size_t kAnswerBytesMax = 64 * 1024;
 
-void set_common_options(SSL_CTX* context) {
+absl::Status set_common_options(SSL_CTX* context, const TlsRestrictions& restrictions) {
   SSL_CTX_set_security_level(context, kSecurityLevel);
-  SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
-  CHECK(SSL_CTX_set_cipher_list(context, kCipherSuites) == 1);
+  SSL_CTX_set_min_proto_version(context, version_number(restrictions.min_version));
+  SSL_CTX_set_max_proto_version(context, version_number(restrictions.max_version));
+  const std::string& ciphers = restrictions.cipher_list;
+  if (SSL_CTX_set_cipher_list(context, ciphers.empty() ? kCipherSuites : ciphers.c_str()) != 1)
+    return unusable("cannot use ciphers", ciphers);
   CHECK(SSL_CTX_set_ciphersuites(context, kTls13CipherSuites) == 1);
   CHECK(SSL_CTX_set1_groups_list(context, kGroups) == 1);
   CHECK(SSL_CTX_set1_sigalgs_list(context, kSignatures) == 1);
@@ -85,6 +89,7 @@ void set_common_options(SSL_CTX* context) {
                                    SSL_OP_PRIORITIZE_CHACHA);
   SSL_CTX_set_mode(context,
                    SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+  return absl::OkStatus();
 }
 
 SSL_CTX* new_context(const SSL_METHOD* method) {
@@ -107,10 +112,8 @@ TlsFileCache::Made make_context(const SSL_METHOD* method, absl::FunctionRef<absl
 absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServerOptions& options, Logger& log) {
   ERR_clear_error();
   SSL_CTX* context = new_context(TLS_server_method());
-  std::shared_ptr<TlsContext> result(new TlsContext(context, false));
-  set_common_options(context);
-  SSL_CTX_set_min_proto_version(context, version_number(options.min_version));
-  SSL_CTX_set_max_proto_version(context, version_number(options.max_version));
+  std::shared_ptr<TlsContext> result(new TlsContext(context, false, options.restrictions));
+  RETURN_IF_ERROR(set_common_options(context, options.restrictions));
   result->server_ = options;
   result->files_ = std::make_unique<TlsFileCache>(
       std::vector{options.certificate_file, options.key_file, options.trusted_ca_file}, &log);
@@ -119,8 +122,6 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServ
   if (!loaded.status.ok()) return loaded.status;
   SSL_CTX_free(loaded.context);
   SSL_CTX_set_cert_cb(context, &TlsContext::use_files, result.get());
-  if (!options.cipher_list.empty() && SSL_CTX_set_cipher_list(context, options.cipher_list.c_str()) != 1)
-    return unusable("cannot use ciphers", options.cipher_list);
   using Client = TlsServerOptions::ClientCertificate;
   if (options.client_certificate != Client::ignored) {
     int mode = SSL_VERIFY_PEER;
@@ -139,7 +140,7 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServ
 }
 
 absl::Status TlsContext::fill_client(SSL_CTX* context, const TlsClientOptions& options) {
-  set_common_options(context);
+  RETURN_IF_ERROR(set_common_options(context, options.restrictions));
   if (!options.certificate_file.empty()) {
     absl::Status pair = load_pair(context, options.certificate_file, options.key_file);
     if (!pair.ok()) return pair;
@@ -164,7 +165,7 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_client(const TlsClie
   };
   const TlsFileCache::Made made = options.cache ? options.cache->get(make) : make();
   if (!made.status.ok()) return made.status;
-  std::shared_ptr<TlsContext> result(new TlsContext(made.context, true));
+  std::shared_ptr<TlsContext> result(new TlsContext(made.context, true, options.restrictions));
   result->server_name_ = options.server_name;
   result->check_name_ = options.verify == TlsClientOptions::Verify::peer && !options.server_name.empty();
   return result;
@@ -209,34 +210,34 @@ int TlsContext::verify(X509_STORE_CTX* chain, void*) {
   const bool is_out_of_time = code == X509_V_ERR_CERT_HAS_EXPIRED || code == X509_V_ERR_CERT_NOT_YET_VALID;
   const bool misnamed = self.check_name_ && !is_out_of_time && !carries_name(certificate, self.server_name_);
   if (code != X509_V_OK || misnamed) {
-    filter.refusal_ = fmt::format(
-        "tls: failed to verify certificate: {}",
-        misnamed ? names_do_not_fit(alternative_names(certificate), self.server_name_) : verification_error(code));
+    filter.refusal_ =
+        fmt::format("tls: failed to verify certificate: {}",
+                    misnamed ? names_do_not_fit(certificate, self.server_name_) : verification_error(code));
     X509_STORE_CTX_set_error(chain, alert_code(code, self.client_ ? TlsSide::client : TlsSide::server));
     return 0;
   }
-  if (self.client_ || self.allows_names_of(certificate)) return 1;
-  filter.refusal_ = "client certificate authentication failed";
+  if (self.allows_names_of(certificate)) return 1;
+  filter.refusal_ = self.client_ ? "the server's certificate has none of the allowed names"
+                                 : "client certificate authentication failed";
   filter.refused_names_ = alternative_names(certificate);
   X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REJECTED);
   return 0;
 }
 
 bool TlsContext::allows_names_of(X509* certificate) const {
-  const auto& cns = server_.allowed_common_names;
-  const auto& hosts = server_.allowed_hostnames;
-  if (cns.empty() && hosts.empty()) return true;
-  if (!cns.empty()) return std::find(cns.begin(), cns.end(), common_name(certificate)) != cns.end();
-  return std::any_of(hosts.begin(), hosts.end(),
-                     [&](const std::string& host) { return carries_name(certificate, host); });
+  const auto& cns = restrictions_.allowed_common_names;
+  const auto& hosts = restrictions_.allowed_hostnames;
+  const auto is_carried = [&](const std::string& host) { return carries_name(certificate, host); };
+  return (cns.empty() || std::ranges::count(cns, common_name(certificate)) > 0) &&
+         (hosts.empty() || std::ranges::any_of(hosts, is_carried));
 }
 
 absl::Status TlsContext::check_revocation(SSL* ssl) const {
-  if (client_ || server_.revocation_file.empty()) return absl::OkStatus();
+  if (restrictions_.revocation_file.empty()) return absl::OkStatus();
   const CertificateHandle certificate(SSL_get1_peer_certificate(ssl), X509_free);
   if (certificate == nullptr) return absl::OkStatus();
-  const RevocationList list = read_revocation_list(server_.revocation_file);
-  if (list == nullptr) return unusable("cannot use revocation list", server_.revocation_file);
+  const RevocationList list = read_revocation_list(restrictions_.revocation_file);
+  if (list == nullptr) return unusable("cannot use revocation list", restrictions_.revocation_file);
   const auto check = [&](X509* one) {
     if (!is_revoked(list.get(), one)) return absl::OkStatus();
     return make_status(absl::StatusCode::kUnauthenticated,

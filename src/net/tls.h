@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "absl/status/statusor.h"
@@ -21,6 +22,18 @@ typedef struct x509_store_ctx_st X509_STORE_CTX;
 
 namespace holdfast::net {
 
+// What the other end must fulfil besides a valid chain, whichever end has opened the connection.
+struct TlsRestrictions {
+  // Its certificate must have one of these names (TLS-04); empty: any.
+  std::vector<std::string> allowed_common_names;
+  std::vector<std::string> allowed_hostnames;  // names or IP addresses
+  std::string revocation_file;                 // DER; its certificates' serial numbers must not be in it
+  enum class Version : uint8_t { tls12, tls13 };
+  Version min_version = Version::tls12;
+  Version max_version = Version::tls13;
+  std::string cipher_list;  // OpenSSL names, TLS 1.2; empty = Go's default
+};
+
 // TLS settings of a listener, with ALPN "h2" and "http/1.1". For each handshake, certificate, key and CAs are reloaded
 // if their files changed, and the revocation list is read, so they can be replaced while the server runs (TLS-01,
 // TLS-02).
@@ -30,17 +43,10 @@ struct TlsServerOptions {
   std::string trusted_ca_file;   // PEM; for client certificates; empty: the system's
   enum class ClientCertificate : uint8_t { ignored, verified_if_given, required };
   ClientCertificate client_certificate = ClientCertificate::ignored;
-  std::string revocation_file;  // DER; clients whose certificate's serial number is in it are rejected
-  // A client's certificate must have one of these names (TLS-04); empty: any.
-  std::vector<std::string> allowed_common_names;
-  std::vector<std::string> allowed_hostnames;  // names or IP addresses
   // TLS-05: `named` accepts a certificate with alternative names only from addresses that match them.
   enum class ClientAddress : uint8_t { any, named };
   ClientAddress client_address = ClientAddress::any;
-  enum class Version : uint8_t { tls12, tls13 };
-  Version min_version = Version::tls12;
-  Version max_version = Version::tls13;
-  std::string cipher_list;  // OpenSSL names, TLS 1.2; empty = Go's default
+  TlsRestrictions restrictions;
 };
 
 // How a client verifies its server, and which certificate it presents.
@@ -56,6 +62,7 @@ struct TlsClientOptions {
   // Cache for these files. Clients may share it if they differ in server_name only, so that a new connection parses
   // nothing. Null: the files are parsed once for each client.
   std::shared_ptr<TlsFileCache> cache;
+  TlsRestrictions restrictions;
 };
 
 // Certificates and verification rules that the connections of a listener or client share. Thread-safe.
@@ -68,13 +75,14 @@ class TlsContext {
 
  private:
   friend class TlsFilter;
-  TlsContext(SSL_CTX* context, bool client) : context_(context), client_(client) {}
+  TlsContext(SSL_CTX* context, bool client, TlsRestrictions restrictions)
+      : context_(context), client_(client), restrictions_(std::move(restrictions)) {}
 
   static absl::Status fill_client(SSL_CTX* context, const TlsClientOptions& options);
   // Verifies chain and names during the handshake, so that a rejected peer gets an alert with the reason.
   static int verify(X509_STORE_CTX* chain, void*);
   bool allows_names_of(X509* certificate) const;
-  // Checks after the handshake that the client's certificate isn't revoked.
+  // Checks after the handshake that the peer's certificate isn't revoked.
   absl::Status check_revocation(SSL* ssl) const;
   // Returns a context with the server's certificate, key and trusted CAs.
   TlsFileCache::Made load_files() const;
@@ -82,6 +90,7 @@ class TlsContext {
 
   SSL_CTX* context_;
   bool client_;
+  const TlsRestrictions restrictions_;
   TlsServerOptions server_;              // servers only
   std::unique_ptr<TlsFileCache> files_;  // servers only
   std::string server_name_;

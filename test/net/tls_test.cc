@@ -183,7 +183,7 @@ TEST_F(Tls, RejectionsAreReported) {
   grpc::EchoHttp http;
   ListenerOptions listening{.tls = options(TlsServerOptions::ClientCertificate::required),
                             .refusal_message = "rejected"};
-  listening.tls->allowed_common_names = {"somebody-else"};
+  listening.tls->restrictions.allowed_common_names = {"somebody-else"};
   Listener listener(pool, listening, log);
   ASSERT_TRUE(listener.start(grpc::choose_protocol({.http = &http})).ok());
   TlsClientOptions client{.trusted_ca_file = folder.file("ca.pem"),
