@@ -155,19 +155,14 @@ absl::Status StateMachine::load_auth(backend::Backend& backend) {
     view.scan(Bucket::auth_users, {}, {}, collect(records.users));
     view.scan(Bucket::auth_roles, {}, {}, collect(records.roles));
   }
-  const auto before = state_.environment.auth.state();
+  const uint64_t before = state_.environment.auth.revision();
   auto changes = state_.environment.auth.load(records);
   if (!changes.ok()) return changes.status();
   state_.new_auth_records = *std::move(changes);
   state_.metrics->export_metrics(state_.environment.auth);
-  // A snapshot may replace entries that would have made tokens invalid (AUT-02, AUT-11, AUT-12).
-  const auto after = state_.environment.auth.state();
-  if (!after->enabled) state_.environment.tokens.clear();
-  for (const auto& user : before->users.sorted()) {
-    const auto& now = after->users.find(user->name());
-    if (now == nullptr || now->user().password != user->user().password)
-      state_.environment.tokens.remove_user(user->name());
-  }
+  // A snapshot replaces entries that may have revoked tokens, even if it has the same users (AUT-02, AUT-11, AUT-12).
+  if (state_.environment.auth.revision() != before || !state_.environment.auth.enabled())
+    state_.environment.tokens.clear();
   return absl::OkStatus();
 }
 

@@ -86,14 +86,20 @@ bool parse_header(std::string_view json, std::string& algorithm) {
          !algorithm.empty();
 }
 
+// JsonReader takes null for a missing value, which wouldn't limit the token.
+bool read_number(json::JsonReader& value, double& to) {
+  to = std::nan("");
+  return value.real(to) && std::isfinite(to);
+}
+
 bool parse_claims(std::string_view json, JwtClaims& claims) {
   json::JsonReader reader(json);
   double revision = -1;
   return reader.object([&](std::string_view name, json::JsonReader& value) {
     if (name == "username") return value.string(claims.username);
-    if (name == "revision") return value.real(revision);
-    if (name == "exp") return value.real(claims.expires);
-    if (name == "nbf") return value.real(claims.not_before);
+    if (name == "revision") return read_number(value, revision);
+    if (name == "exp") return read_number(value, claims.expires);
+    if (name == "nbf") return read_number(value, claims.not_before);
     return value.skip();
   }) && reader.at_end() &&
          !claims.username.empty() && revision >= 0 && revision < 0x1p63 &&
@@ -335,6 +341,7 @@ absl::StatusOr<std::string> JsonWebTokens::complete(std::string, const Caller& c
 std::optional<Caller> JsonWebTokens::identify(std::string_view token, uint64_t) {
   {
     MutexLock lock(mutex_);
+    if (token == last_forged_) return std::nullopt;
     for (const Claims* cache : {&recent_, &older_})
       if (const auto found = cache->find(absl::string_view(token.data(), token.size())); found != cache->end()) {
         if (!found->second.valid_at(unix_seconds())) return std::nullopt;
@@ -342,11 +349,15 @@ std::optional<Caller> JsonWebTokens::identify(std::string_view token, uint64_t) 
       }
   }
   auto parsed = parse_jwt(token);
-  if (!parsed || parsed->algorithm != key_->method().name || !parsed->claims.valid_at(unix_seconds()) ||
-      !key_->verify(parsed->signed_part, std::move(parsed->signature)))
+  if (!parsed || parsed->algorithm != key_->method().name || !parsed->claims.valid_at(unix_seconds()))
     return std::nullopt;
-  Caller caller{parsed->claims.username, parsed->claims.revision};
+  const bool is_genuine = key_->verify(parsed->signed_part, std::move(parsed->signature));
   MutexLock lock(mutex_);
+  if (!is_genuine) {
+    last_forged_ = token;
+    return std::nullopt;
+  }
+  Caller caller{parsed->claims.username, parsed->claims.revision};
   if (recent_.size() >= kCached) older_ = std::exchange(recent_, {});
   recent_.emplace(token, std::move(parsed->claims));
   return caller;

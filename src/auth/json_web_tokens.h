@@ -76,6 +76,7 @@ class JsonWebTokens final : public TokenProvider {
   // Verified tokens. When `recent_` is full, it replaces `older_`.
   Claims recent_ ABSL_GUARDED_BY(mutex_);
   Claims older_ ABSL_GUARDED_BY(mutex_);
+  std::string last_forged_ ABSL_GUARDED_BY(mutex_);  // a refused call is identified several times
 };
 
 }  // namespace holdfast::auth

@@ -197,7 +197,7 @@ void Watcher::on_created(pb::WatchResponse response) {
   const auto listener = watch.listener;
   const bool announced = std::exchange(watch.announced, true);
   create_next();
-  if (!announced) listener->on_response(std::move(response));
+  announced ? listener->on_resumed() : listener->on_response(std::move(response));
 }
 
 void Watcher::on_response(uint64_t number, pb::WatchResponse response) {

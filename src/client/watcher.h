@@ -23,6 +23,8 @@ class Watcher {
     virtual ~Listener() = default;
     // The first response has `created` set. Fragments have been joined.
     virtual void on_response(pb::WatchResponse response) = 0;
+    // The watch was created again after a break or a pause. Its next events follow.
+    virtual void on_resumed() {}
     // The last event. It follows a response with `canceled` if the server ended the watch.
     virtual void on_end(const absl::Status& status) = 0;
   };

@@ -107,8 +107,11 @@ std::string ReplicatedState::take_saved_tokens() {
   env::FileSystem& files = dependencies_.environment.files;
   const std::string path = dependencies_.config.tokens_path();
   auto saved = env::read_file(files, path, kBytesMax);
-  files.remove_all(path).IgnoreError();
-  return std::move(saved).value_or("");
+  const absl::Status removed = files.remove_all(path);
+  if (removed.ok()) return std::move(saved).value_or("");
+  dependencies_.environment.log.warn("users must log in again: their saved tokens could not be deleted",
+                                     {{"path", path}, {"error", message(removed)}});
+  return "";
 }
 
 void ReplicatedState::set_commit_barrier(backend::CommitBarrier barrier) {

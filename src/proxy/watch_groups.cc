@@ -110,6 +110,15 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
     }
   }
 
+  // The cluster has checked only the group's token again.
+  void on_resumed() override {
+    for_each([&](Subscriber& subscriber) {
+      if (subscriber.caller_ == caller_) return;
+      leave(subscriber);
+      groups_.add(subscriber);
+    });
+  }
+
   void on_created(const pb::ResponseHeader& header) {
     const int64_t next = header.revision() + 1;
     for_each([&](Subscriber& subscriber) {

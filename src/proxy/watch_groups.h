@@ -1,7 +1,8 @@
 // WatchGroups serves equal watchers from one watcher at the cluster (PRX-06; docs/decisions/0070).
 //
 // Each new watcher is first created at the cluster, with its own token. So the cluster checks its permission and sends
-// its history. It joins a group of equal watchers as soon as it has all the events that this group has had.
+// its history. It joins a group of equal watchers as soon as it has all the events that this group has had. When
+// the group's watcher is created again after a break, the others begin anew with their own tokens.
 //
 // EventBatch encodes a response with events once for all watchers of a group.
 #pragma once
