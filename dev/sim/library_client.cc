@@ -25,8 +25,7 @@ std::unique_ptr<Message> decode_owned(const std::string& bytes) {
 void serve_auth_call(api::Auth& auth, const api::CallContext& context, std::string_view method,
                      const std::string& bytes, api::Done done) {
   if (method == "Authenticate")
-    return auth.authenticate(context, decode_owned<pb::AuthenticateRequest>(bytes), limits::kOwnRequest,
-                             std::move(done));
+    return auth.authenticate(context, decode_owned<pb::AuthenticateRequest>(bytes), std::move(done));
   if (method == "UserAdd") return auth.user_add(context, decode_owned<pb::AuthUserAddRequest>(bytes), std::move(done));
   if (method == "UserChangePassword")
     return auth.user_change_password(context, decode_owned<pb::AuthUserChangePasswordRequest>(bytes), std::move(done));

@@ -25,6 +25,7 @@ struct CallContext {
   // For proposals that only the current leader may make, such as the revocation of expired leases. If this member no
   // longer leads, the proposal fails with ErrNotLeader and isn't forwarded to the new leader.
   bool only_as_leader = false;
+  const limits::Requester* client = &limits::kOwnRequest;  // exists until the request is answered
 };
 
 // Gets the serialized response with its header, or an error. Holds small callables without an allocation, and fits into

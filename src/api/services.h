@@ -151,7 +151,7 @@ class Auth {
  public:
   virtual ~Auth() = default;
   virtual void authenticate(const CallContext& context, std::unique_ptr<etcdserverpb::AuthenticateRequest> request,
-                            const limits::Requester& client, Done done) = 0;
+                            Done done) = 0;
   virtual void user_add(const CallContext& context, std::unique_ptr<etcdserverpb::AuthUserAddRequest> request,
                         Done done) = 0;
   virtual void user_change_password(const CallContext& context,

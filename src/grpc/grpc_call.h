@@ -54,8 +54,8 @@ inline constexpr size_t kOutboxFullBytes = 256 * 1024;
 // StreamSession::on_drained() is called when the queue has shrunk to this size.
 inline constexpr size_t kOutboxLowWaterBytes = 64 * 1024;
 
-// A stream has spare room for this many messages. etcd keeps 128 responses for a watch stream whose client doesn't read,
-// and one more for each watcher.
+// A stream has spare room for this many messages. etcd keeps 128 responses for a watch stream whose client doesn't
+// read, and one more for each watcher.
 inline constexpr size_t kSpareResponses = 256;
 
 // Says how much a stream may queue, depending on the memory of the process.
@@ -200,6 +200,7 @@ class UnaryCall final : public Call {
  public:
   // The request message, without gRPC's prefix. Any thread, while a handle is held.
   std::string_view request() const { return request_; }
+  size_t request_bytes() const override { return request_.size() + fields_.text.size(); }
 
   // Answers and ends the call. Only the first finish() has an effect. The status is OK with a message; `error` must not
   // be OK.

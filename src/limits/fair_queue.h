@@ -1,8 +1,9 @@
-// FairQueue holds the items of many clients and returns them in turns: round robin over the hosts, and over the
-// connections of each host. A client that queues a thousand items, or opens a thousand connections, therefore delays
-// another by only a few items. Not thread-safe.
+// FairQueue holds the items of many clients and returns them in turns: round robin over the hosts, over the groups of
+// each host, and over the connections of each group. A client that queues a thousand items, or opens a thousand
+// connections, therefore delays another by only a few items. Not thread-safe.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <list>
@@ -13,60 +14,111 @@
 
 namespace holdfast::limits {
 
+// Whether the next item belongs to another client. An item that cost nothing needn't end its client's turn.
+enum class Turn : uint8_t { ends, continues };
+
 template <class Item>
 class FairQueue {
  public:
-  void push(ClientId client, Item item) { hosts_[client.host][client.connection].push_back(std::move(item)); }
-
-  // Must not be called if empty().
-  Item pop() {
-    Connections& connections = hosts_.next();
-    Items& items = connections.next();
-    Item item = std::move(items.front());
-    items.pop_front();
-    connections.end_turn();
-    hosts_.end_turn();
-    return item;
+  // A `group` tells clients apart that share a host, as behind a proxy. `bytes` is the memory that the item holds.
+  void push(ClientId client, Item item, uint64_t group = 0, size_t bytes = 0) {
+    hosts_.add(client.host, bytes).add(group, bytes).add(client.connection, bytes).push({std::move(item), bytes});
   }
 
-  // Returns the number of items of the client's connection.
+  // These three must not be called if empty().
+  const Item& next() const { return hosts_.next(); }
+  Item pop(Turn turn = Turn::ends) { return hosts_.pop(turn).item; }
+  // Removes the largest item of whoever holds most bytes; of equal ones, the oldest. Takes linear time.
+  Item take_back() { return hosts_.take_back().item; }
+
+  // Returns the number of items of the client's connection in group 0.
   size_t count(ClientId client) const {
-    const Connections* connections = hosts_.find(client.host);
+    const auto* groups = hosts_.find(client.host);
+    const auto* connections = groups != nullptr ? groups->find(0) : nullptr;
     const Items* items = connections != nullptr ? connections->find(client.connection) : nullptr;
     return items != nullptr ? items->size() : 0;
   }
   bool empty() const { return hosts_.empty(); }
+  size_t bytes() const { return hosts_.bytes(); }
 
  private:
+  struct Entry {
+    Item item;
+    size_t bytes;
+  };
+
+  // The items of one connection, the oldest first.
+  class Items {
+   public:
+    void push(Entry entry) {
+      bytes_ += entry.bytes;
+      entries_.push_back(std::move(entry));
+    }
+    const Item& next() const { return entries_.front().item; }
+    Entry pop(Turn) { return remove(entries_.begin()); }
+    Entry take_back() { return remove(std::ranges::max_element(entries_, {}, &Entry::bytes)); }
+    size_t size() const { return entries_.size(); }
+    bool empty() const { return entries_.empty(); }
+    size_t bytes() const { return bytes_; }
+
+   private:
+    Entry remove(typename std::list<Entry>::iterator at) {
+      Entry entry = std::move(*at);
+      entries_.erase(at);
+      bytes_ -= entry.bytes;
+      return entry;
+    }
+
+    std::list<Entry> entries_;
+    size_t bytes_ = 0;
+  };
+
   // Queues that take turns. None is empty between two calls of FairQueue's methods.
   template <class Key, class Queue>
   class RoundRobin {
    public:
-    Queue& operator[](Key key) {
+    // Returns the queue to which the caller must add an item of `bytes`.
+    Queue& add(Key key, size_t bytes) {
       const auto [found, added] = queues_.try_emplace(key);
       if (added) turns_.push_back(key);
+      bytes_ += bytes;
       return found->second;
     }
     const Queue* find(Key key) const {
       const auto found = queues_.find(key);
       return found != queues_.end() ? &found->second : nullptr;
     }
-    Queue& next() { return queues_.at(turns_.front()); }
-    void end_turn() {
-      if (!next().empty()) return turns_.splice(turns_.end(), turns_, turns_.begin());
-      queues_.erase(turns_.front());
-      turns_.pop_front();
+    const Item& next() const { return queues_.at(turns_.front()).next(); }
+    Entry pop(Turn turn) {
+      const auto queue = queues_.find(turns_.front());
+      Entry entry = queue->second.pop(turn);
+      if (turn == Turn::ends && !queue->second.empty()) turns_.splice(turns_.end(), turns_, turns_.begin());
+      on_removed(queue, entry.bytes);
+      return entry;
+    }
+    Entry take_back() {
+      const auto queue = std::ranges::max_element(queues_, {}, [](const auto& each) { return each.second.bytes(); });
+      Entry entry = queue->second.take_back();
+      on_removed(queue, entry.bytes);
+      return entry;
     }
     bool empty() const { return turns_.empty(); }
+    size_t bytes() const { return bytes_; }
 
    private:
+    void on_removed(typename std::map<Key, Queue>::iterator queue, size_t bytes) {
+      bytes_ -= bytes;
+      if (!queue->second.empty()) return;
+      turns_.erase(std::ranges::find(turns_, queue->first));
+      queues_.erase(queue);
+    }
+
     std::map<Key, Queue> queues_;
     std::list<Key> turns_;  // the next one first
+    size_t bytes_ = 0;
   };
-  using Items = std::list<Item>;
-  using Connections = RoundRobin<uint64_t, Items>;
 
-  RoundRobin<HostId, Connections> hosts_;
+  RoundRobin<HostId, RoundRobin<uint64_t, RoundRobin<uint64_t, Items>>> hosts_;
 };
 
 }  // namespace holdfast::limits

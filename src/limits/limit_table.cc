@@ -28,6 +28,7 @@ Limits with_defaults(Limits limits, const Resources& resources) {
   Limits defaults;
   defaults.client_memory.value =
       std::clamp<uint64_t>(resources.memory_bytes / 4, 64 << 20, defaults.client_memory.value);
+  defaults.login_memory.value = std::max(defaults.login_memory.value, defaults.client_memory.value / 4);
   defaults.peer_memory.value = std::clamp<uint64_t>(resources.memory_bytes / 2, 256 << 20, defaults.peer_memory.value);
   defaults.client_connections.value = connections;
   defaults.peer_connections.value = connections / 8;

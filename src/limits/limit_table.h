@@ -43,7 +43,7 @@ struct Limits {
   Limit value_copies{2048};
   Limit txn_copied_bytes{256 << 20};
   Limit txn_repeated_keys{20'000'000};
-  Limit waiting_logins{10'000};
+  Limit login_memory{64 << 20};
   Limit hashed_password_cost{15};
   Limit auth_memory{128 << 20};
   Limit alarms{256};
@@ -126,8 +126,9 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::txn_repeated_keys, "limit-txn-repeated-keys", "keys",
      "Keys that a nested transaction reads again after it has read each three times --max-txn-ops (0: 20 million).",
      "`too many operations in txn request`"},
-    {&Limits::waiting_logins, "limit-waiting-logins", "logins", "Logins that may wait for bcrypt (0: 10,000).",
-     "`too many requests`. The last quarter is for hosts that have less than a quarter."},
+    {&Limits::login_memory, "limit-login-memory", "bytes",
+     "Memory for the logins that wait for their turn, about 4 KiB each, and as much for new passwords (0: 64 MiB).",
+     "The host that holds most loses its oldest login for the user with most, with `too many requests`."},
     {&Limits::hashed_password_cost, "limit-hashed-password-cost", "",
      "Highest bcrypt cost of a password that a client has hashed, unless --bcrypt-cost is higher (0: 15).",
      "The call fails."},

@@ -2,6 +2,7 @@
 // exchanges are Requesters.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <string_view>
 
@@ -25,6 +26,8 @@ class Requester {
   virtual ClientId client_id() const = 0;
   // For logs: "10.0.0.1:40312".
   virtual std::string_view address() const = 0;
+  // The memory of the request, which stays until it is answered, even if the client has gone. 0: it is small.
+  virtual size_t request_bytes() const { return 0; }
 
   bool gone() const { return stop_reason() == StopReason::gone; }
 

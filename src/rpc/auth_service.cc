@@ -28,8 +28,7 @@ void register_auth(grpc::GrpcServer& server, const Rpc& rpc) {
   register_unary<pb::AuthenticateRequest>(
       server, rpc, "/etcdserverpb.Auth/Authenticate", OnLearner::refused,
       [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
-        const limits::Requester& client = *call;
-        rpc.services.auth.authenticate(context, std::move(request), client, rpc.replies.of_bytes(std::move(call)));
+        rpc.services.auth.authenticate(context, std::move(request), rpc.replies.of_bytes(std::move(call)));
       },
       User::anonymous);
   register_unary<pb::AuthUserAddRequest>(

@@ -90,6 +90,7 @@ std::optional<std::string_view> token_of(const grpc::Call& call) {
 api::CallContext CallGate::anonymous_context(const grpc::Call& call) const {
   api::CallContext context;
   context.reply_on = &call.executor();
+  context.client = &call;
   context.deadline = call.deadline().value_or(api::kNoDeadline);
   return context;
 }

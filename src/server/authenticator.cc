@@ -4,6 +4,7 @@
 
 #include "apply/serialize.h"
 #include "base/errors.h"
+#include "base/text.h"
 #include "openssl/crypto.h"
 #include "raft_internal.pb.h"
 
@@ -24,6 +25,10 @@ void Authenticator::log_in(const consensus::CallContext& context, Login login, L
   attempt->context.caller = {};  // PUT-05
   attempt->login = std::move(login);
   attempt->done = std::move(done);
+  // No user has such a name or password. The request would stay in memory while the cluster has no leader.
+  constexpr size_t kRequestBytesMax = 128 << 10;
+  if (context.client->request_bytes() > kRequestBytesMax)
+    return refuse(std::move(attempt), error(EtcdError::auth_failed));
   parts_.reader.wait_read(context, [this, attempt = std::move(attempt)](absl::Status status) mutable {
     if (!status.ok()) return attempt->done(std::move(status));
     check(std::move(attempt));
@@ -35,30 +40,19 @@ void Authenticator::check(AttemptPtr attempt) {
   const Login& login = attempt->login;
   if (!state->enabled) return attempt->done(error(EtcdError::auth_not_enabled));
   const auto& user = state->users.find(login.user);
-  const std::string hash = user == nullptr ? "" : user->user().password;
-  env::Executor& executor = *attempt->context.reply_on;
-
-  // A remembered password costs no CPU time, so it never waits behind wrong ones from the same address.
-  if (!attempt->delayed && !parts_.passwords.remembers(login.user, hash, login.password)) {
-    attempt->delayed = true;
-    const auto delay = delays_.next(login.client->client_id().host, executor.now());
-    if (!delay) return attempt->done(error(EtcdError::too_many_requests));
-    if (*delay > env::Duration::zero()) {
-      executor.post_after(*delay, [this, attempt = std::move(attempt)]() mutable { check(std::move(attempt)); });
-      return;
-    }
-  }
-  if (user == nullptr) return refuse(std::move(attempt), error(EtcdError::auth_failed));
-  if (user->user().no_password) return refuse(std::move(attempt), error(EtcdError::no_password_user));
+  const bool has_password = user != nullptr && !user->user().no_password;
+  const EtcdError refusal = user == nullptr || has_password ? EtcdError::auth_failed : EtcdError::no_password_user;
+  const consensus::CallContext& context = attempt->context;
+  const std::string hash = has_password ? user->user().password : "";
   attempt->revision = state->revision;
-  const limits::Requester& client = *login.client;
-  std::string name = login.user, password = login.password;  // `attempt` moves into the callback
-  parts_.passwords.check(std::move(name), hash, std::move(password), client, executor,
-                         [this, attempt = std::move(attempt)](absl::StatusOr<bool> correct) mutable {
-                           if (!correct.ok()) return attempt->done(correct.status());
-                           if (!*correct) return refuse(std::move(attempt), error(EtcdError::auth_failed));
-                           propose(std::move(attempt));
-                         });
+  // After another change of users, the login needn't wait for a second turn.
+  if (!hash.empty() && std::exchange(attempt->checked_hash, hash) == hash) return propose(std::move(attempt));
+  auto checked = [this, refusal, attempt = std::move(attempt)](absl::StatusOr<bool> correct) mutable {
+    if (!correct.ok()) return attempt->done(correct.status());
+    if (!*correct) return refuse(std::move(attempt), error(refusal));
+    propose(std::move(attempt));
+  };
+  parts_.passwords.check(login.user, hash, login.password, *context.client, *context.reply_on, std::move(checked));
 }
 
 void Authenticator::propose(AttemptPtr attempt) {
@@ -89,12 +83,18 @@ void Authenticator::complete(AttemptPtr attempt, std::string assigned) {
 }
 
 void Authenticator::refuse(AttemptPtr attempt, absl::Status status) {
-  const Login& login = attempt->login;
+  constexpr size_t kNameBytesMax = 256;
   failed_logins_.increment();
-  delays_.on_failure(login.client->client_id().host, attempt->context.reply_on->now());
-  parts_.log.warn("invalid authentication was requested",
-                  {{"user", login.user}, {"remote", login.client->address()}, {"error", message(status)}});
+  parts_.log.warn("invalid authentication was requested", {{"user", abbreviate(attempt->login.user, kNameBytesMax)},
+                                                           {"remote", attempt->context.client->address()},
+                                                           {"error", message(status)}});
   attempt->done(std::move(status));
+}
+
+bool Authenticator::root_has_empty_password() const {
+  const auto state = parts_.users.state();
+  const auto& root = state->users.find(auth::kRoot);
+  return root != nullptr && !root->user().no_password && auth::check_password("", root->user().password);
 }
 
 absl::StatusOr<auth::Caller> Authenticator::identify(const Credentials& credentials) const {

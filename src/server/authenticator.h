@@ -1,7 +1,7 @@
 // Authenticator logs users in by password, and identifies the callers of later requests by token or certificate
 // (AUT-05..09; etcd EtcdServer.Authenticate and AuthInfoFromCtx). Thread-safe.
 //
-// Failed logins are counted, logged with the client's address, and slowed down (auth::LoginDelays).
+// Each failed login costs a run of bcrypt (auth::Passwords). It is counted, and logged with the client's address.
 #pragma once
 
 #include <functional>
@@ -41,7 +41,6 @@ class Authenticator {
   struct Login {
     std::string user;
     std::string password;
-    const limits::Requester* client;  // must exist until the answer
   };
   // Checks the password and returns a token that is valid on all members. `done` runs on context.reply_on. Errors:
   // auth_not_enabled, auth_failed, no_password_user, verify_only_key, too_many_requests, and those of a proposal.
@@ -59,6 +58,8 @@ class Authenticator {
   absl::StatusOr<auth::Caller> identify(const Credentials& credentials) const;
   // Returns OK if auth is off, or if the caller has the role root.
   absl::Status require_admin(const auth::Caller& caller) const { return parts_.users.require_admin(caller); }
+  // Takes a run of bcrypt.
+  bool root_has_empty_password() const;
   // Returns true if this member hasn't applied the login that created the token. identify() may accept it soon.
   bool is_early(std::string_view token) const { return parts_.tokens.entry_of(token) > parts_.member.applied().value; }
 
@@ -68,7 +69,6 @@ class Authenticator {
     Login login;
     LoggedIn done;
     uint64_t revision = 0;  // of the auth store, when the password was checked
-    bool delayed = false;
     ~Attempt();
   };
   using AttemptPtr = std::unique_ptr<Attempt>;
@@ -79,7 +79,6 @@ class Authenticator {
   void refuse(AttemptPtr attempt, absl::Status status);
 
   const Parts parts_;
-  auth::LoginDelays delays_;
   env::Counter& failed_logins_;
 };
 

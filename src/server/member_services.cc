@@ -38,7 +38,7 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
                         state.machine->alarms(), state.machine->leases(), state.auth}),
       passwords(password_workers(dependencies.executors), dependencies.environment.secrets,
                 bcrypt_cost(dependencies.config, dependencies.environment.log),
-                {dependencies.config.limits.waiting_logins, dependencies.config.limits.hashed_password_cost}),
+                {dependencies.config.limits.login_memory, dependencies.config.limits.hashed_password_cost}),
       authenticator({proposer, proposer, shared.view, state.auth, passwords, *state.tokens,
                      *password_workers(dependencies.executors).front(), dependencies.environment.metrics,
                      dependencies.environment.log}),

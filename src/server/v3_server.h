@@ -131,7 +131,7 @@ class V3Server final : public api::Kv,
 
   // Auth. The permissions are checked in apply (AUT-19), and passwords are hashed before they are proposed.
   void authenticate(const api::CallContext& context, std::unique_ptr<etcdserverpb::AuthenticateRequest> request,
-                    const limits::Requester& client, api::Done done) override;
+                    api::Done done) override;
   void user_add(const api::CallContext& context, std::unique_ptr<etcdserverpb::AuthUserAddRequest> request,
                 api::Done done) override;
   void user_change_password(const api::CallContext& context,

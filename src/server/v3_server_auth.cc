@@ -5,6 +5,7 @@
 #include "apply/serialize.h"
 #include "base/errors.h"
 #include "rpc.pb.h"
+#include "server/stranger_guard.h"
 #include "server/v3_server_parts.h"
 
 namespace holdfast::server {
@@ -12,9 +13,8 @@ namespace holdfast::server {
 namespace pb = etcdserverpb;
 
 void V3Server::authenticate(const api::CallContext& context, std::unique_ptr<pb::AuthenticateRequest> request,
-                            const limits::Requester& client, api::Done done) {
-  parts_.authenticator.log_in(context,
-                              {std::move(*request->mutable_name()), std::move(*request->mutable_password()), &client},
+                            api::Done done) {
+  parts_.authenticator.log_in(context, {std::move(*request->mutable_name()), std::move(*request->mutable_password())},
                               [this, done = std::move(done)](absl::StatusOr<std::string> token) mutable {
                                 if (!token.ok()) return done(token.status());
                                 pb::AuthenticateResponse response;
@@ -46,11 +46,24 @@ template <class Request>
 void V3Server::propose_hashed(const api::CallContext& context, api::Command command, std::unique_ptr<Request> request,
                               api::Done done) {
   // Apply checks this again. Here it keeps strangers from using the CPU for bcrypt.
-  if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
-    return done(std::move(status));
+  const absl::Status refusal = parts_.permissions.require_admin(context.caller);
+  if (refusal.ok()) return hash_and_propose(context, command, std::move(request), std::move(done));
+  if (context.client->request_bytes() > kWaitingStrangerBytesMax) return done(refusal);
+  // This member may not know yet that the caller has got the right.
+  parts_.reader.wait_read(context, [this, context, command, request = std::move(request),
+                                    done = std::move(done)](absl::Status status) mutable {
+    if (status.ok()) status = parts_.permissions.require_admin(context.caller);
+    if (!status.ok()) return done(std::move(status));
+    hash_and_propose(context, command, std::move(request), std::move(done));
+  });
+}
+
+template <class Request>
+void V3Server::hash_and_propose(const api::CallContext& context, api::Command command, std::unique_ptr<Request> request,
+                                api::Done done) {
   std::string password = std::move(*request->mutable_password());
   request->clear_password();
-  parts_.passwords.hash(std::move(password), *context.reply_on,
+  parts_.passwords.hash(std::move(password), *context.client, *context.reply_on,
                         [this, context, command, request = std::move(request),
                          done = std::move(done)](absl::StatusOr<std::string> hash) mutable {
                           if (!hash.ok()) return done(hash.status());

@@ -62,7 +62,7 @@ struct PasswordsTest : testing::Test {
   ManualClock clock;
   ManualExecutor caller{clock}, first{clock}, second{clock};
   SeededSecrets random;
-  Passwords passwords{{&first, &second}, random, 4, {.waiting = {3}, .remembered = 2}};
+  Passwords passwords{{&first, &second}, random, 4, {.remembered = 2}};
 
   std::string hash_of(std::string_view password) { return *hash_password(password, 4, random); }
   void start(const std::string& user, const std::string& hash, const std::string& password,
@@ -81,7 +81,8 @@ struct PasswordsTest : testing::Test {
 
 TEST_F(PasswordsTest, HashesOnAWorker) {
   std::optional<absl::StatusOr<std::string>> hash;
-  passwords.hash("secret", caller, [&](absl::StatusOr<std::string> made) { hash = std::move(made); });
+  passwords.hash("secret", limits::kOwnRequest, caller,
+                 [&](absl::StatusOr<std::string> made) { hash = std::move(made); });
   caller.run();
   EXPECT_FALSE(hash);
   first.run();
@@ -94,10 +95,7 @@ TEST_F(PasswordsTest, HashesOnAWorker) {
 TEST_F(PasswordsTest, ARepeatedLoginNeedsNoWorker) {
   const std::string hash = hash_of("secret");
   EXPECT_FALSE(check("ann", hash, "wrong"));
-  EXPECT_FALSE(passwords.remembers("ann", hash, "wrong"));
-  EXPECT_FALSE(passwords.remembers("ann", hash, "secret"));
   EXPECT_TRUE(check("ann", hash, "secret"));
-  EXPECT_TRUE(passwords.remembers("ann", hash, "secret"));
 
   std::optional<absl::StatusOr<bool>> answer;
   start("ann", hash, "secret", answer);
@@ -113,54 +111,82 @@ TEST_F(PasswordsTest, PasswordChangeTakesEffectImmediately) {
   EXPECT_TRUE(check("ann", before, "before"));
   EXPECT_FALSE(check("ann", after, "before"));
   EXPECT_TRUE(check("ann", after, "after"));
-  EXPECT_FALSE(passwords.remembers("ann", before, "before"));
-  passwords.forget("ann");
-  EXPECT_FALSE(passwords.remembers("ann", after, "after"));
 }
 
-TEST_F(PasswordsTest, OneHostCannotOccupyTheWorkers) {
-  Passwords limited({&first}, random, 4, {.waiting = {4}});
-  const std::string hash = hash_of("secret");
-  std::string answers;
-  limits::FakeRequester a("10.0.0.1"), gone("10.0.0.1"), b("10.0.0.2");
-  gone.leave();
-  for (const std::string guess : {"a1", "a2", "a3", "a4", "b1"})
-    limited.check("ann", hash, guess,
-                  guess == "a2"   ? gone
-                  : guess == "b1" ? b
-                                  : a,
-                  caller,
-                  [&, guess](absl::StatusOr<bool> correct) { answers += guess + (correct.ok() ? " " : "-dropped "); });
-  first.run();
-  caller.run();
-  EXPECT_EQ(answers, "a4-dropped a1 b1 a2-dropped a3 ");
-}
-
-TEST_F(PasswordsTest, EqualChecksShareOneRun) {
-  const std::string hash = hash_of("secret");
-  std::optional<absl::StatusOr<bool>> answers[3];
-  for (auto& answer : answers) start("ann", hash, "secret", answer);
-  EXPECT_EQ(first.waiting() + second.waiting(), 1u);
-  first.run();
-  second.run();
-  caller.run();
-  for (auto& answer : answers) EXPECT_TRUE(answer.value().value());
-}
-
-TEST_F(PasswordsTest, TooManyWaitingChecksAreRejected) {
-  const std::string hash = hash_of("secret");
-  std::optional<absl::StatusOr<bool>> answers[4];
-  for (int i = 0; i < 4; ++i) start("ann", hash, "wrong" + std::to_string(i), answers[i]);
-  caller.run();
-  EXPECT_TRUE(is(answers[3].value().status(), EtcdError::too_many_requests));
-  EXPECT_FALSE(answers[0]);
-  absl::Status hashed;
-  passwords.hash("new", caller, [&](absl::StatusOr<std::string> result) { hashed = result.status(); });
-  while (first.run_one() || second.run_one() || caller.run_one()) {
+// One worker, whose runs of bcrypt the test counts. `answers` lists the calls by name as they end.
+struct OneWorkerTest : PasswordsTest {
+  void log_in(const std::string& name, const std::string& user, const std::string& password,
+              const limits::Requester& client) {
+    one.check(user, user == "nobody" ? "" : hash, password, client, caller, [this, name](absl::StatusOr<bool> correct) {
+      answers += name + (!correct.ok() ? "-dropped " : *correct ? "-in " : " ");
+    });
+    caller.run();
   }
-  EXPECT_TRUE(is(hashed, EtcdError::too_many_requests));
-  for (int i = 0; i < 3; ++i) EXPECT_FALSE(answers[i].value().value());
-  EXPECT_TRUE(check("ann", hash, "secret")) << "there is room again";
+  int finish() {
+    int runs = 0;
+    for (; first.run_one(); ++runs) caller.run();
+    return runs;
+  }
+
+  Passwords one{{&first}, random, 4, {.waiting = {8 * (Passwords::kJobBytes + 10)}}};
+  const std::string hash = hash_of("secret");
+  limits::FakeRequester a{"10.0.0.1"}, b{"10.0.0.2"};
+  std::string answers;
+};
+
+TEST_F(OneWorkerTest, HostsAndTheirUsersTakeTurns) {
+  limits::FakeRequester proxied("10.0.0.1", 9);
+  for (const char* name : {"a1", "a2", "a3", "a4"}) log_in(name, "root", name, a);
+  log_in("ann", "ann", "secret", proxied);
+  log_in("b1", "root", "secret", b);
+  EXPECT_EQ(finish(), 6);
+  EXPECT_EQ(answers, "a1 a2 b1-in ann-in a3 a4 ");
+}
+
+TEST_F(OneWorkerTest, AGuesserWhoDoesNotWaitLearnsNothing) {
+  log_in("first", "ann", "secret", b);
+  finish();
+  log_in("wrong", "ann", "wrong", a);
+  log_in("right", "ann", "secret", a);
+  log_in("elsewhere", "ann", "secret", b);
+  EXPECT_EQ(answers, "first-in ") << "the remembered password waits for the wrong one's run";
+  a.leave();
+  EXPECT_EQ(finish(), 1);
+  EXPECT_EQ(answers, "first-in wrong right-dropped elsewhere-in ") << "the guess is reported without its client";
+}
+
+TEST_F(OneWorkerTest, UnknownUsersCostARunAndShareOneTurn) {
+  for (const char* name : {"n1", "n2", "n3"}) log_in(name, "nobody", "secret", a);
+  log_in("ann", "ann", "secret", a);
+  EXPECT_EQ(finish(), 4);
+  EXPECT_EQ(answers, "n1 n2 ann-in n3 ");
+}
+
+TEST_F(OneWorkerTest, RememberedPasswordsDoNotEndTheTurn) {
+  for (const char* name : {"b1", "b2", "b3", "b4"}) log_in(name, "ann", "secret", b);
+  for (const char* name : {"a1", "a2"}) log_in(name, "root", name, a);
+  EXPECT_EQ(finish(), 3);
+  EXPECT_EQ(answers, "b1-in b2-in b3-in b4-in a1 a2 ");
+}
+
+TEST_F(OneWorkerTest, AFloodLosesItsOwnLoginsAndDelaysANewPasswordByOneRun) {
+  for (int i = 0; i < 9; ++i) log_in("flood", "root", "wrong", a);
+  log_in("ann", "ann", "secret", a);
+  log_in("root", "root", "secret", b);
+  EXPECT_EQ(answers, "flood-dropped flood-dropped ");
+  answers.clear();
+  one.hash("new", a, caller,
+           [&](const absl::StatusOr<std::string>& made) { answers += made.ok() ? "hashed " : "refused "; });
+  finish();
+  EXPECT_EQ(answers, "flood hashed flood root-in ann-in flood flood flood flood flood ");
+}
+
+TEST_F(OneWorkerTest, ALargeRequestCountsByItsSize) {
+  log_in("running", "root", "wrong", b);
+  for (int i = 0; i < 3; ++i) log_in("small", "ann", "secret", b);
+  a.bytes = 3 * Passwords::kJobBytes;
+  log_in("large", "root", "wrong", a);
+  EXPECT_EQ(answers, "large-dropped ");
 }
 
 TEST_F(PasswordsTest, HashesOfACostAbove15AreTooCostly) {
@@ -172,10 +198,10 @@ TEST_F(PasswordsTest, HashesOfACostAbove15AreTooCostly) {
 
 TEST_F(PasswordsTest, RemembersALimitedNumberOfUsers) {
   const std::string hash = hash_of("secret");
-  int remembered = 0;
   for (const char* user : {"ann", "bob", "cid"}) EXPECT_TRUE(check(user, hash, "secret"));
-  for (const char* user : {"ann", "bob", "cid"}) remembered += passwords.remembers(user, hash, "secret");
-  EXPECT_EQ(remembered, 2);
+  std::optional<absl::StatusOr<bool>> answers[3];
+  for (int i = 0; i < 3; ++i) start(std::array{"ann", "bob", "cid"}[i], hash, "secret", answers[i]);
+  EXPECT_EQ(first.waiting() + second.waiting(), 1u);
 }
 
 }  // namespace

@@ -14,10 +14,12 @@ struct FakeRequester final : Requester {
   StopReason stop_reason() const override { return reason; }
   ClientId client_id() const override { return id; }
   std::string_view address() const override { return text; }
+  size_t request_bytes() const override { return bytes; }
   void leave() { reason = StopReason::gone; }
 
   ClientId id;
   std::string text;
+  size_t bytes = 0;
   StopReason reason = StopReason::none;
 };
 

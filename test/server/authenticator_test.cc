@@ -5,7 +5,6 @@
 
 #include "auth/tokens.h"
 #include "raft_internal.pb.h"
-#include "test/limits/fake_requester.h"
 #include "test/server/v3_world.h"
 
 namespace holdfast::server {
@@ -54,18 +53,14 @@ struct AuthenticatorTest : testing::Test {
     EXPECT_TRUE(users.add_user("bare", std::nullopt, true).ok());
     EXPECT_TRUE(users.enable().ok());
   }
-  void start(const std::string& user, const std::string& password, const std::string& host = "10.0.0.1") {
+  absl::StatusOr<std::string> log_in(const std::string& user, const std::string& password) {
     answer.reset();
-    authenticator.log_in(w.context(), {user, password, &clients.emplace_back(host)},
+    authenticator.log_in(w.context(), {user, password},
                          [this](absl::StatusOr<std::string> token) { answer = std::move(token); });
     w.world.run_ready();
-  }
-  absl::StatusOr<std::string> log_in(const std::string& user, const std::string& password) {
-    start(user, password);
     return answer.value();
   }
   std::optional<absl::StatusOr<std::string>> answer;
-  std::deque<limits::FakeRequester> clients;
 };
 
 TEST_F(AuthenticatorTest, LogsIn) {  // AUT-05, AUT-06, AUT-09
@@ -88,25 +83,6 @@ TEST_F(AuthenticatorTest, FailedLoginsAreCounted) {
   EXPECT_TRUE(is(log_in("nobody", "wrong").status(), EtcdError::auth_failed));
   EXPECT_TRUE(is(log_in("bare", "wrong").status(), EtcdError::no_password_user));
   EXPECT_EQ(w.metrics.value("holdfast_auth_failed_logins_total{}"), 3);
-}
-
-TEST_F(AuthenticatorTest, FailedLoginsDelayOnlyTheirAddress) {
-  enable();
-  EXPECT_TRUE(log_in("ann", "ann-pw").ok());
-  for (int i = 0; i < 3; ++i) EXPECT_FALSE(log_in("root", "wrong").ok());
-  start("root", "wrong");
-  ASSERT_TRUE(answer) << "the first failures are free";
-  start("root", "root-pw");
-  EXPECT_FALSE(answer) << "it waits, even with the right password";
-  w.world.pass(seconds(1));
-  EXPECT_TRUE(answer.value().ok());
-  for (int i = 0; i < 10; ++i) {
-    start("ann", "wrong");
-    w.world.pass(seconds(3));
-  }
-  EXPECT_TRUE(log_in("ann", "ann-pw").ok()) << "a remembered password never waits";
-  start("ann", "wrong", "10.0.0.2");
-  EXPECT_TRUE(answer) << "others don't wait";
 }
 
 TEST_F(AuthenticatorTest, StartsAgainIfThePasswordChangedMeanwhile) {  // AUT-05
