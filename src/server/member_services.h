@@ -15,6 +15,7 @@
 #include "server/member.h"
 #include "server/membership_changes.h"
 #include "server/mixed_cluster.h"
+#include "server/stranger_guard.h"
 #include "server/v3_server.h"
 #include "server/version_monitor.h"
 
@@ -28,7 +29,8 @@ struct MemberServices {
   NoLeaderLessor no_leader_lessor;
   consensus::RequestProposer proposer;
   std::unique_ptr<consensus::Proposer> timed_proposer;  // null without MemberConfig::time_proposals
-  MixedClusterGuard guarded_proposer;                   // for the requests of clients
+  MixedClusterGuard guarded_proposer;
+  StrangerGuard client_proposer;  // for the requests of clients
   auth::Passwords passwords;
   Authenticator authenticator;
   LongReads readers;

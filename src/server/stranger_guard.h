@@ -1,0 +1,45 @@
+// StrangerGuard keeps the requests of clients without a user out of raft's log while auth is on. etcd writes them to
+// every member's disk, and refuses them when it applies them. Here they cost a read index, which shows that auth hasn't
+// just been disabled. Thread-safe.
+#pragma once
+
+#include <memory>
+#include <string_view>
+
+#include "apply/alarm_store.h"
+#include "auth/auth_store.h"
+#include "consensus/member_info.h"
+#include "consensus/request_path.h"
+
+namespace holdfast::server {
+
+// A request that will probably be refused waits for a read index only up to this size, because it stays in memory
+// meanwhile, even if its client has gone. For larger ones, this member's state must do.
+inline constexpr size_t kWaitingStrangerBytesMax = 64 << 10;
+
+class StrangerGuard final : public consensus::Proposer {
+ public:
+  struct Parts {
+    consensus::Proposer& proposer;
+    consensus::LinearizableReader& reader;
+    const consensus::MemberInfo& member;
+    const apply::AlarmStore& alarms;
+    const auth::AuthStore& auth;
+  };
+  explicit StrangerGuard(Parts parts) : parts_(parts) {}
+
+  void propose(const api::CallContext& context, api::Command command, std::string_view request,
+               consensus::ProposalDone done) override;
+  void propose_put(const api::CallContext& context, const api::PutView& request, consensus::ProposalDone done) override;
+
+ private:
+  bool is_stranger(const api::CallContext& context) const {
+    return parts_.auth.enabled() && context.caller.revision == 0;
+  }
+  // Returns the result that apply would have.
+  std::unique_ptr<apply::Result> answer(api::Command command) const;
+
+  const Parts parts_;
+};
+
+}  // namespace holdfast::server
