@@ -7,20 +7,9 @@
 #include "base/errors.h"
 #include "config/validate.h"
 #include "fmt/format.h"
+#include "os/posix_file_system.h"
 
 namespace holdfast::app {
-
-namespace {
-
-absl::Status write_file(env::FileSystem& files, const std::string& path, std::string_view bytes) {
-  auto file = files.open(path, env::OpenMode::create_or_open);
-  if (!file.ok()) return file.status();
-  RETURN_IF_ERROR((*file)->truncate(0));
-  RETURN_IF_ERROR((*file)->write_at(0, bytes));
-  return (*file)->sync();
-}
-
-}  // namespace
 
 net::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files) {
   using Version = net::TlsRestrictions::Version;
@@ -76,9 +65,9 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
   for (const config::Url& url : listen_urls) hosts.push_back(url.hostname());
   const net::SelfSigned pair = net::make_self_signed(hosts, use, unix_seconds, static_cast<int64_t>(years));
   log.warn("automatically generate certificates", {{"validity-years", years}});
-  RETURN_IF_ERROR(write_file(files, made.cert_file, pair.certificate_pem));
+  RETURN_IF_ERROR(os::write_private_file(made.cert_file, pair.certificate_pem));
   log.info("created cert file", {{"path", made.cert_file}});
-  RETURN_IF_ERROR(write_file(files, made.key_file, pair.key_pem));
+  RETURN_IF_ERROR(os::write_private_file(made.key_file, pair.key_pem));
   log.info("created key file", {{"path", made.key_file}});
   return made;
 }

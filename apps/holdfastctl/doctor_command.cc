@@ -1,16 +1,15 @@
-#include <sys/stat.h>
-
-#include <cstdio>
 #include <ctime>
 #include <memory>
 
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/diagnosis.h"
+#include "base/errors.h"
 #include "config/settings_report.h"
 #include "fmt/format.h"
 #include "http/gzip.h"
 #include "json/reader.h"
+#include "os/posix_file_system.h"
 
 namespace holdfast::ctl {
 
@@ -115,12 +114,8 @@ void write_bundle(const std::string& path, const ClusterReport& report, const st
     append_to_archive(archive, folder + "top.json", json_text(member.top, false) + "\n");
   }
   archive.append(1024, '\0');
-  const std::string packed = http::gzip(archive);
-  umask(S_IRWXG | S_IRWXO);
-  std::FILE* file = std::fopen(path.c_str(), "wb");
-  const bool written = file != nullptr && std::fwrite(packed.data(), 1, packed.size(), file) == packed.size();
-  if (file == nullptr || std::fclose(file) != 0 || !written)
-    throw cli::Exit{cli::kExitError, fmt::format("can't write {}", path), ""};
+  if (const absl::Status status = os::write_private_file(path, http::gzip(archive)); !status.ok())
+    throw cli::Exit{cli::kExitError, fmt::format("can't write {} ({})", path, message(status)), ""};
 }
 
 void examine_cluster(CommandContext& session, const std::string& bundle, uint64_t flood_rate) {

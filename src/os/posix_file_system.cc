@@ -11,6 +11,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <filesystem>
 #include <optional>
@@ -18,6 +19,7 @@
 
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "os/log_file.h"
 
 namespace holdfast::os {
 
@@ -226,6 +228,23 @@ absl::Status PosixFileSystem::remove_all(const std::string& path) {
   std::filesystem::remove_all(path, error);
   if (error && error.value() != ENOENT) return errno_status(error.value(), "remove", path);
   return absl::OkStatus();
+}
+
+absl::Status write_private_file(const std::string& path, std::string_view bytes) {
+  struct stat info{};
+  const bool is_stream = names_a_descriptor(path) || (::stat(path.c_str(), &info) == 0 && !S_ISREG(info.st_mode));
+  std::string written = is_stream ? path : path + ".XXXXXX";
+  const int descriptor = is_stream ? ::open(path.c_str(), O_WRONLY | O_CLOEXEC) : ::mkostemp(written.data(), O_CLOEXEC);
+  if (descriptor < 0) return errno_status(errno, "open", path);
+  absl::Status status = write_all(descriptor, bytes, path);
+  if (status.ok() && !is_stream && ::fsync(descriptor) != 0) status = errno_status(errno, "fsync", path);
+  ::close(descriptor);
+  if (is_stream) return status;
+  PosixFileSystem files;
+  if (status.ok()) status = files.rename(written, path);
+  if (!status.ok()) ::unlink(written.c_str());
+  const size_t slash = path.rfind('/');
+  return status.ok() ? files.sync_directory(slash == std::string::npos ? "." : path.substr(0, slash + 1)) : status;
 }
 
 absl::Status PosixFileSystem::create_directories(const std::string& path) {

@@ -32,6 +32,15 @@ class PosixFileSystem final : public env::FileSystem {
   absl::StatusOr<env::DiskSpace> disk_space(const std::string& path) override;
 };
 
+// True for paths such as /dev/stdout, whose file belongs to whoever has opened it.
+inline bool names_a_descriptor(std::string_view path) {
+  return path.starts_with("/dev/std") || path.starts_with("/dev/fd/") || path.starts_with("/proc/");
+}
+
+// Writes a file with mode 0600 and makes it durable. It replaces an earlier file at once, so that readers get either
+// version, and nobody who could read that one can read this one. Pipes and devices are written as they are.
+absl::Status write_private_file(const std::string& path, std::string_view bytes);
+
 // Returns the Status for errno `error`, with the codes that env/file_system.h lists. Its message looks like "fdatasync
 // /a/b: Input/output error".
 absl::Status errno_status(int error, std::string_view operation, std::string_view path);

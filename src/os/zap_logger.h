@@ -15,6 +15,7 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <thread>
@@ -24,6 +25,7 @@
 #include "base/log.h"
 #include "base/mutex.h"
 #include "env/clock.h"
+#include "os/log_file.h"
 
 namespace holdfast::os {
 
@@ -39,22 +41,10 @@ class LogOutput {
 // Doesn't close `descriptor`: the process owns stderr and stdout.
 std::unique_ptr<LogOutput> log_to_descriptor(int descriptor);
 
-// Appends to `path`. Creates the file with mode 0644.
-absl::StatusOr<std::unique_ptr<LogOutput>> log_to_file(const std::string& path);
-
-struct RotationSettings {
-  uint64_t size_bytes_max = 100 << 20;
-  int64_t age_days_max = 0;  // 0: no limit
-  int64_t backups_max = 0;   // 0: no limit
-  bool local_time = false;   // time zone in the names of backups; otherwise UTC
-  bool compress = false;     // backups, with gzip
-};
-// Appends to `path`. Before a line would make the file larger than size_bytes_max, the file is renamed: name.log
-// becomes name-2006-01-02T15-04-05.000.log in the same directory. Creates the file with mode 0600, and missing parent
-// directories. `clock` must outlive the output.
-absl::StatusOr<std::unique_ptr<LogOutput>> log_to_rotated_file(const std::string& path,
-                                                               const RotationSettings& settings,
-                                                               const env::Clock& clock);
+// Appends to a LogFile.
+absl::StatusOr<std::unique_ptr<LogOutput>> log_to_file(const std::string& path,
+                                                       std::optional<RotationSettings> rotation,
+                                                       const env::Clock& clock);
 
 enum class LogEncoding : uint8_t { json, console };
 

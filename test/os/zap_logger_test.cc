@@ -210,7 +210,7 @@ TEST_F(LogFileTest, DevNullSilencesTheRest) {
 }
 
 TEST_F(LogFileTest, Rotation) {
-  auto output = log_to_rotated_file(path("m.log"), {.size_bytes_max = 30, .backups_max = 2}, clock_);
+  auto output = log_to_file(path("m.log"), RotationSettings{.size_bytes_max = 30, .backups_max = 2}, clock_);
   ASSERT_TRUE(output.ok());
   for (int i = 0; i < 5; ++i) {
     (*output)->write("0123456789 line one\nx\n");
@@ -230,7 +230,8 @@ TEST_F(LogFileTest, DeletesOldBackupsAndCompressesNewOnes) {
   std::ofstream(path("m-2025-12-31T00-00-00.000.log.gz")) << "old";
   std::ofstream(path("m-2026-01-01T00-00-00.000.log")) << "new";
   std::ofstream(path("m-else.log")) << "not ours";
-  auto output = log_to_rotated_file(path("m.log"), {.size_bytes_max = 1, .age_days_max = 1, .compress = true}, clock_);
+  auto output =
+      log_to_file(path("m.log"), RotationSettings{.size_bytes_max = 1, .age_days_max = 1, .compress = true}, clock_);
   ASSERT_TRUE(output.ok());
   (*output)->write("a\nb\n");
   EXPECT_EQ(names(), (std::vector<std::string>{"m-2026-01-01T00-00-00.000.log", "m-2026-01-02T15-04-05.012.log.gz",
