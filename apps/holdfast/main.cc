@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "apps/holdfast/limits.h"
+#include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/proxy_command.h"
 #include "apps/holdfast/running_server.h"
 #include "apps/holdfast/start_check.h"
@@ -46,11 +47,7 @@ std::vector<std::pair<std::string, std::string>> environment() {
 }
 
 os::LogDestinations log_destinations(const config::ServerConfig& config) {
-  const config::LogRotation& r = config.resolved.log_rotation;
-  return {config.log_outputs,
-          config.enable_log_rotation,
-          {static_cast<uint64_t>(r.size_megabytes_max > 0 ? r.size_megabytes_max : 100) << 20, r.age_days_max,
-           r.backups_max, r.local_time, r.compress}};
+  return {config.log_outputs, config.enable_log_rotation, app::rotation_settings(config.resolved.log_rotation)};
 }
 
 // Ignores the signals that etcd survives, because Go's runtime catches them. By default they would end the process.

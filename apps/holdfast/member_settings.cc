@@ -105,6 +105,11 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   return member;
 }
 
+os::RotationSettings rotation_settings(const config::LogRotation& flags) {
+  return {static_cast<uint64_t>(flags.size_megabytes_max > 0 ? flags.size_megabytes_max : 100) << 20,
+          flags.age_days_max, flags.backups_max, flags.local_time, flags.compress};
+}
+
 absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSystem& files, Logger& log,
                                 startup::MemberConfig& member) {
   member.bcrypt_cost = static_cast<int>(std::min<uint64_t>(config.bcrypt_cost, INT_MAX));
@@ -246,7 +251,7 @@ DiscoveryClientOptions client_options(const config::DiscoveryConfig& discovery) 
     connection.tls = client::TlsOptions{.ca_file = discovery.ca_file,
                                         .certificate_file = discovery.cert_file,
                                         .key_file = discovery.key_file,
-                                        .server_name = {},
+                                        .server_name = discovery.server_name,
                                         .verify_server = !discovery.insecure_skip_tls_verify};
   return {std::move(connection), discovery.request_timeout};
 }

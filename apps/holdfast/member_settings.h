@@ -17,6 +17,7 @@
 #include "http/http.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
+#include "os/log_file.h"
 #include "peer/transport_environment.h"
 #include "startup/discovery.h"
 #include "startup/member_config.h"
@@ -24,10 +25,13 @@
 namespace holdfast::app {
 
 absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig& config);
+os::RotationSettings rotation_settings(const config::LogRotation& flags);
+
 // Sets what --auth-token, --auth-token-ttl and --bcrypt-cost say. Reads the files with the keys of JSON web tokens.
 absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSystem& files, Logger& log,
                                 startup::MemberConfig& member);
-// For tests: sets small thresholds and logs a warning if HOLDFAST_TEST_THRESHOLDS is "small". Another value is an error.
+// For tests: sets small thresholds and logs a warning if HOLDFAST_TEST_THRESHOLDS is "small". Another value is an
+// error.
 absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member);
 grpc::GrpcOptions grpc_settings(const config::ServerConfig& config, const limits::Limits& limits);
 // How this member connects to its peers.

@@ -32,12 +32,15 @@ int64_t requested_seconds(const http::HttpRequest& request) {
 
 }  // namespace
 
-bool require_root(const http::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls) {
+bool require_root(const http::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls,
+                  api::Auditor* auditor) {
   server::Authenticator::Credentials credentials{.token = reply.request().field("authorization")};
   const net::PeerInfo& peer = reply.exchange().peer();
   if (tls.client_cert_auth && peer.certificate_verified) credentials.common_name = peer.common_name;
   const auto caller = users.identify(credentials);
-  const absl::Status status = caller.ok() ? users.require_admin(*caller) : caller.status();
+  const absl::Status status = caller.ok() ? users.permissions().require_admin(*caller) : caller.status();
+  if (!status.ok() && auditor != nullptr)
+    auditor->on_refused({"/debug/pprof", caller.value_or(auth::Caller()).username, &reply.exchange(), status});
   if (!status.ok())
     refuse_profile(reply, absl::IsPermissionDenied(status) ? 403 : 401,
                    fmt::format("{}: profiles need a user with the role root", message(status)));

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "api/auditor.h"
 #include "config/config.h"
 #include "http/http_replies.h"
 #include "os/profile.h"
@@ -17,7 +18,8 @@ namespace holdfast::app {
 
 // While authentication is on, answers 401 or 403 and returns false, unless the request has the token or the client
 // certificate of a user with the role root.
-bool require_root(const http::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls);
+bool require_root(const http::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls,
+                  api::Auditor* auditor);
 
 class ProfileEndpoints {
  public:

@@ -431,11 +431,18 @@ absl::Status RunningServer::bind_client_ports() {
 
 absl::Status RunningServer::open_audit_log() {
   if (config_.audit_log.empty()) return absl::OkStatus();
-  auto output = os::log_to_file(config_.audit_log);
-  if (!output.ok()) return output.status();
-  parts_->audit = std::make_unique<rpc::AuditLog>(
-      parts_->audit_writer.emplace("audit", clock_),
-      [output = std::shared_ptr<os::LogOutput>(*std::move(output))](std::string_view lines) { output->write(lines); });
+  Parts& w = *parts_;
+  auto opened = os::LogFile::open(config_.audit_log, rotation_settings(config_.resolved.audit_log_rotation), clock_);
+  if (!opened.ok()) return opened.status();
+  if (const absl::Status status = (*opened)->make_private(); !status.ok())
+    log_.warn("other users may be able to read the audit log", {{"error", message(status)}});
+  const auto write = [file = std::shared_ptr(*std::move(opened))](std::string_view& lines) {  // owned by the function
+    RETURN_IF_ERROR(file->append(lines));
+    return file->sync();
+  };
+  w.audit = std::make_unique<rpc::AuditLog>(
+      rpc::AuditLog::Parts{w.audit_writer.emplace("audit", clock_), write, w.metrics, log_}, w.limits.audit_refusals);
+  w.settings.auditor = w.audit.get();
   return absl::OkStatus();
 }
 
@@ -507,7 +514,8 @@ void RunningServer::open_services() {
   gateway::HttpEndpoints::Options http;
   if (w.profiles)
     http.profiles = [&w, this](const std::string& path, const http::HttpReply& reply) {
-      if (require_root(reply, w.member->authenticator(), config_.client_tls)) w.profiles->handle(path, reply);
+      if (require_root(reply, w.member->authenticator(), config_.client_tls, w.audit.get()))
+        w.profiles->handle(path, reply);
     };
   http.host_whitelist = {config_.host_whitelist.begin(), config_.host_whitelist.end()};
   http.cors_origins = {config_.cors.begin(), config_.cors.end()};
@@ -621,8 +629,8 @@ void RunningServer::stop() {
   w.monitor.reset();
   w.watch.reset();
   w.services.reset();
-  w.audit.reset();  // writes the last lines
   w.member.reset();
+  w.audit.reset();  // writes the last lines
 }
 
 }  // namespace holdfast::app

@@ -14,6 +14,7 @@
 #include <string>
 #include <vector>
 
+#include "api/auditor.h"
 #include "api/command.h"
 #include "api/quota.h"
 #include "apply/alarm_store.h"
@@ -91,6 +92,7 @@ struct State {
     Logger& log;
     auth::AuthStore& auth;  // changed by this state machine alone
     auth::TokenProvider& tokens;
+    api::Auditor* auditor = nullptr;  // null: none
   };
 
   State(membership::RaftCluster members, const Options& options, const Environment& environment);

@@ -11,6 +11,7 @@
 #include "base/mutant.h"
 #include "base/text.h"
 #include "fmt/format.h"
+#include "raft_internal.pb.h"
 
 namespace holdfast::apply {
 
@@ -48,6 +49,7 @@ absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::open(backend::Backen
                                                                  const Environment& environment) {
   auto machine = std::unique_ptr<StateMachine>(new StateMachine(std::move(members), options, environment));
   RETURN_IF_ERROR(machine->load(backend));
+  if (environment.auditor != nullptr) environment.auditor->on_started(machine->consistent_index());
   return machine;
 }
 
@@ -55,7 +57,9 @@ absl::Status StateMachine::install(backend::Backend& backend) {
   state_.backend->set_commit_hook({});
   const std::shared_ptr<mvcc::Store> old = state_.store;
   const bool old_backend_is_shared = state_.backend->shared_or_null() != nullptr;
+  const Index applied = consistent_index();
   RETURN_IF_ERROR(load(backend));
+  if (api::Auditor* auditor = state_.environment.auditor) auditor->on_snapshot_installed(applied, consistent_index());
   if (state_.observer != nullptr) state_.observer->on_store_installed(state_.store);
   if (!old_backend_is_shared || !old->has_unread_answers()) return absl::OkStatus();
   old->retire();
@@ -223,8 +227,47 @@ std::unique_ptr<Result> StateMachine::apply(const api::ParsedRequest& request, c
                   result);
   report(request, state_.environment.owner.now() - began, result);
   if (!options.should_apply) return nullptr;
+  if (api::Auditor* auditor = state_.environment.auditor) audit(*auditor, request, options.has_waiter, result.status);
   if (!options.has_waiter && !is(result.status, EtcdError::no_space)) return nullptr;
   return std::make_unique<Result>(std::move(result));
+}
+
+void StateMachine::audit(api::Auditor& auditor, const api::ParsedRequest& request, bool has_waiter,
+                         const absl::Status& status) const {
+  const api::Command command = request.command();
+  const bool is_refused = !status.ok() && api::is_refusal(status, state_.environment.auth, request.caller());
+  // A refusal is reported by the member that proposed the entry: with the answer, or here if its client has given up.
+  if (is_refused ? has_waiter || !api::is_request_of(state_.options.self, request.id())
+                 : !api::is_audited_change(command))
+    return;
+  api::Auditor::Event event{
+      .method = api::method_of(command), .user = request.caller().username, .status = status, .id = request.id()};
+  if (api::is_audited_change(command)) {
+    const etcdserverpb::InternalRaftRequest& all = request.message();
+    if (command == api::Command::alarm && all.alarm().action() == etcdserverpb::AlarmRequest::GET) return;
+    event.request =
+        &all.GetReflection()->GetMessage(all, all.GetDescriptor()->FindFieldByNumber(static_cast<int>(command)));
+  }
+  is_refused ? auditor.on_refused(event) : auditor.on_applied(consistent_index(), event);
+}
+
+ConfChangeOutcome StateMachine::apply_conf_change(const raft::ConfChange& change, bool should_apply) {
+  ConfChangeOutcome outcome = apply::apply_conf_change(state_, change, should_apply);
+  using Type = raft::ConfChangeType;
+  const bool founds_cluster = change.id == 0 && change.type == Type::add_node;
+  if (state_.environment.auditor == nullptr || !should_apply || founds_cluster) return outcome;
+  const auto context = membership::parse_conf_change_context(change.context.view());
+  const std::string_view method = change.type == Type::remove_node   ? "/etcdserverpb.Cluster/MemberRemove"
+                                  : change.type == Type::update_node ? "/etcdserverpb.Cluster/MemberUpdate"
+                                  : context && context->is_promote   ? "/etcdserverpb.Cluster/MemberPromote"
+                                                                     : "/etcdserverpb.Cluster/MemberAdd";
+  etcdserverpb::MemberAddRequest request;
+  if (context) request.mutable_peerurls()->Add(context->member.peer_urls.begin(), context->member.peer_urls.end());
+  request.set_islearner(change.type == Type::add_learner_node);
+  state_.environment.auditor->on_applied(
+      consistent_index(),
+      {.method = method, .status = outcome.status, .request = &request, .member = change.node_id, .id = change.id});
+  return outcome;
 }
 
 // Returns an error if an alarm forbids the command. The corrupt alarm comes before nospace (MNT-03).

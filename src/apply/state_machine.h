@@ -77,9 +77,7 @@ class StateMachine {
   // command's own errors, the status may be corrupt or no_space (MNT-03), or an error of auth::Permissions.
   std::unique_ptr<Result> apply(const api::ParsedRequest& request, const ApplyOptions& options);
 
-  ConfChangeOutcome apply_conf_change(const raft::ConfChange& change, bool should_apply) {
-    return apply::apply_conf_change(state_, change, should_apply);
-  }
+  ConfChangeOutcome apply_conf_change(const raft::ConfChange& change, bool should_apply);
 
   bool no_space_alarm() const { return state_.alarms.has_nospace(); }
 
@@ -105,6 +103,8 @@ class StateMachine {
   void save_progress(backend::Backend& backend);
 
   absl::Status refuse(const Handler& handler) const;
+  void audit(api::Auditor& auditor, const api::ParsedRequest& request, bool has_waiter,
+             const absl::Status& status) const;
   void report(const api::ParsedRequest& request, env::Duration took, const Result& result);
 
   State state_;

@@ -63,6 +63,13 @@ class InProcessCall final : public TransportCall, private grpc::LocalClient {
   size_t bytes_while_paused_ = 0;
 };
 
+// The result is shared by the calls.
+std::shared_ptr<const net::PeerInfo> peer_for(const grpc::Call& call) {
+  auto peer = std::make_shared<net::PeerInfo>(call.peer());
+  peer->on_behalf_of = call.method().path;
+  return peer;
+}
+
 }  // namespace
 
 class LocalTransport::LocalChannel final : public Channel {
@@ -93,7 +100,7 @@ LocalTransport::LocalTransport(const grpc::GrpcServer& server, net::IoThread& th
     : server_(server), thread_(thread), peer_(std::make_shared<net::PeerInfo>()) {}
 
 LocalTransport::LocalTransport(const grpc::GrpcServer& server, const grpc::Call& on_behalf_of)
-    : server_(server), thread_(on_behalf_of.executor()), peer_(std::make_shared<net::PeerInfo>(on_behalf_of.peer())) {
+    : server_(server), thread_(on_behalf_of.executor()), peer_(peer_for(on_behalf_of)) {
   for (const char* name : {"token", "authorization", "grpcgateway-accept"})
     if (const auto value = on_behalf_of.metadata(name)) credentials_.add(name, *value);
 }

@@ -56,6 +56,7 @@ struct DiscoveryConfig {
   std::string cert_file;
   std::string key_file;
   std::string ca_file;
+  std::string server_name;  // that the certificate must have; empty: the endpoint's host
   std::string user;
   std::string password;
   std::string fallback;
@@ -79,7 +80,7 @@ struct Resolved {
   int64_t compaction_revisions = 0;   // revision mode; 0: off
   LogLevel log_level = LogLevel::info;
   LogFormat log_format = LogFormat::json;
-  LogRotation log_rotation;
+  LogRotation log_rotation, audit_log_rotation;
   MetricsDetail metrics = MetricsDetail::basic;
 };
 
@@ -147,6 +148,7 @@ struct ServerConfig {
   uint64_t bcrypt_cost = 0;
   uint64_t auth_token_ttl_seconds = 0;
   std::string audit_log;
+  std::string audit_log_rotation_json;
 
   // Monitoring and logging
   bool enable_pprof = false;

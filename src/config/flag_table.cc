@@ -228,8 +228,10 @@ const ServerFlag kFlags[] = {
     {"bcrypt-cost", at<&C::bcrypt_cost>, "10", "", built, auth, "", "Cost of hashing a password, 4 to 31."},
     {"auth-token-ttl", at<&C::auth_token_ttl_seconds>, "300", "s", built, auth, "", "Lifetime of a simple token."},
     {"audit-log", at<&C::audit_log>, "", "", built, auth, "",
-     "File for one JSON line about each change of users, roles, members and alarms, and each refused request. "
-     "etcd has no such flag."},
+     "File for one JSON line about each change of users, roles, members and alarms, each download of the database and "
+     "each refused request. etcd has no such flag."},
+    {"audit-log-rotation-json", at<&C::audit_log_rotation_json>, R"({"maxsize": 100, "maxbackups": 10})", "", built,
+     auth, "", "Rotation of the audit log, in the form of --log-rotation-config-json. etcd has no such flag."},
 
     // Profiling and monitoring
     {"enable-pprof", at<&C::enable_pprof>, "false", "", built, profiling, "",

@@ -301,6 +301,10 @@ absl::Status validate(ServerConfig& config, Notices& notices) {
   if (auto status = check_compaction(config); !status.ok()) return status;
   if (auto status = check_features(config, notices); !status.ok()) return status;
   if (auto status = validate_tls(config); !status.ok()) return status;
+  const auto audit_rotation = parse_log_rotation(config.audit_log_rotation_json);
+  if (!audit_rotation.ok())
+    return refuse(fmt::format("--audit-log-rotation-json: {}", std::string(audit_rotation.status().message())));
+  config.resolved.audit_log_rotation = *audit_rotation;
   config.resolved.metrics = config.metrics == "extensive" ? MetricsDetail::extensive : MetricsDetail::basic;
   warn_of_unwise_values(config, notices);
   return absl::OkStatus();

@@ -69,7 +69,7 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
       *backend, membership::RaftCluster::provisional(dependencies_.log.cluster, dependencies_.log.known_members),
       machine_options(dependencies_.config, dependencies_.log.member),
       {dependencies_.executors.apply, dependencies_.executors.bulk, environment.process, environment.metrics,
-       environment.log, auth, *tokens});
+       environment.log, auth, *tokens, dependencies_.config.auditor});
   if (!opened.ok()) return opened.status();
   machine = *std::move(opened);
   // At another auth revision, passwords may have changed: by a snapshot, or before a power cut brought the file back.

@@ -47,6 +47,7 @@ template <class Announce>
     return;
   }
   metrics_.on_proposed();
+  if (options_.auditor != nullptr && api::is_audited_change(command)) options_.auditor->on_proposed(id, context);
   waits_.add(id, std::move(waiter));
   announce(id);
   raft_.post_proposal(id, std::move(data), context.only_as_leader);
@@ -85,6 +86,7 @@ void RequestProposer::propose_conf_change(const CallContext& context, raft::Conf
   const env::Instant now = clock_.now();
   change.id = ids_.next();
   metrics_.on_proposed();
+  if (options_.auditor != nullptr) options_.auditor->on_proposed(change.id, context);
   waits_.add(change.id, {context.reply_on, now, std::min(context.deadline, now + options_.request_timeout),
                          api::Command::conf_change, std::move(done)});
   raft_.post_conf_change(std::move(change));

@@ -11,6 +11,7 @@
 #include <functional>
 #include <vector>
 
+#include "api/auditor.h"
 #include "base/thresholds.h"
 #include "consensus/peers.h"
 #include "consensus/proposal_timer.h"
@@ -30,6 +31,7 @@ class RequestProposer : public Proposer, public ConfChangeProposer, public Linea
     env::Duration request_timeout;   // ReqTimeout (PUT-07)
     bool priority_requests = false;  // gate PriorityRequest (PUT-03)
     uint64_t apply_gap_max = Thresholds().apply_gap_entries;
+    api::Auditor* auditor = nullptr;  // null: none
   };
   RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, RequestIdGenerator& ids,
                   const PublishedRaftState& raft_state, const env::Clock& clock, RequestMetrics& metrics,

@@ -103,12 +103,17 @@ void Call::reset_call() {
   stream_ = nullptr;
 }
 
+void Call::report_error(const absl::Status& status) const {
+  if (method_->on_error != nullptr && *method_->on_error) (*method_->on_error)(*this, status);
+}
+
 void UnaryCall::finish(OutMessage message) {
   if (stream_ && !done_) stream_->finish_unary(std::move(message));
 }
 
 void UnaryCall::finish(const absl::Status& error) {
   CHECK(!error.ok(), "an OK answer needs a message");
+  report_error(error);
   if (stream_ && !done_) stream_->finish_call(error);
 }
 
@@ -147,6 +152,7 @@ void StreamCall::send_headers() {
 }
 
 void StreamCall::finish(const absl::Status& status) {
+  if (!status.ok()) report_error(status);
   if (stream_ && !done_) stream_->finish_call(status);
 }
 

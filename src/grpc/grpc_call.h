@@ -15,6 +15,7 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -36,12 +37,17 @@ namespace holdfast::grpc {
 
 enum class MethodKind : uint8_t { unary, server_stream, client_stream, bidi_stream };
 
+class Call;
+// Gets each error with which a handler finishes a call, also if the client has gone by then. Runs on the call's thread.
+using ErrorHook = std::function<void(const Call&, const absl::Status&)>;
+
 struct MethodInfo {
   std::string path;     // "/etcdserverpb.KV/Put"
   std::string service;  // "etcdserverpb.KV"
   std::string name;     // "Put"
   MethodKind kind;
-  size_t index;  // 0, 1, ... in order of registration; an observer's array index
+  size_t index;                         // 0, 1, ... in order of registration; an observer's array index
+  const ErrorHook* on_error = nullptr;  // the server's; may be empty
 };
 
 class CallLife;
@@ -162,6 +168,7 @@ class Call : public limits::Requester {
   bool try_retain();
   virtual void last_reference_gone() = 0;  // runs on the thread that dropped it
   void reset_call();
+  void report_error(const absl::Status& status) const;
   virtual void recycle() = 0;
   static bool is_reserved(std::string_view key);
 

@@ -27,7 +27,8 @@ GrpcServer::Method& GrpcServer::add(std::string_view path, MethodKind kind) {
                   .service = std::string(path.substr(1, slash - 1)),
                   .name = std::string(path.substr(slash + 1)),
                   .kind = kind,
-                  .index = methods_.size()};
+                  .index = methods_.size(),
+                  .on_error = &on_error_};
   bool added = by_path_.emplace(method->info.path, method.get()).second;
   CHECK(added, "method {} registered twice", path);
   methods_.push_back(std::move(method));

@@ -1,5 +1,5 @@
-// GrpcServer holds the methods and limits of a gRPC server. It doesn't listen itself: choose_protocol() passes the HTTP/2
-// connections of a port to it. Status codes, error texts, keepalive enforcement and GOAWAY follow grpc-go v1.82,
+// GrpcServer holds the methods and limits of a gRPC server. It doesn't listen itself: choose_protocol() passes the
+// HTTP/2 connections of a port to it. Status codes, error texts, keepalive enforcement and GOAWAY follow grpc-go v1.82,
 // because etcd's clients expect them. A GrpcObserver is notified of calls, for metrics and logs.
 //
 //   grpc::GrpcServer grpc({.max_receive_message_bytes = 2 << 20}, observer);
@@ -96,6 +96,7 @@ class GrpcServer {
   // fails a CHECK.
   void register_unary(std::string_view path, UnaryHandler handler);
   void register_stream(std::string_view path, MethodKind kind, StreamHandler handler);
+  void set_error_hook(ErrorHook hook) { on_error_ = std::move(hook); }
 
   const GrpcOptions& options() const { return options_; }
   GrpcObserver* observer() const { return observer_; }
@@ -123,6 +124,7 @@ class GrpcServer {
 
   const GrpcOptions options_;
   GrpcObserver* const observer_;
+  ErrorHook on_error_;
   std::vector<std::unique_ptr<Method>> methods_;
   std::unordered_map<std::string_view, Method*> by_path_;  // keys: MethodInfo::path
 };

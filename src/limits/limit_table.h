@@ -46,6 +46,7 @@ struct Limits {
   Limit login_memory{64 << 20};
   Limit hashed_password_cost{15};
   Limit auth_memory{128 << 20};
+  Limit audit_refusals{100};
   Limit alarms{256};
   Limit metric_series{4096};
 };
@@ -127,13 +128,18 @@ inline constexpr LimitRow kLimitTable[] = {
      "Keys that a nested transaction reads again after it has read each three times --max-txn-ops (0: 20 million).",
      "`too many operations in txn request`"},
     {&Limits::login_memory, "limit-login-memory", "bytes",
-     "Memory for the logins that wait for their turn, about 4 KiB each, and as much for new passwords (0: 64 MiB).",
-     "The host that holds most loses its oldest login for the user with most, with `too many requests`."},
+     "Memory for the logins that wait for their turn, about 4 KiB each, and as much for new passwords (0: a sixteenth "
+     "of the container's memory, from 64 to 256 MiB).",
+     "The host that holds most loses a login for the user with most, with `too many requests`."},
     {&Limits::hashed_password_cost, "limit-hashed-password-cost", "",
      "Highest bcrypt cost of a password that a client has hashed, unless --bcrypt-cost is higher (0: 15).",
      "The call fails."},
     {&Limits::auth_memory, "limit-auth-memory", "bytes", "Memory for users, roles and permissions (0: 128 MiB).",
      "No more can be added."},
+    {&Limits::audit_refusals, "limit-audit-refusals", "lines",
+     "Refusals of one host's anonymous calls that the audit log records in a minute; three times as many of all hosts, "
+     "and ten times as many of a user. Logins, administrative and ordinary calls count separately (0: 100).",
+     "Further ones are counted in one line."},
     {&Limits::alarms, "limit-alarms", "alarms", "Active alarms (0: 256).", "Clients can raise no more."},
     {&Limits::metric_series, "limit-metric-series", "series", "Series of one metric (0: 4,096).",
      "Further ones are merged into `overflow=\"true\"`.", true},

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 
 #include "limits/client_id.h"
 
@@ -13,6 +14,8 @@ struct PeerInfo {
   bool tls = false;
   bool certificate_verified = false;  // the peer sent a certificate and its chain was verified
   std::string common_name;            // of that certificate; etcd's CN-based auth (AuthInfoFromTLS)
+  std::string_view
+      on_behalf_of;  // for the calls that a service makes in this process: the method that the client called
 };
 
 }  // namespace holdfast::net

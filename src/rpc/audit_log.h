@@ -1,69 +1,93 @@
-// AuditLog writes one JSON line for each gRPC call that changes users, roles, members, alarms or the cluster's
-// settings, and for each call that is refused because of the caller's rights or password (--audit-log):
-//   {"ts":"2026-01-02T15:04:05.000000Z","user":"root","remote":"10.0.0.1:40312","method":"/etcdserverpb.Auth/UserAdd",
-//    "code":"OK","request":{"name":"ann"}}
-// `request` is left out for refused calls that change no settings. Passwords and tokens are never written. Requests of
-// the JSON gateway are gRPC calls, too. Each refused watcher has a line, although its stream continues.
+// AuditLog writes one JSON line for each event that an api::Auditor is told of (--audit-log; docs/security.md):
+//   {"ts":"2026-01-02T15:04:05.000000Z","event":"change","user":"root","remote":"10.0.0.1:40312",
+//    "method":"/etcdserverpb.Auth/UserAdd","code":"OK","index":17,"request":{"name":"ann"}}
+// Passwords and tokens are never written, and long texts are cut. Refusals beyond a limit are only counted.
 //
-// Thread-safe. Lines are written on an executor. If it falls behind by 4 MiB, lines are dropped and counted.
+// Thread-safe. Lines are written on an executor. While that fails they wait in memory, and those that find no room
+// there are counted, in a metric, in the member's log and later in the audit log.
 #pragma once
 
+#include <array>
 #include <functional>
-#include <optional>
+#include <map>
 #include <string>
 
-#include "absl/container/flat_hash_map.h"
+#include "api/auditor.h"
+#include "base/log.h"
 #include "base/mutex.h"
-#include "env/clock.h"
 #include "env/executor.h"
-#include "grpc/grpc_server.h"
+#include "env/metrics.h"
+#include "grpc/grpc_call.h"
+#include "limits/limit_table.h"
 
 namespace holdfast::rpc {
 
-// Observes all calls, and passes them on to another observer.
-class AuditLog final : public grpc::GrpcObserver {
+class AuditLog final : public api::Auditor {
  public:
-  // `write` appends whole lines to the file. It is called on `writer`, and by the destructor.
-  using Write = std::function<void(std::string_view lines)>;
-  AuditLog(env::Executor& writer, Write write) : writer_(writer), write_(std::move(write)) {}
+  // Refusals can't take the room of changes.
+  static constexpr size_t kWaitingRefusalBytesMax = 4 << 20, kWaitingBytesMax = 32 << 20;
+
+  // Appends to the file and syncs it. Removes from `lines` what it has written, also if it fails.
+  using Write = std::function<absl::Status(std::string_view& lines)>;
+  struct Parts {
+    env::Executor& writer;
+    Write write;  // called on `writer`, and by the destructor
+    env::Metrics& metrics;
+    Logger& log;
+  };
+  AuditLog(Parts parts, limits::Limit refusals_per_minute);
   ~AuditLog() override;  // `writer` must have been stopped
 
-  // Returns true if the method changes users, roles, members, alarms or settings.
-  static bool is_change(const grpc::MethodInfo& method);
-  // Must be called when such a call is accepted: afterwards, the call may have made its own token invalid.
-  void accepted(const grpc::Call& call, const std::string& user);
-  // Logs a request that was refused inside a stream.
-  void refused(const grpc::Call& call, absl::StatusCode code) { record(call, user_of_(call).value_or(""), code, ""); }
-
-  // Must be called once, before the first call. `user_of` returns the user of a refused call: empty if it has
-  // none, and nothing while auth is off.
-  using UserOf = std::function<std::optional<std::string>(const grpc::Call&)>;
-  void begin(grpc::GrpcObserver& next, UserOf user_of) {
-    next_ = &next;
-    user_of_ = std::move(user_of);
-  }
-  void call_started(const grpc::MethodInfo& method) override { next_->call_started(method); }
-  void message_received(const grpc::MethodInfo& method, size_t bytes) override {
-    next_->message_received(method, bytes);
-  }
-  void message_sent(const grpc::MethodInfo& method, size_t bytes) override { next_->message_sent(method, bytes); }
-  void call_handled(const grpc::Call& call, const grpc::CallSummary& summary) override;
+  void on_started(Index applied) override;
+  void on_proposed(uint64_t id, const api::CallContext& context) override;
+  void on_applied(Index index, const Event& event) override;
+  void on_snapshot_installed(Index applied, Index snapshot) override;
+  void on_allowed(const Event& event) override;
+  void on_refused(const Event& event) override;
+  // The same for a gRPC call. Parses its request only if it gets a line.
+  void on_refused(const grpc::Call& call, std::string_view user, const absl::Status& status);
 
  private:
-  void record(const grpc::Call& call, const std::string& user, absl::StatusCode code, const std::string& request);
-  void append(std::string line);
-  void flush();
+  struct Origin {
+    std::string user, remote;
+  };
+  // The refusals of one user or host in the current minute.
+  struct Source {
+    Origin first;
+    uint64_t written = 0, suppressed = 0;
+  };
+  // Each kind of refusal has a budget of its own, so that cheap ones can't hide the others.
+  enum Kind : uint8_t { ordinary, administrative, anonymous_ordinary, anonymous_administrative, login, kKinds };
+  struct Budget {
+    std::map<std::pair<std::string, limits::HostId>, Source> sources;
+    uint64_t written = 0;
+  };
+  using Budgets = std::array<Budget, kKinds>;
 
-  env::Executor& writer_;
-  const Write write_;
-  grpc::GrpcObserver* next_ = nullptr;
-  UserOf user_of_;
+  Origin origin_of(const Event& event);
+  bool admit_refusal(std::string_view method, const Origin& origin, limits::HostId host);
+  void end_minute();
+  std::string head(std::string_view event, std::string_view user, std::string_view remote) const;
+  std::string line(std::string_view kind, const Event& event, const Origin& origin, Index index = {}) const;
+  void append(const std::string& line, size_t waiting_bytes_max);
+  // Returns false if lines remain.
+  bool flush();
+  void flush_until_done();
+
+  const Parts parts_;
+  const limits::Limit refusals_per_minute_;
+  env::Counter& lost_metric_;
+  env::Counter& errors_metric_;
+  env::Gauge& waiting_metric_;
+  std::string writing_;  // belongs to the writer, like the next one
+  bool is_failing_ = false;
 
   Mutex mutex_;
-  absl::flat_hash_map<const grpc::Call*, std::string> users_
-      ABSL_GUARDED_BY(mutex_);  // of accepted calls that change something
+  std::map<uint64_t, Origin> origins_ ABSL_GUARDED_BY(mutex_);  // of proposed changes, by request id
+  Budgets budgets_ ABSL_GUARDED_BY(mutex_);
   std::string pending_ ABSL_GUARDED_BY(mutex_);
-  size_t dropped_ ABSL_GUARDED_BY(mutex_) = 0;  // lines, not yet reported
+  size_t waiting_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // of pending_ and writing_
+  uint64_t lost_ ABSL_GUARDED_BY(mutex_) = 0;         // lines, not yet reported in the file
   bool scheduled_ ABSL_GUARDED_BY(mutex_) = false;
 };
 

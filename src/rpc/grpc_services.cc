@@ -10,17 +10,21 @@ GrpcServices::GrpcServices(Parts parts, Options options)
       replies_(parts.log, {.warning_unary_request_duration = options.warning_unary_request_duration}),
       leader_(parts.member, parts.executor, options.election_timeout),
       stream_failures_(parts.metrics, parts.log),
-      rpc_{parts.services,   gate_,         replies_, leader_, health_, options.during_defragment,
-           stream_failures_, options.audit, metrics_} {
+      rpc_{parts.services,   gate_,          replies_, leader_, health_, options.during_defragment,
+           stream_failures_, audit_refusal_, metrics_} {
   const auto user_of = [this](const grpc::Call& call) {
     const auto context = gate_.context(call);
     return context.ok() ? context->caller.username : std::string();
   };
   if (options.traffic != nullptr) metrics_.count_traffic(*options.traffic, user_of);
-  if (options.audit == nullptr) return;
-  options.audit->begin(metrics_, [user_of, users = parts.authenticator](const grpc::Call& call) {
-    return users != nullptr && users->enabled() ? std::optional(user_of(call)) : std::nullopt;
-  });
+  if (options.audit == nullptr || parts.authenticator == nullptr) return;
+  audit_refusal_ = [this, &audit = *options.audit, &users = *parts.authenticator](const grpc::Call& call,
+                                                                                  const absl::Status& status) {
+    // A login is made by nobody, whatever token comes with it.
+    const auth::Caller caller =
+        call.method().name == "Authenticate" ? auth::Caller() : gate_.context(call).value_or(api::CallContext()).caller;
+    if (api::is_refusal(status, users.permissions(), caller)) audit.on_refused(call, caller.username, status);
+  };
 }
 
 void GrpcServices::register_all(grpc::GrpcServer& server) {
@@ -33,6 +37,7 @@ void GrpcServices::register_all(grpc::GrpcServer& server) {
   register_auth(server, rpc_);
   register_health(server, rpc_);
   metrics_.prepare(server);
+  server.set_error_hook(audit_refusal_);
 }
 
 }  // namespace holdfast::rpc

@@ -48,10 +48,7 @@ class GrpcServices {
   GrpcServices(const GrpcServices&) = delete;
   GrpcServices& operator=(const GrpcServices&) = delete;
 
-  grpc::GrpcObserver& observer() {
-    if (rpc_.audit != nullptr) return *rpc_.audit;
-    return metrics_;
-  }
+  grpc::GrpcObserver& observer() { return metrics_; }
   // Registers every method of etcd's client port. Must be called once.
   void register_all(grpc::GrpcServer& server);
   void start() { leader_.start(); }
@@ -66,6 +63,7 @@ class GrpcServices {
   LeaderMonitor leader_;
   GrpcHealth health_;
   const StreamFailures stream_failures_;
+  grpc::ErrorHook audit_refusal_;  // empty without an audit log
   const Rpc rpc_;
 };
 

@@ -8,7 +8,6 @@
 
 #include "api/services.h"
 #include "grpc/grpc_server.h"
-#include "rpc/audit_log.h"
 #include "rpc/call_gate.h"
 #include "rpc/grpc_health.h"
 #include "rpc/grpc_metrics.h"
@@ -28,7 +27,7 @@ struct Rpc {
   GrpcHealth& health;
   HealthDuringDefragment during_defragment;
   const StreamFailures& stream_failures;
-  AuditLog* audit;  // null: none
+  const grpc::ErrorHook& on_error;  // for errors that end no call; may be empty
   const GrpcMetrics& metrics;
 };
 
@@ -49,8 +48,6 @@ void register_unary(grpc::GrpcServer& server, const Rpc& rpc, std::string_view p
     const absl::StatusOr<api::CallContext> context =
         user == User::anonymous ? rpc.gate.anonymous_context(*call) : rpc.gate.context(*call);
     if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
-    if (rpc.audit != nullptr && AuditLog::is_change(call->method()))
-      rpc.audit->accepted(*call, context->caller.username);
     run(std::move(call), std::move(request), *context);
   });
 }

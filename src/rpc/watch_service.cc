@@ -115,7 +115,7 @@ class WatchSession : public grpc::StreamSession, public mvcc::WatchSink {
     }
     rpc_.metrics.count_message(*call_, RequestKind::other, request.create_request().key(), message.size());
     const absl::Status permission = requests_->handle(request);
-    if (!permission.ok() && rpc_.audit != nullptr) rpc_.audit->refused(*call_, permission.code());
+    if (!permission.ok() && rpc_.on_error) rpc_.on_error(*call_, permission);
   }
   void on_half_close() override {}  // WAT-20
   void on_drained() override { requests_->on_drained(); }

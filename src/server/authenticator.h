@@ -56,8 +56,7 @@ class Authenticator {
   bool enabled() const { return parts_.users.enabled(); }
   // Returns the user, or nobody if there are no credentials or auth is off. Errors: invalid_auth_token.
   absl::StatusOr<auth::Caller> identify(const Credentials& credentials) const;
-  // Returns OK if auth is off, or if the caller has the role root.
-  absl::Status require_admin(const auth::Caller& caller) const { return parts_.users.require_admin(caller); }
+  const auth::Permissions& permissions() const { return parts_.users; }
   // Takes a run of bcrypt.
   bool root_has_empty_password() const;
   // Returns true if this member hasn't applied the login that created the token. identify() may accept it soon.
@@ -69,6 +68,7 @@ class Authenticator {
     Login login;
     LoggedIn done;
     uint64_t revision = 0;  // of the auth store, when the password was checked
+    std::string checked_hash;
     ~Attempt();
   };
   using AttemptPtr = std::unique_ptr<Attempt>;

@@ -29,6 +29,12 @@ void LeaderTransfer::move(const consensus::CallContext& context, MemberId to, Do
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
   if (parts_.member.leader() != parts_.member.member_id()) return done(error(EtcdError::not_leader));
+  if (const auto voters = parts_.member.cluster()->voters();
+      parts_.auditor != nullptr && std::ranges::count(voters, to) > 0)
+    parts_.auditor->on_allowed({.method = "/etcdserverpb.Maintenance/MoveLeader",
+                                .user = context.caller.username,
+                                .client = context.client,
+                                .member = to});
   const env::Instant deadline = std::min(context.deadline, context.reply_on->now() + options_.request_timeout);
   begin(*context.reply_on, deadline, to, Patience::till_deadline, std::move(done));
 }

@@ -3,6 +3,7 @@
 // checked once per heartbeat interval. Has no state, so several threads may call at once.
 #pragma once
 
+#include "api/auditor.h"
 #include "auth/permissions.h"
 #include "base/log.h"
 #include "consensus/member_info.h"
@@ -20,6 +21,7 @@ class LeaderTransfer {
     const auth::Permissions& permissions;
     const consensus::Peers& peers;
     Logger& log;
+    api::Auditor* auditor = nullptr;  // null: none
   };
   struct Options {
     env::Duration heartbeat_interval;

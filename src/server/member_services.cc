@@ -30,7 +30,8 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
                dependencies.environment.clock, shared.request_metrics,
                consensus::RequestProposer::Options{
                    dependencies.config.max_request_bytes, dependencies.config.request_timeout(),
-                   dependencies.config.priority_requests, dependencies.config.thresholds.apply_gap_entries}),
+                   dependencies.config.priority_requests, dependencies.config.thresholds.apply_gap_entries,
+                   dependencies.config.auditor}),
       timed_proposer(consensus.proposal_timer
                          ? std::make_unique<consensus::TimedProposer>(proposer, *consensus.proposal_timer)
                          : nullptr),
@@ -58,9 +59,9 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
                                    dependencies.environment.metrics, dependencies.environment.log},
           MembershipChanges::Options{dependencies.config.strict_reconfig_check, dependencies.config.request_timeout(),
                                      dependencies.config.election_timeout()}),
-      transfer(
-          LeaderTransfer::Parts{*consensus.raft, shared.view, state.auth, network.peers, dependencies.environment.log},
-          LeaderTransfer::Options{dependencies.config.heartbeat_interval, dependencies.config.request_timeout()}),
+      transfer(LeaderTransfer::Parts{*consensus.raft, shared.view, state.auth, network.peers,
+                                     dependencies.environment.log, dependencies.config.auditor},
+               LeaderTransfer::Options{dependencies.config.heartbeat_interval, dependencies.config.request_timeout()}),
       downgrades(Downgrades::Parts{proposer, proposer, shared.view, state.auth, dependencies.environment.log}),
       v3(V3Server::Parts{client_proposer,
                          proposer,
@@ -75,7 +76,8 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
                          authenticator,
                          dependencies.environment.clock,
                          dependencies.environment.metrics,
-                         dependencies.environment.log},
+                         dependencies.environment.log,
+                         dependencies.config.auditor},
          V3Server::Options{dependencies.config.max_txn_ops, dependencies.config.max_request_bytes,
                            dependencies.config.quota_backend_bytes, dependencies.config.warning_apply_duration,
                            dependencies.config.thresholds, dependencies.config.limits}) {

@@ -17,6 +17,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "api/auditor.h"
 #include "api/call.h"
 #include "api/quota.h"
 #include "api/request_views.h"
@@ -70,6 +71,7 @@ class V3Server final : public api::Kv,
     const env::Clock& clock;
     env::Metrics& metrics;
     Logger& log;
+    api::Auditor* auditor = nullptr;  // null: none
   };
   V3Server(Parts parts, Options options);
   ~V3Server() override;
@@ -184,10 +186,14 @@ class V3Server final : public api::Kv,
   template <class Request>
   void propose_hashed(const api::CallContext& context, api::Command command, std::unique_ptr<Request> request,
                       api::Done done);
+  template <class Request>
+  void hash_and_propose(const api::CallContext& context, api::Command command, std::unique_ptr<Request> request,
+                        api::Done done);
 
   absl::Status check_auth_size(api::Command command, size_t request_bytes) const;
 
   bool has_room(int64_t cost_bytes) const { return quota_.has_room(parts_.member.quota_size(), cost_bytes); }
+  void audit_action(const api::CallContext& context, std::string_view method) const;
   void start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done);
   void refuse_for_room(const api::CallContext& context, consensus::ProposalDone done);
 

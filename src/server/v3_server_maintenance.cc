@@ -112,6 +112,10 @@ void V3Server::status(const api::CallContext& context, api::Done done) {
   done(apply::serialize(response));
 }
 
+void V3Server::audit_action(const api::CallContext& context, std::string_view method) const {
+  if (parts_.auditor != nullptr) parts_.auditor->on_allowed({method, context.caller.username, context.client});
+}
+
 // The runs of hash(), defragment() and snapshot() are all equal.
 constexpr int64_t kSameRun = 0;
 
@@ -149,6 +153,7 @@ void V3Server::hash_kv(const api::CallContext& context, const limits::Requester&
 void V3Server::defragment(const api::CallContext& context, const limits::Requester& client, api::Done done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
+  audit_action(context, "/etcdserverpb.Maintenance/Defragment");
   defragmentations_.join(kSameRun, context, client, answer_without_fields(std::move(done)));
 }
 
@@ -168,6 +173,7 @@ void V3Server::snapshot(const api::CallContext& context, const limits::Requester
     return done(std::move(status));
   auto ticket = snapshots_.take(client.client_id().host);
   if (!ticket) return done(error(EtcdError::too_many_requests));
+  audit_action(context, "/etcdserverpb.Maintenance/Snapshot");
   opened_snapshots_.join(
       kSameRun, context, client,
       [this, ticket = std::move(ticket),

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "api/auditor.h"
 #include "auth/json_web_tokens.h"
 #include "backend/database_file.h"
 #include "backend/engine.h"
@@ -84,6 +85,7 @@ struct MemberConfig {
   bool quota_like_etcd = false;     // count free pages; never clear the alarm NOSPACE
   limits::Limits limits;
   limits::MemoryBudget* client_memory = nullptr;  // see mvcc::StoreOptions::answer_memory
+  api::Auditor* auditor = nullptr;                // must outlive the member; null: none
   env::Duration space_check_interval{};           // of server::SpaceMonitor; 0: never
   env::Duration backend_batch_interval = std::chrono::milliseconds(100);
   size_t backend_batch_limit = 10'000;
