@@ -63,11 +63,11 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
   RETURN_IF_ERROR(files.create_directories(directory));
   std::vector<std::string> hosts;
   for (const config::Url& url : listen_urls) hosts.push_back(url.hostname());
-  const net::SelfSigned pair = net::make_self_signed(hosts, use, unix_seconds, static_cast<int64_t>(years));
+  const net::PemPair pair = net::make_self_signed(hosts, use, unix_seconds, static_cast<int64_t>(years));
   log.warn("automatically generate certificates", {{"validity-years", years}});
-  RETURN_IF_ERROR(os::write_private_file(made.cert_file, pair.certificate_pem));
+  RETURN_IF_ERROR(os::write_private_file(made.cert_file, pair.certificate));
   log.info("created cert file", {{"path", made.cert_file}});
-  RETURN_IF_ERROR(os::write_private_file(made.key_file, pair.key_pem));
+  RETURN_IF_ERROR(os::write_private_file(made.key_file, pair.key));
   log.info("created key file", {{"path", made.key_file}});
   return made;
 }

@@ -13,8 +13,8 @@
 #include "config/config.h"
 #include "env/file_system.h"
 #include "http/http.h"
+#include "net/certificate_issuer.h"
 #include "net/listener.h"
-#include "net/tls_files.h"
 
 namespace holdfast::app {
 

@@ -6,5 +6,5 @@ target_link_libraries(holdfast_utl
                              holdfast_recovery holdfast_startup holdfast_os
                       PRIVATE holdfast_flags OpenSSL::Crypto)
 
-holdfast_app(holdfastutl SOURCES main.cc recover_command.cc DEPENDS utl)
+holdfast_app(holdfastutl SOURCES certificate_folder.cc certs_command.cc main.cc recover_command.cc DEPENDS utl net)
 set_source_files_properties(main.cc PROPERTIES COMPILE_DEFINITIONS HOLDFAST_VERSION="${PROJECT_VERSION}")

@@ -1,8 +1,7 @@
-// TlsFileCache loads certificates, keys and CAs from files, and reloads them when the files change (inode, size or times). etcd
-// parses certificate and key for each handshake, and the CAs only at the start.
+// TlsFileCache loads certificates, keys and CAs from files, and reloads them when the files change (inode, size or
+// times). etcd parses certificate and key for each handshake, and the CAs only at the start.
 //
-// It caches the OpenSSL context made from the files. Free functions translate OpenSSL's errors, and
-// make_self_signed() creates a self-signed certificate.
+// It caches the OpenSSL context made from the files. Free functions translate OpenSSL's errors.
 #pragma once
 
 #include <sys/types.h>
@@ -78,17 +77,5 @@ class TlsFileCache {
   SSL_CTX* context_ ABSL_GUARDED_BY(mutex_) = nullptr;
   uint64_t times_made_ ABSL_GUARDED_BY(mutex_) = 0;
 };
-
-// Creates self-signed certificates for a server (TLS-06; etcd client/pkg/transport/listener.go SelfCert).
-struct SelfSigned {
-  std::string certificate_pem;
-  std::string key_pem;
-};
-
-// Creates an ECDSA P-521 key and a certificate of the organisation "etcd" for `hosts` (names or IP addresses). It is
-// valid from `unix_seconds` for `years` of 365 days, for servers; with SelfSignedUse::peers for clients too.
-enum class SelfSignedUse : uint8_t { server, peers };
-SelfSigned make_self_signed(const std::vector<std::string>& hosts, SelfSignedUse use, int64_t unix_seconds,
-                            int64_t years);
 
 }  // namespace holdfast::net

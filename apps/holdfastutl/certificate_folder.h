@@ -1,0 +1,74 @@
+// CertificateFolder keeps a cluster's CAs and the certificates that they have issued (docs/tls.md):
+//   ca/clients-N.pem, ca/peers-N.pem     certificate and key of each CA; N grows with each rotation
+//   members/NAME/                        server.crt, server.key, ca.crt, peer.crt, peer.key, peer-ca.crt
+//   clients/NAME/                        client.crt, client.key, ca.crt
+// Peers have a CA of their own, so that no client's certificate opens the peer port. The files are the only state, and
+// each is replaced at once, so a command that was interrupted can be repeated. Errors end the program (cli::Exit).
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "apps/holdfastutl/console.h"
+#include "net/certificate_issuer.h"
+
+namespace holdfast::utl {
+
+class CertificateFolder {
+ public:
+  // New certificates are valid for `days`.
+  CertificateFolder(Console& console, std::string path, int64_t days);
+
+  using Members = std::map<std::string, std::vector<std::string>>;  // hosts by name
+  // Creates the CAs if the folder is new, and issues the certificates that are missing.
+  void create(const Members& members, const std::vector<std::string>& clients);
+  // Issues new keys and certificates for these members and clients; for all if `names` is empty.
+  void renew(const std::vector<std::string>& names);
+
+  // The three steps of a rotation: create new CAs and trust them too, issue all certificates with them, and delete the
+  // old ones.
+  void trust_new_authorities();
+  void switch_authorities();
+  void drop_old_authorities();
+
+  // Prints each certificate with its CA and its last day.
+  void list();
+  // Returns the names of the members and clients, with commas.
+  std::string names();
+
+ private:
+  struct Authority {
+    std::string path;
+    int64_t generation;
+    net::PemPair pair;
+  };
+  // One certificate with its key, and the file of the CAs that its holder trusts.
+  struct Holding {
+    std::string name;    // of the member or client
+    std::string stem;    // path without ".crt" and ".key"
+    std::string kind;    // of the CA: "clients" or "peers"
+    std::string bundle;  // path
+  };
+
+  std::vector<Holding> holdings_of_member(const std::string& name) const;
+  Holding holding_of_client(const std::string& name) const;
+  std::vector<Holding> holdings();
+  std::string read(const std::string& path);
+  net::CertificateContent content_of(const std::string& path);
+  const Authority* issuer_of(const Holding& holding);
+  const Authority& signer(const std::string& kind);
+  void load_authorities();
+  void require_authorities() const;
+  void add_authority(const std::string& kind);
+  void issue(const Holding& holding, net::CertificateContent content, const Authority& authority);
+  void write_bundle(const Holding& holding);
+
+  Console& console_;
+  const std::string path_;
+  const int64_t now_, days_;                                   // now_ in Unix seconds
+  std::map<std::string, std::vector<Authority>> authorities_;  // by kind, the oldest first
+};
+
+}  // namespace holdfast::utl

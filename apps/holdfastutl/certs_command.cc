@@ -1,0 +1,141 @@
+#include "apps/holdfastutl/certs_command.h"
+
+#include <arpa/inet.h>
+
+#include <algorithm>
+#include <cctype>
+#include <memory>
+
+#include "apps/holdfastutl/certificate_folder.h"
+#include "base/text.h"
+#include "fmt/format.h"
+
+namespace holdfast::utl {
+
+namespace {
+
+struct CertsOptions {
+  std::string directory = "certs";
+  uint64_t days = 365;
+  std::vector<std::string> members, clients;
+};
+
+void require(bool condition, std::string error) {
+  if (!condition) throw cli::Exit{cli::kExitBadArguments, std::move(error), ""};
+}
+
+// A name is also that of a folder.
+void check_name(const std::string& name) {
+  constexpr size_t kCommonNameBytesMax = 64;
+  const auto is_plain = [](unsigned char c) { return c > ' ' && c < 0x7f && c != '/'; };
+  require(!name.empty() && name.size() <= kCommonNameBytesMax && name[0] != '.' && std::ranges::all_of(name, is_plain),
+          fmt::format("the name {} must have 1 to 64 ASCII characters, without spaces, slashes and a leading dot",
+                      go_quote(name)));
+}
+
+// Takes a host, with or without the scheme and the port of a URL. Returns it as a certificate has it.
+std::string host_of(const std::string& given) {
+  const size_t scheme = given.find("://");
+  std::string host = ascii_lower(scheme == std::string::npos ? given : given.substr(scheme + 3));
+  if (host.starts_with('['))
+    host = host.substr(1, host.find(']') - 1);
+  else if (std::ranges::count(host, ':') == 1)
+    host.resize(host.find(':'));
+  for (const int family : {AF_INET, AF_INET6}) {
+    in6_addr address{};
+    char text[INET6_ADDRSTRLEN];
+    if (inet_pton(family, host.c_str(), &address) != 1) continue;
+    require(!IN6_IS_ADDR_UNSPECIFIED(&address), fmt::format("{} is no address at which others reach a member", given));
+    return inet_ntop(family, &address, text, sizeof text);
+  }
+  const std::string_view name = std::string_view(host).substr(host.starts_with("*.") ? 2 : 0);
+  const auto is_plain = [](unsigned char c) { return std::isalnum(c) != 0 || c == '.' || c == '-' || c == '_'; };
+  require(std::ranges::all_of(name, is_plain) && name.find_first_not_of("0123456789.") != std::string_view::npos,
+          fmt::format("{} is no host name or IP address", go_quote(given)));
+  return host;
+}
+
+void create(CertificateFolder folder, const CertsOptions& options) {
+  require(!options.members.empty() || !options.clients.empty(), "certs create needs --members or --clients");
+  CertificateFolder::Members members;
+  for (const std::string& pair : options.members) {
+    const size_t equals = pair.find('=');
+    require(equals != std::string::npos, fmt::format("--members takes NAME=HOST, not {}", go_quote(pair)));
+    check_name(pair.substr(0, equals));
+    std::vector<std::string>& hosts = members[pair.substr(0, equals)];
+    if (const std::string host = host_of(pair.substr(equals + 1)); std::ranges::count(hosts, host) == 0)
+      hosts.push_back(host);
+  }
+  for (const std::string& name : options.clients) check_name(name);
+  folder.create(members, options.clients);
+}
+
+void rotate(CertificateFolder folder, const cli::Arguments& arguments) {
+  const std::string step = arguments.size() == 1 ? arguments[0] : "";
+  require(step == "trust" || step == "switch" || step == "finish",
+          "certs rotate-ca takes one of trust, switch and finish");
+  if (step == "trust") folder.trust_new_authorities();
+  if (step == "switch") folder.switch_authorities();
+  if (step == "finish") folder.drop_old_authorities();
+  fmt::print("Copy the folders of {} to their holders. Whoever has no folder here will be locked out.\n",
+             folder.names());
+  if (step != "switch") fmt::print("Restart those that read their CAs only once: most clients, and members of etcd.\n");
+  if (step != "finish") fmt::print("Only then run `certs rotate-ca {}`.\n", step == "trust" ? "switch" : "finish");
+}
+
+}  // namespace
+
+cli::Command certs_command(Console& console) {
+  const auto options = std::make_shared<CertsOptions>();
+  const auto open = [&console, options] {
+    return CertificateFolder(console, options->directory, static_cast<int64_t>(options->days));
+  };
+  const auto refuse_arguments = [](const cli::Arguments& arguments) {
+    if (!arguments.empty()) require(false, fmt::format("unexpected argument {}", go_quote(arguments[0])));
+  };
+  constexpr uint64_t kDaysMax = 36'500;
+  return {.usage = "certs <subcommand>",
+          .summary = "Create and renew the certificates of members and clients",
+          .description =
+              "Keep a cluster's CAs in a folder, and issue a folder of certificates for each member and client.\n"
+              "Whoever can read the CAs controls the cluster, so don't copy them to the members.",
+          .family_flags = {{"dir", &options->directory, "`DIRECTORY` with the CAs and the certificates"},
+                           {"days", &options->days, 1, kDaysMax, "`DAYS` for which new certificates are valid"}},
+          .commands = {
+              {.usage = "create",
+               .summary = "Issue certificates for members and clients, and create the CAs if there are none",
+               .examples =
+                   "holdfastutl certs create --members m1=10.0.0.1,m1=one.example.com,m2=10.0.0.2 --clients root,app",
+               .flags = {{"members", &options->members,
+                          "`NAME=HOST` for each host of each member; the form of --initial-cluster works too"},
+                         {"clients", &options->clients, "`USERS` that get a certificate"}},
+               .run =
+                   [=](const cli::Arguments& arguments) {
+                     refuse_arguments(arguments);
+                     create(open(), *options);
+                   }},
+              {.usage = "renew [name...]",
+               .summary = "Issue new keys and certificates for these members and clients, or for all",
+               .run =
+                   [=](const cli::Arguments& names) {
+                     open().renew(names);
+                     fmt::print("Copy the folders to their members and clients. Members need no restart.\n");
+                   }},
+              {.usage = "rotate-ca <trust|switch|finish>",
+               .summary = "Replace the CAs without downtime, in three steps",
+               .description =
+                   "Replace the CAs without downtime. Copy the folders to all members and clients after each step:\n"
+                   "  trust   creates new CAs, which everybody trusts beside the old ones\n"
+                   "  switch  issues all certificates with the new CAs\n"
+                   "  finish  deletes the old CAs, so that their certificates are refused",
+               .run = [=](const cli::Arguments& arguments) { rotate(open(), arguments); },
+               .choices = {"trust", "switch", "finish"}},
+              {.usage = "list",
+               .summary = "Show the certificates and when they expire",
+               .run = [=](const cli::Arguments& arguments) {
+                 refuse_arguments(arguments);
+                 open().list();
+               }}}};
+}
+
+}  // namespace holdfast::utl
