@@ -18,6 +18,7 @@ class CheckReport : public Logger {
  public:
   void begin(std::string_view topic) { topic_ = topic; }
   void good(std::string_view text) { print("ok", text); }
+  void note(std::string_view text) { print("note", text); }
   void unchecked(std::string_view text) { print("untested", text); }
   void warning(std::string_view text) { print("warning", text); }
   void problem(std::string_view text) {

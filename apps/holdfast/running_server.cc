@@ -12,6 +12,7 @@
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_side.h"
 #include "apps/holdfast/profile_endpoints.h"
+#include "apps/holdfast/protection.h"
 #include "apps/holdfast/web_console.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
@@ -25,6 +26,7 @@
 #include "grpc/protocol_choice.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
+#include "monitor.pb.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
 #include "os/prometheus_metrics.h"
@@ -46,6 +48,12 @@ namespace {
 // By default half of the CPUs serve clients. The member's own threads need the others.
 size_t io_threads(const config::ServerConfig& config, size_t cpus) {
   return config.io_threads != 0 ? config.io_threads : std::clamp<size_t>(cpus / 2, 1, kDefaultIoThreadsMax);
+}
+
+// Takes a run of bcrypt while auth is on.
+UsersAndRoles users_and_roles(const server::Authenticator& users) {
+  if (!users.enabled()) return UsersAndRoles::off;
+  return users.root_has_empty_password() ? UsersAndRoles::root_without_password : UsersAndRoles::on;
 }
 
 // Blocks until a callback on another thread has run.
@@ -434,11 +442,11 @@ absl::Status RunningServer::open_audit_log() {
   Parts& w = *parts_;
   auto opened = os::LogFile::open(config_.audit_log, rotation_settings(config_.resolved.audit_log_rotation), clock_);
   if (!opened.ok()) return opened.status();
-  if (const absl::Status status = (*opened)->make_private(); !status.ok())
-    log_.warn("other users may be able to read the audit log", {{"error", message(status)}});
   const auto write = [file = std::shared_ptr(*std::move(opened))](std::string_view& lines) {  // owned by the function
-    RETURN_IF_ERROR(file->append(lines));
-    return file->sync();
+    constexpr int kPipePatienceMs = 2000;
+    absl::Status status = file->append(lines, kPipePatienceMs);
+    status.Update(file->sync());
+    return status;
   };
   w.audit = std::make_unique<rpc::AuditLog>(
       rpc::AuditLog::Parts{w.audit_writer.emplace("audit", clock_), write, w.metrics, log_}, w.limits.audit_refusals);
@@ -533,8 +541,11 @@ void RunningServer::open_services() {
 
 void RunningServer::open_monitor() {
   Parts& w = *parts_;
-  auto inspect = [inspection = Inspection(config_, w.settings.wal_path(), log_, w.files, clock_)](
-                     holdfastpb::InspectResponse& response) mutable { inspection.describe(response); };
+  auto inspect = [inspection = Inspection(config_, w.settings.wal_path(), log_, w.files, clock_), &w,
+                  this](holdfastpb::InspectResponse& response) mutable {
+    inspection.describe(response);
+    response.set_protection(describe_protection(config_, users_and_roles(w.member->authenticator()), w.files).text);
+  };
   w.monitor = std::make_unique<rpc::MonitorService>(
       rpc::MonitorService::Parts{w.services->rpc(), w.member->info(), w.member->lessor(), w.member->permissions(),
                                  *w.watch, *w.traffic, w.io.at(0), w.peers->remote(), log_, std::move(inspect),
@@ -586,6 +597,10 @@ void RunningServer::on_ready() {
                 {{"traffic", traffic}, {"address", port.address}});
   }
   log_.info("ready to serve client requests");
+  w.inspector.post([&w, this] {
+    const Protection protection = describe_protection(config_, users_and_roles(w.member->authenticator()), w.files);
+    log_.write(protection.is_exposed ? LogLevel::warn : LogLevel::info, protection.text, {}, __FILE__, __LINE__);
+  });
   os::notify_systemd("READY=1");
 }
 

@@ -16,6 +16,7 @@
 #include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_check.h"
+#include "apps/holdfast/protection.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -70,6 +71,9 @@ class StartCheck {
     check_ports();
     report_.begin("certificates");
     check_certificates();
+    report_.begin("security");
+    const Protection protection = describe_protection(config_, UsersAndRoles::unknown, files_);
+    protection.is_exposed ? report_.warning(protection.text) : report_.note(protection.text);
     report_.begin("disk");
     check_disk(settings_.data_dir);
     if (!settings_.wal_dir.empty()) check_disk(settings_.wal_dir);

@@ -74,6 +74,12 @@ std::string new_password(const UserOptions& options, const std::string& user) {
   return password;
 }
 
+// An unset variable in `user add root:$PASSWORD` would open the cluster to everybody.
+void refuse_empty_password_of_root(const std::string& user, const std::string& password) {
+  refuse_unless(user != kRoot || !password.empty(),
+                "the password of root must not be empty; --no-password adds a user for certificates only");
+}
+
 void add_user(CommandContext& session, const UserOptions& options, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() == 1, "user add command requires user name as its argument");
   pb::AuthUserAddRequest request;
@@ -90,6 +96,7 @@ void add_user(CommandContext& session, const UserOptions& options, const cli::Ar
     } else {
       request.set_password(new_password(options, arguments[0]));
     }
+    refuse_empty_password_of_root(request.name(), request.password());
   }
   session.show(request,
                [&](const pb::AuthUserAddResponse&) { return fmt::format("User {} created\n", request.name()); });
@@ -100,6 +107,7 @@ void change_password(CommandContext& session, const UserOptions& options, const 
   pb::AuthUserChangePasswordRequest request;
   request.set_name(arguments[0]);
   request.set_password(new_password(options, arguments[0]));
+  refuse_empty_password_of_root(request.name(), request.password());
   session.show(request, [](const pb::AuthUserChangePasswordResponse&) { return std::string("Password updated\n"); });
 }
 

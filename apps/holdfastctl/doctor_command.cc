@@ -1,4 +1,6 @@
+#include <algorithm>
 #include <ctime>
+#include <map>
 #include <memory>
 
 #include "apps/holdfastctl/cluster_report.h"
@@ -27,7 +29,26 @@ std::string_view name_of(Severity severity) {
   return "";
 }
 
-std::string to_json(const std::vector<Finding>& findings) {
+// Returns what is protected and what is open: one line, unless the members differ. Members of etcd don't say it.
+std::vector<std::string> protection_lines(const ClusterReport& report) {
+  if (!report.error.ok()) return {};
+  std::map<std::string, std::vector<std::string>> members;
+  for (const MemberReport& member : report.members) {
+    const auto is_plain = [](const std::string& url) { return url.starts_with("http://"); };
+    const std::string unknown = std::ranges::any_of(member.member.peerurls(), is_plain)
+                                    ? "open: peer port (no TLS); not checked: the rest"
+                                    : "not checked";
+    const std::string& text = member.inspection.protection();
+    members[text.empty() ? unknown : text].push_back(member.name());
+  }
+  std::vector<std::string> lines;
+  lines.reserve(members.size());
+  for (const auto& [text, names] : members)
+    lines.push_back(fmt::format("Security of {}: {}", fmt::join(names, ", "), text));
+  return lines;
+}
+
+std::string to_json(const ClusterReport& report, const std::vector<Finding>& findings) {
   std::string text = "{\"findings\":[";
   for (const Finding& finding : findings) {
     if (&finding != &findings.front()) text += ',';
@@ -45,7 +66,8 @@ std::string to_json(const std::vector<Finding>& findings) {
     }
     text += '}';
   }
-  return text + "]}\n";
+  json::append_strings(text.append("],\"security\":"), protection_lines(report));
+  return text + "}\n";
 }
 
 std::string to_text(const ClusterReport& report, const std::vector<Finding>& findings) {
@@ -56,6 +78,7 @@ std::string to_text(const ClusterReport& report, const std::vector<Finding>& fin
   if (findings.empty())
     text = fmt::format("Checked {} and found no problem.\n",
                        report.members.size() == 1 ? "1 member" : fmt::format("{} members", report.members.size()));
+  for (const std::string& line : protection_lines(report)) text += line + "\n";
   return text;
 }
 
@@ -99,7 +122,7 @@ std::string measurements_json(const MemberReport& member) {
 void write_bundle(const std::string& path, const ClusterReport& report, const std::vector<Finding>& findings) {
   std::string archive;
   append_to_archive(archive, "report.txt", to_text(report, findings));
-  append_to_archive(archive, "report.json", to_json(findings));
+  append_to_archive(archive, "report.json", to_json(report, findings));
   append_to_archive(archive, "versions.txt", versions_text(report));
   for (const MemberReport& member : report.members) {
     const std::string folder = report.error.ok() ? fmt::format("{:x}/", member.member.id())
@@ -123,7 +146,7 @@ void examine_cluster(CommandContext& session, const std::string& bundle, uint64_
   if (format != Format::simple && format != Format::json) refuse_format(format);
   const ClusterReport report = collect_report(session);
   const std::vector<Finding> findings = diagnose(report, session.program(), flood_rate);
-  write(format == Format::json ? to_json(findings) : to_text(report, findings));
+  write(format == Format::json ? to_json(report, findings) : to_text(report, findings));
   if (!bundle.empty()) write_bundle(bundle, report, findings);
   if (!findings.empty() && findings.front().severity != Severity::note) throw cli::Exit{cli::kExitError, "", ""};
 }

@@ -1,0 +1,104 @@
+#include "apps/holdfast/protection.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "base/text.h"
+#include "fmt/format.h"
+#include "fmt/ranges.h"
+#include "limits/client_id.h"
+
+namespace holdfast::app {
+
+namespace {
+
+bool is_local(const config::Url& url) {
+  const std::string host = url.hostname();
+  return url.is_unix() || host == "localhost" || (config::is_ip_address(host) && limits::HostId(host).is_local());
+}
+
+// An empty name allows each certificate without a common name.
+bool restricts_names(const config::TlsFiles& tls) {
+  return (!tls.allowed_cns.empty() && std::ranges::count(tls.allowed_cns, "") == 0) || !tls.allowed_hostnames.empty();
+}
+
+struct PortProtection {
+  std::string how;
+  bool needs_certificate = false;
+  bool is_exposed = false;  // to strangers on other machines
+};
+
+// Describes the weakest of the URLs.
+PortProtection protection_of(const std::vector<config::Url>& urls, const config::TlsFiles& tls) {
+  const auto is_remote_and_plain = [](const config::Url& url) { return !url.is_tls() && !is_local(url); };
+  if (std::ranges::any_of(urls, is_remote_and_plain)) return {.how = "no TLS", .is_exposed = true};
+  if (std::ranges::none_of(urls, &config::Url::is_tls)) return {.how = "no TLS, on this machine only"};
+  const std::string but = std::ranges::all_of(urls, &config::Url::is_tls) ? "" : ", and no TLS on this machine";
+  const bool is_remote = !std::ranges::all_of(urls, is_local);
+  const bool names_some = restricts_names(tls);
+  if (tls.auto_tls && tls.empty())
+    return {.how = fmt::format("self-signed TLS that verifies nobody{}{}",
+                               names_some || tls.requires_certificates() ? ", whatever the other TLS settings say" : "",
+                               but),
+            .is_exposed = is_remote};
+  if (!tls.requires_certificates())
+    return {.how = fmt::format(
+                "TLS, but no certificate is asked for{}{}",
+                names_some || !tls.crl_file.empty() ? ", so allowed names and revocations have no effect" : "", but),
+            .is_exposed = is_remote};
+  if (tls.trusted_ca_file.empty() && !names_some)
+    return {.how = "TLS with any certificate of the system's CAs" + but, .is_exposed = is_remote};
+  return {.how = "mutual TLS" + but, .needs_certificate = but.empty()};
+}
+
+// True if a certificate is in both PEM files.
+bool share_an_authority(env::FileSystem& files, const std::string& first, const std::string& second) {
+  constexpr uint64_t kFileBytesMax = 1 << 20;
+  constexpr std::string_view kBegin = "-----BEGINCERTIFICATE-----";
+  std::string texts[] = {env::read_file(files, first, kFileBytesMax).value_or(""),
+                         env::read_file(files, second, kFileBytesMax).value_or("")};
+  for (std::string& text : texts)
+    std::erase_if(text, [](char c) { return kWhiteSpace.find(c) != std::string_view::npos; });
+  for (size_t at = 0; (at = texts[0].find(kBegin, at)) != std::string::npos; at += kBegin.size())
+    if (texts[1].find(texts[0].substr(at, texts[0].find('-', at + kBegin.size()) - at)) != std::string::npos)
+      return true;
+  return false;
+}
+
+}  // namespace
+
+Protection describe_protection(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files) {
+  std::vector<config::Url> client_urls = config.listen_client_urls;
+  client_urls.insert(client_urls.end(), config.listen_client_http_urls.begin(), config.listen_client_http_urls.end());
+  const config::TlsFiles &client_tls = config.client_tls, &peer_tls = config.peer_tls;
+  const PortProtection clients = protection_of(client_urls, client_tls);
+  PortProtection peers = protection_of(config.listen_peer_urls, peer_tls);
+  if (peers.needs_certificate && !restricts_names(peer_tls) &&
+      share_an_authority(files, peer_tls.trusted_ca_file, client_tls.trusted_ca_file))
+    peers = {.how = "mutual TLS, but it trusts the clients' CA"};
+
+  std::vector<std::string> safe, open;
+  // With passwords, a client needs no certificate. With --client-cert-auth, any certificate names a user.
+  const bool logins_suffice = users == UsersAndRoles::on && !client_tls.client_cert_auth &&
+                              std::ranges::all_of(client_urls, &config::Url::is_tls);
+  (clients.needs_certificate || logins_suffice ? safe : open).push_back(fmt::format("client port ({})", clients.how));
+  (peers.needs_certificate ? safe : open).push_back(fmt::format("peer port ({})", peers.how));
+  if (!config.listen_metrics_urls.empty()) {
+    const PortProtection metrics = protection_of(config.listen_metrics_urls, client_tls);
+    (metrics.needs_certificate ? safe : open).push_back(fmt::format("metrics port ({})", metrics.how));
+  }
+  if (users == UsersAndRoles::on && peers.is_exposed)
+    open.emplace_back("keys (the peer port bypasses users and roles)");
+  if (users == UsersAndRoles::on && !peers.is_exposed) safe.emplace_back("keys (users and roles)");
+  if (users == UsersAndRoles::off) open.emplace_back("keys (auth is off, so each client can change all)");
+  if (users == UsersAndRoles::root_without_password) open.emplace_back("keys (root's password is empty)");
+
+  const auto list = [](const std::vector<std::string>& parts) {
+    return parts.empty() ? "nothing" : fmt::format("{}", fmt::join(parts, ", "));
+  };
+  return {fmt::format("protected: {}; open: {}{}", list(safe), list(open),
+                      users == UsersAndRoles::unknown ? "; not checked: whether auth is on" : ""),
+          peers.is_exposed || (clients.is_exposed && !logins_suffice) || users == UsersAndRoles::root_without_password};
+}
+
+}  // namespace holdfast::app

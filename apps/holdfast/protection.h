@@ -1,0 +1,22 @@
+// describe_protection() says in one line what a member's settings protect and what they leave open. The start,
+// `holdfast check` and doctor show it.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "config/config.h"
+#include "env/file_system.h"
+
+namespace holdfast::app {
+
+enum class UsersAndRoles : uint8_t { unknown, off, on, root_without_password };
+
+struct Protection {
+  std::string text;         // "protected: ...; open: ..."
+  bool is_exposed = false;  // a stranger on another machine may get at the data
+};
+// Reads the files of the trusted CAs.
+Protection describe_protection(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files);
+
+}  // namespace holdfast::app
