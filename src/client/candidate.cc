@@ -1,9 +1,11 @@
 #include "client/candidate.h"
 
+#include <algorithm>
 #include <chrono>
 #include <utility>
 
 #include "base/errors.h"
+#include "client/encoding.h"
 #include "client/txn.h"
 #include "fmt/format.h"
 
@@ -21,7 +23,7 @@ void wait_for_older_keys(Steps& steps, Watcher& watcher, const std::string& pref
                          Steps::Done done) {
   pb::RangeRequest newest = first_created(prefix);
   newest.set_sort_order(pb::RangeRequest::DESCEND);
-  newest.set_max_create_revision(revision - 1);
+  newest.set_max_create_revision(std::max<int64_t>(revision, 1) - 1);
   steps.call(newest, [&steps, &watcher, prefix, revision, done = std::move(done)](const absl::Status& status,
                                                                                   pb::RangeResponse& found) mutable {
     if (!status.ok() || found.kvs_size() == 0) return done(status);
@@ -127,7 +129,7 @@ void AsyncObserver::find_leader() {
   steps_.call(first_created(prefix_), [this](const absl::Status& status, pb::RangeResponse& found) {
     if (!status.ok()) return fail(status);
     key_.clear();
-    next_revision_ = found.header().revision() + 1;
+    next_revision_ = revision_after(found.header().revision());
     if (found.kvs_size() != 0) add(found.header(), found.kvs(0));
     watch();
     deliver();
@@ -157,7 +159,7 @@ void AsyncObserver::on_events(const pb::WatchResponse& response) {
     if (event.type() == mvccpb::Event::DELETE) return find_leader();
     const bool first_candidate = key_.empty();
     header.set_revision(event.kv().mod_revision());
-    next_revision_ = header.revision() + 1;
+    next_revision_ = revision_after(header.revision());
     add(header, event.kv());
     if (first_candidate) return watch();
   }

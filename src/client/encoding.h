@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <string>
 #include <string_view>
 
@@ -26,5 +27,7 @@ absl::Status parse_response(std::string_view bytes, google::protobuf::MessageLit
 
 // Returns header.revision of an encoded response, or 0.
 int64_t revision_of(std::string_view response);
+// Returns the next revision. One from a response may have any value, so this doesn't overflow.
+inline int64_t revision_after(int64_t revision) { return revision < INT64_MAX ? revision + 1 : revision; }
 
 }  // namespace holdfast::client

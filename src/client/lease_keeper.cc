@@ -113,7 +113,8 @@ void LeaseKeeper::on_message(std::string_view bytes) {
   if (response.ttl() <= 0) return end(response.id(), error(EtcdError::lease_not_found));
   Lease& lease = found->second;
   lease.awaited = false;
-  lease.ttl = std::chrono::seconds(response.ttl());
+  constexpr int64_t kTtlSecondsMax = 1'000'000'000;  // so that times in nanoseconds can't overflow
+  lease.ttl = std::chrono::seconds(std::min(response.ttl(), kTtlSecondsMax));
   lease.valid_until = lease.renew_at + lease.ttl;
   lease.renew_at = client_.executor().now() + lease.ttl / 3;
   lease.expires_at = client_.executor().now() + lease.ttl;

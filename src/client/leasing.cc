@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/errors.h"
+#include "client/encoding.h"
 #include "client/key_prefix.h"
 #include "client/txn.h"
 
@@ -313,7 +314,7 @@ void Leasing::watch_claims(int64_t revision) {
   auto on_response = [this](pb::WatchResponse& response) {
     for (const mvccpb::Event& event : response.events()) on_claim(event);
   };
-  claim_watch_.watch(watcher_, watch_prefix(claims_, revision + 1), on_response,
+  claim_watch_.watch(watcher_, watch_prefix(claims_, revision_after(revision)), on_response,
                      [this](const absl::Status& status) { session_.replace(status); });
 }
 

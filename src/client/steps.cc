@@ -4,6 +4,7 @@
 #include <chrono>
 
 #include "base/errors.h"
+#include "client/encoding.h"
 #include "client/txn.h"
 
 namespace holdfast::client {
@@ -125,7 +126,7 @@ void PrefixFollower::read_page() {
 
 void PrefixFollower::follow() {
   pb::RangeResponse all = std::exchange(pages_, {});
-  pb::WatchCreateRequest request = watch_prefix(prefix_, all.header().revision() + 1);
+  pb::WatchCreateRequest request = watch_prefix(prefix_, revision_after(all.header().revision()));
   request.set_progress_notify(true);
   auto on_response = [this](pb::WatchResponse& response) {
     failures_ = 0;

@@ -193,7 +193,8 @@ void Watcher::on_created(pb::WatchResponse response) {
   watch.server_id = response.watch_id();
   by_server_id_[watch.server_id] = number;
   // Without a start revision, the server sends what follows its current one.
-  if (watch.request.start_revision() == 0) watch.request.set_start_revision(response.header().revision() + 1);
+  if (watch.request.start_revision() == 0)
+    watch.request.set_start_revision(revision_after(response.header().revision()));
   const auto listener = watch.listener;
   const bool announced = std::exchange(watch.announced, true);
   create_next();
@@ -222,7 +223,7 @@ void Watcher::on_response(uint64_t number, pb::WatchResponse response) {
   }
   const int64_t seen = response.events_size() == 0 ? response.header().revision()
                                                    : response.events(response.events_size() - 1).kv().mod_revision();
-  watch.request.set_start_revision(std::max(watch.request.start_revision(), seen + 1));
+  watch.request.set_start_revision(std::max(watch.request.start_revision(), revision_after(seen)));
   if (response.events_size() == 0 && !watch.wants_progress) return;
   listener->on_response(std::move(response));
 }

@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "base/wire.h"
+#include "client/encoding.h"
 #include "client/key_prefix.h"
 
 namespace holdfast::proxy {
@@ -120,7 +121,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
   }
 
   void on_created(const pb::ResponseHeader& header) {
-    const int64_t next = header.revision() + 1;
+    const int64_t next = client::revision_after(header.revision());
     for_each([&](Subscriber& subscriber) {
       if (subscriber.next_ == 0) subscriber.next_ = next;
       subscriber.on_created(header);
@@ -136,7 +137,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
   void on_events(pb::WatchResponse& response) {
     client::remove_prefix(groups_.upstream_.key_prefix, response);
     EventBatch events(response);
-    first_ = events.last_revision() + 1;
+    first_ = client::revision_after(events.last_revision());
     groups_.merged_events_.add(static_cast<double>(subscribers_.size() - 1));
     for_each([&](Subscriber& subscriber) {
       if (subscriber.next_ >= first_) return;
@@ -149,7 +150,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
   }
 
   void on_progress(const pb::WatchResponse& response) {
-    const int64_t next = response.header().revision() + 1;
+    const int64_t next = client::revision_after(response.header().revision());
     // Old versions of etcd may answer a request before they have sent the events, so that changes nothing here.
     const bool periodic = response.watch_id() != -1;
     for_each([&](Subscriber& subscriber) {

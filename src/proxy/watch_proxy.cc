@@ -8,6 +8,7 @@
 
 #include "base/errors.h"
 #include "base/wire.h"
+#include "client/encoding.h"
 #include "rpc/replies.h"
 
 namespace holdfast::proxy {
@@ -123,7 +124,9 @@ class WatchProxy::Session final : public grpc::StreamSession {
     if (awaiting_progress_.erase(id) == 0) return;
     if (!progress_ || header.revision() < progress_->revision()) progress_ = header;
     if (!awaiting_progress_.empty() || is_full()) return;
-    const auto is_beyond = [&](const auto& watch) { return watch.second.next_revision() > progress_->revision() + 1; };
+    const auto is_beyond = [&](const auto& watch) {
+      return watch.second.next_revision() > client::revision_after(progress_->revision());
+    };
     if (std::none_of(watches_.begin(), watches_.end(), is_beyond)) send(response_for(-1, *progress_));
   }
 

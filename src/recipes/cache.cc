@@ -10,6 +10,7 @@
 #include "base/errors.h"
 #include "base/mutex.h"
 #include "client/client_core.h"
+#include "client/encoding.h"
 #include "client/response_queue.h"
 
 namespace holdfast::recipes {
@@ -91,7 +92,7 @@ class CachedKeys {
     };
     // The first later change of a key has its old value. Null: the key didn't exist.
     std::map<std::string_view, const mvccpb::KeyValue*> found;
-    for (auto change = changes_from(revision + 1); change != history_.end(); ++change)
+    for (auto change = changes_from(client::revision_after(revision)); change != history_.end(); ++change)
       for (const mvccpb::Event& event : change->events)
         if (wanted(event.kv().key())) found.emplace(event.kv().key(), event.has_prev_kv() ? &event.prev_kv() : nullptr);
     for (auto at = keys_.lower_bound(request.key()); at != keys_.end() && wanted(at->first); ++at)
@@ -179,7 +180,7 @@ class Cache::State : public std::enable_shared_from_this<State> {
       queue->end(refused);
       return queue;
     }
-    if (request.start_revision() == 0) request.set_start_revision(keys_.revision() + 1);
+    if (request.start_revision() == 0) request.set_start_revision(client::revision_after(keys_.revision()));
     feed(watches_[number] = {std::move(request), queue});
     return queue;
   }
@@ -235,7 +236,7 @@ class Cache::State : public std::enable_shared_from_this<State> {
     pb::WatchCreateRequest& request = watch.request;
     if (request.start_revision() <= keys_.oldest()) return end_compacted(watch);
     for (auto change = keys_.changes_from(request.start_revision()); change != keys_.changes_end(); ++change) {
-      request.set_start_revision(change->revision + 1);
+      request.set_start_revision(client::revision_after(change->revision));
       std::optional<pb::WatchResponse> response;
       for (const mvccpb::Event& event : change->events) {
         if (!is_watched(request, event)) continue;
@@ -246,7 +247,7 @@ class Cache::State : public std::enable_shared_from_this<State> {
       watch.paused = response && !watch.queue->push(*std::move(response));
       if (watch.paused) return;
     }
-    request.set_start_revision(std::max(request.start_revision(), keys_.header().revision() + 1));
+    request.set_start_revision(std::max(request.start_revision(), client::revision_after(keys_.header().revision())));
   }
 
   void end_compacted(Watch& watch) {

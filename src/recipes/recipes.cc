@@ -6,6 +6,7 @@
 #include "base/errors.h"
 #include "client/candidate.h"
 #include "client/client_core.h"
+#include "client/encoding.h"
 #include "client/txn.h"
 #include "fmt/format.h"
 #include "recipes/deadline.h"
@@ -39,7 +40,7 @@ absl::Status wait_for_event(client::Client& client, const pb::RangeRequest& rang
   pb::WatchCreateRequest request;
   request.set_key(range.key());
   request.set_range_end(range.range_end());
-  request.set_start_revision(revision + 1);
+  request.set_start_revision(client::revision_after(revision));
   auto watch = client.watch(request, deadline.left());
   for (pb::WatchResponse response; watch.next(response, deadline.left().timeout);)
     for (const mvccpb::Event& event : response.events())
@@ -167,7 +168,7 @@ absl::Status PriorityQueue::push(const std::string& value, uint16_t priority, co
     }
     const client::Txn txn =
         client::Txn()
-            .when(client::mod_revision_of(guard) < found->header().revision() + 1)
+            .when(client::mod_revision_of(guard) < client::revision_after(found->header().revision()))
             .then(client::op::put(guard, ""), client::op::put(fmt::format("{}/{:016}", level, number), value));
     const auto pushed = client_.call(txn.request(), deadline.left());
     if (!pushed.ok() || pushed->succeeded()) return pushed.status();

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "client/encoding.h"
 #include "client/txn.h"
 
 namespace holdfast::recipes {
@@ -54,7 +55,8 @@ absl::StatusOr<std::optional<pb::TxnResponse>> Stm::commit() {
     txn.otherwise(client::op::get(key));
   }
   for (const auto& [key, value] : writes_) {
-    if (isolation_ == Isolation::serializable_snapshot) txn.when(client::mod_revision_of(key) < first_revision + 1);
+    if (isolation_ == Isolation::serializable_snapshot)
+      txn.when(client::mod_revision_of(key) < client::revision_after(first_revision));
     txn.then(value ? client::op::put(key, *value) : client::op::erase(key));
   }
   auto response = client_.call(txn.request(), deadline_.left());
