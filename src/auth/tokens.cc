@@ -101,8 +101,8 @@ std::optional<Caller> SimpleTokens::identify(std::string_view token, uint64_t re
   if (recent.second == time && recent.text == token) return Caller{users_[recent.user].name, revision};
   const auto parsed = parse(token);
   if (!parsed) return std::nullopt;
-  const auto has_prefix = [&](Tokens::iterator token) {
-    return token != tokens_.end() && token->second.prefix == parsed->prefix;
+  const auto has_prefix = [&, end = tokens_.end()](Tokens::iterator token) {
+    return token != end && token->second.prefix == parsed->prefix;
   };
   auto found = tokens_.find(parsed->number);
   if (!has_prefix(found)) found = tokens_.find(parsed->number - 1);  // a token of etcd 3.4

@@ -197,7 +197,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
     deadline_timer_ = 0;
     absl::Status status = error(EtcdError::deadline_exceeded);
     if (const absl::Status& reason = balancer_->connection_error(); !call_ && !reason.ok())
-      status.SetPayload(kConnectionError, absl::Cord(std::string(message(reason))));
+      status.SetPayload(kConnectionError, absl::Cord(reason.message()));
     end(status);
   }
 

@@ -99,7 +99,10 @@ void ThreadExecutor::cancel(env::TimerId id) {
 
 void ThreadExecutor::forget_cancelled_deadlines() {
   if (deadlines_.size() < kSweepDeadlines || deadlines_.size() < 2 * timers_.size()) return;
-  std::erase_if(deadlines_, [this](const Deadline& d) { return !timers_.contains(d.id); });
+  std::erase_if(deadlines_, [this](const Deadline& d) {
+    mutex_.assume_held();
+    return !timers_.contains(d.id);
+  });
   std::make_heap(deadlines_.begin(), deadlines_.end());
 }
 

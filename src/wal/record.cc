@@ -25,7 +25,8 @@ Fault fault_of(const absl::Status& status) {
 absl::Status fault_status(Fault fault, std::string_view message) {
   const bool missing = fault == Fault::file_not_found || fault == Fault::snapshot_not_found;
   absl::Status status = make_status(missing ? absl::StatusCode::kNotFound : absl::StatusCode::kDataLoss, message);
-  status.SetPayload(kPayload, absl::Cord(std::string(1, static_cast<char>(fault))));
+  const char code = static_cast<char>(fault);
+  status.SetPayload(kPayload, absl::Cord(absl::string_view(&code, 1)));
   return status;
 }
 

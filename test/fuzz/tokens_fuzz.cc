@@ -1,0 +1,25 @@
+// Reads arbitrary bytes as the file of saved tokens, and as a token. What was restored must survive another restart.
+#include <cstdint>
+#include <string>
+
+#include "auth/tokens.h"
+#include "base/check.h"
+#include "test/manual_executor.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  using namespace holdfast;
+  const std::string_view bytes(reinterpret_cast<const char*>(data), size);
+  ManualClock clock;
+  clock.advance(std::chrono::seconds(400));
+  SeededSecrets secrets;
+  env::NullMetrics metrics;
+  auth::SimpleTokens first(clock, secrets, {}, metrics), second(clock, secrets, {}, metrics);
+  first.restore(bytes);
+  second.restore(first.save());
+  CHECK(second.save() == first.save());
+  CHECK(!first.identify(bytes, 1) || first.size() > 0);
+  clock.advance(std::chrono::seconds(301));
+  first.remove_expired();
+  CHECK(first.save().empty());
+  return 0;
+}
