@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <lmdb.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -443,6 +444,8 @@ void LmdbEngine::release_pages() {
 absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEngine::make_compact_copy(const std::string& copy_path) {
   if (int rc = mdb_env_copy2(own_env().env(), copy_path.c_str(), MDB_CP_COMPACT); rc != 0)
     return lmdb_status(rc, "copy to", copy_path);
+  // LMDB creates a copy with the mode 0666.
+  if (chmod(copy_path.c_str(), S_IRUSR | S_IWUSR) != 0) return lmdb_status(errno, "chmod", copy_path);
   if (options_.sync == Sync::yes) {
     auto file = files_.open(copy_path, env::OpenMode::read_write);
     if (!file.ok()) return file.status();
