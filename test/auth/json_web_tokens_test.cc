@@ -9,6 +9,7 @@
 
 #include <fstream>
 
+#include "fmt/format.h"
 #include "test/manual_executor.h"
 
 namespace holdfast::auth {
@@ -192,6 +193,14 @@ TEST(ParseJwt, ReadsTheClaims) {
   EXPECT_TRUE(parsed->claims.valid_at(1e9));
   EXPECT_FALSE(parsed->claims.valid_at(5));
   EXPECT_FALSE(parsed->claims.valid_at(1.9e9));
+}
+
+TEST(ParseJwt, TimesMustBeNumbers) {
+  for (const char* claim : {"exp", "nbf", "revision"})
+    for (const char* value : {"null", "\"1\"", "true", "[]", "1e999"})
+      EXPECT_FALSE(parse_jwt(
+          text_of(R"({"alg":"RS256"})", fmt::format(R"({{"username":"ann","revision":3,"{}":{}}})", claim, value))))
+          << claim << value;
 }
 
 TEST(ParseJwt, RejectsMalformedTokens) {

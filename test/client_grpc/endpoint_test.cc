@@ -31,9 +31,12 @@ TEST(Endpoint, HostsAndUrls) {
   EXPECT_EQ(endpoint("unix:relative").unix_path, "relative");
   EXPECT_EQ(endpoint("unix:///run/m:1").authority, "m:1");
   EXPECT_EQ(endpoint("unix:no host").authority, "localhost");
+  EXPECT_TRUE(endpoint("HTTPS://h:1").tls && endpoint("Unixs:/s").tls);
+  EXPECT_TRUE(parse_endpoint("b:1", {.endpoints = {"https://a:1", "b:1"}})->tls);
   EXPECT_EQ(endpoint(":2379").address, "localhost");
   EXPECT_EQ(endpoint("http://[fe80::1%25eth0]:1").address, "fe80::1%eth0");
-  for (const char* bad : {"", "host", "http://host", "host:port", "host:99999", "unix://"})
+  for (const char* bad :
+       {"", "host", "http://host", "host:port", "host:99999", "unix://", "grpcs://h:1", "tls://h:1", "://h:1"})
     EXPECT_FALSE(parse_endpoint(bad, {}).ok()) << bad;
 }
 

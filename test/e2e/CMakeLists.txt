@@ -8,8 +8,8 @@ endfunction()
 
 # `make test`. The part `threads` runs once more with a server under TSan.
 holdfast_e2e_tests(cluster hanging_disk snapshot stop watch OPTIONS PARTS core threads)
-holdfast_e2e_tests(auth auth_tokens beside_etcd bootstrap catch_up certificates check corruption ctl data_dir gateway kv lease limits
-                   membership metrics mixed not_grpc peer_refusals peer_tls ports restore takeover tls
+holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap catch_up certificates certs check corruption ctl data_dir gateway kv
+                   lease limits membership metrics mixed not_grpc peer_refusals peer_tls ports restore takeover tls
                    OPTIONS PARTS core)
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 

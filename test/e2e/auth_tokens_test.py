@@ -1,6 +1,5 @@
 """Tests how clients identify themselves: simple tokens in a cluster with etcd, JSON web tokens beside etcd, and client
-certificates. Also the audit log, and that no log contains a password or token. AUT-06 AUT-07 AUT-09 GEN-11 GEN-16 GW-09
-GW-11 TLS-14 TRP-29 TRP-31"""
+certificates. AUT-06 AUT-07 AUT-09 GEN-11 GEN-16 GW-09 GW-11 TLS-14 TRP-29 TRP-31"""
 import base64
 import concurrent.futures
 import json
@@ -50,8 +49,8 @@ class Tokens(unittest.TestCase):
             server.etcdctl(*command)
         return server
 
-    def start_cluster(self, first):
-        cluster = Cluster(first, harness.HOLDFAST, harness.HOLDFAST, flags=["--bcrypt-cost=4"])
+    def start_cluster(self, first, *flags):
+        cluster = Cluster(first, harness.HOLDFAST, harness.HOLDFAST, flags=["--bcrypt-cost=4", *flags])
         self.addCleanup(cluster.close)
         cluster.start()
         for command in USERS:
@@ -175,42 +174,25 @@ class Tokens(unittest.TestCase):
                                 capture_output=True, text=True).stdout
         self.assertIn("CommonName of client", answer)
 
-    def test_audit_log_without_secrets(self):
-        path = None
-        server = harness.Server(harness.HOLDFAST, "--bcrypt-cost=4", "--log-level=debug")
-        self.addCleanup(server.close)
-        path = server.folder + "/audit"
-        server.flags.append("--audit-log=" + path)
-        server.start()
-        for command in USERS:
-            server.etcdctl(*command)
-        token = log_in(server.url)
-        self.assertEqual(reads(server.url, token, b"b"), (403, "etcdserver: permission denied"))
-        self.assertEqual(reads(server.url, None), (400, "etcdserver: user name is empty"))
-        self.assertTrue(post(server.url, "/v3/watch", {"create_request": {"key": "Yg=="}}, token)["result"]["canceled"])
-        wrong = post(server.url, "/v3/auth/authenticate", {"name": "ann", "password": "wrong-secret"})
-        self.assertEqual(wrong, (400, "etcdserver: authentication failed, invalid user ID or password"))
-        server.etcdctl("--user", "root:root-secret", "user", "delete", "root", check=False)
-        post(server.url, "/v3/maintenance/alarm", {"action": "DEACTIVATE", "alarm": "NOSPACE", "memberID": "1"},
-             log_in(server.url, "root"))
-        with urllib.request.urlopen(server.url + "/metrics", timeout=20) as answer:
-            metrics = answer.read().decode()
-        self.assertRegex(metrics, r"(?m)^holdfast_auth_simple_tokens [1-9]")
-        self.assertRegex(metrics, r"(?m)^holdfast_auth_failed_logins_total 1$")
-        server.stop()
-        with open(path) as file:
-            text = file.read()
-        lines = [json.loads(line) for line in text.splitlines()]
-        seen = [(line["user"], line["method"].split("/")[-1], line["code"], line.get("request", {}).get("name"))
-                for line in lines]
-        for expected in (("", "UserAdd", "OK", "ann"), ("", "AuthEnable", "OK", None),
-                         ("ann", "Range", "PERMISSION_DENIED", None), ("", "Authenticate", "INVALID_ARGUMENT", "ann"),
-                         ("ann", "Watch", "PERMISSION_DENIED", None), ("", "Range", "INVALID_ARGUMENT", None),
-                         ("root", "UserDelete", "INVALID_ARGUMENT", "root"), ("root", "Alarm", "OK", None)):
-            self.assertIn(expected, seen)
-        self.assertTrue(all(line["ts"] and line["remote"].startswith("127.0.0.1:") for line in lines))
-        log = server.log()
-        self.assertIn('"invalid authentication was requested"', log)
-        for secret in ("-secret", token, token.split(".")[0], "$2a$"):
-            for where, content in (("log", log), ("audit log", text), ("metrics", metrics)):
-                self.assertNotIn(secret, content, where)
+    def test_a_snapshot_does_not_bring_a_revoked_token_back(self):  # AUT-02
+        cluster = self.start_cluster(harness.HOLDFAST, "--snapshot-count=10", "--snapshot-catchup-entries=5")
+        other, _, late = cluster.members
+        token = log_in(late.url)
+        late.stop()
+        other.etcdctl("--user=root:root-secret", "auth", "disable")
+        other.etcdctl("auth", "enable")
+        for _ in range(40):
+            log_in(other.url)
+        late.start()
+        harness_wait(lambda: late.has_said("applied snapshot") and reads(late.url, log_in(other.url)) is True, 60, late.log)
+        self.assertEqual(reads(late.url, token), (401, "etcdserver: invalid auth token"))
+
+    def test_a_stranger_writes_nothing_to_the_log(self):
+        server = self.start(harness.HOLDFAST)
+        token = log_in(server.url, "root")
+        before = post(server.url, "/v3/maintenance/status", {}, token)["raftIndex"]
+        for path, fields in (("kv/put", {"key": "YQ=="}), ("kv/deleterange", {"key": "YQ=="}), ("auth/disable", {}),
+                             ("kv/txn", {"success": [{"request_put": {"key": "YQ=="}}]}), ("auth/role/get", {"role": "r"})):
+            self.assertEqual(post(server.url, "/v3/" + path, fields), (400, "etcdserver: user name is empty"))
+        self.assertTrue(post(server.url, "/v3/auth/status", {})["enabled"])
+        self.assertEqual(post(server.url, "/v3/maintenance/status", {}, token)["raftIndex"], before)

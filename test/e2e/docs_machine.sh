@@ -58,6 +58,11 @@ systemctl() (
   esac
 )
 
+scp() {
+  local target=${!#}
+  cp "${@:1:$#-1}" "${target#*:}"
+}
+
 # on COMMANDS NUMBER...: runs the commands on these machines at the same time.
 on() {
   local number job jobs=()

@@ -53,6 +53,12 @@ AROUND = {
     "backup.md": (CLUSTER, [HAS_DATA, HAS_NEW_REVISION]),
     "lost-majority.md": ([*CLUSTER, "on 'stop_unit holdfast@$NAME KILL; rm -r /var/lib/holdfast/$NAME' 2 3"],
                          [HAS_DATA, HAS_NEW_REVISION]),
+    # A call would otherwise come from the address that it goes to, which the caller's certificate doesn't name. The restart
+    # makes the members meet with their new certificates.
+    "tls.md": (["for n in 1 2 3; do ip route replace local 10.0.0.$n dev lo table local src 127.0.0.1; done"],
+               ["systemctl restart holdfast@m2", "prints 'open: nothing' holdfastctl doctor",
+                "APP='--cert certs/clients/app/client.crt --key certs/clients/app/client.key'",
+                "unset ETCDCTL_CERT ETCDCTL_KEY", "holdfastctl $APP put /app/a b", "! holdfastctl $APP put a b"]),
     "tuning.md": (CLUSTER, ["gzip -t cpu.pprof heap.pprof"]),
     "security.md": ([*MEMBER, "ROOT_PASSWORD=one APP_PASSWORD=two"], ["! holdfastctl --user app:two get greeting"]),
 }

@@ -1,4 +1,5 @@
 """Tests TLS between members with certificates on both sides, and which peers are accepted. TLS-01..06 RAFT-25"""
+import contextlib
 import os
 import shutil
 import socket
@@ -51,6 +52,37 @@ class PeerTls(unittest.TestCase):
         rest[0].etcdctl("put", "k", "after")
         leader.start().wait_ready()
         self.assertEqual(leader.get("k"), "after")
+
+    def calls(self, certificate, *flags, version=ssl.TLSVersion.TLSv1_3, ciphers="DEFAULT"):
+        """Returns whether a member with these flags sends a request to a peer with this certificate."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(*certificate)
+        context.minimum_version = context.maximum_version = version
+        context.set_ciphers(ciphers)
+        cluster = Cluster(harness.HOLDFAST, harness.HOLDFAST, flags=[*self.flags, *flags], peer_scheme="https")
+        with contextlib.closing(cluster), socket.create_server(("127.0.0.1", cluster.members[1].peer_port)) as listener:
+            listener.settimeout(60)
+            cluster.members[0].start()
+            connection = listener.accept()[0]
+            connection.settimeout(60)
+            try:
+                with context.wrap_socket(connection, server_side=True) as secured:
+                    return secured.recv(4) == b"GET "
+            except (ssl.SSLError, ConnectionError):
+                return False
+            finally:
+                cluster.members[0].kill()
+
+    def test_restrictions_hold_for_the_peers_that_a_member_calls(self):  # TLS-02 TLS-04 TLS-07
+        good, other = self.authority.issue("good", "IP:127.0.0.1,DNS:good.test"), self.authority.issue("other")
+        for flag in ("--peer-cert-allowed-cn=good", "--peer-cert-allowed-hostname=good.test",
+                     f"--peer-crl-file={self.authority.revoke('other')}"):
+            self.assertEqual((self.calls(good, flag), self.calls(other, flag)), (True, False), flag)
+        old = ssl.TLSVersion.TLSv1_2
+        self.assertFalse(self.calls(good, "--tls-min-version=TLS1.3", version=old))
+        self.assertFalse(self.calls(good, "--tls-max-version=TLS1.2"))
+        suites = "--cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"
+        self.assertEqual([self.calls(good, suites, version=old, ciphers=each) for each in ("AES256", "AES128")], [True, False])
 
     # TLS-02 TLS-03 TLS-04 TLS-05 VD-06 (lists of names)
     def test_peer_certificate_checks(self):

@@ -121,6 +121,21 @@ class ProxyWatchTest(ProxyCase):
                                  ([("token", "forged.1")], "invalid auth token")):
             self.assertIn(reason, self.watch_stream(metadata).create(key=b"k").cancel_reason)
 
+    def test_a_watcher_does_not_live_on_the_token_of_its_group(self):  # PRX-07
+        self.start()
+        root, ann, _ = self.enable_auth()
+        founder, other = self.watch_stream(root), self.watch_stream(ann)
+        for stream in (founder, other):
+            stream.create(key=b"k")
+        self.expect_server_watchers(1)
+        self.client.call("UserDelete", pb.AuthUserDeleteRequest(name="ann"), metadata=root)
+        self.server.stop()
+        self.server.launch()
+        self.eventually(lambda: self.server.listens() and "ready to serve" in self.server.log().rpartition("Running: ")[2])
+        self.connect(self.server).call("Put", pb.PutRequest(key=b"k"), metadata=root)
+        self.assertEqual(len(founder.next().events), 1)
+        self.assertRaisesRegex(Exception, "invalid auth token", other.next)
+
     def test_a_group_outlives_its_member_and_the_rights_of_its_founder(self):  # PRX-07
         cluster = Cluster(*[harness.HOLDFAST] * 3)
         self.addCleanup(cluster.close)

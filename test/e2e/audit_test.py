@@ -1,0 +1,131 @@
+"""Tests the audit log, and that no log contains a password or token or can be read by other users."""
+import contextlib
+import json
+import os
+import pathlib
+import tempfile
+import unittest
+import urllib.request
+
+import harness
+from auth_tokens_test import USERS, log_in, post, reads
+from cluster_harness import Cluster, harness_wait
+from proxy_harness import metric
+
+SECRET = "c2VjcmV0"  # a key that ann may not use
+
+
+def lines_of(path):
+    lines = [json.loads(line) for line in path.read_text().splitlines(keepends=True) if line.endswith("\n")]
+    return [line for line in lines if line["event"] not in ("start", "stop")]
+
+
+def summary(lines):
+    return [(line["event"], line["user"], line.get("method", "").split("/")[-1], line.get("code")) for line in lines]
+
+
+@unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
+class AuditLog(unittest.TestCase):
+    def start(self, *flags):
+        server = harness.Server(harness.HOLDFAST, "--bcrypt-cost=4", *flags)
+        self.addCleanup(server.close)
+        self.path = pathlib.Path(server.folder, "audit.log")
+        self.path.write_text("")
+        self.path.chmod(0o644)
+        server.flags.insert(0, f"--audit-log={self.path}")
+        server.start()
+        for command in USERS:
+            server.etcdctl(*command)
+        return server
+
+    def test_each_kind_of_event_without_secrets(self):
+        server = self.start("--log-level=debug")
+        ann, root = log_in(server.url), log_in(server.url, "root")
+        post(server.url, "/v3/kv/put", {"key": SECRET}, root)
+        denied = "PERMISSION_DENIED"
+        cases = [("kv/range", {"key": SECRET}, ann, ("refusal", "ann", "Range", denied)),
+                 ("kv/put", {"key": SECRET}, None, ("refusal", "", "Put", "INVALID_ARGUMENT")),
+                 ("kv/put", {"key": SECRET}, ann, ("refusal", "ann", "Put", denied)),
+                 ("watch", {"create_request": {"key": SECRET}}, ann, ("refusal", "ann", "Watch", denied)),
+                 ("lock/lock", {"name": SECRET}, ann, ("refusal", "ann", "Lock", denied)),
+                 ("lock/unlock", {"key": SECRET}, "aaaaaaaaaaaaaaaa.1", ("refusal", "", "Unlock", "UNAUTHENTICATED")),
+                 ("election/leader", {"name": SECRET}, ann, ("refusal", "ann", "Leader", denied)),
+                 ("election/observe", {"name": SECRET}, ann, ("refusal", "ann", "Observe", denied)),
+                 ("maintenance/snapshot", {}, ann, ("refusal", "ann", "Snapshot", denied)),
+                 ("auth/role/add", {"name": "x"}, ann, ("refusal", "ann", "RoleAdd", denied)),
+                 ("auth/authenticate", {"name": "ann", "password": "wrong-secret"}, None, ("refusal", "", "Authenticate", "INVALID_ARGUMENT")),
+                 ("maintenance/snapshot", {}, root, ("action", "root", "Snapshot", "OK")),
+                 ("maintenance/defragment", {}, root, ("action", "root", "Defragment", "OK")),
+                 ("auth/user/delete", {"name": "nobody"}, root, ("change", "root", "UserDelete", "FAILED_PRECONDITION")),
+                 ("auth/user/changepw", {"name": "ann", "password": "new-secret"}, root, ("change", "root", "UserChangePassword", "OK")),
+                 ("maintenance/alarm", {"action": "DEACTIVATE", "alarm": "NOSPACE"}, root, ("change", "root", "Alarm", "OK")),
+                 ("cluster/member/add", {"peerURLs": ["http://127.0.0.1:1"], "isLearner": True}, root, ("change", "root", "MemberAdd", "OK"))]
+        for path, fields, token, expected in cases:
+            with contextlib.suppress(ValueError, KeyError):  # streams report errors in another form
+                post(server.url, "/v3/" + path, fields, token)
+            harness_wait(lambda: expected in summary(lines_of(self.path)), 20, lambda: f"{expected}\n{self.path.read_text()}")
+        with urllib.request.urlopen(server.url + "/metrics", timeout=20) as answer:
+            metrics = answer.read().decode()
+        self.assertRegex(metrics, r"(?m)^holdfast_auth_failed_logins_total 1$")
+        server.stop()
+        self.assertEqual(summary(lines_of(self.path))[len(USERS):], [case[-1] for case in cases])
+        self.assertTrue(all(line["ts"] and line["remote"].startswith("127.0.0.1:") for line in lines_of(self.path)))
+        self.assertEqual(self.path.stat().st_mode & 0o777, 0o600)
+        self.assertRegex(self.path.read_text(), '(?s)^[^\\n]*"start".*"stop"[^\\n]*$')
+        self.assertIn('"invalid authentication was requested"', server.log())
+        for secret in ("-secret", ann.split(".")[0], "$2a$", "JDJh"):
+            for where, content in (("log", server.log()), ("audit log", self.path.read_text()), ("metrics", metrics)):
+                self.assertNotIn(secret, content, where)
+
+    def test_each_member_records_the_changes_of_clients_that_gave_up(self):
+        cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--heartbeat-interval=500", "--election-timeout=5000"])
+        self.addCleanup(cluster.close)
+        paths = [pathlib.Path(member.log_path + ".audit") for member in cluster.members]
+        for member, path in zip(cluster.members, paths):
+            member.flags = [f"--audit-log={path}"]
+        url = cluster.start().leader().url
+        for follower in cluster.followers():
+            follower.pause()
+            os.waitid(os.P_PID, follower.process.pid, os.WSTOPPED)
+        request = urllib.request.Request(url + "/v3/auth/role/add", b'{"name": "given up"}', {"Grpc-Timeout": "500m"})
+        self.assertRaises(OSError, urllib.request.urlopen, request)
+        for member in cluster.members:
+            member.resume()
+        post(url, "/v3/auth/role/add", {"name": "last"})
+        made = ["given up", "last"]
+        for path in paths:
+            harness_wait(lambda: sorted(line["request"]["name"] for line in lines_of(path)) == made, 20, path.read_text)
+            self.assertEqual({line["code"] for line in lines_of(path)}, {"OK"})
+
+    def test_a_stranger_writes_little_and_the_file_is_rotated(self):
+        server = self.start("--limit-audit-refusals=5", '--audit-log-rotation-json={"maxsize": 1, "compress": true}')
+        for _ in range(20):
+            post(server.url, "/v3/auth/authenticate", {"name": "n" * 1_000_000})
+        server.stop()
+        self.assertLess(self.path.stat().st_size + len(server.log()), 100_000)
+        self.assertEqual([line["count"] for line in lines_of(self.path) if line["event"] == "suppressed"], [15])
+        with self.path.open("a") as file:
+            file.write("x" * (1 << 20))
+        server.etcdctl = lambda *command, run=server.etcdctl, **more: run("--user=root:root-secret", *command, **more)
+        server.start().etcdctl("role", "add", "after")
+        server.stop()
+        self.assertEqual(summary(lines_of(self.path)), [("change", "root", "RoleAdd", "OK")])
+        self.assertEqual([path.stat().st_mode & 0o777 for path in self.path.parent.glob("audit-*.log.gz")], [0o600])
+
+    def test_a_pipe_that_nobody_reads_stops_nothing(self):
+        pipe = os.path.join(self.enterContext(tempfile.TemporaryDirectory()), "pipe")
+        os.mkfifo(pipe)
+        server = self.start(f"--audit-log={pipe}")
+        root = log_in(server.url, "root")
+        for i in range(100):
+            post(server.url, "/v3/auth/role/add", {"name": f"{i:01000}"}, root)
+        server.stop()
+        self.assertIn("last lines of its audit log are lost", server.log())
+
+    def test_a_full_disk_is_reported(self):
+        server = self.start("--audit-log=/dev/full")
+        harness_wait(lambda: metric(server.url + "/metrics", "holdfast_audit_write_errors_total") > 0, 20, server.log)
+        self.assertIs(reads(server.url, log_in(server.url)), True)
+        server.stop()
+        self.assertIn("failed to write the audit log", server.log())
+        self.assertRegex(server.log(), f'"lost-lines":{len(USERS) + 2}')
