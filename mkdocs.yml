@@ -15,6 +15,7 @@ nav:
       - first-steps.md
       - install.md
       - cluster.md
+      - tls.md
       - from-etcd.md
   - Operation:
       - monitoring.md
