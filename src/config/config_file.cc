@@ -314,8 +314,9 @@ class FileReader {
   absl::Status judge_unknown(const Entry& entry, const std::string& prefix) {
     const std::string path = abbreviate(prefix + entry.key, kKeyBytesMax);
     const ServerFlag* meant = flag_meant_by(entry.key);
+    // A misspelling in a TLS section doesn't belong into the other one.
     const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !entry.value.IsNull() &&
-                              (meant->name == entry.key || is_security_flag(*meant));
+                              (meant->name == entry.key || (is_security_flag(*meant) && !is_tls_section(prefix)));
     if (is_misplaced) return misplaced(path, *meant);
     const ServerFlag* nearest = nearest_flag(entry.key);
     std::string hint = nearest != nullptr ? fmt::format("did you mean {}?", place_in_file(*nearest)) : "remove it";
