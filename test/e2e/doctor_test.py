@@ -27,7 +27,8 @@ class DoctorTest(unittest.TestCase):
         cluster = self.cluster()
         cluster.members[0].put("key", "value")
         # The disk of a busy machine may be slow for a while.
-        harness_wait(lambda: self.run_program(cluster, "doctor").stdout == "Checked 3 members and found no problem.\n",
+        healthy = "Checked 3 members and found no problem.\nSecurity of "
+        harness_wait(lambda: self.run_program(cluster, "doctor").stdout.startswith(healthy),
                      120, lambda: self.run_program(cluster, "doctor"))
 
         next(member for member in cluster.members if member is not cluster.leader()).kill()
