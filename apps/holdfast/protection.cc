@@ -1,20 +1,27 @@
 #include "apps/holdfast/protection.h"
 
+#include <arpa/inet.h>
+
 #include <algorithm>
 #include <vector>
 
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
-#include "limits/client_id.h"
 
 namespace holdfast::app {
 
 namespace {
 
+bool is_loopback_address(const std::string& host) {
+  in6_addr address{};
+  if (inet_pton(AF_INET, host.c_str(), address.s6_addr) == 1) return address.s6_addr[0] == IN_LOOPBACKNET;
+  if (inet_pton(AF_INET6, host.c_str(), &address) != 1) return false;
+  return IN6_IS_ADDR_V4MAPPED(&address) ? address.s6_addr[12] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&address);
+}
+
 bool is_local(const config::Url& url) {
-  const std::string host = url.hostname();
-  return url.is_unix() || host == "localhost" || (config::is_ip_address(host) && limits::HostId(host).is_local());
+  return url.is_unix() || url.hostname() == "localhost" || is_loopback_address(url.hostname());
 }
 
 // An empty name allows each certificate without a common name.
@@ -75,7 +82,8 @@ Protection describe_protection(const config::ServerConfig& config, UsersAndRoles
   PortProtection peers = protection_of(config.listen_peer_urls, peer_tls);
   if (peers.needs_certificate && !restricts_names(peer_tls) &&
       share_an_authority(files, peer_tls.trusted_ca_file, client_tls.trusted_ca_file))
-    peers = {.how = "mutual TLS, but it trusts the clients' CA"};
+    peers = {.how = "mutual TLS, but it trusts the clients' CA",
+             .is_exposed = !std::ranges::all_of(config.listen_peer_urls, is_local)};
 
   std::vector<std::string> safe, open;
   // With passwords, a client needs no certificate. With --client-cert-auth, any certificate names a user.

@@ -79,6 +79,10 @@ class Certs(unittest.TestCase):
         peer = ["--listen-peer-urls=https://0.0.0.0:0", f"--peer-cert-file={own}/peer.crt", f"--peer-key-file={own}/peer.key"]
         for flags, expected in (([], "note .*protected: nothing; open: client port .no TLS, on this machine only"),
                                 (["--listen-peer-urls=http://0.0.0.0:0"], r"warning .*open: .*peer port \(no TLS\)"),
+                                (["--listen-peer-urls=http://[::]:0"], r"warning .*open: .*peer port \(no TLS\)"),
+                                (["--listen-peer-urls=http://[::1]:0"], "note .*peer port .no TLS, on this machine only"),
+                                ([*peer, f"--peer-trusted-ca-file={own}/ca.crt", f"--trusted-ca-file={own}/ca.crt"],
+                                 "warning .*open: .*trusts the clients' CA"),
                                 ([*peer, "--peer-cert-allowed-cn=m1"], "warning .*allowed names and revocations have no effect"),
                                 ([*peer, "--peer-client-cert-auth"], "warning .*any certificate of the system's CAs"),
                                 ([*peer, f"--peer-trusted-ca-file={own}/peer-ca.crt"], r"note .*protected: peer port \(mutual TLS\);")):
