@@ -1,6 +1,7 @@
 #include "apps/holdfast/running_server.h"
 
 #include <sys/resource.h>
+#include <sys/stat.h>
 
 #include <atomic>
 #include <deque>
@@ -442,6 +443,9 @@ absl::Status RunningServer::open_audit_log() {
   Parts& w = *parts_;
   auto opened = os::LogFile::open(config_.audit_log, rotation_settings(config_.resolved.audit_log_rotation), clock_);
   if (!opened.ok()) return opened.status();
+  if (struct stat info{};
+      ::stat(config_.audit_log.c_str(), &info) == 0 && S_ISREG(info.st_mode) && (info.st_mode & (S_IRGRP | S_IROTH)))
+    log_.warn("other users can read the audit log; set its mode to 600", {{"path", config_.audit_log}});
   const auto write = [file = std::shared_ptr(*std::move(opened))](std::string_view& lines) {  // owned by the function
     constexpr int kPipePatienceMs = 2000;
     absl::Status status = file->append(lines, kPipePatienceMs);
