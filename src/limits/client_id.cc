@@ -7,7 +7,6 @@ namespace {
 
 // IPv4 hosts are numbered within 0:ffff::/32, which is reserved.
 constexpr uint64_t kIpv4 = uint64_t{0xffff} << 32;
-constexpr uint64_t kIpv4Loopback = kIpv4 | uint64_t{127} << 24;
 
 uint64_t big_endian(const uint8_t* bytes, int count) {
   uint64_t number = 0;
@@ -26,7 +25,5 @@ HostId::HostId(const std::string& address) {
         IN6_IS_ADDR_V4MAPPED(&parsed) ? kIpv4 | big_endian(parsed.s6_addr + 12, 4) : big_endian(parsed.s6_addr, 8);
   }
 }
-
-bool HostId::is_local() const { return number_ == 0 || number_ >> 24 == kIpv4Loopback >> 24; }
 
 }  // namespace holdfast::limits

@@ -17,9 +17,6 @@ class HostId {
   // `address` is like "10.0.0.1" or "fe80::1%eth0". Any other text gives the default host.
   explicit HostId(const std::string& address);
 
-  // True for loopback addresses and the default host.
-  bool is_local() const;
-
   auto operator<=>(const HostId&) const = default;
   uint64_t number() const { return number_; }
   template <class Hash>

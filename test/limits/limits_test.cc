@@ -19,13 +19,6 @@ TEST(HostId, IsAnIpv4AddressOrAnIpv6Network) {
   EXPECT_EQ(HostId("fe80::1%eth0"), HostId("fe80::2"));
 }
 
-TEST(HostId, KnowsThisMachine) {
-  for (const char* local : {"127.0.0.1", "127.3.0.9", "::1", "", "::ffff:127.0.0.1"})
-    EXPECT_TRUE(HostId(local).is_local()) << local;
-  for (const char* other : {"126.255.0.1", "128.0.0.1", "0.0.0.0", "2001:db8::1", "7f00::1"})
-    EXPECT_FALSE(HostId(other).is_local()) << other;
-}
-
 TEST(FairQueue, HostsAndThenConnectionsTakeTurns) {
   const HostId a("10.0.0.1"), b("10.0.0.2");
   FairQueue<std::string> queue;
