@@ -1,6 +1,6 @@
-// Kv, Lease, Watch, Cluster, Maintenance and Auth are etcd's services without a transport. A member implements them
-// (server/v3_server.h), and rpc/ offers them over gRPC and JSON. Services bundles all six. ResponseStream and
-// DatabaseSnapshot deliver a streamed range and a snapshot in pieces.
+// Kv, Lease, Watch, Cluster, Maintenance and Auth declare etcd's API as C++ interfaces, independent of the transport.
+// A member implements them (server/v3_server.h), and rpc/ offers them over gRPC and JSON. Services bundles all six.
+// ResponseStream and DatabaseSnapshot deliver a streamed range and a snapshot in pieces.
 //
 // Methods must be called on context.reply_on. `done` runs there exactly once, perhaps inside the call. `bytes` is the
 // serialized request, and must live until the method returns. A view's bytes, and a Requester, must live

@@ -1,5 +1,5 @@
-// Small functions for text: UTF-8, lower case, hex digits, base64, JSON and Go string quoting, and readable sizes and
-// durations. Pure functions, safe to call from any thread.
+// These functions check, convert and format text: UTF-8, lower case, hex digits, base64, JSON and Go string quoting,
+// and readable sizes and durations. They are pure, and safe to call from any thread.
 #pragma once
 
 #include <chrono>

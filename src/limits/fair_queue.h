@@ -1,4 +1,4 @@
-// FairQueue holds the items of many clients and returns them in turns: round robin over the hosts, over the groups of
+// FairQueue queues the items of many clients and dequeues them round robin: over the hosts, over the groups of
 // each host, and over the connections of each group. A client that queues a thousand items, or opens a thousand
 // connections, therefore delays another by only a few items. Not thread-safe.
 #pragma once

@@ -1,5 +1,5 @@
-// A Requester tells work that takes long who waits for its result, and whether it should stop. gRPC calls and HTTP
-// exchanges are Requesters.
+// A Requester identifies the client of a long-running request, and reports whether the request was cancelled. gRPC
+// calls and HTTP exchanges are Requesters.
 #pragma once
 
 #include <cstddef>

@@ -1,4 +1,4 @@
-// FakeRequester is a client whose address and patience a test sets.
+// FakeRequester simulates the client of a request: a test sets its address and can cancel the request.
 #pragma once
 
 #include <string>
