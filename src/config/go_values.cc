@@ -313,7 +313,8 @@ std::string without_password(std::string_view flag_name, std::string_view value)
     return text.replace(colon + 1, std::string::npos, kHidden);
   for (size_t at = 0; (at = text.find("://", at)) != std::string::npos;) {
     at += 3;
-    const size_t end = std::string_view(text).substr(at, text.find_first_of("/,", at) - at).rfind('@');
+    // A password may contain '/' and ',' unescaped. The URL is invalid then, but is logged before it is parsed.
+    const size_t end = std::string_view(text).substr(at, text.find("://", at) - at).rfind('@');
     if (end != std::string_view::npos) text.replace(at, end, kHidden);
   }
   return text;

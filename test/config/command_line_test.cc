@@ -254,6 +254,7 @@ TEST(CommandLine, NoPasswordIsLogged) {
        {run({"--discovery-password=hunter2"}), run({"--discovery-password=", "hunter2"}),
         run({"-discovery-password", "hunter2=="}), run({"--discovery-user", "ann:hunter2"}),
         run({"--discovery-endpoints=http://a:1,https://ann:hunter2@b:1"}),
+        run({"--discovery-endpoints=https://ann:a/hunter2@b:1,https://ann:a,hunter2@c:1"}),
         run({}, {{"ETCD_DISCOVERY_PASSWORD", "hunter2"}}), run({}, {{"ETCD_ROOT_PASSWORD", "hunter2"}})}) {
     std::vector<LogField> fields = settings_report(outcome.config, {});
     for (const Notice& notice : outcome.notices)
