@@ -1,28 +1,17 @@
 #include "apps/holdfast/protection.h"
 
-#include <arpa/inet.h>
-
 #include <algorithm>
 #include <vector>
 
-#include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
+#include "net/certificate_issuer.h"
 
 namespace holdfast::app {
 
 namespace {
 
-bool is_loopback_address(const std::string& host) {
-  in6_addr address{};
-  if (inet_pton(AF_INET, host.c_str(), address.s6_addr) == 1) return address.s6_addr[0] == IN_LOOPBACKNET;
-  if (inet_pton(AF_INET6, host.c_str(), &address) != 1) return false;
-  return IN6_IS_ADDR_V4MAPPED(&address) ? address.s6_addr[12] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&address);
-}
-
-bool is_local(const config::Url& url) {
-  return url.is_unix() || url.hostname() == "localhost" || is_loopback_address(url.hostname());
-}
+bool is_local(const config::Url& url) { return url.is_unix() || config::is_loopback_host(url.hostname()); }
 
 // An empty name allows each certificate without a common name.
 bool restricts_names(const config::TlsFiles& tls) {
@@ -58,18 +47,13 @@ PortProtection protection_of(const std::vector<config::Url>& urls, const config:
   return {.how = "mutual TLS" + but, .needs_certificate = but.empty()};
 }
 
-// True if a certificate is in both PEM files.
-bool share_an_authority(env::FileSystem& files, const std::string& first, const std::string& second) {
+bool peers_trust_clients(const config::ServerConfig& config, env::FileSystem& files) {
   constexpr uint64_t kFileBytesMax = 1 << 20;
-  constexpr std::string_view kBegin = "-----BEGINCERTIFICATE-----";
-  std::string texts[] = {env::read_file(files, first, kFileBytesMax).value_or(""),
-                         env::read_file(files, second, kFileBytesMax).value_or("")};
-  for (std::string& text : texts)
-    std::erase_if(text, [](char c) { return kWhiteSpace.find(c) != std::string_view::npos; });
-  for (size_t at = 0; (at = texts[0].find(kBegin, at)) != std::string::npos; at += kBegin.size())
-    if (texts[1].find(texts[0].substr(at, texts[0].find('-', at + kBegin.size()) - at)) != std::string::npos)
-      return true;
-  return false;
+  const auto authorities = [&](const config::TlsFiles& tls) {
+    return env::read_file(files, tls.trusted_ca_file, kFileBytesMax).value_or("");
+  };
+  return !restricts_names(config.peer_tls) &&
+         net::is_any_trusted_by(authorities(config.client_tls), authorities(config.peer_tls));
 }
 
 }  // namespace
@@ -80,14 +64,14 @@ Protection describe_protection(const config::ServerConfig& config, UsersAndRoles
   const config::TlsFiles &client_tls = config.client_tls, &peer_tls = config.peer_tls;
   const PortProtection clients = protection_of(client_urls, client_tls);
   PortProtection peers = protection_of(config.listen_peer_urls, peer_tls);
-  if (peers.needs_certificate && !restricts_names(peer_tls) &&
-      share_an_authority(files, peer_tls.trusted_ca_file, client_tls.trusted_ca_file))
+  if (!peers.is_exposed && std::ranges::any_of(config.listen_peer_urls, &config::Url::is_tls) &&
+      peers_trust_clients(config, files))
     peers = {.how = "mutual TLS, but it trusts the clients' CA",
              .is_exposed = !std::ranges::all_of(config.listen_peer_urls, is_local)};
 
   std::vector<std::string> safe, open;
   // With passwords, a client needs no certificate. With --client-cert-auth, any certificate names a user.
-  const bool logins_suffice = users == UsersAndRoles::on && !client_tls.client_cert_auth &&
+  const bool logins_suffice = users == UsersAndRoles::on && !client_tls.client_cert_auth && !client_tls.empty() &&
                               std::ranges::all_of(client_urls, &config::Url::is_tls);
   (clients.needs_certificate || logins_suffice ? safe : open).push_back(fmt::format("client port ({})", clients.how));
   (peers.needs_certificate ? safe : open).push_back(fmt::format("peer port ({})", peers.how));
@@ -99,14 +83,16 @@ Protection describe_protection(const config::ServerConfig& config, UsersAndRoles
     open.emplace_back("keys (the peer port bypasses users and roles)");
   if (users == UsersAndRoles::on && !peers.is_exposed) safe.emplace_back("keys (users and roles)");
   if (users == UsersAndRoles::off) open.emplace_back("keys (auth is off, so each client can change all)");
-  if (users == UsersAndRoles::root_without_password) open.emplace_back("keys (root's password is empty)");
+  if (users == UsersAndRoles::administrator_without_password)
+    open.emplace_back("keys (an administrator's password is empty)");
 
   const auto list = [](const std::vector<std::string>& parts) {
     return parts.empty() ? "nothing" : fmt::format("{}", fmt::join(parts, ", "));
   };
   return {fmt::format("protected: {}; open: {}{}", list(safe), list(open),
                       users == UsersAndRoles::unknown ? "; not checked: whether auth is on" : ""),
-          peers.is_exposed || (clients.is_exposed && !logins_suffice) || users == UsersAndRoles::root_without_password};
+          peers.is_exposed || (clients.is_exposed && !logins_suffice) ||
+              users == UsersAndRoles::administrator_without_password};
 }
 
 }  // namespace holdfast::app

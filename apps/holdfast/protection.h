@@ -10,7 +10,7 @@
 
 namespace holdfast::app {
 
-enum class UsersAndRoles : uint8_t { unknown, off, on, root_without_password };
+enum class UsersAndRoles : uint8_t { unknown, off, on, administrator_without_password };
 
 struct Protection {
   std::string text;         // "protected: ...; open: ..."

@@ -51,10 +51,10 @@ size_t io_threads(const config::ServerConfig& config, size_t cpus) {
   return config.io_threads != 0 ? config.io_threads : std::clamp<size_t>(cpus / 2, 1, kDefaultIoThreadsMax);
 }
 
-// Takes a run of bcrypt while auth is on.
+// Runs bcrypt while auth is on.
 UsersAndRoles users_and_roles(const server::Authenticator& users) {
   if (!users.enabled()) return UsersAndRoles::off;
-  return users.root_has_empty_password() ? UsersAndRoles::root_without_password : UsersAndRoles::on;
+  return users.has_administrator_without_password() ? UsersAndRoles::administrator_without_password : UsersAndRoles::on;
 }
 
 // Blocks until a callback on another thread has run.

@@ -25,11 +25,6 @@ constexpr const char* kContentSecurityPolicy =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
     "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-bool is_loopback_name(std::string_view host) {
-  return ascii_lower(host) == "localhost" || host == "::1" || host == "[::1]" ||
-         (host.starts_with("127.") && config::is_ip_address(host));
-}
-
 const char* content_type(std::string_view name) {
   if (name.ends_with(".js")) return "text/javascript; charset=utf-8";
   if (name.ends_with(".css")) return "text/css; charset=utf-8";
@@ -41,12 +36,14 @@ const char* content_type(std::string_view name) {
 
 WebConsole::WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener,
                        http::HttpHandler& next)
-    : config_(config), on_loopback_(listener.unix_path.empty() && is_loopback_name(listener.address)), next_(next) {}
+    : config_(config),
+      on_loopback_(listener.unix_path.empty() && config::is_loopback_host(listener.address)),
+      next_(next) {}
 
 bool WebConsole::is_enabled_for(const http::HttpRequest& request) const {
   if (config_.explicitly_set.contains("enable-console")) return config_.enable_console;
   // Another host name means a reverse proxy, or DNS rebinding.
-  return on_loopback_ && is_loopback_name(gateway::host_name(request.field("host").value_or("")));
+  return on_loopback_ && config::is_loopback_host(gateway::host_name(request.field("host").value_or("")));
 }
 
 void WebConsole::handle(http::HttpExchangeRef exchange) {

@@ -144,6 +144,15 @@ bool is_ip_address(std::string_view text) {
   return inet_pton(AF_INET, terminated.c_str(), buffer) == 1 || inet_pton(AF_INET6, terminated.c_str(), buffer) == 1;
 }
 
+bool is_loopback_host(std::string_view host) {
+  if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
+  const std::string text = ascii_lower(host);
+  in6_addr address{};
+  if (inet_pton(AF_INET, text.c_str(), address.s6_addr) == 1) return address.s6_addr[0] == IN_LOOPBACKNET;
+  if (inet_pton(AF_INET6, text.c_str(), &address) != 1) return text == "localhost";
+  return IN6_IS_ADDR_V4MAPPED(&address) ? address.s6_addr[12] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&address);
+}
+
 absl::StatusOr<std::vector<Url>> parse_urls(std::string_view list) {
   std::vector<Url> urls;
   while (true) {

@@ -35,6 +35,8 @@ struct HostPort {
 // Splits "host:port" or "[v6]:port". Like Go's net.SplitHostPort, with its error texts.
 absl::StatusOr<HostPort> split_host_port(std::string_view text);
 bool is_ip_address(std::string_view text);
+// True for "localhost" in any case, and for the addresses in 127.0.0.0/8 and ::1, with or without brackets.
+bool is_loopback_host(std::string_view host);
 
 // Parses a comma-separated list. Trims spaces, sorts by text and removes duplicates (FLG-09). Returns InvalidArgument
 // with etcd's text on error.

@@ -104,6 +104,15 @@ Memory reader_of(const std::string& pem) {
 }
 
 // Both return null if the text has no such block. An empty password keeps OpenSSL from asking for one.
+std::vector<Certificate> parse_bundle(const std::string& pem) {
+  const Memory text(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free);
+  const auto no_password = [](char*, int, int, void*) { return 0; };
+  std::vector<Certificate> certificates;
+  while (X509* certificate = PEM_read_bio_X509(text.get(), nullptr, no_password, nullptr))
+    certificates.emplace_back(certificate, X509_free);
+  return certificates;
+}
+
 Certificate parse_certificate(const std::string& pem) {
   return {PEM_read_bio_X509(reader_of(pem).get(), nullptr, nullptr, const_cast<char*>("")), X509_free};
 }
@@ -177,6 +186,21 @@ bool is_issued_by(const PemPair& pair, const std::string& authority_pem) {
                          X509_verify(certificate.get(), X509_get0_pubkey(issuer.get())) == 1;
   ERR_clear_error();
   return is_issued;
+}
+
+bool is_any_trusted_by(const std::string& authorities, const std::string& trusted) {
+  const std::vector<Certificate> roots = parse_bundle(trusted);
+  const bool is_trusted = std::ranges::any_of(parse_bundle(authorities), [&](const Certificate& authority) {
+    const EVP_PKEY* key = X509_get0_pubkey(authority.get());
+    return key != nullptr && std::ranges::any_of(roots, [&](const Certificate& root) {
+             EVP_PKEY* root_key = X509_get0_pubkey(root.get());
+             return root_key != nullptr &&
+                    (EVP_PKEY_eq(key, root_key) == 1 || (X509_check_issued(root.get(), authority.get()) == X509_V_OK &&
+                                                         X509_verify(authority.get(), root_key) == 1));
+           });
+  });
+  ERR_clear_error();
+  return is_trusted;
 }
 
 }  // namespace holdfast::net

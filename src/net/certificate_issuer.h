@@ -37,5 +37,8 @@ absl::StatusOr<PemPair> issue_certificate(CertificateContent content, const PemP
 absl::StatusOr<CertificateContent> read_certificate(const std::string& pem);
 // True if the key belongs to the certificate, and the CA has signed that.
 bool is_issued_by(const PemPair& pair, const std::string& authority_pem);
+// True if a certificate in the PEM bundle `authorities` has the key of one in `trusted`, or is signed by one. Whoever
+// trusts `trusted` then accepts what that CA issues.
+bool is_any_trusted_by(const std::string& authorities, const std::string& trusted);
 
 }  // namespace holdfast::net

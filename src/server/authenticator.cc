@@ -1,5 +1,6 @@
 #include "server/authenticator.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "apply/serialize.h"
@@ -91,10 +92,12 @@ void Authenticator::refuse(AttemptPtr attempt, absl::Status status) {
   attempt->done(std::move(status));
 }
 
-bool Authenticator::root_has_empty_password() const {
-  const auto state = parts_.users.state();
-  const auto& root = state->users.find(auth::kRoot);
-  return root != nullptr && !root->user().no_password && auth::check_password("", root->user().password);
+bool Authenticator::has_administrator_without_password() const {
+  int others_left = 15;
+  return std::ranges::any_of(parts_.users.state()->users.sorted(), [&](const auto& rights) {
+    return rights->has_root_role() && !rights->user().no_password &&
+           (rights->name() == auth::kRoot || others_left-- > 0) && auth::check_password("", rights->user().password);
+  });
 }
 
 absl::StatusOr<auth::Caller> Authenticator::identify(const Credentials& credentials) const {

@@ -57,8 +57,9 @@ class Authenticator {
   // Returns the user, or nobody if there are no credentials or auth is off. Errors: invalid_auth_token.
   absl::StatusOr<auth::Caller> identify(const Credentials& credentials) const;
   const auth::Permissions& permissions() const { return parts_.users; }
-  // Takes a run of bcrypt.
-  bool root_has_empty_password() const;
+  // Returns true if the empty password logs in a user with the role root. Takes a run of bcrypt for each of them, and
+  // so tries only the user root and the first 15 others.
+  bool has_administrator_without_password() const;
   // Returns true if this member hasn't applied the login that created the token. identify() may accept it soon.
   bool is_early(std::string_view token) const { return parts_.tokens.entry_of(token) > parts_.member.applied().value; }
 

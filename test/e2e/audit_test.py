@@ -112,6 +112,14 @@ class AuditLog(unittest.TestCase):
         self.assertEqual(summary(lines_of(self.path)), [("change", "root", "RoleAdd", "OK")])
         self.assertEqual([path.stat().st_mode & 0o777 for path in self.path.parent.glob("audit-*.log.gz")], [0o600])
 
+    def test_a_file_that_others_can_read_becomes_private(self):
+        server = self.start()
+        server.stop()
+        self.path.chmod(0o644)
+        server.etcdctl = lambda *command, run=server.etcdctl, **more: run("--user=root:root-secret", *command, **more)
+        server.start()
+        self.assertEqual(self.path.stat().st_mode & 0o777, 0o600)
+
     def test_a_pipe_that_nobody_reads_stops_nothing(self):
         pipe = os.path.join(self.enterContext(tempfile.TemporaryDirectory()), "pipe")
         os.mkfifo(pipe)

@@ -8,6 +8,7 @@ import tempfile
 import unittest
 
 import harness
+from authority import Authority
 from cluster_harness import harness_wait
 
 
@@ -77,11 +78,17 @@ class Certs(unittest.TestCase):
     def test_check_says_what_is_open(self):
         own = self.folder / "members/m1"
         peer = ["--listen-peer-urls=https://0.0.0.0:0", f"--peer-cert-file={own}/peer.crt", f"--peer-key-file={own}/peer.key"]
+        root = Authority()
+        self.addCleanup(root.folder.cleanup)
+        below, _ = root.issue("intermediate")
         for flags, expected in (([], "note .*protected: nothing; open: client port .no TLS, on this machine only"),
                                 (["--listen-peer-urls=http://0.0.0.0:0"], r"warning .*open: .*peer port \(no TLS\)"),
                                 (["--listen-peer-urls=http://[::]:0"], r"warning .*open: .*peer port \(no TLS\)"),
                                 (["--listen-peer-urls=http://[::1]:0"], "note .*peer port .no TLS, on this machine only"),
                                 ([*peer, f"--peer-trusted-ca-file={own}/ca.crt", f"--trusted-ca-file={own}/ca.crt"],
+                                 "warning .*open: .*trusts the clients' CA"),
+                                ([*peer, f"--peer-trusted-ca-file={root.certificate}", f"--trusted-ca-file={below}",
+                                  "--listen-peer-urls=https://0.0.0.0:0,http://127.0.0.1:1"],
                                  "warning .*open: .*trusts the clients' CA"),
                                 ([*peer, "--peer-cert-allowed-cn=m1"], "warning .*allowed names and revocations have no effect"),
                                 ([*peer, "--peer-client-cert-auth"], "warning .*any certificate of the system's CAs"),
@@ -109,8 +116,8 @@ class Certs(unittest.TestCase):
         server.start()
         harness_wait(lambda: "keys (auth is off" in server.log(), 20, server.log)
         self.assertIn("must not be empty", run("holdfastctl", "--endpoints", server.url, "user", "add", "root:")[1])
-        for command in (["user", "add", "root:"], ["user", "add", "ann:pw"], ["user", "grant-role", "root", "root"],
+        for command in (["user", "add", "root:pw"], ["user", "add", "ann:"], ["user", "grant-role", "root", "root"],
                         ["user", "grant-role", "ann", "root"], ["auth", "enable"]):
             server.etcdctl(*command)
-        report = json.loads(run("holdfastctl", "--endpoints", server.url, "--user=ann:pw", "doctor", "-w", "json")[1])
-        self.assertIn("root's password is empty", report["security"][0])
+        report = json.loads(run("holdfastctl", "--endpoints", server.url, "--user=root:pw", "doctor", "-w", "json")[1])
+        self.assertIn("an administrator's password is empty", report["security"][0])
