@@ -312,7 +312,8 @@ class FileReader {
   }
 
   absl::Status judge_unknown(const Entry& entry, const std::string& prefix) {
-    const std::string path = abbreviate(prefix + entry.key, kKeyBytesMax);
+    // A missing space or quote turns a part of the password into a key.
+    const std::string path = abbreviate(prefix + (prefix.ends_with("/auth/") ? "(secret)" : entry.key), kKeyBytesMax);
     const ServerFlag* meant = flag_meant_by(entry.key);
     // A misspelling in a TLS section doesn't belong into the other one.
     const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !entry.value.IsNull() &&
@@ -325,6 +326,9 @@ class FileReader {
         hint = fmt::format("did you mean `{}`?", nearest->file_key.substr(nearest->file_key.rfind('/') + 1));
       return invalid_argument(fmt::format("unknown key `{}`; {}", path, hint));
     }
+    for (const std::string_view section : {"client-transport-security", "peer-transport-security"})
+      if (prefix.empty() && edit_distance(path, section) <= 2)
+        return invalid_argument(fmt::format("unknown key `{}`; did you mean `{}`?", path, section));
     const auto is_template = search_unknown(entry.written, entry.value, path, 0);
     if (is_template.ok() && (!*is_template || (nearest != nullptr && entry.value.IsScalar())))
       warn("unknown key in the configuration file", path, hint);
@@ -382,6 +386,8 @@ absl::Status apply_config_file(std::string_view text, ServerConfig& config, std:
     const std::string yaml =
         absl::StrReplaceAll({text.data(), text.size()},
                             {{"\r\n", "\n"}, {"\r", "\n"}, {"\xc2\x85", "\n"}, {"\u2028", "\n"}, {"\u2029", "\n"}});
+    // yaml-cpp lets a quote that isn't closed swallow the rest of the file, but not the end of a document.
+    (void)YAML::Load(yaml + "\n...\n");
     const YAML::Node root = YAML::Load(yaml);
     const Outline outline(yaml);
     if (outline.has_later_settings()) return invalid_argument("the settings after the line `---` would have no effect");

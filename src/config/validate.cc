@@ -147,6 +147,10 @@ absl::Status check_bootstrap(ServerConfig& config) {
     return refuse("both --discovery-token and --discovery-endpoints must be set");
   if (std::any_of(discovery.endpoints.begin(), discovery.endpoints.end(), is_blank))
     return refuse("--discovery-endpoints must not contain empty endpoints");
+  if (std::ranges::any_of(discovery.endpoints, [](const std::string& endpoint) {
+        return !endpoint.starts_with("unix") && endpoint.find('@') != std::string::npos;
+      }))
+    return refuse("--discovery-endpoints must not contain a user; use --discovery-user and --discovery-password");
   return absl::OkStatus();
 }
 

@@ -103,16 +103,15 @@ Memory reader_of(const std::string& pem) {
   return {BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free};
 }
 
-// Both return null if the text has no such block. An empty password keeps OpenSSL from asking for one.
 std::vector<Certificate> parse_bundle(const std::string& pem) {
-  const Memory text(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free);
-  const auto no_password = [](char*, int, int, void*) { return 0; };
+  const Memory text = reader_of(pem);
   std::vector<Certificate> certificates;
-  while (X509* certificate = PEM_read_bio_X509(text.get(), nullptr, no_password, nullptr))
+  while (X509* certificate = PEM_read_bio_X509(text.get(), nullptr, nullptr, const_cast<char*>("")))
     certificates.emplace_back(certificate, X509_free);
   return certificates;
 }
 
+// Both return null if the text has no such block. An empty password keeps OpenSSL from asking for one.
 Certificate parse_certificate(const std::string& pem) {
   return {PEM_read_bio_X509(reader_of(pem).get(), nullptr, nullptr, const_cast<char*>("")), X509_free};
 }
