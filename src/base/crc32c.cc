@@ -43,11 +43,16 @@ HOLDFAST_CRC_TARGET uint32_t extend_with_instructions(uint32_t crc, std::string_
   uint64_t state = ~crc;  // as wide as the x86 instruction's result, which saves a conversion a word
   const char* p = data.data();
   size_t n = data.size();
-  for (; n >= 8; n -= 8, p += 8) {
+  const auto word_at = [](const char* at) {
     uint64_t word;
-    std::memcpy(&word, p, 8);
-    state = add_word(state, word);
+    std::memcpy(&word, at, 8);
+    return word;
+  };
+  for (; n >= 64; n -= 64, p += 64) {
+#pragma GCC unroll 8
+    for (size_t i = 0; i < 64; i += 8) state = add_word(state, word_at(p + i));
   }
+  for (; n >= 8; n -= 8, p += 8) state = add_word(state, word_at(p));
   uint32_t tail = static_cast<uint32_t>(state);
   for (; n > 0; --n, ++p) tail = add_byte(tail, static_cast<uint8_t>(*p));
   return ~tail;

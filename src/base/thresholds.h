@@ -90,6 +90,16 @@ struct Thresholds {
   size_t sealed_batches = 4;
   // Size of one commit while a snapshot is imported. The engine needs about twice as much memory for it.
   size_t import_commit_bytes = 2 << 20;
+  // What the scrubber reads in one step, between two commits. It takes 64 steps a second.
+  size_t scrub_step_bytes = 256 << 10;
+  // The shortest pause between two passes of the scrubber.
+  size_t scrub_pause_ms = 15'000;
+  // A database defragments itself when more than half of it, and at least this much, has been free for a while.
+  size_t spare_bytes = 32 << 20;
+  // That while. Pages that are used again soon needn't be returned to the file system.
+  size_t spare_ms = 60'000;
+  // A piece of a database for a member that repairs itself.
+  size_t repair_piece_bytes = 2 << 20;
 
   // --- log and apply ---
 
@@ -100,6 +110,8 @@ struct Thresholds {
   // Memory for each of the entries that are kept for followers, on average. etcd limits only their number, but 5,000
   // requests of the largest size are 7.5 GB, even if all are refused.
   size_t catchup_entry_bytes = 32 << 10;
+  // Entries from the log's files that may be on their way to one follower.
+  size_t catchup_window_bytes = 8 << 20;
   // Committed entries that may wait to be applied. Above that, new requests are rejected (PUT-02).
   size_t apply_gap_entries = 5000;
   // Results are sent in groups, because a task and a wake-up for each would cost more than they do. The limit keeps the

@@ -11,6 +11,18 @@ absl::Status write_gradually(File& file, uint64_t offset, std::string_view data)
   return offset / kSyncBytes == (offset + data.size()) / kSyncBytes ? absl::OkStatus() : file.sync_data();
 }
 
+std::string parent_of(std::string_view path) {
+  while (path.size() > 1 && path.back() == '/') path.remove_suffix(1);
+  const size_t slash = path.rfind('/');
+  if (slash == std::string_view::npos) return ".";
+  return std::string(path.substr(0, std::max<size_t>(slash, 1)));
+}
+
+absl::Status rename_durably(FileSystem& files, const std::string& from, const std::string& to) {
+  const absl::Status renamed = files.rename(from, to);
+  return renamed.ok() ? files.sync_directory(parent_of(to)) : renamed;
+}
+
 absl::StatusOr<std::string> read_file(FileSystem& fs, const std::string& path, uint64_t limit_bytes) {
   auto file = fs.open(path, OpenMode::read);
   if (!file.ok()) return file.status();

@@ -38,6 +38,12 @@ class File {
   virtual absl::Status truncate(uint64_t size) = 0;
   // Reserves space up to `size` and extends the file to this length. New bytes read as zero.
   virtual absl::Status preallocate(uint64_t size) = 0;
+  // Reserves space for this range, and extends the file if needed. Unimplemented if the file system can't.
+  virtual absl::Status allocate(uint64_t offset, uint64_t bytes) { return absl::UnimplementedError("fallocate"); }
+  // Frees the space of this range, which then reads as zero. Unimplemented if the file system can't.
+  virtual absl::Status punch_hole(uint64_t offset, uint64_t bytes) { return absl::UnimplementedError("fallocate"); }
+  // The disk space that the file occupies.
+  virtual absl::StatusOr<uint64_t> allocated_bytes() { return size(); }
   virtual absl::Status sync() = 0;       // fsync
   virtual absl::Status sync_data() = 0;  // fdatasync
   // Syncs the file, then drops its cached pages, so that reads return what is on the disk. After a failed sync the
@@ -89,6 +95,12 @@ class FileSystem {
 // Like File::write_at(), but syncs after each 2 MiB of the file. For large files: one sync at the end would occupy the
 // disk for seconds, and delay the syncs of the log.
 absl::Status write_gradually(File& file, uint64_t offset, std::string_view data);
+
+// Returns the directory that contains `path`.
+std::string parent_of(std::string_view path);
+
+// Renames a file, and syncs the directory of `to`.
+absl::Status rename_durably(FileSystem& files, const std::string& from, const std::string& to);
 
 // Reads a whole file. Returns ResourceExhausted if it is larger than `limit_bytes`.
 absl::StatusOr<std::string> read_file(FileSystem& fs, const std::string& path, uint64_t limit_bytes);

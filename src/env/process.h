@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <cstdlib>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -20,6 +21,11 @@ class Process {
   // Ends the process with this message. In simulation it throws an exception out of the member's task, and the member
   // runs no further tasks.
   [[noreturn]] virtual void die(std::string_view message) = 0;
+  // Ends the process like die(), and starts it again if it can. For errors that a start repairs.
+  [[noreturn]] virtual void restart(std::string_view message) {
+    die(message);
+    std::abort();
+  }
 };
 
 // Interfaces to random numbers. Thread-safe. In simulation, both draw from the seed of the run.

@@ -111,7 +111,8 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::received_snapshots, "limit-received-snapshots", "bytes",
      "Disk space for the snapshots that are arriving at the peer ports (0: twice the backend quota plus 256 MiB).",
      "The host that holds most loses the transfer that has paused longest. The same happens at 16 transfers, and if "
-     "less than 192 MiB and less than 15 % of the disk are free."},
+     "less than 192 MiB and less than 15 % of the disk are free (16 MiB and 1.25 % at a follower, which may need the "
+     "snapshot)."},
     {&Limits::compaction_delay_ms, "limit-compaction-delay", "ms",
      "Time for which a compaction waits for an unread answer, if the part that it would delete doesn't fit into a "
      "quarter of the clients' memory (0: 180,000).",

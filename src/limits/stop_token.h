@@ -37,6 +37,15 @@ class StopToken {
   }
   void stop() { reason_ = StopReason::enough; }
 
+  // For a read on an I/O thread that can be repeated on another thread.
+  void forbid_blocking() { may_block_ = false; }
+  // If false, the read must call stop_before_blocking() instead of waiting for the disk.
+  bool may_block() const { return whole_ != nullptr ? whole_->may_block() : may_block_; }
+  void stop_before_blocking() {
+    reason_ = StopReason::budget_spent;
+    if (whole_ != nullptr) whole_->stop_before_blocking();
+  }
+
   StopReason reason() const { return reason_; }
   // Returns the error of a read that has stopped: CANCELLED if its client has gone, otherwise ABORTED.
   absl::Status status() const;
@@ -46,6 +55,7 @@ class StopToken {
   StopToken* const whole_ = nullptr;
   size_t steps_left_ = kNoBudget;
   StopReason reason_ = StopReason::none;
+  bool may_block_ = true;
 };
 
 // True for the error of a read that has stopped with StopReason::held_back.

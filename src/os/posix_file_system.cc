@@ -103,13 +103,22 @@ class PosixFile final : public env::File {
 
   absl::Status preallocate(uint64_t size) override {
     if (size == 0) return absl::OkStatus();  // fallocate rejects size 0
-    if (repeat_interrupted([&] { return ::fallocate(fd_, 0, 0, static_cast<off_t>(size)); }) == 0)
-      return absl::OkStatus();
-    if (errno != EOPNOTSUPP && errno != ENOSYS) return errno_status(errno, "fallocate", path_);
+    if (absl::Status status = allocate(0, size); !absl::IsUnimplemented(status)) return status;
     // The file system can't reserve space: set the length at least.
     const absl::StatusOr<uint64_t> now = this->size();
     if (!now.ok()) return now.status();
     return *now >= size ? absl::OkStatus() : truncate(size);
+  }
+
+  absl::Status allocate(uint64_t offset, uint64_t bytes) override { return fallocate(0, offset, bytes); }
+  absl::Status punch_hole(uint64_t offset, uint64_t bytes) override {
+    return fallocate(FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, bytes);
+  }
+  absl::StatusOr<uint64_t> allocated_bytes() override {
+    constexpr uint64_t kBlockBytes = 512;  // of st_blocks
+    struct stat info;
+    if (::fstat(fd_, &info) != 0) return errno_status(errno, "stat", path_);
+    return static_cast<uint64_t>(info.st_blocks) * kBlockBytes;
   }
 
   absl::Status sync() override {
@@ -150,6 +159,13 @@ class PosixFile final : public env::File {
   }
 
  private:
+  absl::Status fallocate(int mode, uint64_t offset, uint64_t bytes) {
+    const int result = repeat_interrupted(
+        [&] { return ::fallocate(fd_, mode, static_cast<off_t>(offset), static_cast<off_t>(bytes)); });
+    if (result != 0 && (errno == EOPNOTSUPP || errno == ENOSYS)) return absl::UnimplementedError("fallocate " + path_);
+    return done(result, "fallocate");
+  }
+
   // Frees the space of a removed file in steps. All at once, it can delay the log's syncs for hundreds of milliseconds.
   void shrink_if_removed() {
     struct stat info;

@@ -58,6 +58,14 @@ void ProcessExit::die(std::string_view message) {
   _exit(1);
 }
 
+void ProcessExit::restart(std::string_view message) {
+  if (!start_again_) die(message);
+  logger_.error(message);
+  if (flush_) flush_();
+  start_again_();
+  _exit(1);
+}
+
 void notify_systemd(std::string_view state) {
   const char* path = std::getenv("NOTIFY_SOCKET");
   if (path == nullptr || (path[0] != '/' && path[0] != '@')) return;

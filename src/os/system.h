@@ -45,10 +45,15 @@ class ProcessExit final : public env::Process {
   // die() calls `flush` after it logged the message, so that a buffering logger can write it. `flush` may be empty.
   explicit ProcessExit(Logger& logger, std::function<void()> flush = {}) : logger_(logger), flush_(std::move(flush)) {}
   [[noreturn]] void die(std::string_view message) override;
+  [[noreturn]] void restart(std::string_view message) override;
+  // Sets what restart() calls after it has logged the message. If that returns, the process ends. Call it before other
+  // threads use this object.
+  void restart_with(std::function<void()> start_again) { start_again_ = std::move(start_again); }
 
  private:
   Logger& logger_;
   const std::function<void()> flush_;
+  std::function<void()> start_again_;
 };
 
 // Notifies systemd about the state of the service (OPS-18): sends one datagram to $NOTIFY_SOCKET. `state` has
