@@ -39,6 +39,7 @@ Backend::Backend(std::unique_ptr<Engine> engine, const BackendOptions& options, 
   pending_->self = std::make_shared<Backend*>(this);
   pending_->batch = std::make_shared<Batch>();
   core_->add_batch(pending_->batch);
+  if (options.maintains_itself) environment.committer.post([core = core_] { core->take_care(); });
 }
 
 std::shared_ptr<Backend> Backend::make_shared(std::unique_ptr<Engine> engine, const BackendOptions& options,
@@ -140,6 +141,13 @@ void Backend::force_commit(Task done) {
   pending_->seal(*this);
 }
 
+void Backend::force_commit_twice(Task done) {
+  force_commit([core = core_, done = std::move(done)]() mutable {
+    core->settle();
+    done();
+  });
+}
+
 size_t Backend::pending_operations() const { return pending_->batch->operations(); }
 
 bool Backend::congested() const { return core_->queue_is_full() && pending_->full(); }
@@ -185,7 +193,9 @@ void Backend::defragment(std::function<void(absl::Status)> done) {
   core_->submit(std::move(work));
 }
 
-absl::StatusOr<std::unique_ptr<Engine>> Backend::make_successor() { return core_->engine().make_successor(); }
+absl::StatusOr<std::unique_ptr<Engine>> Backend::resume_successor(uint64_t id) {
+  return core_->engine().resume_successor(id);
+}
 
 void Backend::hand_over(Engine& successor, UniqueFunction<void(absl::Status)> done) {
   BackendCore::Work work;
@@ -194,7 +204,12 @@ void Backend::hand_over(Engine& successor, UniqueFunction<void(absl::Status)> do
   core_->submit(std::move(work));
 }
 
-uint32_t Backend::hash(CommittedView view) { return core_->hash(std::move(view)); }
+absl::StatusOr<uint32_t> Backend::hash(CommittedView view) { return core_->hash(std::move(view)); }
+const DamageReport& Backend::damage() const { return core_->engine().damage(); }
+void Backend::stop_for_repair(const absl::Status& damage, Engine::NextOpen next) {
+  core_->engine().stop_for_repair(damage, next);
+  std::abort();
+}
 int64_t Backend::size() const { return core_->size.load(std::memory_order_relaxed); }
 int64_t Backend::size_in_use() const { return core_->size_in_use.load(std::memory_order_relaxed); }
 int64_t Backend::quota_size() const { return core_->quota_size.load(std::memory_order_relaxed); }
@@ -218,7 +233,13 @@ ReadView::ReadView(BackendCore* core, ReaderSlot* slot, const BatchSet* batches)
     : core_(core), slot_(slot), batches_(batches) {}
 
 ReadView::ReadView(ReadView&& other) noexcept
-    : core_(other.core_), slot_(std::exchange(other.slot_, nullptr)), batches_(other.batches_), begun_(other.begun_) {}
+    : core_(other.core_),
+      slot_(std::exchange(other.slot_, nullptr)),
+      batches_(other.batches_),
+      begun_(other.begun_),
+      may_block_(other.may_block_),
+      skips_damaged_values_(other.skips_damaged_values_),
+      status_(other.status_) {}
 
 ReadView::~ReadView() {
   if (slot_ == nullptr) return;
@@ -231,10 +252,25 @@ ReadView::~ReadView() {
 Engine::Reader& ReadView::engine() {
   Engine::Reader& reader = core_->reader_of(slot_);
   if (!begun_) {
+    reader.may_block = may_block_;
+    reader.skips_damaged_values = skips_damaged_values_;
+    reader.skipped_values = 0;
     reader.begin();
     begun_ = true;
   }
   return reader;
+}
+
+void ReadView::take_error() {
+  const absl::Status error = slot_->reader->take_error();
+  if (!error.ok()) status_.Update(is_would_block(error) ? error : damaged_read_error());
+}
+
+bool ReadView::has_skipped_values() const { return begun_ && slot_->reader->skipped_values != 0; }
+
+const absl::Status& ReadView::report_damage(std::string_view what) {
+  core_->engine().damage().add_to_structure(damage_error(what));
+  return status_ = damaged_read_error();
 }
 
 std::optional<std::string_view> ReadView::get(RevisionPair revision) {
@@ -245,20 +281,19 @@ std::optional<std::string_view> ReadView::get(RevisionPair revision) {
     }
   }
   std::string_view value;
-  if (!engine().get(Bucket::key, RevisionKeyBytes(revision), value)) return std::nullopt;
-  return value;
+  if (engine().get(Bucket::key, RevisionKeyBytes(revision), value)) return value;
+  take_error();
+  return std::nullopt;
 }
 
 void ReadView::prefetch(size_t count, absl::FunctionRef<RevisionPair(size_t)> revision) {
-  // Asking the kernel about a record costs as much as reading it, so a sample decides for all.
+  // Finding a record costs as much as reading it, so a sample decides for all.
   constexpr size_t kRecordsPerSample = 32;
-  std::string_view value;
-  const auto find = [&](size_t i) { return engine().get(Bucket::key, RevisionKeyBytes(revision(i)), value); };
+  const auto load = [&](size_t i) { return engine().prefetch(Bucket::key, RevisionKeyBytes(revision(i))); };
   bool in_memory = true;
-  for (size_t i = kRecordsPerSample / 2; i < count && in_memory; i += kRecordsPerSample)
-    in_memory = !find(i) || engine().is_in_memory(value);
-  for (size_t i = 0; i < count && !in_memory; ++i)
-    if (find(i)) engine().prefetch(value);
+  for (size_t i = kRecordsPerSample / 2; may_block_ && i < count && in_memory; i += kRecordsPerSample)
+    in_memory = load(i);
+  for (size_t i = 0; i < count && !in_memory; ++i) load(i);
 }
 
 void ReadView::scan_revisions(RevisionPair from, RevisionPair to,
@@ -276,9 +311,11 @@ void ReadView::scan_revisions(RevisionPair from, RevisionPair to,
     engine().scan(Bucket::key, RevisionKeyBytes(from), RevisionKeyBytes(engine_end),
                   [&](std::string_view key, std::string_view value) {
                     RevisionKey revision;
-                    CHECK(parse_revision_key(key, revision), "a key of the key bucket is no revision");
-                    return going = visit(revision, value);
+                    if (parse_revision_key(key, revision)) return going = visit(revision, value);
+                    return report_damage("a key of the bucket \"key\" is no revision").ok();
                   });
+    take_error();
+    if (!status_.ok()) return;
   }
   for (auto it = batches_->batches.rbegin(); going && it != batches_->batches.rend(); ++it) {
     const Batch& batch = **it;

@@ -8,7 +8,7 @@
 //    Writes go to the pending batch. The batch is sealed only at an entry boundary, so each committed batch holds whole
 //    entries and their consistent index (the commit hook adds it). No owner call waits for the disk.
 //  - The committer (another executor) writes the sealed batches to the engine, in order, each in one durable
-//    transaction. While the disk is full, it tries again; any other failure ends the process.
+//    transaction. While the disk is full, it tries again; damage restarts the process, and any other failure ends it.
 //  - Any thread may read through a ReadView or a CommittedView, and queue side batches and defragmentations for the
 //    committer.
 //
@@ -39,7 +39,8 @@
 
 namespace holdfast::backend {
 
-// What counts towards the quota: the bytes in use, or all allocated ones, like in etcd.
+// What counts towards the quota: the bytes in use, or all allocated ones, like in etcd. EngineSizes::padding_bytes
+// never do.
 enum class QuotaSize : uint8_t { in_use, allocated };
 
 struct BackendOptions {
@@ -47,6 +48,7 @@ struct BackendOptions {
   size_t batch_limit = 10'000;                                    // --backend-batch-limit, operations
   QuotaSize quota_size = QuotaSize::in_use;
   Thresholds thresholds = {};
+  bool maintains_itself = false;  // it scrubs the database, and defragments it when that is due
 };
 
 struct BackendEnvironment {
@@ -55,6 +57,7 @@ struct BackendEnvironment {
   env::Process& process;
   env::Metrics& metrics;
   Logger& log;
+  env::Executor* background = nullptr;  // closes replaced files; null: the committer does
 };
 
 // Delays a commit. It must run `commit` exactly once, on any thread, and in the order of the calls.
@@ -77,7 +80,17 @@ class ReadView {
   ReadView& operator=(ReadView&&) = delete;
   ~ReadView();
 
-  // Reads Bucket::key. Returns nullopt for a tombstone and for an unknown revision.
+  // Returns why get() or scan_revisions() have failed: damaged_read_error() or would_block_error(). Otherwise OK.
+  const absl::Status& status() const { return status_; }
+  // Makes get() fail instead of waiting for the disk. Call it before the first read.
+  void forbid_blocking() { may_block_ = false; }
+  // Makes scan_revisions() pass a damaged value as an empty one. Call it before the first read.
+  void skip_damaged_values() { skips_damaged_values_ = true; }
+  bool has_skipped_values() const;
+  // Reports damage that only the caller can see, such as a missing record. Returns the new status().
+  const absl::Status& report_damage(std::string_view what);
+
+  // Reads Bucket::key. Returns nullopt for a tombstone, for an unknown revision, and after a failure.
   std::optional<std::string_view> get(RevisionPair revision);
   // Begins to load these records from the disk, all at once. Cheap if they are in memory already.
   void prefetch(size_t count, absl::FunctionRef<RevisionPair(size_t)> revision);
@@ -94,11 +107,15 @@ class ReadView {
   friend class BackendCore;
   ReadView(BackendCore* core, ReaderSlot* slot, const BatchSet* batches);
   Engine::Reader& engine();
+  void take_error();
 
   BackendCore* core_;
   ReaderSlot* slot_;
   const BatchSet* batches_;
   bool begun_ = false;
+  bool may_block_ = true;
+  bool skips_damaged_values_ = false;
+  absl::Status status_;
 };
 
 // A snapshot of the last committed state of all buckets, without the batches in memory. Snapshots and Hash use it. Any
@@ -128,6 +145,7 @@ struct SideBatch {
   std::vector<RevisionKey> erased;         // of Bucket::key
   std::vector<std::string> erased_chunks;  // of Bucket::index
   std::vector<Put> puts;                   // written after the erasures
+  std::vector<Put> repairs;                // see Engine::Writer::repair()
 };
 
 class Backend : public std::enable_shared_from_this<Backend> {
@@ -169,6 +187,8 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Seals the batch now. Must be called at an entry boundary. `done` (may be empty) runs on the committer once all
   // writes so far are durable.
   void force_commit(Task done);
+  // The same, and afterwards the writes survive even the loss of the newer meta page (Engine::settle()).
+  void force_commit_twice(Task done);
   // Number of operations in the pending batch.
   size_t pending_operations() const;
 
@@ -194,18 +214,22 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Queues a defragmentation (MNT-05, BKT-14). Reads and writes continue meanwhile. `done` runs on the committer.
   void defragment(std::function<void(absl::Status)> done);
 
-  // Replace the whole state, for example with a received snapshot; see Engine. make_successor() returns an empty engine
+  // Replace the whole state, for example with a received snapshot; see Engine. resume_successor() returns the engine
   // for the new state. hand_over() puts `successor` in the engine's place, after the batches sealed so far. `done` runs
   // on the committer, with Unavailable if this backend was closed before. Readers of this backend can continue, but its
   // later writes are lost when the process ends.
-  absl::StatusOr<std::unique_ptr<Engine>> make_successor();
+  absl::StatusOr<std::unique_ptr<Engine>> resume_successor(uint64_t id);
   void hand_over(Engine& successor, UniqueFunction<void(absl::Status)> done);
 
   // Returns the CRC-32C over the names, keys and values of all buckets, without meta's term, consistent_index and
   // storageVersion (MNT-06). It covers the committed state only: call force_commit first. Reads everything, so don't
   // call it on the committer.
-  uint32_t hash() { return hash(committed_view()); }
-  uint32_t hash(CommittedView view);
+  // Errors: damaged_read_error().
+  absl::StatusOr<uint32_t> hash() { return hash(committed_view()); }
+  absl::StatusOr<uint32_t> hash(CommittedView view);
+
+  const DamageReport& damage() const;
+  [[noreturn]] void stop_for_repair(const absl::Status& damage, Engine::NextOpen next = Engine::NextOpen::verifies);
 
   int64_t size() const;  // bytes, as of the last commit (BKT-15)
   int64_t size_in_use() const;

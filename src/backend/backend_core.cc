@@ -144,20 +144,16 @@ BackendCore::BackendCore(std::unique_ptr<Engine> engine, const BackendOptions& o
           environment.metrics.histogram("etcd_debugging_disk_backend_commit_write_duration_seconds",
                                         "The latency distributions of commit.write called by bboltdb backend.",
                                         env::exponential_buckets(0.001, 2, 14))),
-      defragment_seconds_(environment.metrics.histogram("etcd_disk_backend_defrag_duration_seconds",
-                                                        "The latency distribution of backend defragmentation.",
-                                                        env::exponential_buckets(0.1, 2, 13))),
       hash_seconds_(environment.metrics.histogram("etcd_mvcc_hash_duration_seconds",
                                                   "The latency distribution of storage hash operation.",
                                                   env::exponential_buckets(0.01, 2, 15))),
-      defragment_inflight_(environment.metrics.gauge(
-          "etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not.")),
       total_bytes_(environment.metrics.gauge("etcd_mvcc_db_total_size_in_bytes",
                                              "Total size of the underlying database physically allocated in bytes.")),
       in_use_bytes_(environment.metrics.gauge("etcd_mvcc_db_total_size_in_use_in_bytes",
                                               "Total size of the underlying database logically in use in bytes.")),
       open_readers_(environment.metrics.gauge("etcd_mvcc_db_open_read_transactions",
-                                              "The number of currently open read transactions")) {
+                                              "The number of currently open read transactions")),
+      caretaker_(*engine_, options, environment, [this] { publish_sizes(); }) {
   // Phases of a bbolt commit that our engine doesn't have. Dashboards expect these histograms, so they exist without
   // samples (MET-21).
   for (const char* phase : {"rebalance", "spill"}) {
@@ -226,12 +222,25 @@ bool BackendCore::execute(Work& work) {
       for (const RevisionKey& key : work.side->erased) writer.erase(Bucket::key, RevisionKeyBytes(key));
       for (const std::string& key : work.side->erased_chunks) writer.erase(Bucket::index, key);
       for (const SideBatch::Put& put : work.side->puts) writer.put(put.bucket, put.key, put.value);
+      for (const SideBatch::Put& put : work.side->repairs) writer.repair(put.bucket, put.key, put.value);
     });
     if (!written) return false;
+    for (const SideBatch::Put& put : work.side->repairs) engine_->damage().remove_record(put.key);
   }
-  if (work.defragmented) begin_defragmentation(std::move(work.defragmented));
-  if (work.successor != nullptr) work.handed_over(work.successor->take_place_of(*engine_));
+  if (work.defragmented) {
+    caretaker_.defragment(std::move(work.defragmented));
+    take_care();
+  }
+  if (work.successor != nullptr) {
+    const absl::Status status = work.successor->take_place_of(*engine_);
+    if (status.ok()) caretaker_.stop(absl::OkStatus());
+    work.handed_over(status);
+  }
   closed_ = work.close == Work::Close::yes;
+  if (closed_) {
+    caretaker_.stop(absl::UnavailableError("the backend is closed"));
+    settle();
+  }
   for (Task& done : work.done) done();
   return true;
 }
@@ -282,64 +291,72 @@ void BackendCore::try_again() {
 bool BackendCore::write(absl::FunctionRef<void(Engine::Writer&)> fill) {
   const env::Instant begin = environment_.committer.now();
   env::Instant filled = begin;
-  absl::Status status = engine_->commit([&](Engine::Writer& writer) {
-    fill(writer);
-    filled = environment_.committer.now();
-  });
-  if (status.code() == absl::StatusCode::kResourceExhausted) {
+  absl::Status status;
+  do {
+    status = engine_->commit([&](Engine::Writer& writer) {
+      fill(writer);
+      filled = environment_.committer.now();
+    });
+  } while (absl::IsResourceExhausted(status) && engine_->make_room());
+  if (absl::IsResourceExhausted(status)) {
     environment_.log.error("no space left for the database; trying again", {{"error", message(status)}});
     return false;
   }
-  if (!status.ok()) environment_.process.die(fmt::format("failed to commit to the backend: {}", status.ToString()));
+  require(status);
   const env::Instant end = environment_.committer.now();
   commit_seconds_.observe(env::in_seconds(end - begin));
   write_seconds_.observe(env::in_seconds(end - filled));
   commits.fetch_add(1, std::memory_order_relaxed);
   publish_sizes();
-  if (engine_->release_space(Engine::FreeSpace::excess) == Engine::Released::more) release_space_later();
   return true;
 }
 
-// Returns all free pages to the file system, in small steps between the commits. If the file system can't take them,
-// the file is copied, and commits have to wait.
-void BackendCore::begin_defragmentation(std::function<void(absl::Status)> done) {
-  mark<"backend.defragmented">();
-  defragment_inflight_.set(1);
-  const EngineSizes before = engine_->sizes();
-  environment_.log.info("defragmenting", {{"current-db-size-bytes", before.file_bytes},
-                                          {"current-db-size", human_bytes(before.file_bytes)},
-                                          {"current-db-size-in-use-bytes", before.in_use_bytes},
-                                          {"current-db-size-in-use", human_bytes(before.in_use_bytes)}});
-  continue_defragmentation(environment_.committer.now(), std::move(done));
+void BackendCore::require(const absl::Status& committed) {
+  if (is_damage(committed)) engine_->stop_for_repair(committed);
+  if (!committed.ok())
+    environment_.process.die(fmt::format("failed to commit to the backend: {}", committed.ToString()));
 }
 
-void BackendCore::continue_defragmentation(env::Instant begin, std::function<void(absl::Status)> done) {
-  constexpr env::Duration kPause = std::chrono::milliseconds(1);
-  absl::Status status;
-  if (!closed_) {
-    const Engine::Released released = engine_->release_space(Engine::FreeSpace::all);
-    if (released == Engine::Released::more) {
-      environment_.committer.post_after(kPause, [self = shared_from_this(), begin, done = std::move(done)]() mutable {
-        self->continue_defragmentation(begin, std::move(done));
-      });
-      return;
-    }
-    if (released == Engine::Released::unsupported) status = engine_->defragment();
-    publish_sizes();
-  }
-  defragment_inflight_.set(0);
-  defragment_seconds_.observe(env::in_seconds(environment_.committer.now() - begin));
-  if (status.ok())
-    environment_.log.info("finished defragmenting", {{"current-db-size-bytes", size.load()},
-                                                     {"current-db-size-in-use-bytes", size_in_use.load()}});
-  done(std::move(status));
+// It is only a precaution, so a full disk or damage doesn't matter here.
+void BackendCore::settle() {
+  const absl::Status status = engine_->settle();
+  if (!absl::IsResourceExhausted(status) && !is_damage(status)) require(status);
+}
+
+void BackendCore::take_care() {
+  const uint64_t plan = ++care_plans_;
+  std::optional<env::Duration> delay = caretaker_.step();
+  if (engine_->has_replaced_files()) close_replaced_files();
+  if (!delay && engine_->has_replaced_files()) delay = std::chrono::seconds(1);
+  if (!delay) return;
+  // A defragmentation keeps the backend alive, because somebody may wait for it.
+  if (*delay == env::Duration(0))
+    return environment_.committer.post([self = shared_from_this(), plan] {
+      if (self->care_plans_ == plan) self->take_care();
+    });
+  environment_.committer.post_after(*delay, [weak = weak_from_this(), plan] {
+    const std::shared_ptr<BackendCore> self = weak.lock();  // shared with the backend
+    if (self && self->care_plans_ == plan) self->take_care();
+  });
+}
+
+void BackendCore::close_replaced_files() {
+  visit_used_slots([this](const ReaderSlot& used) {
+    ReaderSlot& slot = slots_[static_cast<size_t>(&used - slots_.data())];
+    if (slot.busy.exchange(true, std::memory_order_seq_cst)) return;
+    slot.reader.reset();
+    leave_slot(&slot);
+  });
+  while (std::shared_ptr<void> file = engine_->take_replaced_file())
+    if (environment_.background != nullptr) environment_.background->post([file = std::move(file)] {});
 }
 
 void BackendCore::publish_sizes() {
   const EngineSizes sizes = engine_->sizes();
   size.store(sizes.file_bytes, std::memory_order_relaxed);
   size_in_use.store(sizes.in_use_bytes, std::memory_order_relaxed);
-  quota_size.store(counted_ == QuotaSize::in_use ? sizes.in_use_bytes : sizes.file_bytes, std::memory_order_relaxed);
+  quota_size.store((counted_ == QuotaSize::in_use ? sizes.in_use_bytes : sizes.file_bytes) - sizes.padding_bytes,
+                   std::memory_order_relaxed);
   disk_full.store(sizes.disk_full, std::memory_order_relaxed);
   if (sizes.disk_full) check_disk_later();
   total_bytes_.set(static_cast<double>(sizes.file_bytes));
@@ -360,18 +377,6 @@ void BackendCore::check_disk_later() {
     if (!self || self->closed_) return;
     self->checks_disk_ = false;
     self->publish_sizes();
-  });
-}
-
-// Returns free pages to the file system in small steps, so that commits needn't wait for it.
-void BackendCore::release_space_later() {
-  constexpr env::Duration kPause = std::chrono::milliseconds(10);
-  if (std::exchange(releases_space_, true)) return;
-  environment_.committer.post_after(kPause, [weak = weak_from_this()] {
-    const std::shared_ptr<BackendCore> self = weak.lock();  // shared with the backend
-    if (!self || self->closed_) return;
-    self->releases_space_ = false;
-    if (self->engine_->release_space(Engine::FreeSpace::excess) == Engine::Released::more) self->release_space_later();
   });
 }
 
@@ -483,11 +488,14 @@ ReadView BackendCore::view() {
 
 CommittedView BackendCore::committed_view() {
   ReaderSlot* slot = take_slot();
-  reader_of(slot).begin();
+  Engine::Reader& reader = reader_of(slot);
+  reader.may_block = true;
+  reader.skips_damaged_values = false;
+  reader.begin();
   return CommittedView(this, slot);
 }
 
-uint32_t BackendCore::hash(CommittedView view) {
+absl::StatusOr<uint32_t> BackendCore::hash(CommittedView view) {
   const env::Instant begin = environment_.committer.clock().now();
   uint32_t crc = 0;
   for (Bucket bucket : kBucketsByName) {
@@ -499,6 +507,7 @@ uint32_t BackendCore::hash(CommittedView view) {
       return true;
     });
   }
+  if (view.reader().has_error()) return damaged_read_error();
   hash_seconds_.observe(env::in_seconds(environment_.committer.clock().now() - begin));
   return crc;
 }

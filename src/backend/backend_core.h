@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "backend/backend.h"
+#include "backend/caretaker.h"
 #include "backend/engine.h"
 #include "base/mutex.h"
 
@@ -125,7 +126,11 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
 
   ReadView view();
   CommittedView committed_view();
-  uint32_t hash(CommittedView view);
+  absl::StatusOr<uint32_t> hash(CommittedView view);
+
+  // Committer only.
+  void take_care();
+  void settle();
 
   ReaderSlot* take_slot();
   void leave_slot(ReaderSlot* slot);
@@ -149,15 +154,14 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   bool execute(Work& work);
   void wait_for_space(Work work);
   void try_again();
+  void require(const absl::Status& committed);
   // Returns false if the disk is full. Nothing has changed then.
   bool write(absl::FunctionRef<void(Engine::Writer&)> fill);
-  void begin_defragmentation(std::function<void(absl::Status)> done);
-  void continue_defragmentation(env::Instant begin, std::function<void(absl::Status)> done);
   void drop_batch(const std::shared_ptr<const Batch>& batch);
   void replace_set(std::unique_ptr<const BatchSet> next) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void publish_sizes();
   void check_disk_later();
-  void release_space_later();
+  void close_replaced_files();
   // Visits the slots that were ever taken. These are few: about as many as threads that read at the same time.
   void visit_used_slots(absl::FunctionRef<void(const ReaderSlot&)> visit) const;
 
@@ -165,17 +169,16 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   const QuotaSize counted_;
   const size_t sealed_max_;
   const std::unique_ptr<Engine> engine_;
-  bool checks_disk_ = false;     // used by the committer only
-  bool releases_space_ = false;  // used by the committer only
-  bool closed_ = false;          // used by the committer only
+  bool checks_disk_ = false;  // used by the committer only
+  uint64_t care_plans_ = 0;   // used by the committer only; a step runs only if no other was planned after it
+  bool closed_ = false;       // used by the committer only
   env::Histogram& commit_seconds_;
   env::Histogram& write_seconds_;
-  env::Histogram& defragment_seconds_;
   env::Histogram& hash_seconds_;
-  env::Gauge& defragment_inflight_;
   env::Gauge& total_bytes_;
   env::Gauge& in_use_bytes_;
   env::Gauge& open_readers_;
+  Caretaker caretaker_;
 
   std::atomic<const BatchSet*> current_;
   std::atomic<size_t> sealed_waiting_ = 0;

@@ -14,6 +14,7 @@ namespace {
 // Maximum depth of a tree. A branch page has at least two children, so no real file is deeper.
 constexpr size_t kDepthMax = 64;
 constexpr size_t kBucketsMax = 64;
+constexpr size_t kPassedLeavesMax = 1 << 16;
 constexpr uint32_t kPageBytesMin = 1024;
 constexpr uint32_t kPageBytesMax = 64 << 10;
 
@@ -42,8 +43,8 @@ std::string_view describe(MetaFault fault) {
 }  // namespace
 
 absl::Status BboltFile::damaged(uint64_t page, std::string_view what) const {
-  return make_status(absl::StatusCode::kDataLoss, fmt::format("bbolt file {}: page {} at offset {}: {}", path_, page,
-                                                              page * meta_.page_bytes, what));
+  return damage_error(
+      fmt::format("bbolt file {}: page {} at offset {}: {}", path_, page, page * meta_.page_bytes, what));
 }
 
 absl::StatusOr<std::unique_ptr<BboltFile>> BboltFile::open(std::unique_ptr<env::File> file, std::string path) {
@@ -154,11 +155,26 @@ absl::Status BboltFile::read_run(uint64_t id, std::string& run) {
                       path_);
 }
 
-std::unique_ptr<DatabaseFile::Cursor> BboltFile::cursor(Bucket bucket) {
+std::unique_ptr<DatabaseFile::Cursor> BboltFile::cursor_near(Bucket bucket, std::string key) {
   const auto named = std::ranges::find(buckets_, name(bucket), &Named::name);
   std::unique_ptr<BboltCursor> cursor(new BboltCursor(*this, named == buckets_.end() ? Root() : named->root));
   cursor->started_ = named == buckets_.end();
+  cursor->near_ = std::move(key);
   return cursor;
+}
+
+// The last leaf stays, because cursor_near() reads it again if it has the last imported record.
+absl::Status BboltFile::punch_passed_pages(Cursor& cursor) {
+  auto& passed = static_cast<BboltCursor&>(cursor).passed_;
+  if (passed.size() < 2) return absl::OkStatus();
+  const auto last = passed.end() - 1;
+  for (auto leaf = passed.begin(); leaf != last;) {
+    auto [offset, bytes] = *leaf;
+    for (++leaf; leaf != last && leaf->first == offset + bytes; ++leaf) bytes += leaf->second;
+    RETURN_IF_ERROR(file_->punch_hole(offset, bytes));
+  }
+  passed.erase(passed.begin(), last);
+  return absl::OkStatus();
 }
 
 // The pages that a commit frees may be overwritten by the next one, which may have begun.
@@ -204,11 +220,18 @@ absl::Status BboltCursor::enter(Frame frame) {
 }
 
 absl::StatusOr<uint64_t> BboltCursor::take_child(Frame& frame) {
-  const size_t at = kPageHeaderBytes + frame.position++ * kElementHeaderBytes;
-  const uint64_t key_end = at + uint64_t{load32(frame.run.data() + at)} + load32(frame.run.data() + at + 4);
-  if (key_end > frame.run.size())
-    return file_->damaged(frame.page, fmt::format("the key of child {} lies outside of the page", frame.position - 1));
-  return load64(frame.run.data() + at + 8);
+  const auto element = [&](size_t child) { return kPageHeaderBytes + child * kElementHeaderBytes; };
+  const auto key_of = [&](size_t child) -> std::optional<std::string_view> {
+    const uint64_t begin = element(child) + uint64_t{load32(frame.run.data() + element(child))};
+    const uint64_t bytes = load32(frame.run.data() + element(child) + 4);
+    if (begin + bytes > frame.run.size()) return std::nullopt;
+    return std::string_view(frame.run).substr(begin, bytes);
+  };
+  for (; !near_.empty() && frame.position + 1u < frame.header.count; ++frame.position)
+    if (const auto next = key_of(frame.position + 1); !next || *next > near_) break;
+  if (!key_of(frame.position))
+    return file_->damaged(frame.page, fmt::format("the key of child {} lies outside of the page", frame.position));
+  return load64(frame.run.data() + element(frame.position++) + 8);
 }
 
 absl::Status BboltCursor::take_leaf_element(Frame& frame) {
@@ -252,7 +275,11 @@ absl::StatusOr<bool> BboltCursor::next() {
   while (!frames_.empty()) {
     Frame& frame = frames_.back();
     if (frame.position == frame.header.count) {
-      if (frame.header.flags == kLeafPage && frame.header.count > 0) last_key_.assign(key_);
+      if (frame.header.flags == kLeafPage && frame.header.count > 0) {
+        last_key_.assign(key_);
+        if (passed_.size() == kPassedLeavesMax) passed_.clear();
+        if (frame.page != 0) passed_.emplace_back(frame.page * file_->meta_.page_bytes, frame.run.size());
+      }
       frames_.pop_back();
       continue;
     }

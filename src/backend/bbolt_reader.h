@@ -35,7 +35,9 @@ class BboltFile final : public DatabaseFile {
   static absl::StatusOr<std::unique_ptr<BboltFile>> open(std::unique_ptr<env::File> file, std::string path);
 
   uint64_t bytes() const override { return meta_.pages * meta_.page_bytes; }
-  std::unique_ptr<Cursor> cursor(Bucket bucket) override;
+  std::unique_ptr<Cursor> cursor(Bucket bucket) override { return cursor_near(bucket, {}); }
+  std::unique_ptr<Cursor> cursor_near(Bucket bucket, std::string key) override;
+  absl::Status punch_passed_pages(Cursor& cursor) override;  // the file must be open for writing
 
  private:
   friend class BboltCursor;
@@ -94,7 +96,10 @@ class BboltCursor final : public DatabaseFile::Cursor {
   std::vector<Frame> frames_;  // from the root down; the last is a leaf while next() returns true
   uint64_t visited_ = 0;       // number of pages visited, to detect loops
   std::string last_key_;       // last key of the previous leaf
-  uint32_t holds_ = 0;         // the flags that every element must have: 0 for values, kBucketElement in the root
+  std::string near_;           // children that end before this key are skipped
+  // Leaves that the cursor has left, as offset and size; at most kPassedLeavesMax.
+  std::vector<std::pair<uint64_t, uint64_t>> passed_;
+  uint32_t holds_ = 0;  // the flags that every element must have: 0 for values, kBucketElement in the root
 };
 
 }  // namespace holdfast::backend

@@ -87,7 +87,8 @@ class BboltWriter::Walk {
   enum class Purpose : uint8_t { count, write };
   Walk(Engine::Reader& state, Purpose purpose) : state_(state), purpose_(purpose) {}
 
-  // Does the next step, and appends the finished pages to `out` if writing. Returns false after the root page.
+  // Does the next step, and appends the finished pages to `out` if writing. Returns false after the root page,
+  // and after an error.
   bool step(std::string& out) {
     if (done_) return false;
     if (bucket_ == kBucketsByName.size()) {
@@ -95,7 +96,9 @@ class BboltWriter::Walk {
       done_ = true;
       return true;
     }
-    if (!gather()) {
+    const bool has_leaf = gather();
+    if (!status_.ok()) return false;
+    if (!has_leaf) {
       finish_bucket(out);
       return true;
     }
@@ -106,6 +109,7 @@ class BboltWriter::Walk {
   }
 
   uint64_t next_page() const { return next_page_; }
+  const absl::Status& status() const { return status_; }
 
  private:
   struct Level {
@@ -118,22 +122,30 @@ class BboltWriter::Walk {
   bool gather() {
     elements_.clear();
     bytes_ = bbolt::kPageHeaderBytes;
-    if (!levels_.empty() && next_key_.empty()) return false;
-    const std::string from = std::exchange(next_key_, {});
-    size_t room = kPageBytes;
-    state_.scan(kBucketsByName[bucket_], from, {}, [&](std::string_view key, std::string_view value) {
-      const Element e{key, value};
+    if (levels_.empty()) {
+      using enum Engine::Reader::Values;
+      cursor_ = state_.cursor(kBucketsByName[bucket_], purpose_ == Purpose::write ? verified : sizes_only);
+      advance();
+    } else if (!has_record_) {
+      return false;
+    }
+    for (size_t room = kPageBytes; has_record_; advance()) {
+      const Element e{cursor_->key(), cursor_->value()};
       if (elements_.empty()) {
         room = e.bytes() > kLargeElementBytes ? kLargeRunBytes : kPageBytes;
       } else if (bytes_ + e.bytes() > room || elements_.size() == kRunElementsMax) {
-        next_key_.assign(key);
-        return false;
+        break;
       }
       elements_.push_back(e);
       bytes_ += e.bytes();
-      return true;
-    });
+    }
     return true;
+  }
+
+  void advance() {
+    const absl::StatusOr<bool> more = cursor_->next();
+    status_.Update(more.status());
+    has_record_ = more.value_or(false);
   }
 
   uint64_t take_pages(size_t bytes) {
@@ -190,7 +202,9 @@ class BboltWriter::Walk {
   const Purpose purpose_;
   uint64_t next_page_ = kFirstPage;
   size_t bucket_ = 0;  // index in kBucketsByName
-  std::string next_key_;
+  std::unique_ptr<RecordCursor> cursor_;
+  bool has_record_ = false;  // that isn't in a leaf yet
+  absl::Status status_;
   std::vector<Element> elements_;  // of the current leaf; bytes_ is its size
   size_t bytes_ = 0;
   std::vector<Level> levels_;    // of this bucket, the lowest first
@@ -204,10 +218,12 @@ BboltWriter::BboltWriter(Engine::Reader& state) : state_(state) {
   while (count.step(nothing)) {
   }
   pages_ = count.next_page();
+  status_ = count.status();
   begin();
 }
 
-BboltWriter::BboltWriter(Engine::Reader& state, const BboltWriter& other) : state_(state), pages_(other.pages_) {
+BboltWriter::BboltWriter(Engine::Reader& state, const BboltWriter& other)
+    : state_(state), pages_(other.pages_), status_(other.status_) {
   begin();
 }
 
@@ -233,7 +249,8 @@ void BboltWriter::begin() {
 
 BboltWriter::~BboltWriter() = default;
 
-size_t BboltWriter::read(std::span<char> buffer) {
+absl::StatusOr<size_t> BboltWriter::read(std::span<char> buffer) {
+  if (!status_.ok()) return status_;
   size_t filled = 0;
   while (filled < buffer.size()) {
     if (ready_begin_ == ready_.size()) {
@@ -248,9 +265,11 @@ size_t BboltWriter::read(std::span<char> buffer) {
     ready_begin_ += n;
     filled += n;
   }
-  CHECK(filled <= left_, "the state changed under the writer");
+  status_ = walk_->status();
+  if (filled > left_ || (filled == 0 && left_ != 0))
+    status_.Update(damage_error("the database has changed while it was read"));
+  if (!status_.ok()) return status_;
   left_ -= filled;
-  CHECK(filled > 0 || left_ == 0, "the state changed under the writer");
   return filled;
 }
 

@@ -21,7 +21,7 @@ namespace holdfast::backend {
 class BboltWriter {
  public:
   // `state` must be between begin() and end() for the writer's whole life. The constructor scans all of it to count the
-  // pages.
+  // pages. If that finds damage, status() says so, and size() means nothing.
   explicit BboltWriter(Engine::Reader& state);
   // Writes the same state as `other`, from the beginning, without counting the pages again.
   BboltWriter(Engine::Reader& state, const BboltWriter& other);
@@ -33,13 +33,16 @@ class BboltWriter {
   uint64_t size() const { return pages_ * bbolt::kPageBytes; }
   // Fills `buffer` from its start and returns the number of bytes; 0 at the end of the file. Buffers one run of pages:
   // 32 KiB, or the largest record.
-  size_t read(std::span<char> buffer);
+  // After an error, which is damage in the state, the file is incomplete.
+  absl::StatusOr<size_t> read(std::span<char> buffer);
+  const absl::Status& status() const { return status_; }
 
  private:
   class Walk;
   void begin();
   Engine::Reader& state_;
   uint64_t pages_ = 0;
+  absl::Status status_;
   std::unique_ptr<Walk> walk_;
   std::string ready_;  // finished pages; the caller has read those before ready_begin_
   size_t ready_begin_ = 0;

@@ -73,10 +73,28 @@ namespace {
 // Limits the memory of a commit whose records are tiny.
 constexpr size_t kPieceRecords = 50'000;
 
+absl::StatusOr<std::string> last_key_of(Engine& engine) {
+  std::string last;
+  const auto reader = engine.make_reader();
+  reader->begin();
+  reader->scan_back(Bucket::key, {}, [&](std::string_view key, std::string_view) {
+    last = key;
+    return false;
+  });
+  reader->end();
+  if (reader->has_error()) return reader->take_error();
+  return last;
+}
+
+// The small buckets are simply imported again.
 absl::Status import_bucket(DatabaseFile& file, Engine& engine, Bucket bucket,
-                           absl::FunctionRef<absl::Status()> after_commit, size_t commit_bytes) {
-  const auto cursor = file.cursor(bucket);
+                           absl::FunctionRef<absl::Status()> after_commit, size_t commit_bytes, Source source) {
+  const absl::StatusOr<std::string> imported = bucket == Bucket::key ? last_key_of(engine) : std::string();
+  if (!imported.ok()) return imported.status();
+  if (!imported->empty()) mark<"backend.import_continued">();
+  const auto cursor = file.cursor_near(bucket, *imported);
   absl::StatusOr<bool> more = cursor->next();
+  while (more.value_or(false) && cursor->key() <= *imported) more = cursor->next();
   while (more.ok() && *more) {
     absl::Status committed = engine.commit([&](Engine::Writer& writer) {
       size_t bytes = 0;
@@ -88,6 +106,7 @@ absl::Status import_bucket(DatabaseFile& file, Engine& engine, Bucket bucket,
     });
     if (!committed.ok()) return committed;
     if (more.ok() && *more) mark<"backend.import_in_several_commits">();
+    if (source == Source::consumed && bucket == Bucket::key) RETURN_IF_ERROR(file.punch_passed_pages(*cursor));
     RETURN_IF_ERROR(after_commit());
   }
   return more.status();
@@ -96,10 +115,19 @@ absl::Status import_bucket(DatabaseFile& file, Engine& engine, Bucket bucket,
 }  // namespace
 
 absl::Status import_database(DatabaseFile& file, Engine& engine, absl::FunctionRef<absl::Status()> after_commit,
-                             size_t commit_bytes) {
+                             size_t commit_bytes, Source source) {
   for (const Bucket bucket : kBucketsByName)
-    RETURN_IF_ERROR(import_bucket(file, engine, bucket, after_commit, commit_bytes));
+    RETURN_IF_ERROR(import_bucket(file, engine, bucket, after_commit, commit_bytes, source));
   return absl::OkStatus();
+}
+
+// A large value occupies whole pages, and smaller ones leave the rest of a page empty.
+uint64_t imported_bytes(std::string_view key, std::string_view value) {
+  constexpr uint64_t kPageBytes = 4096, kRecordHeaderBytes = 16;
+  const uint64_t bytes = kRecordHeaderBytes + key.size() + value.size();
+  const uint64_t in_pages =
+      bytes > kPageBytes / 2 ? (bytes / kPageBytes + 1) * kPageBytes : kPageBytes / (kPageBytes / bytes);
+  return in_pages + in_pages / 32;
 }
 
 }  // namespace holdfast::backend

@@ -23,20 +23,7 @@ namespace holdfast::backend {
 // Only one thread at a time may use a file and its cursors.
 class DatabaseFile {
  public:
-  // Iterates over one bucket in ascending order of keys. The file must outlive it.
-  class Cursor {
-   public:
-    virtual ~Cursor() = default;
-    // Moves to the next record. Returns false at the end. key() and value() are valid until the next call.
-    virtual absl::StatusOr<bool> next() = 0;
-    std::string_view key() const { return key_; }
-    std::string_view value() const { return value_; }
-    // Returns DataLoss with the position of the current record.
-    virtual absl::Status damaged(std::string_view what) const = 0;
-
-   protected:
-    std::string_view key_, value_;
-  };
+  using Cursor = RecordCursor;  // the file must outlive it
 
   virtual ~DatabaseFile() = default;
 
@@ -44,6 +31,14 @@ class DatabaseFile {
   virtual uint64_t bytes() const = 0;
   // Returns a cursor before the bucket's first key. A missing bucket counts as empty.
   virtual std::unique_ptr<Cursor> cursor(Bucket bucket) = 0;
+  // Returns a cursor that may skip records up to `key`, without reading them.
+  virtual std::unique_ptr<Cursor> cursor_near(Bucket bucket, std::string key) { return cursor(bucket); }
+  // Returns the space of the pages to the file system that such a cursor had left before its previous record.
+  virtual absl::Status punch_passed_pages(Cursor& cursor) { return absl::OkStatus(); }
+  // Verifies what cursors don't read: Holdfast's own buckets, and the use of the pages.
+  virtual absl::Status check_pages() { return absl::OkStatus(); }
+  // Returns an error if one of the file's two meta pages is unusable. The last commit may then be missing.
+  virtual absl::Status damage_in_other_state() const { return absl::OkStatus(); }
   // Returns Aborted if a running member may have overwritten pages since the file was opened. Otherwise returns
   // `outcome`, the result of reading. Call it after the last read of a file that may be in use.
   absl::Status confirm(const absl::Status& outcome);
@@ -68,10 +63,18 @@ absl::StatusOr<FileFormat> format_of(env::FileSystem& files, const std::string& 
 
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_database_file(env::FileSystem& files, const std::string& path);
 
-// Copies all buckets into `engine`, which must be empty, in commits of `commit_bytes`. Calls `after_commit` after each,
-// and stops if that returns an error. Other errors come from the file or the engine.
+// Copies all buckets into `engine`, in commits of `commit_bytes`. Calls `after_commit` after each, and stops if that
+// returns an error. Other errors come from the file or the engine. The engine must be empty, or hold a part of the same
+// import, which is then continued.
+//
+// With Source::consumed, the space of imported records is returned to the file system. The engine's commits must then
+// be durable, because the file is only good for continuing afterwards.
+enum class Source : uint8_t { kept, consumed };
 absl::Status import_database(DatabaseFile& file, Engine& engine,
                              absl::FunctionRef<absl::Status()> after_commit = absl::OkStatus,
-                             size_t commit_bytes = Thresholds().import_commit_bytes);
+                             size_t commit_bytes = Thresholds().import_commit_bytes, Source source = Source::kept);
+
+// Estimates the disk space of a record in Holdfast's format.
+uint64_t imported_bytes(std::string_view key, std::string_view value);
 
 }  // namespace holdfast::backend

@@ -9,11 +9,16 @@
 #include <cstdint>
 #include <cstring>
 #include <memory>
+#include <optional>
+#include <string>
 #include <string_view>
+#include <utility>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "backend/damage.h"
+#include "env/file_system.h"
 
 namespace holdfast::backend {
 
@@ -110,14 +115,31 @@ struct EngineSizes {
   int64_t file_bytes = 0;    // size of the file (BKT-15 dbSize)
   int64_t in_use_bytes = 0;  // the same without free pages (dbSizeInUse)
   bool disk_full = false;    // only a small reserve is left, for deletes and compactions
+  // The part of in_use_bytes that even etcd's best layout of the same records wouldn't need.
+  int64_t padding_bytes = 0;
 };
 
 // A visitor returns false to stop the scan.
 using Visitor = absl::FunctionRef<bool(std::string_view key, std::string_view value)>;
 
+// Iterates over one bucket in ascending order of keys.
+class RecordCursor {
+ public:
+  virtual ~RecordCursor() = default;
+  // Moves to the next record. Returns false at the end. key() and value() are valid until the next call.
+  virtual absl::StatusOr<bool> next() = 0;
+  std::string_view key() const { return key_; }
+  std::string_view value() const { return value_; }
+  // Returns DataLoss with the position of the current record.
+  virtual absl::Status damaged(std::string_view what) const { return damage_error(what); }
+
+ protected:
+  std::string_view key_, value_;
+};
+
 // Interface of a storage engine: ordered buckets of bytes, one writer with atomic and durable transactions, and readers
-// with snapshots. LmdbEngine (lmdb_engine.h) is the engine of real members, MemoryEngine (memory_engine.h) that of the
-// simulator.
+// with snapshots. LmdbEngine (lmdb_engine.h) is the engine of members, MemoryEngine (memory_engine.h) that of unit
+// tests.
 //
 // "Committer only" below: only the thread that calls commit() may call the function.
 class Engine {
@@ -127,6 +149,10 @@ class Engine {
   // Reads one committed state between begin() and end(): at least as new as the last commit() that returned before
   // begin(). Only one thread at a time may use a reader, but it may move between threads. Returned views are valid
   // until end().
+  //
+  // A reader never returns damaged bytes, and notes damage in the engine's DamageReport. In Bucket::key and
+  // Bucket::index, get() then returns false, a scan stops, and take_error() says why. A member can't go on without its
+  // other buckets, so damage there makes them call stop_for_repair().
   class Reader {
    public:
     virtual ~Reader() = default;
@@ -137,10 +163,29 @@ class Engine {
     virtual void scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) = 0;
     // Visits the keys below `before`, descending. An empty `before` means: start at the last key.
     virtual void scan_back(Bucket bucket, std::string_view before, Visitor visit) = 0;
-    // Begins to load a value that get() or a scan has returned, without waiting for the disk.
-    virtual void prefetch(std::string_view value) {}
-    // Returns false if reading such a value would wait for the disk.
-    virtual bool is_in_memory(std::string_view value) { return true; }
+    // Returns a cursor over a whole bucket, which also notices missing records. Its keys and values are valid until
+    // end(), and it reports all damage by its result. With Values::sizes_only, the bytes of values must not be used.
+    enum class Values : uint8_t { verified, sizes_only };
+    virtual std::unique_ptr<RecordCursor> cursor(Bucket bucket, Values values = Values::verified);
+    // Returns the number of records that were written to the bucket and not erased.
+    virtual uint64_t count(Bucket bucket);
+    // Both begin to load values, without waiting for them. The first returns true if the value is in memory already.
+    virtual bool prefetch(Bucket bucket, std::string_view key) { return true; }
+    virtual void prefetch(Bucket bucket) {}
+
+    // Returns the first error since the last call or since begin(): is_damage() or is_would_block().
+    absl::Status take_error() { return std::exchange(error_, absl::OkStatus()); }
+    bool has_error() const { return !error_.ok(); }
+
+    // If false, get() in Bucket::key fails instead of waiting for the disk.
+    bool may_block = true;
+    // If true, a scan of Bucket::key passes a damaged value as an empty one, counts it and goes on. Scans of
+    // Bucket::index always do.
+    bool skips_damaged_values = false;
+    uint64_t skipped_values = 0;
+
+   protected:
+    absl::Status error_;
   };
   // Thread-safe. The engine must outlive its readers.
   virtual std::unique_ptr<Reader> make_reader() = 0;
@@ -150,21 +195,55 @@ class Engine {
     virtual ~Writer() = default;
     virtual void put(Bucket bucket, std::string_view key, std::string_view value) = 0;
     virtual void erase(Bucket bucket, std::string_view key) = 0;  // does nothing if the key is absent
+    // Replaces a value of Bucket::key or Bucket::index only if it is there and fails its checksum.
+    virtual void repair(Bucket bucket, std::string_view key, std::string_view value) {}
   };
   // Runs one write transaction: calls `fill` once, then makes its changes durable. After an error none of the changes
-  // exist, and the caller must write nothing more (it ends the process). Committer only.
+  // exist. After ResourceExhausted it may be repeated; after other errors the caller must write nothing more. Committer
+  // only.
   virtual absl::Status commit(absl::FunctionRef<void(Writer&)> fill) = 0;
 
   // Sizes as of the last commit. Committer only.
   virtual EngineSizes sizes() = 0;
-  // Returns some free pages to the file system: all of them, or only if there are many. Takes about a millisecond.
-  // `more` means that it should be called again soon. Committer only.
-  enum class FreeSpace : uint8_t { all, excess };
-  enum class Released : uint8_t { more, finished, unsupported };
-  virtual Released release_space(FreeSpace) { return Released::unsupported; }
-  // Rewrites the file without its free pages, which blocks the committer. Crash-safe; readers continue meanwhile. After
-  // an error the old file is still in use. Committer only.
-  virtual absl::Status defragment() = 0;
+  // Returns sizes().in_use_bytes, without reserving disk space. Committer only.
+  virtual int64_t used_bytes() { return sizes().in_use_bytes; }
+  // After a commit has failed for lack of space: frees what the engine can spare. Returns false if that is nothing.
+  // Committer only.
+  virtual bool make_room() { return false; }
+  // Makes sure that the last commit survives the loss of one meta page, by committing nothing once more. Committer
+  // only.
+  virtual absl::Status settle() { return absl::OkStatus(); }
+
+  // Copies about `bytes` more of the records into a new, densely packed file, which finally replaces the old one.
+  // Returns true when that is done. Commits may come between the steps. Crash-safe. After an error the old file is
+  // still in use, and the next step begins anew. ResourceExhausted if the disk has no room for the copy. Committer
+  // only.
+  virtual absl::StatusOr<bool> defragment_step(size_t bytes) { return true; }
+  // Punches holes into the file where some pages are free. Returns true after the last of them. It is meant for a disk
+  // without room for a copy: a commit that reuses such a page needs disk space again. Committer only.
+  virtual absl::StatusOr<bool> punch_step() { return true; }
+  // The old file stays open after a defragmentation, and idle readers keep it in use. take_replaced_file() returns one
+  // that isn't used any more, or null. Destroying that can take seconds, on any thread. Committer only.
+  virtual bool has_replaced_files() const { return false; }
+  virtual std::shared_ptr<void> take_replaced_file() { return nullptr; }
+  // Takes all steps of a defragmentation.
+  absl::Status defragment();
+  // False for the file of an early version, until it is defragmented. Committer only.
+  virtual bool has_checksums() const { return true; }
+  // The space of the engine's disk, if it has a limit.
+  virtual std::optional<env::DiskSpace> disk_space() { return std::nullopt; }
+
+  // Verifies about `bytes` more of the records, and notes what is wrong in damage(). Returns true at the end of a pass
+  // over all of them. Committer only.
+  virtual bool scrub_step(size_t bytes) { return true; }
+  // Call it about once a second. Committer only.
+  virtual void tick() {}
+  DamageReport& damage() { return damage_; }
+  // Restarts the process after damage that it can't go on with. The next open verifies the whole file, or refuses it
+  // at once, so that another member's database replaces it.
+  enum class NextOpen : uint8_t { verifies, refuses };
+  [[noreturn]] virtual void stop_for_repair(const absl::Status& damage, NextOpen next = NextOpen::verifies);
+
   // Returns the memory that maps the file to the kernel, after a scan over much of it. Thread-safe.
   virtual void release_pages() = 0;
 
@@ -173,12 +252,17 @@ class Engine {
   // time; the files of an earlier one are removed. Any thread. This engine must outlive the successor, unless
   // take_place_of() succeeded.
   virtual absl::StatusOr<std::unique_ptr<Engine>> make_successor() = 0;
+  // Like make_successor(), but its commits are durable, and a later call with the same `id` continues after them.
+  virtual absl::StatusOr<std::unique_ptr<Engine>> resume_successor(uint64_t id) { return make_successor(); }
   // For a successor: makes all its commits durable, so that take_place_of() is fast. Only the successor's committer.
   virtual absl::Status sync() = 0;
   // For a successor, after sync(): replaces `predecessor` on disk, atomically and durably. From then on a restart finds
   // this engine's state, and this engine's commits are durable. Readers of the predecessor continue, but its later
   // commits are lost. After an error the predecessor is still in place. The caller must be the committer of both.
   virtual absl::Status take_place_of(Engine& predecessor) = 0;
+
+ private:
+  DamageReport damage_;
 };
 
 }  // namespace holdfast::backend

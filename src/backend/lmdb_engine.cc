@@ -1,23 +1,16 @@
 #include "backend/lmdb_engine.h"
 
-#include <fcntl.h>
-#include <lmdb.h>
-#include <sys/mman.h>
-#include <sys/stat.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <atomic>
-#include <cerrno>
-#include <charconv>
-#include <cstring>
 
-#include "backend/free_pages.h"
+#include "backend/database_file.h"
 #include "backend/lmdb_env.h"
-#include "backend/lmdb_file.h"
-#include "base/check.h"
+#include "backend/lmdb_reader.h"
+#include "backend/lmdb_sweeps.h"
+#include "backend/lmdb_writer.h"
 #include "base/errors.h"
+#include "base/mark.h"
+#include "base/mutant.h"
 #include "base/mutex.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -25,108 +18,83 @@
 namespace holdfast::backend {
 namespace {
 
-constexpr std::string_view kGuardSuffix = ".guard";
-constexpr std::string_view kDefragmentSuffix = ".defrag";
-constexpr std::string_view kSuccessorSuffix = ".successor";
+constexpr char kGuardSuffix[] = ".guard";
+constexpr char kDefragmentSuffix[] = ".defrag";
+constexpr char kSuccessorSuffix[] = ".successor";
+constexpr char kImportSuffix[] = ".import-";
 
-std::string parent_of(const std::string& path) {
-  const size_t slash = path.rfind('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
+std::string refusal_path(const std::string& path) { return path + ".refused"; }
+
+std::string import_path(const std::string& path, uint64_t id) {
+  return fmt::format("{}{}{:016x}", path, kImportSuffix, id);
 }
 
-// LMDB returns EIO for an incomplete write. If the disk is nearly full, this returns ENOSPC instead.
-int reason_for(int rc, const std::string& path) {
-  constexpr uint64_t kRoomBytesMin = 1 << 20;
-  struct statvfs space{};
-  if (rc != EIO || statvfs(path.c_str(), &space) != 0) return rc;
-  return space.f_bavail * space.f_frsize < kRoomBytesMin ? ENOSPC : rc;
+absl::Status remove_file(env::FileSystem& files, const std::string& path) {
+  RETURN_IF_ERROR(files.remove_all(path));
+  return files.remove_all(path + std::string(kLockSuffix));
 }
 
-void load_pages(uintptr_t begin, size_t bytes) {
-  const uintptr_t offset = begin % static_cast<uintptr_t>(getpagesize());
-  madvise(reinterpret_cast<void*>(begin - offset), bytes + offset, MADV_WILLNEED);
+// Opens an empty file whose commits aren't durable.
+absl::StatusOr<std::shared_ptr<LmdbEnv>> create_env(LmdbOptions options, const char* suffix, env::FileSystem& files,
+                                                    Logger& log) {
+  options.path += suffix;
+  options.sync = Sync::no;
+  RETURN_IF_ERROR(remove_file(files, options.path));
+  auto env = LmdbEnv::open(options, files, log);
+  if (!env.ok()) remove_file(files, options.path).IgnoreError();
+  return env;
 }
 
-// Loads the pages ahead of a scan while its values follow each other in the file. The kernel's read-ahead is off,
-// because most reads are random. Without this, a compaction or a backup of a large database would wait for each page.
-class ReadAhead {
- public:
-  void on_value(std::string_view value) {
-    const auto begin = reinterpret_cast<uintptr_t>(value.data());
-    // Small values are stored in the leaf, which lies before the pages of the large ones.
-    if (begin + kWindowBytes < read_to_ || begin > read_to_ + kWindowBytes) {
-      read_to_ = loaded_to_ = begin;
-      run_bytes_ = 0;
-    }
-    read_to_ = std::max(read_to_, begin + value.size());
-    loaded_to_ = std::max(loaded_to_, begin);
-    run_bytes_ = std::min(run_bytes_ + value.size(), kWindowBytes);
-    // Stays as far ahead as the run is long, so that short runs load little that isn't needed.
-    for (; loaded_to_ + kStepBytes <= read_to_ + run_bytes_; loaded_to_ += kStepBytes)
-      load_pages(loaded_to_, kStepBytes);
+// Gives the file of `env` the name options.path. After an error, the former file of that name is still there. The
+// caller must then sync the directory.
+absl::Status move_env(LmdbEnv& env, const std::string& from, const LmdbOptions& options, env::FileSystem& files) {
+  RETURN_IF_ERROR(env.settle());
+  if (options.sync == Sync::yes) RETURN_IF_ERROR(env.sync());
+  RETURN_IF_ERROR(env.become(options));
+  RETURN_IF_ERROR(files.rename(from, options.path));
+  files.rename(from + std::string(kLockSuffix), options.path + std::string(kLockSuffix)).IgnoreError();
+  return absl::OkStatus();
+}
+
+// Checks an existing file before LMDB sees it, and gives it two valid meta pages. Returns the keys of damaged values.
+absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options, env::FileSystem& files, Logger& log) {
+  constexpr uint64_t kReasonBytesMax = 64 << 10;
+  const auto file = files.open(options.path, env::OpenMode::read_write);
+  if (!file.ok()) return file.status();
+  const auto found = lmdb::find_state(**file, options.path);
+  if (!found.ok()) return found.status();
+  const lmdb::FileState& state = found->state;
+  if (files.exists(refusal_path(options.path)).value_or(false))
+    return damage_error(fmt::format(
+        "{} has stopped the member: {} (without the file {}, it would start all the same)", options.path,
+        env::read_file(files, refusal_path(options.path), kReasonBytesMax).value_or(""), refusal_path(options.path)));
+  const bool is_suspect = files.exists(suspect_path(options.path)).value_or(false);
+  if (is_suspect) log.info("verifying the whole database", {{"path", options.path}});
+  std::vector<std::string> damaged;
+  const auto note_value = [&](std::string_view key, uint64_t page) {
+    damaged.emplace_back(key);
+    if (damaged.size() > DamageReport::kRecordsMax) return lmdb::damaged_record(lmdb::kKeyTree, key, page);
+    return absl::OkStatus();
+  };
+  if (is_suspect || state.used_pages() * state.meta.page_bytes <= options.verified_bytes)
+    RETURN_IF_ERROR(lmdb::in_file(lmdb::check_everything(state, note_value), options.path));
+  if (!found->other_meta.ok()) {
+    mark<"backend.meta_page_repaired">();
+    log.warn("one of the two states in the database is damaged; continuing with the other one and the log",
+             {{"path", options.path}, {"transaction", state.meta.transaction}, {"error", message(found->other_meta)}});
+    const uint64_t slot = state.meta.transaction % lmdb::kMetaPages;
+    char good[lmdb::MetaPage::kBytes] = {};
+    RETURN_IF_ERROR((*file)->read_at(slot * state.meta.page_bytes, good, sizeof good).status());
+    std::string page = lmdb::MetaPage::as_previous(good);
+    page.resize(state.meta.page_bytes);
+    RETURN_IF_ERROR((*file)->write_at((1 - slot) * state.meta.page_bytes, page));
+    RETURN_IF_ERROR((*file)->sync_data());
   }
+  if (is_suspect && damaged.empty()) RETURN_IF_ERROR(files.remove_all(suspect_path(options.path)));
+  return damaged;
+}
 
- private:
-  static constexpr size_t kWindowBytes = 4 << 20;
-  static constexpr size_t kStepBytes = 128 << 10;  // the kernel may shorten larger requests
-  uintptr_t read_to_ = 0, loaded_to_ = 0;
-  size_t run_bytes_ = 0;
-};
-
-class LmdbEngine;
-
-class LmdbReader : public Engine::Reader {
- public:
-  explicit LmdbReader(LmdbEngine& engine) : engine_(engine) {}
-  ~LmdbReader() override { leave_env(); }
-
-  void begin() override;
-  void end() override;
-  bool get(Bucket bucket, std::string_view key, std::string_view& value) override;
-  void scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) override;
-  void scan_back(Bucket bucket, std::string_view before, Visitor visit) override;
-  void prefetch(std::string_view value) override {
-    load_pages(reinterpret_cast<uintptr_t>(value.data()), value.size());
-  }
-  bool is_in_memory(std::string_view value) override;
-
- private:
-  void leave_env() {
-    if (txn_ != nullptr) mdb_txn_abort(std::exchange(txn_, nullptr));
-    env_.reset();
-  }
-  void require(int rc, std::string_view operation);
-
-  LmdbEngine& engine_;
-  std::shared_ptr<LmdbEnv> env_;  // shared with the engine until a defragmentation replaces it there
-  MDB_txn* txn_ = nullptr;
-  ReadAhead read_ahead_;
-};
-
-class LmdbWriter : public Engine::Writer {
- public:
-  LmdbWriter(const LmdbEnv& env, MDB_txn* txn, std::string& last_key) : env_(env), txn_(txn), last_key_(last_key) {}
-  ~LmdbWriter() override { close(); }
-
-  void put(Bucket bucket, std::string_view key, std::string_view value) override;
-  void erase(Bucket bucket, std::string_view key) override;
-  void close() {
-    if (cursor_ != nullptr) mdb_cursor_close(std::exchange(cursor_, nullptr));
-  }
-  int error() const { return error_; }
-
- private:
-  void append(std::string_view key, std::string_view value);
-
-  const LmdbEnv& env_;
-  MDB_txn* txn_;
-  std::string& last_key_;  // the greatest key in Bucket::key
-  MDB_cursor* cursor_ = nullptr;
-  int error_ = 0;
-};
-
-class LmdbEngine : public Engine {
+class LmdbEngine final : public Engine, private LmdbReader::Source {
  public:
   LmdbEngine(LmdbOptions options, env::FileSystem& files, env::Process& process, Logger& log,
              std::shared_ptr<env::File> guard, std::shared_ptr<LmdbEnv> env)
@@ -135,459 +103,300 @@ class LmdbEngine : public Engine {
         process_(process),
         log_(log),
         guard_(std::move(guard)),
-        env_(std::move(env)) {
-    current_ = env_.get();
-    own_reader_ = std::make_unique<LmdbReader>(*this);
-    read_last_key();
-    find_map();
-  }
+        current_(env.get()),
+        env_(std::move(env)) {}
+  ~LmdbEngine() override { abandon_copy(); }
 
-  std::unique_ptr<Reader> make_reader() override { return std::make_unique<LmdbReader>(*this); }
+  std::unique_ptr<Reader> make_reader() override {
+    return std::make_unique<LmdbReader>(*this, static_cast<LmdbReader::Source&>(*this), process_);
+  }
   absl::Status commit(absl::FunctionRef<void(Writer&)> fill) override;
-  EngineSizes sizes() override;
-  Released release_space(FreeSpace which) override;
-  absl::Status defragment() override;
-  void release_pages() override;
+  EngineSizes sizes() override { return own_env().sizes(); }
+  int64_t used_bytes() override {
+    return static_cast<int64_t>(own_env().state().used_pages() * own_env().state().meta.page_bytes);
+  }
+  bool make_room() override { return abandon_copy() || own_env().make_room(); }
+  absl::Status settle() override { return own_env().settle(); }
+  absl::StatusOr<bool> defragment_step(size_t bytes) override;
+  absl::StatusOr<bool> punch_step() override;
+  bool has_replaced_files() const override { return !replaced_.empty(); }
+  std::shared_ptr<void> take_replaced_file() override;
+  bool has_checksums() const override { return own_env().state().has_checksums; }
+  std::optional<env::DiskSpace> disk_space() override;
+  bool scrub_step(size_t bytes) override;
+  void tick() override;
+  [[noreturn]] void stop_for_repair(const absl::Status& damage, NextOpen next) override;
+  void release_pages() override { current()->release_pages(); }
   absl::StatusOr<std::unique_ptr<Engine>> make_successor() override;
-  absl::Status sync() override;
+  absl::StatusOr<std::unique_ptr<Engine>> resume_successor(uint64_t id) override;
+  absl::Status sync() override { return own_env().sync(); }
   absl::Status take_place_of(Engine& predecessor) override;
 
-  bool is_current(const LmdbEnv* env) const { return current_.load(std::memory_order_acquire) == env; }
-  std::shared_ptr<LmdbEnv> current() {
-    MutexLock lock(mutex_);
+ private:
+  bool is_current(const LmdbEnv* env) const override { return current_.load(std::memory_order_acquire) == env; }
+  std::shared_ptr<LmdbEnv> current() override {
+    const MutexLock lock(mutex_);
     return env_;
   }
-  void die(const absl::Status& status) { process_.die(status.ToString()); }
-  const std::string& path() const { return options_.path; }
-
- private:
+  const std::string& path() const override { return options_.path; }
   // For the writer's thread, which needs no lock, because only it replaces env_.
   LmdbEnv& own_env() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return *env_; }
-  void read_last_key();
-  bool reserve_space();
-  void commit_without_changes();
-  void find_map() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  absl::StatusOr<std::shared_ptr<LmdbEnv>> make_compact_copy(const std::string& copy_path);
+  absl::Status check_room_for_copy(uint64_t bytes);
+  absl::StatusOr<bool> continue_copy(size_t bytes);
+  bool abandon_copy();
+  void sync_directory_or_die();
+  void note(const absl::Status& status);
+  void remember_damage();
 
   LmdbOptions options_;  // a successor's path and sync change once, when it replaces its predecessor
   env::FileSystem& files_;
   env::Process& process_;
   Logger& log_;
-  std::shared_ptr<env::File> guard_;  // shared with the predecessor, until that is destroyed
+  std::shared_ptr<env::File> guard_;       // shared with the predecessor, until that is destroyed
+  std::atomic<bool> is_replaced_ = false;  // the path belongs to a successor
+  Scrub scrub_;
+  std::optional<PackedCopy> copy_;
+  std::vector<std::shared_ptr<LmdbEnv>> replaced_;  // shared with the readers that began on them
+  bool is_suspect_ = false;                         // the file .suspect exists
+  uint64_t punched_to_ = 0;                         // page
   std::atomic<const LmdbEnv*> current_;
-  std::string last_key_;
-  FreePages free_pages_;
-  bool releases_all_ = false;
-  uint64_t reserved_to_ = 0;  // offset in the file up to which it has disk space
-  std::unique_ptr<LmdbReader> own_reader_;
 
   Mutex mutex_;
   std::shared_ptr<LmdbEnv> env_ ABSL_GUARDED_BY(mutex_);
-  char* map_begin_ ABSL_GUARDED_BY(mutex_) = nullptr;
 };
 
-// --- reader ---
-
-void LmdbReader::require(int rc, std::string_view operation) {
-  if (rc != 0) engine_.die(lmdb_status(rc, operation, engine_.path()));
+// A restart must not forget damage. It may be in a key, and a compaction would then have erased the wrong record.
+void LmdbEngine::remember_damage() {
+  if (is_suspect_ || is_replaced_ || damage().empty()) return;
+  is_suspect_ = files_.open(suspect_path(options_.path), env::OpenMode::create_or_open).ok();
+  if (is_suspect_) sync_directory_or_die();
 }
-
-void LmdbReader::begin() {
-  if (txn_ != nullptr) {
-    if (engine_.is_current(env_.get())) return require(mdb_txn_renew(txn_), "renew read of");
-    leave_env();
-  }
-  env_ = engine_.current();
-  require(mdb_txn_begin(env_->env(), nullptr, MDB_RDONLY, &txn_), "begin read of");
-}
-
-void LmdbReader::end() {
-  if (engine_.is_current(env_.get())) {
-    mdb_txn_reset(txn_);
-  } else {
-    leave_env();  // so that the replaced file can be closed
-  }
-}
-
-bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& value) {
-  int rc = 0;
-  if (key.size() > kKeyBytesMax) {
-    rc = long_get(txn_, env_->long_keys(), bucket, key, value);
-  } else if (key.empty()) {
-    rc = MDB_NOTFOUND;
-  } else {
-    MDB_val at = to_val(key);
-    MDB_val found;
-    rc = mdb_get(txn_, env_->dbi(bucket), &at, &found);
-    if (rc == 0) value = to_view(found);
-  }
-  if (rc == MDB_NOTFOUND) return false;
-  require(rc, "read");
-  return true;
-}
-
-bool LmdbReader::is_in_memory(std::string_view value) {
-  const auto page_bytes = static_cast<uintptr_t>(getpagesize());
-  if (value.size() < page_bytes / 4) return true;  // it is in the leaf, which was read to find it
-  const auto last = reinterpret_cast<uintptr_t>(&value.back());
-  unsigned char state = 1;
-  mincore(reinterpret_cast<void*>(last - last % page_bytes), 1, &state);
-  return (state & 1) != 0;
-}
-
-void LmdbReader::scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) {
-  std::map<std::string_view, std::string_view> long_entries;
-  if (bucket != Bucket::key) require(long_all(txn_, env_->long_keys(), bucket, long_entries), "scan");
-  auto other = long_entries.lower_bound(from);
-  auto other_end = to.empty() ? long_entries.end() : long_entries.lower_bound(to);
-
-  MDB_cursor* cursor = nullptr;
-  require(mdb_cursor_open(txn_, env_->dbi(bucket), &cursor), "scan");
-  MDB_val key = to_val(from.substr(0, kKeyBytesMax));
-  MDB_val value;
-  int rc = mdb_cursor_get(cursor, &key, &value, from.empty() ? MDB_FIRST : MDB_SET_RANGE);
-  bool going = true;
-  for (; rc == 0; rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)) {
-    const std::string_view at = to_view(key);
-    if (at < from) continue;  // `from` may have been truncated
-    if (!to.empty() && at >= to) break;
-    for (; going && other != other_end && other->first < at; ++other) going = visit(other->first, other->second);
-    if (bucket == Bucket::key) read_ahead_.on_value(to_view(value));
-    if (going) going = visit(at, to_view(value));
-    if (!going) break;
-  }
-  mdb_cursor_close(cursor);
-  if (rc != 0 && rc != MDB_NOTFOUND) require(rc, "scan");
-  for (; going && other != other_end; ++other) going = visit(other->first, other->second);
-}
-
-void LmdbReader::scan_back(Bucket bucket, std::string_view before, Visitor visit) {
-  CHECK(bucket == Bucket::key || before.empty());
-  MDB_cursor* cursor = nullptr;
-  require(mdb_cursor_open(txn_, env_->dbi(bucket), &cursor), "scan");
-  MDB_val key = to_val(before);
-  MDB_val value;
-  int rc = MDB_NOTFOUND;
-  if (!before.empty()) rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
-  rc = mdb_cursor_get(cursor, &key, &value, rc == 0 ? MDB_PREV : MDB_LAST);
-  while (rc == 0 && visit(to_view(key), to_view(value))) rc = mdb_cursor_get(cursor, &key, &value, MDB_PREV);
-  mdb_cursor_close(cursor);
-  if (rc != 0 && rc != MDB_NOTFOUND) require(rc, "scan");
-}
-
-// --- writer ---
-
-void LmdbWriter::append(std::string_view key, std::string_view value) {
-  if (cursor_ == nullptr) error_ = mdb_cursor_open(txn_, env_.dbi(Bucket::key), &cursor_);
-  if (error_ != 0) return;
-  MDB_val at = to_val(key);
-  MDB_val bytes = to_val(value);
-  const bool greatest = key > last_key_;
-  error_ = mdb_cursor_put(cursor_, &at, &bytes, greatest ? MDB_APPEND : 0);
-  if (greatest) last_key_.assign(key);
-}
-
-void LmdbWriter::put(Bucket bucket, std::string_view key, std::string_view value) {
-  if (error_ != 0) return;
-  if (bucket == Bucket::key) return append(key, value);
-  if (key.size() > kKeyBytesMax) {
-    error_ = long_put(txn_, env_.long_keys(), bucket, key, value);
-    return;
-  }
-  MDB_val at = to_val(key);
-  MDB_val bytes = to_val(value);
-  error_ = mdb_put(txn_, env_.dbi(bucket), &at, &bytes, 0);
-}
-
-void LmdbWriter::erase(Bucket bucket, std::string_view key) {
-  if (error_ != 0) return;
-  if (key.size() > kKeyBytesMax) {
-    error_ = long_erase(txn_, env_.long_keys(), bucket, key);
-    return;
-  }
-  close();  // the append cursor doesn't notice other changes to its pages
-  MDB_val at = to_val(key);
-  const int rc = mdb_del(txn_, env_.dbi(bucket), &at, nullptr);
-  if (rc != MDB_NOTFOUND) error_ = rc;
-}
-
-// --- engine ---
 
 absl::Status LmdbEngine::commit(absl::FunctionRef<void(Writer&)> fill) {
-  own_env().pin().update();
-  MDB_txn* txn = nullptr;
-  if (int rc = mdb_txn_begin(own_env().env(), nullptr, 0, &txn); rc != 0)
-    return lmdb_status(rc, "begin write of", options_.path);
-  LmdbWriter writer(own_env(), txn, last_key_);
-  fill(writer);
-  writer.close();
-  if (writer.error() != 0) {
-    mdb_txn_abort(txn);
-    return lmdb_status(writer.error(), "write", options_.path);
-  }
-  const int rc = mdb_txn_commit(txn);
-  return lmdb_status(reason_for(rc, options_.path), "commit", options_.path);
+  remember_damage();
+  absl::Status status = own_env().commit([&](LmdbWriter& writer) { fill(writer); },
+                                         [this](size_t tree, std::string_view key, const lmdb::Digest& change) {
+                                           scrub_.on_change(tree, key, change);
+                                           if (copy_) copy_->on_change(tree, key, change);
+                                         });
+  scrub_.end_transaction(status.ok());
+  return status;
 }
 
-// Reserves disk space behind the last page, so that deletes and compactions can be committed even if the disk is full.
-// LMDB copies each page before it changes it. Returns false if the disk is full and half of the reserve is used.
-bool LmdbEngine::reserve_space() {
-  constexpr uint64_t kPart = 32;  // of the database
-  constexpr uint64_t kBytesMin = 4 << 20, kBytesMax = 16 << 20;
-  const uint64_t used = own_env().counted_bytes();
-  const uint64_t reserve = std::clamp(used / kPart, kBytesMin, kBytesMax);
-  if (used + reserve / 2 <= reserved_to_) return true;
-  mdb_filehandle_t file = 0;
-  if (mdb_env_get_fd(own_env().env(), &file) != 0) return true;
-  if (fallocate(file, FALLOC_FL_KEEP_SIZE, static_cast<off_t>(used), static_cast<off_t>(reserve)) != 0)
-    return errno != ENOSPC && errno != EDQUOT;  // some file systems can't reserve space
-  reserved_to_ = used + reserve;
+std::optional<env::DiskSpace> LmdbEngine::disk_space() {
+  const absl::StatusOr<env::DiskSpace> space = files_.disk_space(env::parent_of(options_.path));
+  return space.ok() ? std::optional(*space) : std::nullopt;
+}
+
+// The copy must not bring about the alarm NOSPACE.
+absl::Status LmdbEngine::check_room_for_copy(uint64_t bytes) {
+  const std::optional<env::DiskSpace> space = disk_space();
+  if (!space || space->available_bytes >= bytes + space->low_bytes()) return absl::OkStatus();
+  return absl::ResourceExhaustedError(
+      fmt::format("backend: no space left on device: a copy of {} needs {} more", options_.path,
+                  human_bytes(static_cast<int64_t>(bytes + space->low_bytes() - space->available_bytes))));
+}
+
+absl::StatusOr<bool> LmdbEngine::defragment_step(size_t bytes) {
+  if (is_replaced_ && !mutant("backend.replaced_engine_defragments")) return true;
+  const absl::StatusOr<bool> done = continue_copy(bytes);
+  if (done.ok()) return done;
+  abandon_copy();
+  const absl::Status status = lmdb::in_file(done.status(), options_.path);
+  if (is_damage(status)) damage().add_to_structure(status);
+  return status;
+}
+
+absl::StatusOr<bool> LmdbEngine::continue_copy(size_t bytes) {
+  const lmdb::FileState state = own_env().state_in_file();
+  RETURN_IF_ERROR(check_room_for_copy(copy_ ? bytes : state.used_pages() * state.meta.page_bytes));
+  if (!copy_) {
+    LmdbOptions options = options_;
+    options.with_checksums = true;
+    auto target = create_env(options, kDefragmentSuffix, files_, log_);
+    if (!target.ok()) return target.status();
+    copy_.emplace(*std::move(target));
+  }
+  const absl::StatusOr<bool> done = copy_->step(state, bytes);
+  if (!done.ok()) return done;
+  // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
+  if (!*done && options_.sync == Sync::yes) RETURN_IF_ERROR(copy_->target()->sync());
+  if (!*done) return false;
+  RETURN_IF_ERROR(move_env(*copy_->target(), options_.path + kDefragmentSuffix, options_, files_));
+  replaced_.push_back(copy_->target());  // swapped below
+  copy_.reset();
+  sync_directory_or_die();
+  scrub_ = {};
+  punched_to_ = 0;
+  const MutexLock lock(mutex_);
+  env_.swap(replaced_.back());
+  current_.store(env_.get(), std::memory_order_release);
   return true;
 }
 
-EngineSizes LmdbEngine::sizes() {
-  MDB_txn* txn = nullptr;
-  if (mdb_txn_begin(own_env().env(), nullptr, MDB_RDONLY, &txn) != 0) return {};
-  EngineSizes sizes = own_env().sizes(txn);
-  mdb_txn_abort(txn);
-  sizes.disk_full = !reserve_space();
-  // Free pages may have been returned to the file system. The reserve behind the last page isn't part of the database.
-  const uint64_t counted = own_env().counted_bytes();
-  const uint64_t reserve = reserved_to_ > counted ? reserved_to_ - counted : 0;
-  const uint64_t allocated = own_env().allocated_bytes();
-  if (allocated > reserve)
-    sizes.file_bytes =
-        std::max(sizes.in_use_bytes, std::min(sizes.file_bytes, static_cast<int64_t>(allocated - reserve)));
-  return sizes;
+std::shared_ptr<void> LmdbEngine::take_replaced_file() {
+  const auto unused = std::ranges::find_if(replaced_, [](const auto& env) { return env.use_count() == 1; });
+  if (unused == replaced_.end()) return nullptr;
+  std::shared_ptr<void> file = std::move(*unused);
+  replaced_.erase(unused);
+  return file;
 }
 
-Engine::Released LmdbEngine::release_space(FreeSpace which) {
-  PagePin& pin = own_env().pin();
-  if (pin.update()) {
-    if (which == FreeSpace::excess) return Released::finished;
-    pin.give_up();  // the operator wants the space
-  }
-  if (which == FreeSpace::excess) return free_pages_.release(own_env(), which);
-  // Those that the last transaction has freed can't be returned before the next one.
-  if (!std::exchange(releases_all_, true)) commit_without_changes();
-  const Released released = free_pages_.release(own_env(), which);
-  releases_all_ = released == Released::more;
-  return released;
+bool LmdbEngine::abandon_copy() {
+  if (!copy_) return false;
+  copy_.reset();
+  remove_file(files_, options_.path + kDefragmentSuffix).IgnoreError();
+  return true;
 }
 
-void LmdbEngine::commit_without_changes() {
-  MDB_txn* txn = nullptr;
-  if (mdb_txn_begin(own_env().env(), nullptr, 0, &txn) != 0) return;
-  MDB_val key = to_val("~");
-  MDB_val value = key;
-  if (mdb_put(txn, own_env().long_keys(), &key, &value, 0) == 0 &&
-      mdb_del(txn, own_env().long_keys(), &key, nullptr) == 0) {
-    (void)mdb_txn_commit(txn);
-  } else {
-    mdb_txn_abort(txn);
-  }
+// A rename can't be undone, and later commits would be lost without it.
+void LmdbEngine::sync_directory_or_die() {
+  if (options_.sync == Sync::no) return;
+  if (absl::Status status = files_.sync_directory(env::parent_of(options_.path)); !status.ok())
+    process_.die(status.ToString());
 }
 
-void LmdbEngine::read_last_key() {
-  own_reader_->begin();
-  own_reader_->scan_back(Bucket::key, {}, [&](std::string_view key, std::string_view) {
-    last_key_.assign(key);
-    return false;
-  });
-  own_reader_->end();
+absl::StatusOr<bool> LmdbEngine::punch_step() {
+  constexpr uint64_t kStepPages = 4096;
+  const uint64_t first = std::exchange(punched_to_, 0);
+  // What a transaction has freed can be punched only after the next one.
+  if (first == 0) note(settle());
+  if (first == 0) RETURN_IF_ERROR(lmdb::in_file(lmdb::check_page_count(own_env().state()), options_.path));
+  RETURN_IF_ERROR(own_env().punch_free_pages(first, first + kStepPages));
+  if (first + kStepPages <= own_env().state().meta.last_page) punched_to_ = first + kStepPages;
+  return punched_to_ == 0;
 }
 
-// Finds the start of LMDB's memory map in /proc/self/maps. LMDB has no function for this.
-void LmdbEngine::find_map() {
-  map_begin_ = nullptr;
-  auto inside = own_env().mapped_address();
-  if (!inside.ok()) return;
-  auto file = files_.open("/proc/self/maps", env::OpenMode::read);
-  if (!file.ok()) return;
-  std::string text;
-  constexpr size_t kTextBytesMax = 16 << 20;
-  constexpr size_t kChunkBytes = 64 << 10;
-  while (text.size() < kTextBytesMax) {
-    std::string chunk(kChunkBytes, '\0');
-    auto got = (*file)->read_at(text.size(), chunk.data(), chunk.size());
-    if (!got.ok() || *got == 0) break;
-    text.append(chunk, 0, *got);
-  }
-  const auto address = reinterpret_cast<uintptr_t>(*inside);
-  for (size_t line = 0; line < text.size();) {
-    uintptr_t begin = 0, end = 0;
-    const char* limit = text.data() + text.size();
-    auto dash = std::from_chars(text.data() + line, limit, begin, 16);
-    if (dash.ec == std::errc() && dash.ptr < limit) std::from_chars(dash.ptr + 1, limit, end, 16);
-    if (begin <= address && address < end) {
-      map_begin_ = reinterpret_cast<char*>(begin);
-      return;
-    }
-    line = text.find('\n', line);
-    if (line == std::string::npos) return;
-    ++line;
-  }
+// For work that may fail on a full disk, and that the member can do without.
+void LmdbEngine::note(const absl::Status& status) {
+  if (is_damage(status))
+    damage().add_to_structure(status);
+  else if (!status.ok() && !absl::IsResourceExhausted(status))
+    process_.die(fmt::format("failed to commit to the backend: {}", status.ToString()));
 }
 
-// Unmaps the pages from this process only. They stay in the page cache, and a reader simply maps them again.
-void LmdbEngine::release_pages() {
-  constexpr uint64_t kStepBytes = 8 << 20;  // other threads can't map memory during a step
-  MutexLock lock(mutex_);
-  const std::shared_ptr<LmdbEnv> env = env_;  // shared, because a defragmentation may replace it
-  char* const begin = map_begin_;
-  lock.unlock();
-  const uint64_t bytes = begin == nullptr ? 0 : env->counted_bytes();
-  for (uint64_t at = 0; at < bytes; at += kStepBytes)
-    madvise(begin + at, std::min(kStepBytes, bytes - at), MADV_DONTNEED);
+bool LmdbEngine::scrub_step(size_t bytes) {
+  Scrub::Findings findings;
+  const absl::StatusOr<bool> done = scrub_.step(own_env().state_in_file(), bytes, findings);
+  if (is_damage(done.status())) damage().add_to_structure(lmdb::in_file(done.status(), options_.path));
+  for (const std::string& key : findings.records) damage().add_record(key);
+  if (done.value_or(false) && damage().empty() && std::exchange(is_suspect_, false))
+    files_.remove(suspect_path(options_.path)).IgnoreError();
+  if (findings.chunks.empty()) return done.value_or(true);
+  // A start reads the records in place of an empty chunk (mvcc/index_snapshot.h).
+  log_.warn("dropping damaged parts of the index snapshot", {{"path", options_.path}});
+  note(commit([&](Writer& writer) {
+    for (const std::string& key : findings.chunks) writer.repair(Bucket::index, key, {});
+  }));
+  return done.value_or(true);
 }
 
-absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEngine::make_compact_copy(const std::string& copy_path) {
-  if (int rc = mdb_env_copy2(own_env().env(), copy_path.c_str(), MDB_CP_COMPACT); rc != 0)
-    return lmdb_status(rc, "copy to", copy_path);
-  // LMDB creates a copy with the mode 0666.
-  if (chmod(copy_path.c_str(), S_IRUSR | S_IWUSR) != 0) return lmdb_status(errno, "chmod", copy_path);
-  if (options_.sync == Sync::yes) {
-    auto file = files_.open(copy_path, env::OpenMode::read_write);
-    if (!file.ok()) return file.status();
-    RETURN_IF_ERROR((*file)->sync());
-  }
-  LmdbOptions options = options_;
-  options.path = copy_path;
-  return LmdbEnv::open(options);
+void LmdbEngine::tick() {
+  remember_damage();
+  own_env().residency().forget();
+  note(own_env().restore_roots());
 }
 
-absl::Status LmdbEngine::defragment() {
-  const std::string copy_path = options_.path + std::string(kDefragmentSuffix);
-  const std::string lock_suffix(kLockSuffix);
-  auto remove_copy = [&] {
-    (void)files_.remove_all(copy_path);
-    (void)files_.remove_all(copy_path + lock_suffix);
-  };
-  const EngineSizes before = sizes();
-  log_.info("defragmenting", {{"path", options_.path},
-                              {"current-db-size-bytes", before.file_bytes},
-                              {"current-db-size", human_bytes(before.file_bytes)},
-                              {"current-db-size-in-use-bytes", before.in_use_bytes},
-                              {"current-db-size-in-use", human_bytes(before.in_use_bytes)}});
-  remove_copy();
-  auto copy = make_compact_copy(copy_path);
-  if (!copy.ok()) {
-    remove_copy();
-    return copy.status();
+void LmdbEngine::stop_for_repair(const absl::Status& damage, NextOpen next) {
+  mark<"backend.stopped_for_repair">();
+  if (!is_replaced_) {
+    const std::string path = next == NextOpen::refuses ? refusal_path(options_.path) : suspect_path(options_.path);
+    if (const auto file = files_.open(path, env::OpenMode::create_or_open); file.ok())
+      (*file)->write_at(0, message(damage)).IgnoreError();  // the disk may be full
   }
-  if (absl::Status status = files_.rename(copy_path, options_.path); !status.ok()) {
-    copy->reset();
-    remove_copy();
-    return status;
-  }
-  // The new file has replaced the old one. From here on, an error can't be undone.
-  (void)files_.rename(copy_path + lock_suffix, options_.path + lock_suffix);
-  if (options_.sync == Sync::yes) {
-    if (absl::Status status = files_.sync_directory(parent_of(options_.path)); !status.ok()) die(status);
-  }
-  std::shared_ptr<LmdbEnv> old;  // closed by the last reader that began on it
-  {
-    MutexLock lock(mutex_);
-    old = std::exchange(env_, *std::move(copy));
-    reserved_to_ = 0;
-    free_pages_ = {};
-    current_.store(env_.get(), std::memory_order_release);
-    find_map();
-  }
-  const EngineSizes after = sizes();
-  log_.info("finished defragmenting directory", {{"path", options_.path},
-                                                 {"current-db-size-bytes", after.file_bytes},
-                                                 {"current-db-size-in-use-bytes", after.in_use_bytes}});
-  return absl::OkStatus();
+  process_.restart(fmt::format("the database is damaged; starting again to repair it: {}", message(damage)));
+  std::abort();
 }
 
-// --- successor ---
-
-absl::Status remove_file(env::FileSystem& files, const std::string& path) {
-  RETURN_IF_ERROR(files.remove_all(path));
-  return files.remove_all(path + std::string(kLockSuffix));
-}
-
+// A successor needs no lock of its own: this engine's lock protects its file too.
 absl::StatusOr<std::unique_ptr<Engine>> LmdbEngine::make_successor() {
+  auto env = create_env(options_, kSuccessorSuffix, files_, log_);
+  if (!env.ok()) return env.status();
   LmdbOptions options = options_;
   options.path += kSuccessorSuffix;
-  options.sync = Sync::no;
-  RETURN_IF_ERROR(remove_file(files_, options.path));
-  auto env = LmdbEnv::open(options);
-  if (!env.ok()) return env.status();
-  // The successor needs no lock of its own: this engine's lock protects its file too.
   return std::make_unique<LmdbEngine>(options, files_, process_, log_, nullptr, *std::move(env));
 }
 
-absl::Status LmdbEngine::sync() {
-  constexpr int kForce = 1;
-  return lmdb_status(mdb_env_sync(own_env().env(), kForce), "sync", options_.path);
+// Creates a missing file under another name first, so that a crash can't leave half of it.
+absl::StatusOr<std::unique_ptr<Engine>> open_or_create(const LmdbOptions& options, env::FileSystem& files,
+                                                       env::Process& process, Logger& log,
+                                                       std::shared_ptr<env::File> guard) {
+  const auto format = format_of(files, options.path);
+  if (!format.ok()) return format.status();
+  const bool is_new = *format == FileFormat::missing || *format == FileFormat::empty;
+  const auto damaged = is_new ? std::vector<std::string>() : prepare_file(options, files, log);
+  if (!damaged.ok()) return damaged.status();
+  auto env = is_new ? create_env(options, kSuccessorSuffix, files, log) : LmdbEnv::open(options, files, log);
+  if (!env.ok()) return env.status();
+  if (is_new) forget_damage(files, options.path);
+  if (is_new) RETURN_IF_ERROR(move_env(**env, options.path + kSuccessorSuffix, options, files));
+  if (options.sync == Sync::yes) RETURN_IF_ERROR(files.sync_directory(env::parent_of(options.path)));
+  auto engine = std::make_unique<LmdbEngine>(options, files, process, log, std::move(guard), *std::move(env));
+  for (const std::string& key : *damaged) engine->damage().add_record(key);
+  return engine;
+}
+
+absl::StatusOr<std::unique_ptr<Engine>> LmdbEngine::resume_successor(uint64_t id) {
+  LmdbOptions options = options_;
+  options.path = import_path(options_.path, id);
+  remove_imports(files_, options_.path, id);
+  auto engine = open_or_create(options, files_, process_, log_, nullptr);
+  if (engine.ok() ? (*engine)->damage().empty() : !is_damage(engine.status())) return engine;
+  engine = nullptr;
+  remove_imports(files_, options_.path);
+  return open_or_create(options, files_, process_, log_, nullptr);
 }
 
 absl::Status LmdbEngine::take_place_of(Engine& predecessor) {
   auto& before = static_cast<LmdbEngine&>(predecessor);
-  if (before.options_.sync == Sync::yes) {
-    RETURN_IF_ERROR(sync());
-    constexpr int kOff = 0;
-    const int rc = mdb_env_set_flags(own_env().env(), MDB_NOSYNC, kOff);
-    if (rc != 0) return lmdb_status(rc, "set flags of", options_.path);
-  }
-  const std::string& path = before.options_.path;
-  RETURN_IF_ERROR(files_.rename(options_.path, path));
-  // Our file has replaced the predecessor's. From here on, an error can't be undone.
-  const std::string lock_suffix(kLockSuffix);
-  (void)files_.rename(options_.path + lock_suffix, path + lock_suffix);
-  if (before.options_.sync == Sync::yes) {
-    if (absl::Status status = files_.sync_directory(parent_of(path)); !status.ok()) die(status);
-  }
+  before.abandon_copy();
+  RETURN_IF_ERROR(move_env(own_env(), options_.path, before.options_, files_));
+  before.is_replaced_ = true;
   guard_ = before.guard_;
   options_ = before.options_;
+  sync_directory_or_die();
+  forget_damage(files_, options_.path);
   return absl::OkStatus();
-}
-
-// --- opening ---
-
-absl::Status look_at_file(const std::string& path, env::FileSystem& files) {
-  auto exists = files.exists(path);
-  if (!exists.ok()) return exists.status();
-  if (!*exists) return absl::OkStatus();
-  auto file = files.open(path, env::OpenMode::read);
-  if (!file.ok()) return file.status();
-  return check_lmdb_file(**file, path);
 }
 
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log) {
-  auto guard = files.open(options.path + std::string(kGuardSuffix), env::OpenMode::create_or_open);
+  auto guard = files.open(options.path + kGuardSuffix, env::OpenMode::create_or_open);
   if (!guard.ok()) return guard.status();
   if (absl::Status status = (*guard)->try_lock(); !status.ok()) {
     if (status.code() != absl::StatusCode::kUnavailable) return status;
     return make_status(status.code(), fmt::format("backend: {} is in use by another process", options.path));
   }
-  RETURN_IF_ERROR(look_at_file(options.path, files));
-  for (const std::string_view suffix : {kDefragmentSuffix, kSuccessorSuffix})
-    (void)remove_file(files, options.path + std::string(suffix));
-  auto env = LmdbEnv::open(options);
-  if (!env.ok()) return env.status();
-  // Makes the directory entry of a new file durable.
-  if (options.sync == Sync::yes) {
-    RETURN_IF_ERROR(files.sync_directory(parent_of(options.path)));
-  }
-  return std::make_unique<LmdbEngine>(options, files, process, log, *std::move(guard), *std::move(env));
+  for (const char* suffix : {kDefragmentSuffix, kSuccessorSuffix})
+    remove_file(files, options.path + suffix).IgnoreError();
+  return open_or_create(options, files, process, log, *std::move(guard));
 }
 
 bool is_in_use(env::FileSystem& files, const std::string& path) {
-  const auto guard = files.open(path + std::string(kGuardSuffix), env::OpenMode::read);
+  const auto guard = files.open(path + kGuardSuffix, env::OpenMode::read);
   return guard.ok() && (*guard)->find_lock().value_or(std::nullopt).has_value();
 }
 
+std::string suspect_path(const std::string& path) { return path + ".suspect"; }
+
+void forget_damage(env::FileSystem& files, const std::string& path) {
+  for (const std::string& marker : {suspect_path(path), refusal_path(path)}) files.remove_all(marker).IgnoreError();
+}
+
+void remove_imports(env::FileSystem& files, const std::string& path, std::optional<uint64_t> except) {
+  const std::string directory = env::parent_of(path), own = path.substr(path.rfind('/') + 1);
+  for (const std::string& name : files.list(directory).value_or(std::vector<std::string>()))
+    if (name.starts_with(own + kImportSuffix) && !(except && name.starts_with(import_path(own, *except))))
+      files.remove(directory + "/" + name).IgnoreError();
+}
+
 void remove_helper_files(env::FileSystem& files, const std::string& path) {
-  for (const std::string_view suffix : {kDefragmentSuffix, kSuccessorSuffix})
-    remove_file(files, path + std::string(suffix)).IgnoreError();
-  for (const std::string_view suffix : {kLockSuffix, kGuardSuffix})
-    files.remove_all(path + std::string(suffix)).IgnoreError();
+  for (const char* suffix : {kDefragmentSuffix, kSuccessorSuffix}) remove_file(files, path + suffix).IgnoreError();
+  for (const std::string& helper : {path + std::string(kLockSuffix), path + kGuardSuffix})
+    files.remove_all(helper).IgnoreError();
+  forget_damage(files, path);
 }
 
 }  // namespace holdfast::backend

@@ -1,9 +1,14 @@
-// The storage engine of real members: one LMDB file (MDB_NOSUBDIR) with a named database for each bucket.
-// open_lmdb_engine() opens it, and is_in_use() checks whether another process has it open.
+// The storage engine of members: one LMDB file (MDB_NOSUBDIR) with a tree for each bucket, and a checksum for each
+// record (lmdb_state.h). open_lmdb_engine() opens it, and is_in_use() checks whether another process has it open.
 //
-// Files next to <path>: <path>-lock is LMDB's reader table. <path>.guard is locked while the file is open, because LMDB
-// itself would let a second process open it. <path>.defrag exists only during a defragmentation, <path>.successor only
-// while a new state is built; the next open removes leftovers of both.
+// Files next to <path>:
+//   -lock        LMDB's table of readers
+//   .guard       is locked while the file is open, because LMDB itself would let a second process open it
+//   .suspect     makes the next open verify everything
+//   .refused     makes it fail, so that the database is replaced; it names the damage
+//   .defrag      the copy of a defragmentation, and
+//   .successor   a new state that is being built; the next open removes both
+//   .import-ID   the same, but it is continued after a restart
 #pragma once
 
 #include <memory>
@@ -25,18 +30,30 @@ struct LmdbOptions {
   // Size of the address space that is reserved for the file, in bytes; it uses neither memory nor disk. The file can't
   // grow beyond it, so it is far above any quota. If the kernel refuses the size, it is halved, down to 1 GiB.
   uint64_t map_bytes = uint64_t{256} << 30;
+  // Disk space that is reserved behind the last page. A large file has up to eight times as much.
+  uint64_t reserve_bytes = 8 << 20;
+  // A file whose used pages are at most this large is verified completely when it is opened.
+  uint64_t verified_bytes = 64 << 20;
+  // False creates the file of an early version, for tests.
+  bool with_checksums = true;
 };
 
-// Opens the LMDB file at `options.path`, or creates it. `files` must be the real file system, because LMDB opens the
-// path itself.
+// Opens the LMDB file at `options.path`, or creates it. LMDB opens the path itself, and must find the same file as
+// `files`. If the newest state is damaged in its meta page or its small buckets, the file returns to the commit before.
 // Errors: Unavailable (another process has the file open), FailedPrecondition (not a Holdfast backend file, for example
-// etcd's bbolt file), DataLoss (damaged or truncated), ResourceExhausted (disk full), PermissionDenied, NotFound,
-// Unknown. A failed open doesn't change an existing file. It may leave an incomplete new file if the disk filled up.
+// etcd's bbolt file), is_damage(), ResourceExhausted (disk full), PermissionDenied, NotFound, Unknown. A failed open
+// doesn't change an existing file.
 absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log);
 // Returns true if another process has the file `path` open.
 bool is_in_use(env::FileSystem& files, const std::string& path);
-// Removes the files next to `path`, which must not be open. Ignores errors.
+// Returns the path of the file .suspect.
+std::string suspect_path(const std::string& path);
+// Removes the files .suspect and .refused. Ignores errors.
+void forget_damage(env::FileSystem& files, const std::string& path);
+// Removes the unfinished imports next to `path`. Ignores errors.
+void remove_imports(env::FileSystem& files, const std::string& path, std::optional<uint64_t> except = {});
+// Removes the other files next to `path`, which must not be open. Ignores errors.
 void remove_helper_files(env::FileSystem& files, const std::string& path);
 
 }  // namespace holdfast::backend

@@ -1,15 +1,19 @@
 #include "backend/lmdb_env.h"
 
-#include <fcntl.h>
-#include <sys/stat.h>
-#include <unistd.h>
+#include <sys/mman.h>
 
+#include <algorithm>
 #include <cerrno>
-#include <cstring>
+#include <charconv>
+#include <vector>
 
 #include "backend/backend.h"
+#include "backend/bbolt_format.h"
+#include "backend/lmdb_writer.h"
+#include "base/crc32c.h"
 #include "base/errors.h"
-#include "base/wire.h"
+#include "base/mark.h"
+#include "base/mutant.h"
 #include "fmt/format.h"
 
 namespace holdfast::backend {
@@ -33,6 +37,10 @@ absl::StatusCode code_of(int rc) {
       return absl::StatusCode::kFailedPrecondition;
     case MDB_CORRUPTED:
     case MDB_PAGE_NOTFOUND:
+    case MDB_CURSOR_FULL:
+    case MDB_PAGE_FULL:
+    case MDB_KEYEXIST:
+    case MDB_MAP_RESIZED:
     case MDB_PANIC:
     case MDB_BAD_TXN:
     case EIO:
@@ -45,45 +53,50 @@ absl::StatusCode code_of(int rc) {
 }
 
 // LMDB would create its lock file sparse and write to it through a memory map, which on a full disk raises SIGBUS.
-// Returns an errno if there is no space. LMDB reports other errors itself.
-int reserve_lock_file(const std::string& path) {
-  constexpr off_t kBytes = 4096 + (kReadersMax + 3) * 64;  // a header, and a cache line for each reader
-  const int file = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-  const int rc = file < 0 ? errno : posix_fallocate(file, 0, kBytes);
-  if (file >= 0) ::close(file);
-  return rc == ENOSPC || rc == EDQUOT ? rc : 0;
+absl::Status reserve_lock_file(env::FileSystem& files, const std::string& path) {
+  constexpr uint64_t kBytes = 4096 + (kReadersMax + 3) * 64;  // a header, and a cache line for each reader
+  const auto file = files.open(path, env::OpenMode::create_or_open);
+  return file.ok() ? (*file)->preallocate(kBytes) : file.status();
+}
+
+// Returns the oldest transaction that an open reader sees. LMDB lists its readers as lines of text that end with that
+// number, or with "-".
+uint64_t oldest_reader(MDB_env* env) {
+  uint64_t oldest = UINT64_MAX;
+  const auto read_line = [](const char* text, void* to) {
+    std::string_view line(text);
+    while (line.ends_with('\n') || line.ends_with(' ')) line.remove_suffix(1);
+    line.remove_prefix(line.rfind(' ') + 1);
+    uint64_t transaction = 0;
+    const auto parsed = std::from_chars(line.data(), line.data() + line.size(), transaction);
+    if (parsed.ec == std::errc() && parsed.ptr == line.data() + line.size())
+      *static_cast<uint64_t*>(to) = std::min(*static_cast<uint64_t*>(to), transaction);
+    return 0;
+  };
+  return mdb_reader_list(env, read_line, &oldest) < 0 ? 0 : oldest;
 }
 
 }  // namespace
 
 absl::Status lmdb_status(int rc, std::string_view operation, std::string_view path) {
   if (rc == MDB_SUCCESS) return absl::OkStatus();
-  return make_status(code_of(rc), fmt::format("backend: {} {}: {}", operation, path, mdb_strerror(rc)));
+  absl::Status status = make_status(code_of(rc), fmt::format("backend: {} {}: {}", operation, path, mdb_strerror(rc)));
+  // These two follow from a failed write or sync, which a repair doesn't help.
+  return absl::IsDataLoss(status) && rc != EIO && rc != MDB_PANIC ? as_damage(std::move(status)) : status;
 }
 
-absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& options) {
-  std::shared_ptr<LmdbEnv> self(new LmdbEnv);  // shared by the engine and the readers that began on it
-  self->path_ = options.path;
-  const std::string lock_path = options.path + std::string(kLockSuffix);
-  if (int rc = reserve_lock_file(lock_path); rc != 0) return lmdb_status(rc, "allocate", lock_path);
-  constexpr unsigned kFlags = MDB_NOSUBDIR | MDB_NOTLS | MDB_NORDAHEAD;
-  constexpr uint64_t kMapBytesMin = uint64_t{1} << 30;
-  for (uint64_t map_bytes = options.map_bytes;; map_bytes /= 2) {
-    if (int rc = mdb_env_create(&self->env_); rc != 0) return lmdb_status(rc, "mdb_env_create", options.path);
-    mdb_env_set_maxdbs(self->env_, kBucketCount + 1);
-    mdb_env_set_maxreaders(self->env_, kReadersMax + 3);  // and the committer's own
-    int rc = mdb_env_set_mapsize(self->env_, map_bytes);
-    if (rc == 0)
-      rc = mdb_env_open(self->env_, options.path.c_str(), kFlags | (options.sync == Sync::no ? MDB_NOSYNC : 0), 0600);
-    if (rc == 0) break;
-    mdb_env_close(self->env_);
-    self->env_ = nullptr;
-    const bool too_large = rc == ENOMEM || rc == EINVAL;  // EINVAL: under valgrind
-    if (!too_large || map_bytes / 2 < kMapBytesMin) return lmdb_status(rc, "open", options.path);
-  }
-  int dead = 0;
-  mdb_reader_check(self->env_, &dead);
-  RETURN_IF_ERROR(self->open_buckets());
+absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& options, env::FileSystem& files,
+                                                       Logger& log) {
+  std::shared_ptr<LmdbEnv> self(
+      new LmdbEnv(options, files, log));  // shared by the engine and the readers that began on it
+  auto file = files.open(options.path, env::OpenMode::create_or_open);
+  if (!file.ok()) return file.status();
+  self->file_ = *std::move(file);
+  RETURN_IF_ERROR(reserve_lock_file(files, options.path + std::string(kLockSuffix)));
+  RETURN_IF_ERROR(self->open_with_lmdb());
+  RETURN_IF_ERROR(self->open_trees());
+  RETURN_IF_ERROR(self->find_map());
+  RETURN_IF_ERROR(self->publish());
   self->pin_ = std::make_unique<PagePin>(*self);
   return self;
 }
@@ -93,196 +106,256 @@ LmdbEnv::~LmdbEnv() {
   if (env_ != nullptr) mdb_env_close(env_);
 }
 
-absl::Status LmdbEnv::open_buckets() {
-  MDB_txn* txn = nullptr;
-  if (int rc = mdb_txn_begin(env_, nullptr, 0, &txn); rc != 0) return lmdb_status(rc, "begin", path_);
-  auto fail = [&](int rc, std::string_view operation) {
-    mdb_txn_abort(txn);
-    return lmdb_status(rc, operation, path_);
-  };
-  MDB_stat stat;
-  mdb_env_stat(env_, &stat);
-  if (int rc = mdb_dbi_open(txn, nullptr, 0, &main_); rc != 0) return fail(rc, "open main database of");
-  const int missing = mdb_dbi_open(txn, "key", 0, &dbis_[0]);
-  if (missing == MDB_NOTFOUND && stat.ms_entries > 0) {
-    mdb_txn_abort(txn);
-    return make_status(absl::StatusCode::kFailedPrecondition,
-                       fmt::format("backend: {} is an LMDB file of another program", path_));
+absl::Status LmdbEnv::open_with_lmdb() {
+  const unsigned flags = MDB_NOSUBDIR | MDB_NOTLS | MDB_NORDAHEAD | (options_.sync == Sync::no ? MDB_NOSYNC : 0);
+  constexpr uint64_t kMapBytesMin = uint64_t{1} << 30;
+  for (uint64_t map_bytes = options_.map_bytes;; map_bytes /= 2) {
+    if (int rc = mdb_env_create(&env_); rc != 0) return lmdb_status(rc, "mdb_env_create", options_.path);
+    mdb_env_set_maxdbs(env_, lmdb::kTreeCount);
+    mdb_env_set_maxreaders(env_, kReadersMax + 3);  // and the committer's own
+    int rc = mdb_env_set_mapsize(env_, map_bytes);
+    if (rc == 0) rc = mdb_env_open(env_, options_.path.c_str(), flags, 0600);
+    if (rc == 0) break;
+    mdb_env_close(std::exchange(env_, nullptr));
+    const bool too_large = rc == ENOMEM || rc == EINVAL;  // EINVAL: under valgrind
+    if (!too_large || map_bytes / 2 < kMapBytesMin) return lmdb_status(rc, "open", options_.path);
   }
-  for (size_t i = 0; i < kBucketCount; ++i) {
-    const std::string bucket_name(name(static_cast<Bucket>(i)));
-    if (int rc = mdb_dbi_open(txn, bucket_name.c_str(), MDB_CREATE, &dbis_[i]); rc != 0)
-      return fail(rc, "open bucket of");
-  }
-  if (int rc = mdb_dbi_open(txn, kLongKeysName, MDB_CREATE, &long_keys_); rc != 0) return fail(rc, "open bucket of");
-  return lmdb_status(mdb_txn_commit(txn), "create buckets of", path_);
+  int dead = 0;
+  mdb_reader_check(env_, &dead);
+  return absl::OkStatus();
 }
 
-uint64_t LmdbEnv::counted_bytes() const {
-  MDB_envinfo info;
-  MDB_stat stat;
-  mdb_env_info(env_, &info);
-  mdb_env_stat(env_, &stat);
-  return (info.me_last_pgno + 1) * stat.ms_psize;
-}
-
-uint64_t LmdbEnv::allocated_bytes() const {
-  constexpr uint64_t kBlockBytes = 512;  // of st_blocks
-  mdb_filehandle_t file = 0;
-  struct stat status{};
-  if (mdb_env_get_fd(env_, &file) != 0 || fstat(file, &status) != 0) return counted_bytes();
-  return static_cast<uint64_t>(status.st_blocks) * kBlockBytes;
-}
-
-EngineSizes LmdbEnv::sizes(MDB_txn* txn) const {
-  constexpr MDB_dbi kFreeList = 0;
-  constexpr size_t kMetaPages = 2;
-  size_t pages = kMetaPages;
-  size_t page_bytes = 0;
-  auto add = [&](MDB_dbi dbi) {
-    MDB_stat stat;
-    if (mdb_stat(txn, dbi, &stat) != 0) return;
-    page_bytes = stat.ms_psize;
-    pages += stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages;
-  };
-  add(kFreeList);
-  add(main_);
-  for (MDB_dbi dbi : dbis_) add(dbi);
-  add(long_keys_);
-  return {static_cast<int64_t>(counted_bytes()), static_cast<int64_t>(pages * page_bytes)};
-}
-
-absl::StatusOr<const char*> LmdbEnv::mapped_address() const {
+// Creates the trees that are missing, and the summary of a new file.
+absl::Status LmdbEnv::open_trees() {
+  MDB_stat main;
+  mdb_env_stat(env_, &main);
+  page_bytes_ = main.ms_psize;
   MDB_txn* txn = nullptr;
-  if (int rc = mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn); rc != 0) return lmdb_status(rc, "begin", path_);
-  MDB_val key = to_val("key");
-  MDB_val value;
+  if (int rc = mdb_txn_begin(env_, nullptr, 0, &txn); rc != 0) return lmdb_status(rc, "begin", options_.path);
+  int rc = mdb_dbi_open(txn, nullptr, 0, &main_);
+  for (size_t i = 0; rc == 0 && i < lmdb::kTreeCount; ++i)
+    rc = mdb_dbi_open(txn, std::string(lmdb::tree_name(i)).c_str(), MDB_CREATE, &dbis_[i]);
+  if (rc == 0 && main.ms_entries == 0 && options_.with_checksums) {
+    const std::string summary = lmdb::encode_summary(mdb_txn_id(txn), {});
+    MDB_val key = to_val(lmdb::kSummaryKey), value = to_val(summary);
+    rc = mdb_put(txn, main_, &key, &value, 0);
+  }
+  if (rc == 0) return write_error(mdb_txn_commit(txn), "create buckets of");
+  mdb_txn_abort(txn);
+  return lmdb_status(rc, "open bucket of", options_.path);
+}
+
+// LMDB doesn't tell where its memory map begins. But it returns pointers into the main tree, which is a single page.
+absl::Status LmdbEnv::find_map() {
+  MDB_txn* txn = nullptr;
+  if (int rc = mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn); rc != 0) return lmdb_status(rc, "begin", options_.path);
+  const uint64_t slot = mdb_txn_id(txn) % lmdb::kMetaPages;
+  MDB_val key = to_val(name(Bucket::key)), value;
   const int rc = mdb_get(txn, main_, &key, &value);
   mdb_txn_abort(txn);
-  if (rc != 0) return lmdb_status(rc, "read", path_);
-  return static_cast<const char*>(value.mv_data);
-}
-
-namespace {
-
-constexpr size_t kLengthBytes = 4;
-
-uint64_t fnv1a(std::string_view bytes) {
-  uint64_t hash = 0xcbf29ce484222325u;
-  for (unsigned char c : bytes) hash = (hash ^ c) * 0x100000001b3u;
-  return hash;
-}
-
-std::string prefix_of(Bucket bucket, std::string_view key) {
-  std::string prefix(1, static_cast<char>(bucket));
-  wire::append_be64(prefix, fnv1a(key));
-  return prefix;
-}
-
-std::string number(uint32_t n) {
-  n = __builtin_bswap32(n);
-  return std::string(reinterpret_cast<const char*>(&n), sizeof n);
-}
-
-// Finds the database key under which `key` is stored. If it isn't there, returns MDB_NOTFOUND and sets `place` to the
-// first free one.
-int find(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::string& place, std::string_view& value) {
-  const std::string prefix = prefix_of(bucket, key);
-  std::string free_place;
-  for (uint32_t n = 0;; ++n) {
-    place = prefix + number(n);
-    MDB_val at = to_val(place);
-    MDB_val stored;
-    const int rc = mdb_get(txn, dbi, &at, &stored);
-    if (rc == MDB_NOTFOUND) return rc;
-    if (rc != 0) return rc;
-    std::string_view found;
-    if (!split_long_entry(to_view(stored), found, value)) return MDB_CORRUPTED;
-    if (found == key) return 0;
+  if (rc != 0) return lmdb_status(rc, "read", options_.path);
+  char bytes[lmdb::MetaPage::kBytes] = {};
+  RETURN_IF_ERROR(file_->read_at(slot * page_bytes_, bytes, sizeof bytes).status());
+  const std::optional<lmdb::MetaPage> meta = lmdb::MetaPage::parse(bytes, slot);
+  constexpr uintptr_t kAlignment = 4096;  // of the map and of its pages
+  const char* page = static_cast<const char*>(value.mv_data) - reinterpret_cast<uintptr_t>(value.mv_data) % kAlignment;
+  for (uint64_t back = 0; meta && back < page_bytes_; back += kAlignment) {
+    if (lmdb::load<uint64_t>(page - back) != meta->main.root) continue;
+    map_ = page - back - meta->main.root * page_bytes_;
+    transaction_ = meta->transaction;
+    return absl::OkStatus();
   }
+  return lmdb::in_file(lmdb::damaged_page(slot, "doesn't lead to the main page"), options_.path);
 }
 
-}  // namespace
+// Reads the state that LMDB has just opened or committed.
+absl::Status LmdbEnv::publish() {
+  const uint64_t transaction = transaction_.load(std::memory_order_relaxed) + (main_page_.empty() ? 0 : 1);
+  for (uint64_t slot = 0; slot < lmdb::kMetaPages; ++slot)
+    if (main_page_.empty() || slot == transaction % lmdb::kMetaPages)
+      meta_pages_[slot].assign(map_ + slot * page_bytes_, lmdb::MetaPage::kBytes);
+  const uint64_t slot = transaction % lmdb::kMetaPages;
+  const std::optional<lmdb::MetaPage> meta = lmdb::MetaPage::parse(meta_pages_[slot].data(), slot);
+  if (!meta || meta->transaction != transaction)
+    return lmdb::in_file(lmdb::damaged_page(slot, "is no valid meta page"), options_.path);
+  const absl::StatusOr<uint64_t> size = file_->size();
+  if (!size.ok()) return size.status();
+  const auto state = lmdb::read_state({.map = map_, .page_bytes = page_bytes_, .count = *size / page_bytes_}, *meta);
+  if (!state.ok()) return lmdb::in_file(state.status(), options_.path);
+  main_page_.assign(map_ + meta->main.root * page_bytes_, page_bytes_);
+  {
+    const MutexLock lock(mutex_);
+    state_ = *state;
+    transaction_.store(transaction, std::memory_order_release);
+  }
+  const absl::StatusOr<uint32_t> checksum = free_list_checksum();
+  free_list_checksum_ = checksum.value_or(0);
+  return lmdb::in_file(checksum.status(), options_.path);
+}
 
-bool split_long_entry(std::string_view stored, std::string_view& key, std::string_view& value) {
-  uint32_t length = 0;
-  if (stored.size() < kLengthBytes) return false;
-  std::memcpy(&length, stored.data(), kLengthBytes);
-  if (stored.size() - kLengthBytes < length) return false;
-  key = stored.substr(kLengthBytes, length);
-  value = stored.substr(kLengthBytes + length);
+// Covers the entries that LMDB takes first. With a wrong number there, it would overwrite a page that is in use.
+absl::StatusOr<uint32_t> LmdbEnv::free_list_checksum() const {
+  constexpr size_t kBytesMax = 256 << 10, kEntryBytes = 256;  // an entry counts as much as the time that it takes
+  uint32_t checksum = 0;
+  size_t bytes = 0;
+  RETURN_IF_ERROR(lmdb::visit_free_pages(state(), [&](uint64_t, std::string_view pages) {
+    checksum = crc32c_extend(checksum, pages);
+    return (bytes += kEntryBytes + pages.size()) < kBytesMax;
+  }));
+  // Each transaction adds an entry at the end.
+  RETURN_IF_ERROR(
+      lmdb::TreeCursor(state().pages, state().meta.free, lmdb::TreeCursor::Keys::numbers).previous().status());
+  return checksum;
+}
+
+absl::Status LmdbEnv::restore(uint64_t page, std::string_view bytes) {
+  if (std::string_view(map_ + page * page_bytes_, bytes.size()) == bytes) return absl::OkStatus();
+  mark<"backend.root_page_restored">();
+  log_.warn("repairing a damaged page of the database from its copy in memory",
+            {{"path", options_.path}, {"page", page}});
+  RETURN_IF_ERROR(file_->write_at(page * page_bytes_, bytes));
+  return file_->sync_data();
+}
+
+absl::Status LmdbEnv::restore_roots() {
+  if (mutant("backend.writer_trusts_its_pages")) return absl::OkStatus();
+  for (uint64_t slot = 0; slot < lmdb::kMetaPages; ++slot) RETURN_IF_ERROR(restore(slot, meta_pages_[slot]));
+  RETURN_IF_ERROR(restore(state().meta.main.root, main_page_));
+  const absl::StatusOr<uint32_t> checksum = free_list_checksum();
+  if (checksum.ok() && *checksum == free_list_checksum_) return absl::OkStatus();
+  return lmdb::in_file(checksum.ok() ? damage_error("its list of free pages has changed") : checksum.status(),
+                       options_.path);
+}
+
+lmdb::FileState LmdbEnv::state_in_file() const {
+  lmdb::FileState in_file = state();
+  in_file.pages.map = nullptr;
+  in_file.pages.file = file_.get();
+  return in_file;
+}
+
+// LMDB returns EIO for an incomplete write, as for a failed sync. Space is the reason only if there is none.
+absl::Status LmdbEnv::write_error(int rc, std::string_view operation) {
+  constexpr uint64_t kRoomBytesMin = 1 << 20;
+  if (rc == EIO && errno != EIO) {
+    const absl::StatusOr<env::DiskSpace> space = files_.disk_space(env::parent_of(options_.path));
+    if (space.ok() && space->available_bytes < kRoomBytesMin) rc = ENOSPC;
+  }
+  return lmdb_status(rc, operation, options_.path);
+}
+
+absl::Status LmdbEnv::commit(absl::FunctionRef<void(LmdbWriter&)> fill, const OnChange& on_change) {
+  RETURN_IF_ERROR(restore_roots());
+  pin_->update();
+  MDB_txn* begun = nullptr;
+  if (int rc = mdb_txn_begin(env_, nullptr, 0, &begun); rc != 0)
+    return lmdb_status(rc, "begin write of", options_.path);
+  std::unique_ptr<MDB_txn, decltype(&mdb_txn_abort)> txn(begun, mdb_txn_abort);
+  LmdbWriter writer(*this, begun, on_change);
+  fill(writer);
+  RETURN_IF_ERROR(lmdb::in_file(writer.damage(), options_.path));
+  // A file without a summary gets one for a moment, because LMDB doesn't commit a transaction without changes.
+  const std::string summary = lmdb::encode_summary(mdb_txn_id(begun), writer.digests());
+  MDB_val key = to_val(lmdb::kSummaryKey), value = to_val(summary);
+  int rc = writer.error() != 0 ? writer.error() : mdb_put(begun, main_, &key, &value, 0);
+  if (rc == 0 && !state().has_checksums) rc = mdb_del(begun, main_, &key, nullptr);
+  if (rc != 0) return write_error(rc, "write");
+  errno = 0;
+  RETURN_IF_ERROR(write_error(mdb_txn_commit(txn.release()), "commit"));
+  is_settled_ = false;
+  // The transaction can't be repeated any more, so no error may look as if it could.
+  const absl::Status published = publish();
+  return published.ok() || is_damage(published) ? published
+                                                : make_status(absl::StatusCode::kInternal, message(published));
+}
+
+absl::Status LmdbEnv::settle() {
+  if (is_settled_) return absl::OkStatus();
+  RETURN_IF_ERROR(commit([](LmdbWriter&) {}));
+  is_settled_ = true;
+  return absl::OkStatus();
+}
+
+absl::Status LmdbEnv::sync() { return file_->sync_data(); }
+
+absl::Status LmdbEnv::become(const LmdbOptions& options) {
+  options_ = options;
+  return lmdb_status(mdb_env_set_flags(env_, MDB_NOSYNC, options.sync == Sync::no), "set flags of", options_.path);
+}
+
+void LmdbEnv::release_pages() const {
+  constexpr uint64_t kStepBytes = 8 << 20;  // other threads can't map memory during a step
+  lmdb::FileState now;
+  update(now);
+  const uint64_t bytes = now.pages.count * page_bytes_;
+  for (uint64_t at = 0; at < bytes; at += kStepBytes)
+    madvise(const_cast<char*>(map_) + at, std::min(kStepBytes, bytes - at), MADV_DONTNEED);
+}
+
+// LMDB copies each page before it changes it, and appends when it has no free page. Returns false if the disk is full
+// and half of the reserve is used.
+bool LmdbEnv::reserve_space() {
+  constexpr uint64_t kPart = 32;  // of the database
+  const uint64_t used = counted_bytes(), length = file_->size().value_or(used);
+  const uint64_t reserve = std::clamp(used / kPart, options_.reserve_bytes, 8 * options_.reserve_bytes);
+  if (used + reserve / 2 <= length || mutant("backend.no_reserve")) return true;
+  return !absl::IsResourceExhausted(file_->allocate(length, (used + reserve) / page_bytes_ * page_bytes_ - length));
+}
+
+EngineSizes LmdbEnv::sizes() {
+  EngineSizes sizes{.in_use_bytes = static_cast<int64_t>(state().used_pages() * page_bytes_),
+                    .disk_full = !reserve_space()};
+  // Neither the reserve nor holes are part of the database.
+  const uint64_t counted = counted_bytes(), length = std::max(counted, file_->size().value_or(0));
+  const uint64_t holes = length - std::min(length, file_->allocated_bytes().value_or(length));
+  sizes.file_bytes = std::max(sizes.in_use_bytes, static_cast<int64_t>(counted - std::min(counted, holes)));
+  if (!state().has_checksums) return sizes;
+  // bbolt has a page for each meta page, its free list and its list of buckets, and a header for each record.
+  uint64_t in_etcd = 4 * bbolt::kPageBytes;
+  for (size_t tree = 0; tree < lmdb::kTreeCount; ++tree)
+    if (tree != lmdb::kIndexTree)
+      in_etcd += state().digests[tree].bytes + state().digests[tree].records * bbolt::kElementHeaderBytes;
+  sizes.padding_bytes = std::max<int64_t>(0, sizes.in_use_bytes - static_cast<int64_t>(in_etcd));
+  return sizes;
+}
+
+absl::Status LmdbEnv::punch_free_pages(uint64_t first, uint64_t end) {
+  RETURN_IF_ERROR(restore_roots());
+  if (pin_->update()) pin_->give_up();  // the space is more important
+  // The pages that the last transaction has freed belong to the state of the other meta page.
+  const uint64_t needed = std::min(oldest_reader(env_), state().meta.transaction);
+  std::vector<uint64_t> free;
+  RETURN_IF_ERROR(lmdb::visit_free_pages(state(), [&](uint64_t transaction, std::string_view pages) {
+    if (transaction >= needed && !mutant("backend.punches_needed_pages")) return false;
+    for (size_t at = 0; at < pages.size(); at += sizeof(uint64_t))
+      if (const auto page = lmdb::load<uint64_t>(&pages[at]); page >= first && page < end) free.push_back(page);
+    return true;
+  }));
+  std::ranges::sort(free);
+  for (size_t begin = 0, behind = 1; begin < free.size(); begin = behind++) {
+    while (behind < free.size() && free[behind] == free[behind - 1] + 1) ++behind;
+    RETURN_IF_ERROR(file_->punch_hole(free[begin] * page_bytes_, (behind - begin) * page_bytes_));
+  }
+  return absl::OkStatus();
+}
+
+// LMDB fills its holes before it appends, so it never reaches the reserve. The reserve is then returned to the file
+// system in slices, and so are the pages that have become free since.
+bool LmdbEnv::make_room() {
+  const uint64_t length = file_->size().value_or(0), allocated = file_->allocated_bytes().value_or(length);
+  if (allocated >= length || mutant("backend.holes_defeat_the_reserve")) return false;
+  mark<"backend.room_made_for_holes">();
+  punch_free_pages(lmdb::kMetaPages, lmdb::kNoPage).IgnoreError();
+  // A failed commit takes space too. Giving that back is no progress.
+  if (std::exchange(room_made_for_, state().meta.transaction) != state().meta.transaction) least_allocated_ = allocated;
+  const auto has_shrunk = [&] {
+    const uint64_t now = std::min(least_allocated_, file_->allocated_bytes().value_or(allocated));
+    return std::exchange(least_allocated_, now) != now;
+  };
+  const uint64_t slice = std::max(page_bytes_, options_.reserve_bytes / 8 / page_bytes_ * page_bytes_);
+  for (uint64_t end = length; !has_shrunk(); end -= slice)
+    if (end < counted_bytes() + slice || !file_->truncate(end - slice).ok()) return false;
   return true;
-}
-
-int long_get(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::string_view& value) {
-  std::string place;
-  return find(txn, dbi, bucket, key, place, value);
-}
-
-int long_put(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::string_view value) {
-  std::string place;
-  std::string_view old;
-  const int rc = find(txn, dbi, bucket, key, place, old);
-  if (rc != 0 && rc != MDB_NOTFOUND) return rc;
-  const uint32_t length = static_cast<uint32_t>(key.size());
-  std::string stored(reinterpret_cast<const char*>(&length), kLengthBytes);
-  stored.append(key).append(value);
-  MDB_val at = to_val(place);
-  MDB_val bytes = to_val(stored);
-  return mdb_put(txn, dbi, &at, &bytes, 0);
-}
-
-int long_erase(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key) {
-  std::string place;
-  std::string_view old;
-  int rc = find(txn, dbi, bucket, key, place, old);
-  if (rc == MDB_NOTFOUND) return 0;
-  if (rc != 0) return rc;
-  // Move the last entry with the same hash into the gap. Otherwise find() would stop at the gap and miss the entries
-  // after it.
-  const std::string prefix = prefix_of(bucket, key);
-  std::string last = place;
-  uint32_t n = 0;
-  std::memcpy(&n, place.data() + prefix.size(), sizeof n);
-  std::string moved;
-  for (n = __builtin_bswap32(n) + 1;; ++n) {
-    std::string next = prefix + number(n);
-    MDB_val at = to_val(next);
-    MDB_val stored;
-    rc = mdb_get(txn, dbi, &at, &stored);
-    if (rc == MDB_NOTFOUND) break;
-    if (rc != 0) return rc;
-    moved.assign(to_view(stored));
-    last = std::move(next);
-  }
-  if (last != place) {
-    MDB_val at = to_val(place);
-    MDB_val bytes = to_val(moved);
-    if ((rc = mdb_put(txn, dbi, &at, &bytes, 0)) != 0) return rc;
-  }
-  MDB_val at = to_val(last);
-  return mdb_del(txn, dbi, &at, nullptr);
-}
-
-int long_all(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::map<std::string_view, std::string_view>& entries) {
-  MDB_stat stat;
-  if (int rc = mdb_stat(txn, dbi, &stat); rc != 0 || stat.ms_entries == 0) return rc;
-  MDB_cursor* cursor = nullptr;
-  if (int rc = mdb_cursor_open(txn, dbi, &cursor); rc != 0) return rc;
-  const std::string prefix(1, static_cast<char>(bucket));
-  MDB_val at = to_val(prefix);
-  MDB_val stored;
-  int rc = mdb_cursor_get(cursor, &at, &stored, MDB_SET_RANGE);
-  for (; rc == 0 && to_view(at).substr(0, 1) == prefix; rc = mdb_cursor_get(cursor, &at, &stored, MDB_NEXT)) {
-    std::string_view key, value;
-    if (!split_long_entry(to_view(stored), key, value)) {
-      rc = MDB_CORRUPTED;
-      break;
-    }
-    entries.emplace(key, value);
-  }
-  mdb_cursor_close(cursor);
-  return rc == MDB_NOTFOUND ? 0 : rc;
 }
 
 }  // namespace holdfast::backend

@@ -1,11 +1,15 @@
-// LmdbEnv holds an open LMDB file with its databases. The long_*() functions store entries whose keys are too long for
-// LMDB. Private to backend/.
+// LmdbEnv holds an open LMDB file. It runs the write transactions, publishes the committed FileState to readers, and
+// manages the file's disk space (docs/decisions/0096, 0097). Private to backend/.
+//
+// LMDB writes the file and keeps the pages that readers need. It trusts what it reads, so the env compares the pages
+// that every transaction starts from with what the last one has written.
 #pragma once
 
 #include <lmdb.h>
 
 #include <array>
-#include <map>
+#include <atomic>
+#include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -14,9 +18,13 @@
 #include "absl/status/statusor.h"
 #include "backend/engine.h"
 #include "backend/lmdb_engine.h"
+#include "backend/lmdb_state.h"
 #include "backend/page_pin.h"
+#include "base/mutex.h"
 
 namespace holdfast::backend {
+
+class LmdbWriter;
 
 // LMDB appends this to the path of a database to name its lock file.
 inline constexpr std::string_view kLockSuffix = "-lock";
@@ -26,52 +34,91 @@ absl::Status lmdb_status(int rc, std::string_view operation, std::string_view pa
 inline MDB_val to_val(std::string_view bytes) { return {bytes.size(), const_cast<char*>(bytes.data())}; }
 inline std::string_view to_view(const MDB_val& val) { return {static_cast<const char*>(val.mv_data), val.mv_size}; }
 
-// LMDB accepts keys of up to 511 bytes, but the names of etcd's users and roles may be longer. Such entries are stored
-// in a separate database: <bucket byte><8-byte hash of the key><4-byte number> -> <4-byte length><key><value>.
-inline constexpr size_t kKeyBytesMax = 511;
-inline constexpr const char* kLongKeysName = "~long";
-
+// Unless they say otherwise, only the thread that writes may call the methods.
 class LmdbEnv {
  public:
   // Opens or creates the file. Shared by the engine and the readers that began on it. Doesn't lock the file against
-  // other processes and doesn't look for damage (see check_lmdb_file()).
-  static absl::StatusOr<std::shared_ptr<LmdbEnv>> open(const LmdbOptions& options);
+  // other processes. An existing file must have passed lmdb::find_state(), and both of its meta pages must be valid.
+  static absl::StatusOr<std::shared_ptr<LmdbEnv>> open(const LmdbOptions& options, env::FileSystem& files, Logger& log);
   ~LmdbEnv();
   LmdbEnv(const LmdbEnv&) = delete;
   LmdbEnv& operator=(const LmdbEnv&) = delete;
 
+  // --- any thread ---
   MDB_env* env() const { return env_; }
-  PagePin& pin() { return *pin_; }
-  MDB_dbi dbi(Bucket bucket) const { return dbis_[static_cast<size_t>(bucket)]; }
-  MDB_dbi long_keys() const { return long_keys_; }
-  // Size in bytes of all pages up to the last one that LMDB has allocated. The file itself may be shorter.
-  uint64_t counted_bytes() const;
-  EngineSizes sizes(MDB_txn* txn) const;
-  // Disk space that the file occupies, in bytes.
-  uint64_t allocated_bytes() const;
-  // Returns an address inside the memory map.
-  absl::StatusOr<const char*> mapped_address() const;
+  lmdb::Residency& residency() { return residency_; }
+  // Copies the last committed state, unless `state` has it. Call it after beginning a read transaction, which then
+  // keeps the state's pages: LMDB reuses no page that the reader's own transaction has freed.
+  void update(lmdb::FileState& state) const {
+    if (state.meta.transaction == transaction_.load(std::memory_order_acquire) && state.pages.map == map_) return;
+    const MutexLock lock(mutex_);
+    state = state_;
+  }
+  // Unmaps the pages from this process. They stay in the page cache.
+  void release_pages() const;
+
+  // --- writing ---
+  const lmdb::FileState& state() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return state_; }
+  // The same state, read through the file instead of the map.
+  lmdb::FileState state_in_file() const;
+  MDB_dbi dbi(size_t tree) const { return dbis_[tree]; }
+  // `on_change` may be empty. It gets each changed record, with the difference to its tree's digest.
+  using OnChange = std::function<void(size_t tree, std::string_view key, const lmdb::Digest& change)>;
+  absl::Status commit(absl::FunctionRef<void(LmdbWriter&)> fill, const OnChange& on_change = {});
+  absl::Status settle();
+  absl::Status sync();
+  // Makes the later commits of a file durable that was opened without that, and gives it its new name in messages.
+  absl::Status become(const LmdbOptions& options);
+  // Writes the meta pages and the main page again if they have changed on their own. Returns an error for a changed
+  // free list.
+  absl::Status restore_roots();
+
+  // --- space ---
+  // Also keeps disk space reserved behind the last page, so that deletes and compactions can be committed on a full
+  // disk.
+  EngineSizes sizes();
+  // Size in bytes of all pages up to the last one that LMDB has allocated.
+  uint64_t counted_bytes() const { return (state().meta.last_page + 1) * state().meta.page_bytes; }
+  // Punches holes for the free pages in [first, end) that no reader and no meta page can see.
+  absl::Status punch_free_pages(uint64_t first, uint64_t end);
+  // See Engine::make_room().
+  bool make_room();
 
  private:
-  LmdbEnv() = default;
-  absl::Status open_buckets();
+  LmdbEnv(const LmdbOptions& options, env::FileSystem& files, Logger& log)
+      : options_(options), files_(files), log_(log) {}
+  absl::Status open_with_lmdb();
+  absl::Status open_trees();
+  absl::Status find_map();
+  absl::Status publish();
+  absl::StatusOr<uint32_t> free_list_checksum() const;
+  absl::Status restore(uint64_t page, std::string_view bytes);
+  absl::Status write_error(int rc, std::string_view operation);
+  bool reserve_space();
 
+  LmdbOptions options_;
+  env::FileSystem& files_;
+  Logger& log_;
+  std::unique_ptr<env::File> file_;
   MDB_env* env_ = nullptr;
+  const char* map_ = nullptr;
   std::unique_ptr<PagePin> pin_;
-  std::string path_;
   MDB_dbi main_ = 0;
-  std::array<MDB_dbi, kBucketCount> dbis_{};
-  MDB_dbi long_keys_ = 0;
-};
+  std::array<MDB_dbi, lmdb::kTreeCount> dbis_{};
+  uint64_t page_bytes_ = 0;
+  bool is_settled_ = false;
+  uint64_t room_made_for_ = 0;    // the transaction after which make_room() was last called
+  uint64_t least_allocated_ = 0;  // bytes of the file since then
 
-// Stores the entries whose keys are too long for LMDB; see kLongKeysName for the format. They are very rare. Private to
-// backend/. The other functions return LMDB's error codes.
-bool split_long_entry(std::string_view stored, std::string_view& key, std::string_view& value);  // false if malformed
-int long_get(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::string_view& value);
-int long_put(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key, std::string_view value);
-int long_erase(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::string_view key);
-// Reads all long entries of a bucket, ordered by key. The views point into the file and are valid until the transaction
-// ends.
-int long_all(MDB_txn* txn, MDB_dbi dbi, Bucket bucket, std::map<std::string_view, std::string_view>& entries);
+  // As the last commit has left them.
+  std::array<std::string, lmdb::kMetaPages> meta_pages_;
+  std::string main_page_;
+  uint32_t free_list_checksum_ = 0;
+
+  lmdb::Residency residency_;
+  mutable Mutex mutex_;
+  lmdb::FileState state_ ABSL_GUARDED_BY(mutex_);
+  std::atomic<uint64_t> transaction_ = 0;  // of state_
+};
 
 }  // namespace holdfast::backend

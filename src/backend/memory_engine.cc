@@ -93,7 +93,6 @@ class MemoryEngine : public Engine {
     return absl::OkStatus();
   }
   EngineSizes sizes() override { return {image_->state->bytes, image_->state->bytes}; }
-  absl::Status defragment() override { return absl::OkStatus(); }
   void release_pages() override {}
   absl::StatusOr<std::unique_ptr<Engine>> make_successor() override {
     return std::make_unique<MemoryEngine>(std::make_shared<MemoryImage>());

@@ -1,5 +1,5 @@
-// A storage engine in memory, for the simulator. A MemoryImage is the simulated disk: it belongs to the simulator and
-// outlives the member. After a simulated crash it still holds what was committed, but not the batches that were pending
+// A storage engine in memory, for unit tests and for dry runs. A MemoryImage stands for the disk, and outlives the
+// engine. After a simulated crash it still holds what was committed, but not the batches that were pending
 // or only sealed. Commits are atomic, as LMDB's are. One thread only.
 #pragma once
 

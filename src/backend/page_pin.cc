@@ -65,9 +65,7 @@ void PagePin::release() {
 
 // Without the lock, readers accept only a file that doesn't change.
 void PagePin::promise_from_now() {
-  MDB_envinfo info;
-  mdb_env_info(env_.env(), &info);
-  struct flock promise = byte_range(F_WRLCK, kPinPromiseOffset + info.me_last_txnid, 1);
+  struct flock promise = byte_range(F_WRLCK, kPinPromiseOffset + env_.state().meta.transaction, 1);
   fcntl(file_, F_OFD_SETLK, &promise);
 }
 

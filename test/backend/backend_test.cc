@@ -297,16 +297,16 @@ TEST_P(BackendTest, HashExcludesMemberSpecificKeys) {  // MNT-06
   backend->put(Bucket::cluster, "clusterVersion", "3.7.0");
   backend->force_commit({});
   world.run_ready();
-  const uint32_t before = backend->hash();
+  const uint32_t before = *backend->hash();
   put_consistent_index(*backend, {77, 3});
   backend->put(Bucket::meta, kStorageVersionKey, "3.7.0");
   backend->force_commit({});
   world.run_ready();
-  EXPECT_EQ(backend->hash(), before);
+  EXPECT_EQ(*backend->hash(), before);
   backend->put(Bucket::meta, "confState", "{}");
   backend->force_commit({});
   world.run_ready();
-  EXPECT_NE(backend->hash(), before);
+  EXPECT_NE(*backend->hash(), before);
 }
 
 TEST_P(BackendTest, CommittedViewIsImmutable) {

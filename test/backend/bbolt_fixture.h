@@ -55,7 +55,7 @@ inline std::string write_bbolt(Engine::Reader& state, size_t chunk = 10'000) {
   BboltWriter writer(state);
   std::string bytes;
   std::string buffer(chunk, '\0');
-  while (const size_t n = writer.read(buffer)) bytes.append(buffer, 0, n);
+  while (const size_t n = writer.read(buffer).value()) bytes.append(buffer, 0, n);
   CHECK(bytes.size() == writer.size());
   return bytes;
 }

@@ -21,9 +21,9 @@ class FailingEngine final : public Engine {
     const absl::Status s = failure_.next("commit", "engine");
     return s.ok() ? engine_->commit(fill) : s;
   }
-  absl::Status defragment() override {
-    const absl::Status s = failure_.next("defragment", "engine");
-    return s.ok() ? engine_->defragment() : s;
+  absl::StatusOr<bool> defragment_step(size_t bytes) override {
+    if (absl::Status s = failure_.next("defragment", "engine"); !s.ok()) return s;
+    return engine_->defragment_step(bytes);
   }
   absl::StatusOr<std::unique_ptr<Engine>> make_successor() override {
     if (absl::Status s = failure_.next("create", "engine"); !s.ok()) return s;

@@ -96,9 +96,10 @@ TEST_F(LmdbEngineTest, TruncatedFileIsRejectedAndKept) {
     auto engine = open();
     ASSERT_TRUE(engine.ok());
     for (int64_t i = 0; i < 20; ++i) fill(**engine, i * 100, i * 100 + 100);
+    ASSERT_TRUE((*engine)->settle().ok());  // otherwise the state before may be complete
   }
   const std::string whole = file_bytes();
-  for (size_t size : {size_t{4096}, size_t{8192 + 4096}, whole.size() / 2, whole.size() - 3 * 4096}) {
+  for (size_t size : {size_t{4096}, size_t{8192 + 4096}, whole.size() / 2, whole.size() - 12 * 4096}) {
     write_file(whole.substr(0, size));
     auto opened = open();
     EXPECT_EQ(opened.status().code(), absl::StatusCode::kDataLoss) << size << " " << opened.status();
@@ -149,8 +150,9 @@ TEST_F(LmdbEngineTest, FreePagesBecomeHoles) {
     return status.st_blocks * 512;
   };
   const auto release = [&] {
-    while ((*engine)->release_space(Engine::FreeSpace::excess) == Engine::Released::more) {
-    }
+    absl::StatusOr<bool> done = false;
+    while (!done.value_or(true)) done = (*engine)->punch_step();
+    return done.status();
   };
   ASSERT_TRUE(put(1, kRevisions).ok());
   const int64_t full = allocated();
@@ -164,7 +166,7 @@ TEST_F(LmdbEngineTest, FreePagesBecomeHoles) {
                   .ok());
   ASSERT_TRUE(put(kRevisions, kRevisions + 1).ok());
   ASSERT_TRUE(put(kRevisions + 1, kRevisions + 2).ok());
-  release();
+  if (absl::IsUnimplemented(release())) GTEST_SKIP() << "the file system can't punch holes";
   int64_t seen = 0;
   reader->scan(Bucket::key, {}, {}, [&](std::string_view, std::string_view bytes) {
     seen += bytes == value;
@@ -175,9 +177,7 @@ TEST_F(LmdbEngineTest, FreePagesBecomeHoles) {
   EXPECT_GE(allocated(), full);
 
   ASSERT_TRUE(put(kRevisions + 2, kRevisions + 3).ok());
-  release();
-  if ((*engine)->release_space(Engine::FreeSpace::excess) == Engine::Released::unsupported)
-    GTEST_SKIP() << "the file system can't punch holes";
+  EXPECT_EQ(release(), absl::OkStatus());
   EXPECT_LT(allocated(), full / 2);
   EXPECT_LE((*engine)->sizes().file_bytes, allocated());
   // The pages are used again.

@@ -6,10 +6,9 @@
 
 #include "backend/backend.h"
 #include "backend/lmdb_env.h"
-#include "backend/lmdb_file.h"
+#include "base/errors.h"
 #include "gtest/gtest.h"
 #include "os/posix_file_system.h"
-#include "test/backend/bbolt_fixture.h"
 #include "test/backend/temporary_folder.h"
 #include "test/failing_file_system.h"
 #include "test/throwing_process.h"
@@ -42,15 +41,15 @@ class LmdbErrorTest : public testing::Test {
       return absl::AbortedError(exit.what());
     }
   }
-  // Writes one pair with LMDB itself. `database` is null for the main one.
-  void put_directly(const char* database, std::string_view key, std::string_view value) {
+  // Writes one pair with LMDB itself.
+  void put_directly(std::string_view key, std::string_view value) {
     MDB_env* env = nullptr;
     MDB_txn* txn = nullptr;
     MDB_dbi dbi = 0;
     MDB_val at = to_val(key), bytes = to_val(value);
     CHECK(mdb_env_create(&env) == 0 && mdb_env_set_maxdbs(env, 1) == 0 &&
           mdb_env_open(env, options.path.c_str(), MDB_NOSUBDIR | MDB_NOSYNC, 0600) == 0 &&
-          mdb_txn_begin(env, nullptr, 0, &txn) == 0 && mdb_dbi_open(txn, database, 0, &dbi) == 0 &&
+          mdb_txn_begin(env, nullptr, 0, &txn) == 0 && mdb_dbi_open(txn, nullptr, 0, &dbi) == 0 &&
           mdb_put(txn, dbi, &at, &bytes, 0) == 0 && mdb_txn_commit(txn) == 0);
     mdb_env_close(env);
   }
@@ -66,6 +65,7 @@ class LmdbErrorTest : public testing::Test {
 
 TEST_F(LmdbErrorTest, FailedOpenCanBeRepeated) {
   ASSERT_TRUE(put(**open(), "old").ok());
+  ASSERT_TRUE((*open())->settle().ok());  // an unreadable state is given up
   for_each_failure([&](Failure& failure) {
     FailingFileSystem failing(files, failure);
     failure.begin();
@@ -117,7 +117,7 @@ TEST_F(LmdbErrorTest, FailedSuccessionLeavesTheOldStateOrTheNewOne) {
     const absl::Status status = until_exit([&] {
       auto successor = engine->make_successor();
       if (!successor.ok()) return successor.status();
-      EXPECT_TRUE(put(**successor, "new").ok());
+      RETURN_IF_ERROR(put(**successor, "new"));
       return (*successor)->take_place_of(*engine);
     });
     EXPECT_TRUE(status.ok() || is_injected(status)) << status;
@@ -169,81 +169,35 @@ TEST_F(LmdbErrorTest, ReadThatCannotBeginEndsTheProcess) {
 }
 
 TEST_F(LmdbErrorTest, LmdbFilesOfOtherProgramsAreRefusedAndKept) {
-  const std::pair<std::string_view, std::string_view> cases[] = {
-      {"theirs", "backend: {} is an LMDB file of another program"},
-      {"key", "backend: open bucket of {}: MDB_INCOMPATIBLE: Operation and DB incompatible, or DB flags changed"}};
-  for (const auto& [key, text] : cases) {
+  for (const char* key : {"theirs", "key"}) {
     std::filesystem::remove(options.path);
-    put_directly(nullptr, key, "v");
+    put_directly(key, "v");
     const std::string before = file_bytes();
-    EXPECT_EQ(open().status(), absl::FailedPreconditionError(with_path(text)));
+    EXPECT_EQ(open().status(),
+              absl::FailedPreconditionError(with_path("backend: {} is an LMDB file of another program")));
     EXPECT_EQ(file_bytes(), before);
   }
 }
 
 TEST_F(LmdbErrorTest, DamagedLongKeyIsNeverReturned) {
-  const std::string key(kKeyBytesMax + 1, 'k');
+  const std::string key(lmdb::kKeyBytesMax + 1, 'k');
   ASSERT_TRUE(put(**open(), key).ok());
-  // The record's place is the 13 bytes before it: see kLongKeysName.
-  const std::string bytes = file_bytes();
-  const std::string place = bytes.substr(bytes.find(key) - 4 - 13, 13);
-  for (const std::string_view record : {"ab", "\xff\xff\xff\xff"}) {
-    put_directly(kLongKeysName, place, record);
-    const auto engine = *open();
-    EXPECT_TRUE(absl::IsDataLoss(put(*engine, key)));
-    EXPECT_TRUE(absl::IsDataLoss(engine->commit([&](Engine::Writer& w) { w.erase(Bucket::auth_users, key); })));
-    EXPECT_THROW(keys(*engine), std::runtime_error);
-    const auto reader = engine->make_reader();
-    reader->begin();
-    std::string_view value;
-    EXPECT_THROW(reader->get(Bucket::auth_users, key, value), std::runtime_error);
-  }
+  const auto engine = *open();
+  ASSERT_TRUE((*files.open(options.path, env::OpenMode::read_write))->write_at(file_bytes().find(key), "!").ok());
+  EXPECT_TRUE(absl::IsDataLoss(put(*engine, key)));
+  EXPECT_TRUE(absl::IsDataLoss(engine->commit([&](Engine::Writer& w) { w.erase(Bucket::auth_users, key); })));
+  EXPECT_THROW(keys(*engine), std::runtime_error);
 }
 
-TEST_F(LmdbErrorTest, DamagedMetaPagesAreRefused) {
-  ASSERT_TRUE(put(**open(), "k").ok());
-  const std::string whole = file_bytes();
-  constexpr size_t kMagic = 16, kVersion = 20, kPageSize = 40;  // offsets in a meta page
-  const auto open_damaged = [&](size_t offset) {
-    std::ofstream(options.path, std::ios::binary) << std::string(whole).replace(offset, 4, 4, '\0');
-    return open().status();
-  };
-  EXPECT_TRUE(absl::IsDataLoss(open_damaged(kPageSize)));
-  EXPECT_TRUE(absl::IsDataLoss(open_damaged(getpagesize() + kMagic)));
-  EXPECT_EQ(open_damaged(kVersion),
-            absl::FailedPreconditionError(
-                with_path("backend: open {}: MDB_VERSION_MISMATCH: Database environment version mismatch")));
-}
-
-// The pages are only checked if the file is shorter than its meta page says.
-TEST_F(LmdbErrorTest, EveryDamagedPageOfAShortFileIsFound) {
-  const size_t page_bytes = getpagesize();
-  options.sync = Sync::no;
-  {
-    const auto engine = *open();
-    for (int i = 0; i < 40; ++i)
-      ASSERT_TRUE(
-          put(*engine, std::to_string(i), std::string(i % 8 == 0 ? page_bytes - 100 : page_bytes / 8, 'v')).ok());
-    ASSERT_TRUE(engine->defragment().ok());  // now all pages are in use
-  }
-  std::string whole = file_bytes();
-  constexpr size_t kLastPage = 136;  // offset in a meta page
-  for (const size_t meta : {size_t{0}, page_bytes}) whole[meta + kLastPage + 1] = 1;
-  const auto check = [](const std::string& bytes) {
-    StringFile file(bytes);
-    return check_lmdb_file(file, "db");
-  };
-  ASSERT_EQ(check(whole), absl::OkStatus());
-  ASSERT_GT(whole.size(), 12 * page_bytes);
-  // In a page's header: its number, its type, the end of its offsets or its length, and the first offset.
-  const std::pair<size_t, char> damages[] = {{0, '\xff'}, {10, '\0'}, {12, '\xff'}, {16, '\xff'}};
-  for (size_t page = 2 * page_bytes; page < whole.size(); page += page_bytes) {
-    for (const auto& [offset, byte] : damages) {
-      if (whole[page + offset] == 'v') continue;  // a large value
-      EXPECT_TRUE(absl::IsDataLoss(check(std::string(whole).replace(page + offset, 2, 2, byte))))
-          << "page " << page / page_bytes << ", offset " << offset;
-    }
-  }
+TEST_F(LmdbErrorTest, DamagedKeyIsNotTakenForAnAbsentOne) {
+  ASSERT_TRUE(put(**open(), "some user").ok());
+  const auto engine = *open();
+  ASSERT_TRUE(
+      (*files.open(options.path, env::OpenMode::read_write))->write_at(file_bytes().find("some user"), "r").ok());
+  const auto reader = engine->make_reader();
+  reader->begin();
+  std::string_view value;
+  EXPECT_THROW(reader->get(Bucket::auth_users, "some user", value), std::runtime_error);
 }
 
 TEST(LmdbStatus, HasTheCodeThatCallersActOn) {

@@ -1,7 +1,6 @@
-// Tests that an LMDB file can be read without LMDB: while a writer reuses pages, and when it is damaged.
+// Tests that an LMDB file can be read without LMDB while a writer reuses pages.
 #include "backend/lmdb_file.h"
 
-#include <fstream>
 #include <map>
 
 #include "backend/lmdb_engine.h"
@@ -32,8 +31,6 @@ class LmdbFileTest : public testing::Test {
                       for (const auto& [key, value] : records) writer.put(Bucket::auth_roles, key, value);
                     })
                     .ok());
-    while (engine->release_space(Engine::FreeSpace::excess) == Engine::Released::more) {
-    }
   }
   static absl::StatusOr<Records> read(DatabaseFile& file) {
     Records found;
@@ -89,27 +86,6 @@ TEST_F(LmdbFileTest, StalledReaderCostsBoundedSpace) {
   for (int i = 0; i < 30; ++i) rewrite(100, 1 << 20);
   EXPECT_LT(*(*files.open(path, env::OpenMode::read))->size(), uint64_t{400} << 20);
   EXPECT_TRUE(absl::IsAborted(read(*stalled).status()));
-}
-
-TEST_F(LmdbFileTest, DamageIsAnErrorOrAnotherValue) {
-  open();
-  rewrite(300, 3000);
-  engine.reset();
-  const std::string whole = *env::read_file(files, path, 1 << 30);
-  int errors = 0;
-  for (int i = 0; i < 400; ++i) {
-    std::string bytes = whole.substr(0, random.chance(1, 10) ? 1 + random.below(whole.size()) : whole.size());
-    // Most of the structure is at the beginning of the pages.
-    for (int flips = 0; flips < 4; ++flips)
-      bytes[(random.below(bytes.size()) / 4096 * 4096 + random.below(160)) % bytes.size()] ^=
-          static_cast<char>(1 << random.below(8));
-    std::ofstream(path, std::ios::binary) << bytes;
-    const auto file = open_lmdb_file(files, path);
-    const absl::Status status = file.ok() ? (*file)->check([](auto...) { return true; }) : file.status();
-    EXPECT_TRUE(status.ok() || absl::IsDataLoss(status) || absl::IsFailedPrecondition(status)) << status;
-    errors += status.ok() ? 0 : 1;
-  }
-  EXPECT_GT(errors, 40);
 }
 
 }  // namespace

@@ -129,16 +129,15 @@ TEST_P(Succession, ImportsABboltFile) {
   auto old = open();
   auto next = old->make_successor();
   ASSERT_TRUE(next.ok());
-  absl::Status imported = import_database(**file, **next);
+  int asked = 0;
+  EXPECT_TRUE(absl::IsCancelled(
+      import_database(**file, **next, [&] { return ++asked == 3 ? absl::CancelledError() : absl::OkStatus(); })));
+  absl::Status imported = import_database(**file, **next);  // continues
   ASSERT_TRUE(imported.ok()) << imported;
   auto reader = (*next)->make_reader();
   reader->begin();
   EXPECT_EQ(write_bbolt(*reader), bytes);
   reader->end();
-  int asked = 0;
-  EXPECT_EQ(
-      import_database(**file, **next, [&] { return ++asked == 3 ? absl::CancelledError() : absl::OkStatus(); }).code(),
-      absl::StatusCode::kCancelled);
 }
 
 INSTANTIATE_TEST_SUITE_P(, Succession, testing::Values(Kind::lmdb, Kind::memory),

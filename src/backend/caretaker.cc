@@ -1,0 +1,173 @@
+#include "backend/caretaker.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/errors.h"
+#include "base/mark.h"
+#include "base/text.h"
+
+namespace holdfast::backend {
+
+namespace {
+
+constexpr env::Duration kTickInterval = std::chrono::seconds(1);
+constexpr env::Duration kScrubInterval = std::chrono::milliseconds(16);
+// After a defragmentation, which may have freed nothing because of a reader.
+constexpr env::Duration kPause = std::chrono::seconds(5);
+// The scrubber takes at most this part of the committer's time, so that it leaves a slow disk to others.
+constexpr int kScrubTimePart = 10;
+
+}  // namespace
+
+Caretaker::Caretaker(Engine& engine, const BackendOptions& options, const BackendEnvironment& environment,
+                     std::function<void()> publish_sizes)
+    : engine_(engine),
+      options_(options),
+      environment_(environment),
+      publish_sizes_(std::move(publish_sizes)),
+      defragment_seconds_(environment.metrics.histogram("etcd_disk_backend_defrag_duration_seconds",
+                                                        "The latency distribution of backend defragmentation.",
+                                                        env::exponential_buckets(0.1, 2, 13))),
+      defragment_inflight_(environment.metrics.gauge(
+          "etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not.")),
+      scrubs_(environment.metrics.counter("holdfast_backend_scrubs_total",
+                                          "Passes in which the whole database was verified.")),
+      has_checksums_(environment.metrics.gauge("holdfast_backend_has_checksums",
+                                               "0 until the database of an early version is defragmented, then 1.")),
+      next_scrub_(environment.committer.clock().now() + std::chrono::milliseconds(options.thresholds.scrub_pause_ms)) {
+  has_checksums_.set(engine.has_checksums());
+}
+
+void Caretaker::defragment(std::function<void(absl::Status)> done) {
+  if (stopped_) return done(absl::OkStatus());  // its successor is densely packed
+  if (defragmenting_) return waiting_for_next_.push_back(std::move(done));
+  waiting_.push_back(std::move(done));
+  begin_defragmentation(Holes::allowed);
+}
+
+void Caretaker::begin_defragmentation(Holes holes) {
+  mark<"backend.defragmented">();
+  defragmenting_ = holes;
+  defragmentation_began_ = environment_.committer.now();
+  defragment_inflight_.set(1);
+  const EngineSizes before = engine_.sizes();
+  environment_.log.info("defragmenting", {{"current-db-size-bytes", before.file_bytes},
+                                          {"current-db-size", human_bytes(before.file_bytes)},
+                                          {"current-db-size-in-use-bytes", before.in_use_bytes},
+                                          {"current-db-size-in-use", human_bytes(before.in_use_bytes)}});
+}
+
+void Caretaker::continue_defragmentation() {
+  if (defragmenting_ == Holes::being_punched) {
+    const absl::StatusOr<bool> done = engine_.punch_step();
+    if (absl::IsUnimplemented(done.status()))
+      return end_defragmentation(absl::ResourceExhaustedError(
+          "backend: no space left on device for a copy of the database, and the file system can't punch holes"));
+    if (!done.ok()) return end_defragmentation(done.status());
+    if (*done) defragmenting_ = Holes::punched;
+    return;
+  }
+  const absl::StatusOr<bool> done = engine_.defragment_step(options_.thresholds.import_commit_bytes);
+  if (!done.value_or(true)) return;
+  if (!absl::IsResourceExhausted(done.status()) || defragmenting_ == Holes::forbidden)
+    return end_defragmentation(done.status());
+  if (defragmenting_ == Holes::allowed) {
+    mark<"backend.free_pages_punched">();
+    defragmenting_ = Holes::being_punched;
+    return;
+  }
+  environment_.log.warn("returned the free pages to the file system, but there is no room to repack the others",
+                        {{"error", message(done.status())}});
+  end_defragmentation(absl::OkStatus());
+}
+
+void Caretaker::end_defragmentation(const absl::Status& outcome) {
+  const env::Instant now = environment_.committer.now();
+  defragmenting_.reset();
+  spare_since_.reset();
+  defragment_inflight_.set(0);
+  defragment_seconds_.observe(env::in_seconds(now - defragmentation_began_));
+  if (!stopped_) {
+    publish_sizes_();
+    has_checksums_.set(engine_.has_checksums());
+    const EngineSizes after = engine_.sizes();
+    if (outcome.ok())
+      environment_.log.info("finished defragmenting", {{"current-db-size-bytes", after.file_bytes},
+                                                       {"current-db-size-in-use-bytes", after.in_use_bytes}});
+    else
+      environment_.log.warn("failed to defragment", {{"error", message(outcome)}});
+  }
+  next_attempt_ = now + (outcome.ok() ? kPause : std::chrono::milliseconds(options_.thresholds.spare_ms));
+  const auto finished = std::exchange(waiting_, std::exchange(waiting_for_next_, {}));
+  if (!waiting_.empty()) begin_defragmentation(Holes::allowed);
+  for (const auto& done : finished) done(outcome);
+}
+
+void Caretaker::defragment_if_due(env::Instant now) {
+  const EngineSizes sizes = engine_.sizes();
+  const auto free = static_cast<uint64_t>(sizes.file_bytes - sizes.in_use_bytes);
+  const Thresholds& thresholds = options_.thresholds;
+  if (free < std::max<uint64_t>(thresholds.spare_bytes, sizes.in_use_bytes))
+    spare_since_.reset();
+  else if (!spare_since_)
+    spare_since_ = now;
+  // If another program is filling the disk, it takes the freed space too. So the free pages stay in the file, unless
+  // they would end the alarm NOSPACE or the database is what has filled the disk.
+  if (const std::optional<env::DiskSpace> space = engine_.disk_space();
+      space && space->available_bytes < 2 * space->low_bytes() && free >= space->low_bytes() / 4 &&
+      (space->available_bytes + free >= 2 * space->low_bytes() ||
+       static_cast<uint64_t>(sizes.file_bytes) > space->total_bytes / 4))
+    return begin_defragmentation(Holes::allowed);
+  if (!engine_.has_checksums()) environment_.log.info("adding checksums to the database by a defragmentation");
+  if (!engine_.has_checksums() ||
+      (spare_since_ && now - *spare_since_ >= std::chrono::milliseconds(thresholds.spare_ms)))
+    begin_defragmentation(Holes::forbidden);
+}
+
+void Caretaker::scrub(env::Instant now) {
+  if (!scrub_began_) scrub_began_ = now;
+  const bool is_done = engine_.scrub_step(options_.thresholds.scrub_step_bytes);
+  const env::Instant end = environment_.committer.now();
+  next_scrub_ = end + std::max(kScrubInterval, kScrubTimePart * (end - now));
+  if (!is_done) return;
+  mark<"backend.scrubbed">();
+  scrubs_.increment();
+  const env::Duration pause = std::chrono::milliseconds(options_.thresholds.scrub_pause_ms);
+  next_scrub_ = end + std::max(pause, 2 * (end - *std::exchange(scrub_began_, std::nullopt)));
+}
+
+// They may also have been compacted.
+void Caretaker::forget_repaired_records() {
+  const std::unique_ptr<Engine::Reader> reader = engine_.make_reader();
+  reader->begin();
+  for (const std::string& key : engine_.damage().records()) {
+    std::string_view value;
+    reader->get(Bucket::key, key, value);
+    if (reader->take_error().ok()) engine_.damage().remove_record(key);
+  }
+  reader->end();
+}
+
+std::optional<env::Duration> Caretaker::step() {
+  if (defragmenting_) continue_defragmentation();
+  if (!stopped_ && options_.maintains_itself) {
+    const env::Instant now = environment_.committer.now();
+    if (now >= next_tick_) {
+      next_tick_ = now + kTickInterval;
+      engine_.tick();
+      if (!engine_.damage().empty()) forget_repaired_records();
+      if (!defragmenting_ && now >= next_attempt_ && engine_.damage().structure().ok()) defragment_if_due(now);
+    }
+    if (!defragmenting_ && now >= next_scrub_) scrub(now);
+    if (!defragmenting_) return std::max(env::Duration(1), std::min(next_tick_, next_scrub_) - now);
+  }
+  return defragmenting_ ? std::optional(env::Duration(0)) : std::nullopt;
+}
+
+void Caretaker::stop(const absl::Status& outcome) {
+  stopped_ = true;
+  while (defragmenting_) end_defragmentation(outcome);
+}
+
+}  // namespace holdfast::backend

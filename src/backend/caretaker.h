@@ -1,0 +1,58 @@
+// Caretaker does a backend's background work in small steps between the commits: it scrubs the database, and it
+// defragments it on request, when most of it is free, or when it lacks checksums (docs/decisions/0096, 0097). Only the
+// committer may use it. Private to backend/.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <vector>
+
+#include "backend/backend.h"
+#include "backend/engine.h"
+
+namespace holdfast::backend {
+
+class Caretaker {
+ public:
+  // `publish_sizes` is called when the file has changed.
+  Caretaker(Engine& engine, const BackendOptions& options, const BackendEnvironment& environment,
+            std::function<void()> publish_sizes);
+
+  // Requests that arrive during a defragmentation share the next one, because this one may have copied what they want
+  // to get rid of.
+  void defragment(std::function<void(absl::Status)> done);
+  // Does the next piece of work. Returns when the next one is due; nothing if there is none.
+  std::optional<env::Duration> step();
+  // Ends all work for good. A running defragmentation ends with `outcome`.
+  void stop(const absl::Status& outcome);
+
+ private:
+  // Holes are the last resort, because a commit on a full disk can't reuse them.
+  enum class Holes : uint8_t { forbidden, allowed, being_punched, punched };
+  void begin_defragmentation(Holes holes);
+  void continue_defragmentation();
+  void end_defragmentation(const absl::Status& outcome);
+  void defragment_if_due(env::Instant now);
+  void scrub(env::Instant now);
+  void forget_repaired_records();
+
+  Engine& engine_;
+  const BackendOptions options_;
+  const BackendEnvironment environment_;
+  const std::function<void()> publish_sizes_;
+  env::Histogram& defragment_seconds_;
+  env::Gauge& defragment_inflight_;
+  env::Counter& scrubs_;
+  env::Gauge& has_checksums_;
+
+  bool stopped_ = false;
+  std::optional<Holes> defragmenting_;
+  env::Instant defragmentation_began_;
+  std::vector<std::function<void(absl::Status)>> waiting_, waiting_for_next_;
+  env::Instant next_attempt_;                // of a defragmentation that nobody has requested
+  std::optional<env::Instant> spare_since_;  // most of the file is free
+  env::Instant next_tick_, next_scrub_;
+  std::optional<env::Instant> scrub_began_;
+};
+
+}  // namespace holdfast::backend

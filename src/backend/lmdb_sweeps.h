@@ -1,0 +1,71 @@
+// Scrub verifies all records of an LMDB file, and PackedCopy copies them into a new file. Both work in small steps
+// between commits, and keep no old pages: they remember a position, and are told of the changes before it. Both read
+// through the file, because pages that pass through the map would count as the process's memory. Only the thread that
+// writes may use them. Private to backend/.
+#pragma once
+
+#include <memory>
+#include <set>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "backend/lmdb_env.h"
+
+namespace holdfast::backend {
+
+// How far a sweep has come.
+struct SweepPosition {
+  bool has_passed(size_t other_tree, std::string_view other_key) const {
+    return other_tree < tree || (other_tree == tree && other_key <= key);
+  }
+  // Visits the next records of `tree`, until they have `bytes` bytes. Returns true at its end.
+  absl::StatusOr<bool> advance(const lmdb::FileState& state, size_t& bytes,
+                               absl::FunctionRef<absl::Status(lmdb::TreeCursor&, std::string_view stored)> visit);
+
+  size_t tree = 0;
+  std::string key;  // the last one visited; empty: none
+};
+
+class Scrub {
+ public:
+  // Call it for each change of a transaction, and then end_transaction().
+  void on_change(size_t tree, std::string_view key, const lmdb::Digest& change);
+  void end_transaction(bool committed);
+
+  struct Findings {
+    std::vector<std::string> records;  // damaged values of Bucket::key
+    std::vector<std::string> chunks;   // and of Bucket::index
+  };
+  // Returns true at the end of a pass. Damage other than that in `findings` is an error, which also ends the pass.
+  absl::StatusOr<bool> step(const lmdb::FileState& state, size_t bytes, Findings& findings);
+
+ private:
+  absl::StatusOr<bool> check(const lmdb::FileState& state, size_t bytes, Findings& findings);
+
+  SweepPosition position_;
+  lmdb::Digest found_;  // of the current tree, up to the position
+  lmdb::Digest pending_;
+};
+
+// A damaged value is copied with its checksum, so that it stays recognisable. A file without checksums gets them.
+class PackedCopy {
+ public:
+  explicit PackedCopy(std::shared_ptr<LmdbEnv> target) : target_(std::move(target)) {}
+
+  void on_change(size_t tree, std::string_view key, const lmdb::Digest& change);
+  // Returns true when the copy has exactly the records of `state`.
+  absl::StatusOr<bool> step(const lmdb::FileState& state, size_t bytes);
+  const std::shared_ptr<LmdbEnv>& target() const { return target_; }
+
+ private:
+  absl::Status copy(const lmdb::FileState& state, size_t bytes, LmdbWriter& writer);
+
+  const std::shared_ptr<LmdbEnv> target_;  // shared with the engine once it is complete
+  SweepPosition position_;
+  std::set<std::pair<size_t, std::string>> changed_;  // records before the position, with their trees
+  size_t added_bytes_ = 0;                            // after the position, since the last step
+};
+
+}  // namespace holdfast::backend

@@ -1,0 +1,324 @@
+#include "backend/lmdb_tree.h"
+
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <bit>
+#include <utility>
+
+#include "backend/damage.h"
+#include "base/errors.h"
+#include "fmt/format.h"
+
+namespace holdfast::backend::lmdb {
+
+namespace {
+
+// A page begins with its number (8 bytes), 2 unused bytes and its type (2). In a branch or a leaf, the end of the list
+// of node offsets (2), the beginning of the nodes (2) and that list follow. In an overflow page, its length in pages
+// (4).
+constexpr size_t kTypeOffset = 10, kLowerOffset = 12, kUpperOffset = 14;
+constexpr uint16_t kBranchPage = 1, kLeafPage = 2, kOverflowPage = 4;
+// A node has the size of its value (4 bytes) and flags (2), or the number of its child (6). The size of its key (2),
+// the key and the value follow. A big node has the number of an overflow page in place of its value.
+constexpr size_t kNodeHeaderBytes = 8;
+constexpr uint16_t kBigNode = 1, kDatabaseNode = 2;
+constexpr uint16_t kDepthMax = 32;
+
+struct Node {
+  const char* header = nullptr;
+  std::string_view key;
+
+  uint64_t child() const { return load<uint64_t>(header) & 0xffff'ffff'ffff; }
+  uint64_t value_bytes() const { return load<uint32_t>(header); }
+  uint16_t flags() const { return load<uint16_t>(header + 4); }
+  bool is_big() const { return flags() == kBigNode; }
+  // What follows the key in a leaf.
+  std::string_view data() const { return {key.data() + key.size(), is_big() ? sizeof(uint64_t) : value_bytes()}; }
+};
+
+// Returns the number of nodes, or -1 if the header isn't that of page `id` with this type.
+ptrdiff_t node_count(std::string_view page, uint64_t id, bool is_leaf) {
+  const size_t lower = load<uint16_t>(page.data() + kLowerOffset);
+  if (load<uint64_t>(page.data()) != id || lower < kPageHeaderBytes + (is_leaf ? 0 : 2) || lower > page.size() ||
+      load<uint16_t>(page.data() + kTypeOffset) != (is_leaf ? kLeafPage : kBranchPage))
+    return -1;
+  return static_cast<ptrdiff_t>(lower - kPageHeaderBytes) / 2;
+}
+
+// Returns false if the node's key lies outside of the page.
+bool read_node(std::string_view page, ptrdiff_t index, Node& node) {
+  const size_t offset = load<uint16_t>(page.data() + kPageHeaderBytes + 2 * index);
+  if (offset + kNodeHeaderBytes > page.size()) return false;
+  node.header = page.data() + offset;
+  node.key = {node.header + kNodeHeaderBytes, load<uint16_t>(node.header + 6)};
+  return offset + kNodeHeaderBytes + node.key.size() <= page.size();
+}
+
+bool has_data_inside(std::string_view page, const Node& node) {
+  return node.data().size() <= static_cast<size_t>(page.data() + page.size() - node.data().data());
+}
+
+// Most keys are revisions, which their first eight bytes tell apart.
+bool is_before(std::string_view a, std::string_view b) {
+  if (a.size() >= 8 && b.size() >= 8) {
+    const uint64_t x = load<uint64_t>(a.data()), y = load<uint64_t>(b.data());
+    if (x != y) return __builtin_bswap64(x) < __builtin_bswap64(y);
+  }
+  return a < b;
+}
+
+// In a branch, returns the child that may have `key`. In a leaf, returns the first node that isn't before it. Returns
+// -1 for a damaged node.
+ptrdiff_t search(std::string_view page, ptrdiff_t count, bool is_leaf, std::string_view key) {
+  ptrdiff_t low = is_leaf ? 0 : 1, high = count;  // the first node of a branch has no key
+  while (low < high) {
+    const ptrdiff_t middle = (low + high) >> 1;
+    Node node;
+    if (!read_node(page, middle, node)) return -1;
+    if (is_leaf ? is_before(node.key, key) : !is_before(key, node.key))
+      low = middle + 1;
+    else
+      high = middle;
+  }
+  return is_leaf ? low : low - 1;
+}
+
+bool lies_inside(const Pages& pages, uint64_t id, uint64_t bytes) {
+  return id >= kMetaPages && id < pages.count && bytes <= (pages.count - id) * pages.page_bytes;
+}
+
+}  // namespace
+
+Tree Tree::parse(const char* bytes) {
+  return {.flags = load<uint16_t>(bytes + 4),
+          .depth = load<uint16_t>(bytes + 6),
+          .pages = load<uint64_t>(bytes + 8) + load<uint64_t>(bytes + 16) + load<uint64_t>(bytes + 24),
+          .entries = load<uint64_t>(bytes + 32),
+          .root = load<uint64_t>(bytes + 40)};
+}
+
+int Residency::system_page_shift() { return std::countr_zero(static_cast<unsigned>(getpagesize())); }
+
+bool Residency::ask(const char* map, uint64_t page) {
+  const uint64_t group = page / kGroupPages;
+  unsigned char states[kGroupPages];
+  if (mincore(const_cast<char*>(map) + (group * kGroupPages << page_shift_), kGroupPages << page_shift_, states) != 0)
+    return true;
+  uint64_t known = group << kGroupPages;
+  for (uint64_t i = 0; i < kGroupPages; ++i) known |= uint64_t{states[i] & 1u} << i;
+  groups_[group % groups_.size()].store(known, std::memory_order_relaxed);
+  return (states[page % kGroupPages] & 1) != 0;
+}
+
+void Residency::forget() {
+  for (std::atomic<uint64_t>& group : groups_) group.store(0, std::memory_order_relaxed);
+}
+
+void Residency::load_pages(std::string_view bytes) {
+  const uintptr_t offset = reinterpret_cast<uintptr_t>(bytes.data()) % static_cast<uintptr_t>(getpagesize());
+  madvise(const_cast<char*>(bytes.data()) - offset, bytes.size() + offset, MADV_WILLNEED);
+}
+
+absl::Status damaged_page(uint64_t page, std::string_view what) {
+  return damage_error(fmt::format("page {} {}", page, what));
+}
+
+absl::StatusOr<std::string_view> Pages::read(uint64_t id, uint64_t bytes, std::string& buffer) const {
+  bytes = std::max(bytes, page_bytes);
+  if (!lies_inside(*this, id, bytes)) return damaged_page(id, "lies outside of the file");
+  if (map != nullptr) return std::string_view(map + id * page_bytes, bytes);
+  buffer.resize(bytes);
+  const absl::StatusOr<size_t> got = file->read_at(id * page_bytes, buffer.data(), buffer.size());
+  if (absl::IsDataLoss(got.status())) return damaged_page(id, fmt::format("can't be read: {}", message(got.status())));
+  if (!got.ok()) return got.status();
+  if (*got != bytes) return damaged_page(id, "is missing");
+  return std::string_view(buffer);
+}
+
+Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Residency* residency,
+                  std::string_view& value) {
+  uint64_t id = tree.root;
+  for (size_t levels = tree.depth; levels > 0; --levels) {
+    if (id >= pages.count) return Found::damaged;
+    const std::string_view page(pages.map + id * pages.page_bytes, pages.page_bytes);
+    if (residency != nullptr && !residency->check(pages.map, page)) return Found::not_in_memory;
+    const bool is_leaf = levels == 1;
+    const ptrdiff_t count = node_count(page, id, is_leaf);
+    const ptrdiff_t at = count < 0 ? -1 : search(page, count, is_leaf, key);
+    if (at < 0) return Found::damaged;
+    if (at == count) return Found::absent;
+    Node node;
+    if (!read_node(page, at, node)) return Found::damaged;
+    if (!is_leaf) {
+      id = node.child();
+      continue;
+    }
+    if (node.key != key) return Found::absent;
+    if (!has_data_inside(page, node)) return Found::damaged;
+    value = node.data();
+    if (!node.is_big()) return Found::yes;
+    id = load<uint64_t>(value.data());
+    if (!lies_inside(pages, id, kPageHeaderBytes + node.value_bytes()) || node.value_bytes() == 0)
+      return Found::damaged;
+    value = {pages.map + id * pages.page_bytes + kPageHeaderBytes, node.value_bytes()};
+    return residency == nullptr || residency->check(pages.map, value) ? Found::yes : Found::not_in_memory;
+  }
+  return Found::absent;
+}
+
+TreeCursor::TreeCursor(const Pages& pages, const Tree& tree, Keys keys) : pages_(pages), tree_(tree), keys_(keys) {
+  frames_.reserve(std::min(tree.depth, kDepthMax));
+}
+
+// Reads and checks the page that `frame` names.
+absl::Status TreeCursor::read_frame(size_t level, Frame& frame) const {
+  const auto damaged = [&](std::string_view what) { return damaged_page(frame.page, what); };
+  if (tree_.depth == 0 || tree_.depth > kDepthMax) return damaged("is the root of a tree with an impossible depth");
+  const absl::StatusOr<std::string_view> page = pages_.read(frame.page, 0, frame.buffer);
+  if (!page.ok()) return page.status();
+  frame.bytes = *page;
+  const bool leaf = is_leaf(level);
+  frame.count = node_count(*page, frame.page, leaf);
+  const size_t lower = load<uint16_t>(page->data() + kLowerOffset), upper = load<uint16_t>(page->data() + kUpperOffset);
+  if (frame.count < 0 || lower % 2 != 0 || upper < lower) return damaged("has a wrong header");
+  const uint16_t flags_max = keys_ == Keys::names ? kDatabaseNode : kBigNode;
+  size_t filled = 0;
+  std::string_view before;
+  for (ptrdiff_t i = 0; i < frame.count; ++i) {
+    Node node;
+    if (!read_node(*page, i, node) || node.header < page->data() + upper ||
+        (leaf && (node.flags() > flags_max || !has_data_inside(*page, node))))
+      return damaged("has a malformed node");
+    filled += (kNodeHeaderBytes + node.key.size() + (leaf ? node.data().size() : 0) + 1) & ~size_t{1};
+    if (keys_ == Keys::numbers || (!leaf && i == 0)) continue;
+    if (node.key.empty() || (before.empty() ? is_before(node.key, frame.low) : !is_before(before, node.key)))
+      return damaged("has keys out of order");
+    before = node.key;
+  }
+  if (!frame.high.empty() && !before.empty() && !is_before(before, frame.high)) return damaged("has keys out of order");
+  return upper + filled == page->size() ? absl::OkStatus() : damaged("has lost or overlapping nodes");
+}
+
+TreeCursor::Frame TreeCursor::child_of(const Frame& parent, ptrdiff_t index) const {
+  Node node, next;
+  read_node(parent.bytes, index, node);
+  const bool has_next = index + 1 < parent.count && read_node(parent.bytes, index + 1, next);
+  return {.page = node.child(), .low = index == 0 ? parent.low : node.key, .high = has_next ? next.key : parent.high};
+}
+
+absl::Status TreeCursor::enter(Frame frame) {
+  // No walk visits more pages than the file has. This ends those on which many branches have the same child.
+  if (++visited_ > pages_.count + kDepthMax) {
+    frames_.clear();
+    return damaged_page(frame.page, "is part of a loop");
+  }
+  RETURN_IF_ERROR(read_frame(frames_.size(), frame));
+  if (on_pages) on_pages(frame.page, 1);
+  frames_.push_back(std::move(frame));
+  return absl::OkStatus();
+}
+
+// Keeps the frames that are on the way.
+absl::Status TreeCursor::descend_to(std::string_view key) {
+  started_ = true;
+  visited_ = 0;
+  if (tree_.root == kNoPage) return absl::OkStatus();
+  if (frames_.empty()) RETURN_IF_ERROR(enter({.page = tree_.root}));
+  for (size_t level = 0;; ++level) {
+    Frame& frame = frames_[level];
+    frame.at = search(frame.bytes, frame.count, is_leaf(level), key);
+    if (is_leaf(level)) return absl::OkStatus();
+    Frame child = child_of(frame, frame.at);
+    if (level + 1 < frames_.size() && frames_[level + 1].page == child.page &&
+        frames_[level + 1].low.data() == child.low.data())
+      continue;
+    frames_.resize(level + 1);
+    is_checked_for_write_ = false;
+    RETURN_IF_ERROR(enter(std::move(child)));
+  }
+}
+
+absl::StatusOr<bool> TreeCursor::seek(std::string_view key) {
+  RETURN_IF_ERROR(descend_to(key));
+  const bool is_first_of_leaf = !frames_.empty() && frames_.back().at == 0 && !frames_.back().low.empty();
+  absl::StatusOr<bool> found = settle(1);
+  if (!is_first_of_leaf || !found.value_or(false) || key_ == key) return found;
+  // A damaged key in a branch may have led past the right leaf. The one before would then be out of its bounds.
+  found = previous();
+  return found.ok() ? next() : found;
+}
+
+absl::Status TreeCursor::check_for_write(std::string_view key) {
+  RETURN_IF_ERROR(descend_to(key));
+  if (frames_.empty()) return absl::OkStatus();
+  // LMDB merges a page that has become too empty with one of its neighbours.
+  for (size_t level = 0; !is_checked_for_write_ && !is_leaf(level); ++level) {
+    const Frame& parent = frames_[level];
+    for (const ptrdiff_t index : {parent.at - 1, parent.at + 1}) {
+      if (index < 0 || index >= parent.count) continue;
+      Frame neighbour = child_of(parent, index);
+      RETURN_IF_ERROR(read_frame(level + 1, neighbour));
+    }
+  }
+  is_checked_for_write_ = true;
+  // When it replaces or erases a large value, it frees as many pages as the first of them says.
+  if (frames_.back().at == frames_.back().count || !*settle(1) || key_ != key) return absl::OkStatus();
+  return value().status();
+}
+
+absl::StatusOr<bool> TreeCursor::step(int direction) {
+  if (std::exchange(started_, true)) {
+    if (!frames_.empty()) frames_.back().at += direction;
+  } else if (tree_.root != kNoPage) {
+    RETURN_IF_ERROR(enter({.page = tree_.root}));
+    frames_.back().at = direction > 0 ? 0 : frames_.back().count - 1;
+  }
+  return settle(direction);
+}
+
+// Moves on in `direction` until the last frame points to a record.
+absl::StatusOr<bool> TreeCursor::settle(int direction) {
+  while (!frames_.empty()) {
+    const Frame& frame = frames_.back();
+    if (frame.at < 0 || frame.at >= frame.count) {
+      frames_.pop_back();
+      if (!frames_.empty()) frames_.back().at += direction;
+    } else if (!is_leaf(frames_.size() - 1)) {
+      RETURN_IF_ERROR(enter(child_of(frame, frame.at)));
+      frames_.back().at = direction > 0 ? 0 : frames_.back().count - 1;
+    } else {
+      Node node;
+      read_node(frame.bytes, frame.at, node);
+      key_ = node.key;
+      value_bytes_ = node.value_bytes();
+      inline_value_ = node.data();
+      is_tree_ = node.flags() == kDatabaseNode;
+      overflow_page_ = node.is_big() ? std::min(load<uint64_t>(inline_value_.data()), kNoPage - 1) : kNoPage;
+      return true;
+    }
+  }
+  return false;
+}
+
+absl::StatusOr<std::string_view> TreeCursor::value() {
+  if (overflow_page_ == kNoPage) return inline_value_;
+  const uint64_t bytes = kPageHeaderBytes + value_bytes_;
+  const absl::StatusOr<std::string_view> run = pages_.read(overflow_page_, bytes, overflow_);
+  if (!run.ok()) return run;
+  const uint64_t count = load<uint32_t>(run->data() + kLowerOffset);
+  if (load<uint64_t>(run->data()) != overflow_page_ || load<uint16_t>(run->data() + kTypeOffset) != kOverflowPage ||
+      count * pages_.page_bytes < bytes || count > pages_.count - overflow_page_)
+    return damaged_page(overflow_page_, "has a wrong header");
+  if (on_pages) on_pages(overflow_page_, count);
+  return run->substr(kPageHeaderBytes, value_bytes_);
+}
+
+std::string_view TreeCursor::value_in_map() const {
+  if (overflow_page_ == kNoPage) return inline_value_;
+  if (!lies_inside(pages_, overflow_page_, kPageHeaderBytes + value_bytes_)) return {};
+  return {pages_.map + overflow_page_ * pages_.page_bytes + kPageHeaderBytes, value_bytes_};
+}
+
+}  // namespace holdfast::backend::lmdb

@@ -1,0 +1,140 @@
+#include "backend/lmdb_writer.h"
+
+#include <algorithm>
+#include <cstring>
+
+#include "base/mark.h"
+#include "base/mutant.h"
+#include "base/wire.h"
+
+namespace holdfast::backend {
+
+namespace {
+
+uint64_t fnv1a(std::string_view bytes) {
+  uint64_t hash = 0xcbf29ce484222325u;
+  for (unsigned char c : bytes) hash = (hash ^ c) * 0x100000001b3u;
+  return hash;
+}
+
+// The key in lmdb::kLongKeysTree of the entry with this number among those with the same hash.
+std::string long_place(Bucket bucket, std::string_view key, uint32_t number) {
+  std::string place(1, static_cast<char>(bucket));
+  wire::append_be64(place, fnv1a(key));
+  number = __builtin_bswap32(number);
+  return place.append(reinterpret_cast<const char*>(&number), sizeof number);
+}
+
+}  // namespace
+
+LmdbWriter::OpenTree* LmdbWriter::open(size_t tree) {
+  if (!failed() && !trees_[tree]) {
+    OpenTree& opened = trees_[tree].emplace(OpenTree{.committed = {env_.state().pages, env_.state().trees[tree]}});
+    const absl::StatusOr<bool> has_last = opened.committed.previous();
+    damage_ = has_last.status();
+    if (has_last.value_or(false)) opened.last_key = opened.committed.key();
+    error_ = mdb_cursor_open(txn_, env_.dbi(tree), &opened.cursor);
+  }
+  return failed() ? nullptr : &*trees_[tree];
+}
+
+// Moves the tree's cursor to `key`, and returns what is stored there.
+std::optional<std::string_view> LmdbWriter::find(size_t tree, std::string_view key) {
+  OpenTree* const opened = open(tree);
+  if (opened == nullptr) return std::nullopt;
+  if (!mutant("backend.writer_trusts_its_pages")) damage_ = opened->committed.check_for_write(key);
+  if (failed()) return std::nullopt;
+  MDB_val at = to_val(key), stored;
+  const int rc = mdb_cursor_get(opened->cursor, &at, &stored, MDB_SET);
+  if (rc == 0) return to_view(stored);
+  if (rc != MDB_NOTFOUND) error_ = rc;
+  return std::nullopt;
+}
+
+void LmdbWriter::count(size_t tree, std::string_view key, const lmdb::Digest& change) {
+  digests_[tree] += change;
+  if (on_change_) on_change_(tree, key, change);
+}
+
+void LmdbWriter::put_in_tree(size_t tree, std::string_view key, std::string_view value,
+                             std::optional<uint32_t> checksum) {
+  OpenTree* const opened = open(tree);
+  if (opened == nullptr) return;
+  const bool appends = key > opened->last_key;
+  lmdb::Digest change;
+  // Only the first append meets pages that this transaction hasn't written.
+  if (!appends || !std::exchange(opened->has_appended, true)) {
+    if (const auto old = find(tree, key)) change -= lmdb::Digest::of(tree, key, *old);
+    if (failed()) return;
+  }
+  const bool has_checksums = env_.state().has_checksums;
+  MDB_val at = to_val(key), room{value.size() + (has_checksums ? lmdb::kChecksumBytes : 0), nullptr};
+  error_ = mdb_cursor_put(opened->cursor, &at, &room, MDB_RESERVE | (appends ? MDB_APPEND : 0));
+  if (error_ != 0) return;
+  char* const behind = std::ranges::copy(value, static_cast<char*>(room.mv_data)).out;
+  if (has_checksums) {
+    const uint32_t sum = checksum ? *checksum : lmdb::record_checksum(tree, key, value);
+    std::memcpy(behind, &sum, sizeof sum);
+  }
+  if (appends) opened->last_key.assign(key);
+  count(tree, key, change += lmdb::Digest::of(tree, key, to_view(room)));
+}
+
+void LmdbWriter::erase_in_tree(size_t tree, std::string_view key) {
+  const std::optional<std::string_view> old = find(tree, key);
+  if (!old) return;
+  lmdb::Digest change;
+  count(tree, key, change -= lmdb::Digest::of(tree, key, *old));
+  error_ = mdb_cursor_del(trees_[tree]->cursor, 0);
+}
+
+std::optional<std::string> LmdbWriter::find_long(const std::string& place) {
+  std::optional<std::string_view> entry = find(lmdb::kLongKeysTree, place);
+  if (!entry) return std::nullopt;
+  std::string_view key, value;
+  if ((!env_.state().has_checksums || lmdb::verify_record(lmdb::kLongKeysTree, place, *entry)) &&
+      lmdb::split_long_entry(*entry, key, value))
+    return std::string(*entry);
+  damage_ = lmdb::damaged_record(lmdb::kLongKeysTree, place, trees_[lmdb::kLongKeysTree]->committed.page());
+  return std::nullopt;
+}
+
+// Returns the number under which `key` is stored, or else the first free one.
+uint32_t LmdbWriter::place_of_long(Bucket bucket, std::string_view key, bool& found) {
+  for (uint32_t number = 0;; ++number) {
+    const std::optional<std::string> entry = find_long(long_place(bucket, key, number));
+    std::string_view stored_key, value;
+    found = entry && lmdb::split_long_entry(*entry, stored_key, value) && stored_key == key;
+    if (found || !entry) return number;
+  }
+}
+
+void LmdbWriter::put(Bucket bucket, std::string_view key, std::string_view value) {
+  if (key.size() <= lmdb::kKeyBytesMax) return put_in_tree(static_cast<size_t>(bucket), key, value);
+  const auto length = static_cast<uint32_t>(key.size());
+  std::string entry(reinterpret_cast<const char*>(&length), sizeof length);
+  bool found = false;
+  put_in_tree(lmdb::kLongKeysTree, long_place(bucket, key, place_of_long(bucket, key, found)),
+              entry.append(key).append(value));
+}
+
+void LmdbWriter::erase(Bucket bucket, std::string_view key) {
+  if (key.size() <= lmdb::kKeyBytesMax) return erase_in_tree(static_cast<size_t>(bucket), key);
+  bool found = false;
+  uint32_t number = place_of_long(bucket, key, found);
+  if (!found) return;
+  // Later entries with the same hash move up, because a search ends at the first gap.
+  for (; const auto next = find_long(long_place(bucket, key, number + 1)); ++number)
+    put_in_tree(lmdb::kLongKeysTree, long_place(bucket, key, number), *next);
+  erase_in_tree(lmdb::kLongKeysTree, long_place(bucket, key, number));
+}
+
+void LmdbWriter::repair(Bucket bucket, std::string_view key, std::string_view value) {
+  const auto tree = static_cast<size_t>(bucket);
+  std::optional<std::string_view> stored = find(tree, key);
+  if (!stored || !env_.state().has_checksums || lmdb::verify_record(tree, key, *stored)) return;
+  mark<"backend.record_repaired">();
+  put_in_tree(tree, key, value);
+}
+
+}  // namespace holdfast::backend

@@ -1,0 +1,194 @@
+// Damages every part of an LMDB file in turn. No read may return a wrong record, and the scrubber must find whatever a
+// read could run into (docs/decisions/0096).
+#include <map>
+
+#include "backend/database_file.h"
+#include "backend/lmdb_engine.h"
+#include "base/log.h"
+#include "base/random.h"
+#include "gtest/gtest.h"
+#include "os/posix_file_system.h"
+#include "test/backend/temporary_folder.h"
+#include "test/throwing_process.h"
+
+namespace holdfast::backend {
+namespace {
+
+constexpr size_t kPageBytes = 4096, kSectorBytes = 512;
+
+class LmdbDamageTest : public testing::Test {
+ protected:
+  using Records = std::map<std::string, std::string>;
+
+  absl::StatusOr<std::unique_ptr<Engine>> open() { return open_lmdb_engine(options, files, process, log); }
+  static std::string key_of(int64_t revision) {
+    return std::string(RevisionKeyBytes(RevisionPair{revision, 0}).view());
+  }
+  void put(Engine& engine, int64_t revision, size_t bytes) {
+    const std::string& value = records[key_of(revision)] = std::string(bytes, static_cast<char>('a' + revision % 26));
+    ASSERT_EQ(engine.commit([&](Engine::Writer& w) { w.put(Bucket::key, key_of(revision), value); }), absl::OkStatus());
+  }
+  void erase(Engine& engine, int64_t revision) {
+    records.erase(key_of(revision));
+    ASSERT_EQ(engine.commit([&](Engine::Writer& w) { w.erase(Bucket::key, key_of(revision)); }), absl::OkStatus());
+  }
+  // Has a branch page, values on pages of their own, and free pages. Returns the file without its reserve.
+  std::string create() {
+    auto engine = *open();
+    for (int64_t revision = 2; revision < 80; ++revision) put(*engine, revision, revision % 20 == 0 ? 5000 : 150);
+    EXPECT_EQ(engine->settle(), absl::OkStatus());
+    engine.reset();
+    std::string bytes = *env::read_file(files, options.path, 1 << 30);
+    bytes.resize((bytes.find_last_not_of('\0') / kPageBytes + 1) * kPageBytes);
+    return bytes;
+  }
+  void write(uint64_t offset, std::string_view bytes) {
+    ASSERT_TRUE((*files.open(options.path, env::OpenMode::read_write))->write_at(offset, bytes).ok());
+  }
+  static void scrub(Engine& engine) {
+    while (!engine.scrub_step(1 << 20)) {
+    }
+  }
+  // Returns the number of records that can't be read.
+  size_t read_all(Engine& engine) {
+    const auto reader = engine.make_reader();
+    reader->begin();
+    size_t unreadable = 0;
+    for (const auto& [key, expected] : records) {
+      std::string_view value;
+      if (reader->get(Bucket::key, key, value))
+        EXPECT_EQ(value, expected);
+      else
+        ++unreadable;
+    }
+    reader->end();
+    return unreadable;
+  }
+  // Returns true if the damage is noticed. Otherwise all records must be intact.
+  bool is_noticed() {
+    const auto file = open_database_file(files, options.path);
+    const bool passes_check =
+        file.ok() && (*file)->check([](auto...) { return true; }).ok() && (*file)->check_pages().ok();
+    const auto engine = open();
+    if (!engine.ok()) {
+      EXPECT_TRUE(is_damage(engine.status())) << engine.status();
+      EXPECT_FALSE(passes_check) << engine.status();
+      return true;
+    }
+    scrub(**engine);
+    const bool is_found = !(*engine)->damage().empty();
+    EXPECT_TRUE(read_all(**engine) == 0 || (is_found && !passes_check));
+    return is_found;
+  }
+
+  TemporaryFolder folder;
+  LmdbOptions options{.path = folder.path() + "/db", .sync = Sync::no, .map_bytes = 1 << 30, .reserve_bytes = 16 << 10};
+  os::PosixFileSystem files;
+  ThrowingProcess process;
+  NullLogger log;
+  Random random{1};
+  Records records;
+};
+
+TEST_F(LmdbDamageTest, NoFlippedBitIsServed) {
+  const std::string sound = create();
+  size_t noticed = 0;
+  // Each byte of the pages' headers, and a sample of the others.
+  for (size_t at = 0; at < sound.size() && !HasFailure(); ++at) {
+    if (at % kPageBytes >= 24 && !random.chance(1, 24)) continue;
+    SCOPED_TRACE(at);
+    std::string bytes = sound;
+    bytes[at] ^= static_cast<char>(1 << random.below(8));
+    write(0, bytes);
+    options.verified_bytes = random.chance(1, 2) ? 0 : 1 << 20;
+    noticed += is_noticed();
+  }
+  EXPECT_GT(noticed, 500u);
+}
+
+TEST_F(LmdbDamageTest, NoZeroedSectorIsServed) {
+  const std::string sound = create();
+  for (size_t at = 0; at < sound.size() && !HasFailure(); at += kSectorBytes) {
+    SCOPED_TRACE(at);
+    write(0, std::string(sound).replace(at, kSectorBytes, kSectorBytes, '\0'));
+    is_noticed();
+  }
+}
+
+TEST_F(LmdbDamageTest, OneMetaPageIsEnough) {
+  constexpr size_t kMetaBytes = 152;
+  const std::string sound = create();
+  for (size_t i = 0; i < 2 * kMetaBytes && !HasFailure(); ++i) {
+    SCOPED_TRACE(i);
+    std::string bytes = sound;
+    bytes[i / kMetaBytes * kPageBytes + i % kMetaBytes] ^= static_cast<char>(1 << random.below(8));
+    write(0, bytes);
+    EXPECT_FALSE(is_noticed());
+  }
+}
+
+TEST_F(LmdbDamageTest, DamagedValueStaysDamagedUntilItIsRepaired) {
+  const std::string sound = create(), key = key_of(40);
+  const auto engine = *open();
+  write(sound.find(records[key]) + 7, "!");
+  EXPECT_EQ(read_all(*engine), 1u);
+  EXPECT_EQ(engine->damage().records(), std::vector{key});
+  ASSERT_EQ(engine->defragment(), absl::OkStatus());
+  EXPECT_EQ(read_all(*engine), 1u);
+  const auto repair = [&](Engine::Writer& writer) {
+    writer.repair(Bucket::key, key, records[key]);
+    writer.repair(Bucket::key, key_of(41), "a sound record is kept");
+  };
+  ASSERT_EQ(engine->commit(repair), absl::OkStatus());
+  engine->damage().remove_record(key);
+  scrub(*engine);
+  EXPECT_EQ(read_all(*engine), 0u);
+  EXPECT_TRUE(engine->damage().empty());
+}
+
+// Each of its records is sound, but the newest ones are missing.
+TEST_F(LmdbDamageTest, ScrubberNoticesALostWrite) {
+  const std::string old = create();
+  const auto engine = *open();
+  put(*engine, 100, 30);
+  const std::string now = *env::read_file(files, options.path, 1 << 30);
+  const size_t page = now.find(key_of(100)) / kPageBytes * kPageBytes;
+  std::string before = old.substr(old.find(key_of(79)) / kPageBytes * kPageBytes, kPageBytes);
+  write(page, before.replace(0, 8, now.substr(page, 8)));  // with the right page number
+  scrub(*engine);
+  EXPECT_TRUE(is_damage(engine->damage().structure()));
+}
+
+TEST_F(LmdbDamageTest, SweepsSeeTheCommitsBetweenTheirSteps) {
+  create();
+  const auto engine = *open();
+  int copies = 0, scrubs = 0;
+  for (int64_t next = 100; next < 600; ++next) {
+    put(*engine, next, random.below(300));
+    erase(*engine, static_cast<int64_t>(random.below(next)));
+    scrubs += engine->scrub_step(1000);
+    copies += next % 200 < 100 && engine->defragment_step(1000).value();
+  }
+  EXPECT_GT(std::min(copies, scrubs), 1);
+  EXPECT_EQ(read_all(*engine), 0u);
+  EXPECT_TRUE(engine->damage().empty());
+}
+
+TEST_F(LmdbDamageTest, FileOfAnEarlyVersionGetsChecksums) {
+  options.with_checksums = false;
+  create();
+  options.with_checksums = true;
+  auto engine = *open();
+  EXPECT_FALSE(engine->has_checksums());
+  put(*engine, 100, 30);
+  ASSERT_EQ(engine->defragment(), absl::OkStatus());
+  engine.reset();
+  engine = *open();
+  EXPECT_TRUE(engine->has_checksums());
+  EXPECT_EQ(read_all(*engine), 0u);
+  write(env::read_file(files, options.path, 1 << 30)->find(records[key_of(40)]), "!");
+  EXPECT_EQ(read_all(*engine), 1u);
+}
+
+}  // namespace
+}  // namespace holdfast::backend
