@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "auth/auth_store.h"
+#include "base/errors.h"
 #include "lease/lessor.h"
 #include "membership/cluster.h"
 #include "membership/version.h"
@@ -76,9 +77,11 @@ class RecordCheck {
 
 }  // namespace
 
-absl::Status check_database(backend::DatabaseFile& database) {
+absl::Status check_database(backend::DatabaseFile& database, uint64_t* imported_bytes) {
+  RETURN_IF_ERROR(database.check_pages());
   RecordCheck records;
   const absl::Status status = database.check([&](Bucket bucket, std::string_view key, std::string_view value) {
+    if (imported_bytes != nullptr) *imported_bytes += backend::imported_bytes(key, value);
     return records.is_valid(bucket, key, value);
   });
   return status.ok() ? records.check_versions() : status;

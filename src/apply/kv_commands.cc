@@ -9,6 +9,7 @@
 #include "apply/state.h"
 #include "base/errors.h"
 #include "base/mark.h"
+#include "base/mutant.h"
 #include "raft_internal.pb.h"
 
 namespace holdfast::apply {
@@ -56,10 +57,12 @@ void apply_put(State& state, const Invocation& call, Result& result) {
     response = std::make_unique<pb::PutResponse>();
     AnswerRoom room = room_for(state, result);
     execute_put(txn, put, *response, room);
+    result.status = backend::after_write(room.damage);
   } else {
     result.revision = execute_put(txn, put);
   }
   state.end(txn);
+  if (!result.status.ok()) response.reset();
   if (!has_room) result.status = error(EtcdError::no_space);  // PUT-14
   result.response = std::move(response);
 }
@@ -74,7 +77,8 @@ void apply_delete_range(State& state, const Invocation& call, Result& result) {
   AnswerRoom room = room_for(state, result);
   execute_delete_range(txn, range, response.get(), room);
   state.end(txn);
-  result.response = std::move(response);
+  result.status = backend::after_write(room.damage);
+  if (result.status.ok()) result.response = std::move(response);
 }
 
 void apply_txn(State& state, const Invocation& call, Result& result) {
@@ -100,6 +104,10 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
   {
     mvcc::ReadTxn before = state.store->read();
     path = compare_to_path(before, txn);
+    // All members must take the same path.
+    if (before.has_met_damage() && !mutant("apply.compares_damaged_records"))
+      state.backend->stop_for_repair(backend::damage_error("an entry of the log compares a damaged record"),
+                                     backend::Engine::NextOpen::refuses);
     const auto lease_exists = [&state](LeaseId id) { return state.leases.contains(id); };
     result.status = check_txn_path(before, lease_exists, txn, path);
     if (!result.status.ok()) return;
@@ -107,7 +115,7 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
   std::unique_ptr<pb::TxnResponse> response;
   if (call.has_waiter) response = std::make_unique<pb::TxnResponse>();
   mvcc::WriteTxn write = state.store->write();
-  result.status = execute_txn(write, txn, path, response.get(), room_for(state, result));
+  result.status = backend::after_write(execute_txn(write, txn, path, response.get(), room_for(state, result)));
   state.end(write);
   if (!result.status.ok()) response.reset();
   if (!has_room) result.status = error(EtcdError::no_space);

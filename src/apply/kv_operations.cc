@@ -24,7 +24,7 @@ absl::Status check_put_target(mvcc::TxnRead& txn, const LeaseLookup& leases, con
 
 Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put) {
   std::optional<mvcc::KeyValue> previous;
-  if (put.ignore_value || put.ignore_lease) previous = txn.get(put.key);
+  if (put.ignore_value || put.ignore_lease) previous = txn.get_for_change(put.key);
   std::string_view value = put.value;
   LeaseId lease = put.lease;
   if (put.ignore_value) value = previous ? std::string_view(previous->value) : std::string_view();
@@ -45,10 +45,14 @@ bool add_previous_pairs(mvcc::WriteTxn& txn, const api::RangeView& range, const 
     copying = room.may_copy(pair, txn.thresholds());
     copying ? copy(pair) : stop.stop();
   });
-  CHECK(summary.ok() || !copying, "reading what is about to be changed failed");
-  if (copying) return true;
+  if (copying) {
+    room.damage.Update(summary.status());
+    return true;
+  }
   mark<"apply.previous_pairs_in_pieces">();
-  room.left_out->push_back({&response, field, std::move(select_pairs(txn, range, field, nullptr)->pairs)});
+  auto selected = select_pairs(txn, range, field, nullptr);
+  room.damage.Update(selected.status());
+  if (selected.ok()) room.left_out->push_back({&response, field, std::move(selected->pairs)});
   return false;
 }
 
@@ -270,7 +274,7 @@ void write_branch(mvcc::WriteTxn& txn, const pb::TxnRequest& request, PathWalk& 
         if (answer == nullptr || !answered.ok()) break;  // TXN-17
         answered = execute_range(txn, api::view_of(operation.request_range()), nullptr,
                                  *answer->mutable_response_range(), &room);
-        CHECK(answered.ok() || answered.code() == absl::StatusCode::kResourceExhausted,
+        CHECK(answered.ok() || absl::IsResourceExhausted(answered) || backend::is_damaged_read(answered),
               "a checked range in a txn failed: {}", message(answered));  // TXN-15
         break;
       }
@@ -323,7 +327,9 @@ absl::StatusOr<std::unique_ptr<pb::TxnResponse>> read_txn(mvcc::TxnRead& txn, co
                                                           limits::StopToken* stop, AnswerRoom room) {
   TxnPath path;
   append_path(txn, request, stop, path);
-  if (stop != nullptr && stop->step()) return stop->status();  // the path may be wrong
+  // In both cases, the path may be wrong.
+  if (stop != nullptr && stop->step()) return stop->status();
+  if (txn.has_met_damage()) return backend::damaged_read_error();
   const auto no_lease = [](LeaseId) { return false; };
   RETURN_IF_ERROR(check_txn_path(txn, no_lease, request, path));
   auto response = std::make_unique<pb::TxnResponse>();
@@ -339,7 +345,7 @@ absl::Status execute_txn(mvcc::WriteTxn& txn, const pb::TxnRequest& request, con
   absl::Status answered;
   write_branch(txn, request, walk, room, answered, response);
   if (response != nullptr) response->mutable_header()->set_revision(txn.result_revision().value);
-  return answered;
+  return room.damage.ok() ? answered : room.damage;
 }
 
 }  // namespace holdfast::apply

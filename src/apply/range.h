@@ -26,6 +26,7 @@ struct AnswerRoom {
   LeftOutPairs* left_out = nullptr;  // gets the pairs that aren't copied; null: all are copied
   size_t bytes = kMessageBytesMax;   // by which the answer may still grow
   size_t copied = 0;                 // memory of the pairs that were copied
+  absl::Status damage = {};          // previous pairs were damaged: the write is executed, but has no answer
 
   // Counts the pair and returns true if it should be copied into the response.
   bool may_copy(const mvcc::KeyValueView& pair, const Thresholds& thresholds);

@@ -135,8 +135,8 @@ class RangePieces final : public mvcc::PinnedPieces {
     request_.bytes = request_.key = request_.range_end = {};
   }
 
-  // Must be called once, before the transaction continues. Returns false if it was stopped.
-  bool select(limits::StopToken* stop, SelectedPairs& selected);
+  // Must be called once, before the transaction continues. Errors: those of `stop`, and damage.
+  absl::Status select(limits::StopToken* stop, SelectedPairs& selected);
 
   Pin& pin() { return *pin_; }
   size_t size() const override { return left_; }
@@ -184,7 +184,7 @@ class RangePieces final : public mvcc::PinnedPieces {
   std::optional<limits::MemoryBudget::Reservation> reserved_;
 };
 
-bool RangePieces::select(limits::StopToken* stop, SelectedPairs& selected) {
+absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selected) {
   const bool sorted = is_sorted_afterwards(request_);
   const bool by_value = request_.sort_target == pb::RangeRequest::VALUE;
   const auto or_all = [](int64_t limit) { return limit > 0 ? limit : std::numeric_limits<int64_t>::max(); };
@@ -221,9 +221,8 @@ bool RangePieces::select(limits::StopToken* stop, SelectedPairs& selected) {
       left_ += pair_field_size(answered(reader, consume_record(rest)));
   }
   if (listed_ && !sorted) mark<"apply.pieces_with_own_changes">();
-  CHECK(reader.status().ok(), "a record that the index names is missing or damaged");
   selected.more = passed > or_all(request_.limit);
-  return going;
+  return going ? reader.status() : stop->status();
 }
 
 absl::Status RangePieces::produce(std::string& out) {
@@ -244,9 +243,10 @@ absl::Status RangePieces::produce(std::string& out) {
       return true;
     });
   }
+  RETURN_IF_ERROR(reader.status());
   if (out.size() > end || (out.size() < end && !more)) return answer_has_changed();
   left_ = end - out.size();
-  return reader.status();
+  return absl::OkStatus();
 }
 
 // Including its node in the map.
@@ -297,8 +297,8 @@ bool RangePieces::copy_some(Pin::Reader& reader) {
     const RevisionPair record = next_record(next);
     if (!copies_.contains(checked_)) {
       const KeyValueView pair = answered(reader, record);
-      // produce() reports a missing record.
-      if (!pair.key.empty() && reader.find(pair.key, saving_for_) != record) {
+      if (!reader.status().ok()) return false;
+      if (reader.find(pair.key, saving_for_) != record) {
         std::string copy;
         append_pair(copy, field_, pair);
         if (!reserved_ || !reserved_->try_add(copy_bytes(copy))) return i > 0;
@@ -375,7 +375,7 @@ absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeV
                                            limits::StopToken* stop) {
   auto pairs = std::make_unique<RangePieces>(txn, request, field);
   SelectedPairs selected;
-  if (!pairs->select(stop, selected)) return stop->status();
+  RETURN_IF_ERROR(pairs->select(stop, selected));
   Pin& pin = pairs->pin();
   selected.pairs = pin.protect(std::move(pairs));
   return selected;

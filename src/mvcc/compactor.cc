@@ -16,6 +16,8 @@ namespace {
 constexpr env::Duration kReaderPoll = std::chrono::milliseconds(1);
 // The same for pins, which exist until a large answer is read or saved.
 constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
+// The same for damaged pages, until the database is replaced.
+constexpr env::Duration kDamagePoll = std::chrono::seconds(5);
 // A wait for pins is logged after this time.
 constexpr env::Duration kLongWait = std::chrono::seconds(1);
 // Number of index steps in one task, so that the executor can run other tasks in between.
@@ -70,7 +72,8 @@ void Compactor::extend_snapshot() {
   running_ = true;
   backend::SideBatch side;
   snapshot_requested_ = extend_index_snapshot(core_.backend.committed_view().reader(),
-                                              core_.options.thresholds.index_snapshot_bytes / kSteps + 1, side);
+                                              core_.options.thresholds.index_snapshot_bytes / kSteps + 1, side)
+                            .value_or(false);
   core_.backend.commit_side(std::move(side),
                             [self = core_.shared_from_this()] { self->post_step(&Compactor::on_snapshot_extended); });
 }
@@ -137,8 +140,12 @@ void Compactor::walk() {
   const int limit = std::max(core_.options.compaction_batch_limit, 1);
   backend::SideBatch side;
   int records = 0;
+  const RevisionPair from = position_;
+  const KeptRevisions kept_before = *kept_;
+  absl::Status status;
   {
     backend::ReadView view = core_.backend.view();
+    view.skip_damaged_values();  // a compaction is one way to get rid of them
     view.scan_revisions(position_, {at + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
       const bool stays = kept_->contains(key.revision);
       // Watchers may start at `at`, so all its records stay, even those that it has overwritten itself.
@@ -147,8 +154,20 @@ void Compactor::walk() {
       position_ = {key.revision.main, key.revision.sub + 1};
       return ++records < limit;
     });
+    status = view.status();
+    if (status.ok() && (records < limit ? !kept_->has_found_all() : kept_->has_skipped())) {
+      const absl::Status missing = view.report_damage("the record of a key is missing");
+      if (view.has_skipped_values()) status = missing;  // it may be one of those, with a damaged key
+    }
+    if (view.has_skipped_values() || !view.status().ok()) jobs_.front()->hash = CompactionJob::Hash::partial;
   }
-  compact_index_snapshot(core_.backend.committed_view().reader(), side);
+  if (status.ok()) status = compact_index_snapshot(core_.backend.committed_view().reader(), side);
+  if (!status.ok()) {
+    jobs_.front()->hash = CompactionJob::Hash::partial;
+    position_ = from;
+    kept_.emplace(kept_before);
+    return core_.post_step_after(kDamagePoll, &Compactor::walk);
+  }
   deleted_ += static_cast<int64_t>(side.erased.size());
   const bool last = records < limit;
   if (last) {

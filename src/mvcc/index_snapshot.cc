@@ -22,7 +22,7 @@ using backend::Bucket;
 //   version, lease, bytes shared with the previous key, number of other bytes.
 constexpr size_t kRecordNumbers = 7;
 constexpr size_t kChecksumBytes = 8;
-constexpr size_t kChunkBytes = 4080;  // an LMDB page without its header
+constexpr size_t kChunkBytes = 4076;  // an LMDB page without its header and the engine's checksum
 
 class ChunkWriter {
  public:
@@ -97,14 +97,15 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
     RevisionKey id;
     KeyValueView pair;
     if (!decode_record(key, value, id, pair)) {
-      bytes = make_status(absl::StatusCode::kDataLoss, fmt::format("mvcc: the record of revision {}.{} is damaged",
-                                                                   id.revision.main, id.revision.sub));
+      bytes = backend::damage_error(
+          fmt::format("mvcc: the record of revision {}.{} is damaged", id.revision.main, id.revision.sub));
       return false;
     }
     visit({id, pair.key, pair.create_revision.value, pair.version, pair.lease});
     *bytes += value.size();
     return *bytes < bytes_max;
   });
+  if (state.has_error()) return state.take_error();
   return bytes;
 }
 
@@ -112,29 +113,38 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
 
 absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
                                          absl::FunctionRef<void(const RecordSummary&)> visit) {
-  // The chunks are spread over the file. Ask for all of them at once.
-  state.scan(Bucket::index, {}, {}, [&](std::string_view, std::string_view chunk) {
-    state.prefetch(chunk);
-    return true;
-  });
-  absl::Status status;
+  state.prefetch(Bucket::index);  // the chunks are spread over the file
   std::string from = first_revision_key();
+  uint64_t records = 0;
+  state.scan(Bucket::key, {}, from, [&](std::string_view, std::string_view) { return ++records != 0; });
+  (void)state.take_error();  // the scan looks at one record more, which the snapshot may cover
+  const auto count = [&](const RecordSummary& record) {
+    ++records;
+    visit(record);
+  };
+  absl::Status status;
   state.scan(Bucket::index, {}, {}, [&](std::string_view last, std::string_view chunk) {
     mark<"mvcc.index_restored_from_snapshot">();
-    if (!visit_chunk(chunk, visit)) status = visit_records(state, from, key_after(last), UINT64_MAX, visit).status();
+    if (!visit_chunk(chunk, count)) status = visit_records(state, from, key_after(last), UINT64_MAX, count).status();
     from = key_after(last);
     return status.ok();
   });
-  if (!status.ok()) return status;
-  return visit_records(state, from, {}, UINT64_MAX, visit);
+  RETURN_IF_ERROR(status);
+  RETURN_IF_ERROR(state.take_error());
+  absl::StatusOr<uint64_t> bytes = visit_records(state, from, {}, UINT64_MAX, count);
+  if (!bytes.ok() || records == state.count(Bucket::key)) return bytes;
+  return backend::damage_error(
+      fmt::format("mvcc: {} records were found instead of {}", records, state.count(Bucket::key)));
 }
 
-bool extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max, backend::SideBatch& side) {
+absl::StatusOr<bool> extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max,
+                                           backend::SideBatch& side) {
   std::string from = first_revision_key();
   state.scan_back(Bucket::index, {}, [&](std::string_view last, std::string_view) {
     from = key_after(last);
     return false;
   });
+  RETURN_IF_ERROR(state.take_error());
   ChunkWriter writer(side);
   // The snapshot ends before a damaged record, so that the next start reports it.
   const auto bytes =
@@ -143,8 +153,8 @@ bool extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max, b
   return bytes.ok() && *bytes >= bytes_max;
 }
 
-void compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side) {
-  if (side.erased.empty()) return;
+absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side) {
+  if (side.erased.empty()) return absl::OkStatus();
   const backend::RevisionKeyBytes first_erased(side.erased.front()), last_erased(side.erased.back());
   ChunkWriter writer(side);
   const auto keep_others = [&](const RecordSummary& record) {
@@ -162,6 +172,7 @@ void compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& 
     return last < last_erased.view();
   });
   writer.flush();
+  return state.take_error();
 }
 
 }  // namespace holdfast::mvcc

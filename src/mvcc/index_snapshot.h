@@ -29,14 +29,16 @@ struct RecordSummary {
 };
 
 // Visits all records in the order of their revisions. Returns the size in bytes of those that the snapshot doesn't
-// cover, or DataLoss if one of them is damaged.
+// cover, or an error that is_damage() if one of them is damaged or missing.
 absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
                                          absl::FunctionRef<void(const RecordSummary&)> visit);
 
 // Adds chunks for the next records, of about `bytes_max` bytes with their values. Returns true if more may be left.
-bool extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max, backend::SideBatch& side);
+// After an error, `side` must not be committed.
+absl::StatusOr<bool> extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max,
+                                           backend::SideBatch& side);
 
-// Rewrites the chunks that list records of `side.erased`, which must be sorted.
-void compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side);
+// Rewrites the chunks that list records of `side.erased`, which must be sorted. Errors: the same.
+absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side);
 
 }  // namespace holdfast::mvcc

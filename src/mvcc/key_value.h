@@ -66,13 +66,19 @@ class KeptRevisions {
   explicit KeptRevisions(std::vector<RevisionPair>& revisions);
   bool contains(RevisionPair revision) {
     while (next_ < revisions_.size() && revisions_[next_] < revision) ++next_;
-    return next_ < revisions_.size() && revisions_[next_] == revision;
+    if (next_ == revisions_.size() || revisions_[next_] != revision) return false;
+    ++found_;
+    ++next_;
+    return true;
   }
+  // True if a kept revision before the last question was never asked for.
+  bool has_skipped() const { return found_ != next_; }
+  bool has_found_all() const { return found_ == revisions_.size(); }
   bool empty() const { return revisions_.empty(); }
 
  private:
   const std::vector<RevisionPair>& revisions_;
-  size_t next_ = 0;
+  size_t next_ = 0, found_ = 0;
 };
 
 // Computes the hash over the records of Bucket::key. Members compare it to find differences between their stores

@@ -104,7 +104,7 @@ Pin::Reader::Reader(Pin& pin, For purpose) : lock_(pin.mutex_), core_(pin.core_)
 
 absl::Status Pin::Reader::status() const {
   if (core_ == nullptr) return revoked();
-  return missed_ ? answer_has_changed() : absl::OkStatus();
+  return has_met_damage_ ? backend::damaged_read_error() : absl::OkStatus();
 }
 
 const Thresholds& Pin::Reader::thresholds() const { return core_->options.thresholds; }
@@ -113,9 +113,8 @@ backend::ReadView& Pin::Reader::view() { return view_ ? *view_ : view_.emplace(c
 
 KeyValueView Pin::Reader::get(RevisionPair record) {
   KeyValueView found;
-  const std::optional<std::string_view> bytes = view().get(record);
-  if (bytes && decode(*bytes, found)) return found;
-  missed_ = true;
+  if (StoreCore::read(view(), record, found)) return found;
+  has_met_damage_ = true;
   return {};
 }
 

@@ -48,13 +48,13 @@ class Pin {
     // A compaction waits longer for a pin whose client reads.
     enum class For : uint8_t { client, saving };
     explicit Reader(Pin& pin, For purpose = For::client);
-    // UNAVAILABLE if the pin was revoked. No other method may be called then. answer_has_changed() after get() has
-    // missed a record.
+    // UNAVAILABLE if the pin was revoked. No other method may be called then. backend::damaged_read_error() after
+    // get() has failed.
     absl::Status status() const;
     const Thresholds& thresholds() const;
 
     // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records(). If it is
-    // missing, returns an empty pair; see status().
+    // damaged, returns an empty pair; see status().
     KeyValueView get(RevisionPair record);
     // Makes scan_keys() load the records of its next `count` keys ahead of get().
     void expect_records(int64_t count) { expected_ = count; }
@@ -78,7 +78,7 @@ class Pin {
     StoreCore* const core_;
     std::optional<backend::ReadView> view_;
     int64_t expected_ = 0;
-    bool missed_ = false;
+    bool has_met_damage_ = false;
   };
 
  private:

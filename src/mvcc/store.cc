@@ -1,6 +1,9 @@
 #include "mvcc/store.h"
 
+#include <algorithm>
+
 #include "base/errors.h"
+#include "mvcc/index_snapshot.h"
 #include "mvcc/store_core.h"
 
 namespace holdfast::mvcc {
@@ -33,7 +36,7 @@ ReadTxn::~ReadTxn() { core_.gate.leave(ticket_); }
 absl::StatusOr<RangeSummary> ReadTxn::visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                             PairVisitor visit) {
   core_.metrics.ranges.increment();
-  return core_.visit(key, end, options, revision_.value, compacted_.value, visit);
+  return noting_damage(core_.visit(key, end, options, revision_.value, compacted_.value, visit));
 }
 
 std::shared_ptr<Pin> ReadTxn::pin(Revision oldest) { return core_.pins.add(core_, oldest); }
@@ -50,11 +53,20 @@ Revision WriteTxn::compacted_revision() const { return Revision(core_.compacted.
 absl::StatusOr<RangeSummary> WriteTxn::visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                              PairVisitor visit) {
   ++ranges_;
-  return core_.visit(key, end, options, result_revision().value, core_.compacted.load(), visit);
+  return noting_damage(core_.visit(key, end, options, result_revision().value, core_.compacted.load(), visit));
 }
 
 std::shared_ptr<Pin> WriteTxn::pin(Revision oldest) { return core_.pins.add(core_, oldest); }
 const Thresholds& WriteTxn::thresholds() const { return core_.options.thresholds; }
+
+std::optional<KeyValue> WriteTxn::get_for_change(std::string_view key) {
+  std::optional<KeyValue> found;
+  if (!visit(key, {}, {}, [&](const KeyValueView& pair) { found = pair.copy(); }).ok())
+    core_.backend.stop_for_repair(
+        backend::damage_error("an entry of the log keeps the value or lease of a damaged record"),
+        backend::Engine::NextOpen::refuses);
+  return found;
+}
 
 Revision WriteTxn::put(std::string_view key, std::string_view value, LeaseId lease) {
   ++puts_;
@@ -163,6 +175,17 @@ uint64_t Store::count_index_keys(std::string_view key, std::string_view end) con
   }
   return count;
 }
+std::optional<std::string> Store::find_key(RevisionPair record) const {
+  std::optional<std::string> found;
+  const auto compare = [&](const KeyVersions& entry, const KeyVersions::State& state) {
+    if (state.modified == record) found = entry.key();
+    return !found;
+  };
+  const int64_t at = std::max(record.main, compacted_revision().value);
+  for (std::string from; core_->index.visit(from, {"\0", 1}, at, compare) == KeyIndex::Step::more && !found;) {
+  }
+  return found;
+}
 absl::Status Store::compact(Revision revision, Task physically_done) {
   return core_->compact(revision, std::move(physically_done));
 }
@@ -173,6 +196,22 @@ absl::Status Store::visit_changes(Revision from, Revision to, absl::FunctionRef<
   const ReadTxn txn = read();  // prevents the deletion of the records that it can see
   if (from < txn.compacted_revision()) return error(EtcdError::compacted);
   return core_->visit_changes({from.value, 0}, std::min(to, txn.revision()).value, visit);
+}
+
+absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, const Thresholds& thresholds) {
+  const auto reader = engine.make_reader();
+  const int64_t now = engine.used_bytes();
+  if (now - bytes < static_cast<int64_t>(thresholds.index_snapshot_bytes)) return absl::OkStatus();
+  bytes = now;
+  backend::SideBatch side;
+  reader->begin();
+  const absl::Status read = extend_index_snapshot(*reader, UINT64_MAX, side).status();
+  reader->end();
+  engine.release_pages();
+  RETURN_IF_ERROR(read);
+  return engine.commit([&](backend::Engine::Writer& writer) {
+    for (const backend::SideBatch::Put& put : side.puts) writer.put(put.bucket, put.key, put.value);
+  });
 }
 
 }  // namespace holdfast::mvcc

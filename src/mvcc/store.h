@@ -6,7 +6,7 @@
 // bounded steps (Thresholds::index_step_keys).
 //
 // Errors that clients see are those of base/errors.h: `compacted`, `future_rev`. A read that its StopToken has
-// ended returns the token's status.
+// ended returns the token's status. A read that needs a damaged record returns backend::damaged_read_error().
 //
 // To install a snapshot, open a new Store on the new Backend and destroy the old one when its last reader is done
 // (BKT-16). A store can't be restored in place.
@@ -124,6 +124,17 @@ class TxnRead {
   absl::StatusOr<RangeResult> range(std::string_view key, std::string_view end, const RangeOptions& options);
   // Returns the pair as this transaction sees it. A write transaction sees its own changes.
   std::optional<KeyValue> get(std::string_view key);
+  // True if a read of this transaction has failed because of damage. For callers that pass no errors on.
+  bool has_met_damage() const { return has_met_damage_; }
+
+ protected:
+  absl::StatusOr<RangeSummary> noting_damage(absl::StatusOr<RangeSummary> summary) {
+    if (!summary.ok() && backend::is_damaged_read(summary.status())) has_met_damage_ = true;
+    return summary;
+  }
+
+ private:
+  bool has_met_damage_ = false;
 };
 
 // A read transaction: a snapshot of the store. Any thread, but one at a time. Keep it short: it delays the deletions of
@@ -176,6 +187,9 @@ class WriteTxn final : public TxnRead {
   std::shared_ptr<Pin> pin(Revision oldest) override;
   const Thresholds& thresholds() const override;
 
+  // Like get(), for a pair that the change depends on. All members must apply an entry alike, so this one can't go on
+  // if the pair is damaged: the process restarts, to repair the database.
+  std::optional<KeyValue> get_for_change(std::string_view key);
   // Stores the pair. This always creates a new revision, even if the value is the same (KV-20, TRP-14). `key` must not
   // be empty. The lease must exist or be 0; the key is detached from its old lease and attached to this one (KV-21).
   // Returns revision() + 1.
@@ -259,6 +273,9 @@ class Store {
   // Returns how many keys a read of this range has to look at: also deleted ones that aren't compacted yet.
   uint64_t count_index_keys(std::string_view key, std::string_view end) const;
 
+  // Returns the key that this record has put, if that version is still in the index. Looks at all keys.
+  std::optional<std::string> find_key(RevisionPair record) const;
+
   // Computes HashKV (BKT-13, MNT-07). Revision 0 means the current one. Scans the whole bucket: don't call it on the
   // apply owner's executor.
   absl::StatusOr<HashResult> hash_kv(Revision revision);
@@ -290,6 +307,11 @@ class Store {
   explicit Store(std::shared_ptr<StoreCore> core);
   std::shared_ptr<StoreCore> core_;  // shared with tasks on the bulk executor
 };
+
+// Adds the records that an import has written since the last call to the index snapshot, so that the first start
+// needn't read them. Does nothing while they are few. `bytes` must be 0 at first. Only for the thread that commits to
+// `engine`.
+absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, const Thresholds& thresholds = {});
 
 // etcd hashStorageMaxSize.
 inline constexpr size_t kCompactionHashesMax = 10;

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/mark.h"
+#include "base/mutant.h"
 #include "fmt/format.h"
 #include "mvcc/index_snapshot.h"
 
@@ -97,15 +98,30 @@ void StoreCore::add_uncovered_bytes(uint64_t bytes) {
 
 // --- reading ---
 
-size_t StoreCore::tell(backend::ReadView& view, RevisionPair revision, PairVisitor visit) {
+bool StoreCore::read(backend::ReadView& view, RevisionPair revision, KeyValueView& pair) {
   const std::optional<std::string_view> bytes = view.get(revision);
-  CHECK(bytes.has_value(), "the index names revision {}.{}, but the backend doesn't have it", revision.main,
-        revision.sub);
-  KeyValueView pair;
-  CHECK(decode(*bytes, pair), "the record of revision {}.{} is damaged", revision.main, revision.sub);
-  visit(pair);
-  return bytes->size();
+  if (bytes && decode(*bytes, pair)) return true;
+  if (view.status().ok())
+    (void)view.report_damage(fmt::format("the record of revision {}.{} is {}", revision.main, revision.sub,
+                                         bytes ? "malformed" : "missing"));
+  return false;
 }
+
+namespace {
+
+backend::ReadView view_for(backend::Backend& backend, const RangeOptions& range) {
+  backend::ReadView view = backend.view();
+  if (range.stop != nullptr && !range.stop->may_block()) view.forbid_blocking();
+  return view;
+}
+
+absl::Status error_of(const backend::ReadView& view, const RangeOptions& range) {
+  if (!backend::is_would_block(view.status())) return view.status();
+  range.stop->stop_before_blocking();
+  return range.stop->status();
+}
+
+}  // namespace
 
 absl::StatusOr<RangeSummary> StoreCore::visit_one(std::string_view key, const RangeOptions& range, int64_t at,
                                                   int64_t now, PairVisitor visit) {
@@ -115,8 +131,10 @@ absl::StatusOr<RangeSummary> StoreCore::visit_one(std::string_view key, const Ra
     visit(indexed_pair(key, state));
   } else if (range.kind == RangeKind::pairs) {
     if (range.stop != nullptr && range.stop->step()) return range.stop->status();
-    backend::ReadView view = backend.view();
-    tell(view, state.modified, visit);
+    backend::ReadView view = view_for(backend, range);
+    KeyValueView pair;
+    if (!read(view, state.modified, pair)) return error_of(view, range);
+    visit(pair);
   }
   return RangeSummary{1, Revision(now)};
 }
@@ -167,48 +185,62 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
         visit(indexed_pair(std::string_view(keys).substr(begin, behind - begin), found[i].state));
       }
     } else if (!found.empty()) {
-      backend::ReadView view = backend.view();
+      backend::ReadView view = view_for(backend, range);
       view.prefetch(found.size(), [&](size_t i) { return found[i].state.modified; });
       size_t bytes = 0;
       for (const Found& one : found) {
         if (given_up(1 + bytes / kBytesPerStep)) return range.stop->status();
-        bytes = tell(view, one.state.modified, visit);
+        KeyValueView pair;
+        if (!read(view, one.state.modified, pair)) return error_of(view, range);
+        visit(pair);
+        bytes = pair.encoded.size();
       }
     }
   } while (step == KeyIndex::Step::more);
   return RangeSummary{count, Revision(now)};
 }
 
-namespace {
-
-// Visits the records from `position` to the end of revision `last`.
-void scan_records(StoreCore& core, RevisionPair position, int64_t last,
-                  absl::FunctionRef<bool(const RevisionKey&, std::string_view value)> visit) {
-  const size_t per_view = core.options.thresholds.view_records;
-  for (size_t records = per_view; records == per_view;) {
+// Visits the records from `position` to the end of revision `last`. Since the last compaction, revisions have no gaps.
+// One would mean that a page of an earlier state has taken the place of the right one.
+absl::Status StoreCore::scan_records(RevisionPair position, int64_t last,
+                                     absl::FunctionRef<bool(const RevisionKey&, std::string_view value)> visit) {
+  const size_t per_view = options.thresholds.view_records;
+  bool going = true;
+  for (size_t records = per_view; going && records == per_view;) {
     records = 0;
-    core.backend.view().scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
+    backend::ReadView view = backend.view();
+    const auto follows = [&](RevisionPair next) {
+      if (next == position || (next.sub == 0 && next.main == position.main + 1 && position.sub > 0)) return true;
+      // A compaction keeps all records of its own revision.
+      if (next <= RevisionPair{std::max(complete_after_ + 1, compacted.load()), 0} || mutant("mvcc.scan_ignores_gaps"))
+        return true;
+      return view.report_damage(fmt::format("records before revision {}.{} are missing", next.main, next.sub)).ok();
+    };
+    view.scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
+      going = follows(key.revision) && visit(key, value);
       position = {key.revision.main, key.revision.sub + 1};
-      return visit(key, value) && ++records < per_view;
+      return going && ++records < per_view;
     });
     if (records == per_view) mark<"mvcc.scan_in_several_views">();
+    if (going && records < per_view && view.status().ok() && position.main <= last) follows({last + 1, 0});
+    RETURN_IF_ERROR(view.status());
   }
+  return absl::OkStatus();
 }
-
-}  // namespace
 
 absl::Status StoreCore::visit_changes(RevisionPair position, int64_t last,
                                       absl::FunctionRef<bool(const Change&)> visit) {
   absl::Status status;
-  scan_records(*this, position, last, [&](const RevisionKey& key, std::string_view bytes) {
+  RETURN_IF_ERROR(scan_records(position, last, [&](const RevisionKey& key, std::string_view bytes) {
     Change change{.revision = key.revision, .deleted = key.tombstone};
     if (!decode(bytes, change.pair)) {
-      status = make_status(absl::StatusCode::kDataLoss, "mvcc: a record is damaged");
+      status = backend.view().report_damage(
+          fmt::format("the record of revision {}.{} is malformed", key.revision.main, key.revision.sub));
       return false;
     }
     if (key.tombstone) change.pair.mod_revision = Revision(key.revision.main);
     return visit(change);
-  });
+  }));
   return status;
 }
 
@@ -257,13 +289,15 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
   std::vector<RevisionPair> kept_list = keep_list(at);
   KeptRevisions kept(kept_list);
   RevisionHash hash(oldest, at);
-  scan_records(*this, {0, 0}, at, [&](const RevisionKey& key, std::string_view value) {
+  const absl::Status scanned = scan_records({0, 0}, at, [&](const RevisionKey& key, std::string_view value) {
     // Without live keys, etcd hashes all records that it has. It has deleted the overwritten ones of `oldest`.
     if (kept.empty() && key.revision.main == oldest && !is_last_change(index, key.revision, value)) return true;
     hash.add(key, value, kept.contains(key.revision), kept.empty());
     return true;
   });
   backend.release_pages();
+  RETURN_IF_ERROR(scanned);
+  if (!kept.has_found_all()) return backend.view().report_damage("the record of a key is missing");
   metrics.hash_revision_seconds.observe(
       std::chrono::duration<double>(environment.background.clock().now() - begin).count());
   return HashResult{hash.value(), Revision(oldest), Revision(at), Revision(now)};
@@ -304,7 +338,7 @@ absl::StatusOr<int64_t> read_compaction(backend::ReadView& view, std::string_vie
 absl::StatusOr<uint64_t> StoreCore::restore_records(std::vector<std::pair<std::string, LeaseId>>& leased) {
   absl::flat_hash_map<std::string, LeaseId> lease_of_key;
   backend::CommittedView view = backend.committed_view();
-  int64_t last = 1;
+  int64_t last = 1, last_sub = 0;
   std::array<std::string, KeyIndex::kRestoreMax> key_bytes;
   std::array<std::string_view, KeyIndex::kRestoreMax> keys;
   std::array<KeyIndex::Record, KeyIndex::kRestoreMax> records;
@@ -316,7 +350,11 @@ absl::StatusOr<uint64_t> StoreCore::restore_records(std::vector<std::pair<std::s
     waiting = 0;
   };
   const auto uncovered = visit_summaries(view.reader(), [&](const RecordSummary& record) {
-    last = record.id.revision.main;
+    const RevisionPair at = record.id.revision;
+    if (at != RevisionPair{last, last_sub + 1} && at != RevisionPair{last + 1, 0})
+      complete_after_ = at.main - (at.sub == 0 ? 1 : 0);
+    last = at.main;
+    last_sub = at.sub;
     const std::string& key = key_bytes[waiting].assign(record.key);
     if (!record.id.tombstone && record.lease) {
       lease_of_key[key] = record.lease;
@@ -351,7 +389,8 @@ absl::Status StoreCore::restore() {
   if (!uncovered.ok()) return uncovered.status();
   backend.release_pages();
   // A compaction may have deleted the newest record, so its revision counts too (BKT-11).
-  current.store(std::max({current.load(), compacted.load(), scheduled}));
+  if (const int64_t newest = std::max(compacted.load(), scheduled); newest > current.load())
+    current.store(complete_after_ = newest);
   for (const auto& [key, lease] : leased) leases.attach(lease, key);
   metrics.keys.set(static_cast<double>(index.alive()));
   metrics.current_revision.set(static_cast<double>(current.load()));

@@ -106,8 +106,8 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   absl::Status compact(Revision revision, Task physically_done);
   absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& range, int64_t now,
                                      int64_t oldest, PairVisitor visit);
-  // Visits one record, and returns its size.
-  size_t tell(backend::ReadView& view, RevisionPair revision, PairVisitor visit);
+  // Reads a record that the index names. If it returns false, the view's status says why.
+  static bool read(backend::ReadView& view, RevisionPair revision, KeyValueView& pair);
   // Visits the changes from `position` to the end of revision `last`, which must be safe from compaction.
   absl::Status visit_changes(RevisionPair position, int64_t last, absl::FunctionRef<bool(const Change&)> visit);
   absl::StatusOr<HashResult> hash_kv(Revision revision);
@@ -150,12 +150,15 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
  private:
   // Returns the bytes that the index snapshot didn't cover.
   absl::StatusOr<uint64_t> restore_records(std::vector<std::pair<std::string, LeaseId>>& leased);
+  absl::Status scan_records(RevisionPair position, int64_t last,
+                            absl::FunctionRef<bool(const RevisionKey&, std::string_view value)> visit);
   std::vector<RevisionPair> keep_list(int64_t at);
   absl::StatusOr<RangeSummary> visit_one(std::string_view key, const RangeOptions& range, int64_t at, int64_t now,
                                          PairVisitor visit);
 
   uint64_t uncovered_bytes_ = 0;
-  Mutex step_mutex_;  // held by every background step
+  int64_t complete_after_ = 1;  // no record of a later revision was missing when the store was opened
+  Mutex step_mutex_;            // held by every background step
   bool stopped_ ABSL_GUARDED_BY(step_mutex_) = false;
   Mutex hash_mutex_;
   std::vector<CompactionHash> hashes_ ABSL_GUARDED_BY(hash_mutex_);  // by revision, at most kCompactionHashesMax

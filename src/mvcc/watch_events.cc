@@ -173,7 +173,9 @@ const std::string& WatchResponses::previous_of(uint32_t event) {
   if (!std::exchange(previous.known, true) && !events_[event].created) {
     // The previous pair is the one at the revision before.
     const Revision at = events_.revision_of(event) - 1;
-    previous.encoded = find_pair_(events_.key(events_[event]), at);
+    absl::StatusOr<std::string> found = find_pair_(events_.key(events_[event]), at);
+    status_.Update(found.status());
+    previous.encoded = std::move(found).value_or("");
   }
   return previous.encoded;
 }

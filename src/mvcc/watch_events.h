@@ -13,6 +13,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
 #include "base/mutex.h"
 #include "base/shared_bytes.h"
 #include "mvcc/store.h"
@@ -127,7 +128,7 @@ enum class PreviousPairs : uint8_t { no, yes };
 class WatchResponses {
  public:
   // Returns the encoded pair of a key at a revision, or an empty string if it isn't available any more (WAT-13).
-  using FindPair = std::function<std::string(std::string_view key, Revision at)>;
+  using FindPair = std::function<absl::StatusOr<std::string>(std::string_view key, Revision at)>;
   // Appends the response header (field 1) for these events. Must outlive this object.
   using Header = absl::FunctionRef<void(std::string& out, std::span<const uint32_t> list)>;
   // For `count` events from index `first` on. `events` and `thresholds` must outlive this object.
@@ -135,6 +136,8 @@ class WatchResponses {
                  const Thresholds& thresholds);
 
   const WatchEvents& events() const { return events_; }
+  // Returns an error if a previous pair was damaged. The bodies with previous pairs must then not be sent.
+  const absl::Status& status() const { return status_; }
   // True if a response with these events would take too much memory; see LargeWatchResponse.
   bool is_large(std::span<const uint32_t> list, PreviousPairs previous);
   // Returns a response with these events (ascending indices), without the watch id.
@@ -166,6 +169,7 @@ class WatchResponses {
     bool known = false;
     std::string encoded;
   };
+  absl::Status status_;
   std::vector<Previous> previous_;  // by event index - first_
 };
 

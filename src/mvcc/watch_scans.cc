@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <vector>
 
-#include "base/check.h"
 #include "base/errors.h"
 #include "base/mark.h"
 #include "base/mutant.h"
@@ -139,7 +138,12 @@ bool WatchScans::run_slice(uint8_t group, Store& store) {
     cancel_compacted(group, store.compacted_revision());
     return false;
   }
-  CHECK(status.ok(), "{}", message(status));
+  if (!status.ok()) {
+    std::vector<uint32_t> watchers;
+    table_.group(group).for_each([&](std::string_view, std::string_view, uint32_t one) { watchers.push_back(one); });
+    for (const uint32_t watcher : watchers) sender_.end_for_damage(watcher);
+    return false;
+  }
   for (const WatchSender::Hit& first : large)
     sender_.start_large_response(first.watcher, events.revision_of(first.event), last);
   if (!large.empty()) {

@@ -11,6 +11,20 @@
 
 namespace holdfast::mvcc {
 
+namespace {
+
+// A response that can't be read, which ends its stream.
+class DamagedResponse final : public Pieces {
+ public:
+  size_t size() const override { return 1; }
+  size_t memory_bytes() const override { return sizeof *this; }
+
+ private:
+  absl::Status produce(std::string&) override { return backend::damaged_read_error(); }
+};
+
+}  // namespace
+
 WatchSender::WatchSender(Parts parts)
     : table_(parts.table),
       feed_(parts.feed),
@@ -72,6 +86,10 @@ bool WatchSender::tell(uint32_t watcher, std::span<const uint32_t> list, WatchRe
   std::string head;
   wire::Writer(head).put_nonzero_int64(watch_field::kWatchId, w.id);
   SharedBytes body = responses.body(list, previous);
+  if (previous == PreviousPairs::yes && !responses.status().ok()) {
+    end_for_damage(watcher);
+    return true;
+  }
   turn_bytes_ += head.size() + body.size();
   if ((w.flags & kFragment) != 0 && list.size() > 1 && head.size() + body.size() >= options_.fragment_bytes_max) {
     mark<"mvcc.response_in_fragments">();
@@ -85,12 +103,13 @@ bool WatchSender::tell(uint32_t watcher, std::span<const uint32_t> list, WatchRe
   return true;
 }
 
-std::string WatchSender::find_pair(std::string_view key, Revision at) {
+absl::StatusOr<std::string> WatchSender::find_pair(std::string_view key, Revision at) {
   const std::shared_ptr<Store> store = feed_.store();  // shared with its other readers
   std::string found;
   if (store == nullptr) return found;
   ReadTxn txn = store->read();
   (void)txn.visit(key, {}, {.revision = at}, [&](const KeyValueView& pair) { found.assign(pair.encoded); });
+  if (txn.has_met_damage()) return backend::damaged_read_error();
   return found;
 }
 
@@ -114,6 +133,11 @@ void WatchSender::cancel_compacted(uint32_t watcher, Revision compacted) {
   writer.put_bool(watch_field::kCanceled, true);
   writer.put_int64(watch_field::kCompactRevision, compacted.value);
   send_control(stream, Revision(0), w.id, fields);
+}
+
+void WatchSender::end_for_damage(uint32_t watcher) {
+  table_.mark_compacted(watcher);  // so that it gets nothing more
+  table_.stream_of(table_[watcher]).sink.send_pieces(std::make_unique<DamagedResponse>());
 }
 
 std::vector<WatchSender::Hit> WatchSender::find_large_responses(const WatchEvents& events) {
@@ -176,9 +200,10 @@ void WatchSender::continue_large_response() {
   const std::unique_ptr<LargeWatchResponse> response = std::move(turn->second);
   large_.erase(turn);
   end_measuring(table_.stream_of(table_[watcher]));
+  if (backend::is_damaged_read(measured.status())) return end_for_damage(watcher);
   // The pin was revoked: a scan finds out whether the events still exist.
   if (absl::IsUnavailable(measured.status())) return table_.wait_for_scan(watcher);
-  CHECK(measured.ok(), "the store is damaged: {}", message(measured.status()));
+  CHECK(measured.ok(), "{}", message(measured.status()));
 
   WatcherSlot& w = table_[watcher];
   WatchStream& stream = table_.stream_of(w);

@@ -1,6 +1,6 @@
-// WatchSender matches events against a group of watchers, and encodes and sends the responses of one WatchHub. It counts
-// the matches and bytes of a turn of the event loop. A response of megabytes is first measured, in several turns, and
-// then encoded while the client reads it. Private to mvcc/.
+// WatchSender matches events against a group of watchers, and encodes and sends the responses of one WatchHub. It
+// counts the matches and bytes of a turn of the event loop. A response of megabytes is first measured, in several
+// turns, and then encoded while the client reads it. Private to mvcc/.
 #pragma once
 
 #include <cstdint>
@@ -63,6 +63,8 @@ class WatchSender {
   void send_control(WatchStream& stream, Revision revision, int64_t id, std::string_view fields);
   // Cancels a watcher whose next revision was compacted. The response header has revision 0 (WAT-11, TRP-16).
   void cancel_compacted(uint32_t watcher, Revision compacted);
+  // Ends the stream of a watcher whose events are damaged, so that its client continues at another member.
+  void end_for_damage(uint32_t watcher);
   size_t turn_bytes() const { return turn_bytes_; }
   void reset_turn_bytes() { turn_bytes_ = 0; }
   size_t take_events_sent() { return std::exchange(events_sent_, 0); }
@@ -79,7 +81,7 @@ class WatchSender {
   void drop_large_response(uint32_t watcher);
 
  private:
-  std::string find_pair(std::string_view key, Revision at);
+  absl::StatusOr<std::string> find_pair(std::string_view key, Revision at);
   void end_measuring(WatchStream& stream);
 
   WatcherTable& table_;

@@ -199,11 +199,13 @@ TEST(AnswersInPieces, StayTheSameThroughChangesAndCompactions) {
   EXPECT_EQ(memory.held(), 0);
 }
 
-TEST_F(UnreadAnswerWithMemory, KeepsTheErrorThatOccurredWhileItWasSaved) {
+TEST_F(UnreadAnswerWithMemory, IsNotSavedWithoutALostRecord) {
   lose_record({10, 0});
   delete_and_compact();
+  EXPECT_EQ(read_whole(*pairs).status(), backend::damaged_read_error());
+  pairs.reset();
+  wait(std::chrono::seconds(5));
   EXPECT_TRUE(compacted);
-  EXPECT_EQ(read_whole(*pairs).status(), answer_has_changed());
 }
 
 TEST_F(UnreadAnswer, SurvivesACompaction) {
@@ -241,8 +243,8 @@ TEST_F(UnreadAnswer, FailsIfARecordIsLost) {
   mvcc::ReadTxn txn = store->read();
   const std::unique_ptr<Pieces> listed = std::move(select_pairs(txn, sorted, 2, nullptr)->pairs);
   lose_record({10, 0});
-  EXPECT_EQ(read_whole(*pairs).status(), answer_has_changed());
-  EXPECT_EQ(read_whole(*listed).status(), answer_has_changed());
+  EXPECT_EQ(read_whole(*pairs).status(), backend::damaged_read_error());
+  EXPECT_EQ(read_whole(*listed).status(), backend::damaged_read_error());
 }
 
 TEST_F(UnreadAnswer, MayOutliveTheStore) {
