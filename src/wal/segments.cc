@@ -34,7 +34,7 @@ absl::StatusOr<std::vector<SegmentName>> list_segments(env::FileSystem& files, L
   for (const std::string& name : *names) {
     if (const auto segment = parse_segment_name(name)) {
       segments.push_back(*segment);
-    } else if (!name.ends_with(".tmp")) {
+    } else if (!name.ends_with(".tmp") && name != "lost+found") {
       logger.warn("ignored file in WAL directory", {{"path", name}});
     }
   }

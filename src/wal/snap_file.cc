@@ -8,6 +8,7 @@
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "raft/raftpb.h"
+#include "wal/segments.h"
 
 namespace holdfast::wal {
 
@@ -193,7 +194,8 @@ absl::Status Snapshotter::remove_leftovers() {
   const auto all = environment_.files.list(directory_);
   if (!all.ok()) return all.status();
   for (const std::string& name : *all) {
-    if (!name.starts_with("tmp") && !name.starts_with("db.tmp")) continue;
+    const bool is_download = name.starts_with("tmp") && name.find_first_not_of("0123456789abcdef-", 3) == name.npos;
+    if (!is_download && !name.starts_with("db.tmp")) continue;
     environment_.logger.info("found orphaned temporary file; deleting", {{"path", name}});
     if (absl::Status s = environment_.files.remove(directory_ + "/" + name); !s.ok() && !absl::IsNotFound(s)) return s;
   }
@@ -226,16 +228,21 @@ absl::StatusOr<size_t> purge(env::FileSystem& files, Logger& logger, const std::
   if (rule.keep == 0) return size_t{0};
   auto names = files.list(directory);
   if (!names.ok()) return names.status();
-  std::erase_if(*names, [&](const std::string& name) { return !name.ends_with(rule.suffix); });
+  std::erase_if(*names, [&](const std::string& name) {
+    // The directory may be one of the user's, with other files.
+    return !name.ends_with(rule.suffix) ||
+           !parse_segment_name(name.substr(0, name.size() - rule.suffix.size()) + ".wal");
+  });
   size_t purged = 0;
   while (names->size() - purged > rule.keep) {
     const std::string path = directory + "/" + (*names)[purged];
     std::unique_ptr<env::File> file;  // keeps the lock until the file is removed
-    if (rule.locks == Locks::respected) {
+    if (rule.locks != Locks::ignored) {
       auto opened = files.open(path, env::OpenMode::read_write);
       const absl::Status locked = opened.ok() ? (*opened)->try_lock() : opened.status();
       if (!locked.ok()) {
-        logger.warn("failed to lock file", {{"path", path}, {"error", message(locked)}});
+        if (rule.locks == Locks::respected)
+          logger.warn("failed to lock file", {{"path", path}, {"error", message(locked)}});
         break;
       }
       file = *std::move(opened);

@@ -64,12 +64,12 @@ class Snapshotter {
   const std::unique_ptr<Instruments> instruments_;
 };
 
-// Deletes the oldest files that end in `suffix`, in order of name, until `keep` are left (DIR-04). 0 keeps all. With
-// Locks::respected it stops at the first locked file. Returns the number of deleted files. After an error the member
-// must stop, as in etcd.
-enum class Locks : uint8_t { respected, ignored };
+// Deletes the oldest files named {16 hex digits}-{16 hex digits}{suffix} until `keep` are left (DIR-04). 0 keeps all.
+// Unless locks are ignored, it stops at the first locked file, with a warning if that isn't expected. Returns the
+// number of deleted files. After an error the member must stop, as in etcd.
+enum class Locks : uint8_t { respected, expected, ignored };
 struct PurgeRule {
-  std::string_view suffix;  // ".wal", ".snap", ".snap.db"
+  std::string_view suffix;  // ".wal" or ".snap"
   size_t keep = 0;
   Locks locks = Locks::ignored;
 };

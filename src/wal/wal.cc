@@ -16,12 +16,6 @@ namespace {
 
 constexpr env::Duration kSlowSync = std::chrono::seconds(1);
 
-std::string parent_of(const std::string& path) {
-  const size_t slash = path.find_last_of('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
-}
-
 std::string without_trailing_slashes(std::string path) {
   while (path.size() > 1 && path.back() == '/') path.pop_back();
   return path;
@@ -76,44 +70,45 @@ absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const WalEnvironment& environme
   const absl::StatusOr<bool> present = exists(environment.files, path);
   if (!present.ok()) return present.status();
   if (*present) return make_status(absl::StatusCode::kAlreadyExists, fmt::format("wal: {}: file already exists", path));
-  const std::string temporary = path + ".tmp";
+  const std::string temporary = fmt::format("{}/{}.tmp", path, SegmentName{}.text());
   std::unique_ptr<Wal> wal(new Wal(environment, options, path, std::string(metadata)));
   const absl::Status status = wal->create_in(temporary, state, entries);
   if (!status.ok()) {
-    environment.logger.warn("failed to create a WAL",
-                            {{"tmp-dir-path", temporary}, {"dir-path", path}, {"error", message(status)}});
+    environment.logger.warn("failed to create a WAL", {{"dir-path", path}, {"error", message(status)}});
     wal->health_ = status;
-    environment.files.remove_all(temporary).IgnoreError();
+    environment.files.remove(temporary).IgnoreError();
     return status;
   }
   return wal;
 }
 
-// Writes the first segment to a temporary directory, and then renames the directory, so that the
-// log appears as a whole.
+// Writes the first segment under a temporary name, so that the log appears as a whole. etcd renames the directory
+// instead, which deletes the files in it, and fails for a mount point.
 absl::Status Wal::create_in(const std::string& temporary, const raft::HardState& state,
                             std::span<const raft::Entry> entries) {
   env::FileSystem& files = environment_.files;
-  RETURN_IF_ERROR(files.remove_all(temporary));
-  RETURN_IF_ERROR(files.create_directories(temporary));
-  const SegmentName name{0, Index(0)};
-  const std::string path = temporary + "/" + name.text();
-  auto file = files.open(path, env::OpenMode::create);
+  RETURN_IF_ERROR(files.create_directories(directory_));
+  RETURN_IF_ERROR(sync_parent());
+  auto file = files.open(temporary, env::OpenMode::create_or_open);
   if (!file.ok()) return file.status();
-  RETURN_IF_ERROR(lock_segment(**file, path));
+  RETURN_IF_ERROR(lock_segment(**file, temporary));
+  RETURN_IF_ERROR((*file)->truncate(0));
   RETURN_IF_ERROR((*file)->preallocate(options_.segment_bytes));
-  segments_.push_back({name, *std::move(file)});
+  segments_.push_back({SegmentName{}, *std::move(file)});
 
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
   writer_.put(RecordType::snapshot, encode(SnapshotRecord{}));
   buffer(state, entries);
   RETURN_IF_ERROR(flush_and_sync());
+  RETURN_IF_ERROR(files.rename(temporary, directory_ + "/" + SegmentName{}.text()));
+  return sync_directory_timed(directory_);
+}
 
-  RETURN_IF_ERROR(sync_directory_timed(temporary));
-  RETURN_IF_ERROR(files.remove_all(directory_));
-  RETURN_IF_ERROR(files.rename(temporary, directory_));
-  return sync_directory_timed(parent_of(directory_));
+// This process may not be allowed to read the parent. Then it hasn't created the directory either.
+absl::Status Wal::sync_parent() {
+  const absl::Status status = sync_directory_timed(env::parent_of(directory_));
+  return absl::IsPermissionDenied(status) ? absl::OkStatus() : status;
 }
 
 absl::StatusOr<Wal::Opened> Wal::open(const WalEnvironment& environment, const WalOptions& options,
@@ -210,7 +205,8 @@ absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decod
   RETURN_IF_ERROR(begin_append(decoder.last_offset(), decoder.crc()));
   // Sync both directories: the names that a killed process has created may not be on disk yet, and without them
   // everything that is saved from here on would be lost.
-  for (const std::string& path : {directory_, parent_of(directory_)}) RETURN_IF_ERROR(sync_directory_timed(path));
+  RETURN_IF_ERROR(sync_directory_timed(directory_));
+  RETURN_IF_ERROR(sync_parent());
   return Contents{metadata_, state_, std::move(entries)};
 }
 
@@ -222,7 +218,9 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   const absl::StatusOr<uint64_t> size = tail.size();
   if (!size.ok()) return size.status();
   RETURN_IF_ERROR(tail.truncate(offset));
-  RETURN_IF_ERROR(tail.preallocate(std::max(*size, options_.segment_bytes)));
+  // On a full disk, a member must still start and serve reads.
+  const absl::Status reserved = tail.preallocate(std::max(*size, options_.segment_bytes));
+  if (!absl::IsResourceExhausted(reserved)) RETURN_IF_ERROR(reserved);
   if (options_.fsync == Fsync::yes) {
     RETURN_IF_ERROR(tail.sync());
   }

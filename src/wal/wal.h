@@ -76,8 +76,8 @@ class Wal {
  public:
   struct Opened;
 
-  // Creates a log in `directory`, either completely or not at all: it is written to "{directory}.tmp", which is then
-  // renamed. An empty directory is replaced. Returns AlreadyExists if there are segments. The log begins with `entries`
+  // Creates a log in `directory`, either completely or not at all. The directory is created if it is missing; other
+  // files in it stay. Returns AlreadyExists if there are segments. The log begins with `entries`
   // and `state`, which start at index 1 and may be empty.
   static absl::StatusOr<std::unique_ptr<Wal>> create(const WalEnvironment& environment, const WalOptions& options,
                                                      const std::string& directory, std::string_view metadata,
@@ -147,6 +147,7 @@ class Wal {
   absl::Status zero_ahead();
   absl::Status flush_and_sync();
   absl::Status sync_directory_timed(const std::string& path);
+  absl::Status sync_parent();
   absl::Status poison(absl::Status status);
 
   const WalEnvironment environment_;

@@ -296,7 +296,8 @@ TEST_F(SnapshotterErrorTest, MalformedSnapshotWithAValidChecksumIsRejected) {
 
 // DIR-03, DIR-04
 TEST_F(SnapshotterErrorTest, FailedDeletionsAreReportedAndCanBeRepeated) {
-  add_files({"tmp1", database_file_name(Index(1)), database_file_name(Index(2)), "1.wal", "2.wal", "3.wal"});
+  add_files({"tmp1", database_file_name(Index(1)), database_file_name(Index(2)), "1.wal", SegmentName{1}.text(),
+             SegmentName{2}.text()});
   const auto clean = [&](const WalEnvironment& world) {
     Snapshotter snapshotter(world, dir_);
     absl::Status status = snapshotter.remove_leftovers();
@@ -310,7 +311,8 @@ TEST_F(SnapshotterErrorTest, FailedDeletionsAreReportedAndCanBeRepeated) {
     const bool reported = is_injected(clean(copy.failing.world)) || copy.failing.logger.has("injected error");
     EXPECT_EQ(reported, !failure.failed().empty());
     EXPECT_TRUE(clean(copy.healthy.world).ok());
-    EXPECT_EQ(*copy.disk->list(dir_), (std::vector<std::string>{database_file_name(Index(2)), "3.wal"}));
+    EXPECT_EQ(*copy.disk->list(dir_),
+              (std::vector<std::string>{SegmentName{2}.text(), database_file_name(Index(2)), "1.wal"}));
   });
 }
 

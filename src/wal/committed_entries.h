@@ -1,0 +1,64 @@
+// CommittedEntries reads old entries from the files of a log that is still being written, for a follower that is far
+// behind (docs/decisions/0098).
+//
+// The files also hold entries that a later leader has overwritten. So an entry is returned only when something shows
+// that it is committed: a later hard state or snapshot record, or the caller's knowledge of a later entry (Raft paper
+// 5.3, Log Matching). One thread at a time, which may block on the disk.
+#pragma once
+
+#include <deque>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "env/file_system.h"
+#include "raft/raftpb.h"
+#include "wal/decoder.h"
+#include "wal/segments.h"
+
+namespace holdfast::wal {
+
+class CommittedEntries {
+ public:
+  // Reads the entries after the index `after`.
+  CommittedEntries(env::FileSystem& files, std::string directory, Index after)
+      : files_(files), directory_(std::move(directory)), after_(after) {}
+
+  struct Piece {
+    Index previous_index;  // of the entry before the first one
+    Term previous_term;
+    std::vector<raft::Entry> entries;
+  };
+  // Returns the next entries: at least one if there are any, and then as many as fit into `bytes`. The entry at
+  // `known_index` must be committed and durable with `known_term`. Without entries, the piece means nothing, and all up
+  // to that one have been returned. NotFound if the files lack the next entry; otherwise errors of the log or the disk.
+  absl::StatusOr<Piece> next(size_t bytes, Index known_index, Term known_term);
+
+ private:
+  absl::Status open();
+  absl::Status open_segment();
+  absl::StatusOr<bool> read_record();
+  absl::Status take(const Record& record);
+  absl::Status take_entry(raft::Entry entry);
+  void take_snapshot(const SnapshotRecord& snapshot);
+  bool confirm(Index index, Term term);
+  void commit_to(Index index);
+  absl::Status missing() const;
+
+  env::FileSystem& files_;
+  const std::string directory_;
+  Index after_;                      // the last entry that was returned
+  std::optional<Term> after_term_;   // as far as the files have been read
+  std::deque<raft::Entry> entries_;  // from after_ + 1 on
+  Index committed_;                  // at most the last of them
+  size_t committed_bytes_ = 0;       // of entries_
+
+  std::deque<SegmentName> segments_;  // the first is being read
+  std::unique_ptr<env::File> file_;
+  std::optional<Decoder> decoder_;
+  std::optional<uint32_t> previous_crc_;  // at the end of the segment before
+};
+
+}  // namespace holdfast::wal
