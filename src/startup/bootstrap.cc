@@ -30,16 +30,10 @@ absl::Status touch_directory(env::FileSystem& files, const std::string& path) {
   RETURN_IF_ERROR(files.create_directories(path));
   const std::string probe = path + "/.touch";
   auto file = files.open(probe, env::OpenMode::create_or_open);
+  if (absl::IsResourceExhausted(file.status())) return absl::OkStatus();  // a member can serve from a full disk
   if (!file.ok()) return file.status();
   file->reset();
   return files.remove(probe);
-}
-
-std::string parent_of(std::string path) {
-  while (path.size() > 1 && path.back() == '/') path.pop_back();
-  const size_t slash = path.find_last_of('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
 }
 
 // Syncs the directory entries. Otherwise a power failure could remove a directory together with the synced files in it.
@@ -47,11 +41,29 @@ absl::Status sync_names(env::FileSystem& files, const MemberConfig& config) {
   for (const std::string& directory : {config.snap_dir(), config.member_dir(), config.data_dir})
     RETURN_IF_ERROR(files.sync_directory(directory));
   // The parent of the data directory may not be readable for this process.
-  const absl::Status around = files.sync_directory(parent_of(config.data_dir));
+  const absl::Status around = files.sync_directory(env::parent_of(config.data_dir));
   return absl::IsPermissionDenied(around) ? absl::OkStatus() : around;
 }
 
 absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& path) { return files.exists(path); }
+
+// A crash during the first start may leave a database to which nothing was applied.
+absl::Status refuse_database_without_log(env::FileSystem& files, const MemberConfig& config, const std::string& path) {
+  if (backend::format_of(files, path).value_or(backend::FileFormat::unknown) == backend::FileFormat::empty)
+    return absl::OkStatus();
+  const auto database = backend::open_database_file(files, path);
+  const absl::StatusOr<Index> applied = database.ok() ? consistent_index_of(**database) : database.status();
+  if (applied.value_or(Index(1)) == Index(0)) return absl::OkStatus();
+  if (!applied.ok() && !absl::IsDataLoss(applied.status()) && !absl::IsFailedPrecondition(applied.status()))
+    return applied.status();
+  return failed_precondition(
+      fmt::format("{} has a database, but there is no log in {}; check --wal-dir. If the log is lost, remove this "
+                  "member and add it "
+                  "anew with an empty directory, or make a new cluster with `holdfastutl recover`. Nothing was changed",
+                  config.data_dir, config.wal_path()));
+}
+
+}  // namespace
 
 wal::WalOptions wal_options(const MemberConfig& config) {
   return {.segment_bytes = config.wal_segment_bytes,
@@ -60,9 +72,7 @@ wal::WalOptions wal_options(const MemberConfig& config) {
           .buffered_bytes_max = config.thresholds.wal_buffered_bytes};
 }
 
-}  // namespace
-
-absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, Logger& log, const MemberConfig& config) {
+absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const MemberConfig& config) {
   const auto has_member = exists(files, config.member_dir());
   const auto has_proxy = exists(files, config.data_dir + "/proxy");
   if (!has_member.ok()) return with_prefix("cannot access data directory", has_member.status());
@@ -80,8 +90,7 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, Log
 
   auto found = look_at_data_directory(files, config);
   if (found.ok() && !found->has_log && !found->backend.empty())
-    log.warn("found a backend without a log; the log directory may have been moved or removed",
-             {{"path", config.backend_path()}, {"wal-dir", config.wal_path()}});
+    RETURN_IF_ERROR(refuse_database_without_log(files, config, found->backend));
   return found;
 }
 
@@ -152,7 +161,8 @@ raft::Entry conf_change_entry(const raft::HardState& state, Index index, raft::C
           .data = SharedBytes(raft::encoded(change))};
 }
 
-// Returns the members in the configuration after the conf changes in `entries` are applied.
+}  // namespace
+
 std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vector<raft::Entry>& entries) {
   std::set<MemberId> ids(conf_state.voters.begin(), conf_state.voters.end());
   ids.insert(conf_state.learners.begin(), conf_state.learners.end());
@@ -167,8 +177,6 @@ std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vect
   }
   return ids;
 }
-
-}  // namespace
 
 absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfState& conf_state,
                                Index consistent_index) {
@@ -240,7 +248,7 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
 
 absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& environment,
                                            const OpenEngine& open_engine, std::optional<ClusterOrigin> origin) {
-  auto directory = prepare_data_directory(environment.files, environment.log, config);
+  auto directory = prepare_data_directory(environment.files, config);
   if (!directory.ok()) return directory.status();
   if (!directory->has_log && !origin) {
     auto by_flags = origin_by_flags(config);
@@ -264,8 +272,7 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
   // A log without a backend is rejected at startup, so the backend's name must be durable before the log exists.
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
   if (!log.ok()) RETURN_IF_ERROR(open_log());
-  engine = recover_snapshot_backend(environment.files, config.snap_dir(), log->snapshot, *std::move(engine),
-                                    environment.log);
+  engine = recover_snapshot_backend(environment.files, config, log->snapshot, *std::move(engine), environment.log);
   if (!engine.ok()) return engine.status();
   const absl::StatusOr<bool> corrected = correct_learners(**engine);
   if (!corrected.ok()) return corrected.status();
@@ -278,7 +285,14 @@ absl::Status defragment_at_start(backend::Engine& engine, uint64_t threshold_byt
   if (threshold_bytes == 0) return absl::OkStatus();
   const backend::EngineSizes sizes = engine.sizes();
   const auto freeable = static_cast<uint64_t>(sizes.file_bytes - sizes.in_use_bytes);
-  if (freeable >= threshold_bytes) return engine.defragment();
+  if (freeable >= threshold_bytes) {
+    log.info("defragmenting",
+             {{"current-db-size-bytes", sizes.file_bytes}, {"current-db-size-in-use-bytes", sizes.in_use_bytes}});
+    const absl::Status status = engine.defragment();
+    if (!absl::IsResourceExhausted(status)) return status;
+    log.warn("failed to defragment", {{"error", message(status)}});
+    return absl::OkStatus();
+  }
   log.info("Skipping defragmentation",
            {{"current-db-size-bytes", sizes.file_bytes},
             {"current-db-size", human_bytes(sizes.file_bytes)},

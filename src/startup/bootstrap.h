@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -35,7 +36,7 @@ struct DataDirectory {
   std::string backend;             // path of Holdfast's database; empty if there is none
   bool has_etcd_database = false;  // must be converted first, see startup/takeover.h
 };
-absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, Logger& log, const MemberConfig& config);
+absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const MemberConfig& config);
 
 // Step 2, before the backend is read: opens the log and determines the ids of the member and the cluster. A new member
 // takes them from `origin`, an existing one from the log (MEM-13). A torn tail of the log is repaired; afterwards the
@@ -59,6 +60,10 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
                                     const ClusterOrigin& origin);
 absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const MemberConfig& config);
 
+wal::WalOptions wal_options(const MemberConfig& config);
+// Returns the members in the configuration after the conf changes in `entries` are applied.
+std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vector<raft::Entry>& entries);
+
 // For --force-new-cluster, before step 3: drops the uncommitted entries, appends entries that remove all other members,
 // and marks these as committed (MEM-14, TRP-59). `conf_state` and `consistent_index` are the backend's. DataLoss, with
 // nothing changed, if the log ends before the commit index or before `consistent_index`.
@@ -80,7 +85,8 @@ struct MemberOrigins {
   std::unique_ptr<backend::Engine> engine;
 };
 
-// Takes the arguments of Member::open(). Reads and writes files. An error loses no acknowledged data.
+// Takes the arguments of Member::open(). Reads and writes files. An error loses no acknowledged data. If it
+// backend::is_damage(), DatabaseFetcher can help.
 absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& environment,
                                            const OpenEngine& open_engine, std::optional<ClusterOrigin> origin);
 

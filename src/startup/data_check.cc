@@ -75,6 +75,7 @@ absl::Status read_backend(backend::DatabaseFile& database, const std::string& pa
   check.applied = *index;
   check.applied_term = Term(number_of(*term));
   check.backend_file = path;
+  check.other_state = database.damage_in_other_state();
   return absl::OkStatus();
 }
 
@@ -111,8 +112,7 @@ absl::Status no_log(const MemberConfig& config) {
 }
 
 absl::Status no_database(const MemberConfig& config) {
-  return make_status(absl::StatusCode::kDataLoss,
-                     fmt::format("database file ({}) of the backend is missing", config.backend_path()));
+  return backend::damage_error(fmt::format("database file ({}) of the backend is missing", config.backend_path()));
 }
 
 }  // namespace
@@ -167,9 +167,8 @@ absl::Status check_log_reaches(Index last, Index consistent_index) {
 
 absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path) {
   if (consistent_index < log.snapshot.index)
-    return make_status(absl::StatusCode::kDataLoss,
-                       fmt::format("database file ({} index {}) does not match with snapshot (index {})", backend_path,
-                                   consistent_index.value, log.snapshot.index.value));
+    return backend::damage_error(fmt::format("database file ({} index {}) does not match with snapshot (index {})",
+                                             backend_path, consistent_index.value, log.snapshot.index.value));
   return log.reopened ? check_log_reaches(last_index(log), consistent_index) : absl::OkStatus();
 }
 

@@ -39,6 +39,7 @@ struct DataCheck {
   bool is_in_use = false;  // a member runs there
   // Why the log can't be read, why the database can't, and why they don't belong together.
   absl::Status log, database, both;
+  absl::Status other_state;  // see DatabaseFile::damage_in_other_state(); a start repairs it
 
   // For a log and a database that can be read.
   raft::HardState state;

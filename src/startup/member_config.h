@@ -70,10 +70,9 @@ struct MemberConfig {
 
   uint64_t snapshot_count = 10'000;
   uint64_t snapshot_catchup_entries = 5'000;
-  // Limit on the log entries, in bytes, that are kept in memory while a follower receives a snapshot. etcd has no such
-  // limit. The default lets the follower take ten seconds at 50 MB/s of writes. It doubles while it is too small for a
-  // follower to catch up (consensus::LogRetention).
-  uint64_t held_log_bytes_max = uint64_t{512} << 20;
+  // True if a follower that has missed more than those entries gets them from the log's files. Otherwise, only one that
+  // has just received a snapshot does (docs/decisions/0098).
+  bool catches_up_from_files = false;
   int max_snapshots = 5;
   int max_wals = 5;
   uint64_t wal_segment_bytes = 64'000'000;
@@ -87,6 +86,7 @@ struct MemberConfig {
   limits::MemoryBudget* client_memory = nullptr;  // see mvcc::StoreOptions::answer_memory
   api::Auditor* auditor = nullptr;                // must outlive the member; null: none
   env::Duration space_check_interval{};           // of server::SpaceMonitor; 0: never
+  bool maintains_database = false;                // scrub, defragment and repair it without being asked
   env::Duration backend_batch_interval = std::chrono::milliseconds(100);
   size_t backend_batch_limit = 10'000;
   // Defragment at startup if that frees at least this many bytes; 0: never.
@@ -118,6 +118,8 @@ struct MemberConfig {
   std::string tokens_path() const { return member_dir() + "/tokens"; }
   // The database, in Holdfast's format or in etcd's.
   std::string backend_path() const { return snap_dir() + "/db"; }
+  // The last damaged database that another member's has replaced.
+  std::string damaged_backend_path() const { return backend_path() + ".damaged"; }
   // Holdfast's database during a conversion from or to etcd's format. Early versions always kept it there.
   std::string interim_backend_path() const { return snap_dir() + "/holdfast.lmdb"; }
 };

@@ -54,6 +54,7 @@ class RemoteCluster {
     Index applied = Index(0);           // etcd doesn't tell
     bool has_slow_disk = false;         // nor this
     std::string unlimited_server = {};  // nor this: `server` without --max-cluster-version
+    bool has_full_disk = false;         // nor this
   };
   virtual void get_versions(const Request& request, Done<Versions> done) = 0;
 
@@ -63,6 +64,9 @@ class RemoteCluster {
   // GET /members/hashkv: the hash of the member's data at `revision` (0: its current one). Errors besides UNAVAILABLE:
   // compacted, future_rev, cluster_id_mismatch (PEERH-06).
   virtual void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) = 0;
+
+  // POST /holdfast/repair, with an encoded RepairRequest. Returns the encoded RepairAnswer (repair_messages.h).
+  virtual void ask_for_repair(const Request& request, std::string body, Done<std::string> done) = 0;
 
   // POST /members/promote/{id}, to the leader. `token` is sent in the header Authorization, if it isn't empty. Returns
   // the members after the promotion. The answer's status code determines the error (etcd promoteMemberHTTP):

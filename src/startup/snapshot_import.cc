@@ -1,14 +1,19 @@
 #include "startup/snapshot_import.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "backend/backend.h"
 #include "backend/bbolt_reader.h"
+#include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "base/text.h"
 #include "base/wire.h"
+#include "fmt/format.h"
 #include "membership/version.h"
+#include "mvcc/store.h"
 #include "startup/member_records.h"
 #include "wal/snap_file.h"
 
@@ -59,20 +64,44 @@ absl::Status without_last_key(backend::Engine& engine) {
   return engine.commit([&](backend::Engine::Writer& writer) { writer.erase(Bucket::key, last); });
 }
 
+// Returns the space that an import can take from the file itself: none if the file system can't punch holes.
+uint64_t consumable_bytes(env::FileSystem& files, const std::string& path) {
+  const auto file = files.open(path, env::OpenMode::read_write);
+  const absl::StatusOr<uint64_t> size = file.ok() ? (*file)->size() : file.status();
+  if (!size.ok() || !(*file)->punch_hole(*size, 1).ok()) return 0;
+  return (*file)->allocated_bytes().value_or(0);
+}
+
 }  // namespace
 
 Index consistent_index_of(backend::Engine& engine) { return Index(progress_of(engine).index); }
 
+absl::Status check_room_for_import(env::FileSystem& files, const std::string& path, uint64_t imported_bytes) {
+  const absl::StatusOr<env::DiskSpace> space = files.disk_space(path);
+  if (!space.ok()) return absl::OkStatus();
+  // A few commits are written before their part of the received file is freed.
+  const uint64_t needed =
+      imported_bytes - std::min(imported_bytes, consumable_bytes(files, path)) + space->low_bytes() / 8;
+  if (space->available_bytes >= needed) return absl::OkStatus();
+  return absl::ResourceExhaustedError(fmt::format("no space left on device: the snapshot needs {} more to be installed",
+                                                  human_bytes(static_cast<int64_t>(needed - space->available_bytes))));
+}
+
 absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
                              backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
-                             const Thresholds& thresholds) {
-  auto file = files.open(path, env::OpenMode::read);
+                             const Thresholds& thresholds, backend::Source source) {
+  auto file = files.open(path, source == backend::Source::consumed ? env::OpenMode::read_write : env::OpenMode::read);
   if (!file.ok()) return file.status();
   auto opened = backend::BboltFile::open(*std::move(file), path);
   if (!opened.ok()) return opened.status();
-  // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
-  const auto sync = [&] { return cancelled() ? absl::CancelledError("the import was cancelled") : successor.sync(); };
-  RETURN_IF_ERROR(backend::import_database(**opened, successor, sync, thresholds.import_commit_bytes));
+  int64_t indexed_bytes = 0;
+  const auto after_commit = [&] {
+    if (cancelled()) return absl::CancelledError("the import was cancelled");
+    RETURN_IF_ERROR(mvcc::index_imported_records(successor, indexed_bytes, thresholds));
+    // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
+    return successor.sync();
+  };
+  RETURN_IF_ERROR(backend::import_database(**opened, successor, after_commit, thresholds.import_commit_bytes, source));
   if (mutant("server.snapshot_received_without_last_entries")) RETURN_IF_ERROR(without_last_key(successor));
   RETURN_IF_ERROR(complete(snapshot, successor));
   return successor.sync();
@@ -81,7 +110,13 @@ absl::Status import_snapshot(env::FileSystem& files, const std::string& path, co
 absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
                                       backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
                                       const Thresholds& thresholds) {
-  RETURN_IF_ERROR(import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds));
+  // The copy can be twice as large. It must not bring about the alarm NOSPACE either.
+  const absl::StatusOr<env::DiskSpace> space = files.disk_space(path);
+  const auto spare = consumable_bytes(files, path);
+  const bool is_short = space.ok() && spare > 0 && space->available_bytes < 2 * spare + 2 * space->low_bytes();
+  if (is_short) mark<"startup.received_snapshot_consumed">();
+  RETURN_IF_ERROR(import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds,
+                                  is_short ? backend::Source::consumed : backend::Source::kept));
   // A database that is ahead of its snapshot may rightly have other members. Raft has accepted the snapshot, so it
   // can't be refused any more.
   const bool is_ahead = consistent_index_of(successor) > snapshot.metadata.index;
@@ -93,12 +128,15 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
 }
 
 absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::FileSystem& files,
-                                                                          const std::string& snap_dir,
+                                                                          const MemberConfig& config,
                                                                           const raft::SnapshotMetadata& snapshot,
                                                                           std::unique_ptr<backend::Engine> engine,
                                                                           Logger& log) {
   const Index consistent = consistent_index_of(*engine);
+  backend::remove_imports(files, config.backend_path(),
+                          consistent < snapshot.index ? std::optional(snapshot.index.value) : std::nullopt);
   if (consistent >= snapshot.index) return engine;
+  const std::string snap_dir = config.snap_dir();
   const std::string path = snap_dir + "/" + wal::database_file_name(snapshot.index);
   auto present = files.exists(path);
   if (!present.ok()) return present.status();
@@ -106,11 +144,16 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
   mark<"startup.snapshot_installed_at_start">();
   log.info("recovering the backend from a received snapshot",
            {{"path", path}, {"snapshot-index", snapshot.index}, {"consistent-index", consistent}});
-  auto successor = engine->make_successor();
+  auto successor = engine->resume_successor(snapshot.index.value);
   if (!successor.ok()) return successor.status();
   const absl::StatusOr<raft::Snapshot> whole = with_snap_file(files, log, snap_dir, snapshot);
   if (!whole.ok()) return whole.status();
-  RETURN_IF_ERROR(import_received_snapshot(files, path, *whole, **successor, [] { return false; }, log));
+  const absl::Status imported =
+      import_received_snapshot(files, path, *whole, **successor, [] { return false; }, log, config.thresholds);
+  if (absl::IsResourceExhausted(imported))
+    return absl::ResourceExhaustedError(
+        fmt::format("{}. Free some space; the next start continues to install the snapshot", message(imported)));
+  RETURN_IF_ERROR(imported);
   RETURN_IF_ERROR((*successor)->take_place_of(*engine));
   if (absl::Status s = files.remove(path); !s.ok())
     log.warn("failed to remove a snapshot that was taken over", {{"path", path}, {"error", message(s)}});

@@ -9,11 +9,13 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "backend/database_file.h"
 #include "backend/engine.h"
 #include "base/log.h"
 #include "base/thresholds.h"
 #include "env/file_system.h"
 #include "raft/raftpb.h"
+#include "startup/member_config.h"
 
 namespace holdfast::startup {
 
@@ -22,9 +24,15 @@ namespace holdfast::startup {
 // if `cancelled` returns true.
 absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
                              backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
-                             const Thresholds& thresholds = {});
+                             const Thresholds& thresholds = {}, backend::Source source = backend::Source::kept);
 
-// The same for a snapshot that another member has sent. Also corrects the member records (member_records.h).
+// Returns ResourceExhausted if the disk has no room to import the received file `path`, whose records need
+// `imported_bytes`.
+absl::Status check_room_for_import(env::FileSystem& files, const std::string& path, uint64_t imported_bytes);
+
+// Imports a snapshot that another member has sent, and corrects the member records (member_records.h). `successor` must
+// come from Engine::resume_successor(), with the snapshot's index. If the disk has no room for both files, the received
+// one is consumed. After ResourceExhausted or a crash, another call continues.
 absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
                                       backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
                                       const Thresholds& thresholds = {});
@@ -36,7 +44,7 @@ Index consistent_index_of(backend::Engine& engine);
 // (SNP-04, TRP-54; etcd RecoverSnapshotBackend). If `engine` is behind the log's snapshot and the received file exists,
 // returns a new backend with the file's state. Otherwise returns `engine`.
 absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::FileSystem& files,
-                                                                          const std::string& snap_dir,
+                                                                          const MemberConfig& config,
                                                                           const raft::SnapshotMetadata& snapshot,
                                                                           std::unique_ptr<backend::Engine> engine,
                                                                           Logger& log);

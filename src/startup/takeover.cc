@@ -66,18 +66,6 @@ absl::Status check_v2_keys(const MemberConfig& config, const EtcdData& data) {
   return absl::OkStatus();
 }
 
-// A large value occupies whole pages in LMDB, and smaller ones leave the rest of a page empty.
-absl::StatusOr<uint64_t> estimate_converted_bytes(DatabaseFile& database) {
-  constexpr uint64_t kPageBytes = 4096, kRecordHeaderBytes = 12;
-  uint64_t total = 0;
-  RETURN_IF_ERROR(database.check([&](Bucket, std::string_view key, std::string_view value) {
-    const uint64_t bytes = kRecordHeaderBytes + key.size() + value.size();
-    total += bytes > kPageBytes / 2 ? (bytes / kPageBytes + 1) * kPageBytes : kPageBytes / (kPageBytes / bytes);
-    return true;
-  }));
-  return total + total / 32;
-}
-
 absl::StatusOr<bool> correct_members(const MemberConfig& config, const EtcdData& data, backend::Engine& engine) {
   auto corrected = correct_members(engine, data.snapshot, data.entries, UnknownMember::refused);
   if (absl::IsFailedPrecondition(corrected.status())) return refused(config, message(corrected.status()));
@@ -113,11 +101,8 @@ absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& e
   RETURN_IF_ERROR(check_v2_keys(config, data));
   data.mismatch = check_log_reaches(data.entries.empty() ? last.index : data.entries.back().index, data.consistent);
   std::erase_if(data.entries, [&](const raft::Entry& entry) { return entry.index > data.consistent; });
-  RETURN_IF_ERROR(apply::check_database(database));
-  RETURN_IF_ERROR(check_members(database, config, data));
-  const auto bytes = estimate_converted_bytes(database);
-  data.converted_bytes = bytes.value_or(0);
-  return bytes.status();
+  RETURN_IF_ERROR(apply::check_database(database, &data.converted_bytes));
+  return check_members(database, config, data);
 }
 
 absl::Status check_room(env::FileSystem& files, const std::string& directory, uint64_t bytes) {
@@ -142,18 +127,13 @@ absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environmen
   // Members before 3.5 don't store the term.
   const raft::SnapshotMetadata at{
       .index = data.consistent, .term = data.entries.empty() ? data.snapshot.metadata.term : data.entries.back().term};
-  RETURN_IF_ERROR(import_snapshot(environment.files, data.source, at, **successor, [] { return false; }));
+  RETURN_IF_ERROR(
+      import_snapshot(environment.files, data.source, at, **successor, [] { return false; }, config.thresholds));
   const absl::StatusOr<bool> corrected = correct_members(config, data, **successor);
   if (!corrected.ok()) return corrected.status();
   if (*corrected) environment.logger.warn(kMembersCorrected, {{"path", data.source}});
   RETURN_IF_ERROR(check_room_for_takeover(environment.files, config, 0));
   return (*successor)->take_place_of(engine);
-}
-
-absl::Status rename_durably(env::FileSystem& files, const MemberConfig& config, const std::string& from,
-                            const std::string& to) {
-  RETURN_IF_ERROR(files.rename(from, to));
-  return files.sync_directory(config.snap_dir());
 }
 
 // An etcd that is started by mistake where only holdfast.lmdb exists creates an empty database, and then ends.
@@ -164,7 +144,7 @@ absl::StatusOr<bool> set_aside_if_empty(const wal::WalEnvironment& environment, 
   if (!applied.ok()) return applied.status();
   if (*applied != Index(0)) return false;
   const std::string aside = config.backend_path() + ".empty";
-  RETURN_IF_ERROR(rename_durably(environment.files, config, config.backend_path(), aside));
+  RETURN_IF_ERROR(env::rename_durably(environment.files, config.backend_path(), aside));
   environment.logger.warn("an etcd was started on this data directory and left an empty database, which is not used",
                           {{"data-dir", config.data_dir}, {"renamed-to", aside}});
   return true;
@@ -271,7 +251,7 @@ absl::Status finish_conversion(const wal::WalEnvironment& environment, const Mem
     if (backend::is_in_use(environment.files, path))
       return absl::UnavailableError(fmt::format("backend: {} is in use by another process", path));
   backend::remove_helper_files(environment.files, interim);
-  return rename_durably(environment.files, config, interim, config.backend_path());
+  return env::rename_durably(environment.files, interim, config.backend_path());
 }
 
 absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& environment,

@@ -53,7 +53,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   sim::SimDisk disk(1);
   const auto written = disk.open("/db", env::OpenMode::create);
   CHECK(written.ok() && (*written)->write_at(0, damaged).ok());
-  check_lmdb_file(**written, "/db").IgnoreError();
   auto file = open_lmdb_file(disk, "/db");
   const absl::Status status = file.ok() ? (*file)->check([](auto, auto, auto) { return true; }) : file.status();
   CHECK(status.ok() || damaged != sound, "{}", status.ToString());

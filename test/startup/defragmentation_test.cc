@@ -13,9 +13,9 @@ class SizedEngine : public backend::Engine {
   std::unique_ptr<Reader> make_reader() override { return nullptr; }
   absl::Status commit(absl::FunctionRef<void(Writer&)>) override { return absl::OkStatus(); }
   backend::EngineSizes sizes() override { return {.file_bytes = 10 << 20, .in_use_bytes = 3 << 20}; }
-  absl::Status defragment() override {
+  absl::StatusOr<bool> defragment_step(size_t) override {
     ++defragmentations;
-    return absl::OkStatus();
+    return true;
   }
   void release_pages() override {}
   absl::StatusOr<std::unique_ptr<Engine>> make_successor() override { return absl::UnimplementedError(""); }

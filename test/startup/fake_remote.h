@@ -25,6 +25,9 @@ class FakeRemote : public RemoteCluster {
   void get_hash(const Request& request, ClusterId, Revision, Done<mvcc::HashResult> done) override {
     answer(request, hashes, std::move(done));
   }
+  void ask_for_repair(const Request& request, std::string, Done<std::string> done) override {
+    answer(request, {}, std::move(done));
+  }
   void promote(const Request& request, MemberId id, const std::string& token,
                Done<std::vector<membership::MemberRecord>> done) override {
     promoted.emplace_back(id, token);

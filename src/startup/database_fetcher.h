@@ -1,0 +1,72 @@
+// DatabaseFetcher replaces a damaged database by another member's, before the member starts (docs/decisions/0096).
+//
+// The log and the vote are what the member has promised to Raft, and they stay. The database only follows from
+// committed entries, so any member's will do that has at least the log's snapshot. The fetcher records it in the log
+// like a received snapshot (Raft paper 7), and the start then installs it (snapshot_import.h).
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "base/task.h"
+#include "env/executor.h"
+#include "raft/raftpb.h"
+#include "startup/member_config.h"
+#include "startup/remote_cluster.h"
+#include "startup/repair_messages.h"
+#include "wal/wal.h"
+
+namespace holdfast::startup {
+
+// What an operator can do about damage that no other member can repair.
+std::string advice_without_peers(const MemberConfig& config);
+
+// Runs on `executor`, which may block on the disk. Must be destroyed there, or after it has stopped.
+class DatabaseFetcher {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    RemoteCluster& remote;
+    wal::WalEnvironment environment;
+  };
+  DatabaseFetcher(Parts parts, MemberConfig config) : parts_(parts), config_(std::move(config)) {}
+
+  // `damage` is the error of Member::open(). Asks the other members in turns until one sends its database, and then
+  // calls `done` with OK; the member can be opened again. If there are no others, `done` gets `damage` with advice. Any
+  // thread, once.
+  void fetch(absl::Status damage, UniqueFunction<void(absl::Status)> done);
+
+ private:
+  absl::Status find_peers();
+  void ask(RepairRequest request, absl::Status (DatabaseFetcher::*take)(const RepairAnswer&));
+  void ask_next_peer();
+  void ask_for_piece();
+  absl::Status take_snapshot(const RepairAnswer& answer);
+  absl::Status take_piece(const RepairAnswer& answer);
+  void on_failure(const absl::Status& status);
+  absl::Status place_download();
+  absl::Status replace_database();
+  absl::Status make_room(uint64_t bytes, bool has_replacement);
+  std::string download_path() const { return config_.snap_dir() + "/tmp0"; }
+
+  const Parts parts_;
+  const MemberConfig config_;
+  absl::Status damage_;
+  UniqueFunction<void(absl::Status)> done_;
+  wal::Metadata self_;
+  Index needed_;  // the log's snapshot
+  std::vector<std::string> urls_;
+  size_t asked_ = 0;  // attempts so far
+  env::Instant next_warning_;
+
+  // The current attempt.
+  std::string url_;
+  raft::Snapshot snapshot_;
+  uint64_t bytes_ = 0, written_ = 0;
+  int retries_left_ = 0;  // for the next piece
+  std::unique_ptr<env::File> file_;
+};
+
+}  // namespace holdfast::startup

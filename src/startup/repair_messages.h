@@ -1,0 +1,49 @@
+// RepairRequest and RepairAnswer are the messages with which a member of Holdfast gets sound records, or a whole
+// database, from another one (docs/decisions/0096). They are encoded in protobuf's wire format, followed by a CRC-32C.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/types.h"
+#include "env/metrics.h"
+
+namespace holdfast::startup {
+
+struct RepairRequest {
+  static constexpr size_t kKeysMax = 64;
+  enum class Kind : uint8_t {
+    records,  // of Bucket::key, with these `keys`
+    open,  // a snapshot that has at least the entries up to `index`; the member's earlier one, if nothing is read of it
+    piece  // of the open snapshot at `index`, from `offset` on. Only the last piece can be requested again
+  };
+  ClusterId cluster;
+  MemberId member;  // the one that asks
+  Kind kind = Kind::records;
+  std::vector<std::string> keys = {};
+  Index index = Index(0);
+  uint64_t offset = 0;
+};
+
+struct RepairAnswer {
+  // Keys and values. Those that are compacted, damaged or too large together are left out.
+  std::vector<std::pair<std::string, std::string>> records = {};
+  std::string snapshot = {};  // an encoded raft::Snapshot
+  uint64_t bytes = 0;         // of its bbolt file
+  std::string piece = {};
+};
+
+std::string encode(const RepairRequest& request);
+std::string encode(const RepairAnswer& answer);
+// Both return nothing for a malformed message.
+std::optional<RepairRequest> decode_repair_request(std::string_view bytes);
+std::optional<RepairAnswer> decode_repair_answer(std::string_view bytes);
+
+// Returns the counter of repairs of this kind: "record" or "database".
+env::Counter& repairs_counter(env::Metrics& metrics, const char* kind);
+
+}  // namespace holdfast::startup
