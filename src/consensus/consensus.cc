@@ -38,12 +38,14 @@ RaftOwner::Options owner_options(const startup::MemberConfig& config, raft::Conf
   // RAL-17: compacts raft's in-memory log every 100 applied entries, or as often as snapshots are taken if that is more
   // often.
   constexpr uint64_t kCompactEvery = 100;
+  constexpr size_t kBacklogWindows = 32;
   const uint64_t catchup_bytes =
       std::clamp<uint64_t>(config.snapshot_catchup_entries, 5000, UINT32_MAX) * config.thresholds.catchup_entry_bytes;
   return {std::move(raft),
           config.heartbeat_interval,
-          {Index(config.snapshot_catchup_entries), config.held_log_bytes_max,
-           std::min<uint64_t>(config.snapshot_count, kCompactEvery - 1) + 1, catchup_bytes}};
+          {Index(config.snapshot_catchup_entries), std::min<uint64_t>(config.snapshot_count, kCompactEvery - 1) + 1,
+           catchup_bytes},
+          kBacklogWindows * config.thresholds.catchup_window_bytes};
 }
 
 }  // namespace
@@ -58,9 +60,9 @@ absl::Status Consensus::open() {
     proposal_timer =
         std::make_unique<ProposalTimer>(dependencies_.environment.clock, *writer_, *apply, *state_.machine);
     apply->add_listener(*proposal_timer);
-    raft->connect(*proposal_timer, *proposal_timer, *snapshot_sender, *reads);
+    raft->connect(*proposal_timer, *proposal_timer, *catch_up, *reads);
   } else {
-    raft->connect(*writer_, *apply, *snapshot_sender, *reads);
+    raft->connect(*writer_, *apply, *catch_up, *reads);
   }
   raft->publish_status_to([this](raft::Status status) { shared_.view.set_raft_status(std::move(status)); });
   timeouts_ = std::make_unique<ProposalTimeouts>(
@@ -118,9 +120,19 @@ void Consensus::open_apply() {
   apply->add_listener(*snapshots_);
   applied = std::make_unique<AppliedWaits>(executors.apply, shared_.raft_state);
   apply->add_listener(*applied);
-  snapshot_sender = std::make_unique<SnapshotSender>(
-      SnapshotSender::Parts{executors.apply, *state_.machine, shared_.backend_snapshots, *raft, peers, environment.log,
-                            Index(config.snapshot_catchup_entries)});
+  snapshot_sender = std::make_unique<SnapshotSender>(SnapshotSender::Parts{
+      executors.apply, *state_.machine, shared_.backend_snapshots, *raft, peers, environment.log});
+  constexpr int kPatienceTimeouts = 5;
+  catch_up = std::make_unique<LogCatchUp>(
+      LogCatchUp::Parts{*raft, executors.bulk, *snapshot_sender, peers, environment.files, environment.metrics,
+                        environment.log},
+      LogCatchUp::Options{
+          config.wal_path(), config.catches_up_from_files,
+          std::clamp<size_t>(config.raft_max_size_per_message, 1, config.thresholds.catchup_window_bytes),
+          config.thresholds.catchup_window_bytes, kPatienceTimeouts * config.election_ticks});
+  repair_source = std::make_unique<RepairSource>(RepairSource::Parts{executors.apply, executors.bulk, *state_.machine,
+                                                                     shared_.view, shared_.backend_snapshots,
+                                                                     environment.log, config.thresholds});
 }
 
 void Consensus::start() {
@@ -147,6 +159,7 @@ void Consensus::stop(Task stopped) {
         applied->stop();
         state_.watch_feed->close();
         snapshot_sender->stop();
+        repair_source->stop();
         state_.backend->close(std::move(stopped));
       });
     });

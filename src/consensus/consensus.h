@@ -9,10 +9,12 @@
 #include "absl/status/status.h"
 #include "base/log.h"
 #include "consensus/apply_owner.h"
+#include "consensus/log_catch_up.h"
 #include "consensus/log_writer.h"
 #include "consensus/member_dependencies.h"
 #include "consensus/raft_owner.h"
 #include "consensus/read_index.h"
+#include "consensus/repair_source.h"
 #include "consensus/replicated_state.h"
 #include "consensus/request_proposer.h"
 #include "consensus/snapshot.h"
@@ -71,6 +73,8 @@ class Consensus {
   std::unique_ptr<ApplyOwner> apply;
   std::unique_ptr<AppliedWaits> applied;
   std::unique_ptr<SnapshotSender> snapshot_sender;
+  std::unique_ptr<LogCatchUp> catch_up;
+  std::unique_ptr<RepairSource> repair_source;
   std::unique_ptr<ElectionAfterLeaderExit> exit_election;
   std::unique_ptr<ProposalTimer> proposal_timer;  // null without MemberConfig::time_proposals
 

@@ -179,22 +179,11 @@ bool GuardedNode::is_learner() const {
   return std::find(learners.begin(), learners.end(), id()) != learners.end();
 }
 
-void LogRetention::hold(bool held) {
-  held_ = held;
-  held_bytes_ = 0;
-  if (!held && !std::exchange(compacted_while_held_, false)) held_bytes_max_ = options_.held_bytes_max;
-}
-
-void LogRetention::on_snapshot_delivered() {
-  if (std::exchange(compacted_while_held_, false)) held_bytes_max_ *= 2;
-}
-
 void LogRetention::on_appended(const raft::Entries& entries) {
   if (entries.empty()) return;
   const uint64_t bytes = entries.size() * sizeof(raft::Entry) + raft::payload_size(entries);
   appends_.push_back({entries.back().index, bytes});
   bytes_ += bytes;
-  if (held_) held_bytes_ += bytes;
 }
 
 // Returns the last index that needn't be kept.
@@ -212,7 +201,6 @@ Index LogRetention::drop_appends(Index applied) {
 void LogRetention::on_applied(const GuardedNode& node) {
   // The storage has only stable entries.
   const Index applied = std::min(node.applied(), node.raw().raft().log().unstable().offset() - 1);
-  if (held_ && held_bytes_ <= held_bytes_max_) return;
   const bool too_large = bytes_ > options_.catchup_bytes;
   if (applied < compacted_at_ + (too_large ? 1 : options_.compact_every)) return;
   if (applied > storage_.last_index()) return;  // a received snapshot is being saved
@@ -221,11 +209,6 @@ void LogRetention::on_applied(const GuardedNode& node) {
   if (too_large) mark<"consensus.log_compacted_for_its_size">();
   compacted_at_ = applied;
   if (!storage_.create_snapshot(applied, &node.conf_state(), SharedBytes()).ok()) return;
-  if (std::exchange(held_bytes_, 0) > held_bytes_max_) {
-    compacted_while_held_ = true;
-    log_.warn("compacting the log while a snapshot is being sent; its member may need another one",
-              {{"local-member-id", node.id()}, {"held-bytes-max", held_bytes_max_}});
-  }
   const Index compact_to = drop_appends(applied);
   if (compact_to >= storage_.first_index()) (void)storage_.compact(compact_to);
 }

@@ -14,7 +14,6 @@
 #include <string_view>
 #include <vector>
 
-#include "base/log.h"
 #include "raft/raw_node.h"
 #include "raft/storage.h"
 
@@ -76,26 +75,17 @@ class GuardedNode : private raft::RawNode {
   std::deque<raft::Message> delayed_changes_;
 };
 
-// LogRetention compacts raft's log in memory, and keeps the entries that slow followers need. Use it on the raft
-// executor.
+// LogRetention compacts raft's log in memory, and keeps the entries that slow followers need; LogCatchUp serves slower
+// ones. Use it on the raft executor.
 class LogRetention {
  public:
   struct Options {
     Index catchup_entries;                // kept behind the applied index for slow followers
-    uint64_t held_bytes_max;              // see hold()
     uint64_t compact_every;               // applied entries between two compactions
     uint64_t catchup_bytes = UINT64_MAX;  // fewer entries are kept if they are larger together
   };
-  LogRetention(raft::MemoryStorage& storage, Logger& log, Options options)
-      : storage_(storage), log_(log), options_(options) {}
+  LogRetention(raft::MemoryStorage& storage, Options options) : storage_(storage), options_(options) {}
 
-  // While set, the log isn't compacted, so that a follower finds the entries after the snapshot that it receives
-  // (RAFT-18). If more than held_bytes_max bytes are appended meanwhile, the log is compacted anyway, and the follower
-  // needs another snapshot.
-  void hold(bool held);
-  // Doubles the limit if it has made the delivered snapshot useless. Otherwise, steady writes would make the follower
-  // need snapshots without end. A transfer that stalls never raises the limit.
-  void on_snapshot_delivered();
   void on_appended(const raft::Entries& entries);
   // Compacts the log if that is due.
   void on_applied(const GuardedNode& node);
@@ -108,15 +98,10 @@ class LogRetention {
   Index drop_appends(Index applied);
 
   raft::MemoryStorage& storage_;
-  Logger& log_;
   const Options options_;
   std::deque<Appended> appends_;  // those that are still in the log
   uint64_t bytes_ = 0;            // of appends_
-  bool held_ = false;
-  bool compacted_while_held_ = false;
-  uint64_t held_bytes_max_ = options_.held_bytes_max;  // reset after a hold for which it was enough
-  uint64_t held_bytes_ = 0;                            // appended since hold() or the last compaction
-  Index compacted_at_;                                 // applied index at the last compaction
+  Index compacted_at_;            // applied index at the last compaction
 };
 
 }  // namespace holdfast::consensus

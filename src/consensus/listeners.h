@@ -46,11 +46,14 @@ class ApplySink {
   virtual void install(std::shared_ptr<const raft::Snapshot> snapshot) = 0;
 };
 
-// Receives each MsgSnap that raft wants to send, and sends it with the state.
+// Receives each MsgSnap that raft wants to send, and brings its follower up to date. Called on the raft executor.
 class SnapshotSink {
  public:
   virtual ~SnapshotSink() = default;
   virtual void request(raft::Message message) = 0;
+  // Sees each MsgAppResp before raft does. Returns false if raft must not get it.
+  virtual bool on_append_response(const raft::Message& response) { return true; }
+  virtual void on_tick() {}
 };
 
 // Called on the raft executor.

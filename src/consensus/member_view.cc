@@ -6,7 +6,7 @@
 
 namespace holdfast::consensus {
 
-void MemberView::use_backend(const apply::StateMachine& machine, std::shared_ptr<const backend::Backend> backend) {
+void MemberView::use_backend(const apply::StateMachine& machine, std::shared_ptr<backend::Backend> backend) {
   if (machine_ == nullptr) machine_ = &machine;  // it stays the same, and other threads read it
   store_.store(machine.store());
   backend_.store(std::move(backend));
@@ -74,7 +74,8 @@ void BackendOperations::hash(env::Executor& reply_on, UniqueFunction<void(absl::
     backend_->force_commit([this, backend = backend_, &reply_on, revision, done = std::move(done)]() mutable {
       background_.post(
           [backend, view = backend->committed_view(), &reply_on, revision, done = std::move(done)]() mutable {
-            const BackendHash hash{backend->hash(std::move(view)), revision};
+            const absl::StatusOr<uint32_t> crc = backend->hash(std::move(view));
+            const auto hash = crc.ok() ? absl::StatusOr<BackendHash>(BackendHash{*crc, revision}) : crc.status();
             reply_on.post([done = std::move(done), hash]() mutable { done(hash); });
           });
     });

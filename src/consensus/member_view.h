@@ -25,10 +25,11 @@ class MemberView : public MemberInfo {
       : member_(member), cluster_(cluster), raft_state_(raft_state) {}
 
   // Sets the state to read from. Call it on the apply executor, at startup and after a snapshot was installed.
-  void use_backend(const apply::StateMachine& machine, std::shared_ptr<const backend::Backend> backend);
+  void use_backend(const apply::StateMachine& machine, std::shared_ptr<backend::Backend> backend);
   void set_storage_version(std::string version);
   void set_raft_status(raft::Status status);
   void set_slow_disk(bool slow) { slow_disk_ = slow; }
+  void set_low_disk(bool low) { low_disk_ = low; }
 
   MemberId member_id() const override { return member_; }
   ClusterId cluster_id() const override { return cluster_; }
@@ -47,19 +48,21 @@ class MemberView : public MemberInfo {
   bool disk_full() const override { return backend()->disk_full(); }
   bool waits_for_space() const override { return backend()->waits_for_space(); }
   bool has_slow_disk() const override { return slow_disk_; }
+  bool has_low_disk() const override { return low_disk_; }
+  bool is_damaged() const override { return !backend()->damage().empty(); }
   std::string storage_version() const override;
   std::string raft_status_json() const override;
+  std::shared_ptr<backend::Backend> backend() const { return backend_.load(); }
 
  private:
-  std::shared_ptr<const backend::Backend> backend() const { return backend_.load(); }
-
   const MemberId member_;
   const ClusterId cluster_;
   const PublishedRaftState& raft_state_;
   const apply::StateMachine* machine_ = nullptr;  // set before the first read
   Published<mvcc::Store> store_;
-  Published<const backend::Backend> backend_;
+  Published<backend::Backend> backend_;
   std::atomic<bool> slow_disk_ = false;
+  std::atomic<bool> low_disk_ = false;
 
   mutable Mutex mutex_;
   std::string storage_version_ ABSL_GUARDED_BY(mutex_);

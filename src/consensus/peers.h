@@ -84,6 +84,8 @@ class PeerListener {
   // file, renames it durably to {index:016x}.snap.db, and then passes the message to raft. Blocks on the disk: call it
   // on the thread that wrote the file. After an error, the file is deleted and raft has not seen the message.
   virtual absl::Status receive_snapshot(raft::Message message, const std::string& received_path) = 0;
+  // False for a member that leads, or has no others: it needs no snapshot, whatever the sender says.
+  virtual bool may_need_snapshot() const { return false; }
   virtual bool is_removed(MemberId id) const = 0;
   virtual void report_unreachable(MemberId id) = 0;
   // Reports that the other member's process has ended or hasn't started: its address refuses connections. May be called

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "raft/raftpb.h"
@@ -29,7 +30,7 @@ RaftOwner::RaftOwner(Parts parts, Options options)
       peers_(parts.peers),
       options_(options),
       node_(with_parts(options.config, parts)),
-      retention_(parts.storage, parts.log, options.retention) {
+      retention_(parts.storage, options.retention) {
   env::Metrics& m = parts.metrics;
   metrics_ = {
       &m.gauge("etcd_server_has_leader", "Whether or not a leader exists."),
@@ -92,6 +93,7 @@ void RaftOwner::tick() {
   last_tick_ = now;
   raft_state_.set_ticked(now);
   node_.tick();
+  snapshots_->on_tick();
   take_arrived();
   if (publish_status_) publish_status_(node_.raw().status());
   arm_tick();
@@ -129,9 +131,32 @@ void RaftOwner::post_conf_change(const raft::ConfChange& change) {
   post({change.id, raft::EntryType::conf_change, SharedBytes(raft::encoded(change))});
 }
 
+void RaftOwner::step_from_peer(raft::Message message) {
+  if (message.type == raft::MessageType::app && !message.entries.empty() &&
+      message.commit >= message.index + message.entries.size())
+    return step_committed_entries(std::move(message));
+  if (message.type != raft::MessageType::app_resp || snapshots_->on_append_response(message))
+    node_.step_from_peer(std::move(message));
+}
+
+// Entries stay in memory until they are applied. A member that catches up may get them much faster than that, so it
+// drops those that are too far ahead; the leader sends them again.
+void RaftOwner::step_committed_entries(raft::Message message) {
+  const auto& log = node_.raw().raft().log();
+  for (; !backlog_.empty() && backlog_.front().first <= log.applied(); backlog_.pop_front())
+    backlog_bytes_ -= backlog_.front().second;
+  if (backlog_bytes_ > options_.backlog_bytes_max) return mark<"consensus.backlog_is_full">();
+  const Index committed = log.committed();
+  const size_t bytes = message.entries.size() * sizeof(raft::Entry) + raft::payload_size(message.entries);
+  node_.step_from_peer(std::move(message));
+  if (log.committed() == committed) return;
+  backlog_.emplace_back(log.committed(), bytes);
+  backlog_bytes_ += bytes;
+}
+
 void RaftOwner::post_message(raft::Message message, Task stepped) {
   executor_.post([this, message = std::move(message), stepped = std::move(stepped)]() mutable {
-    node_.step_from_peer(std::move(message));
+    step_from_peer(std::move(message));
     if (stepped) stepped();
     schedule_ready();
   });
@@ -139,7 +164,7 @@ void RaftOwner::post_message(raft::Message message, Task stepped) {
 
 void RaftOwner::post_messages(std::vector<raft::Message> messages, Task taken) {
   executor_.dispatch([this, messages = std::move(messages), taken = std::move(taken)]() mutable {
-    for (raft::Message& message : messages) node_.step_from_peer(std::move(message));
+    for (raft::Message& message : messages) step_from_peer(std::move(message));
     schedule_ready();
     taken();
   });

@@ -3,6 +3,7 @@
 // disk, so other threads may run them (docs/decisions/0080).
 #pragma once
 
+#include <deque>
 #include <functional>
 #include <memory>
 #include <vector>
@@ -28,6 +29,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     raft::Config config;  // RaftOwner sets storage, logger, and the settings for asynchronous writes
     env::Duration heartbeat_interval;
     LogRetention::Options retention;
+    size_t backlog_bytes_max = SIZE_MAX;  // of entries that arrived committed and aren't applied yet
   };
   struct Parts {
     env::Executor& executor;
@@ -75,9 +77,6 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void request_read_index(uint64_t request_id) override;
   void report_unreachable(MemberId id);
   void report_snapshot(MemberId id, raft::SnapshotStatus status);
-  // See LogRetention::hold().
-  void hold_compaction(bool hold) { retention_.hold(hold); }
-  void on_snapshot_delivered() { retention_.on_snapshot_delivered(); }
 
   const raft::RawNode& node() const { return node_.raw(); }
   bool has_missed_entries() const { return node_.has_missed_entries(); }
@@ -94,6 +93,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   };
   static raft::Config with_parts(raft::Config config, Parts& parts);
   void tick();
+  void step_from_peer(raft::Message message);
+  void step_committed_entries(raft::Message message);
   void arm_tick();
   void schedule_ready();
   void run_ready();
@@ -125,6 +126,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::vector<LeadershipListener*> listeners_;
   std::function<void(raft::Status)> publish_status_;
 
+  std::deque<std::pair<Index, size_t>> backlog_;  // the last index and the bytes of each such append
+  size_t backlog_bytes_ = 0;
   Index alone_since_;  // as in PublishedRaftState
   Mutex mutex_;
   std::vector<Proposal> arrived_ ABSL_GUARDED_BY(mutex_);  // not yet moved to proposals_

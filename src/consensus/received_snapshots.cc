@@ -8,6 +8,7 @@
 #include "base/mark.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/raft_owner.h"
+#include "startup/snapshot_import.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::consensus {
@@ -24,7 +25,8 @@ void SnapshotDownload::write(env::FileSystem& files, std::string_view piece) {
   constexpr uint64_t kReserves = 3;  // more than server::SpaceMonitor wants
   if (!piece.empty() && (size == 0 || size / kCheckBytes != (size + piece.size()) / kCheckBytes)) {
     const absl::StatusOr<env::DiskSpace> space = files.disk_space(path);
-    if (space.ok() && space->available_bytes < kReserves * space->low_bytes()) {
+    if (space.ok() &&
+        space->available_bytes < (is_expected ? space->low_bytes() / 4 : kReserves * space->low_bytes())) {
       status = make_status(absl::StatusCode::kResourceExhausted, "the disk is nearly full");
       return;
     }
@@ -56,7 +58,9 @@ absl::Status place(env::FileSystem& files, const std::string& snap_dir, const st
     if (!file.ok()) return file.status();
     auto database = backend::BboltFile::open(*std::move(file), received_path);
     if (!database.ok()) return database.status();
-    RETURN_IF_ERROR(apply::check_database(**database));
+    uint64_t imported_bytes = 0;
+    RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes));
+    RETURN_IF_ERROR(startup::check_room_for_import(files, received_path, imported_bytes));
   }
   const std::string target = snap_dir + "/" + wal::database_file_name(index);
   auto present = files.exists(target);

@@ -28,8 +28,10 @@ struct SnapshotDownload {
   std::unique_ptr<env::File> file;  // null before the first piece, and at the end
   uint64_t size = 0;                // bytes written
   absl::Status status;              // after an error, write() does nothing
+  bool is_expected = false;         // see PeerListener::may_need_snapshot()
 
-  // Fails with RESOURCE_EXHAUSTED well before the disk is full, so that the member can still write.
+  // Fails with RESOURCE_EXHAUSTED before the disk is full, so that the member can still write its log. Unless the
+  // snapshot is expected, it fails even before the alarm NOSPACE.
   void write(env::FileSystem& files, std::string_view piece);
   // Syncs and closes the file. After an error, the file is deleted.
   absl::Status complete(env::FileSystem& files);
@@ -37,9 +39,9 @@ struct SnapshotDownload {
   void discard(env::FileSystem& files);
 };
 
-// Checks a received, synced file and renames it durably to {index:016x}.snap.db. If a file of that name exists, it is
-// kept (its content is the same) and the received one is deleted. Any thread. After an error, the received file is
-// deleted.
+// Checks a received, synced file and the room for its import, and renames it durably to {index:016x}.snap.db. If a file
+// of that name exists, it is kept (its content is the same) and the received one is deleted. Any thread. After an
+// error, the received file is deleted.
 absl::Status place_received_database(env::FileSystem& files, const std::string& snap_dir,
                                      const std::string& received_path, Index index);
 

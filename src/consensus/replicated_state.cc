@@ -51,10 +51,10 @@ std::shared_ptr<backend::Backend> ReplicatedState::make_backend(std::unique_ptr<
       backend::BackendOptions{
           dependencies_.config.backend_batch_interval, dependencies_.config.backend_batch_limit,
           dependencies_.config.quota_like_etcd ? backend::QuotaSize::allocated : backend::QuotaSize::in_use,
-          dependencies_.config.thresholds},
+          dependencies_.config.thresholds, dependencies_.config.maintains_database},
       backend::BackendEnvironment{dependencies_.executors.apply, dependencies_.executors.backend,
                                   dependencies_.environment.process, dependencies_.environment.metrics,
-                                  dependencies_.environment.log});
+                                  dependencies_.environment.log, &dependencies_.executors.bulk});
 }
 
 absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
@@ -70,7 +70,7 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
       machine_options(dependencies_.config, dependencies_.log.member),
       {dependencies_.executors.apply, dependencies_.executors.bulk, environment.process, environment.metrics,
        environment.log, auth, *tokens, dependencies_.config.auditor});
-  if (!opened.ok()) return opened.status();
+  if (!opened.ok()) return absl::IsDataLoss(opened.status()) ? backend::as_damage(opened.status()) : opened.status();
   machine = *std::move(opened);
   // At another auth revision, passwords may have changed: by a snapshot, or before a power cut brought the file back.
   if (const std::string head = head_of_tokens(auth); saved_tokens.starts_with(head))

@@ -23,6 +23,12 @@
 
 namespace holdfast::consensus {
 
+raft::Snapshot describe_state(const apply::StateMachine& machine) {
+  const std::shared_ptr<const membership::RaftCluster> cluster = machine.cluster();
+  return {SharedBytes(membership::to_v2_store_json(*cluster)),
+          {cluster->conf_state(), machine.consistent_index(), machine.consistent_term()}};
+}
+
 // One open snapshot. It ends when its last reader destroys the Body, or on close().
 class BackendSnapshots::State {
  public:
@@ -39,6 +45,7 @@ class BackendSnapshots::State {
     MutexLock lock(mutex_);
     if (!view_) return error(EtcdError::stopped);
     first_ = std::make_unique<backend::BboltWriter>(view_->reader());
+    if (!first_->status().ok()) return backend::damaged_read_error();
     return first_->size();
   }
   // `writer` belongs to one Body, which creates it with its first read.
@@ -46,7 +53,8 @@ class BackendSnapshots::State {
     MutexLock lock(mutex_);
     if (!view_) return error(EtcdError::stopped);
     if (!writer) writer = std::make_unique<backend::BboltWriter>(view_->reader(), *first_);
-    return writer->read(buffer);
+    const absl::StatusOr<size_t> size = writer->read(buffer);
+    return size.ok() ? size : backend::damaged_read_error();
   }
   void end() {
     MutexLock lock(mutex_);
@@ -200,7 +208,7 @@ void SnapshotSaver::on_applied(Index index, Term term) {
   }
   snapshot.data = v2_store_;
   snapshot.metadata = {cluster_->conf_state(), index, term};
-  // Commit first: the consistent index on disk must not be lower than the snapshot's index.
+  // Commit first: the consistent index on disk must not be lower than the snapshot's index, in either meta page.
   auto save = [this, snapshot = std::move(snapshot), index]() mutable {
     log_.save_snapshot(std::move(snapshot), [this, index] {
       apply_.post([this, index] {
@@ -210,16 +218,8 @@ void SnapshotSaver::on_applied(Index index, Term term) {
     });
   };
   if (mutant("server.snapshot_saved_before_commit")) return save();
-  machine_.backend().force_commit(std::move(save));
+  machine_.backend().force_commit_twice(std::move(save));
 }
-
-namespace {
-// After a transfer, the entries after the snapshot must stay in memory until the follower has caught up. etcd keeps
-// them for 30 s (releaseDelayAfterSnapshot), which is a gigabyte at our rates. Here, 30 s is the limit, and the
-// follower's progress is checked every 500 ms.
-constexpr env::Duration kLookInterval = std::chrono::milliseconds(500);
-constexpr int kLooksMax = 60;
-}  // namespace
 
 void SnapshotSender::request(raft::Message message) {
   parts_.apply.post([this, message = std::move(message)]() mutable { send(std::move(message)); });
@@ -228,20 +228,12 @@ void SnapshotSender::request(raft::Message message) {
 void SnapshotSender::send(raft::Message message) {
   if (stopped_) return;
   const MemberId to = message.to;
-  size_t sending = 0;
-  for (const auto& [id, count] : under_way_) sending += count;
-  if (sending >= kSnapshotsInFlightMax) {
+  if (under_way_ >= kSnapshotsInFlightMax) {
     parts_.log.warn("too many snapshots are being sent; not sending another one", {{"to", to}});
     return fail(to);
   }
-  ++under_way_[to];
-  if (++held_ == 1) parts_.raft.executor().post([raft = &parts_.raft] { raft->hold_compaction(true); });
-
-  const std::shared_ptr<const membership::RaftCluster> cluster = parts_.machine.cluster();
-  auto snapshot = std::make_shared<raft::Snapshot>();
-  snapshot->data = SharedBytes(membership::to_v2_store_json(*cluster));
-  snapshot->metadata = {cluster->conf_state(), parts_.machine.consistent_index(), parts_.machine.consistent_term()};
-  message.snapshot = std::move(snapshot);
+  ++under_way_;
+  message.snapshot = std::make_shared<raft::Snapshot>(describe_state(parts_.machine));
   parts_.snapshots.open(parts_.machine.backend().shared_or_null(),
                         [this, message = std::move(message)](absl::StatusOr<BackendSnapshots::Opened> opened) mutable {
                           const MemberId to = message.to;
@@ -249,7 +241,7 @@ void SnapshotSender::send(raft::Message message) {
                             parts_.log.warn("failed to open a snapshot",
                                             {{"to", to}, {"error", holdfast::message(opened.status())}});
                             fail(to);
-                            return report(to, raft::SnapshotStatus::failed);
+                            return on_transfer_ended();
                           }
                           parts_.peers.send_snapshot({std::move(message), opened->bytes, opened->read()});
                         });
@@ -259,45 +251,8 @@ void SnapshotSender::fail(MemberId to) {
   parts_.raft.executor().post([raft = &parts_.raft, to] { raft->report_snapshot(to, raft::SnapshotStatus::failed); });
 }
 
-void SnapshotSender::report(MemberId to, raft::SnapshotStatus status) {
-  parts_.apply.post([this, to, status] { on_report(to, status); });
-}
-
-void SnapshotSender::on_report(MemberId to, raft::SnapshotStatus status) {
-  const auto found = under_way_.find(to);
-  if (stopped_ || found == under_way_.end()) return;
-  if (--found->second == 0) under_way_.erase(found);
-  if (status == raft::SnapshotStatus::failed) return release();
-  parts_.raft.executor().post([raft = &parts_.raft] { raft->on_snapshot_delivered(); });
-  recheck_later(to, kLooksMax, Index(UINT64_MAX));
-}
-
-void SnapshotSender::recheck_later(MemberId to, int looks_left, Index due) {
-  if (looks_left == 0) return release();
-  // The timer's id is known only after its task was created.
-  auto id = std::make_shared<env::TimerId>();  // shared with the timer's task
-  *id = parts_.apply.post_after(kLookInterval, [this, id, to, looks_left, due] {
-    timers_.erase(*id);
-    parts_.raft.ask_match(to, parts_.apply, [this, to, looks_left, due](absl::StatusOr<RaftControl::Match> match) {
-      if (stopped_) return;
-      if (!match.ok()) return release();  // there is no follower any more
-      // The follower must need only entries that are kept anyway. Of large ones, only the most recent are.
-      const bool keeps_up = match->member >= std::min(due, match->leader);
-      if (keeps_up && match->leader <= match->member + parts_.catchup_entries.value / 2) return release();
-      recheck_later(to, looks_left - 1, match->leader);
-    });
-  });
-  timers_.insert(*id);
-}
-
-void SnapshotSender::release() {
-  if (--held_ == 0) parts_.raft.executor().post([raft = &parts_.raft] { raft->hold_compaction(false); });
-}
-
-void SnapshotSender::stop() {
-  stopped_ = true;
-  for (const env::TimerId timer : timers_) parts_.apply.cancel(timer);
-  timers_.clear();
+void SnapshotSender::on_transfer_ended() {
+  parts_.apply.post([this] { under_way_ -= std::min<size_t>(under_way_, 1); });
 }
 
 namespace {
@@ -346,19 +301,31 @@ void SnapshotInstaller::install(const raft::Snapshot& snapshot, Task done) {
 
 bool SnapshotInstaller::failed(const absl::Status& status, const Job& job) {
   if (stopped_.load(std::memory_order_acquire)) return true;
-  if (!status.ok())
-    parts_.process.die(fmt::format("failed to install the snapshot at index {}: {}", job.snapshot.metadata.index.value,
-                                   message(status)));
-  return false;
+  if (status.ok()) return false;
+  const std::string text =
+      fmt::format("failed to install the snapshot at index {}: {}", job.snapshot.metadata.index.value, message(status));
+  backend::is_damage(status) ? parts_.process.restart(text) : parts_.process.die(text);
+  return true;
 }
 
 void SnapshotInstaller::build(std::shared_ptr<Job> job) {
-  auto successor = job->current->make_successor();
-  if (failed(successor.status(), *job)) return;
-  job->successor = *std::move(successor);
-  const absl::Status imported = startup::import_received_snapshot(
-      parts_.files, job->path, job->snapshot, *job->successor,
-      [this] { return stopped_.load(std::memory_order_relaxed); }, parts_.log, parts_.thresholds);
+  job->successor.reset();
+  auto successor = job->current->resume_successor(job->snapshot.metadata.index.value);
+  absl::Status imported = successor.status();
+  if (successor.ok()) {
+    job->successor = *std::move(successor);
+    imported = startup::import_received_snapshot(
+        parts_.files, job->path, job->snapshot, *job->successor,
+        [this] { return stopped_.load(std::memory_order_relaxed); }, parts_.log, parts_.thresholds);
+  }
+  if (imported.ok()) imported = job->successor->settle();
+  if (absl::IsResourceExhausted(imported) && !stopped_.load(std::memory_order_acquire)) {
+    mark<"consensus.snapshot_waits_for_space">();
+    parts_.log.error("no space left to install a snapshot; trying again", {{"error", message(imported)}});
+    parts_.background.post_after(std::chrono::seconds(1),
+                                 [this, job = std::move(job)]() mutable { build(std::move(job)); });
+    return;
+  }
   if (failed(imported, *job)) return;
   job->current->release_pages();
   job->old_file = parts_.files.open(backend_path_, env::OpenMode::read_write).value_or(nullptr);

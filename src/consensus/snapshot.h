@@ -5,7 +5,7 @@
 // The steps of a snapshot to a lagging follower (RAFT-17..19, SNP-03):
 //
 //   leader    1. Raft puts a MsgSnap into its output, because its log no longer has the entries that the follower
-//                needs (raft/leader.cc). RaftOwner passes it to SnapshotSender.
+//                needs (raft/leader.cc). LogCatchUp passes it to SnapshotSender if the log's files lack them too.
 //             2. SnapshotSender adds the member list and opens the current backend as a bbolt file.
 //             3. Peers::send_snapshot() posts the message and the file to the follower (peer/raft_transport.h).
 //   follower  4. The peer port writes the file to disk while it arrives, with SnapshotDownload (peer/snapshot_receiver.h).
@@ -14,15 +14,13 @@
 //                ApplyOwner.
 //             7. SnapshotInstaller converts the file to a new backend and switches the state machine to it.
 //   leader    8. SnapshotSender and raft get the result of the transfer. Raft continues with the entries after the
-//                snapshot, which SnapshotSender has kept in memory.
+//                snapshot, from memory or through LogCatchUp.
 #pragma once
 
 #include <algorithm>
 #include <atomic>
 #include <cstdint>
-#include <map>
 #include <memory>
-#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -58,6 +56,9 @@ class LogWriter;
 class RaftOwner;
 class ReplicatedState;
 
+// Returns raft's description of the applied state. Call it on the apply executor, at an entry boundary.
+raft::Snapshot describe_state(const apply::StateMachine& machine);
+
 // Opens snapshots of the backend and streams them as bbolt files, for other members and for Maintenance.Snapshot (etcd
 // backend.Snapshot). A snapshot is one committed state; later writes don't change it. While it is open, the backend
 // can't reuse the pages that it needs, so the backend's file may grow.
@@ -74,7 +75,7 @@ class BackendSnapshots {
   ~BackendSnapshots();
 
   // Commits everything written so far and opens a snapshot of exactly that state. Must be called on the executor of the
-  // backend's owner, at an entry boundary. `done` runs on the bulk executor. Errors: `stopped`.
+  // backend's owner, at an entry boundary. `done` runs on the bulk executor. Errors: `stopped`, damaged_read_error().
   void open(std::shared_ptr<backend::Backend> backend, UniqueFunction<void(absl::StatusOr<Opened>)> done);
 
   // Ends all snapshots. Thread-safe; must be called before the backend is closed. After it returns, nothing reads the
@@ -154,8 +155,7 @@ class SnapshotSaver : public ApplyListener {
 
 // SnapshotSender sends a snapshot to a follower when raft asks for one (etcd createMergedSnapshotMessage,
 // sendMergedSnap; RAFT-17..19). It sends the current state, whose applied index is at least the index that raft asked
-// for. The log entries after it stay in memory until the follower has caught up, but at most 30 s after the transfer,
-// and within RaftOwner's limit (hold_compaction()).
+// for.
 //
 // Call the methods on the apply executor, unless they say otherwise.
 class SnapshotSender : public SnapshotSink {
@@ -167,30 +167,22 @@ class SnapshotSender : public SnapshotSink {
     RaftOwner& raft;
     Peers& peers;
     Logger& log;
-    Index catchup_entries;  // always kept in memory, even if no snapshot is sent
   };
   explicit SnapshotSender(Parts parts) : parts_(std::move(parts)) {}
-  ~SnapshotSender() override { stop(); }
 
   // Any thread. `message` is raft's MsgSnap to message.to.
   void request(raft::Message message) override;
-  // Any thread. Reports whether the transfer to member `to` succeeded.
-  void report(MemberId to, raft::SnapshotStatus status);
-  void stop();
+  // Any thread. Reports that a transfer has ended.
+  void on_transfer_ended();
+  void stop() { stopped_ = true; }
 
  private:
   void send(raft::Message message);
   void fail(MemberId to);
-  void on_report(MemberId to, raft::SnapshotStatus status);
-  // `due` is the leader's last index at the previous check.
-  void recheck_later(MemberId to, int looks_left, Index due);
-  void release();
 
   Parts parts_;
   bool stopped_ = false;
-  std::map<MemberId, size_t> under_way_;
-  size_t held_ = 0;  // snapshots for which entries are kept: in transfer, or the follower hasn't caught up yet
-  std::set<env::TimerId> timers_;
+  size_t under_way_ = 0;
 };
 
 // SnapshotInstaller replaces the member's state with a received snapshot, while the old state still serves reads (etcd
@@ -214,8 +206,8 @@ class SnapshotInstaller {
   };
   SnapshotInstaller(Parts parts, std::string snap_dir, std::string backend_path);
 
-  // Call it on the apply executor, between two entries, and for one snapshot at a time. `done` runs there. An error
-  // ends the process, because the log already contains the snapshot.
+  // Call it on the apply executor, between two entries, and for one snapshot at a time. `done` runs there. It waits
+  // while the disk is full. Another error ends the process, because the log already contains the snapshot.
   void install(const raft::Snapshot& snapshot, Task done);
   // Any thread. An installation in progress ends at its next step; the next start repeats it.
   void stop() { stopped_.store(true, std::memory_order_release); }

@@ -24,6 +24,7 @@ inline constexpr std::string_view kRemovedMember = "removed member";
 inline constexpr std::string_view kHoldfastField = "X-Holdfast";
 inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";     // the applied index, in hexadecimal
 inline constexpr std::string_view kSlowDiskField = "X-Holdfast-Slow-Disk";  // "true" or "false"
+inline constexpr std::string_view kFullDiskField = "X-Holdfast-Full-Disk";  // the same
 inline constexpr std::string_view kUnlimitedVersionField = "X-Holdfast-Server-Version";
 // In the answer that opens a stream; see consensus::PeerListener::rules_version().
 inline constexpr std::string_view kRulesField = "X-Holdfast-Rules";

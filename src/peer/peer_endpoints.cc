@@ -145,7 +145,8 @@ void PeerEndpoints::serve_version(const http::HttpExchangeRef& exchange) {
                      {std::string(kHoldfastField), "true"},
                      {std::string(kAppliedField), hex_id(parts_->member.applied().value)},
                      {std::string(kUnlimitedVersionField), std::string(membership::kEtcdVersion)},
-                     {std::string(kSlowDiskField), parts_->member.has_slow_disk() ? "true" : "false"}},
+                     {std::string(kSlowDiskField), parts_->member.has_slow_disk() ? "true" : "false"},
+                     {std::string(kFullDiskField), parts_->member.has_low_disk() ? "true" : "false"}},
                     fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}})",
                                 membership::limited_server_version(parts_->max_cluster_version, version),
                                 version ? version->to_string() : "not_decided", storage.empty() ? "unknown" : storage));
@@ -238,6 +239,20 @@ PeerEndpoints::Handler promote_endpoint(const Identity& self, server::Membership
                                   {{"member-id", MemberId(id)}, {"error", message(members.status())}});
                          refuse(*exchange, self, members.status());
                        });
+  };
+}
+
+PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source) {
+  return [&source](http::HttpExchangeRef exchange) {
+    if (!http::HttpReply(exchange, {}).require_method("POST")) return;
+    const std::string_view request = exchange->request().body;
+    source.answer(request, [exchange](absl::StatusOr<std::string> answer) mutable {
+      env::Executor& thread = exchange->executor();
+      thread.post([exchange = std::move(exchange), answer = std::move(answer)]() mutable {
+        if (!answer.ok()) return reply_plain_error(*exchange, 503, message(answer.status()));
+        exchange->respond(200, {{"Content-Type", "application/octet-stream"}}, *std::move(answer));
+      });
+    });
   };
 }
 

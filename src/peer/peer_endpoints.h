@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/types.h"
 #include "consensus/member_info.h"
+#include "consensus/repair_source.h"
 #include "consensus/request_path.h"
 #include "http/http.h"
 #include "mvcc/store.h"
@@ -89,5 +90,10 @@ using IdentifyToken = std::function<absl::StatusOr<auth::Caller>(std::string_vie
 // Returns the handler for PeerEndpoints::add(kPromotePath, ...). The references must outlive it.
 PeerEndpoints::Handler promote_endpoint(const Identity& self, server::MembershipChanges& membership,
                                         IdentifyToken identify, Logger& log);
+
+// Members of Holdfast ask here for the data with which they repair their databases (startup/repair_messages.h).
+inline constexpr const char* kRepairPath = "/holdfast/repair";
+// Returns the handler for PeerEndpoints::add(kRepairPath, ...). `source` must outlive it.
+PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source);
 
 }  // namespace holdfast::peer

@@ -14,9 +14,6 @@ namespace holdfast::peer {
 
 namespace {
 
-// Large enough for any member list; the other answers are shorter.
-constexpr size_t kMembersBytesMax = 4 * 1024 * 1024;
-
 absl::Status unavailable(std::string_view text) { return make_status(absl::StatusCode::kUnavailable, text); }
 
 http::HttpClientRequest get(std::string target) {
@@ -34,7 +31,7 @@ absl::Status check_ok(const absl::StatusOr<http::HttpResponse>& response) {
 
 }  // namespace
 
-void RemoteCalls::ask(const Request& request, http::HttpClientRequest http, Answer answer) {
+void RemoteCalls::ask(const Request& request, http::HttpClientRequest http, Answer answer, size_t bytes_max) {
   struct Call {
     std::unique_ptr<http::HttpClient> client;
     Answer answer;
@@ -47,8 +44,8 @@ void RemoteCalls::ask(const Request& request, http::HttpClientRequest http, Answ
   const auto address = parse_address(request.url);
   if (!address) return call->finish(unavailable(fmt::format("cannot dial {}", request.url)));
   http.timeout = request.timeout;
-  thread_.post([this, call, address = *address, http = std::move(http)]() mutable {
-    call->client = make_client(thread_, settings_, address, kMembersBytesMax);
+  thread_.post([this, call, bytes_max, address = *address, http = std::move(http)]() mutable {
+    call->client = make_client(thread_, settings_, address, bytes_max);
     call->client->send(std::move(http), [this, call](const absl::Status& status, http::HttpResponse response) {
       dispose(thread_, std::move(call->client));
       if (status.ok()) return call->finish(std::move(response));
@@ -76,6 +73,7 @@ void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
     versions->is_holdfast = response->field(kHoldfastField).has_value();
     versions->applied = Index(parse_hex_id(response->field(kAppliedField).value_or("")).value_or(0));
     versions->has_slow_disk = response->field(kSlowDiskField) == "true";
+    versions->has_full_disk = response->field(kFullDiskField) == "true";
     versions->unlimited_server = response->field(kUnlimitedVersionField).value_or("");
     done(*std::move(versions));
   });
@@ -109,6 +107,17 @@ void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision r
     if (!hash) return done(unavailable("failed to unmarshal hashKV response"));
     done(*hash);
   });
+}
+
+void RemoteCalls::ask_for_repair(const Request& request, std::string body, Done<std::string> done) {
+  constexpr size_t kRepairBytesMax = 128 << 20;  // for a record, with a very large --max-request-bytes
+  ask(
+      request, {.method = "POST", .target = kRepairPath, .body = std::move(body)},
+      [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+        if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
+        done(std::move(response->body));
+      },
+      kRepairBytesMax);
 }
 
 void RemoteCalls::promote(const Request& request, MemberId id, const std::string& token,

@@ -23,13 +23,15 @@ class RemoteCalls final : public startup::RemoteCluster {
   void get_versions(const Request& request, Done<Versions> done) override;
   void is_downgrading(const Request& request, Done<bool> done) override;
   void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) override;
+  void ask_for_repair(const Request& request, std::string body, Done<std::string> done) override;
   void promote(const Request& request, MemberId id, const std::string& token,
                Done<std::vector<membership::MemberRecord>> done) override;
 
   // Sends any request to a member. Calls `answer` on `request.reply_on` with the response, whatever its status code, or
   // with UNAVAILABLE.
   using Answer = UniqueFunction<void(absl::StatusOr<http::HttpResponse>)>;
-  void ask(const Request& request, http::HttpClientRequest http, Answer answer);
+  static constexpr size_t kAnswerBytesUsual = 4 << 20;  // enough for any member list
+  void ask(const Request& request, http::HttpClientRequest http, Answer answer, size_t bytes_max = kAnswerBytesUsual);
 
  private:
   net::IoThread& thread_;

@@ -135,6 +135,7 @@ void SnapshotReceiver::Reception::on_message(std::string_view encoded) {
                          {"incoming-snapshot-index", index},
                          {"incoming-snapshot-message-size-bytes", static_cast<uint64_t>(encoded.size())}});
   download_ = std::make_shared<consensus::SnapshotDownload>();
+  download_->is_expected = environment_.member.may_need_snapshot();
   // An old and a new leader may send snapshots with the same index at the same time.
   download_->path = fmt::format("{}/tmp{:016x}-{:x}", environment_.settings.snap_dir, index.value,
                                 static_cast<uint64_t>(began_.nanoseconds));

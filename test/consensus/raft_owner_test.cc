@@ -13,7 +13,7 @@ namespace holdfast::consensus {
 namespace {
 
 constexpr Index kFounded{3};  // what founded the cluster is a snapshot here
-constexpr uint64_t kCatchUp = 30, kEvery = 100, kHeldBytes = 100'000, kCatchUpBytes = 1'000'000;
+constexpr uint64_t kCatchUp = 30, kEvery = 100, kCatchUpBytes = 1'000'000;
 
 raft::Snapshot founded_by(std::vector<MemberId> voters) {
   raft::Snapshot founded;
@@ -32,7 +32,7 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
   void make_owner() {
     RaftOwner::Options options{.config = {},
                                .heartbeat_interval = std::chrono::milliseconds(100),
-                               .retention = {Index(kCatchUp), kHeldBytes, kEvery, kCatchUpBytes}};
+                               .retention = {Index(kCatchUp), kEvery, kCatchUpBytes}};
     options.config.id = MemberId(1);
     options.config.applied = kFounded;
     owner_ = std::make_unique<RaftOwner>(
@@ -308,23 +308,6 @@ TEST_F(RaftOwnerTest, CompactsInStepsAndKeepsCatchUpEntries) {
   apply_up_to(200);
   EXPECT_EQ(storage_.first_index(), Index(200 - kCatchUp + 1));
   EXPECT_EQ((*storage_.snapshot())->metadata.conf_state.voters, std::vector{MemberId(1)});
-}
-
-// RAFT-18
-TEST_F(RaftOwnerTest, KeepsEntriesWhileASnapshotIsInFlight) {
-  owner_->hold_compaction(true);
-  apply_up_to(250);
-  EXPECT_EQ(storage_.first_index(), kFounded + 1);
-  owner_->hold_compaction(false);
-  apply_up_to(251);
-  EXPECT_EQ(storage_.first_index(), Index(251 - kCatchUp + 1));
-}
-
-TEST_F(RaftOwnerTest, CompactsDuringASnapshotAboveTheByteLimit) {
-  owner_->hold_compaction(true);
-  apply_up_to(300, kHeldBytes / 100);
-  EXPECT_GT(storage_.first_index(), kFounded + 1);
-  EXPECT_LE(storage_.first_index(), Index(300 - kCatchUp + 1));
 }
 
 // Raft itself drops the second one.

@@ -1,0 +1,201 @@
+#include "consensus/log_catch_up.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/errors.h"
+#include "base/mark.h"
+#include "base/mutant.h"
+
+namespace holdfast::consensus {
+
+LogCatchUp::LogCatchUp(Parts parts, Options options)
+    : parts_(parts),
+      options_(std::move(options)),
+      sent_entries_(parts.metrics.counter("holdfast_server_entries_sent_from_files_total",
+                                          "Log entries that were read from the log's files for lagging followers.")) {}
+
+// Returns null unless Raft still waits for the follower, in the term of its request.
+const raft::Progress* LogCatchUp::waiting_progress(MemberId id, const Follower& follower) const {
+  const raft::RawNode& node = parts_.raft.node();
+  if (node.state() != raft::StateType::leader || node.term() != follower.snapshot.term) return nullptr;
+  const raft::Progress* found = nullptr;
+  node.visit_progress([&](MemberId member, const raft::Progress& progress) {
+    if (member == id && progress.state == raft::ProgressState::snapshot) found = &progress;
+  });
+  return found;
+}
+
+// Raft has forgotten where the follower's log ends. An empty append makes the follower say so.
+void LogCatchUp::request(raft::Message message) {
+  const MemberId id = message.to;
+  const raft::SnapshotMetadata at = message.snapshot->metadata;
+  Follower& follower = followers_.insert_or_assign(id, Follower{std::move(message)}).first->second;
+  if (!options_.replaces_snapshots && !snapshots_.contains(id)) return send_snapshot(id);
+  send(id, follower, {at.index, at.term, {}});
+}
+
+void LogCatchUp::send(MemberId id, Follower& follower, wal::CommittedEntries::Piece piece) {
+  follower.position = piece.previous_index + piece.entries.size();
+  raft::Message append{.type = raft::MessageType::app,
+                       .to = id,
+                       .from = follower.snapshot.from,
+                       .term = follower.snapshot.term,
+                       .log_term = piece.previous_term,
+                       .index = piece.previous_index,
+                       .commit = follower.position,
+                       .entries = raft::Entries(std::move(piece.entries))};
+  const size_t bytes = append.entries.size() * sizeof(raft::Entry) + raft::payload_size(append.entries);
+  follower.in_flight.push_back({append.index, follower.position, bytes});
+  sent_entries_.add(static_cast<double>(append.entries.size()));
+  parts_.peers.send({std::move(append)});
+}
+
+bool LogCatchUp::on_append_response(const raft::Message& response) {
+  const auto found = followers_.find(response.from);
+  if (found == followers_.end() || response.term != found->second.snapshot.term) return true;
+  const MemberId id = found->first;
+  Follower& follower = found->second;
+  if (waiting_progress(id, follower) == nullptr) {
+    followers_.erase(found);
+    return true;
+  }
+  if (response.reject) {
+    // Later appends are rejected because of the first one.
+    if (follower.in_flight.empty() || response.index != follower.in_flight.front().previous) return false;
+    Index after = response.reject_hint;
+    if (after >= response.index) {
+      mark<"consensus.catch_up_steps_back">();
+      after =
+          response.index - std::min(response.index.value, std::exchange(follower.step_back, 4 * follower.step_back));
+    }
+    follower.has_matched = false;
+    read_from(id, follower, after);
+    return false;
+  }
+  if (response.index > parts_.raft.node().raft().log().last_index()) return true;
+  if (follower.in_flight.empty()) return true;
+  // A follower answers entries that begin before its commit index with that index, and ignores them.
+  if (!follower.has_matched && response.index > follower.in_flight.front().previous &&
+      response.index < follower.position) {
+    mark<"consensus.catch_up_below_commit">();
+    read_from(id, follower, response.index);
+    return true;
+  }
+  // An answer to one of Raft's earlier appends says nothing about the end of the follower's log.
+  if (response.index < follower.in_flight.front().last) return true;
+  follower.has_matched = true;
+  follower.idle_ticks = 0;
+  while (!follower.in_flight.empty() && follower.in_flight.front().last <= response.index)
+    follower.in_flight.pop_front();
+  if (follower.reader == nullptr || response.index > follower.position)
+    read_from(id, follower, response.index);
+  else
+    parts_.raft.executor().post([this, id] { read_more(id); });
+  return true;
+}
+
+void LogCatchUp::read_from(MemberId id, Follower& follower, Index after) {
+  // An empty log may need more than entries: the data of a restored cluster isn't in its log.
+  const bool has_snapshot = snapshots_.contains(id) && after >= snapshots_.at(id);
+  const bool is_empty = after == Index(0) && !mutant("server.empty_follower_gets_no_snapshot");
+  if (is_empty || (!options_.replaces_snapshots && !has_snapshot)) return send_snapshot(id);
+  follower.reader = std::make_shared<wal::CommittedEntries>(parts_.files, options_.wal_dir, after);
+  follower.position = after;
+  follower.is_reading = false;
+  follower.in_flight.clear();
+  follower.idle_ticks = 0;
+  parts_.raft.executor().post([this, id] { read_more(id); });  // after Raft has seen the response
+}
+
+void LogCatchUp::read_more(MemberId id) {
+  const auto found = followers_.find(id);
+  if (found == followers_.end()) return;
+  Follower& follower = found->second;
+  if (waiting_progress(id, follower) == nullptr) return void(followers_.erase(found));
+  size_t unacknowledged = 0;
+  for (const Sent& sent : follower.in_flight) unacknowledged += sent.bytes;
+  const bool has_room = follower.has_matched ? unacknowledged < options_.window_bytes : follower.in_flight.empty();
+  const auto& log = parts_.raft.node().raft().log();
+  const Index known = log.first_index() - 1;  // applied, and durable
+  if (follower.reader == nullptr || follower.is_reading || !has_room) return;
+  // The entries in memory may begin within what is on its way.
+  if (follower.position >= known && !follower.in_flight.empty()) return;
+  if (follower.position >= known) return send(id, follower, {known, log.term_or_zero(known), {}});
+  follower.is_reading = true;
+  parts_.bulk.post([this, id, reader = follower.reader, known, term = log.term_or_zero(known)]() mutable {
+    auto piece = reader->next(options_.message_bytes, known, term);
+    parts_.raft.executor().post([this, id, reader = std::move(reader), piece = std::move(piece)]() mutable {
+      on_read(id, reader.get(), std::move(piece));
+    });
+  });
+}
+
+void LogCatchUp::on_read(MemberId id, const wal::CommittedEntries* reader,
+                         absl::StatusOr<wal::CommittedEntries::Piece> piece) {
+  const auto found = followers_.find(id);
+  if (found == followers_.end() || found->second.reader.get() != reader) return;
+  Follower& follower = found->second;
+  follower.is_reading = false;
+  if (waiting_progress(id, follower) == nullptr) return void(followers_.erase(found));
+  if (!piece.ok() || piece->entries.empty()) {
+    parts_.log.info("the log's files can't bring a follower up to date; sending a snapshot",
+                    {{"to", id}, {"error", message(piece.status())}});
+    return send_snapshot(id);
+  }
+  if (!follower.has_matched)
+    parts_.log.info("sending entries from the log's files", {{"to", id}, {"first-index", piece->previous_index + 1}});
+  mark<"consensus.entries_sent_from_files">();
+  send(id, follower, *std::move(piece));
+  read_more(id);
+}
+
+void LogCatchUp::send_snapshot(MemberId id) {
+  raft::Message request = std::move(followers_.extract(id).mapped().snapshot);
+  snapshots_[id] = request.snapshot->metadata.index;
+  publish_needs();
+  parts_.snapshots.request(std::move(request));
+}
+
+void LogCatchUp::on_tick() {
+  std::erase_if(followers_, [this](auto& each) {
+    auto& [id, follower] = each;
+    return waiting_progress(id, follower) == nullptr;
+  });
+  std::vector<MemberId> silent;
+  for (auto& [id, follower] : followers_)
+    if (!follower.is_reading && ++follower.idle_ticks > options_.patience_ticks) silent.push_back(id);
+  for (const MemberId id : silent) {
+    mark<"consensus.catch_up_given_up">();
+    followers_.erase(id);
+    parts_.raft.report_snapshot(id, raft::SnapshotStatus::failed);
+  }
+  publish_needs();
+}
+
+void LogCatchUp::publish_needs() {
+  const raft::RawNode& node = parts_.raft.node();
+  std::vector<LogNeed> needs;
+  std::map<MemberId, Index> snapshots;
+  if (node.state() == raft::StateType::leader)
+    node.visit_progress([&](MemberId id, const raft::Progress& progress) {
+      if (id == node.id()) return;
+      const auto snapshot = snapshots_.find(id);
+      const bool has_snapshot = snapshot != snapshots_.end() && progress.state != raft::ProgressState::replicate;
+      if (has_snapshot) snapshots.insert(*snapshot);
+      const Index index = has_snapshot ? std::max(progress.match, snapshot->second) : progress.match;
+      if (index != Index(0) && (has_snapshot || options_.replaces_snapshots))
+        needs.push_back({index, progress.state == raft::ProgressState::snapshot &&
+                                    parts_.peers.active_since(id) != env::Instant{}});
+    });
+  snapshots_ = std::move(snapshots);
+  const MutexLock lock(mutex_);
+  needs_ = std::move(needs);
+}
+
+std::vector<LogNeed> LogCatchUp::needs() const {
+  const MutexLock lock(mutex_);
+  return needs_;
+}
+
+}  // namespace holdfast::consensus

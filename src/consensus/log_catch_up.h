@@ -1,0 +1,95 @@
+// LogCatchUp sends a follower the entries that the leader no longer has in memory, from the log's files
+// (docs/decisions/0098). They travel as ordinary MsgApp, so the follower may be etcd.
+//
+// It takes the place of the snapshot that Raft asks for. Raft sends nothing to that follower meanwhile, and resumes
+// when an acknowledgement reaches the entries in memory (raft/leader.cc). If the files lack an entry, the follower gets
+// the snapshot after all.
+//
+// Call the methods on the raft executor, unless they say otherwise.
+#pragma once
+
+#include <deque>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/log.h"
+#include "base/mutex.h"
+#include "consensus/listeners.h"
+#include "consensus/peers.h"
+#include "consensus/raft_owner.h"
+#include "env/executor.h"
+#include "env/file_system.h"
+#include "env/metrics.h"
+#include "wal/committed_entries.h"
+
+namespace holdfast::consensus {
+
+// A follower would need the log's files from `index` on.
+struct LogNeed {
+  Index index;
+  bool is_catching_up = false;  // otherwise it may be gone for good
+};
+
+class LogCatchUp final : public SnapshotSink {
+ public:
+  struct Parts {
+    RaftOwner& raft;
+    env::Executor& bulk;
+    SnapshotSink& snapshots;
+    Peers& peers;
+    env::FileSystem& files;
+    env::Metrics& metrics;
+    Logger& log;
+  };
+  struct Options {
+    std::string wal_dir;
+    bool replaces_snapshots;  // otherwise it only continues after one
+    size_t message_bytes;
+    size_t window_bytes;
+    int patience_ticks;  // without an answer, Raft probes the follower again
+  };
+  LogCatchUp(Parts parts, Options options);
+
+  void request(raft::Message message) override;
+  bool on_append_response(const raft::Message& response) override;
+  void on_tick() override;
+  // Returns what the followers needed at the last tick; nothing if this member doesn't lead. Any thread.
+  std::vector<LogNeed> needs() const;
+
+ private:
+  struct Sent {
+    Index previous, last;
+    size_t bytes;
+  };
+  struct Follower {
+    raft::Message snapshot;  // Raft's request
+    // Null while it is unknown where the follower's log ends. Shared with the read on the bulk executor.
+    std::shared_ptr<wal::CommittedEntries> reader = nullptr;
+    bool is_reading = false;
+    bool has_matched = false;   // an acknowledgement has shown that its log continues with ours
+    Index position = Index(0);  // the last entry that was sent
+    std::deque<Sent> in_flight = {};
+    uint64_t step_back = 1;  // after a rejection without a useful hint
+    int idle_ticks = 0;
+  };
+  const raft::Progress* waiting_progress(MemberId id, const Follower& follower) const;
+  void send(MemberId id, Follower& follower, wal::CommittedEntries::Piece piece);
+  void read_from(MemberId id, Follower& follower, Index after);
+  void read_more(MemberId id);
+  void on_read(MemberId id, const wal::CommittedEntries* reader, absl::StatusOr<wal::CommittedEntries::Piece> piece);
+  void send_snapshot(MemberId id);
+  void publish_needs();
+
+  const Parts parts_;
+  const Options options_;
+  env::Counter& sent_entries_;
+  std::map<MemberId, Follower> followers_;
+  std::map<MemberId, Index> snapshots_;  // the lowest index of the last snapshot, until its follower has caught up
+
+  mutable Mutex mutex_;
+  std::vector<LogNeed> needs_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace holdfast::consensus

@@ -1,0 +1,122 @@
+#include "consensus/repair_source.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "apply/alarm_store.h"
+#include "apply/state_machine.h"
+#include "backend/backend.h"
+#include "base/errors.h"
+#include "membership/cluster.h"
+
+namespace holdfast::consensus {
+
+namespace {
+// An open snapshot keeps old pages in the file.
+constexpr env::Duration kIdleMax = std::chrono::seconds(30);
+}  // namespace
+
+// One request of each member at a time, so that nobody can queue up work.
+bool RepairSource::begin_request(MemberId member) {
+  const MutexLock lock(mutex_);
+  return busy_.insert(member).second;
+}
+
+void RepairSource::end_request(MemberId member) {
+  const MutexLock lock(mutex_);
+  busy_.erase(member);
+}
+
+void RepairSource::answer(std::string_view bytes, Done answered) {
+  std::optional<startup::RepairRequest> request = startup::decode_repair_request(bytes);
+  if (!request) return answered(invalid_argument("the request is malformed"));
+  if (request->cluster != parts_.member.cluster_id()) return answered(error(EtcdError::cluster_id_mismatch));
+  if (parts_.member.cluster()->find(request->member) == nullptr) return answered(error(EtcdError::member_not_found));
+  if (!begin_request(request->member)) return answered(absl::UnavailableError("an earlier request isn't answered yet"));
+  Done done = [this, member = request->member,
+               answered = std::move(answered)](absl::StatusOr<std::string> answer) mutable {
+    end_request(member);
+    answered(std::move(answer));
+  };
+  parts_.bulk.post([this, request = *std::move(request), done = std::move(done)]() mutable {
+    if (request.kind == startup::RepairRequest::Kind::piece) return done(read_piece(request));
+    // Opening a large database may have taken longer than the other member has waited.
+    if (const auto found = sessions_.find(request.member); request.kind == startup::RepairRequest::Kind::open &&
+                                                           found != sessions_.end() && found->second.is_unread() &&
+                                                           found->second.index >= request.index)
+      return done(found->second.description);
+    parts_.apply.post([this, request = std::move(request), done = std::move(done)]() mutable {
+      if (stopped_) return done(error(EtcdError::stopped));
+      const apply::Alarm corrupt{parts_.member.member_id(), apply::AlarmType::corrupt};
+      if (std::ranges::count(parts_.member.alarms(), corrupt) != 0) return done(error(EtcdError::corrupt));
+      if (request.kind == startup::RepairRequest::Kind::open) return open(request, std::move(done));
+      parts_.bulk.post([this, backend = parts_.machine.backend().shared_or_null(), request = std::move(request),
+                        done = std::move(done)]() mutable { done(read_records(*backend, request)); });
+    });
+  });
+}
+
+std::string RepairSource::read_records(backend::Backend& backend, const startup::RepairRequest& request) const {
+  startup::RepairAnswer answer;
+  size_t bytes = 0;
+  for (const std::string& key : request.keys) {
+    backend::RevisionKey wanted;
+    if (!backend::parse_revision_key(key, wanted) || wanted.revision.sub == INT64_MAX) continue;
+    backend.view().scan_revisions(wanted.revision, {wanted.revision.main, wanted.revision.sub + 1},
+                                  [&](const backend::RevisionKey& found, std::string_view value) {
+                                    if (found == wanted) bytes += answer.records.emplace_back(key, value).second.size();
+                                    return false;
+                                  });
+    if (bytes >= parts_.thresholds.repair_piece_bytes) break;
+  }
+  return startup::encode(answer);
+}
+
+void RepairSource::open(const startup::RepairRequest& request, Done done) {
+  raft::Snapshot snapshot = describe_state(parts_.machine);
+  if (snapshot.metadata.index < request.index || !parts_.machine.cluster()->is_established())
+    return done(absl::UnavailableError("this member is behind"));
+  if (!parts_.machine.backend().damage().empty()) return done(backend::damaged_read_error());
+  parts_.snapshots.open(parts_.machine.backend().shared_or_null(),
+                        [this, member = request.member, snapshot = std::move(snapshot),
+                         done = std::move(done)](absl::StatusOr<BackendSnapshots::Opened> opened) mutable {
+                          if (!opened.ok()) return done(opened.status());
+                          const Index index = snapshot.metadata.index;
+                          parts_.log.info("offering the database to a member whose own is damaged",
+                                          {{"to", member}, {"snapshot-index", index}});
+                          const auto [session, is_new] = sessions_.insert_or_assign(
+                              member, Session{.index = index,
+                                              .description = startup::encode(startup::RepairAnswer{
+                                                  .snapshot = raft::encoded(snapshot), .bytes = opened->bytes}),
+                                              .body = opened->read(),
+                                              .used = parts_.bulk.now()});
+                          if (is_new) close_when_idle(member);
+                          done(session->second.description);
+                        });
+}
+
+absl::StatusOr<std::string> RepairSource::read_piece(const startup::RepairRequest& request) {
+  const auto found = sessions_.find(request.member);
+  if (found == sessions_.end() || found->second.index != request.index) return absl::NotFoundError("no such snapshot");
+  Session& session = found->second;
+  session.used = parts_.bulk.now();
+  if (session.body != nullptr && request.offset == session.offset + session.piece.size()) {
+    session.offset = request.offset;
+    session.piece.resize(parts_.thresholds.repair_piece_bytes);
+    const absl::StatusOr<size_t> size = session.body->read(session.piece);
+    if (size.value_or(0) < session.piece.size()) session.body.reset();  // the end, or an error
+    session.piece.resize(size.value_or(0));
+    if (!size.ok()) return size.status();
+  }
+  if (request.offset != session.offset || session.piece.empty()) return absl::NotFoundError("no such piece");
+  return startup::encode(startup::RepairAnswer{.piece = session.piece});
+}
+
+void RepairSource::close_when_idle(MemberId member) {
+  parts_.bulk.post_at(sessions_.at(member).used + kIdleMax, [this, member] {
+    if (parts_.bulk.now() < sessions_.at(member).used + kIdleMax) return close_when_idle(member);
+    sessions_.erase(member);
+  });
+}
+
+}  // namespace holdfast::consensus

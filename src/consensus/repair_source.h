@@ -1,0 +1,64 @@
+// RepairSource answers the requests of a member that repairs its database: it sends records, or a whole snapshot in
+// pieces (startup/repair_messages.h). Each member of the cluster can have one snapshot open. Thread-safe.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "absl/status/statusor.h"
+#include "base/task.h"
+#include "base/thresholds.h"
+#include "consensus/member_info.h"
+#include "consensus/snapshot.h"
+#include "startup/repair_messages.h"
+
+namespace holdfast::consensus {
+
+class RepairSource {
+ public:
+  struct Parts {
+    env::Executor& apply;
+    env::Executor& bulk;
+    apply::StateMachine& machine;
+    const MemberInfo& member;
+    BackendSnapshots& snapshots;
+    Logger& log;
+    const Thresholds& thresholds;
+  };
+  explicit RepairSource(Parts parts) : parts_(parts) {}
+
+  // Calls `done` with the encoded answer, on any thread. If the member stops, it may not be called.
+  using Done = UniqueFunction<void(absl::StatusOr<std::string>)>;
+  void answer(std::string_view request, Done done);
+  // On the apply executor, before the backend is closed.
+  void stop() { stopped_ = true; }
+
+ private:
+  struct Session {
+    bool is_unread() const { return body != nullptr && piece.empty(); }
+
+    Index index;
+    std::string description;  // the answer to the request that has opened it
+    std::unique_ptr<SnapshotBody> body;
+    uint64_t offset = 0;  // of `piece`, which was sent last
+    std::string piece = {};
+    env::Instant used;
+  };
+  bool begin_request(MemberId member);
+  void end_request(MemberId member);
+  void open(const startup::RepairRequest& request, Done done);
+  std::string read_records(backend::Backend& backend, const startup::RepairRequest& request) const;
+  absl::StatusOr<std::string> read_piece(const startup::RepairRequest& request);
+  void close_when_idle(MemberId member);
+
+  const Parts parts_;
+  bool stopped_ = false;                  // used on the apply executor
+  std::map<MemberId, Session> sessions_;  // used on the bulk executor
+  Mutex mutex_;
+  std::set<MemberId> busy_ ABSL_GUARDED_BY(mutex_);  // members whose request is being answered
+};
+
+}  // namespace holdfast::consensus
