@@ -1,6 +1,7 @@
 holdfast_app(holdfast
   SOURCES client_ports.cc discovery_client.cc inspection.cc limits.cc main.cc member_settings.cc peer_check.cc peer_side.cc
-          profile_endpoints.cc protection.cc proxy_command.cc running_server.cc start_check.cc tcp_gateway.cc web_console.cc
+          profile_endpoints.cc protection.cc proxy_command.cc running_server.cc self_restart.cc start_check.cc
+          tcp_gateway.cc web_console.cc
   DEPENDS server rpc gateway tracing proxy net http grpc peer os config cli)
 target_include_directories(holdfast PRIVATE ${CMAKE_SOURCE_DIR})
 # Sanitizers have their own malloc. The library is named by its file, because libjemalloc-dev can't be installed for two

@@ -14,8 +14,10 @@
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/proxy_command.h"
 #include "apps/holdfast/running_server.h"
+#include "apps/holdfast/self_restart.h"
 #include "apps/holdfast/start_check.h"
 #include "apps/holdfast/tcp_gateway.h"
+#include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "config/command_line.h"
 #include "env/file_system.h"
@@ -121,6 +123,11 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
     return EXIT_FAILURE;
   }
   os::ProcessExit process(log, [&log] { log.flush(); });
+  // That flag is meant for one start: another one would remove the members that were added since.
+  if (outcome.config.force_new_cluster) forbid_restart();
+  process.restart_with(restart_now);
+  handle_database_crashes(
+      backend::suspect_path(startup::MemberConfig{.data_dir = outcome.config.data_dir}.backend_path()));
   std::atomic<bool> removed{false};
   RunningServer server(outcome.config, clock, log, process, [&removed] {
     removed = true;
@@ -140,6 +147,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
   }
   int signal = 0;
   sigwait(&signals, &signal);
+  forbid_restart();
   if (!removed) log.info("received signal; shutting down", {{"signal", strsignal(signal)}});
   server.stop();
   log.info("stopped");
@@ -161,6 +169,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
 
 int main(int argc, char** argv) {
   using namespace holdfast;
+  app::prepare_restart(argv);
   app::ignore_signals();
   app::raise_descriptor_limit();
   std::vector<std::string> arguments(argv + 1, argv + argc);

@@ -84,6 +84,9 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   member.time_proposals = config.enable_distributed_tracing;
   member.quota_backend_bytes = config.quota_backend_bytes;
   member.quota_like_etcd = config.quota_like_etcd;
+  member.maintains_database = true;
+  // A lower value than the default asks for earlier snapshots.
+  member.catches_up_from_files = member.snapshot_catchup_entries >= startup::MemberConfig().snapshot_catchup_entries;
   member.space_check_interval = std::chrono::milliseconds(200);
   member.backend_batch_interval = or_default(config.backend_batch_interval, member.backend_batch_interval);
   if (config.backend_batch_limit > 0) member.backend_batch_limit = static_cast<size_t>(config.backend_batch_limit);
@@ -155,7 +158,6 @@ absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member) {
   // The settings that no flag can lower.
   member.raft_max_size_per_message = 4096;
   member.raft_max_inflight_messages = 16;
-  member.held_log_bytes_max = 1 << 20;
   member.wal_segment_bytes = 256 << 10;
   member.wal_zero_ahead_bytes = 16 << 10;
   return absl::OkStatus();

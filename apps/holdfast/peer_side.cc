@@ -51,6 +51,7 @@ absl::Status PeerSide::serve(server::Member& member) {
                            {.token = token.empty() ? std::nullopt : std::optional(token), .common_name = std::nullopt});
                      },
                      parts_.log));
+  endpoints_.add(peer::kRepairPath, peer::repair_endpoint(member.repair_source()));
   endpoints_.use({info, member.operations(), member.proposer(), member_config_.max_cluster_version});
   const auto choose = grpc::choose_protocol({.http = &endpoints_, .http_options = peer_http_settings(config_)});
   for (size_t i = 0; i < listeners_.size(); ++i) {

@@ -14,6 +14,7 @@
 #include "apps/holdfast/peer_side.h"
 #include "apps/holdfast/profile_endpoints.h"
 #include "apps/holdfast/protection.h"
+#include "apps/holdfast/self_restart.h"
 #include "apps/holdfast/web_console.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
@@ -40,6 +41,7 @@
 #include "rpc/watch_service.h"
 #include "server/member.h"
 #include "startup/data_check.h"
+#include "startup/database_fetcher.h"
 #include "tracing/call_tracer.h"
 
 namespace holdfast::app {
@@ -165,6 +167,7 @@ struct RunningServer::Parts {
   std::unique_ptr<DiscoveryMeeting> meeting;
   std::unique_ptr<PeerSide> peers;
   std::unique_ptr<startup::ClusterFinder> finder;
+  std::unique_ptr<startup::DatabaseFetcher> fetcher;
   std::optional<startup::ClusterOrigin> origin;
   std::atomic<bool> removed{false};
   config::TlsFiles client_tls;  // given by flags or self-signed
@@ -230,7 +233,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(wait_for_database(interrupted));
   report_settings();
   RETURN_IF_ERROR(find_cluster(interrupted));
-  RETURN_IF_ERROR(open_member());
+  RETURN_IF_ERROR(open_or_repair_member(interrupted));
   RETURN_IF_ERROR(open_metrics_ports());
   open_services();
   export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
@@ -390,6 +393,33 @@ absl::Status RunningServer::open_member() {
     done();
   });
   opened.wait();
+  return status;
+}
+
+absl::Status RunningServer::open_or_repair_member(const std::function<bool()>& interrupted) {
+  Parts& w = *parts_;
+  absl::Status status = open_member();
+  const bool is_etcd = backend::format_of(w.files, w.settings.backend_path()).value_or(backend::FileFormat::unknown) ==
+                       backend::FileFormat::bbolt;
+  if (!backend::is_damage(status) || !w.has_log || is_etcd) return status;
+  w.probes.set_step("fetching the database from another member, because this one's is damaged");
+  w.fetcher = std::make_unique<startup::DatabaseFetcher>(
+      startup::DatabaseFetcher::Parts{w.bulk, w.peers->remote(), {w.files, clock_, log_, w.metrics, w.faults}},
+      w.settings);
+  Latch fetched;
+  w.fetcher->fetch(status, [&, done = fetched.opener()](absl::Status outcome) mutable {
+    status = std::move(outcome);
+    done();
+  });
+  while (!fetched.wait_for(kAskInterval)) {
+    if (!interrupted()) continue;
+    w.bulk.stop();  // so the callback can't run any more
+    return absl::CancelledError("interrupted while fetching a database");
+  }
+  if (!status.ok()) return status;
+  note_repair();
+  status = open_member();
+  if (backend::is_damage(status)) process_.restart(message(status));
   return status;
 }
 

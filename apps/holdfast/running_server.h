@@ -43,6 +43,7 @@ class RunningServer {
   absl::Status check_versions_of_peers();
   absl::Status find_cluster(const std::function<bool()>& interrupted);
   absl::Status open_member();
+  absl::Status open_or_repair_member(const std::function<bool()>& interrupted);
   absl::Status check_for_corruption();
   void on_removed();
   absl::Status find_certificates();

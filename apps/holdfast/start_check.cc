@@ -231,6 +231,12 @@ class StartCheck {
         startup::check_data_directory({files_, clock_, report_, metrics, faults}, settings_,
                                       [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
     if (!expect_access(data.status(), settings_.data_dir)) return "";
+    const bool has_others = data->members.size() > 1 || settings_.initial_cluster.size() > 1;
+    if (data->log.ok() && backend::is_damage(data->database) && has_others && !data->is_etcd && !data->is_in_use &&
+        !settings_.force_new_cluster) {
+      report_.warning(message(data->database));
+      return "repair its database from another member of Holdfast";
+    }
     for (const absl::Status& status : {data->log, data->database, data->both})
       expect_access(status, settings_.data_dir);
     check_permissions(data->is_etcd);

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "apply/serialize.h"
+#include "backend/damage.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -118,6 +119,11 @@ void CorruptionMonitor::check_initially(UniqueFunction<void(absl::Status)> done)
                   {{"local-member-id", self}, {"timeout", go_duration(request_timeout_)}});
   parts_.operations.hash_kv(
       parts_.executor, Revision(0), [this, self, done = std::move(done)](absl::StatusOr<mvcc::HashResult> own) mutable {
+        // The member must start to be repaired.
+        if (backend::is_damaged_read(own.status())) {
+          parts_.log.warn("skipping the initial corruption check, because the database has damaged records");
+          return done(absl::OkStatus());
+        }
         if (!own.ok())
           return done(make_status(own.status().code(), fmt::format("{} failed to fetch hash ({})", hex_id(self.value),
                                                                    message(own.status()))));

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "api/checks.h"
+#include "apply/kv_operations.h"
 #include "base/errors.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
@@ -25,6 +26,19 @@ constexpr size_t kCallBytes = 1024;  // about what a call occupies without its r
 
 uint64_t count_copies(const pb::TxnRequest& txn) {
   return api::weigh_value_copies(txn, [](std::string_view) { return 1; });
+}
+
+// Visits the ranges whose stored values decide what `txn` changes.
+void visit_needed_values(const pb::TxnRequest& txn, absl::FunctionRef<void(std::string_view, std::string_view)> visit) {
+  for (const pb::Compare& compare : txn.compare())
+    if (compare.target() == pb::Compare::VALUE || compare.target() == pb::Compare::LEASE)
+      visit(compare.key(), compare.range_end());
+  for (const auto* branch : {&txn.success(), &txn.failure()})
+    for (const pb::RequestOp& operation : *branch) {
+      const pb::PutRequest& put = operation.request_put();
+      if (put.ignore_value() || put.ignore_lease()) visit(put.key(), {});
+      if (operation.has_request_txn()) visit_needed_values(operation.request_txn(), visit);
+    }
 }
 
 }  // namespace
@@ -49,12 +63,20 @@ CostlyWrites::CostlyWrites(Parts parts, const limits::Limits& limits, int max_tx
       copies_(limits.value_copies, kWaitingBytesMax) {}
 
 bool CostlyWrites::is_costly(const pb::TxnRequest& txn) const {
-  return count_copies(txn) != 0 || !api::find_overlaps(txn, flat_reads_).empty();
+  return count_copies(txn) != 0 || !api::find_overlaps(txn, flat_reads_).empty() || may_meet_damage(txn);
+}
+
+bool CostlyWrites::may_meet_damage(const pb::TxnRequest& txn) const {
+  bool needs_values = false;
+  visit_needed_values(txn, [&](std::string_view, std::string_view) { needs_values = true; });
+  return needs_values && parts_.member.is_damaged() && !apply::is_txn_read_only(txn);
 }
 
 void CostlyWrites::propose_put(const api::CallContext& context, const api::PutView& put, consensus::ProposalDone done) {
   auto txn = std::make_unique<pb::TxnRequest>();
-  txn->add_success()->mutable_request_put()->set_key(std::string(put.key));
+  pb::PutRequest& same = *txn->add_success()->mutable_request_put();
+  same.set_key(std::string(put.key));
+  same.set_ignore_value(true);
   check_caller(std::make_shared<Write>(Write{context, api::Command::put, std::string(put.bytes), std::move(txn), 1,
                                              limits::kOwnRequest, std::move(done)}));
 }
@@ -83,7 +105,8 @@ absl::Status CostlyWrites::permission_for(const Write& write) const {
 
 void CostlyWrites::check_cost(const WritePtr& write) {
   write->overlaps = api::find_overlaps(*write->txn, flat_reads_);
-  if (write->copies <= flat_copies_ && write->overlaps.empty()) return wait_for_turn(write);
+  if (write->copies <= flat_copies_ && write->overlaps.empty() && !may_meet_damage(*write->txn))
+    return wait_for_turn(write);
   parts_.readers.run(
       write->client, [this, write] { return measure(*write); }, *write->context.reply_on,
       [this, write](absl::Status status) {
@@ -100,6 +123,11 @@ absl::Status CostlyWrites::measure(const Write& write) const {
   for (const api::Overlap& overlap : write.overlaps)
     repeated += overlap.surplus * (overlap.puts + store->count_index_keys(overlap.key, overlap.end));
   mvcc::ReadTxn read = store->read();
+  if (may_meet_damage(*write.txn))
+    visit_needed_values(*write.txn, [&read](std::string_view key, std::string_view end) {
+      (void)read.visit(key, end, {}, [](const mvcc::KeyValueView&) {});
+    });
+  if (read.has_met_damage()) return backend::damaged_read_error();
   const auto value_bytes = [&read](std::string_view key) {
     uint64_t bytes = 0;
     (void)read.visit(key, {}, {}, [&bytes](const mvcc::KeyValueView& pair) { bytes = pair.value.size(); });

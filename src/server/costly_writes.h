@@ -5,6 +5,7 @@
 // A write takes three steps before it is proposed:
 //  1. Its caller's permissions are checked, so that a stranger can't use up what all clients share.
 //  2. If it could cost more than a transaction without nested ones, it is measured against the store on a reader thread.
+//     There it is also refused if it needs a damaged value, because applying it would stop this member.
 //  3. It waits while many copies are in progress. The alarm NOSPACE stops only later requests, so without a limit,
 //     those that are proposed already could fill the disks.
 //
@@ -53,6 +54,7 @@ class CostlyWrites {
   struct Write;
   using WritePtr = std::shared_ptr<Write>;  // shared by the tasks of its steps
 
+  bool may_meet_damage(const etcdserverpb::TxnRequest& txn) const;
   void check_caller(const WritePtr& write);
   absl::Status permission_for(const Write& write) const;
   void check_cost(const WritePtr& write);

@@ -1,7 +1,8 @@
 // LongReads moves long reads from the I/O threads to reader threads. A read starts on the I/O thread that received the
 // request, which is fastest for a key or a page of keys. A read of a million keys would block the other connections of
 // that thread, so each read has a budget. When the budget is used up, the read stops and starts again on a reader
-// thread, with a larger budget, and then once more without one. Repeated work is only a small part of such a read.
+// thread, with a larger budget, and then once more without one. Repeated work is only a small part of such a read. A
+// read also moves when it needs a page that isn't in the page cache.
 //
 // Clients take turns on the reader threads. One thread never runs reads without a budget, so a list of some thousand
 // keys doesn't wait for them.
@@ -38,8 +39,14 @@ class LongReads {
       return retry_on_reader(Length::medium, std::move(waiting), read, finish);
     }
     limits::StopToken stop(waiting->client, has_threads() ? short_steps_ : limits::StopToken::kNoBudget);
+    if (has_threads()) stop.forbid_blocking();
     auto answer = read(*waiting, stop);
     if (stop.reason() != limits::StopReason::budget_spent) return finish(*waiting, std::move(answer));
+    execute_on_reader(std::move(waiting), read, finish);
+  }
+  // The same for a read that has stopped on the calling thread already. Only if has_threads().
+  template <class Waiting, class Read, class Finish>
+  void execute_on_reader(std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
     mark<"server.read_moves_to_reader">();
     retry_on_reader(Length::medium, std::move(waiting), read, finish);
   }

@@ -114,6 +114,8 @@ const consensus::MemberInfo& Member::info() const { return parts_->shared.view; 
 const std::shared_ptr<mvcc::WatchFeed>& Member::watch_feed() { return parts_->state.watch_feed; }  // shared with hubs
 consensus::RequestProposer& Member::proposer() { return parts_->services->proposer; }
 consensus::MemberOperations& Member::operations() { return parts_->shared.operations; }
+std::shared_ptr<backend::Backend> Member::backend() const { return parts_->shared.view.backend(); }
+consensus::RepairSource& Member::repair_source() { return *parts_->consensus.repair_source; }
 consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.proposal_timer.get(); }
 
 void Member::receive(std::vector<raft::Message> messages, Task taken) {
@@ -132,6 +134,13 @@ absl::Status Member::receive_snapshot(raft::Message message, const std::string& 
         "keys of etcd's v2 API are not supported; those in a received snapshot are skipped",
         {{"from", message.from}, {"snapshot-index", message.snapshot->metadata.index}});
   return parts_->received_snapshots->receive(std::move(message), received_path);
+}
+
+bool Member::may_need_snapshot() const {
+  const consensus::MemberInfo& member = info();
+  const auto cluster = member.cluster();
+  const bool is_alone = cluster->members().size() == 1 && cluster->find(member.member_id()) != nullptr;
+  return !is_alone && member.leader() != member.member_id();
 }
 
 bool Member::is_removed(MemberId id) const { return parts_->shared.view.cluster()->is_removed(id); }
@@ -157,7 +166,7 @@ std::string Member::rules_version() const { return parts_->state.machine->releas
 void Member::report_snapshot(MemberId id, raft::SnapshotStatus status) {
   parts_->dependencies.executors.raft.post(
       [raft = parts_->consensus.raft.get(), id, status] { raft->report_snapshot(id, status); });
-  parts_->consensus.snapshot_sender->report(id, status);
+  parts_->consensus.snapshot_sender->on_transfer_ended();
 }
 
 const raft::RawNode& Member::node() const { return parts_->consensus.raft->node(); }

@@ -15,6 +15,7 @@
 #include "api/services.h"
 #include "consensus/executors.h"
 #include "consensus/peers.h"
+#include "consensus/repair_source.h"
 #include "consensus/request_proposer.h"
 #include "env/executor.h"
 #include "env/file_system.h"
@@ -87,12 +88,15 @@ class Member final : public consensus::PeerListener {
   const std::shared_ptr<mvcc::WatchFeed>& watch_feed();
   consensus::RequestProposer& proposer();     // thread-safe
   consensus::MemberOperations& operations();  // thread-safe
+  consensus::RepairSource& repair_source();
+  std::shared_ptr<backend::Backend> backend() const;  // the current one
   // Null without MemberConfig::time_proposals.
   consensus::ProposalTimer* proposal_timer();
 
   // consensus::PeerListener: what the transport gets from other members. Any thread.
   void receive(std::vector<raft::Message> messages, Task taken) override;
   absl::Status receive_snapshot(raft::Message message, const std::string& received_path) override;
+  bool may_need_snapshot() const override;
   bool is_removed(MemberId id) const override;
   void report_unreachable(MemberId id) override;
   void report_gone(MemberId id) override;

@@ -9,6 +9,7 @@
 #include "consensus/raft_owner.h"
 #include "membership/cluster.h"
 #include "server/auto_compactor.h"
+#include "server/database_repair.h"
 #include "server/leader_transfer.h"
 #include "server/lease_jobs.h"
 #include "server/periodic_job.h"
@@ -17,6 +18,7 @@
 #include "server/space_monitor.h"
 #include "server/stall_monitor.h"
 #include "server/version_monitor.h"
+#include "startup/database_fetcher.h"
 
 namespace holdfast::server {
 
@@ -177,13 +179,20 @@ void MemberJobs::listen(Member::Events events) {
       config.auto_compaction));
   if (config.space_check_interval > env::Duration::zero())
     add(std::make_unique<SpaceMonitor>(
-        SpaceMonitor::Parts{executors.timers, services_.proposer, shared_.view, peers, hand_over(executors.timers),
-                            environment.files, environment.process, ask_versions(config.request_timeout()),
-                            environment.metrics, environment.log},
+        SpaceMonitor::Parts{executors.timers, services_.proposer, shared_.view, hand_over(executors.timers),
+                            environment.files, environment.process,
+                            ask_member_versions(shared_.view, {executors.timers, remote_, environment.log,
+                                                               config.election_timeout(), LogLevel::debug}),
+                            [this](bool low) { shared_.view.set_low_disk(low); }, environment.metrics, environment.log},
         SpaceMonitor::Options{config.space_check_interval,
                               config.quota_backend_bytes,
                               config.quota_like_etcd,
                               {config.snap_dir(), config.wal_path()}}));
+  if (config.maintains_database)
+    add(std::make_unique<DatabaseRepair>(
+        DatabaseRepair::Parts{executors.timers, executors.bulk, shared_.view, remote_, hand_over(executors.timers),
+                              environment.metrics, environment.log},
+        startup::advice_without_peers(config)));
   if (executors.apply_cpu_time)
     add(std::make_unique<StallMonitor>(
         StallMonitor::Parts{executors.raft,
@@ -205,7 +214,9 @@ void MemberJobs::listen(Member::Events events) {
   add(std::make_unique<Purger>(
       executors.bulk, environment.files, environment.process, environment.log,
       Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),
-                      static_cast<size_t>(config.max_snapshots)}));
+                      static_cast<size_t>(config.max_snapshots), config.wal_segment_bytes,
+                      [this] { return consensus_.catch_up->needs(); },
+                      [this] { return shared_.view.db_size_in_use(); }}));
 }
 
 void MemberJobs::start() {

@@ -20,6 +20,8 @@ constexpr double kFreePartOfTinyQuota = 0.5;
 constexpr double kLargeRequestBytes = 2 << 20;
 // How often to look whether the members of etcd are gone.
 constexpr env::Duration kAskInterval = std::chrono::seconds(5);
+// How often a member with a full disk looks whether the others can still go on without it.
+constexpr env::Duration kDecisionInterval = std::chrono::seconds(1);
 
 }  // namespace
 
@@ -38,19 +40,40 @@ void SpaceMonitor::run() {
   used_ratio_.set(used);
   warn_about_quota(used);
   const bool disk_full = is_disk_full();
+  parts_.publish_low_disk(disk_full);
   warning_.set(disk_full || warned_percent_ > 0 ? 1 : 0);
   if (busy_ || !parts_.member.leader()) return;
   const bool alarm = has_alarm();
   if (!disk_full) {
-    gave_up_leadership_ = false;
+    gave_up_leadership_ = has_missed_answers_ = false;
     if (alarm && has_room_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd();
-  } else if (!alarm) {
-    // If this member leads again, the others have no space either. They may use the same disk.
-    if (!others_are_majority() || (leads() && gave_up_leadership_)) return raise();
-    if (parts_.member.waits_for_space())
-      parts_.process.die("no space left on device; the other members continue without this one");
-    if (leads()) give_up_leadership();
+  } else if (!alarm && (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space())) {
+    busy_ = true;
+    parts_.ask_versions([this](const startup::MemberVersions& versions) {
+      busy_ = false;
+      if (!stopped() && disk_was_full_) decide_about_full_disk(versions);
+    });
   }
+}
+
+// Each member publishes its own state before it asks, so two of them can't both count on the other.
+void SpaceMonitor::decide_about_full_disk(const startup::MemberVersions& versions) {
+  const std::vector<MemberId> voters = parts_.member.cluster()->voters();
+  size_t with_space = 0, silent = 0;
+  for (const auto& [id, version] : versions)
+    if (id != parts_.member.member_id() && std::ranges::count(voters, id) != 0) {
+      with_space += version && !version->has_full_disk;
+      silent += !version;
+    }
+  // One late answer must not stop the whole cluster.
+  const bool depends_on_silent = with_space <= voters.size() / 2 && with_space + silent > voters.size() / 2;
+  if (!std::exchange(has_missed_answers_, depends_on_silent) && depends_on_silent) return;
+  next_decision_ = parts_.executor.now() + kDecisionInterval;
+  // If this member leads again, the others may have no space either, but run etcd and not say so.
+  if (with_space <= voters.size() / 2 || (leads() && gave_up_leadership_)) return raise();
+  if (parts_.member.waits_for_space())
+    parts_.process.die("no space left on device; the other members continue without this one");
+  if (leads()) give_up_leadership();
 }
 
 void SpaceMonitor::raise() {
@@ -62,14 +85,6 @@ void SpaceMonitor::raise() {
 void SpaceMonitor::give_up_leadership() {
   busy_ = gave_up_leadership_ = true;
   parts_.hand_over([this](const absl::Status&) { busy_ = false; });
-}
-
-bool SpaceMonitor::others_are_majority() const {
-  const std::vector<MemberId> voters = parts_.member.cluster()->voters();
-  const auto active = std::count_if(voters.begin(), voters.end(), [this](MemberId voter) {
-    return voter != parts_.member.member_id() && parts_.peers.active_since(voter) != env::Instant{};
-  });
-  return static_cast<size_t>(active) > voters.size() / 2;
 }
 
 double SpaceMonitor::used_part_of_quota() const {

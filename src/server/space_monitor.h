@@ -1,7 +1,7 @@
 // SpaceMonitor watches the room for writes: the quota of the database and the free space of the disks.
 //  - It warns from 80 % of the quota on.
 //  - It raises the alarm NOSPACE shortly before a disk is full, so that reads, deletes and compactions go on. But if
-//    the other members are a majority, the cluster continues to write without this one. It gives up leadership, and
+//    other members with space are a majority, the cluster continues to write without this one. It gives up leadership, and
 //    ends when it can't store anything more, so that its clients go to the others.
 //  - It clears this member's own alarm when there is room again. etcd leaves that to the operator. So the alarm stays
 //    while etcd members are in the cluster, and with --quota-like-etcd.
@@ -16,7 +16,6 @@
 #include "api/quota.h"
 #include "base/log.h"
 #include "consensus/member_info.h"
-#include "consensus/peers.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
 #include "env/file_system.h"
@@ -34,11 +33,11 @@ class SpaceMonitor : public PeriodicJob {
     env::Executor& executor;
     consensus::Proposer& proposer;
     const consensus::MemberInfo& member;
-    const consensus::Peers& peers;
     std::function<void(LeaderTransfer::Done)> hand_over;  // gives up leadership
     env::FileSystem& files;
     env::Process& process;
     AskMemberVersions ask_versions;
+    std::function<void(bool)> publish_low_disk;  // for the other members
     env::Metrics& metrics;
     Logger& log;
   };
@@ -56,7 +55,7 @@ class SpaceMonitor : public PeriodicJob {
   bool has_room_again(double used) const;
   void warn_about_quota(double used);
   bool is_disk_full();
-  bool others_are_majority() const;
+  void decide_about_full_disk(const startup::MemberVersions& versions);
   void raise();
   void give_up_leadership();
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
@@ -72,6 +71,8 @@ class SpaceMonitor : public PeriodicJob {
   int warned_percent_ = 0;
   bool disk_was_full_ = false;
   bool gave_up_leadership_ = false;  // since the disk is full
+  bool has_missed_answers_ = false;  // at the last decision
+  env::Instant next_decision_;
   bool busy_ = false;                // an alarm is being changed
   env::Instant ask_again_;           // when to look for members of etcd again
   std::set<MemberId> etcd_members_;  // as far as they have answered

@@ -129,7 +129,10 @@ void V3Server::start_range(const api::CallContext& context, const api::RangeView
   // The most frequent read needs no WaitingRange.
   if ((request.serializable || at_once) && request.range_end.empty()) {
     limits::StopToken stop(client);
-    return finish_range(request, started, read_range(context, request, stop, authorization), done);
+    if (parts_.readers.has_threads()) stop.forbid_blocking();
+    auto answer = read_range(context, request, stop, authorization);
+    if (stop.reason() != limits::StopReason::budget_spent)
+      return finish_range(request, started, std::move(answer), done);
   }
   auto waiting =
       std::make_unique<WaitingRange>(WaitingRange{context, request, client, authorization, started, std::move(done)});
@@ -150,7 +153,10 @@ void V3Server::execute(std::unique_ptr<WaitingRange> waiting) {
   if (!waiting->request.range_end.empty()) return parts_.readers.execute(std::move(waiting), read, finish);
   // A read of one key is never long, and it is the most frequent read.
   limits::StopToken stop(waiting->client);
-  finish(*waiting, read(*waiting, stop));
+  if (parts_.readers.has_threads()) stop.forbid_blocking();
+  auto answer = read(*waiting, stop);
+  if (stop.reason() != limits::StopReason::budget_spent) return finish(*waiting, std::move(answer));
+  parts_.readers.execute_on_reader(std::move(waiting), read, finish);
 }
 
 absl::StatusOr<api::Answer> V3Server::read_range(const api::CallContext& context, const api::RangeView& request,

@@ -65,7 +65,9 @@ class Phantoms : public consensus::NoPeers {
       default:
         return;
     }
-    if (silent || (m.type == MessageType::app && (!acknowledge || lagging.contains(m.to)))) return;
+    if (silent || (m.type == MessageType::app && (!acknowledge || (lagging.contains(m.to) && !m.entries.empty()))))
+      return;
+    reply.reject = m.type == MessageType::app && lagging.contains(m.to);
     reply.from = m.to;
     reply.to = m.from;
     reply.term = m.term;
@@ -403,25 +405,6 @@ TEST_F(MemberPeers, SnapshotAboveTheLimitWaitsForAnotherToEnd) {
   world->member->report_snapshot(phantoms->snapshots_to.front(), raft::SnapshotStatus::failed);
   world->run_for(milliseconds(500));
   EXPECT_EQ(phantoms->snapshots_to.size(), kLimit + 1);
-}
-
-// RAFT-18
-TEST_F(MemberPeers, LogIsKeptFor30SecondsForAFollowerThatNeverCatchesUp) {
-  prepare(1);
-  world->config.snapshot_count = world->config.snapshot_catchup_entries = 2;
-  world->boot();
-  phantoms->lagging = {other_member()};
-  leave_lagging_behind();
-  ASSERT_EQ(phantoms->snapshots_to.size(), 1u);
-  world->member->report_snapshot(other_member(), raft::SnapshotStatus::finished);
-  const auto first_index_after = [this](env::Duration time) {
-    world->run_for(time);
-    for (int i = 0; i < 5; ++i) EXPECT_EQ(result_of_put(), absl::OkStatus());
-    return world->member->node().raft().log().first_index();
-  };
-  const Index kept = first_index_after({});
-  EXPECT_EQ(first_index_after(std::chrono::seconds(25)), kept);
-  EXPECT_GT(first_index_after(std::chrono::seconds(10)), kept);
 }
 
 TEST_F(MemberPeers, DataOfANewerSchemaIsRefused) {

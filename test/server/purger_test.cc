@@ -24,8 +24,10 @@ struct PurgerTest : ::testing::Test {
   }
 
   void pass(env::Duration time) {
-    clock.advance(time);
-    executor.run();
+    for (constexpr env::Duration kStep = std::chrono::seconds(1); time.count() > 0; time -= kStep) {
+      clock.advance(kStep);
+      executor.run();
+    }
   }
 
   sim::SimDisk disk{1};

@@ -96,8 +96,7 @@ class Machine : public consensus::Peers {
 
 class Cluster {
  public:
-  explicit Cluster(uint64_t seed, uint64_t held_bytes_max = startup::MemberConfig().held_log_bytes_max)
-      : scheduler(seed), held_log_bytes_max(held_bytes_max) {
+  explicit Cluster(uint64_t seed) : scheduler(seed) {
     for (const char* name : {"a", "b", "c"}) machines.push_back(std::make_unique<Machine>(*this, name));
     for (auto& m : machines) m->start();
     run(seconds(5));
@@ -155,7 +154,6 @@ class Cluster {
   }
 
   sim::SimScheduler scheduler;
-  const uint64_t held_log_bytes_max;
   std::vector<std::unique_ptr<Machine>> machines;
 };
 
@@ -193,7 +191,6 @@ void Machine::open() {
   config.advertise_client_urls = {fmt::format("http://{}:2379", name)};
   config.snapshot_count = 100;
   config.snapshot_catchup_entries = 50;
-  config.held_log_bytes_max = cluster_.held_log_bytes_max;
   auto opened = Member::open(
       config, {clock_, process_->random(), process_->secrets(), disk, *process_, process_->faults(), metrics_, log_},
       *executors_,
@@ -332,40 +329,19 @@ Machine& fall_behind(Cluster& cluster, Machine& leader) {
   return late;
 }
 
-// RAFT-18: what follows a snapshot is kept while it is on its way, but not without end.
-TEST(SnapshotCluster, LogRetainedForASlowSnapshotIsBounded) {
-  const auto snapshots_needed = [](uint64_t held_bytes_max) {
-    Cluster cluster(4, held_bytes_max);
-    Machine& leader = *cluster.leader();
-    Machine& late = fall_behind(cluster, leader);
-    EXPECT_EQ(leader.held.size(), 1u);
-    cluster.put(300, 900);  // some 250 kB
-    leader.hold_snapshots = false;
-    leader.send_snapshot(std::move(leader.held[0]));
-    leader.held.clear();
-    cluster.run_until_converged();
-    EXPECT_EQ(late.died, "");
-    return late.snapshots_received;
-  };
-  EXPECT_EQ(snapshots_needed(10 << 20), 1);
-  EXPECT_EQ(snapshots_needed(64 << 10), 2);
-}
-
-TEST(SnapshotCluster, AFollowerCatchesUpAlthoughEachTransferExceedsTheRetainedLog) {
-  Cluster cluster(4, 64 << 10);
+// RAFT-18: what follows a snapshot comes from the log's files, however long its transfer has taken.
+TEST(SnapshotCluster, OneSnapshotIsEnough) {
+  Cluster cluster(4);
   Machine& leader = *cluster.leader();
   Machine& late = fall_behind(cluster, leader);
-  for (int round = 1; round < 8 && !leader.held.empty(); ++round) {
-    cluster.put(round * 600, (round + 1) * 600);  // some 250 kB
-    leader.hold_snapshots = false;
-    leader.send_snapshot(std::move(leader.held[0]));
-    leader.held.clear();
-    leader.hold_snapshots = true;
-    cluster.run(seconds(5));
-  }
-  EXPECT_TRUE(cluster.converged());
-  EXPECT_GT(late.snapshots_received, 1);
+  ASSERT_EQ(leader.held.size(), 1u);
+  cluster.put(300, 1500);
+  leader.hold_snapshots = false;
+  leader.send_snapshot(std::move(leader.held[0]));
+  leader.held.clear();
+  cluster.run_until_converged();
   EXPECT_EQ(late.died, "");
+  EXPECT_EQ(late.snapshots_received, 1);
 }
 
 TEST(SnapshotCluster, SurvivesPowerLossAtAnyPoint) {

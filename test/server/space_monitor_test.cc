@@ -37,7 +37,7 @@ class SpaceMonitorTest : public testing::Test {
 
   void start(bool like_etcd = false) {
     monitor_ = std::make_unique<SpaceMonitor>(
-        SpaceMonitor::Parts{w_.world.background, w_.proposer, w_.member, peers_,
+        SpaceMonitor::Parts{w_.world.background, w_.proposer, w_.member,
                             [](LeaderTransfer::Done done) { done(absl::OkStatus()); }, disk_, w_.world.process,
                             [this](UniqueFunction<void(startup::MemberVersions)> done) {
                               w_.world.background.post([this, done = std::move(done)]() mutable {
@@ -45,7 +45,7 @@ class SpaceMonitorTest : public testing::Test {
                                       {MemberId(0xfff), startup::RemoteCluster::Versions{"3.7.4", "3.7.0", !etcd_}}});
                               });
                             },
-                            w_.metrics, w_.log},
+                            [](bool) {}, w_.metrics, w_.log},
         SpaceMonitor::Options{seconds(1), kQuota, like_etcd, {"data"}});
     monitor_->start();
     w_.world.pass(seconds(1));
@@ -55,7 +55,6 @@ class SpaceMonitorTest : public testing::Test {
 
   V3World w_;
   Disk disk_;
-  consensus::NoPeers peers_;
   bool etcd_ = false;  // the other member is one of etcd
   std::unique_ptr<SpaceMonitor> monitor_;
 };
