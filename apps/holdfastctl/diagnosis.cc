@@ -49,6 +49,7 @@ class Examination {
       check_certificates(member);  // may be why it doesn't answer
       if (!member.answers()) continue;
       check_database(member);
+      check_damage(member);
       check_disk(member);
       check_progress(member);
       check_watchers(member);
@@ -266,6 +267,24 @@ class Examination {
           fmt::format("Run `{} compaction {:.0f}` if no client needs the history, and set --auto-compaction-retention "
                       "on the members.",
                       program_, revision));
+  }
+
+  void check_damage(const MemberReport& member) {
+    const double records = metric(member, "holdfast_backend_damaged_records");
+    const bool is_broken = metric(member, "holdfast_backend_damaged_structure") > 0;
+    if (records > 0 || is_broken)
+      add(Severity::critical, "damaged-database",
+          is_broken ? fmt::format("The database of {} has damaged pages.", member.name())
+                    : fmt::format("The database of {} has damaged records: {:.0f}.", member.name(), records),
+          "Calls that need them fail, and so do its backups. Another member of Holdfast repairs that within seconds.",
+          "If it stays, read the member's log, which names the damage and the ways out, and check its disk (`dmesg`).");
+    const double repairs = metric(member, "holdfast_backend_repairs_total{kind=\"record\"}") +
+                           metric(member, "holdfast_backend_repairs_total{kind=\"database\"}");
+    if (repairs > 0)
+      add(Severity::warning, "repaired-database",
+          fmt::format("{} has repaired damage in its database from other members since its start.", member.name()),
+          "Nothing was lost, but its disk or memory may be failing.",
+          "Check them (`dmesg`, `smartctl -a`). member/snap/db.damaged, if there is one, can be deleted.");
   }
 
   void check_certificates(const MemberReport& member) {

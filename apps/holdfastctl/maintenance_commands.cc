@@ -237,14 +237,20 @@ class PartFile {
   }
   uint64_t size() const { return size_; }
 
+  // A member without checksums, such as etcd, sends what it has.
+  void check() {
+    const auto database = backend::open_database_file(files_, path_);
+    const absl::Status status = database.ok() ? utl::check_records(**database) : database.status();
+    if (absl::IsDataLoss(status))
+      fail(fmt::format("the snapshot couldn't be restored: {}", message(status)), "Save one from another member.");
+  }
+
   void rename(const std::string& target) {
     expect(file_->sync(), "could not fsync snapshot");
     if (const absl::Status renamed = files_.rename(path_, target); !renamed.ok())
       fail(fmt::format("could not rename {} to {} ({})", path_, target, message(renamed)));
     file_.reset();
-    const size_t slash = target.rfind('/');
-    expect(files_.sync_directory(slash == std::string::npos ? "." : target.substr(0, slash + 1)),
-           "could not fsync directory");
+    expect(files_.sync_directory(env::parent_of(target)), "could not fsync directory");
   }
 
  private:
@@ -283,6 +289,7 @@ void save(CommandContext& session, const cli::Arguments& arguments) {
   if (!stream.status().ok()) session.fail(stream.status(), cli::kExitInterrupted);
   if (part.size() % kPageBytes != kHashBytes) fail(fmt::format("sha256 checksum not found [bytes: {}]", part.size()));
   if (!hash.matches()) fail("the snapshot was damaged on the way: its sha256 checksum is wrong", "Try again.");
+  part.check();
   part.rename(arguments[0]);
   write(fmt::format("Snapshot saved at {}\n{}", arguments[0],
                     version.empty() ? "" : fmt::format("Server version {}\n", version)));

@@ -1,5 +1,5 @@
 # holdfastctl has the snapshot commands too, as etcdctl 3.5 did.
-add_library(holdfast_utl STATIC console.cc data_dir.cc snapshot_commands.cc)
+add_library(holdfast_utl STATIC console.cc data_dir.cc file_owners.cc snapshot_commands.cc)
 target_include_directories(holdfast_utl PUBLIC ${CMAKE_SOURCE_DIR})
 target_link_libraries(holdfast_utl
                       PUBLIC holdfast_backend holdfast_cli holdfast_wal holdfast_membership holdfast_mvcc

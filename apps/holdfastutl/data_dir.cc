@@ -1,5 +1,6 @@
 #include "apps/holdfastutl/data_dir.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -10,6 +11,7 @@
 #include <set>
 
 #include "absl/cleanup/cleanup.h"
+#include "apps/holdfastutl/file_owners.h"
 #include "backend/backend.h"
 #include "backend/bbolt_writer.h"
 #include "backend/lmdb_engine.h"
@@ -21,6 +23,7 @@
 #include "membership/v2_store.h"
 #include "membership/version.h"
 #include "startup/data_check.h"
+#include "startup/database_fetcher.h"
 #include "startup/takeover.h"
 #include "wal/record.h"
 #include "wal/snap_file.h"
@@ -44,39 +47,6 @@ auto when_unlocked(Console& console, Attempt attempt) {
     poll(nullptr, 0, kLockPollMilliseconds);
   }
 }
-
-// Gives the files that root creates during its lifetime to the owner of their directory, who must be able to open them.
-class NewFileOwner {
- public:
-  explicit NewFileOwner(const DataDir& dir) : directories_{dir.paths().snap_dir(), dir.paths().wal_path()} {
-    for_each_file_of_root([this](const std::string& path, const struct stat& file, const struct stat&) {
-      before_.emplace(path, file.st_ino);
-    });
-  }
-  NewFileOwner(const NewFileOwner&) = delete;
-  ~NewFileOwner() {
-    for_each_file_of_root([this](const std::string& path, const struct stat& file, const struct stat& directory) {
-      if (before_.contains({path, file.st_ino}) || file.st_nlink != 1) return;
-      if (lchown(path.c_str(), directory.st_uid, directory.st_gid) != 0)
-        fmt::print(stderr, "failed to change the owner of {}\n", path);
-    });
-  }
-
- private:
-  void for_each_file_of_root(
-      absl::FunctionRef<void(const std::string&, const struct stat&, const struct stat&)> visit) {
-    for (const std::string& path : directories_) {
-      struct stat directory{}, file{};
-      if (geteuid() != 0 || stat(path.c_str(), &directory) != 0 || directory.st_uid == 0) continue;
-      std::error_code ignored;
-      for (std::filesystem::directory_iterator at(path, ignored), end; at != end; at.increment(ignored))
-        if (lstat(at->path().c_str(), &file) == 0 && file.st_uid == 0) visit(at->path(), file, directory);
-    }
-  }
-
-  const std::array<std::string, 2> directories_;
-  std::set<std::pair<std::string, ino_t>> before_;
-};
 
 // Returns NotFound if the directory has no database at all.
 absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
@@ -109,10 +79,10 @@ absl::Status write_database(Console& console, backend::Engine::Reader& state, co
   backend::BboltWriter writer(state);
   std::string piece(1 << 20, '\0');
   uint64_t written = 0;
-  while (const size_t n = writer.read(piece)) {
-    RETURN_IF_ERROR((*file)->write_at(written, std::string_view(piece).substr(0, n)));
-    written += n;
-  }
+  absl::StatusOr<size_t> size;
+  for (; (size = writer.read(piece)).value_or(0) != 0; written += *size)
+    RETURN_IF_ERROR((*file)->write_at(written, std::string_view(piece).substr(0, *size)));
+  RETURN_IF_ERROR(size.status());
   return (*file)->sync();
 }
 
@@ -128,15 +98,10 @@ absl::Status write_database(Console& console, backend::Engine& engine, const std
 // If a conversion is interrupted, the next start of etcd or Holdfast deletes this file (DIR-03).
 std::string temporary_database(const DataDir& dir) { return dir.paths().backend_path() + ".tmp-holdfast"; }
 
-absl::Status rename_durably(Console& console, const DataDir& dir, const std::string& from, const std::string& to) {
-  RETURN_IF_ERROR(console.files.rename(from, to));
-  return console.files.sync_directory(dir.paths().snap_dir());
-}
-
 // Writes the engine's state as etcd's database, atomically.
 absl::Status replace_etcd_database(Console& console, const DataDir& dir, backend::Engine& engine) {
   RETURN_IF_ERROR(write_database(console, engine, temporary_database(dir)));
-  return rename_durably(console, dir, temporary_database(dir), dir.paths().backend_path());
+  return env::rename_durably(console.files, temporary_database(dir), dir.paths().backend_path());
 }
 
 // Copies etcd's database into an engine whose files have no names. The log must be locked.
@@ -293,12 +258,26 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
   RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
   const auto log = lock_log(console, dir);
   if (!log.ok()) return log.status();
-  RETURN_IF_ERROR(rename_durably(console, dir, dir.paths().backend_path(), interim));
-  RETURN_IF_ERROR(rename_durably(console, dir, temporary_database(dir), dir.paths().backend_path()));
-  RETURN_IF_ERROR(rename_durably(console, dir, interim, kept));
+  RETURN_IF_ERROR(env::rename_durably(console.files, dir.paths().backend_path(), interim));
+  RETURN_IF_ERROR(env::rename_durably(console.files, temporary_database(dir), dir.paths().backend_path()));
+  RETURN_IF_ERROR(env::rename_durably(console.files, interim, kept));
   database.engine.reset();
   backend::remove_helper_files(console.files, dir.paths().backend_path());
   fmt::print("{} is etcd's now; holdfast's own file is kept as {}\n", dir.path, kept);
+  return absl::OkStatus();
+}
+
+// Without room for a copy, it makes room as a member does (backend/caretaker.h).
+absl::Status repack(backend::Engine& engine) {
+  const absl::Status copied = engine.defragment();
+  if (!absl::IsResourceExhausted(copied)) return copied;
+  absl::StatusOr<bool> punched = false;
+  while (!punched.value_or(true)) punched = engine.punch_step();
+  if (!punched.ok()) return absl::IsUnimplemented(punched.status()) ? copied : punched.status();
+  const absl::Status again = engine.defragment();
+  if (!absl::IsResourceExhausted(again)) return again;
+  fmt::print(stderr, "the free pages were returned to the file system, but the others weren't repacked: {}\n",
+             message(again));
   return absl::OkStatus();
 }
 
@@ -327,11 +306,11 @@ startup::OpenBackendFile backend_reader(Console& console) {
 }
 
 absl::Status defragment(Console& console, const DataDir& dir) {
-  const NewFileOwner owner(dir);
+  const FileOwners owners(dir);
   const auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
   absl::Status status =
-      database->etcd_log ? replace_etcd_database(console, dir, *database->engine) : database->engine->defragment();
+      database->etcd_log ? replace_etcd_database(console, dir, *database->engine) : repack(*database->engine);
   if (status.ok()) fmt::print(stderr, "finished defragmenting directory {}\n", dir.path);
   return status;
 }
@@ -339,7 +318,7 @@ absl::Status defragment(Console& console, const DataDir& dir) {
 absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const MigrateOptions& options) {
   const auto target = parse_target_version(options);
   if (!target.ok()) return target.status();
-  const NewFileOwner owner(dir);
+  const FileOwners owners(dir);
   auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
   const StoredState stored = read_stored_state(*database->engine);
@@ -381,6 +360,12 @@ absl::Status check(Console& console, const DataDir& dir) {
     fmt::print("Database: good. It contains the entries up to {}.\n", found->applied.value);
   else
     fmt::print("Database: can't be used. {}\n", message(found->database));
+  if (!found->other_state.ok())
+    fmt::print("One of its two meta pages is unusable, which a start repairs from the log. {}\n",
+               message(found->other_state));
+  if (!found->is_etcd && found->log.ok() && (backend::is_damage(found->database) || backend::is_damage(found->both)))
+    fmt::print("A member repairs that by itself if another member of Holdfast runs. Otherwise: {}.\n",
+               startup::advice_without_peers(dir.paths()));
   if (!found->both.ok()) fmt::print("Log and database don't belong together: {}\n", message(found->both));
   if (!found->can_start()) return failed_precondition("a start would fail");
   if (found->is_etcd)

@@ -6,6 +6,7 @@
 #include "absl/cleanup/cleanup.h"
 #include "apps/holdfastutl/console.h"
 #include "apps/holdfastutl/data_dir.h"
+#include "apps/holdfastutl/file_owners.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -27,6 +28,7 @@ struct RecoverOptions {
   uint64_t bump_revision = 1'000'000'000;
   bool yes = false;
   bool dry_run = false;
+  bool drop_damaged = false;
 };
 
 // The new member is built in this folder of the data directory, so that nobody can start it before it is complete.
@@ -60,17 +62,19 @@ void print_survivor(const recovery::Survivor& survivor) {
 }
 
 std::vector<recovery::Survivor> examine_all(Console& console, const cli::Arguments& directories,
-                                            const std::vector<std::string>& wal_dirs) {
+                                            const std::vector<std::string>& wal_dirs,
+                                            const startup::OpenBackendFile& open_backend) {
   std::vector<recovery::Survivor> survivors;
   for (size_t i = 0; i < directories.size(); ++i) {
     const startup::MemberConfig paths{.data_dir = directories[i], .wal_dir = wal_dirs.empty() ? "" : wal_dirs[i]};
-    survivors.push_back(value_of(recovery::examine(console.wal_environment(), paths, backend_reader(console))));
+    survivors.push_back(value_of(recovery::examine(console.wal_environment(), paths, open_backend)));
     print_survivor(survivors.back());
   }
   return survivors;
 }
 
-void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& salvage) {
+void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& salvage,
+                         const std::set<std::string>& damaged) {
   fmt::print("\nThe best directory is {}", plan.best->paths.data_dir);
   if (plan.database != nullptr && plan.database != plan.best)
     fmt::print(", together with the database of {}", plan.database->paths.data_dir);
@@ -86,6 +90,11 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   for (const recovery::DroppedEntry& dropped : plan.dropped)
     fmt::print("    entry {} in {}: {}\n", dropped.entry.index.value, dropped.found_in->paths.data_dir,
                recovery::describe(dropped.entry));
+  if (!damaged.empty())
+    fmt::print(
+        "- These damaged records. Their keys may be missing, have an earlier value, or be back after a delete. "
+        "A later transaction that compares such a key may have been applied differently:\n    {}\n",
+        fmt::join(damaged, "\n    "));
   fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
 }
 
@@ -160,22 +169,27 @@ void finish_recovery(Console& console, const startup::MemberConfig& config, Revi
 void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   Console console;
   check_arguments(console, options, directories);
-  const std::vector<recovery::Survivor> survivors = examine_all(console, directories, options.old_wal_dirs);
+  std::set<std::string> dropped;
+  const startup::OpenBackendFile open_backend =
+      options.drop_damaged ? recovery::dropping_damage(backend_reader(console), dropped) : backend_reader(console);
+  const std::vector<recovery::Survivor> survivors =
+      examine_all(console, directories, options.old_wal_dirs, open_backend);
+  dropped.clear();  // only the chosen database counts
   const recovery::Plan plan = value_of(recovery::make_plan(survivors));
 
   startup::MemberConfig config{.data_dir = options.data_dir + "/" + kUnfinished};
   const bool existed = value_of(console.files.exists(options.data_dir));
+  const FileOwners owners({.path = options.data_dir});
   const absl::Cleanup clean_up = [&] {
     console.files.remove_all(config.data_dir).IgnoreError();
     if (!existed) console.files.remove(options.data_dir).IgnoreError();  // only if it is empty
   };
   expect(console.files.remove_all(config.data_dir));
   expect(console.files.create_directories(config.snap_dir()));
-  const recovery::Salvage salvage =
-      value_of(recovery::salvage(console.wal_environment(), console.process, lmdb_opener(console),
-                                 backend_reader(console), plan, config.backend_path()));
-  print_kept_and_lost(plan, salvage);
-  print_advice(survivors, salvage);
+  const recovery::Salvage salvage = value_of(recovery::salvage(
+      console.wal_environment(), console.process, lmdb_opener(console), open_backend, plan, config.backend_path()));
+  print_kept_and_lost(plan, salvage, dropped);
+  if (dropped.empty()) print_advice(survivors, salvage);
   if (options.dry_run) return;
 
   name_new_member(options, salvage.cluster.find(plan.best->data.identity.node_id), config);
@@ -204,6 +218,7 @@ cli::Command recover_command() {
                      "`URLS` of the new member; the default is those of the best old one"},
                     {"bump-revision", &options->bump_revision,
                      "add `N` to the revision; must be more than the number of writes that may be lost"},
+                    {"drop-damaged", &options->drop_damaged, "use a damaged database without its unreadable records"},
                     {"dry-run", &options->dry_run, "only say what would be kept and lost"},
                     {"yes", &options->yes, "don't ask for a confirmation", 'y'}},
           .run = [options](const cli::Arguments& arguments) { recover(*options, arguments); }};

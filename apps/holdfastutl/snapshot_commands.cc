@@ -11,6 +11,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "apply/database_check.h"
+#include "apps/holdfastutl/file_owners.h"
 #include "backend/lmdb_engine.h"
 #include "base/check.h"
 #include "base/crc32c.h"
@@ -21,6 +22,7 @@
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
 #include "mvcc/key_value.h"
+#include "mvcc/store.h"
 #include "os/system_name_resolver.h"
 #include "recovery/new_cluster.h"
 #include "startup/cluster_finder.h"
@@ -148,6 +150,55 @@ std::vector<Value> values_of(const HashKv& hash) {
 
 namespace {
 
+// A snapshot from a server ends with the SHA-256 digest of the data before it. Without it, the size of a database file
+// is a multiple of 512.
+constexpr uint64_t kDigestBytes = 32;
+constexpr uint64_t kSectorBytes = 512;
+
+absl::Status failed(std::string_view text) { return make_status(absl::StatusCode::kFailedPrecondition, text); }
+
+absl::StatusOr<std::string> digest_of(env::File& file, uint64_t bytes) {
+  const std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context(EVP_MD_CTX_new(), EVP_MD_CTX_free);
+  CHECK(context != nullptr && EVP_DigestInit_ex(context.get(), EVP_sha256(), nullptr) == 1);
+  std::string piece(1 << 20, '\0');
+  for (uint64_t at = 0; at < bytes;) {
+    auto n = file.read_at(at, piece.data(), std::min<uint64_t>(piece.size(), bytes - at));
+    if (!n.ok()) return n.status();
+    if (*n == 0) return make_status(absl::StatusCode::kDataLoss, "the file became shorter while it was read");
+    CHECK(EVP_DigestUpdate(context.get(), piece.data(), *n) == 1);
+    at += *n;
+  }
+  std::string digest(kDigestBytes, '\0');
+  CHECK(EVP_DigestFinal_ex(context.get(), reinterpret_cast<unsigned char*>(digest.data()), nullptr) == 1);
+  return digest;
+}
+
+// Formats bytes as Go does: [1 2 3].
+std::string numbers(std::string_view bytes) {
+  std::vector<unsigned> values;
+  for (const char c : bytes) values.push_back(static_cast<unsigned char>(c));
+  return fmt::format("[{}]", fmt::join(values, " "));
+}
+
+enum class Digest : uint8_t { required, optional };
+
+absl::Status check_digest(Console& console, const std::string& path, Digest digest) {
+  auto file = console.files.open(path, env::OpenMode::read);
+  if (!file.ok()) return file.status();
+  auto size = (*file)->size();
+  if (!size.ok()) return size.status();
+  if (*size % kSectorBytes == 0 && digest == Digest::optional) return absl::OkStatus();
+  if (*size % kSectorBytes != kDigestBytes) return failed("snapshot missing hash but --skip-hash-check=false");
+  std::string noted(kDigestBytes, '\0');
+  auto n = (*file)->read_at(*size - kDigestBytes, noted.data(), noted.size());
+  if (!n.ok()) return n.status();
+  auto computed = digest_of(**file, *size - kDigestBytes);
+  if (!computed.ok()) return computed.status();
+  if (noted == *computed) return absl::OkStatus();
+  return make_status(absl::StatusCode::kDataLoss,
+                     fmt::format("expected sha256 {}, got {}", numbers(noted), numbers(*computed)));
+}
+
 absl::Status add_record(std::string_view stored_key, std::string_view value, std::set<std::string, std::less<>>& live,
                         SnapshotStatus& status) {
   const auto record = parse_stored_record(stored_key, value);
@@ -163,9 +214,18 @@ absl::Status add_record(std::string_view stored_key, std::string_view value, std
 
 }  // namespace
 
+absl::Status check_records(backend::DatabaseFile& file) {
+  if (const absl::Status other = file.damage_in_other_state(); !other.ok())
+    fmt::print(stderr, "warning: the last commit may be missing: {}\n", message(other));
+  const absl::Status status = file.confirm(apply::check_database(file));
+  return absl::IsFailedPrecondition(status) ? absl::OkStatus() : status;
+}
+
 absl::StatusOr<SnapshotStatus> snapshot_status(Console& console, const std::string& path) {
   auto database = open_database(console, path);
   if (!database.ok()) return database.status();
+  RETURN_IF_ERROR(check_digest(console, path, Digest::optional));
+  RETURN_IF_ERROR(check_records(**database));
   SnapshotStatus status;
   status.total_bytes = static_cast<int64_t>((*database)->bytes());
   std::set<std::string, std::less<>> live;
@@ -198,53 +258,6 @@ namespace {
 
 using backend::Bucket;
 
-// A snapshot from a server ends with the SHA-256 digest of the data before it. Without it, the size of a database file
-// is a multiple of 512.
-constexpr uint64_t kDigestBytes = 32;
-constexpr uint64_t kSectorBytes = 512;
-
-absl::Status failed(std::string_view text) { return make_status(absl::StatusCode::kFailedPrecondition, text); }
-
-absl::StatusOr<std::string> digest_of(env::File& file, uint64_t bytes) {
-  const std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context(EVP_MD_CTX_new(), EVP_MD_CTX_free);
-  CHECK(context != nullptr && EVP_DigestInit_ex(context.get(), EVP_sha256(), nullptr) == 1);
-  std::string piece(1 << 20, '\0');
-  for (uint64_t at = 0; at < bytes;) {
-    auto n = file.read_at(at, piece.data(), std::min<uint64_t>(piece.size(), bytes - at));
-    if (!n.ok()) return n.status();
-    if (*n == 0) return make_status(absl::StatusCode::kDataLoss, "the file became shorter while it was read");
-    CHECK(EVP_DigestUpdate(context.get(), piece.data(), *n) == 1);
-    at += *n;
-  }
-  std::string digest(kDigestBytes, '\0');
-  CHECK(EVP_DigestFinal_ex(context.get(), reinterpret_cast<unsigned char*>(digest.data()), nullptr) == 1);
-  return digest;
-}
-
-// Formats bytes as Go does: [1 2 3].
-std::string numbers(std::string_view bytes) {
-  std::vector<unsigned> values;
-  for (const char c : bytes) values.push_back(static_cast<unsigned char>(c));
-  return fmt::format("[{}]", fmt::join(values, " "));
-}
-
-absl::Status check_digest(Console& console, const RestoreOptions& options) {
-  if (options.skip_hash_check) return absl::OkStatus();
-  auto file = console.files.open(options.file, env::OpenMode::read);
-  if (!file.ok()) return file.status();
-  auto size = (*file)->size();
-  if (!size.ok()) return size.status();
-  if (*size % kSectorBytes != kDigestBytes) return failed("snapshot missing hash but --skip-hash-check=false");
-  std::string noted(kDigestBytes, '\0');
-  auto n = (*file)->read_at(*size - kDigestBytes, noted.data(), noted.size());
-  if (!n.ok()) return n.status();
-  auto computed = digest_of(**file, *size - kDigestBytes);
-  if (!computed.ok()) return computed.status();
-  if (noted == *computed) return absl::OkStatus();
-  return make_status(absl::StatusCode::kDataLoss,
-                     fmt::format("expected sha256 {}, got {}", numbers(noted), numbers(*computed)));
-}
-
 // Converts the options into the configuration of the new member.
 absl::StatusOr<startup::MemberConfig> founding_config(const RestoreOptions& options) {
   startup::MemberConfig config;
@@ -269,14 +282,32 @@ absl::StatusOr<startup::MemberConfig> founding_config(const RestoreOptions& opti
   return config;
 }
 
+// Mount points are empty directories, or have only lost+found.
+bool has_no_files(env::FileSystem& files, const std::string& directory, int levels = 3) {
+  const auto names = files.list(directory);
+  if (!names.ok()) return absl::IsNotFound(names.status()) && !files.exists(directory).value_or(true);
+  return std::ranges::all_of(*names, [&](const std::string& name) {
+    return name == "lost+found" || (levels > 1 && has_no_files(files, directory + "/" + name, levels - 1));
+  });
+}
+
 absl::Status check_target(Console& console, const startup::MemberConfig& config) {
-  auto names = console.files.list(config.data_dir);
-  if (!absl::IsNotFound(names.status()) && (!names.ok() || !names->empty()))
+  if (!has_no_files(console.files, config.data_dir))
     return failed(fmt::format("data-dir \"{}\" not empty or could not be read", config.data_dir));
-  auto has_log = console.files.exists(config.wal_path());
-  if (!has_log.ok()) return has_log.status();
-  if (*has_log) return failed(fmt::format("wal-dir \"{}\" exists", config.wal_path()));
+  if (!has_no_files(console.files, config.wal_path()))
+    return failed(fmt::format("wal-dir \"{}\" exists", config.wal_path()));
   return absl::OkStatus();
+}
+
+// Removes what a failed restore has written. The directories had no files before.
+void undo_restore(env::FileSystem& files, const startup::MemberConfig& config,
+                  const std::vector<std::string>& created) {
+  for (const std::string& directory : {config.snap_dir(), config.wal_path()})
+    for (const std::string& name : files.list(directory).value_or(std::vector<std::string>()))
+      if (name == "db" || name.starts_with("db.") || name == "db-lock" || name.starts_with("0000000000000") ||
+          name == "0.tmp")
+        files.remove(directory + "/" + name).IgnoreError();
+  for (const std::string& directory : created) files.remove(directory).IgnoreError();
 }
 
 Revision last_stored_revision(backend::Engine& engine) {
@@ -294,14 +325,16 @@ Revision last_stored_revision(backend::Engine& engine) {
 absl::Status write_member(Console& console, const startup::MemberConfig& config, const RestoreOptions& options) {
   auto source = open_database(console, options.file);
   if (!source.ok()) return source.status();
-  // Without a hash, nothing else shows that the file is whole.
-  if (options.skip_hash_check) RETURN_IF_ERROR((*source)->confirm(apply::check_database(**source)));
+  // The hash only shows that the file is what its server has sent.
+  RETURN_IF_ERROR(check_records(**source));
   RETURN_IF_ERROR(console.files.create_directories(config.snap_dir()));
   // Synced once at the end. Until the log exists, no member starts in this directory.
   auto engine = backend::open_lmdb_engine({.path = config.backend_path(), .sync = backend::Sync::no}, console.files,
                                           console.process, console.log);
   if (!engine.ok()) return engine.status();
-  RETURN_IF_ERROR((*source)->confirm(backend::import_database(**source, **engine)));
+  int64_t indexed_bytes = 0;
+  RETURN_IF_ERROR((*source)->confirm(backend::import_database(
+      **source, **engine, [&] { return mvcc::index_imported_records(**engine, indexed_bytes); })));
   source->reset();
   const auto bump = static_cast<int64_t>(options.bump_revision);
   return recovery::create_cluster(console.wal_environment(), config, **engine,
@@ -319,11 +352,11 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   auto config = founding_config(options);
   if (!config.ok()) return config.status();
   RETURN_IF_ERROR(check_target(console, *config));
-  RETURN_IF_ERROR(check_digest(console, options));
-  absl::Cleanup undo = [&] {
-    console.files.remove_all(config->wal_path()).IgnoreError();
-    console.files.remove_all(config->member_dir()).IgnoreError();
-  };
+  if (!options.skip_hash_check) RETURN_IF_ERROR(check_digest(console, options.file, Digest::required));
+  std::vector<std::string> created{config->wal_path(), config->snap_dir(), config->member_dir()};
+  std::erase_if(created, [&](const std::string& path) { return console.files.exists(path).value_or(true); });
+  const FileOwners owners(options.dir);
+  absl::Cleanup undo = [&] { undo_restore(console.files, *config, created); };
   RETURN_IF_ERROR(write_member(console, *config, options));
   std::move(undo).Cancel();
   if (options.bump_revision == 0)

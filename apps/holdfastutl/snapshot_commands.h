@@ -73,4 +73,7 @@ struct RestoreOptions {
 absl::Status restore_snapshot(Console& console, RestoreOptions options);
 cli::Command restore_command();
 
+// Returns an error if a member couldn't load the file's records. A newer version of etcd is no error.
+absl::Status check_records(backend::DatabaseFile& file);
+
 }  // namespace holdfast::utl

@@ -83,7 +83,9 @@ absl::Status write_database(backend::Engine& database, const Founding& founding,
     writer.put(Bucket::key, at, "");
     writer.put(Bucket::meta, backend::kScheduledCompactKey, at);
   });
-  return status.ok() ? database.sync() : status;
+  RETURN_IF_ERROR(status);
+  RETURN_IF_ERROR(database.settle());  // the commit before has the old cluster's members
+  return database.sync();
 }
 
 }  // namespace

@@ -126,7 +126,10 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const s
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
   RETURN_IF_ERROR(check_one_cluster(survivors));
   const std::vector<Candidate> candidates = candidates_among(survivors);
-  if (candidates.empty()) return absl::DataLossError("no directory has data that can be used; restore a snapshot");
+  if (candidates.empty())
+    return absl::DataLossError(
+        "no directory has data that can be used; restore a snapshot. If only records of keys are damaged, "
+        "--drop-damaged keeps the others");
   const Candidate& chosen = *std::ranges::max_element(candidates, {}, &Candidate::rank);
   Plan plan{.best = chosen.log != nullptr ? chosen.log : chosen.database,
             .database = chosen.database,
