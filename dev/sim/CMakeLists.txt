@@ -4,6 +4,22 @@ holdfast_library(sim_disk
   DEPENDS base env
   PACKAGES absl::status absl::statusor fmt::fmt)
 
+# LMDB on the simulated disk: a copy of its static library, with the functions of simulated_lmdb.cc in place of the system's.
+# Its objects go into the program itself, so that they take precedence over the shared library.
+find_library(LMDB_STATIC_LIBRARY liblmdb.a HINTS ${LMDB_LIBRARY_DIRS} REQUIRED)
+set(renamed close writev fdatasync fsync munmap mdb_txn_renew)
+foreach(name open fcntl fstatfs pread pwrite pwritev lseek ftruncate mmap)
+  list(APPEND renamed ${name} ${name}64)
+endforeach()
+list(TRANSFORM renamed REPLACE "(.+)" "--redefine-sym=\\1=sim_\\1")
+set(lmdb_object ${CMAKE_CURRENT_BINARY_DIR}/simulated_lmdb.o)
+add_custom_command(OUTPUT ${lmdb_object}
+  COMMAND ${CMAKE_CXX_COMPILER} -r -nostdlib -Wl,--whole-archive ${LMDB_STATIC_LIBRARY} -o ${lmdb_object}
+  COMMAND ${CMAKE_OBJCOPY} ${renamed} ${lmdb_object}
+  DEPENDS ${LMDB_STATIC_LIBRARY} VERBATIM)
+add_library(holdfast_sim_lmdb STATIC simulated_lmdb.cc ${lmdb_object})
+target_link_libraries(holdfast_sim_lmdb PUBLIC holdfast_sim_disk INTERFACE -Wl,--undefined=mdb_txn_renew)
+
 # Virtual time, processes, network and checkers, without server code.
 holdfast_library(sim_world
   SOURCES checkers.cc kv_model.cc linearizability.cc network.cc scheduler.cc sim_process.cc
@@ -15,6 +31,6 @@ holdfast_library(sim
   SOURCES administrator.cc check_failed.cc cluster_run.cc history_file.cc knobs.cc kv_client.cc lease_simulation.cc
           library_client.cc machine.cc nemesis.cc nemesis_disks.cc peer_traffic.cc rights.cc simulation.cc
           slow_reading.cc watch_clients.cc workload.cc
-  DEPENDS sim_world sim_disk base env raft auth membership wal backend mvcc api apply client startup consensus server proto
+  DEPENDS sim_lmdb sim_world sim_disk base env raft auth membership wal backend mvcc api apply client startup consensus server proto
   PACKAGES absl::status absl::statusor absl::strings fmt::fmt)
 set_source_files_properties(check_failed.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -46,7 +46,8 @@ void DiskNode::undo(const Persisted& persisted) {
 
 void DiskNode::write(uint64_t offset, std::string_view data) {
   if (data.empty()) return;
-  size = std::max(size, offset + data.size());
+  allocate(offset, data.size());
+  if (offset < mirror.size()) std::memcpy(&mirror[offset], data.data(), std::min(data.size(), mirror.size() - offset));
   while (!data.empty()) {
     const uint64_t i = offset / kPageBytes;
     const size_t in_page = offset % kPageBytes;
@@ -70,8 +71,40 @@ void DiskNode::resize(uint64_t new_size) {
       std::memset(last.data() + new_size % kPageBytes, 0, kPageBytes - new_size % kPageBytes);
       dirty_pages.insert(new_size / kPageBytes);
     }
+    holes.erase(holes.lower_bound(new_size / kPageBytes), holes.end());
+    update_mirror(new_size, size - new_size);
   }
   size = new_size;
+}
+
+void DiskNode::punch_hole(uint64_t offset, uint64_t bytes) {
+  for (uint64_t i = (offset + kPageBytes - 1) / kPageBytes; i < std::min(size, offset + bytes) / kPageBytes; ++i) {
+    holes.insert(i);
+    if (!page(pages, i)) continue;
+    pages[i] = nullptr;
+    dirty_pages.insert(i);
+    update_mirror(i * kPageBytes, kPageBytes);
+  }
+}
+
+uint64_t DiskNode::bytes_to_allocate(uint64_t offset, uint64_t bytes) const {
+  const auto filled = std::distance(holes.lower_bound(offset / kPageBytes),
+                                    holes.lower_bound((offset + bytes + kPageBytes - 1) / kPageBytes));
+  return std::max(size, offset + bytes) - size + static_cast<uint64_t>(filled) * kPageBytes;
+}
+
+void DiskNode::allocate(uint64_t offset, uint64_t bytes) {
+  holes.erase(holes.lower_bound(offset / kPageBytes),
+              holes.lower_bound((offset + bytes + kPageBytes - 1) / kPageBytes));
+  size = std::max(size, offset + bytes);
+}
+
+// Touches only pages that have contents or had some, because most of a reserve is never used.
+void DiskNode::update_mirror(uint64_t offset, uint64_t bytes) const {
+  const uint64_t end = std::min<uint64_t>(offset + bytes, mirror.size());
+  for (uint64_t i = offset / kPageBytes; i * kPageBytes < end; ++i)
+    if (page(pages, i) || dirty_pages.contains(i) || forgotten_pages.contains(i))
+      read(i * kPageBytes, &mirror[i * kPageBytes], kPageBytes);
 }
 
 void DiskNode::drop_forgotten() {
@@ -80,12 +113,14 @@ void DiskNode::drop_forgotten() {
     if (i < pages.size() || i < durable_pages.size()) {
       if (i >= pages.size()) pages.resize(i + 1);
       pages[i] = page(durable_pages, i);
+      update_mirror(i * kPageBytes, kPageBytes);
     }
   }
   forgotten_pages.clear();
 }
 
 void DiskNode::crash(Random& random, Unsynced unsynced) {
+  mirror = {};
   drop_forgotten();
 
   const bool gone = unsynced == Unsynced::gone;
@@ -99,6 +134,7 @@ void DiskNode::crash(Random& random, Unsynced unsynced) {
       if (source) merged.replace(at, kSectorBytes, *source, at, kSectorBytes);
     }
     own_page(pages, i) = std::move(merged);
+    holes.erase(i);
   }
   if (size != durable_size) {
     const uint64_t low = std::min(size, durable_size);
@@ -127,17 +163,18 @@ void DiskNode::crash(Random& random, Unsynced unsynced) {
   (void)persist();
 }
 
-void DiskNode::flip_bit(uint64_t offset, int bit) {
+void DiskNode::flip_bits(uint64_t offset, uint8_t bits) {
   const uint64_t i = offset / kPageBytes;
   const bool same = page(pages, i) == page(durable_pages, i);
   char& byte = own_page(pages, i)[offset % kPageBytes];
-  byte = static_cast<char>(byte ^ (1 << bit));
+  byte = static_cast<char>(byte ^ bits);
+  if (offset < mirror.size()) mirror[offset] = byte;
   if (same) {
     if (i >= durable_pages.size()) durable_pages.resize(i + 1);
     durable_pages[i] = pages[i];
   } else {
     char& durable = own_page(durable_pages, i)[offset % kPageBytes];
-    durable = static_cast<char>(durable ^ (1 << bit));
+    durable = static_cast<char>(durable ^ bits);
   }
 }
 

@@ -2,10 +2,12 @@
 // functions create the errors that SimDisk returns.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <memory>
 #include <set>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -53,7 +55,9 @@ struct DiskNode {
   std::set<uint64_t> dirty_pages;      // pages whose current and durable contents may differ
   std::set<uint64_t> forgotten_pages;  // also differ, but a failed sync marked them clean: no later sync writes them
 
+  std::set<uint64_t> holes;  // pages that occupy no space
   const void* lock_holder = nullptr;
+  std::span<char> mirror;  // is kept equal to the current contents, as far as it reaches
 
   static const PagePointer& page(const std::vector<PagePointer>& pages, uint64_t i) {
     static const PagePointer kZero;
@@ -73,6 +77,13 @@ struct DiskNode {
   void read(uint64_t offset, char* out, size_t n) const;
   void write(uint64_t offset, std::string_view data);
   void resize(uint64_t new_size);
+  // Frees the whole pages in the range.
+  void punch_hole(uint64_t offset, uint64_t bytes);
+  uint64_t allocated_bytes() const { return size - std::min(size, holes.size() * kPageBytes); }
+  // Returns the space that writing the range would take.
+  uint64_t bytes_to_allocate(uint64_t offset, uint64_t bytes) const;
+  void allocate(uint64_t offset, uint64_t bytes);
+  void update_mirror(uint64_t offset, uint64_t bytes) const;
   // What a sync made durable, with the contents before it. Until the sync has returned, a power cut may still undo it.
   struct Persisted {
     uint64_t size_before = 0;
@@ -86,8 +97,8 @@ struct DiskNode {
   void drop_forgotten();
   // Simulates a power cut for a file. What remains is durable.
   void crash(Random& random, Unsynced unsynced);
-  // Flips the bit in the current and in the durable contents.
-  void flip_bit(uint64_t offset, int bit);
+  // Flips these bits in the current and in the durable contents.
+  void flip_bits(uint64_t offset, uint8_t bits);
 };
 
 }  // namespace holdfast::sim

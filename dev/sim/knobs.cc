@@ -41,7 +41,11 @@ void draw_settings(Random& random, Knobs& knobs) {
   c.compaction_batch_limit = pick(random, {1, 10, 1000});
   c.compaction_sleep_interval = milliseconds(pick(random, {0, 1, 10, 100}));
   c.priority_requests = random.chance(1, 2);
-  c.held_log_bytes_max = pick<uint64_t>(random, {1'000, c.held_log_bytes_max});
+  c.catches_up_from_files = random.chance(1, 2);
+  c.maintains_database = true;
+  knobs.database.reserve_bytes = pick<uint64_t>(random, {16 << 10, 64 << 10, 1 << 20});
+  knobs.database.verified_bytes = pick<uint64_t>(random, {0, knobs.database.verified_bytes});
+  knobs.database.with_checksums = !random.chance(1, 10);
   c.limits.client_memory.value = pick<uint64_t>(random, {1, 10'000, 1 << 30});
   c.limits.compaction_delay_ms.value = pick<uint64_t>(random, {300, 3'000, 180'000});
   if (random.chance(4, 5)) c.thresholds = Thresholds::draw(random);
@@ -113,7 +117,7 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos) {
 void draw_quota(Random& random, Knobs& knobs) {
   knobs.clients.has_operator = true;
   if (random.chance(3, 4)) return;
-  knobs.config.quota_backend_bytes = pick(random, {20'000, 200'000});
+  knobs.config.quota_backend_bytes = pick(random, {80'000, 200'000});
   knobs.config.quota_like_etcd = random.chance(1, 4);
   knobs.config.space_check_interval = milliseconds(pick(random, {200, 1'000}));
 }

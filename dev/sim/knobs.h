@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <string>
 
+#include "backend/lmdb_engine.h"
 #include "base/random.h"
 #include "env/clock.h"
 #include "sim/machine.h"
@@ -50,7 +51,8 @@ struct Knobs {
   env::Duration between_changes{0};  // average time between membership changes; 0: none
   bool learners_stay = false;        // members join only as learners and aren't promoted
   bool address_mistakes = false;     // members are added with the address of a running one, and removed again
-  startup::MemberConfig config;      // common settings; name and data_dir are set per member
+  backend::LmdbOptions database{.map_bytes = 1 << 30, .reserve_bytes = 64 << 10};
+  startup::MemberConfig config;  // common settings; name and data_dir are set per member
   Wiring wiring = Wiring::own_executors;
   SimProcess::Options process;  // of the members, without the seed
   LinkQuality link;
@@ -69,7 +71,8 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos);
 // Draws the quota, and adds the operator that a Workload needs with one.
 void draw_quota(Random& random, Knobs& knobs);
 
-// Draws the size of fragments and the number of scans. Some runs get many watchers on busy I/O threads, so that they fall behind.
+// Draws the size of fragments and the number of scans. Some runs get many watchers on busy I/O threads, so that they
+// fall behind.
 void draw_watches(Random& random, Knobs& knobs);
 
 // Draws the kind and the lifetime of tokens.

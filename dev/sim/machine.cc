@@ -9,6 +9,7 @@
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
+#include "sim/simulated_lmdb.h"
 #include "startup/snapshot_import.h"
 
 namespace holdfast::sim {
@@ -31,6 +32,11 @@ class Addresses : public env::NameResolver {
   absl::StatusOr<std::vector<Service>> services(const std::string&) override { return absl::NotFoundError("no DNS"); }
 };
 Addresses addresses;
+
+Index stored_index(server::Member& member) {
+  backend::ReadView view = member.backend()->view();
+  return Index(backend::read_consistent_index(view).index);
+}
 
 MemberId founder_id(const startup::MemberConfig& config) {
   const auto founders = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
@@ -140,10 +146,13 @@ Machine::Machine(World world, Address address, Role role, startup::MemberConfig 
       process_options_(process_options),
       clock_(world_.scheduler),
       disk_(world_.scheduler.random().next()),
-      image_(std::make_shared<backend::MemoryImage>()),
       id_(role == Role::founder ? founder_id(config_) : MemberId{}),
       in_cluster_(role == Role::founder) {
   config_.client_memory = &client_memory_;
+  disk_.on_rename([this](std::string_view from) {
+    if (from.find(".import-") != from.npos && !from.ends_with("-lock") && !from.ends_with(".successor"))
+      ++snapshots_installed_;
+  });
 }
 
 Machine::~Machine() { crash(Loss::process); }
@@ -163,13 +172,11 @@ void Machine::leave() {
   id_ = {};
   disk_.wipe();
   disk_.set_faults({});
-  installed_before_ += image_->successions;
-  image_ = std::make_shared<backend::MemoryImage>();
 }
 
 Machine::Backup Machine::back_up() {
   CHECK(down());
-  Backup backup{.database = *image_->state};
+  Backup backup;
   for (const std::string& path : disk_.files_under(config_.data_dir))
     backup.files[path] = *env::read_file(disk_, path, UINT32_MAX);
   return backup;
@@ -182,7 +189,6 @@ void Machine::restore(const Backup& backup) {
     CHECK(disk_.create_directories(path.substr(0, path.rfind('/'))).ok());
     CHECK((*disk_.open(path, env::OpenMode::create))->write_at(0, bytes).ok());
   }
-  *image_->state = backup.database;
   invariants_ = {};
 }
 
@@ -192,14 +198,15 @@ void Machine::start() {
   started_at_ = world_.scheduler.now();
   metrics_.clear();
   died_joining_ = false;
-  started_ = stopping_ = told_ = lacks_entries_ = false;
+  started_ = stopping_ = told_ = lacks_entries_ = power_is_cut_ = false;
   process_options_.seed = world_.scheduler.random().next();
   process_ = std::make_unique<SimProcess>(world_.scheduler, clock_, process_options_);
   disk_.set_return_time([this] { return process_ != nullptr ? process_->effect_time() : world_.scheduler.now(); });
   process_->set_busy_time([this] { return disk_.take_busy_time(); });
-  process_->set_before_task([this] { database_reads_ = image_->reads; });
+  process_->set_before_task([this] { database_reads_ = database_reads(); });
   process_->set_after_task([this](SimExecutor& e) { inspect(e); });
-  process_->on_death([this](std::string message) { end_after({}, std::move(message)); });
+  process_->on_death(
+      [this](std::string message) { end_after({}, power_is_cut_ ? std::string(kPowerCut) : std::move(message)); });
   raft_ = &process_->add_executor("raft");
   const auto executor = [&](const char* name, bool shares) -> SimExecutor& {
     return shares ? *raft_ : process_->add_executor(name);
@@ -219,12 +226,9 @@ void Machine::start() {
 }
 
 absl::StatusOr<std::unique_ptr<backend::Engine>> Machine::open_engine(const std::string& path) {
-  // The image contains the data; the file only marks the database as existing.
-  auto file = disk_.open(path, env::OpenMode::create_or_open);
-  if (!file.ok()) return file.status();
-  auto engine = backend::make_memory_engine(image_);
-  world_.configurations.restarted(id_, startup::consistent_index_of(*engine));
-  return engine;
+  backend::LmdbOptions options = database_options;
+  options.path = path;
+  return backend::open_lmdb_engine(options, disk_, *process_, world_.log);
 }
 
 void Machine::open() {
@@ -252,8 +256,11 @@ void Machine::open_member(std::optional<startup::ClusterOrigin> origin) {
   auto opened = server::Member::open(
       config_, world, *executors_, [this](const std::string& path) { return open_engine(path); },
       {*link_, calls_.get(), calls_.get()}, std::move(origin));
+  if (backend::is_damage(opened.status()) && server::Member::has_log(disk_, config_))
+    return fetch_database(opened.status());
   if (!opened.ok()) process_->die(fmt::format("does not start: {}", message(opened.status())));
   member_ = *std::move(opened);
+  world_.configurations.restarted(id_, stored_index(*member_));
   raft_changes_.reset();
   const MemberId self = member_->info().member_id();
   if (self != id_) world_.violation(fmt::format("{} is {:x} instead of {:x}", name(), self.value, id_.value));
@@ -261,6 +268,18 @@ void Machine::open_member(std::optional<startup::ClusterOrigin> origin) {
   member_->check_for_corruption([this](const absl::Status& status) {
     if (!status.ok()) process_->die(fmt::format("does not start: {}", message(status)));
     take_part();
+  });
+}
+
+void Machine::fetch_database(absl::Status damage) {
+  if (fetcher_ != nullptr) process_->restart(fmt::format("the database is damaged again: {}", message(damage)));
+  if (!expects_damage) world_.violation(fmt::format("{} finds damage: {}", name(), message(damage)));
+  fetcher_ = std::make_unique<startup::DatabaseFetcher>(
+      startup::DatabaseFetcher::Parts{*bulk_, *calls_, {disk_, clock_, world_.log, metrics_, process_->faults()}},
+      config_);
+  fetcher_->fetch(std::move(damage), [this](const absl::Status& status) {
+    if (!status.ok()) process_->die(fmt::format("does not start: {}", message(status)));
+    apply_->post([this] { open_member({}); });
   });
 }
 
@@ -297,10 +316,13 @@ void Machine::told_of_removal() {
 }
 
 void Machine::inspect(const SimExecutor& executor) {
-  const uint64_t reads = image_->reads;
+  if (power_is_cut_) return end_after({}, std::string(kPowerCut));
+  const uint64_t reads = database_reads();
   if (std::exchange(database_reads_, reads) != reads && &executor == timers_ && timers_ != raft_)
     world_.violation(fmt::format("a task on the timers executor of {} has read the database", name()));
   if (member_ == nullptr) return;
+  if (&executor == timers_ && !expects_damage && !stopping_ && !member_->backend()->damage().empty())
+    world_.violation(fmt::format("{} finds damage: {}", name(), message(member_->backend()->damage().structure())));
   if (world_.ends_after_loss && member_->has_missed_entries() && !std::exchange(lacks_entries_, true))
     end_after(kEndAfterLoss, std::string(kLostEntries));
   const raft::Raft& raft = member_->node().raft();
@@ -349,8 +371,11 @@ void Machine::crash_at_disk_operation(uint64_t nth) {
   CHECK(nth > 0);
   disk_operations_left_ = nth;
   disk_.set_hook([this](const DiskOperation&) {
-    if (process_ != nullptr && --disk_operations_left_ == 0) process_->die(kPowerCut);
-    return absl::OkStatus();
+    if (process_ == nullptr || --disk_operations_left_ != 0) return absl::OkStatus();
+    power_is_cut_ = true;
+    disk_.halt();
+    // Destructors use the disk too, and can't throw. So the process dies of the error, or after its task.
+    return absl::UnavailableError("the power is cut");
   });
 }
 
@@ -383,6 +408,7 @@ void Machine::end(Loss loss) {
   watch_hub_.reset();
   member_.reset();
   finder_.reset();
+  fetcher_.reset();
   calls_.reset();
   link_.reset();
   executors_.reset();

@@ -1,6 +1,5 @@
 // Simulates a machine with a disk, a clock and at most one server process. The process runs a complete server::Member
-// with simulated network, disk and time. Its backend is the memory engine, whose image survives restarts as the disk
-// does.
+// with simulated network, disk and time. Its backend is the real LMDB engine (simulated_lmdb.h).
 //
 // A machine is a member of the cluster or a spare. Founders are members from the start. A spare join()s with the id
 // that the cluster has assigned to it. After the cluster has removed it, it must leave(), which wipes the disk; then it
@@ -17,7 +16,7 @@
 #include <optional>
 #include <string>
 
-#include "backend/memory_engine.h"
+#include "backend/lmdb_engine.h"
 #include "base/log.h"
 #include "env/metrics.h"
 #include "membership/initial_cluster.h"
@@ -27,6 +26,7 @@
 #include "sim/network.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
+#include "startup/database_fetcher.h"
 
 namespace holdfast::sim {
 
@@ -118,7 +118,6 @@ class Machine {
   // Copy the data directory, and replace it with a copy or an empty one. The machine must be down, and keeps its id.
   struct Backup {
     std::map<std::string, std::string> files;
-    backend::MemoryImage::State database;
   };
   Backup back_up();
   void restore(const Backup& backup);
@@ -151,10 +150,7 @@ class Machine {
   std::string wal_dir() const { return config_.wal_path(); }
   SimClock& clock() { return clock_; }
   SimDisk& disk() { return disk_; }
-  // Stored data of the backend.
-  backend::MemoryImage& database() { return *image_; }
-  // Makes backend commits fail; see MemoryImage::before_commit.
-  void fail_commits(std::function<absl::Status()> before_commit) { image_->before_commit = std::move(before_commit); }
+  std::string database_path() const { return config_.backend_path(); }
   MemberId id() const { return id_; }
   uint64_t starts() const { return starts_; }
   // Time of the last start, in true time.
@@ -163,12 +159,16 @@ class Machine {
   bool died_joining() const { return died_joining_; }
   // Totals of all processes of this machine.
   uint64_t snapshots_sent() const { return snapshots_sent_; }
-  uint64_t snapshots_installed() const { return installed_before_ + image_->successions; }
+  uint64_t snapshots_installed() const { return snapshots_installed_; }
   uint64_t misdelivered() const { return misdelivered_; }  // received messages that were meant for another member
   size_t deepest_queue() const;
   // Proposals of this process that are still pending.
   uint64_t proposals_pending() const { return static_cast<uint64_t>(metrics_.value("etcd_server_proposals_pending")); }
 
+  // Unless it is set, damage that the member finds in its database is a violation.
+  bool expects_damage = false;
+  // For the next start; without the path.
+  backend::LmdbOptions database_options{.map_bytes = 1 << 30, .reserve_bytes = 64 << 10};
   // Longest time that a client takes to read a large answer from this machine.
   env::Duration read_time_max{0};
   // See WatchHub::Options. Set them before the first call of watch_hub().
@@ -180,6 +180,7 @@ class Machine {
   void open();
   void find_cluster();
   void open_member(std::optional<startup::ClusterOrigin> origin);
+  void fetch_database(absl::Status damage);
   void receive(raft::Message message);
   void take_part();
   void told_of_removal();
@@ -196,7 +197,6 @@ class Machine {
   SimProcess::Options process_options_;  // each start draws a new seed
   SimClock clock_;
   SimDisk disk_;
-  std::shared_ptr<backend::MemoryImage> image_;  // shared with the engine, which is destroyed with the process
   raft::Invariants invariants_;
   std::optional<uint64_t> raft_changes_;  // raft's change counter at the last check of the invariants, in this process
   MemberId id_;                           // 0: not in the cluster
@@ -204,9 +204,10 @@ class Machine {
   uint64_t lives_ = 0;
   env::Instant started_at_{0};
   bool died_joining_ = false;
-  bool told_ = false;              // the process has learned that its member was removed
-  bool lacks_entries_ = false;     // the process has learned that it has lost entries
-  uint64_t installed_before_ = 0;  // snapshots installed before the last wipe
+  bool told_ = false;           // the process has learned that its member was removed
+  bool lacks_entries_ = false;  // the process has learned that it has lost entries
+  bool power_is_cut_ = false;   // but the process hasn't ended yet
+  uint64_t snapshots_installed_ = 0;
   uint64_t starts_ = 0;
   uint64_t snapshots_sent_ = 0;
   uint64_t misdelivered_ = 0;
@@ -225,6 +226,7 @@ class Machine {
   uint64_t database_reads_ = 0;  // before the current task
   std::unique_ptr<server::Member::Executors> executors_;
   std::unique_ptr<startup::ClusterFinder> finder_;
+  std::unique_ptr<startup::DatabaseFetcher> fetcher_;
   std::unique_ptr<server::Member> member_;
   std::shared_ptr<mvcc::WatchHub> watch_hub_;
   bool started_ = false;  // member_->start() was called

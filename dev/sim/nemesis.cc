@@ -96,6 +96,7 @@ Nemesis::Nemesis(SimScheduler& scheduler, SimNetwork& network, std::vector<std::
   for (size_t i = 0; i < machines_.size(); ++i) {
     patients_[i].latency = random_.fork();
     patients_[i].rot = BitRot(rot_random_.next());
+    machines_[i]->database_options = knobs.database;
     machines_[i]->disk().set_latency(
         [this, &machine = *machines_[i]](const DiskOperation& operation) { return latency(machine, operation); });
   }
@@ -111,7 +112,7 @@ void Nemesis::start() {
   static constexpr Fault kAmbush[] = {&Nemesis::lie_in_wait};
   static constexpr Fault kClock[] = {&Nemesis::clock_rate, &Nemesis::clock_jump};
   static constexpr Fault kDisk[] = {&Nemesis::disk_errors, &Nemesis::disk_full, &Nemesis::slow_disk,
-                                    &Nemesis::stall_at_next_sync, &Nemesis::failing_commits};
+                                    &Nemesis::stall_at_next_sync, &Nemesis::disk_full};
   // Enables only some faults per run: frequent faults of a few kinds find other errors than rare faults of all kinds.
   const auto choose = [this](std::span<const Fault> kinds, uint64_t of_four) {
     if (!random_.chance(of_four, 4)) return;
@@ -127,7 +128,12 @@ void Nemesis::start() {
   if (knobs_.busy_io_threads) chosen_.push_back(&Nemesis::busy_io_thread);
   if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { strike(); });
   if (rot_random_.chance(1, 4)) rot_later();
-  if (machines_.size() > 2 && knobs_.between_changes.count() == 0 && lie_random_.chance(1, 3)) lie_later();
+  // Both need a majority that is sound and stays.
+  if (knobs_.members < 3 || knobs_.between_changes.count() != 0 || !knobs_.database.with_checksums) return;
+  if (lie_random_.chance(1, 3))
+    lie_later();
+  else if (lie_random_.chance(2, 3))
+    damage_database_later(*machines_[lie_random_.below(static_cast<uint64_t>(knobs_.members))]);
 }
 
 void Nemesis::later(env::Duration delay, Task task) {
@@ -187,7 +193,8 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
     replace(machine);
     return true;
   }
-  if (!patient(machine).excused && !machine.died_joining()) return false;
+  const bool repairs = machine.expects_damage && message.starts_with("the database is damaged");
+  if (!repairs && !patient(machine).excused && !machine.died_joining()) return false;
   restart_later(machine);
   return true;
 }
@@ -195,7 +202,6 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
 void Nemesis::start_machine(Machine& machine) {
   // The operator has repaired the disk before the start.
   machine.disk().set_faults({});
-  machine.fail_commits(nullptr);
   patient(machine).excused = false;
   machine.start();
 }
@@ -403,7 +409,6 @@ void Nemesis::heal() {
     Machine& machine = *machines_[i];
     machine.disk().set_faults({});
     machine.disk().set_hook(nullptr);
-    machine.fail_commits(nullptr);
     machine.clock().set_rate(kFaultMillion);
     patients_[i].disk = Disk::good;
     patients_[i].stalls.clear();

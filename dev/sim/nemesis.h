@@ -8,6 +8,7 @@
 #include <array>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -98,9 +99,9 @@ class BitRot {
 // would lose safety, in clusters of any odd size.
 bool others_have_all_of(Machine& machine, const std::vector<std::unique_ptr<Machine>>& machines);
 
-// Returns the current term if `machine` is a follower that has saved an entry of that term. During this term its log only
-// grows, so a loss can't bring back an entry that was replaced. That would be unsafe: the leader considers the log up
-// to there as matching, and the old entry would be committed.
+// Returns the current term if `machine` is a follower that has saved an entry of that term. During this term its log
+// only grows, so a loss can't bring back an entry that was replaced. That would be unsafe: the leader considers the log
+// up to there as matching, and the old entry would be committed.
 std::optional<Term> settled_term(Machine& machine);
 
 class Nemesis {
@@ -114,6 +115,8 @@ class Nemesis {
   // Returns true if an injected fault explains that a process died with `message`. The machine is then started again
   // later. If its disk lost synced data, it is removed from the run instead.
   bool excuses(Machine& machine, std::string_view message);
+  // Returns true if no member has damage left that a fault has done to its database.
+  bool databases_are_sound();
   uint64_t faults() const { return faults_; }
   // Returns true if a monotonic clock jumped. Otherwise all of them ran at 0.5 to 2 times the true rate.
   bool clocks_jumped() const { return clocks_jumped_; }
@@ -171,7 +174,8 @@ class Nemesis {
   void stall_at_next_sync();
   // Isolates the machine. Returns how long its current sync takes.
   env::Duration stall(Machine& machine);
-  void failing_commits();
+  void damage_database_later(Machine& machine);
+  void damage_database(Machine& machine);
   void rot_later();
   void rot();
   void rot_snapshot(Machine& machine, BitRot& rot);
@@ -182,8 +186,6 @@ class Nemesis {
     uint64_t start;
     Term term;
     env::Instant earliest, latest;
-    // If set, the database goes back to this state. Shared with the image until its next commit.
-    std::shared_ptr<backend::MemoryImage::State> database;
   };
   // Cuts the power of such a machine as soon as no other member needs its unsaved data. Polls for this moment.
   void forget(Machine& machine, Lie lie);
@@ -198,8 +200,9 @@ class Nemesis {
   Random random_;
   Random rot_random_;
   Random lie_random_;
-  std::vector<Patient> patients_;  // same order as machines_
-  std::vector<Fault> chosen_;      // enabled faults of this run
+  std::map<uint64_t, std::string> earlier_pages_;  // of the database that is being damaged
+  std::vector<Patient> patients_;                  // same order as machines_
+  std::vector<Fault> chosen_;                      // enabled faults of this run
   Ambush ambush_;
   // All strikes of an ambush are of the same kind, so that successive leaders are cut off one after the other.
   uint64_t ambush_style_ = 0;

@@ -5,9 +5,11 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/wire.h"
 #include "fmt/format.h"
 #include "sim/nemesis.h"
 #include "wal/snap_file.h"
+#include "wal/wal.h"
 
 namespace holdfast::sim {
 
@@ -79,8 +81,6 @@ bool others_have_all_of(Machine& machine, const std::vector<std::unique_ptr<Mach
   return have_it > voters.incoming.size() / 2;
 }
 
-// Injects disk faults, into the log's disk (SimDisk) and into the backend.
-
 using std::chrono::seconds;
 
 namespace {
@@ -138,12 +138,54 @@ env::Duration Nemesis::stall(Machine& machine) {
   return away + env::Duration(random_.between(0, timeout));
 }
 
-void Nemesis::failing_commits() {
-  Machine& machine = any_machine();
-  note("backend commits fail", machine.name());
-  patient(machine).excused = true;
-  machine.fail_commits([] { return make_status(absl::StatusCode::kResourceExhausted, "commit: no space left"); });
-  later(a_while(seconds(5)), [&machine] { machine.fail_commits(nullptr); });
+void Nemesis::damage_database_later(Machine& machine) {
+  later(env::Duration(static_cast<int64_t>(lie_random_.below(6'000'000'000) >> lie_random_.below(4))),
+        [this, &machine] {
+          damage_database(machine);
+          damage_database_later(machine);
+        });
+}
+
+// Flips a bit, zeroes a sector, or brings back an earlier version of a page, whether the member runs or not.
+void Nemesis::damage_database(Machine& machine) {
+  SimDisk& disk = machine.disk();
+  const std::string path = machine.database_path(), meta = disk.peek(path, 0, 2 * kPageBytes);
+  if (meta.size() < 2 * kPageBytes || !wal::exists(disk, machine.wal_dir()).value_or(false)) return;
+  constexpr size_t kLastPageOffset = 136, kHeaderBytes = 152;
+  const uint64_t pages = std::min<uint64_t>(wire::read_le64(&meta[kLastPageOffset]), 1 << 16) + 1;
+  const uint64_t page = lie_random_.below(pages) * kPageBytes;
+  const std::string now = disk.peek(path, page, kPageBytes);
+  if (now.size() < kPageBytes) return;
+  ++faults_;
+  machine.expects_damage = true;
+  const uint64_t kind = lie_random_.below(8);
+  if (kind == 0) {
+    note("a sector of the database is zeroed", machine.name());
+    disk.overwrite(path, page + lie_random_.below(kPageBytes / kSectorBytes) * kSectorBytes,
+                   std::string(kSectorBytes, '\0'));
+  } else if (kind == 1 && earlier_pages_.contains(page) && page >= 2 * kPageBytes) {
+    note("a page of the database is stale", machine.name());
+    disk.overwrite(path, page, earlier_pages_[page]);
+  } else {
+    // The header is at the beginning of a page, and the records are at its end.
+    const uint64_t distance = lie_random_.below(kind < 4 ? kHeaderBytes : kPageBytes >> lie_random_.below(4));
+    note("a bit of the database flips", machine.name());
+    disk.flip_bit(path, page + (kind < 4 ? distance : kPageBytes - 1 - distance),
+                  static_cast<int>(lie_random_.below(8)));
+  }
+  for (uint64_t i = 0; i < std::min<uint64_t>(pages, 64); ++i)
+    if (std::string bytes = disk.peek(path, i * kPageBytes, kPageBytes); bytes.size() == kPageBytes)
+      earlier_pages_[i * kPageBytes] = std::move(bytes);
+}
+
+bool Nemesis::databases_are_sound() {
+  return std::ranges::all_of(machines_, [](const std::unique_ptr<Machine>& machine) {
+    if (!machine->expects_damage || !machine->in_cluster()) return true;
+    if (!machine->serving() || !machine->member().backend()->damage().empty()) return false;
+    const std::unique_ptr<SimDisk> copy = machine->disk().clone(0);
+    const auto file = backend::open_database_file(*copy, machine->database_path());
+    return file.ok() && (*file)->damage_in_other_state().ok() && (*file)->check_pages().ok();
+  });
 }
 
 void Nemesis::rot_later() {
@@ -238,13 +280,13 @@ void Nemesis::lie() {
   faults.lost_sync_ppm = lie_random_.chance(2, 3) ? 1'000'000 : 500'000;
   machine.disk().set_faults(faults);
   const env::Instant now = scheduler_.now();
-  forget(machine, {machine.starts(), *term, now + env::Duration(lie_random_.between(0, kLieMax.count() / 2)),
-                   now + kLieMax, lie_random_.chance(1, 2) ? machine.database().state : nullptr});
+  forget(machine,
+         {machine.starts(), *term, now + env::Duration(lie_random_.between(0, kLieMax.count() / 2)), now + kLieMax});
 }
 
 void Nemesis::forget(Machine& machine, Lie lie) {
   later(kLook, [this, &machine, lie] {
-    const auto& [start, term, earliest, latest, database] = lie;
+    const auto& [start, term, earliest, latest] = lie;
     const env::Instant now = scheduler_.now();
     if (machine.starts() != start || machine.down()) return lie_later();
     if (now >= latest) {
@@ -257,7 +299,7 @@ void Nemesis::forget(Machine& machine, Lie lie) {
     note("power cut; what was synced is lost", machine.name());
     patient(machine).forgot = true;
     machine.crash(Machine::Loss::cache);
-    if (database != nullptr) machine.database().state = database;
+    machine.expects_damage = true;
     restart_later(machine, seconds(3));
   });
 }

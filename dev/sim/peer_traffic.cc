@@ -113,8 +113,21 @@ void SimRemoteCalls::get_versions(const Request& request, Done<Versions> done) {
   call<Versions>(
       request,
       [](Machine& to, Done<Versions> answer) {
-        const auto version = to.member().info().cluster()->version();
-        answer(Versions{std::string(membership::kEtcdVersion), version ? version->to_string() : "not_decided", true});
+        const consensus::MemberInfo& info = to.member().info();
+        const auto version = info.cluster()->version();
+        answer(Versions{.server = std::string(membership::kEtcdVersion),
+                        .cluster = version ? version->to_string() : "not_decided",
+                        .is_holdfast = true,
+                        .has_full_disk = info.has_low_disk()});
+      },
+      std::move(done));
+}
+
+void SimRemoteCalls::ask_for_repair(const Request& request, std::string body, Done<std::string> done) {
+  call<std::string>(
+      request,
+      [body = std::move(body)](Machine& to, Done<std::string> answer) {
+        to.member().repair_source().answer(body, std::move(answer));
       },
       std::move(done));
 }
@@ -274,6 +287,7 @@ void SnapshotStream::watch() {
 void SnapshotStream::write(std::string piece) {
   if (download_ == nullptr) {
     download_ = std::make_shared<consensus::SnapshotDownload>();
+    download_->is_expected = true;
     // An old and a new leader may send snapshots of the same index at the same time.
     download_->path =
         fmt::format("{}/tmp{:016x}-{:x}-{}", to_.snap_dir(), snapshot_.message.snapshot->metadata.index.value,

@@ -13,6 +13,7 @@ namespace holdfast::sim {
 namespace {
 
 constexpr uint32_t kMillion = 1'000'000;
+thread_local SimDisk* last_opened = nullptr;
 
 std::vector<std::string> split(const std::string& path) {
   std::vector<std::string> parts;
@@ -84,6 +85,7 @@ void SimDisk::change_names(NameChange change) {
 }
 
 absl::StatusOr<std::unique_ptr<env::File>> SimDisk::open(const std::string& path, env::OpenMode mode) {
+  last_opened = this;
   RETURN_IF_ERROR(begin({DiskAction::open, path}));
   MutexLock lock(mutex_);
   std::string name;
@@ -117,6 +119,7 @@ absl::Status SimDisk::rename(const std::string& from, const std::string& to) {
       return failure(absl::StatusCode::kAlreadyExists, "rename", to, "Directory not empty");
   }
   change_names({{from_parent, from_name, nullptr}, {to_parent, to_name, node}});
+  if (renamed_) renamed_(from);
   return absl::OkStatus();
 }
 
@@ -229,6 +232,24 @@ absl::StatusOr<bool> SimDisk::is_directory(const std::string& path) {
   return node && node->directory;
 }
 
+absl::StatusOr<env::DiskSpace> SimDisk::disk_space(const std::string& path) {
+  MutexLock lock(mutex_);
+  if (faults_.capacity_bytes == UINT64_MAX) return FileSystem::disk_space(path);
+  return env::DiskSpace{faults_.capacity_bytes, room()};
+}
+
+SimDisk* SimDisk::last_opened_on() { return last_opened; }
+
+std::shared_ptr<void> SimDisk::mirror(env::File& file, std::span<char> memory) {
+  MutexLock lock(mutex_);
+  const NodePointer node = static_cast<SimFile&>(file).node();
+  node->mirror = memory;
+  node->update_mirror(0, node->size);
+  return {nullptr, [node, memory](void*) {
+            if (node->mirror.data() == memory.data()) node->mirror = {};
+          }};
+}
+
 bool SimDisk::loses_sync(const NodePointer& node) {
   if (!strikes(faults_.lost_sync_ppm)) return false;
   lied_about_.insert(node);
@@ -321,6 +342,7 @@ std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
     if (const auto it = copies.find(node.get()); it != copies.end()) return it->second;
     auto made = std::make_shared<Node>(*node);
     made->lock_holder = nullptr;
+    made->mirror = {};
     copies[node.get()] = made;
     for (auto& [name, child] : made->entries) child = copy_node(child);
     for (auto& [name, child] : made->durable_entries) child = copy_node(child);
@@ -376,7 +398,29 @@ void SimDisk::flip_bit(const std::string& path, uint64_t offset, int bit) {
   MutexLock lock(mutex_);
   const NodePointer node = find(path);
   CHECK(node && !node->directory && offset < node->size, "no byte {} in {}", offset, path);
-  node->flip_bit(offset, bit);
+  node->flip_bits(offset, static_cast<uint8_t>(1 << bit));
+}
+
+void SimDisk::overwrite(const std::string& path, uint64_t offset, std::string_view bytes) {
+  const std::string before = peek(path, offset, bytes.size());
+  CHECK(before.size() == bytes.size(), "{} is too short", path);
+  MutexLock lock(mutex_);
+  const NodePointer node = find(path);
+  for (size_t i = 0; i < bytes.size(); ++i)
+    if (before[i] != bytes[i]) node->flip_bits(offset + i, static_cast<uint8_t>(before[i] ^ bytes[i]));
+}
+
+std::string SimDisk::peek(const std::string& path, uint64_t offset, size_t size) const {
+  MutexLock lock(mutex_);
+  const NodePointer node = find(path);
+  std::string bytes(node && offset < node->size ? std::min<uint64_t>(size, node->size - offset) : 0, '\0');
+  if (node) node->read(offset, bytes.data(), bytes.size());
+  return bytes;
+}
+
+void SimDisk::on_rename(std::function<void(std::string_view)> renamed) {
+  MutexLock lock(mutex_);
+  renamed_ = std::move(renamed);
 }
 
 std::vector<std::string> SimDisk::files_under(const std::string& directory) const {
@@ -404,7 +448,7 @@ uint64_t SimDisk::used() const {
   while (!reachable.empty()) {
     const Node& node = *reachable.back();
     reachable.pop_back();
-    total += node.size;
+    total += node.allocated_bytes();
     for (const auto& [name, child] : node.entries) reachable.push_back(child.get());
   }
   return total;

@@ -84,6 +84,11 @@ class SimDisk final : public env::FileSystem {
   absl::StatusOr<std::vector<std::string>> list(const std::string& path) override;
   absl::StatusOr<bool> exists(const std::string& path) override;
   absl::StatusOr<bool> is_directory(const std::string& path) override;
+  absl::StatusOr<env::DiskSpace> disk_space(const std::string& path) override;  // with DiskFaults::capacity_bytes
+
+  // For simulated_lmdb.h. mirror() keeps `memory` equal to an open file of this disk, until the result is destroyed.
+  static SimDisk* last_opened_on();                                       // by this thread
+  std::shared_ptr<void> mirror(env::File& file, std::span<char> memory);  // shared with nobody
 
   // Makes all reads, writes, syncs and changes of names return Unavailable until crash() or end_process(). Call it
   // before destroying the objects of a dead process, so that their destructors can't change the disk.
@@ -109,11 +114,17 @@ class SimDisk final : public env::FileSystem {
   // at once.
   void set_return_time(std::function<env::Instant()> returns);
   void set_hook(DiskHook hook);
+  // Sets the function that gets the old name of each renamed file. Called with the disk's lock held.
+  void on_rename(std::function<void(std::string_view)> renamed);
   // Returns the virtual time that operations took since the last call.
   env::Duration take_busy_time();
 
   // Simulates disk corruption: flips a bit in the stored file, whether synced or not. `offset` must be within the file.
   void flip_bit(const std::string& path, uint64_t offset, int bit);
+  // The same for whole bytes, which must lie within the file.
+  void overwrite(const std::string& path, uint64_t offset, std::string_view bytes);
+  // Returns a part of a file, without the latency and the faults of a read. It is empty if the file doesn't exist.
+  std::string peek(const std::string& path, uint64_t offset, size_t size) const;
   // Returns the full paths of all files under `directory`, sorted.
   std::vector<std::string> files_under(const std::string& directory) const;
   uint64_t used_bytes() const;
@@ -162,6 +173,7 @@ class SimDisk final : public env::FileSystem {
   Random random_ ABSL_GUARDED_BY(mutex_);
   DiskFaults faults_ ABSL_GUARDED_BY(mutex_);
   DiskLatency latency_ ABSL_GUARDED_BY(mutex_);
+  std::function<void(std::string_view)> renamed_ ABSL_GUARDED_BY(mutex_);
   DiskHook hook_ ABSL_GUARDED_BY(mutex_);
   std::function<env::Instant()> returns_ ABSL_GUARDED_BY(mutex_);
   uint64_t generation_ ABSL_GUARDED_BY(mutex_) = 1;  // open files of an older generation are invalid

@@ -43,9 +43,9 @@ class SimFile final : public env::File {
       return io_error("write", path_);
     }
     const uint64_t room = disk_.room();
-    const uint64_t end = offset + data.size();
-    if (end > node_->size && end - node_->size > room) {
-      const uint64_t limit = node_->size + room;
+    if (node_->bytes_to_allocate(offset, data.size()) > room) {
+      const auto hole = node_->holes.lower_bound(offset / kPageBytes);
+      const uint64_t limit = hole != node_->holes.end() ? *hole * kPageBytes : node_->size + room;
       const uint64_t fits = limit > offset ? std::min<uint64_t>(data.size(), limit - offset) : 0;
       node_->write(offset, data.substr(0, fits));
       return failure(absl::StatusCode::kResourceExhausted, "write", path_, "No space left on device");
@@ -78,6 +78,31 @@ class SimFile final : public env::File {
     node_->resize(size);
     return absl::OkStatus();
   }
+
+  absl::Status allocate(uint64_t offset, uint64_t bytes) override {
+    RETURN_IF_ERROR(disk_.begin({DiskAction::preallocate, path_, offset, bytes}));
+    MutexLock lock(disk_.mutex_);
+    RETURN_IF_ERROR(alive("fallocate"));
+    if (node_->bytes_to_allocate(offset, bytes) > disk_.room())
+      return failure(absl::StatusCode::kResourceExhausted, "fallocate", path_, "No space left on device");
+    node_->allocate(offset, bytes);
+    return absl::OkStatus();
+  }
+
+  absl::Status punch_hole(uint64_t offset, uint64_t bytes) override {
+    RETURN_IF_ERROR(disk_.begin({DiskAction::truncate, path_, offset, bytes}));
+    MutexLock lock(disk_.mutex_);
+    RETURN_IF_ERROR(alive("fallocate"));
+    node_->punch_hole(offset, bytes);
+    return absl::OkStatus();
+  }
+
+  absl::StatusOr<uint64_t> allocated_bytes() override {
+    MutexLock lock(disk_.mutex_);
+    return node_->allocated_bytes();
+  }
+
+  const DiskNode::Pointer& node() const { return node_; }
 
   absl::Status sync() override { return persist("fsync"); }
   absl::Status sync_data() override { return persist("fdatasync"); }

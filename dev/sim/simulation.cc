@@ -158,7 +158,7 @@ void Simulation::learn_changes(mvcc::Store& store) {
   const int64_t now = store.current_revision().value;
   // Changes up to the compacted revision may be incomplete.
   const int64_t from = std::max(last_change_, store.read().compacted_revision().value) + 1;
-  last_change_ = now;
+  ChangesByRevision found;
   const absl::Status status = store.visit_changes(Revision(from), Revision(now), [&](const mvcc::Change& change) {
     WatchEvent event;
     event.type = change.deleted ? WatchEvent::Type::erase : WatchEvent::Type::put;
@@ -166,10 +166,13 @@ void Simulation::learn_changes(mvcc::Store& store) {
     if (!change.deleted) event.value = change.pair.value;
     event.revision = change.revision.main;
     event.sub_revision = change.revision.sub;
-    changes_[event.revision].push_back(std::move(event));
+    found[event.revision].push_back(std::move(event));
     return true;
   });
+  if (backend::is_damaged_read(status)) return;  // another member will tell
   if (!status.ok()) violate(fmt::format("changes after revision {} cannot be read", from));
+  last_change_ = now;
+  changes_.merge(found);
 }
 
 void Simulation::compare_digests() {
@@ -236,7 +239,7 @@ void Simulation::converge() {
     }
     if (probed_ < members.size()) {
       if (!probing_) probe(members[probed_]);
-    } else if (workload_->idle() && agree() && watchers_->complete()) {
+    } else if (workload_->idle() && agree() && watchers_->complete() && nemesis_->databases_are_sound()) {
       if (leases_left() == 0) return;
       if (leases_left() < leases) {
         leases = leases_left();

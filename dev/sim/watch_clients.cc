@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "backend/damage.h"
 #include "base/errors.h"
 #include "client/watcher.h"
 #include "fmt/format.h"
@@ -244,11 +245,13 @@ void WatchClients::learn(Machine& machine) {
   const std::shared_ptr<mvcc::Store> store = machine.member().info().store();  // shared with other readers
   const Revision current = store->current_revision();
   if (current.value <= known_) return;
+  const size_t known_events = truth_.size();
   const absl::Status status = store->visit_changes(Revision(known_ + 1), current, [&](const mvcc::Change& change) {
     truth_.push_back({change.deleted ? WatchEvent::Type::erase : WatchEvent::Type::put, std::string(change.pair.key),
                       std::string(change.pair.value), change.revision.main, change.revision.sub});
     return true;
   });
+  if (backend::is_damaged_read(status)) return truth_.resize(known_events);  // another member will tell
   has_gap_ = !status.ok();
   known_ = current.value;
 }

@@ -14,6 +14,7 @@
 #include "sim/rights.h"
 #include "sim/workload.h"
 #include "sim_cluster.h"
+#include "test/throwing_process.h"
 
 namespace holdfast::sim {
 namespace {
@@ -234,7 +235,10 @@ TEST(LyingDisk, MemberThatLostSyncedDataStops) {
   workload.probe(0, [](bool served) { EXPECT_TRUE(served); });
   cluster.run(seconds(5));
   ASSERT_TRUE(others_have_all_of(*liar, cluster.machines));
+  // Only the log loses its data.
+  const std::string database = liar->disk().peek(liar->database_path(), 0, SIZE_MAX);
   liar->crash(Machine::Loss::cache);
+  ASSERT_TRUE((*liar->disk().open(liar->database_path(), env::OpenMode::read_write))->write_at(0, database).ok());
   liar->start();
   cluster.run(seconds(5));
   ASSERT_EQ(cluster.ended.size(), 1u);
@@ -260,6 +264,23 @@ TEST(LyingDisk, DataWrittenBackInTimeSurvives) {
 
 // --- damaged data ---
 
+// Writes a record with a valid checksum, as a fault in the state machine would.
+void change_first_value(Machine& machine) {
+  ThrowingProcess process;
+  NullLogger log;
+  backend::LmdbOptions options = machine.database_options;
+  options.path = machine.database_path();
+  const auto engine = *backend::open_lmdb_engine(options, machine.disk(), process, log);
+  const auto reader = engine->make_reader();
+  reader->begin();
+  const auto first = reader->cursor(backend::Bucket::key);
+  ASSERT_TRUE(first->next().value());
+  std::string key(first->key()), value(first->value());
+  reader->end();
+  value.back() ^= 1;
+  ASSERT_TRUE(engine->commit([&](auto& writer) { writer.put(backend::Bucket::key, key, value); }).ok());
+}
+
 // Three members, and one that comes back with a value in its database that nobody wrote.
 std::unique_ptr<SimCluster> with_damaged_member(const startup::CorruptionChecks& checks) {
   Knobs knobs = quiet_knobs(3, 3);
@@ -271,9 +292,7 @@ std::unique_ptr<SimCluster> with_damaged_member(const startup::CorruptionChecks&
   cluster->run(seconds(10));
   Machine& damaged = *cluster->find([&](Machine& m) { return &m != cluster->leader(); });
   damaged.crash(Machine::Loss::process);
-  auto& records = damaged.database().state->buckets[static_cast<size_t>(backend::Bucket::key)];
-  EXPECT_EQ(records.size(), 1u);
-  records.begin()->second.back() ^= 1;
+  change_first_value(damaged);
   damaged.start();
   cluster->run(seconds(30));
   return cluster;

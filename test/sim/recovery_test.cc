@@ -8,7 +8,6 @@
 #include "recovery/salvage.h"
 #include "sim/cluster_run.h"
 #include "sim/workload.h"
-#include "test/backend/image_file.h"
 #include "test/manual_executor.h"
 #include "test/sim/sim_cluster.h"
 #include "test/throwing_process.h"
@@ -45,7 +44,6 @@ struct Wreck {
         ASSERT_TRUE(bytes.ok() && (*copy)->write_at(0, *bytes).ok());
       }
     }
-    *image(paths.backend_path())->state = *machine.database().state;
     if (random.chance(1, 6)) disk.remove(paths.backend_path()).IgnoreError();
     if (random.chance(1, 6)) {
       BitRot(random.next()).damage(disk, paths.wal_path());
@@ -53,18 +51,19 @@ struct Wreck {
     }
     directories.push_back({paths, served});
   }
-  std::shared_ptr<backend::MemoryImage> image(const std::string& path) {
-    return images.emplace(path, std::make_shared<backend::MemoryImage>()).first->second;
+  absl::StatusOr<std::unique_ptr<backend::Engine>> open_on(SimDisk& files, const std::string& path) {
+    return backend::open_lmdb_engine({.path = path, .map_bytes = 1 << 30, .reserve_bytes = 64 << 10}, files, process,
+                                     log);
   }
   wal::WalEnvironment world_on(SimDisk& files) { return {files, clock, log, metrics, faults}; }
 
   SimDisk disk{1};
   std::vector<Directory> directories;
-  std::map<std::string, std::shared_ptr<backend::MemoryImage>> images;
-  const startup::OpenEngine open = [this](const std::string& path) { return backend::make_memory_engine(image(path)); };
+  const startup::OpenEngine open = [this](const std::string& path) { return open_on(disk, path); };
   const startup::OpenBackendFile read = [this](const std::string& path) {
-    return std::make_unique<backend::ImageFile>(*image(path));
+    return backend::open_database_file(disk, path);
   };
+  ThrowingProcess process;
   ManualClock clock;
   NullLogger log;
   env::NullMetrics metrics;
@@ -130,9 +129,10 @@ std::optional<KeySpace> keys_of_new_cluster(Wreck& wreck, const std::string& dat
   const startup::MemberConfig config = config_of(cluster.knobs, 0);
   SimDisk& disk = cluster[0].disk();
   EXPECT_TRUE(disk.create_directories(config.snap_dir()).ok());
-  EXPECT_TRUE(disk.open(config.backend_path(), env::OpenMode::create).ok());
-  EXPECT_EQ(recovery::create_cluster(wreck.world_on(disk), config, **wreck.open(database), first), absl::OkStatus());
-  cluster[0].database().state = wreck.image(database)->state;
+  const auto copy = disk.open(config.backend_path(), env::OpenMode::create);
+  EXPECT_TRUE((*copy)->write_at(0, *env::read_file(wreck.disk, database, 1 << 30)).ok());
+  EXPECT_EQ(recovery::create_cluster(wreck.world_on(disk), config, **wreck.open_on(disk, config.backend_path()), first),
+            absl::OkStatus());
   cluster.start();
   EXPECT_EQ(cluster.ended, std::vector<std::string>());
   if (cluster.leader() == nullptr) return std::nullopt;
@@ -164,11 +164,11 @@ void recover_wreck(uint64_t seed, WreckCounts& counts) {
   if (absl::IsDataLoss(plan.status()) && served <= Revision(1)) return;
   ASSERT_EQ(plan.status(), absl::OkStatus());
   ThrowingProcess process;
-  const auto report = recovery::salvage(wreck.world_on(wreck.disk), process, wreck.open, wreck.read, *plan, "new");
+  const auto report = recovery::salvage(wreck.world_on(wreck.disk), process, wreck.open, wreck.read, *plan, "/new");
   ASSERT_EQ(report.status(), absl::OkStatus());
   EXPECT_GE(report->revision, served);
 
-  auto found = keys_of_new_cluster(wreck, "new", report->revision + 1'000);
+  auto found = keys_of_new_cluster(wreck, "/new", report->revision + 1'000);
   ASSERT_TRUE(found && run.history.contains(report->confirmed));
   EXPECT_EQ(report->keys, std::ssize(*found));
   // The old cluster's keys at the confirmed revision, the listed changes, and nothing else.
