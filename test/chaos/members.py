@@ -19,7 +19,7 @@ from rpc import REQUESTS, Client, grpc, pb
 PATIENCE_SECONDS = 120
 SANITIZER_REPORT = re.compile(r"\w+Sanitizer|: runtime error: ")
 # The only exit that a fault explains. A member with a full disk leaves on purpose if the others can continue, and when
-# it can't write its log. That it also exits if a received snapshot doesn't fit is issue 29, point 5.
+# it can't write its log.
 NO_SPACE_EXIT = re.compile(r'"level":"fatal".*no space left on device', re.IGNORECASE)
 
 

@@ -6,17 +6,21 @@ The seed determines the activity, the fault and the other choices of each round,
 import collections
 import concurrent.futures
 import itertools
+import os
 import random
 import signal
+import subprocess
 import threading
 import time
 
+import harness
 from members import PATIENCE_SECONDS, power_off, power_on
 from rpc import pb
 
 SNAPSHOT_COUNT, CATCH_UP_ENTRIES = 40, 10
 # Their numbers have no common divisor, so that going through both lists side by side gives every pair.
-FAULTS = ("kill", "kill_all", "pause", "freeze_disk", "fill_disk", "cut_power", "cut_all_power", "partition", "swap")
+FAULTS = ("kill", "kill_all", "pause", "freeze_disk", "fill_disk", "cut_power", "cut_all_power", "partition", "swap",
+          "damage_records", "damage_pages")
 ACTIVITIES = ("compaction", "defragment", "backup", "raft_snapshot")
 # What a run must have seen. The activities count only if a fault hit them.
 REQUIRED = (*(fault for fault in FAULTS if fault != "swap"), "swap_to_etcd", "swap_to_holdfast", *ACTIVITIES)
@@ -238,6 +242,25 @@ class Nemesis:
         self.cluster.wait_until(f"{victim.name} sees free space", lambda: not victim.is_between(
             victim.log_begin, DISK_IS_FULL, ["the disk has space again"]))
         return noticed
+
+    def damage(self, victim, spoil):
+        """Calls spoil(descriptor, offset) at some random places of the database, and waits for the repair."""
+        path = f"{victim.data_dir}/member/snap/db"
+        with open(path, "r+b") as file:
+            size = len(file.read().rstrip(b"\0"))
+            for _ in range(5 if size else 0):
+                spoil(file.fileno(), self.random.randrange(size))
+        self.go_on()
+        self.endure(victim)
+        self.cluster.wait_until(f"{victim.name} is repaired", lambda: subprocess.run(
+            [harness.UTL, "check", victim.data_dir], capture_output=True).returncode == 0)
+        return size != 0
+
+    def damage_records(self, victim):
+        return self.damage(victim, lambda file, at: os.pwrite(file, bytes([os.pread(file, 1, at)[0] ^ 4]), at))
+
+    def damage_pages(self, victim):
+        return self.damage(victim, lambda file, at: os.pwrite(file, bytes(512), at - at % 512))
 
     def cut_power(self, victim):
         power_off([victim])

@@ -1,9 +1,10 @@
-"""A restarted member that has missed 150 MB catches up by a snapshot. Neither it nor the sender may hold more than a
-few pieces of it in memory. (For 2 GB: tools/benchmarks/bench --only catch-up-large.) RAFT-17 RAFT-18 RAFT-21"""
+"""A restarted member catches up from the leader's log files, or by a snapshot. Neither it nor the sender may hold more
+than a few pieces of that in memory. (For 2 GB: tools/benchmarks/bench --only catch-up-large.) RAFT-17 RAFT-18 RAFT-21"""
 import contextlib
 import json
 import re
 import signal
+import subprocess
 import threading
 import unittest
 import urllib.request
@@ -50,6 +51,28 @@ class Peak:
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
 class CatchUp(unittest.TestCase):
+    def catch_up_from_files(self, binary):
+        cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--snapshot-count=1000"])
+        self.addCleanup(cluster.close)
+        behind = cluster.members[2]
+        behind.binary = binary
+        cluster.start()
+        behind.stop()
+        leader = cluster.leader()
+        subprocess.run([harness.BENCH, "put", f"--endpoint={leader.host}:{leader.client_port}", "--requests=20000"],
+                       check=True, capture_output=True)
+        behind.start().wait_ready(60)
+        cluster.assert_equal_hashes(self)
+        self.assertGreater(leader.metric("holdfast_server_entries_sent_from_files_total"), 10_000)
+        self.assertFalse(behind.has_said("applied snapshot"))
+
+    def test_entries_come_from_the_files(self):
+        self.catch_up_from_files(harness.HOLDFAST)
+
+    def test_entries_come_from_the_files_for_etcd(self):
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
+        self.catch_up_from_files(harness.ETCD_37)
+
     def test_an_unread_answer_survives_a_snapshot(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--snapshot-count=20", "--snapshot-catchup-entries=5"]).start()
         self.addCleanup(cluster.close)

@@ -126,6 +126,12 @@ class Member:
         with urllib.request.urlopen(self.url + "/version", timeout=10) as answer:
             return answer.read().decode()
 
+    def metric(self, name):
+        """Returns the sum of all series with this name."""
+        with urllib.request.urlopen(self.url + "/metrics", timeout=20) as answer:
+            return sum(float(line.split()[-1]) for line in answer.read().decode().splitlines()
+                       if line.startswith((name + "{", name + " ")))
+
     def put(self, key, value):
         self.etcdctl("put", key, value)
 

@@ -1,6 +1,7 @@
 """Other members must detect that a member's data were changed from outside. OPS-14 MNT-02 MNT-03 FG-03 FG-04 F-095
 F-096"""
 import json
+import subprocess
 import unittest
 
 import harness
@@ -11,7 +12,8 @@ WRITTEN, ALTERED = b"as-it-was-written", b"as-somebody-made-it"[:17]
 
 
 def alter(member, written=WRITTEN, altered=ALTERED):
-    """Changes a member's data, as a broken disk or a wrong restore would."""
+    """Changes a member's data, as a wrong restore would. In etcd's format, no checksum reveals that."""
+    subprocess.run([harness.UTL, "migrate", "--data-dir", member.data_dir], check=True, capture_output=True)
     path = f"{member.data_dir}/member/snap/db"
     with open(path, "r+b") as database:
         data = database.read()

@@ -102,8 +102,9 @@ class DataDir(unittest.TestCase):
         skipped = restarted(1000)
         self.assertIn('"Skipping defragmentation"', skipped)
         self.assertIn('"bootstrap-defrag-threshold":"1.0 GB"', skipped)
-        # There is nothing to free: the pages have gone back to the file system already.
-        self.assertLess(server.json("endpoint", "status")[0]["Status"]["dbSize"], 4_000_000)
+        self.assertGreater(server.json("endpoint", "status")[0]["Status"]["dbSize"], 4_000_000)
+        restarted(4)
+        self.assertLess(server.json("endpoint", "status")[0]["Status"]["dbSize"], 1_000_000)
         self.assertEqual(server.pairs(), {"kept": "value"})
         self.assertNotIn("defragment", restarted(0))
 
@@ -160,6 +161,30 @@ class DataDir(unittest.TestCase):
         return server, log
 
     # WAL-06
+    def test_backend_without_log(self):
+        server = self.server().start()
+        server.etcdctl("put", "k", "v")
+        server.stop()
+        shutil.rmtree(self.data(server, "member", "wal"))
+        self.refused(server, "log")
+
+    def test_wal_dir_keeps_what_is_there(self):
+        """It is a link to a directory with other files."""
+        server = self.server()
+        target, link = os.path.join(server.folder, "mount"), os.path.join(server.folder, "link")
+        os.makedirs(os.path.join(target, "lost+found"))
+        os.symlink(target, link)
+        for name in "notes.txt", "old.tmp.wal.bak":
+            with open(os.path.join(target, name), "w") as file:
+                file.write(name)
+        before = contents(target)
+        server.flags.append(f"--wal-dir={link}")
+        server.start().etcdctl("put", "k", "v")
+        server.stop()
+        self.assertEqual(server.start().pairs(), {"k": "v"})
+        self.assertTrue(os.path.islink(link) and os.path.isdir(os.path.join(target, "lost+found")))
+        self.assertLess(before.items(), contents(target).items())
+
     def test_flipped_bit_in_the_log(self):
         server, log = self.filled()
         with open(log, "r+b") as f:

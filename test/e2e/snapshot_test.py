@@ -4,7 +4,6 @@ import json
 import os
 import subprocess
 import unittest
-import urllib.request
 
 import harness
 from cluster_harness import Cluster
@@ -34,12 +33,6 @@ def load(member, puts, keys=500):
     raise AssertionError(f"{member.name}: puts fail again and again: {ran.stdout}\n{member.log()}")
 
 
-def metric(member, name):
-    with urllib.request.urlopen(member.url + "/metrics") as answer:
-        return sum(float(line.split()[-1]) for line in answer.read().decode().splitlines()
-                   if line.startswith(name + "{") or line.startswith(name + " "))
-
-
 @unittest.skipUnless(harness.have("etcdctl") and os.path.exists(BENCH), "etcdctl or holdfast-bench is missing")
 class CatchUp(unittest.TestCase):
     def cluster(self, *binaries):
@@ -61,16 +54,16 @@ class CatchUp(unittest.TestCase):
         load(others[0], 500)
         late.wait_ready()
         cluster.assert_equal_hashes(self)
-        self.assertGreaterEqual(metric(late, "etcd_network_snapshot_receive_success"), 1)
-        self.assertGreaterEqual(sum(metric(m, "etcd_network_snapshot_send_success") for m in others), 1)
+        self.assertGreaterEqual(late.metric("etcd_network_snapshot_receive_success"), 1)
+        self.assertGreaterEqual(sum(m.metric("etcd_network_snapshot_send_success") for m in others), 1)
         # MET-18 MET-19 MET-22 MET-23
         for name in ("etcd_network_snapshot_receive_total_duration_seconds", "etcd_snap_db_fsync_duration_seconds",
                      "etcd_snap_db_save_total_duration_seconds"):
-            self.assertGreaterEqual(metric(late, name + "_count"), 1, name)
+            self.assertGreaterEqual(late.metric(name + "_count"), 1, name)
         for name in ("etcd_network_snapshot_send_total_duration_seconds", "etcd_disk_backend_snapshot_duration_seconds",
                      "etcd_snap_fsync_duration_seconds", "etcd_debugging_snap_save_total_duration_seconds",
                      "etcd_debugging_snap_save_marshalling_duration_seconds"):
-            self.assertGreaterEqual(sum(metric(m, name + "_count") for m in others), 1, name)
+            self.assertGreaterEqual(sum(m.metric(name + "_count") for m in others), 1, name)
         # It is a full member again: it counts for the quorum, and it can restart.
         others[1].kill()
         cluster.leader([others[0], late])
@@ -104,8 +97,8 @@ class AmongEtcd(CatchUp):
     def test_from_etcd(self):
         # More than the 5,000 entries that it always keeps.
         late = self.catch_up([ETCD, ETCD, harness.HOLDFAST], 6000)
-        self.assertGreaterEqual(metric(late, "etcd_network_snapshot_receive_success"), 1)
+        self.assertGreaterEqual(late.metric("etcd_network_snapshot_receive_success"), 1)
 
     def test_to_etcd(self):
         late = self.catch_up([harness.HOLDFAST, harness.HOLDFAST, ETCD], 600)
-        self.assertGreaterEqual(metric(late, "etcd_network_snapshot_receive_success"), 1)
+        self.assertGreaterEqual(late.metric("etcd_network_snapshot_receive_success"), 1)

@@ -3,6 +3,7 @@ HOLDFAST_KEYS=N changes the size. In `make test-long endurance`, clients read sl
 minutes. BKT-15"""
 import http.client
 import os
+import pathlib
 import random
 import time
 import unittest
@@ -53,6 +54,15 @@ class Space(unittest.TestCase):
         harness_wait(is_small, 400, lambda: f"du: {self.du()}\n{self.client.Status()}")
         print(f"du: {full:,} -> {self.du():,} bytes, in use: {self.client.Status().dbSizeInUse:,}, "
               f"after {time.monotonic() - began:.0f} s")
+
+    def test_defragment_closes_the_old_file(self):
+        self.start(16 << 30)
+        self.fill(1000)
+        self.client.Range(key=b"0", range_end=b"1")
+        self.client.Defragment()
+        descriptors = pathlib.Path(f"/proc/{self.server.process.pid}/fd")
+        harness_wait(lambda: not any(os.path.realpath(path).endswith("db (deleted)") for path in descriptors.iterdir()), 20,
+                     self.server.log)
 
     def test_space_returns(self):
         self.start(16 << 30)

@@ -1,0 +1,191 @@
+"""Damages the database of a member. No answer and no backup may be wrong, and the member must repair itself from the
+others, or say what to do (docs/damage.md)."""
+import collections
+import contextlib
+import os
+import pathlib
+import random
+import struct
+import subprocess
+import threading
+import time
+import unittest
+
+import harness
+import rpc
+from cluster_harness import Cluster, harness_wait
+
+KEYS, PAGE_BYTES, SECTOR_BYTES = 2000, 4096, 512
+LAST_PAGE_OFFSET = 136  # in a meta page
+ALL = {"key": b"k", "range_end": b"l"}
+
+
+def setUpModule():
+    harness.require(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or python3-grpcio is not installed")
+
+
+def value_of(number):
+    return b"<value %05d>" % number * (500 if number % 50 == 0 else 20)
+
+
+def database(member):
+    return pathlib.Path(member.data_dir, "member/snap/db")
+
+
+def connect(member):
+    return contextlib.closing(rpc.Client(member.url.removeprefix("http://")))
+
+
+def overwrite(member, text, by):
+    """Overwrites the beginning of each copy of `text` in the database."""
+    with open(database(member), "r+b") as file:
+        contents, at = file.read(), -1
+        assert text in contents
+        while (at := contents.find(text, at + 1)) >= 0:
+            os.pwrite(file.fileno(), by, at)
+
+
+def tool(*command):
+    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
+    return done.returncode, done.stdout
+
+
+class Damage(unittest.TestCase):
+    def start(self, members, *flags):
+        """Returns the leader, whose database has all keys on its disk."""
+        self.cluster = Cluster(*[harness.HOLDFAST] * members, flags=flags).start()
+        self.addCleanup(self.cluster.close)
+        leader = self.cluster.leader()
+        with connect(leader) as client:
+            for first in range(0, KEYS, 100):
+                client.Txn(success=[{"request_put": {"key": b"k%05d" % n, "value": value_of(n)}}
+                                    for n in range(first, first + 100)])
+            client.Hash()  # commits
+            client.Defragment()
+        return leader
+
+    def reads_all(self, member):
+        """Returns False if the member is unavailable. It must not answer anything wrong."""
+        with connect(member) as client:
+            try:
+                values = [pair.value for pair in client.Range(**ALL).kvs]
+            except rpc.grpc.RpcError as error:
+                self.assertIn(error.code(), (rpc.grpc.StatusCode.UNAVAILABLE, rpc.grpc.StatusCode.DEADLINE_EXCEEDED))
+                return False
+        self.assertTrue(values == [value_of(n) for n in range(KEYS)], "a wrong answer")
+        return True
+
+    def backs_up(self, member):
+        """Returns False if the backup is refused. Otherwise it must be sound."""
+        path = f"{self.cluster.folder}/backup.db"
+        if tool(harness.CTL, "--endpoints", member.url, "snapshot", "save", path)[0] != 0:
+            self.assertFalse(os.path.exists(path))
+            return False
+        status, output = tool(harness.UTL, "snapshot", "status", path)
+        self.assertEqual(status, 0, output)
+        contents = pathlib.Path(path).read_bytes()
+        self.assertEqual([n for n in range(0, KEYS, 7) if value_of(n) not in contents], [])
+        os.remove(path)
+        return True
+
+    def wait_for_repair(self, member):
+        harness_wait(lambda: self.reads_all(member), 60, member.log, member)
+        self.cluster.assert_equal_hashes(self)
+
+    def doctor(self, member):
+        return tool(harness.CTL, "--endpoints", member.url, "doctor", "-w", "json")[1]
+
+    def test_a_record_is_repaired_without_a_restart(self):
+        member = self.start(3)
+        overwrite(member, value_of(77), b"!")
+        self.wait_for_repair(member)
+        self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="record"}'), 1)
+        self.assertFalse(member.has_said("starting again"))
+        self.assertIn("repaired-database", self.doctor(member))
+
+    def test_a_damaged_page_is_repaired_by_another_database(self):
+        member = self.start(3)
+        identity = member.id()
+        overwrite(member, value_of(77), bytes(SECTOR_BYTES))
+        self.wait_for_repair(member)
+        self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 1)
+        self.assertEqual(member.id(), identity)
+        self.assertTrue(database(member).with_suffix(".damaged").exists())
+
+    def test_a_database_without_meta_pages_is_fetched_at_the_start(self):
+        member = self.start(3)
+        member.kill()
+        with open(database(member), "r+b") as file:
+            file.write(bytes(2 * PAGE_BYTES))
+        self.assertEqual(tool(harness.UTL, "check", member.data_dir)[0], 1)
+        self.wait_for_repair(member.start())
+
+    def test_a_single_member_names_the_key_and_serves_the_others(self):
+        member = self.start(1)
+        overwrite(member, value_of(77), b"!")
+        self.assertFalse(self.reads_all(member))
+        self.assertFalse(self.backs_up(member))
+        self.assertEqual(member.get("k00078"), value_of(78).decode())
+        harness_wait(lambda: member.has_said('"key":"k00077"') and member.has_said("put or delete its key"), 30, member.log)
+        self.assertIn("damaged-database", self.doctor(member))
+        with connect(member) as client:
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "damaged"):  # applying it would stop the member
+                client.Txn(compare=[{"key": b"k00077", "target": "VALUE", "value": b""}],
+                           failure=[{"request_put": {"key": b"other"}}])
+            client.Compact(revision=client.Put(key=b"k00077", value=value_of(77)).header.revision, physical=True)
+        harness_wait(lambda: member.metric("holdfast_backend_damaged_records") == 0, 30, member.log)
+        self.assertTrue(self.reads_all(member) and self.backs_up(member))
+
+    def test_a_single_member_with_a_damaged_page_says_what_to_do(self):
+        member = self.start(1)
+        member.stop()
+        overwrite(member, value_of(77), bytes(SECTOR_BYTES))
+        self.assertIn("holdfastutl recover", member.start_in_vain())
+
+    def test_endurance_a_thousand_faults_under_load(self):
+        """In rounds of 1 to 20 faults. Prints the figures for docs/benchmarks.md."""
+        seed = int(os.environ.get("HOLDFAST_SEED", random.randrange(1 << 32)))
+        print("HOLDFAST_SEED =", seed)
+        chooser, seen, slowest = random.Random(seed), collections.Counter(), 0
+        member = self.start(3)
+        over = threading.Event()
+
+        def write():
+            with connect(next(m for m in self.cluster.members if m is not member)) as client:
+                while not over.is_set():
+                    with contextlib.suppress(rpc.grpc.RpcError):
+                        revision = client.Put(key=b"load%d" % random.randrange(100), value=bytes(1000)).header.revision
+                        if revision % 500 == 0:
+                            client.Compact(revision=revision - 400)
+        writer = threading.Thread(target=write)
+        writer.start()
+        self.addCleanup(writer.join)
+        self.addCleanup(over.set)
+        while seen["faults"] < int(os.environ.get("HOLDFAST_FAULTS", 1000)):
+            for _ in range(chooser.choice((1, 1, 5, 20))):
+                damage_at_random(database(member), chooser)
+                seen["faults"] += 1
+            began = time.monotonic()
+            seen["refused reads"] += not self.reads_all(member)
+            seen["refused backups"] += not self.backs_up(member)
+            harness_wait(lambda: tool(harness.UTL, "check", member.data_dir)[0] == 0 and self.reads_all(member), 120,
+                         member.log, member)
+            slowest = max(slowest, time.monotonic() - began)
+            seen["rounds"] += 1
+        over.set()
+        writer.join()
+        self.cluster.assert_equal_hashes(self)
+        log = pathlib.Path(member.log_path).read_text()
+        print(dict(seen), f"slowest repair: {slowest:.1f} s; databases fetched:", log.count("replaced the damaged database"))
+        self.assertGreater(seen["refused reads"], 0)
+
+
+def damage_at_random(path, chooser):
+    """Flips a bit or zeroes a sector, somewhere before the reserve."""
+    with open(path, "r+b", buffering=0) as file:
+        pages = struct.unpack("<Q", os.pread(file.fileno(), 8, LAST_PAGE_OFFSET))[0] + 1
+        at = chooser.randrange(min(max(pages, 2) * PAGE_BYTES, os.fstat(file.fileno()).st_size))
+        if chooser.random() < 0.2:
+            os.pwrite(file.fileno(), bytes(SECTOR_BYTES), at - at % SECTOR_BYTES)
+        else:
+            os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, at)[0] ^ 1 << chooser.randrange(8)]), at)
