@@ -2,6 +2,7 @@
 others, or say what to do (docs/damage.md)."""
 import collections
 import contextlib
+import json
 import os
 import pathlib
 import random
@@ -46,8 +47,8 @@ def overwrite(member, text, by):
 
 
 def tool(*command):
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
-    return done.returncode, done.stdout
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    return done.returncode, done.stdout or done.stderr
 
 
 class Damage(unittest.TestCase):
@@ -92,8 +93,10 @@ class Damage(unittest.TestCase):
         harness_wait(lambda: self.reads_all(member), 60, member.log, member)
         self.cluster.assert_equal_hashes(self)
 
-    def doctor(self, member):
-        return tool(harness.CTL, "--endpoints", member.url, "doctor", "-w", "json")[1]
+    def assert_findings(self, member, counts):
+        findings = json.loads(tool(harness.CTL, "--endpoints", member.url, "doctor", "-w", "json")[1])["findings"]
+        for name, count in counts.items():
+            self.assertEqual([finding["id"] for finding in findings].count(name), count, findings)
 
     def test_a_record_is_repaired_without_a_restart(self):
         member = self.start(3)
@@ -101,7 +104,7 @@ class Damage(unittest.TestCase):
         self.wait_for_repair(member)
         self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="record"}'), 1)
         self.assertFalse(member.has_said("starting again"))
-        self.assertIn("repaired-database", self.doctor(member))
+        self.assert_findings(member, {"repaired-database": 1})
 
     def test_a_damaged_page_is_repaired_by_another_database(self):
         member = self.start(3)
@@ -127,7 +130,7 @@ class Damage(unittest.TestCase):
         self.assertFalse(self.backs_up(member))
         self.assertEqual(member.get("k00078"), value_of(78).decode())
         harness_wait(lambda: member.has_said('"key":"k00077"') and member.has_said("put or delete its key"), 30, member.log)
-        self.assertIn("damaged-database", self.doctor(member))
+        self.assert_findings(member, {"damaged-database": 1, "repaired-database": 0})
         with connect(member) as client:
             with self.assertRaisesRegex(rpc.grpc.RpcError, "damaged"):  # applying it would stop the member
                 client.Txn(compare=[{"key": b"k00077", "target": "VALUE", "value": b""}],

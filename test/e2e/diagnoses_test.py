@@ -50,7 +50,7 @@ class Diagnoses(MonitorCase):
         source = (HERE / "../../apps/holdfastctl/diagnosis.cc").read_text()
         names = re.findall(r'Severity::\w+,\s+"([a-z-]+)"', source)
         self.assertGreater(len(names), 20)
-        cases = pathlib.Path(__file__).read_text() + "".join((HERE / f"{name}_test.py").read_text() for name in ("corruption", "mixed"))
+        cases = pathlib.Path(__file__).read_text() + "".join((HERE / f"{name}_test.py").read_text() for name in ("corruption", "damage", "mixed"))
         for name in names:
             self.assertTrue(f'"{name}": ' in cases, name)
             self.assertTrue(f"| `{name}` |" in (HERE / "../../docs/monitoring.md").read_text(), name)

@@ -142,6 +142,8 @@ class Differential(unittest.TestCase):
 
     def add_learner(self, binary):
         member = Member(self.cluster, f"m{len(self.cluster.members) + 1}", binary)
+        if binary == harness.HOLDFAST:  # by default, it would send entries from its files instead of a snapshot
+            member.flags = ["--snapshot-catchup-entries=4999"]
         added = self.must(self.etcd, "MemberAdd", peerURLs=[member.peer_url], isLearner=True)
         self.cluster.members.append(member)
         member.start(state="existing")
@@ -239,8 +241,11 @@ class Differential(unittest.TestCase):
         late.stop()
         subprocess.run([f"{harness.PROGRAMS}/holdfast-bench", "put", f"--endpoint={leader.host}:{leader.client_port}",
                         "--requests=6500", "--key-space=10", "--value-size=1"], check=True, capture_output=True)
-        late.start().wait_ready()
+        late.start()
         harness_wait(lambda: late.has_said("applied snapshot"), 60, late.log)
+        # Until an entry follows the snapshot, etcd counts itself 6,500 entries behind and refuses all proposals.
+        self.must(leader, "Put", key=b"/last")
+        late.wait_ready()
 
     def test_random_requests(self):
         second, third = self.build_cluster()
