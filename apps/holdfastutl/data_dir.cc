@@ -269,12 +269,12 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
 
 // Without room for a copy, it makes room as a member does (backend/caretaker.h).
 absl::Status repack(backend::Engine& engine) {
-  const absl::Status copied = engine.defragment();
+  absl::Status copied = engine.defragment();
   if (!absl::IsResourceExhausted(copied)) return copied;
   absl::StatusOr<bool> punched = false;
   while (!punched.value_or(true)) punched = engine.punch_step();
   if (!punched.ok()) return absl::IsUnimplemented(punched.status()) ? copied : punched.status();
-  const absl::Status again = engine.defragment();
+  absl::Status again = engine.defragment();
   if (!absl::IsResourceExhausted(again)) return again;
   fmt::print(stderr, "the free pages were returned to the file system, but the others weren't repacked: {}\n",
              message(again));

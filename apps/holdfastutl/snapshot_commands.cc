@@ -306,7 +306,7 @@ void undo_restore(env::FileSystem& files, const startup::MemberConfig& config,
     for (const std::string& name : files.list(directory).value_or(std::vector<std::string>()))
       if (name == "db" || name.starts_with("db.") || name == "db-lock" || name.starts_with("0000000000000") ||
           name == "0.tmp")
-        files.remove(directory + "/" + name).IgnoreError();
+        files.remove(fmt::format("{}/{}", directory, name)).IgnoreError();
   for (const std::string& directory : created) files.remove(directory).IgnoreError();
 }
 

@@ -239,7 +239,7 @@ ReadView::ReadView(ReadView&& other) noexcept
       begun_(other.begun_),
       may_block_(other.may_block_),
       skips_damaged_values_(other.skips_damaged_values_),
-      status_(other.status_) {}
+      status_(std::move(other.status_)) {}
 
 ReadView::~ReadView() {
   if (slot_ == nullptr) return;

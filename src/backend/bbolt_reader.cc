@@ -155,11 +155,11 @@ absl::Status BboltFile::read_run(uint64_t id, std::string& run) {
                       path_);
 }
 
-std::unique_ptr<DatabaseFile::Cursor> BboltFile::cursor_near(Bucket bucket, std::string key) {
+std::unique_ptr<DatabaseFile::Cursor> BboltFile::cursor_near(Bucket bucket, const std::string& key) {
   const auto named = std::ranges::find(buckets_, name(bucket), &Named::name);
   std::unique_ptr<BboltCursor> cursor(new BboltCursor(*this, named == buckets_.end() ? Root() : named->root));
   cursor->started_ = named == buckets_.end();
-  cursor->near_ = std::move(key);
+  cursor->near_ = key;
   return cursor;
 }
 

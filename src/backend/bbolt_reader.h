@@ -36,7 +36,7 @@ class BboltFile final : public DatabaseFile {
 
   uint64_t bytes() const override { return meta_.pages * meta_.page_bytes; }
   std::unique_ptr<Cursor> cursor(Bucket bucket) override { return cursor_near(bucket, {}); }
-  std::unique_ptr<Cursor> cursor_near(Bucket bucket, std::string key) override;
+  std::unique_ptr<Cursor> cursor_near(Bucket bucket, const std::string& key) override;
   absl::Status punch_passed_pages(Cursor& cursor) override;  // the file must be open for writing
 
  private:

@@ -126,7 +126,8 @@ void Caretaker::defragment_if_due(env::Instant now) {
 }
 
 void Caretaker::scrub(env::Instant now) {
-  if (!scrub_began_) scrub_began_ = now;
+  const env::Instant began = scrub_began_.value_or(now);
+  scrub_began_ = began;
   const bool is_done = engine_.scrub_step(options_.thresholds.scrub_step_bytes);
   const env::Instant end = environment_.committer.now();
   next_scrub_ = end + std::max(kScrubInterval, kScrubTimePart * (end - now));
@@ -134,7 +135,8 @@ void Caretaker::scrub(env::Instant now) {
   mark<"backend.scrubbed">();
   scrubs_.increment();
   const env::Duration pause = std::chrono::milliseconds(options_.thresholds.scrub_pause_ms);
-  next_scrub_ = end + std::max(pause, 2 * (end - *std::exchange(scrub_began_, std::nullopt)));
+  next_scrub_ = end + std::max(pause, 2 * (end - began));
+  scrub_began_.reset();
 }
 
 // They may also have been compacted.

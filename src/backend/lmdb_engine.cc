@@ -199,10 +199,10 @@ absl::Status LmdbEngine::check_room_for_copy(uint64_t bytes) {
 
 absl::StatusOr<bool> LmdbEngine::defragment_step(size_t bytes) {
   if (is_replaced_ && !mutant("backend.replaced_engine_defragments")) return true;
-  const absl::StatusOr<bool> done = continue_copy(bytes);
+  absl::StatusOr<bool> done = continue_copy(bytes);
   if (done.ok()) return done;
   abandon_copy();
-  const absl::Status status = lmdb::in_file(done.status(), options_.path);
+  absl::Status status = lmdb::in_file(done.status(), options_.path);
   if (is_damage(status)) damage().add_to_structure(status);
   return status;
 }
@@ -217,7 +217,7 @@ absl::StatusOr<bool> LmdbEngine::continue_copy(size_t bytes) {
     if (!target.ok()) return target.status();
     copy_.emplace(*std::move(target));
   }
-  const absl::StatusOr<bool> done = copy_->step(state, bytes);
+  absl::StatusOr<bool> done = copy_->step(state, bytes);
   if (!done.ok()) return done;
   // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
   if (!*done && options_.sync == Sync::yes) RETURN_IF_ERROR(copy_->target()->sync());
@@ -389,7 +389,7 @@ void remove_imports(env::FileSystem& files, const std::string& path, std::option
   const std::string directory = env::parent_of(path), own = path.substr(path.rfind('/') + 1);
   for (const std::string& name : files.list(directory).value_or(std::vector<std::string>()))
     if (name.starts_with(own + kImportSuffix) && !(except && name.starts_with(import_path(own, *except))))
-      files.remove(directory + "/" + name).IgnoreError();
+      files.remove(fmt::format("{}/{}", directory, name)).IgnoreError();
 }
 
 void remove_helper_files(env::FileSystem& files, const std::string& path) {

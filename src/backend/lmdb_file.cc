@@ -42,8 +42,9 @@ absl::Status LmdbFile::open() {
   for (int attempts_left = 2;; --attempts_left) {
     auto found = lmdb::find_state(*file_, path_);
     if (attempts_left > 0 && (found.ok() ? !found->other_meta.ok() : is_damage(found.status()))) continue;
-    if (found.ok()) found_ = *std::move(found);
-    return found.status();
+    if (!found.ok()) return found.status();
+    found_ = *std::move(found);
+    return absl::OkStatus();
   }
 }
 

@@ -74,7 +74,7 @@ absl::Status BucketCursor::read_long_entries() {
 absl::StatusOr<bool> BucketCursor::next_in_tree() {
   const bool is_first = !std::exchange(started_, true);
   if (is_first) RETURN_IF_ERROR(read_long_entries());
-  const absl::StatusOr<bool> more = is_first && !from_.empty() ? cursor_.seek(from_) : cursor_.next();
+  absl::StatusOr<bool> more = is_first && !from_.empty() ? cursor_.seek(from_) : cursor_.next();
   if (!more.ok()) return more;
   if (!*more) {
     if (std::exchange(compares_, false))

@@ -75,11 +75,11 @@ absl::Status visit_free_entries(const FileState& state, TreeCursor& cursor,
   for (; (more = cursor.next()).value_or(false); ++entries) {
     const absl::StatusOr<std::string_view> list = cursor.value();
     if (!list.ok()) return list.status();
-    const uint64_t transaction = cursor.key().size() == 8 ? load<uint64_t>(cursor.key().data()) : 0;
+    const uint64_t transaction = cursor.key().size() == 8 ? load<uint64_t>(cursor.key()) : 0;
     if (transaction <= std::exchange(before, transaction) || transaction > state.meta.transaction || list->size() < 8 ||
-        load<uint64_t>(list->data()) >= list->size() / 8)
+        load<uint64_t>(*list) >= list->size() / 8)
       return damaged_page(cursor.page(), "has a malformed entry of the free list");
-    if (!visit(transaction, list->substr(8, 8 * load<uint64_t>(list->data())))) return absl::OkStatus();
+    if (!visit(transaction, list->substr(8, 8 * load<uint64_t>(*list)))) return absl::OkStatus();
   }
   if (!more.ok() || entries == state.meta.free.entries) return more.status();
   return damaged_page(state.meta.free.root, "leads to a free list of the wrong length");
@@ -101,14 +101,15 @@ absl::StatusOr<MetaPages> read_meta_pages(env::File& file) {
     return absl::IsDataLoss(status) ? absl::OkStatus() : status;  // the other one may be readable
   };
   RETURN_IF_ERROR(read(0, 0));
+  const uint64_t claimed = pages.parsed[0].value_or(MetaPage{.page_bytes = kLmdbPageBytesMin}).page_bytes;
   // The first page may not tell where the second one is.
   for (uint64_t offset = kLmdbPageBytesMin; offset <= kLmdbPageBytesMax; offset *= 2) {
     RETURN_IF_ERROR(read(1, offset));
-    if (!pages.parsed[1] || pages.parsed[1]->page_bytes != offset) continue;
-    if (pages.parsed[0] && pages.parsed[0]->page_bytes != offset) pages.parsed[0].reset();
+    if (pages.parsed[1].value_or(MetaPage()).page_bytes != offset) continue;
+    if (claimed != offset) pages.parsed[0].reset();
     return pages;
   }
-  RETURN_IF_ERROR(read(1, pages.parsed[0] ? pages.parsed[0]->page_bytes : kLmdbPageBytesMin));
+  RETURN_IF_ERROR(read(1, claimed));
   pages.parsed[1].reset();
   return pages;
 }
@@ -120,7 +121,7 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas)
   const auto is_new = [](const std::optional<MetaPage>& meta) {
     return meta && meta->transaction == 0 && meta->main.root == kNoPage && meta->last_page + 1 == kMetaPages;
   };
-  if (is_new(first) && is_new(second)) return FoundState{{.meta = *first}};
+  if (is_new(first) && is_new(second)) return FoundState{{.meta = first.value_or(MetaPage())}};
   const size_t newer = !first || (second && second->transaction > first->transaction) ? 1 : 0;
   absl::Status failure;
   for (const size_t slot : {newer, 1 - newer}) {
@@ -128,9 +129,9 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas)
     absl::StatusOr<FileState> state = damaged_page(slot, "is no valid meta page");
     if (meta && meta->transaction % 2 == slot && meta->main.root != kNoPage)
       state = read_state({.file = &file, .page_bytes = meta->page_bytes, .count = *size / meta->page_bytes}, *meta);
-    const absl::Status status = state.ok() ? check_small_parts(*state) : state.status();
+    absl::Status status = state.ok() ? check_small_parts(*state) : state.status();
     if (status.ok()) {
-      if (failure.ok() && (!other || other->transaction + 1 != meta->transaction))
+      if (failure.ok() && (!other || other->transaction + 1 != state->meta.transaction))
         failure = damaged_page(1 - slot, "is no valid meta page");
       return FoundState{*std::move(state), failure};
     }
@@ -145,8 +146,8 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas)
 std::string_view tree_name(size_t tree) { return tree == kLongKeysTree ? "~long" : name(static_cast<Bucket>(tree)); }
 
 bool split_long_entry(std::string_view entry, std::string_view& key, std::string_view& value) {
-  if (entry.size() < 4 || entry.size() - 4 < load<uint32_t>(entry.data())) return false;
-  key = entry.substr(4, load<uint32_t>(entry.data()));
+  if (entry.size() < 4 || entry.size() - 4 < load<uint32_t>(entry)) return false;
+  key = entry.substr(4, load<uint32_t>(entry));
   value = entry.substr(4 + key.size());
   return true;
 }
@@ -253,7 +254,7 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
     if (names.key() == kSummaryKey) {
       RETURN_IF_ERROR(parse_summary(*value, state));
     } else if (tree < kTreeCount && names.is_tree() && value->size() == Tree::kBytes) {
-      state.trees[tree] = Tree::parse(value->data());
+      state.trees[tree] = Tree::parse(&value->front());
       named[tree] = true;
     } else {
       ++foreign;
@@ -354,7 +355,7 @@ absl::StatusOr<uint64_t> newest_transaction(env::File& file, uint64_t page_bytes
   uint64_t newest = 0;
   for (const uint64_t page : {uint64_t{0}, page_bytes}) {
     char bytes[8] = {};
-    const absl::Status status = file.read_at(page + kTransactionOffset, bytes, sizeof bytes).status();
+    absl::Status status = file.read_at(page + kTransactionOffset, bytes, sizeof bytes).status();
     if (!status.ok() && !absl::IsDataLoss(status)) return status;
     newest = std::max(newest, load<uint64_t>(bytes));
   }

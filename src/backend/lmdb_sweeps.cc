@@ -45,7 +45,7 @@ absl::StatusOr<bool> Scrub::step(const lmdb::FileState& state, size_t bytes, Fin
 absl::StatusOr<bool> Scrub::check(const lmdb::FileState& state, size_t bytes, Findings& findings) {
   for (; position_.tree < lmdb::kTreeCount; position_ = {position_.tree + 1}) {
     const size_t tree = position_.tree;
-    const absl::StatusOr<bool> done = position_.advance(state, bytes, [&](auto& cursor, std::string_view stored) {
+    absl::StatusOr<bool> done = position_.advance(state, bytes, [&](auto& cursor, std::string_view stored) {
       found_ += lmdb::Digest::of(tree, cursor.key(), stored);
       if (!state.has_checksums || lmdb::verify_record(tree, cursor.key(), stored)) return absl::OkStatus();
       if (RevisionKey id; !lmdb::has_repairable_values(tree) || !parse_revision_key(cursor.key(), id))
@@ -81,7 +81,8 @@ absl::Status PackedCopy::copy(const lmdb::FileState& state, size_t bytes, LmdbWr
   std::array<std::optional<lmdb::TreeCursor>, lmdb::kTreeCount> cursors;
   for (const auto& [tree, key] : std::exchange(changed_, {})) {
     mark<"backend.change_during_defragmentation">();
-    lmdb::TreeCursor& cursor = cursors[tree] ? *cursors[tree] : cursors[tree].emplace(state.pages, state.trees[tree]);
+    std::optional<lmdb::TreeCursor>& kept = cursors[tree];
+    lmdb::TreeCursor& cursor = kept ? *kept : kept.emplace(state.pages, state.trees[tree]);
     const absl::StatusOr<bool> found = cursor.seek(key);
     if (!found.ok()) return found.status();
     if (!*found || cursor.key() != key) {

@@ -41,7 +41,7 @@ struct Node {
 // Returns the number of nodes, or -1 if the header isn't that of page `id` with this type.
 ptrdiff_t node_count(std::string_view page, uint64_t id, bool is_leaf) {
   const size_t lower = load<uint16_t>(page.data() + kLowerOffset);
-  if (load<uint64_t>(page.data()) != id || lower < kPageHeaderBytes + (is_leaf ? 0 : 2) || lower > page.size() ||
+  if (load<uint64_t>(page) != id || lower < kPageHeaderBytes + (is_leaf ? 0 : 2) || lower > page.size() ||
       load<uint16_t>(page.data() + kTypeOffset) != (is_leaf ? kLeafPage : kBranchPage))
     return -1;
   return static_cast<ptrdiff_t>(lower - kPageHeaderBytes) / 2;
@@ -63,7 +63,7 @@ bool has_data_inside(std::string_view page, const Node& node) {
 // Most keys are revisions, which their first eight bytes tell apart.
 bool is_before(std::string_view a, std::string_view b) {
   if (a.size() >= 8 && b.size() >= 8) {
-    const uint64_t x = load<uint64_t>(a.data()), y = load<uint64_t>(b.data());
+    const uint64_t x = load<uint64_t>(a), y = load<uint64_t>(b);
     if (x != y) return __builtin_bswap64(x) < __builtin_bswap64(y);
   }
   return a < b;
@@ -159,7 +159,7 @@ Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Re
     if (!has_data_inside(page, node)) return Found::damaged;
     value = node.data();
     if (!node.is_big()) return Found::yes;
-    id = load<uint64_t>(value.data());
+    id = load<uint64_t>(value);
     if (!lies_inside(pages, id, kPageHeaderBytes + node.value_bytes()) || node.value_bytes() == 0)
       return Found::damaged;
     value = {pages.map + id * pages.page_bytes + kPageHeaderBytes, node.value_bytes()};
@@ -295,7 +295,7 @@ absl::StatusOr<bool> TreeCursor::settle(int direction) {
       value_bytes_ = node.value_bytes();
       inline_value_ = node.data();
       is_tree_ = node.flags() == kDatabaseNode;
-      overflow_page_ = node.is_big() ? std::min(load<uint64_t>(inline_value_.data()), kNoPage - 1) : kNoPage;
+      overflow_page_ = node.is_big() ? std::min(load<uint64_t>(inline_value_), kNoPage - 1) : kNoPage;
       return true;
     }
   }
@@ -305,10 +305,10 @@ absl::StatusOr<bool> TreeCursor::settle(int direction) {
 absl::StatusOr<std::string_view> TreeCursor::value() {
   if (overflow_page_ == kNoPage) return inline_value_;
   const uint64_t bytes = kPageHeaderBytes + value_bytes_;
-  const absl::StatusOr<std::string_view> run = pages_.read(overflow_page_, bytes, overflow_);
+  absl::StatusOr<std::string_view> run = pages_.read(overflow_page_, bytes, overflow_);
   if (!run.ok()) return run;
   const uint64_t count = load<uint32_t>(run->data() + kLowerOffset);
-  if (load<uint64_t>(run->data()) != overflow_page_ || load<uint16_t>(run->data() + kTypeOffset) != kOverflowPage ||
+  if (load<uint64_t>(*run) != overflow_page_ || load<uint16_t>(run->data() + kTypeOffset) != kOverflowPage ||
       count * pages_.page_bytes < bytes || count > pages_.count - overflow_page_)
     return damaged_page(overflow_page_, "has a wrong header");
   if (on_pages) on_pages(overflow_page_, count);

@@ -29,6 +29,13 @@ T load(const char* from) {
   std::memcpy(&v, from, sizeof v);
   return v;
 }
+// `bytes` must be long enough.
+template <class T>
+T load(std::string_view bytes) {
+  T v;
+  std::memcpy(&v, &bytes.front(), sizeof v);
+  return v;
+}
 
 // One of the databases in the file.
 struct Tree {

@@ -28,14 +28,15 @@ std::string long_place(Bucket bucket, std::string_view key, uint32_t number) {
 }  // namespace
 
 LmdbWriter::OpenTree* LmdbWriter::open(size_t tree) {
-  if (!failed() && !trees_[tree]) {
-    OpenTree& opened = trees_[tree].emplace(OpenTree{.committed = {env_.state().pages, env_.state().trees[tree]}});
+  std::optional<OpenTree>& slot = trees_[tree];
+  if (!failed() && !slot) {
+    OpenTree& opened = slot.emplace(OpenTree{.committed = {env_.state().pages, env_.state().trees[tree]}});
     const absl::StatusOr<bool> has_last = opened.committed.previous();
     damage_ = has_last.status();
     if (has_last.value_or(false)) opened.last_key = opened.committed.key();
     error_ = mdb_cursor_open(txn_, env_.dbi(tree), &opened.cursor);
   }
-  return failed() ? nullptr : &*trees_[tree];
+  return failed() || !slot ? nullptr : &*slot;
 }
 
 // Moves the tree's cursor to `key`, and returns what is stored there.
@@ -85,7 +86,7 @@ void LmdbWriter::erase_in_tree(size_t tree, std::string_view key) {
   if (!old) return;
   lmdb::Digest change;
   count(tree, key, change -= lmdb::Digest::of(tree, key, *old));
-  error_ = mdb_cursor_del(trees_[tree]->cursor, 0);
+  error_ = mdb_cursor_del(open(tree)->cursor, 0);
 }
 
 std::optional<std::string> LmdbWriter::find_long(const std::string& place) {
@@ -95,7 +96,7 @@ std::optional<std::string> LmdbWriter::find_long(const std::string& place) {
   if ((!env_.state().has_checksums || lmdb::verify_record(lmdb::kLongKeysTree, place, *entry)) &&
       lmdb::split_long_entry(*entry, key, value))
     return std::string(*entry);
-  damage_ = lmdb::damaged_record(lmdb::kLongKeysTree, place, trees_[lmdb::kLongKeysTree]->committed.page());
+  damage_ = lmdb::damaged_record(lmdb::kLongKeysTree, place, open(lmdb::kLongKeysTree)->committed.page());
   return std::nullopt;
 }
 

@@ -141,7 +141,9 @@ void Compactor::walk() {
   backend::SideBatch side;
   int records = 0;
   const RevisionPair from = position_;
-  const KeptRevisions kept_before = *kept_;
+  CHECK(kept_.has_value());
+  KeptRevisions& kept = *kept_;
+  const KeptRevisions kept_before = kept;
   absl::Status status;
   {
     backend::ReadView view = core_.backend.view();
@@ -155,7 +157,7 @@ void Compactor::walk() {
       return ++records < limit;
     });
     status = view.status();
-    if (status.ok() && (records < limit ? !kept_->has_found_all() : kept_->has_skipped())) {
+    if (status.ok() && (records < limit ? !kept.has_found_all() : kept.has_skipped())) {
       const absl::Status missing = view.report_damage("the record of a key is missing");
       if (view.has_skipped_values()) status = missing;  // it may be one of those, with a damaged key
     }

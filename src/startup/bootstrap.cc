@@ -288,7 +288,7 @@ absl::Status defragment_at_start(backend::Engine& engine, uint64_t threshold_byt
   if (freeable >= threshold_bytes) {
     log.info("defragmenting",
              {{"current-db-size-bytes", sizes.file_bytes}, {"current-db-size-in-use-bytes", sizes.in_use_bytes}});
-    const absl::Status status = engine.defragment();
+    absl::Status status = engine.defragment();
     if (!absl::IsResourceExhausted(status)) return status;
     log.warn("failed to defragment", {{"error", message(status)}});
     return absl::OkStatus();

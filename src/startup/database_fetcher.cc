@@ -169,8 +169,9 @@ absl::Status DatabaseFetcher::take_snapshot(const RepairAnswer& answer) {
   RETURN_IF_ERROR(parts_.environment.files.remove_all(download_path()));
   RETURN_IF_ERROR(make_room(bytes_, false));
   auto file = parts_.environment.files.open(download_path(), env::OpenMode::create);
-  if (file.ok()) file_ = *std::move(file);
-  return file.status();
+  if (!file.ok()) return file.status();
+  file_ = *std::move(file);
+  return absl::OkStatus();
 }
 
 absl::Status DatabaseFetcher::take_piece(const RepairAnswer& answer) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/log.h"
 #include "base/mark.h"
@@ -44,15 +45,17 @@ absl::Status CommittedEntries::open_segment() {
 
 // Returns false at the end of what had been written. There, an error may come from a write that is under way.
 absl::StatusOr<bool> CommittedEntries::read_record() {
+  CHECK(decoder_.has_value());
+  Decoder& decoder = *decoder_;
   Record record;
-  const absl::StatusOr<bool> more = decoder_->next(record);
+  absl::StatusOr<bool> more = decoder.next(record);
   if (more.value_or(false)) {
     RETURN_IF_ERROR(take(record));
     return true;
   }
   if (segments_.size() == 1) return false;
   if (!more.ok()) return more;
-  previous_crc_ = decoder_->crc();
+  previous_crc_ = decoder.crc();
   segments_.pop_front();
   RETURN_IF_ERROR(open_segment());
   return true;
