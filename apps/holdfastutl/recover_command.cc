@@ -29,6 +29,7 @@ struct RecoverOptions {
   bool yes = false;
   bool dry_run = false;
   bool drop_damaged = false;
+  bool disable_auth = false;
 };
 
 // The new member is built in this folder of the data directory, so that nobody can start it before it is complete.
@@ -61,20 +62,40 @@ void print_survivor(const recovery::Survivor& survivor) {
     fmt::print("  The database can't be used: {}\n", message(data.database));
 }
 
-std::vector<recovery::Survivor> examine_all(Console& console, const cli::Arguments& directories,
-                                            const std::vector<std::string>& wal_dirs,
-                                            const startup::OpenBackendFile& open_backend) {
+void examine_damaged(Console& console, const RecoverOptions& options, const cli::Arguments& directories,
+                     recovery::Survivor& survivor) {
+  recovery::DamageOptions damage{.drops_damage = options.drop_damaged, .disables_auth = options.disable_auth};
+  for (const std::string& directory : directories)
+    if (directory != survivor.paths.data_dir)
+      damage.donors.push_back(startup::MemberConfig{.data_dir = directory}.backend_path());
+  recovery::Survivor again =
+      value_of(recovery::examine_damaged(console.wal_environment(), survivor.paths, std::move(damage)));
+  if (!again.data.database.ok()) {
+    if (options.drop_damaged && again.data.database != survivor.data.database)
+      fmt::print("  Nor without its damaged records: {}\n", message(again.data.database));
+    return;
+  }
+  fmt::print("  It can be read up to entry {}, with {} values from the other directories, and {}.\n",
+             again.data.applied.value, again.damage->borrowed.size(),
+             again.damage->dropped.empty() ? "without a loss" : "without the damaged records");
+  survivor = std::move(again);
+}
+
+std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptions& options,
+                                            const cli::Arguments& directories) {
   std::vector<recovery::Survivor> survivors;
   for (size_t i = 0; i < directories.size(); ++i) {
-    const startup::MemberConfig paths{.data_dir = directories[i], .wal_dir = wal_dirs.empty() ? "" : wal_dirs[i]};
-    survivors.push_back(value_of(recovery::examine(console.wal_environment(), paths, open_backend)));
+    const startup::MemberConfig paths{.data_dir = directories[i],
+                                      .wal_dir = options.old_wal_dirs.empty() ? "" : options.old_wal_dirs[i]};
+    survivors.push_back(value_of(recovery::examine(console.wal_environment(), paths, backend_reader(console))));
     print_survivor(survivors.back());
+    if (backend::is_damage(survivors.back().data.database))
+      examine_damaged(console, options, directories, survivors.back());
   }
   return survivors;
 }
 
-void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& salvage,
-                         const std::set<std::string>& damaged) {
+void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& salvage) {
   fmt::print("\nThe best directory is {}", plan.best->paths.data_dir);
   if (plan.database != nullptr && plan.database != plan.best)
     fmt::print(", together with the database of {}", plan.database->paths.data_dir);
@@ -90,18 +111,18 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   for (const recovery::DroppedEntry& dropped : plan.dropped)
     fmt::print("    entry {} in {}: {}\n", dropped.entry.index.value, dropped.found_in->paths.data_dir,
                recovery::describe(dropped.entry));
-  if (!damaged.empty())
+  if (plan.database != nullptr && plan.database->damage != nullptr && !plan.database->damage->dropped.empty())
     fmt::print(
         "- These damaged records. Their keys may be missing, have an earlier value, or be back after a delete. "
-        "A later transaction that compares such a key may have been applied differently:\n    {}\n",
-        fmt::join(damaged, "\n    "));
+        "A request in the log that depends on them may have been applied differently:\n    {}\n",
+        fmt::join(plan.database->damage->dropped, "\n    "));
   fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
 }
 
 void print_advice(const std::vector<recovery::Survivor>& survivors, const recovery::Salvage& salvage) {
   std::set<MemberId> intact;
   for (const recovery::Survivor& survivor : survivors)
-    if (survivor.data.can_start()) intact.insert(survivor.data.identity.node_id);
+    if (survivor.data.can_start() && survivor.damage == nullptr) intact.insert(survivor.data.identity.node_id);
   const std::vector<MemberId> voters = salvage.cluster.voters();
   std::vector<std::string> missing;
   for (const MemberId id : voters)
@@ -144,6 +165,7 @@ void check_arguments(Console& console, const RecoverOptions& options, const cli:
     expect(invalid_argument("--old-wal-dirs needs one directory for each data directory"));
   if (options.bump_revision == 0 || options.bump_revision > uint64_t{INT64_MAX} / 4)
     expect(invalid_argument("--bump-revision must be between 1 and 2^61"));
+  if (options.disable_auth && !options.drop_damaged) expect(invalid_argument("--disable-auth needs --drop-damaged"));
   if (options.data_dir.empty()) expect(invalid_argument("--data-dir must not be empty"));
   if (!value_of(console.files.exists(options.data_dir))) return;
   for (const std::string& name : value_of(console.files.list(options.data_dir)))
@@ -169,12 +191,7 @@ void finish_recovery(Console& console, const startup::MemberConfig& config, Revi
 void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   Console console;
   check_arguments(console, options, directories);
-  std::set<std::string> dropped;
-  const startup::OpenBackendFile open_backend =
-      options.drop_damaged ? recovery::dropping_damage(backend_reader(console), dropped) : backend_reader(console);
-  const std::vector<recovery::Survivor> survivors =
-      examine_all(console, directories, options.old_wal_dirs, open_backend);
-  dropped.clear();  // only the chosen database counts
+  const std::vector<recovery::Survivor> survivors = examine_all(console, options, directories);
   const recovery::Plan plan = value_of(recovery::make_plan(survivors));
 
   startup::MemberConfig config{.data_dir = options.data_dir + "/" + kUnfinished};
@@ -186,10 +203,10 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   };
   expect(console.files.remove_all(config.data_dir));
   expect(console.files.create_directories(config.snap_dir()));
-  const recovery::Salvage salvage = value_of(recovery::salvage(
-      console.wal_environment(), console.process, lmdb_opener(console), open_backend, plan, config.backend_path()));
-  print_kept_and_lost(plan, salvage, dropped);
-  if (dropped.empty()) print_advice(survivors, salvage);
+  const recovery::Salvage salvage = value_of(
+      recovery::salvage(console.wal_environment(), console.process, lmdb_opener(console), plan, config.backend_path()));
+  print_kept_and_lost(plan, salvage);
+  print_advice(survivors, salvage);
   if (options.dry_run) return;
 
   name_new_member(options, salvage.cluster.find(plan.best->data.identity.node_id), config);
@@ -204,24 +221,26 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
 
 cli::Command recover_command() {
   const auto options = std::make_shared<RecoverOptions>();  // shared by the flags and the function
-  return {.usage = "recover <old-data-dir>... [options]",
-          .summary = "Make a new cluster from the data directories that are left when a majority is lost",
-          .description =
-              "Examine the data directories that are left of a cluster of Holdfast or etcd, name the best one, and say "
-              "what would be\nlost. After a confirmation, create a new cluster of one member from it. The old members "
-              "must be stopped; their\ndirectories aren't changed.",
-          .flags = {{"data-dir", &options->data_dir, "`DIRECTORY` to create; it needs room for a copy of the database"},
-                    {"old-wal-dirs", &options->old_wal_dirs,
-                     "`DIRECTORIES` of the old logs, if they are elsewhere, in the order of the arguments"},
-                    {"name", &options->name, "name of the new member; the default is that of the best old one"},
-                    {"initial-advertise-peer-urls", &options->peer_urls,
-                     "`URLS` of the new member; the default is those of the best old one"},
-                    {"bump-revision", &options->bump_revision,
-                     "add `N` to the revision; must be more than the number of writes that may be lost"},
-                    {"drop-damaged", &options->drop_damaged, "use a damaged database without its unreadable records"},
-                    {"dry-run", &options->dry_run, "only say what would be kept and lost"},
-                    {"yes", &options->yes, "don't ask for a confirmation", 'y'}},
-          .run = [options](const cli::Arguments& arguments) { recover(*options, arguments); }};
+  return {
+      .usage = "recover <old-data-dir>... [options]",
+      .summary = "Make a new cluster from the data directories that are left when a majority is lost",
+      .description =
+          "Examine the data directories that are left of a cluster of Holdfast or etcd, name the best one, and say "
+          "what would be\nlost. After a confirmation, create a new cluster of one member from it. The old members "
+          "must be stopped; their\ndirectories aren't changed.",
+      .flags = {{"data-dir", &options->data_dir, "`DIRECTORY` to create; it needs room for a copy of the database"},
+                {"old-wal-dirs", &options->old_wal_dirs,
+                 "`DIRECTORIES` of the old logs, if they are elsewhere, in the order of the arguments"},
+                {"name", &options->name, "name of the new member; the default is that of the best old one"},
+                {"initial-advertise-peer-urls", &options->peer_urls,
+                 "`URLS` of the new member; the default is those of the best old one"},
+                {"bump-revision", &options->bump_revision,
+                 "add `N` to the revision; must be more than the number of writes that may be lost"},
+                {"drop-damaged", &options->drop_damaged, "use a damaged database without its unreadable records"},
+                {"disable-auth", &options->disable_auth, "with --drop-damaged: turn auth off if the user root is lost"},
+                {"dry-run", &options->dry_run, "only say what would be kept and lost"},
+                {"yes", &options->yes, "don't ask for a confirmation", 'y'}},
+      .run = [options](const cli::Arguments& arguments) { recover(*options, arguments); }};
 }
 
 }  // namespace holdfast::utl

@@ -31,7 +31,7 @@ class DatabaseFile {
   virtual uint64_t bytes() const = 0;
   // Returns a cursor before the bucket's first key. A missing bucket counts as empty.
   virtual std::unique_ptr<Cursor> cursor(Bucket bucket) = 0;
-  // Returns a cursor that may skip records up to `key`, without reading them.
+  // Returns a cursor that may skip records before `key`, without reading them. `key` must outlive it.
   virtual std::unique_ptr<Cursor> cursor_near(Bucket bucket, const std::string& key) { return cursor(bucket); }
   // Returns the space of the pages to the file system that such a cursor had left before its previous record.
   virtual absl::Status punch_passed_pages(Cursor& cursor) { return absl::OkStatus(); }

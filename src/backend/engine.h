@@ -132,6 +132,8 @@ class RecordCursor {
   std::string_view value() const { return value_; }
   // Returns DataLoss with the position of the current record.
   virtual absl::Status damaged(std::string_view what) const { return damage_error(what); }
+  // True if the last error of next() was a damaged value of key(), which another member's copy can replace.
+  virtual bool is_at_damaged_value() const { return false; }
 
  protected:
   std::string_view key_, value_;

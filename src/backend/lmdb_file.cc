@@ -13,11 +13,14 @@ namespace {
 class LmdbFile final : public DatabaseFile {
  public:
   LmdbFile(std::unique_ptr<env::File> file, std::string path) : DatabaseFile(std::move(path)), file_(std::move(file)) {}
-  absl::Status open();
+  absl::Status open(lmdb::Needed needed);
 
   uint64_t bytes() const override { return found_.state.pages.count * found_.state.meta.page_bytes; }
   std::unique_ptr<Cursor> cursor(Bucket bucket) override {
     return std::make_unique<BucketCursor>(found_.state, bucket, std::string_view(), path_, nullptr);
+  }
+  std::unique_ptr<Cursor> cursor_near(Bucket bucket, const std::string& key) override {
+    return std::make_unique<BucketCursor>(found_.state, bucket, key, path_, nullptr);
   }
   absl::Status check_pages() override {
     const auto damaged = [](std::string_view key, uint64_t page) {
@@ -35,12 +38,12 @@ class LmdbFile final : public DatabaseFile {
   lmdb::FoundState found_;
 };
 
-absl::Status LmdbFile::open() {
+absl::Status LmdbFile::open(lmdb::Needed needed) {
   // On a file system without locks, only a file that doesn't change can be read.
   has_lock_ = file_->try_lock_shared(kPinRequestOffset).ok();
   // What looks like damage may come from a member that commits meanwhile, before it has seen the lock.
   for (int attempts_left = 2;; --attempts_left) {
-    auto found = lmdb::find_state(*file_, path_);
+    auto found = lmdb::find_state(*file_, path_, needed);
     if (attempts_left > 0 && (found.ok() ? !found->other_meta.ok() : is_damage(found.status()))) continue;
     if (!found.ok()) return found.status();
     found_ = *std::move(found);
@@ -58,14 +61,23 @@ absl::StatusOr<bool> LmdbFile::is_intact() {
   return *now == found_.newest_transaction;
 }
 
-}  // namespace
-
-absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path) {
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_file(env::FileSystem& files, const std::string& path,
+                                                        lmdb::Needed needed) {
   auto file = files.open(path, env::OpenMode::read);
   if (!file.ok()) return file.status();
   auto database = std::make_unique<LmdbFile>(*std::move(file), path);
-  RETURN_IF_ERROR(database->open());
+  RETURN_IF_ERROR(database->open(needed));
   return database;
+}
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path) {
+  return open_file(files, path, lmdb::Needed::small_parts);
+}
+
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_damaged_lmdb_file(env::FileSystem& files, const std::string& path) {
+  return open_file(files, path, lmdb::Needed::meta_bucket);
 }
 
 }  // namespace holdfast::backend

@@ -15,5 +15,7 @@ namespace holdfast::backend {
 // file, it keeps that state's pages until the result is destroyed (page_pin.h); DatabaseFile::confirm() says whether it
 // did. FailedPrecondition for another program's file.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path);
+// The same, but only Bucket::meta must be sound. Its cursors can go on after an error.
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_damaged_lmdb_file(env::FileSystem& files, const std::string& path);
 
 }  // namespace holdfast::backend

@@ -22,8 +22,7 @@ class BucketCursor final : public RecordCursor {
 
   absl::StatusOr<bool> next() override;
   absl::Status damaged(std::string_view what) const override;
-  // True if the last error was a damaged value of key(), in a bucket where that can be repaired.
-  bool is_at_damaged_value() const { return is_at_damaged_value_; }
+  bool is_at_damaged_value() const override { return is_at_damaged_value_; }
 
  private:
   // Loads the pages ahead of a scan while its values follow each other in the file. The kernel's read-ahead is off,

@@ -57,9 +57,10 @@ absl::Status check_tree(const FileState& state, size_t tree, TreeCursor& cursor,
                              : compare_digests(tree, {found.records}, {state.trees[tree].entries});
 }
 
-absl::Status check_small_parts(const FileState& state) {
-  RETURN_IF_ERROR(check_page_count(state));
+absl::Status check_parts(const FileState& state, Needed needed) {
+  if (needed == Needed::small_parts) RETURN_IF_ERROR(check_page_count(state));
   for (size_t tree = 0; tree < kTreeCount; ++tree) {
+    if (needed == Needed::meta_bucket && tree != static_cast<size_t>(Bucket::meta)) continue;
     TreeCursor cursor(state.pages, state.trees[tree]);
     RETURN_IF_ERROR(has_repairable_values(tree)
                         ? cursor.previous().status()
@@ -89,6 +90,7 @@ absl::Status visit_free_entries(const FileState& state, TreeCursor& cursor,
 struct MetaPages {
   std::array<std::array<char, MetaPage::kBytes>, 2> bytes{};
   std::array<std::optional<MetaPage>, 2> parsed;
+  absl::Status unreadable;  // the first error of a bad sector
   uint32_t magic(size_t slot) const { return load<uint32_t>(&bytes[slot][kMagicOffset]); }
 };
 
@@ -98,6 +100,7 @@ absl::StatusOr<MetaPages> read_meta_pages(env::File& file) {
     pages.bytes[slot] = {};
     const absl::Status status = file.read_at(offset, pages.bytes[slot].data(), MetaPage::kBytes).status();
     pages.parsed[slot] = MetaPage::parse(pages.bytes[slot].data(), slot);
+    pages.unreadable.Update(status);
     return absl::IsDataLoss(status) ? absl::OkStatus() : status;  // the other one may be readable
   };
   RETURN_IF_ERROR(read(0, 0));
@@ -114,7 +117,7 @@ absl::StatusOr<MetaPages> read_meta_pages(env::File& file) {
   return pages;
 }
 
-absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas) {
+absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas, Needed needed) {
   const absl::StatusOr<uint64_t> size = file.size();
   if (!size.ok()) return size.status();
   const auto& [first, second] = metas.parsed;
@@ -129,7 +132,7 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas)
     absl::StatusOr<FileState> state = damaged_page(slot, "is no valid meta page");
     if (meta && meta->transaction % 2 == slot && meta->main.root != kNoPage)
       state = read_state({.file = &file, .page_bytes = meta->page_bytes, .count = *size / meta->page_bytes}, *meta);
-    absl::Status status = state.ok() ? check_small_parts(*state) : state.status();
+    absl::Status status = state.ok() ? check_parts(*state, needed) : state.status();
     if (status.ok()) {
       if (failure.ok() && (!other || other->transaction + 1 != state->meta.transaction))
         failure = damaged_page(1 - slot, "is no valid meta page");
@@ -330,7 +333,7 @@ absl::Status check_everything(const FileState& state,
   return damage_error(fmt::format("{} pages were found, but the meta page counts {}", total, state.meta.last_page + 1));
 }
 
-absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path) {
+absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path, Needed needed) {
   const absl::StatusOr<uint64_t> size = file.size();
   if (!size.ok()) return size.status();
   if (*size == 0) return FoundState();
@@ -341,8 +344,11 @@ absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path) 
   if (metas->magic(0) == kBoltMagic)
     return failed_precondition(fmt::format("backend: {} is a bbolt file, as etcd writes it", path));
   if (metas->magic(0) != kLmdbMagic && metas->magic(1) != kLmdbMagic)
-    return as_damage(failed_precondition(fmt::format("backend: {} is not a backend file", path)));
-  absl::StatusOr<FoundState> found = choose_state(file, *metas);
+    return as_damage(metas->unreadable.ok()
+                         ? failed_precondition(fmt::format("backend: {} is not a backend file", path))
+                         : metas->unreadable);
+  absl::StatusOr<FoundState> found = choose_state(file, *metas, Needed::small_parts);
+  if (is_damage(found.status()) && needed != Needed::small_parts) found = choose_state(file, *metas, needed);
   if (absl::IsFailedPrecondition(found.status()))
     return failed_precondition(fmt::format("backend: {} {}", path, message(found.status())));
   if (!found.ok()) return in_file(found.status(), path);

@@ -105,8 +105,10 @@ struct FoundState {
   uint64_t newest_transaction = 0;  // as newest_transaction() would have returned it
 };
 // Returns the newest state that passes a check of everything but the leaves of Bucket::key and Bucket::index.
-// FailedPrecondition for another program's file.
-absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path);
+// With Needed::meta_bucket, if there is none, it returns the newest one whose Bucket::meta is sound. FailedPrecondition
+// for another program's file.
+enum class Needed : uint8_t { small_parts, meta_bucket };
+absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path, Needed needed = Needed::small_parts);
 // Returns the higher of the two transaction numbers in the meta pages.
 absl::StatusOr<uint64_t> newest_transaction(env::File& file, uint64_t page_bytes);
 

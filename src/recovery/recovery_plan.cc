@@ -62,9 +62,14 @@ struct Candidate {
   Position last;
   Index committed;
 
-  // What is known to be committed comes first, then the rule of Raft's elections (3.6.1). Among equals, an undamaged
-  // directory wins.
-  auto rank() const { return std::tuple(committed, last.term, last.index, database == log, database != nullptr); }
+  // What is known to be committed comes first, then the rule of Raft's elections (3.6.1). Among equals, the one that
+  // loses least to damage wins, and then an undamaged directory.
+  auto rank() const {
+    const DamageHandling* damage = database != nullptr ? database->damage.get() : nullptr;
+    const auto losses = damage != nullptr ? std::ssize(damage->dropped) : 0;
+    return std::tuple(committed, last.term, last.index, -losses, damage == nullptr, database == log,
+                      database != nullptr);
+  }
 };
 
 std::vector<Candidate> candidates_among(const std::vector<Survivor>& survivors) {
@@ -120,7 +125,19 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const s
   if (data->is_in_use) return absl::UnavailableError(paths.data_dir + " is in use by another process");
   for (const absl::Status& status : {data->database, data->log})
     if (absl::IsAborted(status) || absl::IsPermissionDenied(status)) return status;
-  return Survivor{paths, *std::move(data)};
+  return Survivor{paths, *std::move(data), open_backend};
+}
+
+absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
+                                         DamageOptions options) {
+  const auto handling = std::make_shared<DamageHandling>();  // shared by the survivor and its function
+  auto survivor =
+      examine(environment, paths,
+              [&files = environment.files, options = std::move(options), handling](const std::string& path) {
+                return open_damaged_database(files, path, options, *handling);
+              });
+  if (survivor.ok()) survivor->damage = handling;
+  return survivor;
 }
 
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
@@ -128,8 +145,8 @@ absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
   const std::vector<Candidate> candidates = candidates_among(survivors);
   if (candidates.empty())
     return absl::DataLossError(
-        "no directory has data that can be used; restore a snapshot. If only records of keys are damaged, "
-        "--drop-damaged keeps the others");
+        "no directory has data that can be used; restore a snapshot. If a database is damaged, "
+        "--drop-damaged may keep its readable records");
   const Candidate& chosen = *std::ranges::max_element(candidates, {}, &Candidate::rank);
   Plan plan{.best = chosen.log != nullptr ? chosen.log : chosen.database,
             .database = chosen.database,

@@ -3,10 +3,12 @@
 // entry in one line.
 #pragma once
 
+#include <memory>
 #include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "recovery/damaged_database.h"
 #include "startup/data_check.h"
 
 namespace holdfast::recovery {
@@ -15,12 +17,20 @@ namespace holdfast::recovery {
 struct Survivor {
   startup::MemberConfig paths;  // only data_dir and wal_dir
   startup::DataCheck data;
+  startup::OpenBackendFile open_backend;  // reads the database as `data` describes it
+  // Null unless the database can only be read with examine_damaged(). Shared with `open_backend`.
+  std::shared_ptr<DamageHandling> damage = nullptr;
 };
 
 // Damage is reported in `data`. Errors: NotFound if there is neither a log nor a database, Unavailable if the member
 // is running, PermissionDenied.
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
                                  const startup::OpenBackendFile& open_backend);
+
+// Examines a survivor once more whose database has failed, and reads that with open_damaged_database(). The errors are
+// the same.
+absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
+                                         DamageOptions options);
 
 struct DroppedEntry {
   const Survivor* found_in;

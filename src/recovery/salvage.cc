@@ -5,7 +5,6 @@
 
 #include "apply/state_machine.h"
 #include "base/errors.h"
-#include "fmt/format.h"
 #include "startup/snapshot_import.h"
 
 namespace holdfast::recovery {
@@ -35,58 +34,18 @@ class TaskQueue final : public env::Executor {
   std::deque<Task> tasks_;
 };
 
-absl::Status copy_database(env::FileSystem& files, const startup::OpenBackendFile& open_backend,
-                           const Survivor& survivor, backend::Engine& to) {
+absl::Status copy_database(env::FileSystem& files, const Survivor& survivor, backend::Engine& to) {
   if (!survivor.data.bbolt_file.empty()) {
     raft::SnapshotMetadata at;
     at.index = survivor.data.applied;
     return startup::import_snapshot(files, survivor.data.bbolt_file, at, to, [] { return false; });
   }
-  const auto file = open_backend(survivor.data.backend_file);
+  const auto file = survivor.open_backend(survivor.data.backend_file);
   if (!file.ok()) return file.status();
   int64_t indexed_bytes = 0;
   return (*file)->confirm(
       backend::import_database(**file, to, [&] { return mvcc::index_imported_records(to, indexed_bytes); }));
 }
-
-class ReadableCursor final : public backend::RecordCursor {
- public:
-  ReadableCursor(std::unique_ptr<backend::RecordCursor> all, std::set<std::string>& dropped)
-      : all_(std::move(all)), dropped_(dropped) {}
-
-  absl::StatusOr<bool> next() override {
-    absl::StatusOr<bool> more;
-    for (int64_t before = revision_; backend::is_damage((more = all_->next()).status());)
-      dropped_.insert(fmt::format("after revision {}: {}", before, message(more.status())));
-    key_ = all_->key();
-    value_ = all_->value();
-    if (backend::RevisionKey id; backend::parse_revision_key(key_, id)) revision_ = id.revision.main;
-    return more;
-  }
-
- private:
-  const std::unique_ptr<backend::RecordCursor> all_;
-  std::set<std::string>& dropped_;
-  int64_t revision_ = 0;
-};
-
-class ReadableFile final : public backend::DatabaseFile {
- public:
-  ReadableFile(std::unique_ptr<backend::DatabaseFile> file, const std::string& path, std::set<std::string>& dropped)
-      : DatabaseFile(path), file_(std::move(file)), dropped_(dropped) {}
-
-  uint64_t bytes() const override { return file_->bytes(); }
-  std::unique_ptr<Cursor> cursor(backend::Bucket bucket) override {
-    if (bucket != backend::Bucket::key) return file_->cursor(bucket);
-    return std::make_unique<ReadableCursor>(file_->cursor(bucket), dropped_);
-  }
-
- private:
-  absl::StatusOr<bool> is_intact() override { return file_->confirm(absl::OkStatus()).ok(); }
-
-  const std::unique_ptr<backend::DatabaseFile> file_;
-  std::set<std::string>& dropped_;
-};
 
 struct ChangeRecorder : apply::StateObserver {
   void on_changes(Revision revision, std::span<const mvcc::Change> changes) override {
@@ -129,21 +88,12 @@ Salvage apply_entries(apply::StateMachine& machine, TaskQueue& tasks, const Plan
 
 }  // namespace
 
-startup::OpenBackendFile dropping_damage(startup::OpenBackendFile open, std::set<std::string>& dropped) {
-  return [open = std::move(open), &dropped](const std::string& path) -> decltype(open(path)) {
-    auto file = open(path);
-    if (!file.ok()) return file;
-    return std::make_unique<ReadableFile>(*std::move(file), path, dropped);
-  };
-}
-
 absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& environment, env::Process& process,
-                                const startup::OpenEngine& open_engine, const startup::OpenBackendFile& open_backend,
-                                const Plan& plan, const std::string& path) {
+                                const startup::OpenEngine& open_engine, const Plan& plan, const std::string& path) {
   auto engine = open_engine(path);
   if (!engine.ok()) return engine.status();
   if (plan.database != nullptr) {
-    RETURN_IF_ERROR(copy_database(environment.files, open_backend, *plan.database, **engine));
+    RETURN_IF_ERROR(copy_database(environment.files, *plan.database, **engine));
     if (startup::consistent_index_of(**engine) != plan.database->data.applied)
       return absl::AbortedError(plan.database->paths.data_dir + " has changed since it was examined");
   }

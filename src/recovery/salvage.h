@@ -2,7 +2,6 @@
 // with the member's own state machine. Runs on the caller's thread and blocks on the disk.
 #pragma once
 
-#include <set>
 #include <string>
 #include <vector>
 
@@ -31,11 +30,6 @@ struct Salvage {
 
 // Creates the database at `path`, which must not exist, and closes it. After an error, the caller must remove it.
 absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& environment, env::Process& process,
-                                const startup::OpenEngine& open_engine, const startup::OpenBackendFile& open_backend,
-                                const Plan& plan, const std::string& path);
-
-// Returns a function like `open`, whose files leave out the damaged records and pages of Bucket::key. It adds a
-// description of each to `dropped`, which must outlive the files. Only for files of Holdfast.
-startup::OpenBackendFile dropping_damage(startup::OpenBackendFile open, std::set<std::string>& dropped);
+                                const startup::OpenEngine& open_engine, const Plan& plan, const std::string& path);
 
 }  // namespace holdfast::recovery

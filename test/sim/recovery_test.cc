@@ -164,7 +164,7 @@ void recover_wreck(uint64_t seed, WreckCounts& counts) {
   if (absl::IsDataLoss(plan.status()) && served <= Revision(1)) return;
   ASSERT_EQ(plan.status(), absl::OkStatus());
   ThrowingProcess process;
-  const auto report = recovery::salvage(wreck.world_on(wreck.disk), process, wreck.open, wreck.read, *plan, "/new");
+  const auto report = recovery::salvage(wreck.world_on(wreck.disk), process, wreck.open, *plan, "/new");
   ASSERT_EQ(report.status(), absl::OkStatus());
   EXPECT_GE(report->revision, served);
 

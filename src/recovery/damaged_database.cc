@@ -1,0 +1,176 @@
+#include "recovery/damaged_database.h"
+
+#include <optional>
+#include <utility>
+
+#include "auth/auth_store.h"
+#include "backend/lmdb_file.h"
+#include "base/errors.h"
+#include "base/text.h"
+#include "fmt/format.h"
+#include "mvcc/store.h"
+
+namespace holdfast::recovery {
+
+namespace {
+
+using backend::Bucket;
+using backend::DatabaseFile;
+using backend::RevisionPair;
+
+constexpr RevisionPair kEnd{INT64_MAX, 0};
+
+// Returns the value of a record, unless it is missing or damaged. Looks past the damage of others.
+std::optional<std::string> find_readable(DatabaseFile& file, Bucket bucket, const std::string& key) {
+  const auto cursor = file.cursor_near(bucket, key);
+  for (absl::StatusOr<bool> more; (more = cursor->next()).value_or(cursor->is_at_damaged_value());) {
+    if (cursor->key() > key) break;
+    if (more.ok() && cursor->key() == key) return std::string(cursor->value());
+  }
+  return std::nullopt;
+}
+
+class DamagedDatabase final : public DatabaseFile {
+ public:
+  DamagedDatabase(std::unique_ptr<DatabaseFile> file, std::string path, bool drops_damage, DamageHandling& handling)
+      : DatabaseFile(std::move(path)), file_(std::move(file)), drops_damage_(drops_damage), handling_(handling) {}
+
+  void add_donor(std::unique_ptr<DatabaseFile> donor) { donors_.push_back(std::move(donor)); }
+  absl::Status check_auth(bool may_disable);
+
+  uint64_t bytes() const override { return file_->bytes(); }
+  std::unique_ptr<Cursor> cursor(Bucket bucket) override;
+
+ private:
+  class MendingCursor;
+  absl::StatusOr<bool> is_intact() override { return file_->confirm(absl::OkStatus()).ok(); }
+  std::optional<std::string> borrow(const std::string& key);
+  void note_lost_records(RevisionPair after, RevisionPair before, const absl::Status& damage);
+
+  const std::unique_ptr<DatabaseFile> file_;
+  const bool drops_damage_;
+  DamageHandling& handling_;
+  std::vector<std::unique_ptr<DatabaseFile>> donors_;
+  bool disables_auth_ = false;
+};
+
+class DamagedDatabase::MendingCursor final : public backend::RecordCursor {
+ public:
+  MendingCursor(DamagedDatabase& database, Bucket bucket)
+      : database_(database), bucket_(bucket), all_(database.file_->cursor(bucket)) {}
+
+  absl::StatusOr<bool> next() override {
+    absl::StatusOr<bool> more = next_readable();
+    const bool hides = bucket_ == Bucket::auth && database_.disables_auth_ && key_ == auth::kEnabledKey;
+    return more.value_or(false) && hides ? next_readable() : more;
+  }
+
+ private:
+  absl::StatusOr<bool> next_mended();
+  absl::StatusOr<bool> next_readable();
+
+  DamagedDatabase& database_;
+  const Bucket bucket_;
+  const std::unique_ptr<Cursor> all_;
+  std::optional<std::string> borrowed_;
+  RevisionPair revision_;  // of the last record of Bucket::key
+};
+
+absl::StatusOr<bool> DamagedDatabase::MendingCursor::next_mended() {
+  absl::StatusOr<bool> more = all_->next();
+  key_ = all_->key();
+  value_ = all_->value();
+  if (!all_->is_at_damaged_value()) return more;
+  borrowed_ = database_.borrow(std::string(key_));
+  if (!borrowed_) return more;
+  value_ = *borrowed_;
+  return true;
+}
+
+absl::StatusOr<bool> DamagedDatabase::MendingCursor::next_readable() {
+  absl::Status damage;
+  absl::StatusOr<bool> more;
+  while (backend::is_damage((more = next_mended()).status()) && database_.drops_damage_ && bucket_ != Bucket::meta)
+    damage.Update(more.status());
+  if (!more.ok()) return more;
+  if (bucket_ == Bucket::key) {
+    backend::RevisionKey id{kEnd};
+    if (*more) backend::parse_revision_key(key_, id);
+    if (!damage.ok()) database_.note_lost_records(revision_, id.revision, damage);
+    revision_ = id.revision;
+  } else if (!damage.ok()) {
+    database_.handling_.dropped.insert(
+        fmt::format("records of the bucket \"{}\"{}", backend::name(bucket_),
+                    bucket_ == Bucket::lease ? "; the keys of these leases no longer expire" : ""));
+  }
+  return more;
+}
+
+std::unique_ptr<DatabaseFile::Cursor> DamagedDatabase::cursor(Bucket bucket) {
+  return std::make_unique<MendingCursor>(*this, bucket);
+}
+
+// A revision has the same record on all members.
+std::optional<std::string> DamagedDatabase::borrow(const std::string& key) {
+  for (const auto& donor : donors_)
+    if (std::optional<std::string> value = find_readable(*donor, Bucket::key, key)) {
+      handling_.borrowed.insert(key);
+      return value;
+    }
+  return std::nullopt;
+}
+
+// The index snapshot knows the keys of all but the last records.
+void DamagedDatabase::note_lost_records(RevisionPair after, RevisionPair before, const absl::Status& damage) {
+  const std::string from{std::string_view(backend::RevisionKeyBytes(after))};
+  RevisionPair named = after;
+  bool is_complete = false;
+  for (const auto chunks = file_->cursor_near(Bucket::index, from); !is_complete && chunks->next().value_or(false);) {
+    if (chunks->value().empty()) break;  // it was damaged
+    mvcc::visit_indexed_records(chunks->value(), [&](const backend::RevisionKey& id, std::string_view key) {
+      is_complete = id.revision >= before;
+      if (id.revision <= after || is_complete) return;
+      named = id.revision;
+      handling_.dropped.insert(
+          fmt::format("{} {} (revision {})", id.tombstone ? "delete" : "put", go_quote(key), named.main));
+    });
+  }
+  if (!is_complete || (named == after))
+    handling_.dropped.insert(fmt::format("any further records after revision {}{}: {}", named.main,
+                                         before == kEnd ? "" : fmt::format(", up to {}", before.main),
+                                         message(damage)));
+}
+
+// Auth must not go off unnoticed, and must not stay on without an administrator.
+absl::Status DamagedDatabase::check_auth(bool may_disable) {
+  const auto enabled = file_->get(Bucket::auth, auth::kEnabledKey);
+  if (enabled.ok() && *enabled != std::string(1, '\1')) return absl::OkStatus();
+  if (enabled.ok() && get(Bucket::auth_users, auth::kRoot).value_or(std::nullopt)) return absl::OkStatus();
+  if (!may_disable)
+    return absl::DataLossError(
+        fmt::format("{} has lost {}. With --drop-damaged and --disable-auth, the new cluster starts without auth",
+                    path_, enabled.ok() ? "the user root" : "the record that says whether auth is on"));
+  disables_auth_ = true;
+  handling_.dropped.insert(
+      "auth is OFF; see to the user root and run `holdfastctl auth enable` before clients can connect");
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_damaged_database(env::FileSystem& files, const std::string& path,
+                                                                    const DamageOptions& options,
+                                                                    DamageHandling& handling) {
+  auto file = backend::open_damaged_lmdb_file(files, path);
+  if (!file.ok()) return file;
+  auto database = std::make_unique<DamagedDatabase>(*std::move(file), path, options.drops_damage, handling);
+  for (const std::string& other : options.donors) {
+    auto donor = backend::open_damaged_lmdb_file(files, other);
+    if (!donor.ok()) donor = backend::open_database_file(files, other);
+    if (donor.ok()) database->add_donor(*std::move(donor));
+  }
+  if (options.drops_damage) RETURN_IF_ERROR(database->check_auth(options.disables_auth));
+  return database;
+}
+
+}  // namespace holdfast::recovery

@@ -1,0 +1,34 @@
+// open_damaged_database() reads what is left of a database of Holdfast that fails its check. It replaces damaged values
+// by the copies in other members' databases, and leaves out other damaged records if it may. Blocks on the disk.
+#pragma once
+
+#include <memory>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "backend/database_file.h"
+#include "env/file_system.h"
+
+namespace holdfast::recovery {
+
+struct DamageOptions {
+  std::vector<std::string> donors;  // paths of the other members' databases, in either format
+  bool drops_damage = false;
+  bool disables_auth = false;  // if nobody could log in as root otherwise
+};
+
+// What the readers of a database have done about its damage.
+struct DamageHandling {
+  std::set<std::string> borrowed;  // keys of Bucket::key
+  std::set<std::string> dropped;   // a description of each loss
+};
+
+// `handling` must outlive the result. Errors, also of its cursors: DataLoss for damage that it can't or may not handle.
+absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_damaged_database(env::FileSystem& files,
+                                                                             const std::string& path,
+                                                                             const DamageOptions& options,
+                                                                             DamageHandling& handling);
+
+}  // namespace holdfast::recovery
