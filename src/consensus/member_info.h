@@ -63,7 +63,6 @@ class MemberInfo {
   virtual bool waits_for_space() const = 0;         // see backend::Backend
   virtual bool has_slow_disk() const = 0;           // recently; see server::StallMonitor
   virtual bool has_low_disk() const = 0;            // full or nearly; see server::SpaceMonitor
-  virtual bool is_damaged() const = 0;              // its database has known damage
   virtual std::string storage_version() const = 0;  // "3.7.0"; empty if unknown
   // raft.Status as JSON, for /debug/vars (HTTP-09). "null" before raft runs.
   virtual std::string raft_status_json() const = 0;

@@ -49,7 +49,6 @@ class MemberView : public MemberInfo {
   bool waits_for_space() const override { return backend()->waits_for_space(); }
   bool has_slow_disk() const override { return slow_disk_; }
   bool has_low_disk() const override { return low_disk_; }
-  bool is_damaged() const override { return !backend()->damage().empty(); }
   std::string storage_version() const override;
   std::string raft_status_json() const override;
   std::shared_ptr<backend::Backend> backend() const { return backend_.load(); }

@@ -41,6 +41,16 @@ void visit_needed_values(const pb::TxnRequest& txn, absl::FunctionRef<void(std::
     }
 }
 
+absl::Status read_needed_values(mvcc::ReadTxn& read, const pb::TxnRequest& txn, limits::StopToken& stop) {
+  absl::Status status;
+  visit_needed_values(txn, [&](std::string_view key, std::string_view end) {
+    if (!status.ok()) return;
+    const auto count = [&](const mvcc::KeyValueView& pair) { stop.step(pair.value.size() / mvcc::kBytesPerStep); };
+    status = read.visit(key, end, {.stop = &stop}, count).status();
+  });
+  return status;
+}
+
 }  // namespace
 
 struct CostlyWrites::Write {
@@ -66,18 +76,27 @@ bool CostlyWrites::is_costly(const pb::TxnRequest& txn) const {
   return count_copies(txn) != 0 || !api::find_overlaps(txn, flat_reads_).empty() || may_meet_damage(txn);
 }
 
+// Reads a few values, if they are in memory.
 bool CostlyWrites::may_meet_damage(const pb::TxnRequest& txn) const {
+  constexpr size_t kSteps = 64;
   bool needs_values = false;
   visit_needed_values(txn, [&](std::string_view, std::string_view) { needs_values = true; });
-  return needs_values && parts_.member.is_damaged() && !apply::is_txn_read_only(txn);
+  if (!needs_values || apply::is_txn_read_only(txn)) return false;
+  limits::StopToken stop(limits::kOwnRequest, kSteps);
+  stop.forbid_blocking();
+  const auto store = parts_.member.store();
+  mvcc::ReadTxn read = store->read();
+  return !read_needed_values(read, txn, stop).ok();
 }
 
 void CostlyWrites::propose_put(const api::CallContext& context, const api::PutView& put, consensus::ProposalDone done) {
   auto txn = std::make_unique<pb::TxnRequest>();
   pb::PutRequest& same = *txn->add_success()->mutable_request_put();
   same.set_key(std::string(put.key));
-  same.set_ignore_value(true);
-  check_caller(std::make_shared<Write>(Write{context, api::Command::put, std::string(put.bytes), std::move(txn), 1,
+  same.set_ignore_value(put.ignore_value);
+  same.set_ignore_lease(put.ignore_lease);
+  const uint64_t copies = count_copies(*txn);
+  check_caller(std::make_shared<Write>(Write{context, api::Command::put, std::string(put.bytes), std::move(txn), copies,
                                              limits::kOwnRequest, std::move(done)}));
 }
 
@@ -115,7 +134,7 @@ void CostlyWrites::check_cost(const WritePtr& write) {
       });
 }
 
-// Takes one pass over the index at most.
+// Takes one pass over the index at most, before it has found the write to be within the limits.
 absl::Status CostlyWrites::measure(const Write& write) const {
   if (write.client.gone()) return error(EtcdError::canceled);
   const auto store = parts_.member.store();
@@ -123,19 +142,16 @@ absl::Status CostlyWrites::measure(const Write& write) const {
   for (const api::Overlap& overlap : write.overlaps)
     repeated += overlap.surplus * (overlap.puts + store->count_index_keys(overlap.key, overlap.end));
   mvcc::ReadTxn read = store->read();
-  if (may_meet_damage(*write.txn))
-    visit_needed_values(*write.txn, [&read](std::string_view key, std::string_view end) {
-      (void)read.visit(key, end, {}, [](const mvcc::KeyValueView&) {});
-    });
-  if (read.has_met_damage()) return backend::damaged_read_error();
   const auto value_bytes = [&read](std::string_view key) {
     uint64_t bytes = 0;
     (void)read.visit(key, {}, {}, [&bytes](const mvcc::KeyValueView& pair) { bytes = pair.value.size(); });
     return bytes;
   };
   const uint64_t copied = write.copies > flat_copies_ ? api::weigh_value_copies(*write.txn, value_bytes) : 0;
-  return repeated_keys_.allows(repeated) && copied_bytes_.allows(copied) ? absl::OkStatus()
-                                                                         : error(EtcdError::too_many_ops);
+  if (!repeated_keys_.allows(repeated) || !copied_bytes_.allows(copied)) return error(EtcdError::too_many_ops);
+  if (apply::is_txn_read_only(*write.txn)) return absl::OkStatus();
+  limits::StopToken stop(limits::kOwnRequest);
+  return read_needed_values(read, *write.txn, stop);
 }
 
 void CostlyWrites::wait_for_turn(const WritePtr& write) {

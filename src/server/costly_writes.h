@@ -5,7 +5,7 @@
 // A write takes three steps before it is proposed:
 //  1. Its caller's permissions are checked, so that a stranger can't use up what all clients share.
 //  2. If it could cost more than a transaction without nested ones, it is measured against the store on a reader thread.
-//     There it is also refused if it needs a damaged value, because applying it would stop this member.
+//     It is also refused if it needs a damaged value, because applying it would stop this member.
 //  3. It waits while many copies are in progress. The alarm NOSPACE stops only later requests, so without a limit,
 //     those that are proposed already could fill the disks.
 //

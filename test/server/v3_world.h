@@ -126,7 +126,6 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
   bool waits_for_space() const override { return waits.load(); }
   bool has_slow_disk() const override { return false; }
   bool has_low_disk() const override { return false; }
-  bool is_damaged() const override { return false; }
   std::string storage_version() const override { return storage; }
   std::string raft_status_json() const override { return R"({"id":"abc"})"; }
 
