@@ -21,6 +21,7 @@
 #include "base/random.h"
 #include "cli/flags.h"
 #include "fmt/format.h"
+#include "sim/engine_simulation.h"
 #include "sim/history_file.h"
 #include "sim/lease_simulation.h"
 #include "sim/simulation.h"
@@ -33,7 +34,7 @@ using holdfast::sim::SimReport;
 
 constexpr const char* kUsage =
     R"(usage: holdfast-sim (--seed=N | --seeds=A..B) [--members=N] [--hours=H] [--until=T] [--jobs=N]
-                    [--leases] [--direct] [--auth] [--all-modes] [--require-marks] [--trace]
+                    [--leases] [--engine] [--direct] [--auth] [--all-modes] [--require-marks] [--trace]
        holdfast-sim --check-history=FILE
 Prints a line a run. Exits 1 if something was violated.
 
@@ -45,6 +46,7 @@ struct Flags {
   uint64_t last = 0;
   uint64_t jobs = 1;
   bool leases = false;
+  bool engine = false;
   bool all_modes = false;
   bool require_marks = false;
   std::string history;   // a history file to check instead of running simulations
@@ -92,9 +94,10 @@ std::vector<holdfast::cli::Flag> declare(Flags& f, GivenTexts& given) {
           {"until", &given.until, "stop at virtual second `T` without judging, to look at a beginning with --trace"},
           {"jobs", &f.jobs, 1, 1024, "`N` processes at once"},
           {"leases", &f.leases, "clients with leases instead of keys: none may end early"},
+          {"engine", &f.engine, "no cluster: the storage engine alone, with full disks and damaged meta pages"},
           {"direct", &f.options.direct, "clients send each request to one member, once, without the client library"},
           {"auth", &f.options.auth, "clients log in, and their rights change; not with --leases or --direct"},
-          {"all-modes", &f.all_modes, "the seed chooses among --leases, --direct and --auth"},
+          {"all-modes", &f.all_modes, "the seed chooses among --leases, --engine, --direct and --auth"},
           {"require-marks", &f.require_marks, "list how many runs reached each mark (src/base/mark.h); each needs one"},
           {"trace", &f.options.trace, "print what happens on stderr"},
           {"check-history", &f.history, "no run: judge what real clients recorded in `FILE` (dev/sim/history_file.h)"},
@@ -110,9 +113,10 @@ std::string take_over(const GivenTexts& given, const holdfast::cli::Flags& decla
   if (!given.hours.empty() && !parse_time(given.hours, kHour, flags.options.chaos)) return "--hours is out of range";
   if (!given.until.empty() && !parse_time(given.until, kSecond, flags.options.until)) return "--until is out of range";
   flags.options.members = static_cast<decltype(flags.options.members)>(given.members);
-  for (const char* name : {"members", "hours", "leases", "direct", "auth", "all-modes"})
+  for (const char* name : {"members", "hours", "leases", "engine", "direct", "auth", "all-modes"})
     if (const holdfast::cli::Flag& flag = *holdfast::cli::find_flag(declared, name); flag.changed)
       flags.repeated += " --" + flag.name + (flag.value() == "true" ? "" : "=" + flag.value());
+  if (flags.engine && flags.repeated != " --engine") return "--engine can't be used with the flags for clusters";
   if (flags.options.auth && (flags.leases || flags.options.direct))
     return "--auth can't be used with --leases or --direct";
   if (flags.all_modes && (flags.leases || flags.options.direct || flags.options.auth))
@@ -167,6 +171,7 @@ class MarkCounts {
 // Returns the flags with the mode that the seed chooses. Most marks lie in the code for keys, so leases get few runs.
 Flags with_mode_of(uint64_t seed, Flags flags) {
   const uint64_t tenth = holdfast::Random(~seed).below(10);
+  flags.engine = holdfast::Random(seed).below(20) == 0;
   flags.leases = tenth == 0 || tenth == 9;
   flags.options.direct = tenth < 6;
   flags.options.auth = tenth == 8;
@@ -177,7 +182,9 @@ bool run(const Flags& flags, uint64_t seed) {
   seed_under_way = seed;
   SimOptions options = flags.options;
   options.seed = seed;
-  const SimReport report = flags.leases ? holdfast::sim::simulate_leases(options) : holdfast::sim::simulate(options);
+  const SimReport report = flags.engine   ? holdfast::sim::simulate_engine(options)
+                           : flags.leases ? holdfast::sim::simulate_leases(options)
+                                          : holdfast::sim::simulate(options);
   std::string text = describe(report) + "\n";
   if (!report.violation.empty()) {
     text += "VIOLATION: " + report.violation + "\nrepeat: holdfast-sim --seed=" + std::to_string(seed) +

@@ -54,6 +54,8 @@ class Machine::Link : public consensus::Peers {
   void send(std::vector<raft::Message> messages) override {
     for (raft::Message& m : messages) {
       if (!known_.contains(m.to)) continue;
+      if (m.type == raft::MessageType::vote_resp && !m.reject)
+        machine_.given_votes_.push_back({m.term, m.to, process_.effect_time()});
       if (Machine* other = wrong_machine_for(m.to); other != nullptr && !has_stream_from(m.to)) {
         misdeliver(*other, std::move(m));
       } else {
@@ -163,6 +165,7 @@ void Machine::join(MemberId id) {
   id_ = id;
   ++lives_;
   invariants_ = {};
+  given_votes_.clear();
   config_.initial_cluster_state = startup::ClusterState::existing;
 }
 
@@ -190,6 +193,7 @@ void Machine::restore(const Backup& backup) {
     CHECK((*disk_.open(path, env::OpenMode::create))->write_at(0, bytes).ok());
   }
   invariants_ = {};
+  given_votes_.clear();
 }
 
 void Machine::start() {
@@ -332,6 +336,9 @@ void Machine::inspect(const SimExecutor& executor) {
     absl::Status status = invariants_.check(raft);
     if (status.ok()) status = world_.cluster_invariants.check(raft);
     if (status.ok()) status = world_.configurations.check(raft);
+    if (const GivenVote* last = given_votes_.empty() ? nullptr : &given_votes_.back();
+        last != nullptr && raft.term() <= last->term && raft.vote() != last->candidate)
+      status.Update(absl::DataLossError(fmt::format("it has forgotten its vote in term {}", last->term.value)));
     if (!status.ok()) world_.violation(fmt::format("raft of {}: {}", name(), message(status)));
     if (world_.stepped) world_.stepped(raft);
   }
@@ -414,6 +421,7 @@ void Machine::end(Loss loss) {
   executors_.reset();
   process_.reset();
   invariants_.restarted();
+  std::erase_if(given_votes_, [&](const GivenVote& vote) { return vote.sent >= at || loss == Loss::cache; });
   if (loss != Loss::process) {
     if (loss == Loss::power) disk_.write_back(at);
     disk_.crash(loss == Loss::cache ? SimDisk::Unsynced::gone : SimDisk::Unsynced::kept_in_part, at);

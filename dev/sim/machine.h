@@ -198,6 +198,12 @@ class Machine {
   SimClock clock_;
   SimDisk disk_;
   raft::Invariants invariants_;
+  struct GivenVote {
+    Term term;
+    MemberId candidate;
+    env::Instant sent;
+  };
+  std::vector<GivenVote> given_votes_;    // no restart may forget them
   std::optional<uint64_t> raft_changes_;  // raft's change counter at the last check of the invariants, in this process
   MemberId id_;                           // 0: not in the cluster
   bool in_cluster_;

@@ -176,6 +176,7 @@ class Nemesis {
   env::Duration stall(Machine& machine);
   void damage_database_later(Machine& machine);
   void damage_database(Machine& machine);
+  void damage_leaves(Machine& machine, uint64_t pages, bool flips);
   void rot_later();
   void rot();
   void rot_snapshot(Machine& machine, BitRot& rot);

@@ -158,8 +158,10 @@ void Nemesis::damage_database(Machine& machine) {
   if (now.size() < kPageBytes) return;
   ++faults_;
   machine.expects_damage = true;
-  const uint64_t kind = lie_random_.below(8);
-  if (kind == 0) {
+  const uint64_t kind = lie_random_.below(10);
+  if (kind >= 8) {
+    damage_leaves(machine, pages, kind == 8);
+  } else if (kind == 0) {
     note("a sector of the database is zeroed", machine.name());
     disk.overwrite(path, page + lie_random_.below(kPageBytes / kSectorBytes) * kSectorBytes,
                    std::string(kSectorBytes, '\0'));
@@ -176,6 +178,33 @@ void Nemesis::damage_database(Machine& machine) {
   for (uint64_t i = 0; i < std::min<uint64_t>(pages, 64); ++i)
     if (std::string bytes = disk.peek(path, i * kPageBytes, kPageBytes); bytes.size() == kPageBytes)
       earlier_pages_[i * kPageBytes] = std::move(bytes);
+}
+
+// Aims at the records of keys, which random damage rarely hits just before they are needed. Flips a bit in some of
+// their values, or makes leaves lose their last record, as a lost write would.
+void Nemesis::damage_leaves(Machine& machine, uint64_t pages, bool flips) {
+  constexpr size_t kTypeOffset = 10, kLowerOffset = 12, kHeaderBytes = 16, kKeySizeOffset = 6, kNodeBytes = 8,
+                   kLeaf = 2;
+  note(flips ? "bits of values flip" : "leaves lose a record", machine.name());
+  const std::string path = machine.database_path();
+  for (uint64_t at = 0; at < std::min<uint64_t>(pages, 256) * kPageBytes; at += kPageBytes) {
+    const std::string page = machine.disk().peek(path, at, kPageBytes);
+    const auto number = [&](size_t offset) {
+      return offset + 8 <= page.size() ? wire::read_le64(&page[offset]) & 0xffff : 0;
+    };
+    const size_t lower = std::min<size_t>(number(kLowerOffset), kPageBytes);
+    if (number(kTypeOffset) != kLeaf || number(number(kHeaderBytes) + kKeySizeOffset) != backend::kRevisionKeyBytes)
+      continue;
+    if (!flips && lower > kHeaderBytes + 2 && lie_random_.chance(1, 2)) {
+      std::string bytes;
+      wire::append_le64(bytes, lower - 2);
+      machine.disk().overwrite(path, at + kLowerOffset, bytes.substr(0, 2));
+    }
+    for (size_t slot = kHeaderBytes; flips && slot < lower; slot += 2)
+      if (const size_t value = number(slot) + kNodeBytes + backend::kTombstoneKeyBytes;
+          value < kPageBytes && lie_random_.chance(1, 2))
+        machine.disk().flip_bit(path, at + value, 0);
+  }
 }
 
 bool Nemesis::databases_are_sound() {

@@ -5,7 +5,6 @@
 
 #include "base/errors.h"
 #include "base/mark.h"
-#include "base/mutant.h"
 
 namespace holdfast::consensus {
 
@@ -98,8 +97,7 @@ bool LogCatchUp::on_append_response(const raft::Message& response) {
 void LogCatchUp::read_from(MemberId id, Follower& follower, Index after) {
   // An empty log may need more than entries: the data of a restored cluster isn't in its log.
   const bool has_snapshot = snapshots_.contains(id) && after >= snapshots_.at(id);
-  const bool is_empty = after == Index(0) && !mutant("server.empty_follower_gets_no_snapshot");
-  if (is_empty || (!options_.replaces_snapshots && !has_snapshot)) return send_snapshot(id);
+  if (after == Index(0) || (!options_.replaces_snapshots && !has_snapshot)) return send_snapshot(id);
   follower.reader = std::make_shared<wal::CommittedEntries>(parts_.files, options_.wal_dir, after);
   follower.position = after;
   follower.is_reading = false;

@@ -35,7 +35,7 @@ constexpr int kPieceRetries = 3;
 std::string advice_without_peers(const MemberConfig& config) {
   return fmt::format(
       "Restore a backup, or stop the member and run `holdfastutl recover {}`. That rebuilds the database if the log is "
-      "complete; with --drop-damaged, it keeps the readable keys, if the other records are sound",
+      "complete; with --drop-damaged, it keeps the readable records",
       config.data_dir);
 }
 
@@ -122,8 +122,7 @@ void DatabaseFetcher::ask_next_peer() {
     if (!versions.ok()) return on_failure(versions.status());
     if (!versions->is_holdfast)
       return on_failure(absl::UnimplementedError("it runs etcd, which can't send its database"));
-    ask({.kind = RepairRequest::Kind::open, .index = mutant("startup.fetches_old_database") ? Index(1) : needed_},
-        &DatabaseFetcher::take_snapshot);
+    ask({.kind = RepairRequest::Kind::open, .index = needed_}, &DatabaseFetcher::take_snapshot);
   });
 }
 
@@ -161,8 +160,7 @@ absl::Status DatabaseFetcher::make_room(uint64_t bytes, bool has_replacement) {
 absl::Status DatabaseFetcher::take_snapshot(const RepairAnswer& answer) {
   auto snapshot = raft::decode_snapshot(answer.snapshot);
   if (!snapshot.ok()) return snapshot.status();
-  if (snapshot->metadata.index < needed_ && !mutant("startup.fetches_old_database"))
-    return absl::DataLossError("its database is too old");
+  if (snapshot->metadata.index < needed_) return absl::DataLossError("its database is too old");
   snapshot_ = *std::move(snapshot);
   bytes_ = answer.bytes;
   written_ = 0;

@@ -46,6 +46,11 @@ class HoldfastSim(unittest.TestCase):
         self.assertEqual(result.returncode, 0, result.stdout)
         self.assertEqual(result.stdout, run("--leases", "--seeds=1..12").stdout)
 
+    def test_engine_survives_full_disks_and_flipped_meta_pages(self):
+        result = run("--engine", "--seeds=1..20")
+        self.assertEqual(result.returncode, 0, result.stdout)
+        self.assertEqual(result.stdout, run("--engine", "--seeds=1..20").stdout)
+
     # AUT-17 AUT-18 CLI-06
     def test_rights_change_under_load(self):
         result = run("--auth", "--seeds=1..8")
