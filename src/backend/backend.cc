@@ -143,7 +143,7 @@ void Backend::force_commit(Task done) {
 
 void Backend::force_commit_twice(Task done) {
   force_commit([core = core_, done = std::move(done)]() mutable {
-    core->settle();
+    core->settle(nullptr);
     done();
   });
 }
@@ -168,11 +168,12 @@ void Backend::when_uncongested(Task resume) {
   });
 }
 
-void Backend::close(Task done) {
+void Backend::close(Task done, LastChanges last_changes) {
   pending_->seal(*this);
   pending_->closed = true;
   BackendCore::Work work;
   work.close = BackendCore::Work::Close::yes;
+  work.last_changes = last_changes;
   if (done) work.done.push_back(std::move(done));
   core_->submit(std::move(work));
 }

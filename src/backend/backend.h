@@ -202,7 +202,10 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Commits everything, then runs `done` on the committer. No put(), erase() or append() is allowed after this call.
   // Views still work. Later side batches are dropped, and defragmentations fail with Unavailable: jobs on other threads
   // may still be running when a member stops.
-  void close(Task done);
+  // `last_changes` (may be empty) runs on the committer after the last batch. What it adds is committed if the disk
+  // allows it.
+  using LastChanges = void (*)(Engine::Reader& state, SideBatch& side);
+  void close(Task done, LastChanges last_changes = nullptr);
 
   // --- any thread ---
 

@@ -129,6 +129,13 @@ size_t thread_spread() {
   return static_cast<size_t>((reinterpret_cast<uintptr_t>(&anchor) * 0x9E3779B97F4A7C15u) >> 40);
 }
 
+void write_side(const SideBatch& side, Engine::Writer& writer) {
+  for (const RevisionKey& key : side.erased) writer.erase(Bucket::key, RevisionKeyBytes(key));
+  for (const std::string& key : side.erased_chunks) writer.erase(Bucket::index, key);
+  for (const SideBatch::Put& put : side.puts) writer.put(put.bucket, put.key, put.value);
+  for (const SideBatch::Put& put : side.repairs) writer.repair(put.bucket, put.key, put.value);
+}
+
 }  // namespace
 
 BackendCore::BackendCore(std::unique_ptr<Engine> engine, const BackendOptions& options,
@@ -218,13 +225,7 @@ bool BackendCore::execute(Work& work) {
     drop_batch(work.batch);
   }
   if (work.side) {
-    const bool written = write([&](Engine::Writer& writer) {
-      for (const RevisionKey& key : work.side->erased) writer.erase(Bucket::key, RevisionKeyBytes(key));
-      for (const std::string& key : work.side->erased_chunks) writer.erase(Bucket::index, key);
-      for (const SideBatch::Put& put : work.side->puts) writer.put(put.bucket, put.key, put.value);
-      for (const SideBatch::Put& put : work.side->repairs) writer.repair(put.bucket, put.key, put.value);
-    });
-    if (!written) return false;
+    if (!write([&](Engine::Writer& writer) { write_side(*work.side, writer); })) return false;
     for (const SideBatch::Put& put : work.side->repairs) engine_->damage().remove_record(put.key);
   }
   if (work.defragmented) {
@@ -239,7 +240,7 @@ bool BackendCore::execute(Work& work) {
   closed_ = work.close == Work::Close::yes;
   if (closed_) {
     caretaker_.stop(absl::UnavailableError("the backend is closed"));
-    settle();
+    settle(work.last_changes);
   }
   for (Task& done : work.done) done();
   return true;
@@ -317,9 +318,13 @@ void BackendCore::require(const absl::Status& committed) {
     environment_.process.die(fmt::format("failed to commit to the backend: {}", committed.ToString()));
 }
 
-// It is only a precaution, so a full disk or damage doesn't matter here.
-void BackendCore::settle() {
-  const absl::Status status = engine_->settle();
+// These commits are only precautions, so a full disk or damage doesn't matter here.
+void BackendCore::settle(Backend::LastChanges last_changes) {
+  SideBatch side;
+  if (last_changes != nullptr) last_changes(committed_view().reader(), side);
+  absl::Status status;
+  if (!side.puts.empty()) status = engine_->commit([&](Engine::Writer& writer) { write_side(side, writer); });
+  if (status.ok() || absl::IsResourceExhausted(status)) status = engine_->settle();
   if (!absl::IsResourceExhausted(status) && !is_damage(status)) require(status);
 }
 

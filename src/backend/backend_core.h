@@ -112,6 +112,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
     UniqueFunction<void(absl::Status)> handed_over;
     std::vector<Task> done;
     enum class Close : uint8_t { no, yes } close = Close::no;
+    Backend::LastChanges last_changes = nullptr;
     bool held = false;  // by its barrier
   };
   void submit(Work work, const CommitBarrier& barrier = {});
@@ -130,7 +131,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
 
   // Committer only.
   void take_care();
-  void settle();
+  void settle(Backend::LastChanges last_changes);
 
   ReaderSlot* take_slot();
   void leave_slot(ReaderSlot* slot);

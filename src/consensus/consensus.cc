@@ -160,7 +160,7 @@ void Consensus::stop(Task stopped) {
         state_.watch_feed->close();
         snapshot_sender->stop();
         repair_source->stop();
-        state_.backend->close(std::move(stopped));
+        state_.backend->close(std::move(stopped), mvcc::index_last_records);
       });
     });
   });

@@ -23,8 +23,8 @@ apply::StateMachine::Options machine_options(const startup::MemberConfig& config
   options.lease.expired_retry_interval = config.request_timeout();
   options.lease.checkpoints = config.lease_checkpoints;
   options.lease_checkpoint_persist = config.lease_checkpoint_persist;
-  options.store = {config.compaction_batch_limit, config.compaction_sleep_interval, config.thresholds,
-                   config.client_memory, config.limits.compaction_delay_ms};
+  options.store = {config.compaction_batch_limit, config.compaction_sleep_interval,  config.thresholds,
+                   config.client_memory,          config.limits.compaction_delay_ms, std::chrono::seconds(5)};
   return options;
 }
 

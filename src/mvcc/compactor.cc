@@ -63,17 +63,24 @@ void Compactor::start_next() {
 }
 
 void Compactor::request_index_snapshot() {
+  snapshot_requested_ = has_many_uncovered_ = true;
+  start_next();
+}
+
+void Compactor::request_index_snapshot_regularly() {
+  core_.post_step_after(core_.options.index_snapshot_interval, &Compactor::request_index_snapshot_regularly);
   snapshot_requested_ = true;
   start_next();
 }
 
 void Compactor::extend_snapshot() {
   constexpr uint64_t kSteps = 4;  // for index_snapshot_bytes; other jobs get the executor in between
-  running_ = true;
   backend::SideBatch side;
   snapshot_requested_ = extend_index_snapshot(core_.backend.committed_view().reader(),
                                               core_.options.thresholds.index_snapshot_bytes / kSteps + 1, side)
                             .value_or(false);
+  if (side.puts.empty()) return;
+  running_ = true;
   core_.backend.commit_side(std::move(side),
                             [self = core_.shared_from_this()] { self->post_step(&Compactor::on_snapshot_extended); });
 }
@@ -81,7 +88,7 @@ void Compactor::extend_snapshot() {
 void Compactor::on_snapshot_extended() {
   if (snapshot_requested_) mark<"mvcc.index_snapshot_in_several_steps">();
   running_ = false;
-  if (!snapshot_requested_) core_.backend.release_pages();
+  if (!snapshot_requested_ && std::exchange(has_many_uncovered_, false)) core_.backend.release_pages();
   start_next();
 }
 

@@ -10,6 +10,7 @@
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "mvcc/key_value.h"
+#include "mvcc/store.h"
 
 namespace holdfast::mvcc {
 namespace {
@@ -110,6 +111,11 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
 }
 
 }  // namespace
+
+void visit_indexed_records(std::string_view chunk,
+                           absl::FunctionRef<void(const RevisionKey&, std::string_view key)> visit) {
+  visit_chunk(chunk, [&](const RecordSummary& record) { visit(record.id, record.key); });
+}
 
 absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
                                          absl::FunctionRef<void(const RecordSummary&)> visit) {

@@ -214,4 +214,8 @@ absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, con
   });
 }
 
+void index_last_records(backend::Engine::Reader& state, backend::SideBatch& side) {
+  if (!extend_index_snapshot(state, Thresholds().index_snapshot_bytes, side).ok()) side = {};
+}
+
 }  // namespace holdfast::mvcc

@@ -240,6 +240,9 @@ struct StoreOptions {
   // For large answers that a compaction saves (see Pin); null: none are saved. It must outlive the answers.
   limits::MemoryBudget* answer_memory = nullptr;
   limits::Limit compaction_delay_ms = limits::Limits().compaction_delay_ms;
+  // How often new records are added to the index snapshot. A start can't do without the value of a record that isn't in
+  // it. 0: only when they are many.
+  env::Duration index_snapshot_interval = env::Duration(0);
 };
 
 struct StoreEnvironment {
@@ -312,6 +315,13 @@ class Store {
 // needn't read them. Does nothing while they are few. `bytes` must be 0 at first. Only for the thread that commits to
 // `engine`.
 absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, const Thresholds& thresholds = {});
+
+// Adds the last records to the index snapshot. For Backend::close().
+void index_last_records(backend::Engine::Reader& state, backend::SideBatch& side);
+// Visits the records that a value of Bucket::index lists, with the keys that they put or delete. Visits nothing if it
+// is damaged.
+void visit_indexed_records(std::string_view chunk,
+                           absl::FunctionRef<void(const RevisionKey&, std::string_view key)> visit);
 
 // etcd hashStorageMaxSize.
 inline constexpr size_t kCompactionHashesMax = 10;

@@ -46,7 +46,9 @@ void StoreCore::post_step(void (Compactor::*step)()) {
 }
 
 void StoreCore::post_step_after(env::Duration delay, void (Compactor::*step)()) {
-  environment.background.post_after(delay, [self = shared_from_this(), step] {
+  environment.background.post_after(delay, [weak = weak_from_this(), step] {
+    const std::shared_ptr<StoreCore> self = weak.lock();  // shared with the store
+    if (self == nullptr) return;
     MutexLock lock(self->step_mutex_);
     if (!self->stopped_) (self->compactor.*step)();
   });
@@ -397,6 +399,8 @@ absl::Status StoreCore::restore() {
   metrics.compact_revision.set(static_cast<double>(compacted.load()));
   environment.log.info("kvstore restored", {{"current-rev", current.load()}});
   add_uncovered_bytes(*uncovered);
+  if (options.index_snapshot_interval > env::Duration(0))
+    post_step_after(options.index_snapshot_interval, &Compactor::request_index_snapshot_regularly);
   if (scheduled > compacted.load()) {
     mark<"mvcc.compaction_resumed">();
     environment.log.info("resume scheduled compaction", {{"scheduled-compact-revision", scheduled}});

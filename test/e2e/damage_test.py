@@ -126,15 +126,18 @@ class Damage(unittest.TestCase):
     def test_a_single_member_names_the_key_and_serves_the_others(self):
         member = self.start(1)
         overwrite(member, value_of(77), b"!")
+        with connect(member) as client:  # applying these would stop the member, which knows of no damage yet
+            for call in (lambda: client.Put(key=b"k00077", ignore_lease=True), lambda: client.Put(key=b"k00077", ignore_value=True),
+                         *(lambda keys=keys: client.Txn(compare=[{**keys, "target": "VALUE", "result": "NOT_EQUAL", "value": b""}],
+                                                        failure=[{"request_put": {"key": b"other"}}])
+                           for keys in (ALL, {"key": b"k00077"}))):
+                self.assertRaisesRegex(rpc.grpc.RpcError, "damaged", call)
         self.assertFalse(self.reads_all(member))
         self.assertFalse(self.backs_up(member))
         self.assertEqual(member.get("k00078"), value_of(78).decode())
         harness_wait(lambda: member.has_said('"key":"k00077"') and member.has_said("put or delete its key"), 30, member.log)
         self.assert_findings(member, {"damaged-database": 1, "repaired-database": 0})
         with connect(member) as client:
-            with self.assertRaisesRegex(rpc.grpc.RpcError, "damaged"):  # applying it would stop the member
-                client.Txn(compare=[{"key": b"k00077", "target": "VALUE", "value": b""}],
-                           failure=[{"request_put": {"key": b"other"}}])
             client.Compact(revision=client.Put(key=b"k00077", value=value_of(77)).header.revision, physical=True)
         harness_wait(lambda: member.metric("holdfast_backend_damaged_records") == 0, 30, member.log)
         self.assertTrue(self.reads_all(member) and self.backs_up(member))
@@ -144,6 +147,73 @@ class Damage(unittest.TestCase):
         member.stop()
         overwrite(member, value_of(77), bytes(SECTOR_BYTES))
         self.assertIn("holdfastutl recover", member.start_in_vain())
+
+    def test_a_single_member_starts_with_a_damaged_value(self):
+        member = self.start(1)
+        member.stop()
+        overwrite(member, value_of(77), b"!")
+        member.start()
+        self.assertEqual(member.get("k00078"), value_of(78).decode())
+        self.assertFalse(self.reads_all(member))
+
+    def test_members_with_different_damaged_values_start_and_repair_each_other(self):
+        self.start(3)
+        self.cluster.assert_equal_hashes(self)
+        for member in self.cluster.members:
+            member.stop()
+        for number, member in enumerate(self.cluster.members):
+            overwrite(member, value_of(number), b"!")
+        self.cluster.start()
+        for member in self.cluster.members:
+            self.wait_for_repair(member)
+
+    def recover(self, *arguments):
+        """Returns the exit status, and all that was printed."""
+        done = subprocess.run([harness.UTL, "recover", "--dry-run", "--data-dir", f"{self.cluster.folder}/new", *arguments],
+                              capture_output=True, text=True, timeout=120)
+        return done.returncode, done.stdout + done.stderr
+
+    def test_recover_takes_damaged_values_from_the_other_directories(self):
+        self.start(3, "--snapshot-count=5")  # otherwise the log would be enough
+        self.cluster.assert_equal_hashes(self)
+        for number, member in enumerate(self.cluster.members):
+            member.stop()
+            overwrite(member, value_of(number), b"!")
+        directories = [member.data_dir for member in self.cluster.members]
+        self.assertEqual(self.recover(directories[0])[0], 1)
+        for flags in [], ["--drop-damaged"]:
+            status, output = self.recover(*directories[:2], *flags)
+            self.assertEqual(status, 0, output)
+            self.assertIn(f"{KEYS} keys", output)
+            self.assertNotIn("These damaged records", output)
+
+    def test_recover_names_what_it_drops_and_keeps_auth_on(self):
+        member = self.start(1, "--snapshot-count=5")
+        with connect(member) as client:
+            client.LeaseGrant(ID=0x4142434445464748, TTL=1000)
+            client.RoleAdd(name="root")
+            for name in "somebody", "root":
+                client.UserAdd(name=name, password="secret")
+            client.UserGrantRole(user="root", role="root")
+            client.AuthEnable()
+        member.stop()
+        overwrite(member, value_of(77), b"!")
+        overwrite(member, value_of(1234), bytes(SECTOR_BYTES))
+        overwrite(member, b"ABCDEFGH", b"B")
+        overwrite(member, b"\n\x08somebody", b"!")
+        status, output = self.recover(member.data_dir, "--drop-damaged")
+        self.assertEqual(status, 0, output)
+        for text in 'put "k00077"', 'put "k01234"', 'bucket "lease"', 'bucket "authUsers"':
+            self.assertIn(text, output)
+        self.assertNotIn("k00078", output)
+        self.assertNotIn("auth is OFF", output)
+        overwrite(member, b"\n\x04root\x12", b"!")
+        status, output = self.recover(member.data_dir, "--drop-damaged")
+        self.assertEqual(status, 1, output)
+        self.assertIn("--disable-auth", output)
+        status, output = self.recover(member.data_dir, "--drop-damaged", "--disable-auth")
+        self.assertEqual(status, 0, output)
+        self.assertIn("auth is OFF", output)
 
     def test_endurance_a_thousand_faults_under_load(self):
         """In rounds of 1 to 20 faults. Prints the figures for docs/benchmarks.md."""
