@@ -38,7 +38,9 @@ class PublishedRaftState {
     const uint64_t since = alone_since_.load(std::memory_order_acquire);
     return since != 0 && applied_.load(std::memory_order_acquire) >= since;
   }
-  env::Instant ticked() const { return {ticked_.load(std::memory_order_relaxed)}; }  // time of the last tick
+  env::Instant ticked() const {
+    return {ticked_.load(std::memory_order_relaxed)};
+  }  // of the last tick; a leader leaves out those soon after a pause
   Term term() const { return Term(term_.load(std::memory_order_relaxed)); }
   MemberId lead() const { return MemberId(lead_.load(std::memory_order_acquire)); }
   raft::StateType state() const { return state_.load(std::memory_order_acquire); }
@@ -70,10 +72,8 @@ class Leadership {
       : raft_state_(raft_state), reader_(reader), log_(log), self_(self), heartbeat_(heartbeat_interval) {}
 
   bool is_leader() const { return raft_state_.is_leader(); }
-  bool ticks_on_time(env::Instant now) const {
-    constexpr int kLateTicks = 3;
-    return now - raft_state_.ticked() <= kLateTicks * heartbeat_;
-  }
+  static constexpr int kLateTicks = 3;
+  bool ticks_on_time(env::Instant now) const { return now - raft_state_.ticked() <= kLateTicks * heartbeat_; }
   // Calls `done` on `reply_on`, with true if this member is still the leader. Doesn't check is_leader(): while the
   // ticks run on time, it calls `done(true)` at once, inside the call.
   template <class Done>

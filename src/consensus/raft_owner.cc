@@ -90,8 +90,12 @@ void RaftOwner::tick() {
               {{"heartbeat-interval", env::in_seconds(options_.heartbeat_interval)},
                {"took", env::in_seconds(now - last_tick_)}});
   }
+  // A leader may have been replaced during a pause. It notices that at the second check of its quorum at the latest.
+  if (now - last_tick_ > Leadership::kLateTicks * options_.heartbeat_interval && raft_state_.is_leader())
+    doubtful_ticks_ = 2 * options_.config.election_tick;
+  doubtful_ticks_ = raft_state_.is_leader() ? std::max(doubtful_ticks_ - 1, 0) : 0;
+  if (doubtful_ticks_ == 0) raft_state_.set_ticked(now);
   last_tick_ = now;
-  raft_state_.set_ticked(now);
   node_.tick();
   snapshots_->on_tick();
   take_arrived();

@@ -61,7 +61,10 @@ void LeaseRequests::renew_for_peer(env::Executor& reply_on, LeaseId id, RenewDon
   renewal->on_behalf = Renewal::For::peer;
   parts_.applied.wait(reply_on, [this, renewal = std::move(renewal)](absl::Status status) mutable {
     if (!status.ok()) return renewal->done(std::move(status));
-    renew_here(std::move(renewal));
+    env::Executor& reply_on = *renewal->context.reply_on;
+    parts_.leadership.ensure(reply_on, [this, renewal = std::move(renewal)](bool leads) mutable {
+      leads ? renew_here(std::move(renewal)) : not_primary(std::move(renewal));
+    });
   });
 }
 

@@ -89,6 +89,20 @@ class RaftOwnerTest : public OwnerTest {
   }
 };
 
+// LEA-07. The first tick after a pause says nothing about what the others have done meanwhile.
+TEST_F(RaftOwnerTest, ALeaderDoubtsItsLeadershipAfterAPause) {
+  const auto tick_after = [&](env::Duration time) {
+    clock_.advance(time);
+    executor_.run();
+    return raft_state_.ticked() == clock_.now();
+  };
+  EXPECT_TRUE(tick_after(std::chrono::milliseconds(100)));
+  EXPECT_FALSE(tick_after(std::chrono::seconds(3)));
+  int ticks = 1;
+  while (ticks < 100 && !tick_after(std::chrono::milliseconds(100))) ++ticks;
+  EXPECT_NEAR(ticks, 20, 3);
+}
+
 // A node whose storage writes finish when the test says so.
 class GuardedNodeTest : public OwnerTest {
  protected:
