@@ -133,10 +133,6 @@ AskMemberVersions MemberJobs::ask_versions(env::Duration timeout) {
                              dependencies_.config.max_cluster_version);
 }
 
-std::function<void(LeaderTransfer::Done)> MemberJobs::hand_over(env::Executor& executor) {
-  return [this, &executor](LeaderTransfer::Done done) { services_.transfer.hand_over(executor, std::move(done)); };
-}
-
 void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
   if (dependencies_.config.corruption_checks.initial && dependencies_.log.reopened)
     return corruption_.check_initially(std::move(done));
@@ -179,7 +175,10 @@ void MemberJobs::listen(Member::Events events) {
       config.auto_compaction));
   if (config.space_check_interval > env::Duration::zero())
     add(std::make_unique<SpaceMonitor>(
-        SpaceMonitor::Parts{executors.timers, services_.proposer, shared_.view, hand_over(executors.timers),
+        SpaceMonitor::Parts{executors.timers, services_.proposer, shared_.view,
+                            [this](MemberId to, LeaderTransfer::Done done) {
+                              services_.transfer.hand_over_to(dependencies_.executors.timers, to, std::move(done));
+                            },
                             environment.files, environment.process,
                             ask_member_versions(shared_.view, {executors.timers, remote_, environment.log,
                                                                config.election_timeout(), LogLevel::debug}),
@@ -189,10 +188,13 @@ void MemberJobs::listen(Member::Events events) {
                               config.quota_like_etcd,
                               {config.snap_dir(), config.wal_path()}}));
   if (config.maintains_database)
-    add(std::make_unique<DatabaseRepair>(
-        DatabaseRepair::Parts{executors.timers, executors.bulk, shared_.view, remote_, hand_over(executors.timers),
-                              environment.metrics, environment.log},
-        startup::advice_without_peers(config)));
+    add(std::make_unique<DatabaseRepair>(DatabaseRepair::Parts{executors.timers, executors.bulk, shared_.view, remote_,
+                                                               [this](LeaderTransfer::Done done) {
+                                                                 services_.transfer.hand_over(
+                                                                     dependencies_.executors.timers, std::move(done));
+                                                               },
+                                                               environment.metrics, environment.log},
+                                         startup::advice_without_peers(config)));
   if (executors.apply_cpu_time)
     add(std::make_unique<StallMonitor>(
         StallMonitor::Parts{executors.raft,

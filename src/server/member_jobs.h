@@ -34,7 +34,6 @@ class MemberJobs {
 
  private:
   AskMemberVersions ask_versions(env::Duration timeout);
-  std::function<void(LeaderTransfer::Done)> hand_over(env::Executor& executor);
   template <class C>
   C& add(std::unique_ptr<C> job);
 

@@ -59,21 +59,26 @@ void SpaceMonitor::run() {
 // Each member publishes its own state before it asks, so two of them can't both count on the other.
 void SpaceMonitor::decide_about_full_disk(const startup::MemberVersions& versions) {
   const std::vector<MemberId> voters = parts_.member.cluster()->voters();
-  size_t with_space = 0, silent = 0;
+  std::vector<MemberId> of_holdfast, of_etcd;  // with space, as far as they say
+  size_t silent = 0;
   for (const auto& [id, version] : versions)
     if (id != parts_.member.member_id() && std::ranges::count(voters, id) != 0) {
-      with_space += version && !version->has_full_disk;
       silent += !version;
+      if (version && !version->has_full_disk) (version->is_holdfast ? of_holdfast : of_etcd).push_back(id);
     }
+  const size_t with_space = of_holdfast.size() + of_etcd.size();
   // One late answer must not stop the whole cluster.
   const bool depends_on_silent = with_space <= voters.size() / 2 && with_space + silent > voters.size() / 2;
   if (!std::exchange(has_missed_answers_, depends_on_silent) && depends_on_silent) return;
   next_decision_ = parts_.executor.now() + kDecisionInterval;
   // If this member leads again, the others may have no space either, but run etcd and not say so.
-  if (with_space <= voters.size() / 2 || (leads() && gave_up_leadership_)) return raise();
+  const bool doubts_etcd =
+      leads() && gave_up_leadership_ && of_holdfast.size() <= voters.size() / 2 && !of_etcd.empty();
+  if (with_space <= voters.size() / 2 || doubts_etcd) return raise();
   if (parts_.member.waits_for_space())
     parts_.process.die("no space left on device; the other members continue without this one");
-  if (leads()) give_up_leadership();
+  const std::vector<MemberId>& successors = of_holdfast.empty() ? of_etcd : of_holdfast;
+  if (leads()) give_up_leadership(successors[hand_overs_++ % successors.size()]);
 }
 
 void SpaceMonitor::raise() {
@@ -82,9 +87,12 @@ void SpaceMonitor::raise() {
               [this](const absl::Status&) { busy_ = false; });  // after an error, the next check tries again
 }
 
-void SpaceMonitor::give_up_leadership() {
-  busy_ = gave_up_leadership_ = true;
-  parts_.hand_over([this](const absl::Status&) { busy_ = false; });
+void SpaceMonitor::give_up_leadership(MemberId to) {
+  busy_ = true;
+  parts_.hand_over_to(to, [this](const absl::Status& status) {
+    busy_ = false;
+    gave_up_leadership_ = gave_up_leadership_ || status.ok();
+  });
 }
 
 double SpaceMonitor::used_part_of_quota() const {

@@ -33,7 +33,7 @@ class SpaceMonitor : public PeriodicJob {
     env::Executor& executor;
     consensus::Proposer& proposer;
     const consensus::MemberInfo& member;
-    std::function<void(LeaderTransfer::Done)> hand_over;  // gives up leadership
+    std::function<void(MemberId, LeaderTransfer::Done)> hand_over_to;  // gives up leadership
     env::FileSystem& files;
     env::Process& process;
     AskMemberVersions ask_versions;
@@ -57,7 +57,7 @@ class SpaceMonitor : public PeriodicJob {
   bool is_disk_full();
   void decide_about_full_disk(const startup::MemberVersions& versions);
   void raise();
-  void give_up_leadership();
+  void give_up_leadership(MemberId to);
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
   bool has_alarm() const;
   void clear_alarm_without_etcd();
@@ -72,6 +72,7 @@ class SpaceMonitor : public PeriodicJob {
   bool disk_was_full_ = false;
   bool gave_up_leadership_ = false;  // since the disk is full
   bool has_missed_answers_ = false;  // at the last decision
+  size_t hand_overs_ = 0;            // selects the successor
   env::Instant next_decision_;
   bool busy_ = false;                // an alarm is being changed
   env::Instant ask_again_;           // when to look for members of etcd again

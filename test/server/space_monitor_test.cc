@@ -38,11 +38,17 @@ class SpaceMonitorTest : public testing::Test {
   void start(bool like_etcd = false) {
     monitor_ = std::make_unique<SpaceMonitor>(
         SpaceMonitor::Parts{w_.world.background, w_.proposer, w_.member,
-                            [](LeaderTransfer::Done done) { done(absl::OkStatus()); }, disk_, w_.world.process,
+                            [this](MemberId to, LeaderTransfer::Done done) {
+                              successors_.push_back(to);
+                              done(absl::OkStatus());
+                            },
+                            disk_, w_.world.process,
                             [this](UniqueFunction<void(startup::MemberVersions)> done) {
                               w_.world.background.post([this, done = std::move(done)]() mutable {
-                                done({{MemberId(0xabc), startup::RemoteCluster::Versions{"3.7.4", "3.7.0", true}},
-                                      {MemberId(0xfff), startup::RemoteCluster::Versions{"3.7.4", "3.7.0", !etcd_}}});
+                                startup::MemberVersions all = others_;
+                                all[MemberId(0xabc)] = {"3.7.4", "3.7.0", true};
+                                all[MemberId(0xfff)] = {"3.7.4", "3.7.0", !etcd_};
+                                done(all);
                               });
                             },
                             [](bool) {}, w_.metrics, w_.log},
@@ -51,11 +57,18 @@ class SpaceMonitorTest : public testing::Test {
     w_.world.pass(seconds(1));
   }
   void raise() { w_.member.alarms_now.push_back({MemberId(0xabc), apply::AlarmType::nospace}); }
+  void add_voter(uint64_t id, bool is_holdfast, bool has_full_disk) {
+    membership::RecordChanges records;
+    w_.member.cluster_now->add({.id = MemberId(id), .peer_urls = {fmt::format("http://v{}", id)}}, records);
+    others_[MemberId(id)] = {.is_holdfast = is_holdfast, .has_full_disk = has_full_disk};
+  }
   bool has_alarm() const { return !w_.member.alarms_now.empty(); }
 
   V3World w_;
   Disk disk_;
   bool etcd_ = false;  // the other member is one of etcd
+  startup::MemberVersions others_;
+  std::vector<MemberId> successors_;  // this member leads again at once
   std::unique_ptr<SpaceMonitor> monitor_;
 };
 
@@ -108,6 +121,28 @@ TEST_F(SpaceMonitorTest, AFullDiskRaisesTheAlarm) {
   disk_.space.available_bytes = uint64_t{1} << 30;
   w_.world.pass(seconds(2));
   EXPECT_FALSE(has_alarm());
+}
+
+TEST_F(SpaceMonitorTest, HandsOverAgainWhileOthersWithSpaceAreAMajority) {
+  for (uint64_t id = 1; id <= 4; ++id) add_voter(id, true, id == 1);
+  w_.member.full = true;
+  start();
+  w_.world.pass(seconds(5));
+  EXPECT_FALSE(has_alarm());
+  EXPECT_GT(successors_.size(), 2u);
+  EXPECT_THAT(successors_, testing::Not(testing::Contains(MemberId(1))));
+  others_[MemberId(2)]->has_full_disk = true;
+  w_.world.pass(seconds(2));
+  EXPECT_TRUE(has_alarm());
+}
+
+TEST_F(SpaceMonitorTest, RaisesTheAlarmIfLeadershipComesBackFromEtcd) {
+  for (uint64_t id = 1; id <= 2; ++id) add_voter(id, false, false);
+  w_.member.full = true;
+  start();
+  w_.world.pass(seconds(3));
+  EXPECT_EQ(successors_.size(), 1u);
+  EXPECT_TRUE(has_alarm());
 }
 
 TEST_F(SpaceMonitorTest, TheReserveOfTheDatabaseCountsAsFull) {
