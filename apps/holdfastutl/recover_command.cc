@@ -99,8 +99,8 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   fmt::print("\nThe best directory is {}", plan.best->paths.data_dir);
   if (plan.database != nullptr && plan.database != plan.best)
     fmt::print(", together with the database of {}", plan.database->paths.data_dir);
-  fmt::print(".\n\nKept:\n- {} keys as of revision {} (log entry {}), with the leases, users and roles.\n",
-             salvage.keys, salvage.revision.value, plan.last.value);
+  fmt::print(".\n\nKept:\n- {} keys as of revision {} (log entry {}), with the leases, users and roles. Auth is {}.\n",
+             salvage.keys, salvage.revision.value, plan.last.value, salvage.has_auth ? "on" : "off");
   if (!salvage.unconfirmed.empty())
     fmt::print("- This includes the following changes, which the old cluster may or may not have acknowledged:\n");
   for (const recovery::Salvage::Change& change : salvage.unconfirmed)
@@ -132,6 +132,8 @@ void print_advice(const std::vector<recovery::Survivor>& survivors, const recove
                voters.size() - missing.size(), voters.size());
   else
     fmt::print("These voters are missing or damaged, and may have had later writes: {}.\n", fmt::join(missing, ", "));
+  if (std::ranges::any_of(survivors, [](const auto& each) { return each.damage && !each.damage->borrowed.empty(); }))
+    fmt::print("Members with damaged values can usually start, and repair each other. Try that first.\n");
   for (const apply::Alarm& alarm : salvage.alarms) {
     fmt::print("The alarm of member {:x} is kept; `holdfastctl alarm disarm` clears it.\n", alarm.member.value);
     if (alarm.type == apply::AlarmType::corrupt)

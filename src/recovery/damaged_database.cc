@@ -135,17 +135,25 @@ void DamagedDatabase::note_lost_records(RevisionPair after, RevisionPair before,
           fmt::format("{} {} (revision {})", id.tombstone ? "delete" : "put", go_quote(key), named.main));
     });
   }
-  if (!is_complete || (named == after))
-    handling_.dropped.insert(fmt::format("any further records after revision {}{}: {}", named.main,
-                                         before == kEnd ? "" : fmt::format(", up to {}", before.main),
+  // The end of the bucket reveals records that are missing anywhere.
+  if (!is_complete || named == after)
+    handling_.dropped.insert(fmt::format("perhaps others {}: {}",
+                                         before == kEnd
+                                             ? "at unknown revisions"
+                                             : fmt::format("between the revisions {} and {}", named.main, before.main),
                                          message(damage)));
 }
 
 // Auth must not go off unnoticed, and must not stay on without an administrator.
 absl::Status DamagedDatabase::check_auth(bool may_disable) {
-  const auto enabled = file_->get(Bucket::auth, auth::kEnabledKey);
-  if (enabled.ok() && *enabled != std::string(1, '\1')) return absl::OkStatus();
-  if (enabled.ok() && get(Bucket::auth_users, auth::kRoot).value_or(std::nullopt)) return absl::OkStatus();
+  bool is_enabled = false;
+  // Only the end of the bucket would reveal a stale page.
+  const absl::Status enabled = file_->for_each(Bucket::auth, [&](const Cursor& at) {
+    if (at.key() == auth::kEnabledKey) is_enabled = at.value() == "\1";
+    return absl::OkStatus();
+  });
+  if (enabled.ok() && (!is_enabled || get(Bucket::auth_users, auth::kRoot).value_or(std::nullopt)))
+    return absl::OkStatus();
   if (!may_disable)
     return absl::DataLossError(
         fmt::format("{} has lost {}. With --drop-damaged and --disable-auth, the new cluster starts without auth",

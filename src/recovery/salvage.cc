@@ -109,6 +109,7 @@ absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& environment, env::Pro
                                 {tasks, compactions, process, environment.metrics, quiet, users, tokens});
   if (!machine.ok()) return machine.status();
   Salvage result = apply_entries(**machine, tasks, plan);
+  result.has_auth = users.enabled();
   bool committed = false;
   backend.close([&committed] { committed = true; });
   tasks.run();

@@ -24,6 +24,7 @@ struct Salvage {
   std::vector<Change> unconfirmed;  // all changes after it; the old cluster may or may not have committed them
   Revision revision;                // the last one
   int64_t keys = 0;
+  bool has_auth = false;
   membership::RaftCluster cluster;  // the old one
   std::vector<apply::Alarm> alarms;
 };

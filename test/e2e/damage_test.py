@@ -206,14 +206,14 @@ class Damage(unittest.TestCase):
         for text in 'put "k00077"', 'put "k01234"', 'bucket "lease"', 'bucket "authUsers"':
             self.assertIn(text, output)
         self.assertNotIn("k00078", output)
-        self.assertNotIn("auth is OFF", output)
+        self.assertIn("Auth is on", output)
         overwrite(member, b"\n\x04root\x12", b"!")
         status, output = self.recover(member.data_dir, "--drop-damaged")
         self.assertEqual(status, 1, output)
         self.assertIn("--disable-auth", output)
         status, output = self.recover(member.data_dir, "--drop-damaged", "--disable-auth")
         self.assertEqual(status, 0, output)
-        self.assertIn("auth is OFF", output)
+        self.assertIn("Auth is off", output)
 
     def test_endurance_a_thousand_faults_under_load(self):
         """In rounds of 1 to 20 faults. Prints the figures for docs/benchmarks.md."""
