@@ -183,7 +183,9 @@ Nemesis::Patient& Nemesis::patient(const Machine& machine) {
 }
 
 bool Nemesis::excuses(Machine& machine, std::string_view message) {
-  if (BitRot& rot = patient(machine).rot; rot.named_in(message)) {
+  if (BitRot& rot = patient(machine).rot;
+      rot.named_in(message) ||
+      (rot.damaged() && message.find("The log can't be used either") != std::string_view::npos)) {
     machine.disk().set_faults({});
     rot.mend(machine.disk());
     restart_later(machine);

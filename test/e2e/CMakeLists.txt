@@ -8,9 +8,10 @@ endfunction()
 
 # `make test`. The part `threads` runs once more with a server under TSan.
 holdfast_e2e_tests(cluster hanging_disk snapshot stop watch OPTIONS PARTS core threads)
-holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap catch_up certificates certs check corruption ctl data_dir gateway kv
+holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
                    lease limits membership metrics mixed not_grpc peer_refusals peer_tls ports restore takeover tls
                    OPTIONS PARTS core)
+holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
 holdfast_e2e_tests(damage OPTIONS PARTS core threads SELECT "not endurance")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
@@ -24,6 +25,7 @@ holdfast_e2e_tests(kubeadm OPTIONS PARTS kubeadm TIMEOUT 1200)
 holdfast_e2e_tests(hostile OPTIONS PARTS hostile)
 holdfast_e2e_tests(image kubernetes OPTIONS PARTS packages TIMEOUT 900)
 holdfast_python_test(e2e_faults_five_members faults_test.py SELECT five_members NEEDS programs PARTS endurance TIMEOUT 900)
+holdfast_python_test(e2e_catch_up_endurance catch_up_test.py SELECT endurance NEEDS programs PARTS endurance TIMEOUT 900)
 holdfast_python_test(e2e_damage_endurance damage_test.py SELECT endurance NEEDS programs PARTS endurance TIMEOUT 1800)
 holdfast_python_test(e2e_space_slow_readers space_test.py SELECT reads_ NEEDS programs PARTS endurance TIMEOUT 1200)
 

@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import threading
+import time
 import unittest
 import urllib.request
 
@@ -72,6 +73,29 @@ class CatchUp(unittest.TestCase):
     def test_entries_come_from_the_files_for_etcd(self):
         harness.require(harness.ETCD_37, harness.NO_ETCD)
         self.catch_up_from_files(harness.ETCD_37)
+
+    def test_endurance_a_minute_of_absence_under_load(self):
+        """Prints the figures for docs/benchmarks.md."""
+        cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--election-timeout=3000"]).start()
+        self.addCleanup(cluster.close)
+        leader, behind = cluster.leader(), cluster.followers()[0]
+        load = [harness.BENCH, "put", f"--endpoint={leader.host}:{leader.client_port}", "--rate=5000", "--value-size=1000", "--json"]
+        subprocess.run([*load, "--requests=50000"], check=True, capture_output=True)
+        before = anonymous_bytes(leader)
+        behind.kill()
+        with Peak(leader) as peak:
+            outcome = json.loads(subprocess.run([*load, "--requests=300000"], check=True, capture_output=True).stdout)
+            with subprocess.Popen([*load, "--duration=5m"], stdout=subprocess.DEVNULL) as more:
+                began = time.monotonic()
+                try:
+                    behind.start().wait_ready(120)
+                finally:
+                    more.terminate()
+        growth = peak.bytes[leader.name] - before
+        print(f"{outcome['rate']:.0f} puts/s; ready after {time.monotonic() - began:.1f} s; the leader grew by {growth >> 20} MiB")
+        cluster.assert_equal_hashes(self)
+        self.assertFalse(behind.has_said("applied snapshot"))
+        self.assertLess(growth, BESIDES_BYTES_MAX)
 
     def test_an_unread_answer_survives_a_snapshot(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--snapshot-count=20", "--snapshot-catchup-entries=5"]).start()
