@@ -181,9 +181,10 @@ bool hold(mvcc::TxnRead& txn, std::span<const pb::Compare* const> compares, limi
   bool found = false;
   bool all_hold = true;
   limits::StopToken part(stop);
-  if (!first.range_end().empty()) options.stop = &part;
+  if (stop != nullptr || !first.range_end().empty()) options.stop = &part;
   auto summary = txn.visit(first.key(), first.range_end(), options, [&](const mvcc::KeyValueView& pair) {
     found = true;
+    if (first.range_end().empty()) part.step(pair.encoded.size() / mvcc::kBytesPerStep);
     if (all_hold) all_hold = all_of([&](const pb::Compare* compare) { return holds(*compare, pair); });
     if (!all_hold) part.stop();
   });
@@ -244,6 +245,15 @@ absl::Status check_branch(mvcc::TxnRead& txn, const LeaseLookup& leases, const p
     if (!status.ok()) return status;
   }
   return absl::OkStatus();
+}
+
+void read_kept_values(mvcc::TxnRead& txn, const pb::TxnRequest& request, PathWalk& walk, limits::StopToken& stop) {
+  for (const pb::RequestOp& operation : walk.take_branch(request)) {
+    if (const pb::PutRequest& put = operation.request_put(); put.ignore_value() || put.ignore_lease())
+      (void)txn.visit(put.key(), {}, {.stop = &stop},
+                      [&](const mvcc::KeyValueView& pair) { stop.step(pair.encoded.size() / mvcc::kBytesPerStep); });
+    if (operation.has_request_txn()) read_kept_values(txn, operation.request_txn(), walk, stop);
+  }
 }
 
 // --- execution ---
@@ -315,6 +325,15 @@ TxnPath compare_to_path(mvcc::TxnRead& txn, const pb::TxnRequest& request) {
   TxnPath path;
   append_path(txn, request, nullptr, path);
   return path;
+}
+
+absl::Status read_needed_values(mvcc::TxnRead& txn, const pb::TxnRequest& request, limits::StopToken& stop) {
+  TxnPath path;
+  append_path(txn, request, &stop, path);
+  PathWalk walk(path);
+  read_kept_values(txn, request, walk, stop);
+  if (txn.has_met_damage()) return backend::damaged_read_error();
+  return stop.step() ? stop.status() : absl::OkStatus();
 }
 
 absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const pb::TxnRequest& request,

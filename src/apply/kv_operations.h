@@ -54,6 +54,10 @@ bool is_txn_serializable(const etcdserverpb::TxnRequest& txn);
 using TxnPath = std::vector<bool>;
 TxnPath compare_to_path(mvcc::TxnRead& txn, const etcdserverpb::TxnRequest& request);
 
+// Reads the stored values that decide what the txn would change now. Any thread. Errors: damaged_read_error(), those of
+// `stop`.
+absl::Status read_needed_values(mvcc::TxnRead& txn, const etcdserverpb::TxnRequest& request, limits::StopToken& stop);
+
 // Checks all operations on the path (TXN-10). Errors: future_rev, compacted, lease_not_found, key_not_found.
 absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const etcdserverpb::TxnRequest& request,
                             const TxnPath& path);

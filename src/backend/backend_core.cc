@@ -321,7 +321,8 @@ void BackendCore::require(const absl::Status& committed) {
 // These commits are only precautions, so a full disk or damage doesn't matter here.
 void BackendCore::settle(Backend::LastChanges last_changes) {
   SideBatch side;
-  if (last_changes != nullptr) last_changes(committed_view().reader(), side);
+  if (last_changes != nullptr && !disk_full.load(std::memory_order_relaxed))
+    last_changes(committed_view().reader(), side);
   absl::Status status;
   if (!side.puts.empty()) status = engine_->commit([&](Engine::Writer& writer) { write_side(side, writer); });
   if (status.ok() || absl::IsResourceExhausted(status)) status = engine_->settle();

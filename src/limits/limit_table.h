@@ -122,7 +122,8 @@ inline constexpr LimitRow kLimitTable[] = {
      "Puts with ignore_value that may be in progress on one member (0: 2,048).",
      "Further ones wait for up to 10 s. If 64 MiB of requests wait, they get `too many requests`."},
     {&Limits::txn_copied_bytes, "limit-txn-copied-bytes", "bytes",
-     "Size of the values that a nested transaction keeps with ignore_value, if they are more than --max-txn-ops "
+     "Size of the values that a nested transaction compares or keeps with ignore_value, if they are more than "
+     "--max-txn-ops "
      "(0: 256 MiB).",
      "`too many operations in txn request`"},
     {&Limits::txn_repeated_keys, "limit-txn-repeated-keys", "keys",

@@ -35,7 +35,7 @@ ReadTxn::~ReadTxn() { core_.gate.leave(ticket_); }
 
 absl::StatusOr<RangeSummary> ReadTxn::visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                             PairVisitor visit) {
-  core_.metrics.ranges.increment();
+  if (is_counted_) core_.metrics.ranges.increment();
   return noting_damage(core_.visit(key, end, options, revision_.value, compacted_.value, visit));
 }
 
@@ -215,7 +215,8 @@ absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, con
 }
 
 void index_last_records(backend::Engine::Reader& state, backend::SideBatch& side) {
-  if (!extend_index_snapshot(state, Thresholds().index_snapshot_bytes, side).ok()) side = {};
+  constexpr uint64_t kBytesMax = 64 << 20;  // so that a stop stays short
+  extend_index_snapshot(state, kBytesMax, side).IgnoreError();
 }
 
 }  // namespace holdfast::mvcc

@@ -150,12 +150,15 @@ class ReadTxn final : public TxnRead {
                                      PairVisitor visit) override;
   std::shared_ptr<Pin> pin(Revision oldest) override;
   const Thresholds& thresholds() const override;
+  // For reads that no client has asked for.
+  void leave_out_of_metrics() { is_counted_ = false; }
 
  private:
   friend class Store;
   friend class StoreCore;
   explicit ReadTxn(StoreCore& core);
 
+  bool is_counted_ = true;
   StoreCore& core_;
   unsigned ticket_;
   Revision revision_;

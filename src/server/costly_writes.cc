@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/container/flat_hash_map.h"
 #include "api/checks.h"
 #include "apply/kv_operations.h"
 #include "base/errors.h"
@@ -22,33 +23,36 @@ namespace pb = etcdserverpb;
 // Limits for the writes that wait for their turn to copy values.
 constexpr env::Duration kWaitMax = std::chrono::seconds(10);
 constexpr size_t kWaitingBytesMax = 64 << 20;
+// Budgets for reading the values that a write needs: on the I/O thread, and on a reader thread.
+constexpr size_t kInlineSteps = 64, kReaderSteps = 100'000;
 constexpr size_t kCallBytes = 1024;  // about what a call occupies without its request
 
 uint64_t count_copies(const pb::TxnRequest& txn) {
   return api::weigh_value_copies(txn, [](std::string_view) { return 1; });
 }
 
-// Visits the ranges whose stored values decide what `txn` changes.
-void visit_needed_values(const pb::TxnRequest& txn, absl::FunctionRef<void(std::string_view, std::string_view)> visit) {
+// Visits the compares that read stored values, in all branches.
+void visit_value_compares(const pb::TxnRequest& txn, absl::FunctionRef<void(const pb::Compare&)> visit) {
   for (const pb::Compare& compare : txn.compare())
-    if (compare.target() == pb::Compare::VALUE || compare.target() == pb::Compare::LEASE)
-      visit(compare.key(), compare.range_end());
+    if (compare.target() == pb::Compare::VALUE || compare.target() == pb::Compare::LEASE) visit(compare);
   for (const auto* branch : {&txn.success(), &txn.failure()})
-    for (const pb::RequestOp& operation : *branch) {
-      const pb::PutRequest& put = operation.request_put();
-      if (put.ignore_value() || put.ignore_lease()) visit(put.key(), {});
-      if (operation.has_request_txn()) visit_needed_values(operation.request_txn(), visit);
-    }
+    for (const pb::RequestOp& operation : *branch)
+      if (operation.has_request_txn()) visit_value_compares(operation.request_txn(), visit);
 }
 
-absl::Status read_needed_values(mvcc::ReadTxn& read, const pb::TxnRequest& txn, limits::StopToken& stop) {
-  absl::Status status;
-  visit_needed_values(txn, [&](std::string_view key, std::string_view end) {
-    if (!status.ok()) return;
-    const auto count = [&](const mvcc::KeyValueView& pair) { stop.step(pair.value.size() / mvcc::kBytesPerStep); };
-    status = read.visit(key, end, {.stop = &stop}, count).status();
-  });
-  return status;
+uint64_t count_value_compares(const pb::TxnRequest& txn) {
+  uint64_t count = 0;
+  visit_value_compares(txn, [&](const pb::Compare&) { ++count; });
+  return count;
+}
+
+bool keeps_a_lease(const pb::TxnRequest& txn) {
+  for (const auto* branch : {&txn.success(), &txn.failure()})
+    for (const pb::RequestOp& operation : *branch)
+      if (operation.request_put().ignore_lease() ||
+          (operation.has_request_txn() && keeps_a_lease(operation.request_txn())))
+        return true;
+  return false;
 }
 
 }  // namespace
@@ -73,20 +77,23 @@ CostlyWrites::CostlyWrites(Parts parts, const limits::Limits& limits, int max_tx
       copies_(limits.value_copies, kWaitingBytesMax) {}
 
 bool CostlyWrites::is_costly(const pb::TxnRequest& txn) const {
-  return count_copies(txn) != 0 || !api::find_overlaps(txn, flat_reads_).empty() || may_meet_damage(txn);
+  if (count_copies(txn) != 0 || !api::find_overlaps(txn, flat_reads_).empty()) return true;
+  const uint64_t compares = count_value_compares(txn);
+  if ((compares == 0 && !keeps_a_lease(txn)) || apply::is_txn_read_only(txn)) return false;
+  return compares > flat_copies_ || !has_sound_values_in_memory(txn);
 }
 
-// Reads a few values, if they are in memory.
-bool CostlyWrites::may_meet_damage(const pb::TxnRequest& txn) const {
-  constexpr size_t kSteps = 64;
-  bool needs_values = false;
-  visit_needed_values(txn, [&](std::string_view, std::string_view) { needs_values = true; });
-  if (!needs_values || apply::is_txn_read_only(txn)) return false;
-  limits::StopToken stop(limits::kOwnRequest, kSteps);
-  stop.forbid_blocking();
+absl::Status CostlyWrites::read_needed_values(const pb::TxnRequest& txn, limits::StopToken& stop) const {
   const auto store = parts_.member.store();
   mvcc::ReadTxn read = store->read();
-  return !read_needed_values(read, txn, stop).ok();
+  read.leave_out_of_metrics();
+  return apply::read_needed_values(read, txn, stop);
+}
+
+bool CostlyWrites::has_sound_values_in_memory(const pb::TxnRequest& txn) const {
+  limits::StopToken stop(limits::kOwnRequest, kInlineSteps);
+  stop.forbid_blocking();
+  return read_needed_values(txn, stop).ok();
 }
 
 void CostlyWrites::propose_put(const api::CallContext& context, const api::PutView& put, consensus::ProposalDone done) {
@@ -124,7 +131,8 @@ absl::Status CostlyWrites::permission_for(const Write& write) const {
 
 void CostlyWrites::check_cost(const WritePtr& write) {
   write->overlaps = api::find_overlaps(*write->txn, flat_reads_);
-  if (write->copies <= flat_copies_ && write->overlaps.empty() && !may_meet_damage(*write->txn))
+  if (write->copies <= flat_copies_ && write->overlaps.empty() && count_value_compares(*write->txn) <= flat_copies_ &&
+      has_sound_values_in_memory(*write->txn))
     return wait_for_turn(write);
   parts_.readers.run(
       write->client, [this, write] { return measure(*write); }, *write->context.reply_on,
@@ -134,7 +142,7 @@ void CostlyWrites::check_cost(const WritePtr& write) {
       });
 }
 
-// Takes one pass over the index at most, before it has found the write to be within the limits.
+// Takes one pass over the index at most, and reads values only up to the limit for them.
 absl::Status CostlyWrites::measure(const Write& write) const {
   if (write.client.gone()) return error(EtcdError::canceled);
   const auto store = parts_.member.store();
@@ -142,16 +150,27 @@ absl::Status CostlyWrites::measure(const Write& write) const {
   for (const api::Overlap& overlap : write.overlaps)
     repeated += overlap.surplus * (overlap.puts + store->count_index_keys(overlap.key, overlap.end));
   mvcc::ReadTxn read = store->read();
-  const auto value_bytes = [&read](std::string_view key) {
-    uint64_t bytes = 0;
-    (void)read.visit(key, {}, {}, [&bytes](const mvcc::KeyValueView& pair) { bytes = pair.value.size(); });
-    return bytes;
+  read.leave_out_of_metrics();
+  absl::flat_hash_map<std::string_view, uint64_t> sizes;
+  uint64_t measured = 0;
+  const auto value_bytes = [&](std::string_view key) {
+    const auto [size, is_new] = sizes.try_emplace(key, 0);
+    if (is_new && copied_bytes_.allows(measured))
+      (void)read.visit(key, {}, {}, [&, &bytes = size->second](const mvcc::KeyValueView& pair) {
+        measured += bytes = pair.value.size();
+      });
+    return size->second;
   };
-  const uint64_t copied = write.copies > flat_copies_ ? api::weigh_value_copies(*write.txn, value_bytes) : 0;
-  if (!repeated_keys_.allows(repeated) || !copied_bytes_.allows(copied)) return error(EtcdError::too_many_ops);
-  if (apply::is_txn_read_only(*write.txn)) return absl::OkStatus();
-  limits::StopToken stop(limits::kOwnRequest);
-  return read_needed_values(read, *write.txn, stop);
+  uint64_t bytes = write.copies > flat_copies_ ? api::weigh_value_copies(*write.txn, value_bytes) : 0;
+  if (count_value_compares(*write.txn) > flat_copies_)
+    visit_value_compares(*write.txn, [&](const pb::Compare& compare) {
+      if (compare.range_end().empty()) bytes += value_bytes(compare.key());
+    });
+  if (!repeated_keys_.allows(repeated) || !copied_bytes_.allows(std::max(bytes, measured)))
+    return error(EtcdError::too_many_ops);
+  limits::StopToken stop(write.client, kReaderSteps);
+  const absl::Status status = read_needed_values(*write.txn, stop);
+  return backend::is_damaged_read(status) ? status : absl::OkStatus();
 }
 
 void CostlyWrites::wait_for_turn(const WritePtr& write) {

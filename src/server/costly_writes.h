@@ -1,11 +1,12 @@
 // CostlyWrites proposes the writes that can cost far more than their size: puts with ignore_value, which copy a stored
-// value, and nested transactions that read the same keys hundreds of times. etcd has no limit for either, and one such
+// value, and nested transactions that read keys or values hundreds of times. etcd has no limit for either, and one such
 // request can stop all its members for minutes, or exhaust their memory.
 //
 // A write takes three steps before it is proposed:
 //  1. Its caller's permissions are checked, so that a stranger can't use up what all clients share.
 //  2. If it could cost more than a transaction without nested ones, it is measured against the store on a reader thread.
-//     It is also refused if it needs a damaged value, because applying it would stop this member.
+//     It is also refused if it needs a damaged value, because applying it would stop this member. That
+//     search has a budget, so it may miss damage in a large range.
 //  3. It waits while many copies are in progress. The alarm NOSPACE stops only later requests, so without a limit,
 //     those that are proposed already could fill the disks.
 //
@@ -54,7 +55,8 @@ class CostlyWrites {
   struct Write;
   using WritePtr = std::shared_ptr<Write>;  // shared by the tasks of its steps
 
-  bool may_meet_damage(const etcdserverpb::TxnRequest& txn) const;
+  absl::Status read_needed_values(const etcdserverpb::TxnRequest& txn, limits::StopToken& stop) const;
+  bool has_sound_values_in_memory(const etcdserverpb::TxnRequest& txn) const;
   void check_caller(const WritePtr& write);
   absl::Status permission_for(const Write& write) const;
   void check_cost(const WritePtr& write);
