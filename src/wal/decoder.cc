@@ -267,7 +267,11 @@ absl::Status find_tear(Decoder& decoder, absl::Status& torn) {
 
 absl::Status cut_off(const WalEnvironment& environment, const std::string& directory, const std::string& path,
                      env::File& file, uint64_t offset) {
-  RETURN_IF_ERROR(copy(environment.files, file, path + ".broken"));
+  if (absl::Status copied = copy(environment.files, file, path + ".broken"); !copied.ok()) {
+    if (!absl::IsResourceExhausted(copied)) return copied;
+    environment.files.remove(path + ".broken").IgnoreError();
+    environment.logger.warn("no space left for a copy of the segment; repairing it without one", {{"path", path}});
+  }
   RETURN_IF_ERROR(file.truncate(offset));
   const env::Instant start = environment.clock.now();
   RETURN_IF_ERROR(file.sync());

@@ -72,15 +72,19 @@ absl::StatusOr<std::vector<SegmentName>> segments_from(env::FileSystem& files, L
   return std::vector<SegmentName>(all->begin() + static_cast<ptrdiff_t>(start), all->end());
 }
 
-absl::Status SegmentPreparer::make() {
+absl::Status SegmentPreparer::make(Space space) {
   const std::string path = fmt::format("{}/{}.tmp", directory_, made_ % 2);
-  // A crash may have left a file of this name with data in it. Start with an empty one.
-  if (const absl::Status status = files_.remove(path); !status.ok() && !absl::IsNotFound(status)) return status;
+  // An earlier process may have left either file, with data in it.
+  for (const uint64_t number : {0, 1}) {
+    if (made_ != 0 && number != made_ % 2) continue;
+    const absl::Status status = files_.remove(fmt::format("{}/{}.tmp", directory_, number));
+    if (!status.ok() && !absl::IsNotFound(status)) return status;
+  }
   auto file = files_.open(path, env::OpenMode::create);
   if (!file.ok()) return file.status();
   absl::Status status = (*file)->try_lock();
   if (status.ok()) status = (*file)->preallocate(segment_bytes_);
-  if (!status.ok()) {
+  if (!status.ok() && !(space == Space::optional && absl::IsResourceExhausted(status))) {
     files_.remove(path).IgnoreError();
     return status;
   }
@@ -92,7 +96,7 @@ absl::Status SegmentPreparer::make() {
 absl::Status SegmentPreparer::prepare() {
   MutexLock lock(mutex_);
   if (closed_ || prepared_) return absl::OkStatus();
-  return make();
+  return make(Space::required);
 }
 
 bool SegmentPreparer::ready() const {
@@ -106,7 +110,7 @@ bool SegmentPreparer::ready() const {
 absl::StatusOr<SegmentPreparer::Prepared> SegmentPreparer::take() {
   MutexLock lock(mutex_);
   if (!prepared_) {
-    const absl::Status status = make();
+    const absl::Status status = make(Space::optional);
     if (!status.ok()) return status;
   }
   Prepared taken = *std::move(prepared_);
@@ -118,7 +122,9 @@ void SegmentPreparer::close() {
   MutexLock lock(mutex_);
   closed_ = true;
   if (!prepared_) return;
-  files_.remove(prepared_->path).IgnoreError();
+  // On a full disk, another program would take the space before the next start.
+  const absl::StatusOr<env::DiskSpace> space = files_.disk_space(directory_);
+  if (!space.ok() || space->available_bytes >= 2 * space->low_bytes()) files_.remove(prepared_->path).IgnoreError();
   prepared_.reset();
 }
 

@@ -65,13 +65,15 @@ class SegmentPreparer {
     std::unique_ptr<env::File> file;
     std::string path;
   };
-  // Returns the prepared file, or creates it if there is none. Waits if prepare() is running.
+  // Returns the prepared file, or creates it if there is none, even if the disk has no room for all of it. Waits if
+  // prepare() is running.
   absl::StatusOr<Prepared> take();
-  // Removes the prepared file. Later calls of prepare() do nothing.
+  // Removes the prepared file, unless the disk is full. Later calls of prepare() do nothing.
   void close();
 
  private:
-  absl::Status make() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  enum class Space : uint8_t { required, optional };
+  absl::Status make(Space space) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   env::FileSystem& files_;
   const std::string directory_;

@@ -195,7 +195,8 @@ absl::Status Snapshotter::remove_leftovers() {
   if (!all.ok()) return all.status();
   for (const std::string& name : *all) {
     const bool is_download = name.starts_with("tmp") && name.find_first_not_of("0123456789abcdef-", 3) == name.npos;
-    if (!is_download && !name.starts_with("db.tmp")) continue;
+    const bool is_etcds_copy = name.starts_with("db.tmp") && name.find_first_not_of(".0123456789", 6) == name.npos;
+    if (!is_download && !is_etcds_copy) continue;
     environment_.logger.info("found orphaned temporary file; deleting", {{"path", name}});
     if (absl::Status s = environment_.files.remove(directory_ + "/" + name); !s.ok() && !absl::IsNotFound(s)) return s;
   }

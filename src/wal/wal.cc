@@ -240,11 +240,24 @@ void Wal::buffer(const raft::HardState& state, std::span<const raft::Entry> entr
   }
 }
 
+// The last write of a segment goes beyond its reserved space. If the disk has no room for that, the next segment begins
+// early.
+absl::Status Wal::make_room_for(std::span<const raft::Entry> entries) {
+  constexpr uint64_t kEntryHeaderBytesMax = 64, kOtherRecordsBytesMax = 512;  // a hard state and a snapshot
+  uint64_t end = tail_offset() + kOtherRecordsBytesMax;
+  for (const raft::Entry& entry : entries) end += kEntryHeaderBytesMax + entry.data.size();
+  if (end <= options_.segment_bytes) return absl::OkStatus();
+  const absl::Status status = segments_.back().file->preallocate(end);
+  if (!absl::IsResourceExhausted(status)) return status.ok() ? status : poison(status);
+  return cut();
+}
+
 absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry> entries, Sync sync) {
   if (!health_.ok()) return health_;
   if (state.empty() && entries.empty()) return absl::OkStatus();
   const bool must_sync = sync == Sync::always || !entries.empty() ||
                          (!state.empty() && (state.term != state_.term || state.vote != state_.vote));
+  RETURN_IF_ERROR(make_room_for(entries));
   buffer(state, entries);
   if (tail_offset() >= options_.segment_bytes) return cut();
   if (must_sync) return flush_and_sync();

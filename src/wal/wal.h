@@ -142,6 +142,7 @@ class Wal {
   absl::StatusOr<Contents> resume_appending(const Replay& replay, const Decoder& decoder,
                                             std::vector<raft::Entry> entries);
   absl::Status begin_append(uint64_t offset, uint32_t crc);
+  absl::Status make_room_for(std::span<const raft::Entry> entries);
   absl::Status cut();
   absl::Status flush();
   absl::Status zero_ahead();
@@ -186,7 +187,8 @@ absl::StatusOr<raft::HardState> verify(const WalEnvironment& environment, const 
 // Returns the entries after `from`, committed or not. Takes no locks and accepts a torn tail.
 absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& environment, const std::string& directory,
                                                       const SnapshotRecord& from);
-// Removes a torn tail from the last segment, after copying the segment to "{name}.broken". Returns OK if there is none.
+// Removes a torn tail from the last segment, after copying the segment to "{name}.broken" if there is room. Returns OK
+// if there is none.
 absl::Status repair(const WalEnvironment& environment, const std::string& directory);
 
 }  // namespace holdfast::wal

@@ -97,6 +97,41 @@ TEST_F(WalTest, LogIsUnusableAfterAFailure) {
   }
 }
 
+TEST_F(WalTest, ThePreparedSegmentIsAReserveAlsoAfterARestart) {
+  auto wal = create();
+  ASSERT_TRUE(wal->preparer()->prepare().ok());
+  disk_.set_faults({.capacity_bytes = disk_.used_bytes()});
+  wal.reset();
+  disk_.set_faults({.capacity_bytes = disk_.used_bytes()});  // another program takes what the stop has freed
+  wal = std::move(open()->wal);
+  ASSERT_TRUE(wal->preparer()->prepare().ok());
+  save(*wal, 1, 5, 1, 1000);
+  EXPECT_EQ(wal->held_segments(), 2u);
+  wal.reset();
+  EXPECT_EQ(open()->contents.entries.size(), 5u);
+}
+
+TEST_F(WalTest, UsesSpaceThatIsTooSmallForASegment) {
+  auto wal = create();
+  disk_.set_faults({.capacity_bytes = disk_.used_bytes() + 3000});
+  save(*wal, 1, 5, 1, 1000);
+  EXPECT_EQ(wal->held_segments(), 2u);
+}
+
+TEST_F(WalTest, RepairNeedsNoRoomForItsCopy) {
+  auto wal = create();
+  save(*wal, 1, 1, 1, 100);
+  save(*wal, 2, 2, 1, 2000);
+  const std::string path = std::string(kDir) + "/" + wal->tail_name();
+  wal.reset();
+  disk_.overwrite(path, 1024, std::string(512, '\0'));
+  disk_.set_faults({.capacity_bytes = disk_.used_bytes() + 100});
+  const auto opened = Wal::open_repairing(test_.world, options_, kDir, {});
+  ASSERT_TRUE(opened.ok()) << opened.status();
+  EXPECT_EQ(opened->contents.entries.size(), 1u);
+  EXPECT_FALSE(*disk_.exists(path + ".broken"));
+}
+
 TEST_F(WalTest, FullDiskIsReported) {
   auto wal = create();
   disk_.set_faults({.capacity_bytes = disk_.used_bytes() + 100});
