@@ -15,6 +15,8 @@ constexpr env::Duration kTickInterval = std::chrono::seconds(1);
 constexpr env::Duration kScrubInterval = std::chrono::milliseconds(16);
 // After a defragmentation, which may have freed nothing because of a reader.
 constexpr env::Duration kPause = std::chrono::seconds(5);
+// For this long, the free space must not have shrunk before holes are punched without a request.
+constexpr env::Duration kSteadyTime = std::chrono::seconds(3);
 // The scrubber takes at most this part of the committer's time, so that it leaves a slow disk to others.
 constexpr int kScrubTimePart = 10;
 
@@ -73,6 +75,10 @@ void Caretaker::continue_defragmentation() {
   if (!absl::IsResourceExhausted(done.status()) || defragmenting_ == Holes::forbidden)
     return end_defragmentation(done.status());
   if (defragmenting_ == Holes::allowed) {
+    // Another program has taken the last bytes, and would take these too.
+    if (const std::optional<env::DiskSpace> space = engine_.disk_space();
+        space && space->available_bytes < space->low_bytes() / 4)
+      return end_defragmentation(done.status());
     mark<"backend.free_pages_punched">();
     defragmenting_ = Holes::being_punched;
     return;
@@ -113,11 +119,13 @@ void Caretaker::defragment_if_due(env::Instant now) {
   else if (!spare_since_)
     spare_since_ = now;
   // If another program is filling the disk, it takes the freed space too. So the free pages stay in the file, unless
-  // they would end the alarm NOSPACE or the database is what has filled the disk.
-  if (const std::optional<env::DiskSpace> space = engine_.disk_space();
-      space && space->available_bytes < 2 * space->low_bytes() && free >= space->low_bytes() / 4 &&
-      (space->available_bytes + free >= 2 * space->low_bytes() ||
-       static_cast<uint64_t>(sizes.file_bytes) > space->total_bytes / 4))
+  // the free space is steady, and they would end the alarm NOSPACE or the database is what has filled the disk.
+  const env::DiskSpace space = engine_.disk_space().value_or(env::DiskSpace{});
+  if (std::exchange(available_bytes_, space.available_bytes) > space.available_bytes) shrunk_at_ = now;
+  const bool is_steady = space.available_bytes >= space.low_bytes() / 4 && now - shrunk_at_ >= kSteadyTime;
+  if (is_steady && space.available_bytes < 2 * space.low_bytes() && free >= space.low_bytes() / 4 &&
+      (space.available_bytes + free >= 2 * space.low_bytes() ||
+       static_cast<uint64_t>(sizes.file_bytes) > space.total_bytes / 4))
     return begin_defragmentation(Holes::allowed);
   if (!engine_.has_checksums()) environment_.log.info("adding checksums to the database by a defragmentation");
   if (!engine_.has_checksums() ||

@@ -51,6 +51,8 @@ class Caretaker {
   std::vector<std::function<void(absl::Status)>> waiting_, waiting_for_next_;
   env::Instant next_attempt_;                // of a defragmentation that nobody has requested
   std::optional<env::Instant> spare_since_;  // most of the file is free
+  uint64_t available_bytes_ = UINT64_MAX;    // on the disk, at the last look
+  env::Instant shrunk_at_;
   env::Instant next_tick_, next_scrub_;
   std::optional<env::Instant> scrub_began_;
 };

@@ -1,4 +1,4 @@
-holdfast_test(backend_test SOURCES backend_test.cc DEPENDS backend os)
+holdfast_test(backend_test SOURCES backend_test.cc caretaker_test.cc DEPENDS backend os)
 holdfast_test(backend_batch_test SOURCES batch_test.cc DEPENDS backend)
 holdfast_test(backend_lmdb_test SOURCES lmdb_engine_test.cc lmdb_error_test.cc lmdb_file_test.cc DEPENDS backend os)
 holdfast_test(backend_damage_test SOURCES lmdb_damage_test.cc DEPENDS backend os)
