@@ -43,6 +43,7 @@ class MemberView : public MemberInfo {
   int64_t db_size() const override { return backend()->size(); }
   int64_t quota_size() const override { return backend()->quota_size(); }
   std::vector<apply::Alarm> alarms() const override { return machine_->alarms().list(); }
+  bool has_nospace_alarm() const override { return machine_->alarms().has_nospace(); }
   std::shared_ptr<const membership::RaftCluster> cluster() const override { return machine_->cluster(); }
   int64_t db_size_in_use() const override { return backend()->size_in_use(); }
   bool disk_full() const override { return backend()->disk_full(); }

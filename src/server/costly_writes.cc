@@ -8,6 +8,8 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "api/checks.h"
+#include "api/quota.h"
+#include "apply/alarm_store.h"
 #include "apply/kv_operations.h"
 #include "base/errors.h"
 #include "mvcc/store.h"
@@ -77,10 +79,16 @@ CostlyWrites::CostlyWrites(Parts parts, const limits::Limits& limits, int max_tx
       copies_(limits.value_copies, kWaitingBytesMax) {}
 
 bool CostlyWrites::is_costly(const pb::TxnRequest& txn) const {
-  if (count_copies(txn) != 0 || !api::find_overlaps(txn, flat_reads_).empty()) return true;
+  if (is_refused_by_alarm(txn) || count_copies(txn) != 0 || !api::find_overlaps(txn, flat_reads_).empty()) return true;
   const uint64_t compares = count_value_compares(txn);
   if ((compares == 0 && !keeps_a_lease(txn)) || apply::is_txn_read_only(txn)) return false;
   return compares > flat_copies_ || !has_sound_values_in_memory(txn);
+}
+
+// The alarm CORRUPT comes first (MNT-03).
+bool CostlyWrites::is_refused_by_alarm(const pb::TxnRequest& txn) const {
+  return parts_.member.has_nospace_alarm() && api::cost(txn) > 0 &&
+         std::ranges::count(parts_.member.alarms(), apply::AlarmType::corrupt, &apply::Alarm::type) == 0;
 }
 
 absl::Status CostlyWrites::read_needed_values(const pb::TxnRequest& txn, limits::StopToken& stop) const {
@@ -115,10 +123,10 @@ void CostlyWrites::propose_txn(const api::CallContext& context, std::unique_ptr<
 }
 
 void CostlyWrites::check_caller(const WritePtr& write) {
-  if (permission_for(*write).ok()) return check_cost(write);
-  // This member may not have applied the permission yet.
+  if (!is_refused_by_alarm(*write->txn) && permission_for(*write).ok()) return check_cost(write);
+  // This member may not have applied the permission, or the end of the alarm, yet.
   parts_.reader.wait_read(write->context, [this, write](absl::Status status) {
-    if (status.ok()) status = permission_for(*write);
+    if (status.ok()) status = is_refused_by_alarm(*write->txn) ? error(EtcdError::no_space) : permission_for(*write);
     if (!status.ok()) return fail(write->done, std::move(status));
     check_cost(write);
   });
@@ -155,7 +163,7 @@ absl::Status CostlyWrites::measure(const Write& write) const {
   uint64_t measured = 0;
   const auto value_bytes = [&](std::string_view key) {
     const auto [size, is_new] = sizes.try_emplace(key, 0);
-    if (is_new && copied_bytes_.allows(measured))
+    if (is_new && measured <= copied_bytes_.value)
       (void)read.visit(key, {}, {}, [&, &bytes = size->second](const mvcc::KeyValueView& pair) {
         measured += bytes = pair.value.size();
       });

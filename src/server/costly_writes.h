@@ -3,7 +3,8 @@
 // request can stop all its members for minutes, or exhaust their memory.
 //
 // A write takes three steps before it is proposed:
-//  1. Its caller's permissions are checked, so that a stranger can't use up what all clients share.
+//  1. Its caller's permissions are checked, so that a stranger can't use up what all clients share. So is the
+//     alarm NOSPACE, during which all puts come here: refusing them in apply would use up the log's reserve.
 //  2. If it could cost more than a transaction without nested ones, it is measured against the store on a reader thread.
 //     It is also refused if it needs a damaged value, because applying it would stop this member. That
 //     search has a budget, so it may miss damage in a large range.
@@ -55,6 +56,7 @@ class CostlyWrites {
   struct Write;
   using WritePtr = std::shared_ptr<Write>;  // shared by the tasks of its steps
 
+  bool is_refused_by_alarm(const etcdserverpb::TxnRequest& txn) const;
   absl::Status read_needed_values(const etcdserverpb::TxnRequest& txn, limits::StopToken& stop) const;
   bool has_sound_values_in_memory(const etcdserverpb::TxnRequest& txn) const;
   void check_caller(const WritePtr& write);

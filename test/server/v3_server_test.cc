@@ -254,6 +254,14 @@ TEST_F(V3ServerTest, NoRoomRaisesTheAlarmFirst) {  // GEN-15, PUT-15, MNT-02, TR
   EXPECT_EQ(w.proposer.proposals.size(), 2u);
 }
 
+TEST_F(V3ServerTest, PutsStayOutOfTheLogDuringTheAlarm) {  // MNT-03
+  w.member.alarms_now.push_back({MemberId(0xfff), apply::AlarmType::nospace});
+  pb::PutRequest request;
+  request.set_key("k");
+  EXPECT_TRUE(is(put(request).status(), EtcdError::no_space));
+  EXPECT_TRUE(w.proposer.proposals.empty());
+}
+
 TEST_F(V3ServerTest, NoSpaceAlsoIfTheAlarmCannotBeRaised) {
   w.member.size = int64_t{2} << 30;
   w.proposer.next = std::make_unique<apply::Result>();

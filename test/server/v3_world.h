@@ -118,6 +118,9 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
     const std::lock_guard lock(mutex);
     return alarms_now;
   }
+  bool has_nospace_alarm() const override {
+    return std::ranges::count(alarms(), apply::AlarmType::nospace, &apply::Alarm::type) != 0;
+  }
   std::shared_ptr<const membership::RaftCluster> cluster() const override { return cluster_now; }
   int64_t db_size() const override { return size.load(); }
   int64_t quota_size() const override { return size.load(); }
