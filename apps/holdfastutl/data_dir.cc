@@ -311,6 +311,8 @@ absl::Status defragment(Console& console, const DataDir& dir) {
   if (!database.ok()) return database.status();
   absl::Status status =
       database->etcd_log ? replace_etcd_database(console, dir, *database->engine) : repack(*database->engine);
+  if (status.ok() && !database->engine->damage().empty())
+    fmt::print(stderr, "the database still has damaged records; see `holdfastutl check`\n");
   if (status.ok()) fmt::print(stderr, "finished defragmenting directory {}\n", dir.path);
   return status;
 }
@@ -367,6 +369,8 @@ absl::Status check(Console& console, const DataDir& dir) {
     fmt::print("A member repairs that by itself if another member of Holdfast runs. Otherwise: {}.\n",
                startup::advice_without_peers(dir.paths()));
   if (!found->both.ok()) fmt::print("Log and database don't belong together: {}\n", message(found->both));
+  if (found->log.ok() && !found->is_etcd && backend::is_damage(found->database))
+    return failed_precondition("a start would fail or need a repair");
   if (!found->can_start()) return failed_precondition("a start would fail");
   if (found->is_etcd)
     RETURN_IF_ERROR(startup::check_room_for_takeover(console.files, dir.paths(), found->takeover_bytes));

@@ -67,6 +67,8 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
   if (!next_advice_) next_advice_ = is_alone ? now : now + kAdviceDelay;
   if (now < *next_advice_) return;
   next_advice_ = now + kAdviceInterval;
+  // It can't send snapshots.
+  if (!is_alone && parts_.member.leader() == parts_.member.member_id()) parts_.hand_over([](const absl::Status&) {});
   parts_.log.error(
       fmt::format(
           "no other member has repaired the damaged database. {}{}",

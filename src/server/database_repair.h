@@ -2,7 +2,7 @@
 //  - It replaces a damaged record by another member's copy, while the member goes on.
 //  - After other damage, it restarts the process as soon as another member has its database ready to send. The start fetches
 //    that (startup::DatabaseFetcher).
-//  - While nobody can help, the member serves what is sound, and the log says what is damaged and what to do.
+//  - While nobody can help, the member serves what is sound and gives up leadership, and the log says what is damaged and what to do.
 #pragma once
 
 #include <functional>

@@ -3,6 +3,7 @@
 
 #include "apply/alarm_store.h"
 #include "apply/serialize.h"
+#include "backend/damage.h"
 #include "base/errors.h"
 #include "consensus/snapshot.h"
 #include "fmt/format.h"
@@ -18,6 +19,11 @@ namespace pb = etcdserverpb;
 
 namespace {
 
+// A backup goes to one member, and etcdctl would repeat an unavailable one for ever.
+absl::Status for_backup(const absl::Status& status) {
+  return backend::is_damaged_read(status) ? absl::DataLossError(status.message()) : status;
+}
+
 class OpenedSnapshot final : public api::DatabaseSnapshot {
  public:
   OpenedSnapshot(std::unique_ptr<limits::ClientQuota::Ticket> ticket, std::unique_ptr<consensus::SnapshotPieces> pieces,
@@ -32,7 +38,9 @@ class OpenedSnapshot final : public api::DatabaseSnapshot {
   uint64_t bytes() const override { return pieces_->bytes(); }
   const std::string& storage_version() const override { return pieces_->storage_version(); }
   void next(size_t size, env::Executor& reply_on, api::Done done) override {
-    pieces_->next(size, reply_on, std::move(done));
+    pieces_->next(size, reply_on, [done = std::move(done)](absl::StatusOr<std::string> piece) mutable {
+      piece.ok() ? done(std::move(piece)) : done(for_backup(piece.status()));
+    });
   }
   std::string digest() override { return pieces_->digest(); }
   limits::Limit pause_seconds() const override { return pause_seconds_; }
@@ -178,7 +186,7 @@ void V3Server::snapshot(const api::CallContext& context, const limits::Requester
       kSameRun, context, client,
       [this, ticket = std::move(ticket),
        done = std::move(done)](absl::StatusOr<consensus::MemberOperations::ReadSnapshot> read) mutable {
-        if (!read.ok()) return done(read.status());
+        if (!read.ok()) return done(for_backup(read.status()));
         std::unique_ptr<api::DatabaseSnapshot> snapshot = std::make_unique<OpenedSnapshot>(
             std::move(ticket), (*read)(), parts_.member, quota_, options_.limits.snapshot_pause_seconds);
         parts_.log.info("sending database snapshot to client",

@@ -34,8 +34,8 @@ constexpr int kPieceRetries = 3;
 
 std::string advice_without_peers(const MemberConfig& config) {
   return fmt::format(
-      "Restore a backup, or stop the member and run `holdfastutl recover {}`. That rebuilds the database if the log is "
-      "complete; with --drop-damaged, it keeps the readable records",
+      "Restore a backup, or stop the member and run `holdfastutl recover {}`. That rebuilds a young database from the "
+      "log; with --drop-damaged, it keeps the readable records",
       config.data_dir);
 }
 

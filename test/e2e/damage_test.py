@@ -167,6 +167,19 @@ class Damage(unittest.TestCase):
         for member in self.cluster.members:
             self.wait_for_repair(member)
 
+    def test_a_leader_that_nobody_can_repair_hands_over(self):
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
+        self.cluster = Cluster(harness.HOLDFAST, harness.ETCD_37, harness.ETCD_37).start()
+        self.addCleanup(self.cluster.close)
+        member = self.cluster.members[0]
+        self.cluster.leader().etcdctl("move-leader", member.hex_id())
+        with connect(member) as client:
+            client.Put(key=b"k", value=value_of(77))
+            client.Hash()  # commits
+        overwrite(member, value_of(77), b"!")
+        self.assertFalse(self.backs_up(member))
+        harness_wait(lambda: not member.leads(), 60, member.log, member)
+
     def recover(self, *arguments):
         """Returns the exit status, and all that was printed."""
         done = subprocess.run([harness.UTL, "recover", "--dry-run", "--data-dir", f"{self.cluster.folder}/new", *arguments],
