@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "base/errors.h"
 #include "fmt/format.h"
 #include "wal/record.h"
 
@@ -72,14 +73,47 @@ absl::StatusOr<std::vector<SegmentName>> segments_from(env::FileSystem& files, L
   return std::vector<SegmentName>(all->begin() + static_cast<ptrdiff_t>(start), all->end());
 }
 
-absl::Status SegmentPreparer::make(Space space) {
-  const std::string path = fmt::format("{}/{}.tmp", directory_, made_ % 2);
-  // An earlier process may have left either file, with data in it.
-  for (const uint64_t number : {0, 1}) {
-    if (made_ != 0 && number != made_ % 2) continue;
-    const absl::Status status = files_.remove(fmt::format("{}/{}.tmp", directory_, number));
-    if (!status.ok() && !absl::IsNotFound(status)) return status;
+bool is_short_of_space(env::FileSystem& files, const std::string& directory) {
+  const absl::StatusOr<env::DiskSpace> space = files.disk_space(directory);
+  return space.ok() && space->available_bytes < 2 * space->low_bytes();
+}
+
+absl::Status zero_from(env::File& file, uint64_t offset) {
+  for (std::string piece(64 << 10, '\0');;) {
+    const absl::StatusOr<size_t> size = file.read_at(offset, piece.data(), piece.size());
+    if (size.value_or(0) == 0) return size.status();
+    // Only up to the last byte that needs it, because the rest may have no space.
+    if (const size_t last = piece.find_last_not_of('\0', *size - 1); last != piece.npos)
+      RETURN_IF_ERROR(file.write_at(offset, std::string(last + 1, '\0')));
+    offset += *size;
   }
+}
+
+absl::Status SegmentPreparer::reuse(const std::string& leftover) {
+  auto file = files_.open(leftover, env::OpenMode::read_write);
+  if (!file.ok()) return file.status();
+  RETURN_IF_ERROR((*file)->try_lock());
+  if ((*file)->size().value_or(0) != segment_bytes_) return absl::NotFoundError("it is no prepared segment");
+  RETURN_IF_ERROR((*file)->settle());
+  RETURN_IF_ERROR((*file)->preallocate(segment_bytes_));
+  RETURN_IF_ERROR(zero_from(**file, 0));
+  RETURN_IF_ERROR((*file)->sync());
+  prepared_ = Prepared{*std::move(file), leftover, segment_bytes_};
+  return absl::OkStatus();
+}
+
+absl::Status SegmentPreparer::make(Space space) {
+  const auto path_of = [this](uint64_t number) { return fmt::format("{}/{}.tmp", directory_, number % 2); };
+  // An earlier process may have left either file, with data in it.
+  for (uint64_t number = made_; number < std::max<uint64_t>(made_ + 1, 2); ++number) {
+    if (made_ == 0 && is_short_of_space(files_, directory_) && reuse(path_of(number)).ok()) {
+      made_ = number + 1;
+      return absl::OkStatus();
+    }
+    if (const absl::Status status = files_.remove(path_of(number)); !status.ok() && !absl::IsNotFound(status))
+      return status;
+  }
+  const std::string path = path_of(made_);
   auto file = files_.open(path, env::OpenMode::create);
   if (!file.ok()) return file.status();
   absl::Status status = (*file)->try_lock();
@@ -89,7 +123,7 @@ absl::Status SegmentPreparer::make(Space space) {
     return status;
   }
   ++made_;
-  prepared_ = Prepared{*std::move(file), path};
+  prepared_ = Prepared{*std::move(file), path, status.ok() ? segment_bytes_ : 0};
   return absl::OkStatus();
 }
 
@@ -122,9 +156,7 @@ void SegmentPreparer::close() {
   MutexLock lock(mutex_);
   closed_ = true;
   if (!prepared_) return;
-  // On a full disk, another program would take the space before the next start.
-  const absl::StatusOr<env::DiskSpace> space = files_.disk_space(directory_);
-  if (!space.ok() || space->available_bytes >= 2 * space->low_bytes()) files_.remove(prepared_->path).IgnoreError();
+  if (!is_short_of_space(files_, directory_)) files_.remove(prepared_->path).IgnoreError();
   prepared_.reset();
 }
 

@@ -49,6 +49,12 @@ absl::StatusOr<std::vector<SegmentName>> segments_from(env::FileSystem& files, L
 // Fault::file_not_found if there are no segments.
 absl::Status settle_tail(env::FileSystem& files, Logger& logger, const std::string& directory);
 
+// True if space that a file gives up may not be available again: another program may take it, or it may be reserved for
+// root.
+bool is_short_of_space(env::FileSystem& files, const std::string& directory);
+// Overwrites all from `offset` on with zeros. The file keeps its space. Doesn't sync.
+absl::Status zero_from(env::File& file, uint64_t offset);
+
 // Creates the next segment in advance: under a temporary name ("0.tmp" or "1.tmp"), with full length, and locked
 // (WAL-13). Thread-safe: one thread calls prepare(), the log's thread the other methods. Shared by the Wal and the
 // executor that runs prepare().
@@ -64,6 +70,7 @@ class SegmentPreparer {
   struct Prepared {
     std::unique_ptr<env::File> file;
     std::string path;
+    uint64_t reserved_bytes = 0;
   };
   // Returns the prepared file, or creates it if there is none, even if the disk has no room for all of it. Waits if
   // prepare() is running.
@@ -73,6 +80,7 @@ class SegmentPreparer {
 
  private:
   enum class Space : uint8_t { required, optional };
+  absl::Status reuse(const std::string& leftover) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Status make(Space space) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   env::FileSystem& files_;

@@ -2,7 +2,7 @@
 //   {term:016x}-{index:016x}.snap   proto2 {1 crc, 2 data}: CRC-32C of data; data is a raftpb.Snapshot
 //   {index:016x}.snap.db            a whole backend received from the leader
 //   *.broken                        files that couldn't be read, kept for inspection
-//   tmp*, db.tmp*                   left over from an interrupted receive or defragmentation
+//   tmp*, db.tmp.N                   left over from an interrupted receive or defragmentation
 #pragma once
 
 #include <cstdint>
@@ -44,7 +44,7 @@ class Snapshotter {
   absl::StatusOr<raft::Snapshot> load();
   absl::StatusOr<raft::Snapshot> load_newest_available(const std::vector<SnapshotRecord>& wal_snapshots);
 
-  // Deletes tmp* and db.tmp* (DIR-03). Call it once at the start, before anything writes to the directory.
+  // Deletes tmp* and db.tmp.N (DIR-03). Call it once at the start, before anything writes to the directory.
   absl::Status remove_leftovers();
 
   // Deletes every {i}.snap.db with i < index. Logs failures and continues.

@@ -95,6 +95,7 @@ absl::Status Wal::create_in(const std::string& temporary, const raft::HardState&
   RETURN_IF_ERROR((*file)->truncate(0));
   RETURN_IF_ERROR((*file)->preallocate(options_.segment_bytes));
   segments_.push_back({SegmentName{}, *std::move(file)});
+  reserved_ = options_.segment_bytes;
 
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
@@ -217,10 +218,11 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   env::File& tail = *segments_.back().file;
   const absl::StatusOr<uint64_t> size = tail.size();
   if (!size.ok()) return size.status();
-  RETURN_IF_ERROR(tail.truncate(offset));
+  RETURN_IF_ERROR(is_short_of_space(environment_.files, directory_) ? zero_from(tail, offset) : tail.truncate(offset));
   // On a full disk, a member must still start and serve reads.
   const absl::Status reserved = tail.preallocate(std::max(*size, options_.segment_bytes));
   if (!absl::IsResourceExhausted(reserved)) RETURN_IF_ERROR(reserved);
+  reserved_ = reserved.ok() ? options_.segment_bytes : offset;
   if (options_.fsync == Fsync::yes) {
     RETURN_IF_ERROR(tail.sync());
   }
@@ -246,10 +248,12 @@ absl::Status Wal::make_room_for(std::span<const raft::Entry> entries) {
   constexpr uint64_t kEntryHeaderBytesMax = 64, kOtherRecordsBytesMax = 512;  // a hard state and a snapshot
   uint64_t end = tail_offset() + kOtherRecordsBytesMax;
   for (const raft::Entry& entry : entries) end += kEntryHeaderBytesMax + entry.data.size();
-  if (end <= options_.segment_bytes) return absl::OkStatus();
+  if (end <= reserved_) return absl::OkStatus();
   const absl::Status status = segments_.back().file->preallocate(end);
-  if (!absl::IsResourceExhausted(status)) return status.ok() ? status : poison(status);
-  return cut();
+  if (absl::IsResourceExhausted(status)) return cut();
+  if (!status.ok()) return poison(status);
+  reserved_ = end;
+  return absl::OkStatus();
 }
 
 absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry> entries, Sync sync) {
@@ -372,6 +376,7 @@ absl::Status Wal::cut() {
   const std::string path = directory_ + "/" + name.text();
   segments_.push_back({name, std::move(next->file)});
   written_ = zeroed_ = 0;
+  reserved_ = next->reserved_bytes;
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
   if (!state_.empty()) writer_.put(RecordType::state, encode(state_));

@@ -164,6 +164,7 @@ class Wal {
   std::vector<LockedSegment> segments_;  // in order; the last is the tail
   uint64_t written_ = 0;                 // offset in the tail where the buffered records will be written
   uint64_t zeroed_ = 0;                  // offset in the tail up to which this Wal has written records or zeros
+  uint64_t reserved_ = 0;                // offset in the tail up to which it certainly has disk space
   absl::Status health_;
 };
 

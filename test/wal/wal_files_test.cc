@@ -102,7 +102,7 @@ TEST_F(WalTest, ThePreparedSegmentIsAReserveAlsoAfterARestart) {
   ASSERT_TRUE(wal->preparer()->prepare().ok());
   disk_.set_faults({.capacity_bytes = disk_.used_bytes()});
   wal.reset();
-  disk_.set_faults({.capacity_bytes = disk_.used_bytes()});  // another program takes what the stop has freed
+  disk_.set_faults({.capacity_bytes = 100});  // what is freed doesn't become available
   wal = std::move(open()->wal);
   ASSERT_TRUE(wal->preparer()->prepare().ok());
   save(*wal, 1, 5, 1, 1000);
@@ -116,6 +116,18 @@ TEST_F(WalTest, UsesSpaceThatIsTooSmallForASegment) {
   disk_.set_faults({.capacity_bytes = disk_.used_bytes() + 3000});
   save(*wal, 1, 5, 1, 1000);
   EXPECT_EQ(wal->held_segments(), 2u);
+}
+
+TEST_F(WalTest, LeavesASegmentWithoutSpaceForThePreparedOne) {
+  auto wal = create();
+  disk_.set_faults({.capacity_bytes = disk_.used_bytes() + 3000});
+  save(*wal, 1, 4, 1, 1000);
+  disk_.set_faults({});
+  ASSERT_TRUE(wal->preparer()->prepare().ok());
+  disk_.set_faults({.capacity_bytes = disk_.used_bytes()});
+  save(*wal, 5, 7, 1, 1000);
+  wal.reset();
+  EXPECT_EQ(open()->contents.entries.size(), 7u);
 }
 
 TEST_F(WalTest, RepairNeedsNoRoomForItsCopy) {
