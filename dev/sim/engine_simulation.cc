@@ -23,6 +23,8 @@ using backend::Bucket;
 using backend::Engine;
 using Records = std::map<std::pair<Bucket, std::string>, std::string>;
 
+constexpr DiskFaults kRoomyDisk{.capacity_bytes = 1 << 30};
+
 struct DyingProcess final : env::Process {
   [[noreturn]] void die(std::string_view message) override { throw ProcessDied{std::string(message)}; }
 };
@@ -72,6 +74,7 @@ class EngineRun {
   void replace();
   void cut_power();
   void fill_disk();
+  void delete_many_keys_on_full_disk();
   void flip_meta_page();
 
   Random random_;
@@ -236,8 +239,28 @@ void EngineRun::fill_disk() {
     }
     commit(changed(records_, 0, 3));
   }
-  disk_.set_faults({});
+  disk_.set_faults(kRoomyDisk);
   engine_->sizes();
+}
+
+// The tombstones are larger than the usual reserve.
+void EngineRun::delete_many_keys_on_full_disk() {
+  constexpr int kKeys = 6000;
+  const auto add_records = [&] {
+    Records next = records_;
+    for (int i = 0; i < kKeys; ++i)
+      next[{Bucket::key, std::string(backend::RevisionKeyBytes(backend::RevisionPair{++revision_, 0}).view())}].resize(
+          80);
+    commit(std::move(next));
+  };
+  while (!readers_.empty()) end_read();
+  note("many keys are deleted on a full disk");
+  expect_ok(engine_->defragment(), "defragment");  // holes would take the reserve's place
+  add_records();
+  disk_.set_faults({.capacity_bytes = disk_.used_bytes()});
+  add_records();
+  disk_.set_faults(kRoomyDisk);
+  commit({});
 }
 
 void EngineRun::flip_meta_page() {
@@ -258,6 +281,7 @@ void EngineRun::flip_meta_page() {
 
 SimReport EngineRun::run() {
   static constexpr Step kFaults[] = {&EngineRun::cut_power, &EngineRun::fill_disk, &EngineRun::flip_meta_page};
+  disk_.set_faults(kRoomyDisk);
   try {
     open({{}});
     while (report_.operations < 150) {
@@ -266,6 +290,7 @@ SimReport EngineRun::run() {
       ++report_.faults;
       (this->*kFaults[random_.below(std::size(kFaults))])();
     }
+    if (random_.chance(1, 4)) delete_many_keys_on_full_disk();
     cut_power();
   } catch (const ProcessDied& died) {
     report_.violation = "engine: " + died.message;

@@ -75,9 +75,10 @@ void Caretaker::continue_defragmentation() {
   if (!absl::IsResourceExhausted(done.status()) || defragmenting_ == Holes::forbidden)
     return end_defragmentation(done.status());
   if (defragmenting_ == Holes::allowed) {
-    // Another program has taken the last bytes, and would take these too.
+    // Another program may have taken the last bytes, and would take these too.
     if (const std::optional<env::DiskSpace> space = engine_.disk_space();
-        space && space->available_bytes < space->low_bytes() / 4)
+        space && space->available_bytes < space->low_bytes() / 4 &&
+        static_cast<uint64_t>(engine_.sizes().file_bytes) < space->total_bytes / 2)
       return end_defragmentation(done.status());
     mark<"backend.free_pages_punched">();
     defragmenting_ = Holes::being_punched;
@@ -121,7 +122,8 @@ void Caretaker::defragment_if_due(env::Instant now) {
   // If another program is filling the disk, it takes the freed space too. So the free pages stay in the file, unless
   // the free space is steady, and they would end the alarm NOSPACE or the database is what has filled the disk.
   const env::DiskSpace space = engine_.disk_space().value_or(env::DiskSpace{});
-  if (std::exchange(available_bytes_, space.available_bytes) > space.available_bytes) shrunk_at_ = now;
+  const uint64_t trickle = space.low_bytes() / 1024;  // such as a log file
+  if (std::exchange(available_bytes_, space.available_bytes) > space.available_bytes + trickle) shrunk_at_ = now;
   const bool is_steady = space.available_bytes >= space.low_bytes() / 4 && now - shrunk_at_ >= kSteadyTime;
   if (is_steady && space.available_bytes < 2 * space.low_bytes() && free >= space.low_bytes() / 4 &&
       (space.available_bytes + free >= 2 * space.low_bytes() ||

@@ -30,7 +30,8 @@ struct LmdbOptions {
   // Size of the address space that is reserved for the file, in bytes; it uses neither memory nor disk. The file can't
   // grow beyond it, so it is far above any quota. If the kernel refuses the size, it is halved, down to 1 GiB.
   uint64_t map_bytes = uint64_t{256} << 30;
-  // Disk space that is reserved behind the last page. A large file has up to eight times as much.
+  // Disk space that is reserved behind the last page. A large file has up to eight times as much, and one with many
+  // records has room for their tombstones too.
   uint64_t reserve_bytes = 8 << 20;
   // A file whose used pages are at most this large is verified completely when it is opened.
   uint64_t verified_bytes = 64 << 20;

@@ -298,8 +298,29 @@ bool LmdbEnv::reserve_space() {
   constexpr uint64_t kPart = 32;  // of the database
   const uint64_t used = counted_bytes(), length = file_->size().value_or(used);
   const uint64_t reserve = std::clamp(used / kPart, options_.reserve_bytes, 8 * options_.reserve_bytes);
-  if (used + reserve / 2 <= length || mutant("backend.no_reserve")) return true;
-  return !absl::IsResourceExhausted(file_->allocate(length, (used + reserve) / page_bytes_ * page_bytes_ - length));
+  if (mutant("backend.no_reserve")) return true;
+  if (used + reserve / 2 > length &&
+      absl::IsResourceExhausted(file_->allocate(length, (used + reserve) / page_bytes_ * page_bytes_ - length)))
+    return false;
+  reserve_for_tombstones(used + reserve / 2, length);
+  return true;
+}
+
+// One request can delete all keys, and their tombstones must fit before a compaction can free anything.
+void LmdbEnv::reserve_for_tombstones(uint64_t from, uint64_t length) {
+  constexpr uint64_t kTombstoneBytes = 160;  // with a key of 100 bytes, and its part of the index snapshot
+  constexpr uint64_t kDiskPart = 8;
+  const lmdb::Tree& keys = state().trees[lmdb::kKeyTree];
+  const uint64_t wanted = std::min(keys.entries * kTombstoneBytes, keys.pages * page_bytes_);
+  if (from + wanted <= length) return;
+  const absl::StatusOr<env::DiskSpace> space = files_.disk_space(env::parent_of(options_.path));
+  length = file_->size().value_or(length);
+  if (!space.ok() || space->available_bytes < space->low_bytes()) return;
+  const uint64_t end = from + std::min(wanted, space->total_bytes / kDiskPart);
+  if (end <= length) return;
+  const uint64_t bytes =
+      std::min(end - length + options_.reserve_bytes / 2, space->available_bytes - space->low_bytes() / 2);
+  if (bytes >= page_bytes_) file_->allocate(length, bytes / page_bytes_ * page_bytes_).IgnoreError();
 }
 
 EngineSizes LmdbEnv::sizes() {

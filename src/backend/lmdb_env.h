@@ -95,6 +95,7 @@ class LmdbEnv {
   absl::Status restore(uint64_t page, std::string_view bytes);
   absl::Status write_error(int rc, std::string_view operation);
   bool reserve_space();
+  void reserve_for_tombstones(uint64_t from, uint64_t length);
 
   LmdbOptions options_;
   env::FileSystem& files_;

@@ -13,7 +13,7 @@ constexpr int64_t kMiB = 1 << 20;
 class CrampedEngine final : public Engine {
  public:
   EngineSizes sizes() override { return {.file_bytes = 900 * kMiB, .in_use_bytes = 500 * kMiB}; }
-  std::optional<env::DiskSpace> disk_space() override { return env::DiskSpace{10'000 * kMiB, available}; }
+  std::optional<env::DiskSpace> disk_space() override { return env::DiskSpace{total, available}; }
   absl::StatusOr<bool> defragment_step(size_t) override { return absl::ResourceExhaustedError("no space"); }
   absl::StatusOr<bool> punch_step() override { return has_holes = true; }
 
@@ -24,7 +24,7 @@ class CrampedEngine final : public Engine {
   absl::Status sync() override { return absl::OkStatus(); }
   absl::Status take_place_of(Engine&) override { return absl::OkStatus(); }
 
-  uint64_t available = 60 * kMiB;
+  uint64_t total = 10'000 * kMiB, available = 60 * kMiB;
   bool has_holes = false;
 };
 
@@ -46,7 +46,7 @@ class CaretakerTest : public testing::Test {
 };
 
 TEST_F(CaretakerTest, PunchesHolesIfTheFreeSpaceIsSteady) {
-  pass_seconds(10, 0);
+  pass_seconds(10, 4096);
   EXPECT_TRUE(engine.has_holes);
 }
 
@@ -57,6 +57,14 @@ TEST_F(CaretakerTest, KeepsItsPagesFromAProgramThatFillsTheDisk) {
   pass_seconds(1, kMiB);
   EXPECT_TRUE(absl::IsResourceExhausted(outcome));
   EXPECT_FALSE(engine.has_holes);
+}
+
+TEST_F(CaretakerTest, PunchesHolesOnRequestIfTheDatabaseHasFilledTheDisk) {
+  engine.total = 1200 * kMiB;
+  engine.available = 0;
+  caretaker.defragment([](const absl::Status&) {});
+  pass_seconds(1, 0);
+  EXPECT_TRUE(engine.has_holes);
 }
 
 }  // namespace
