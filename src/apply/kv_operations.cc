@@ -184,7 +184,7 @@ bool hold(mvcc::TxnRead& txn, std::span<const pb::Compare* const> compares, limi
   if (stop != nullptr || !first.range_end().empty()) options.stop = &part;
   auto summary = txn.visit(first.key(), first.range_end(), options, [&](const mvcc::KeyValueView& pair) {
     found = true;
-    if (first.range_end().empty()) part.step(pair.encoded.size() / mvcc::kBytesPerStep);
+    part.step(pair.encoded.size() / mvcc::kBytesPerStep);  // the store doesn't count the last value
     if (all_hold) all_hold = all_of([&](const pb::Compare* compare) { return holds(*compare, pair); });
     if (!all_hold) part.stop();
   });

@@ -56,7 +56,8 @@ class MemberInfo {
 
   // Sorted by type, then by member, as Maintenance.Alarm returns them.
   virtual std::vector<apply::Alarm> alarms() const = 0;
-  virtual bool has_nospace_alarm() const = 0;  // of any member; much cheaper than alarms()
+  // True during any alarm NOSPACE, and while this member is about to raise its own again. Much cheaper than alarms().
+  virtual bool lacks_space() const = 0;
   // Members, versions and downgrade state: an immutable copy, never null.
   virtual std::shared_ptr<const membership::RaftCluster> cluster() const = 0;
   virtual int64_t db_size_in_use() const = 0;       // bytes

@@ -29,7 +29,10 @@ class MemberView : public MemberInfo {
   void set_storage_version(std::string version);
   void set_raft_status(raft::Status status);
   void set_slow_disk(bool slow) { slow_disk_ = slow; }
-  void set_low_disk(bool low) { low_disk_ = low; }
+  void set_low_disk(bool low, bool stops_puts) {
+    low_disk_ = low;
+    stops_puts_ = stops_puts;
+  }
 
   MemberId member_id() const override { return member_; }
   ClusterId cluster_id() const override { return cluster_; }
@@ -43,7 +46,7 @@ class MemberView : public MemberInfo {
   int64_t db_size() const override { return backend()->size(); }
   int64_t quota_size() const override { return backend()->quota_size(); }
   std::vector<apply::Alarm> alarms() const override { return machine_->alarms().list(); }
-  bool has_nospace_alarm() const override { return machine_->alarms().has_nospace(); }
+  bool lacks_space() const override { return stops_puts_ || machine_->alarms().has_nospace(); }
   std::shared_ptr<const membership::RaftCluster> cluster() const override { return machine_->cluster(); }
   int64_t db_size_in_use() const override { return backend()->size_in_use(); }
   bool disk_full() const override { return backend()->disk_full(); }
@@ -63,6 +66,7 @@ class MemberView : public MemberInfo {
   Published<backend::Backend> backend_;
   std::atomic<bool> slow_disk_ = false;
   std::atomic<bool> low_disk_ = false;
+  std::atomic<bool> stops_puts_ = false;
 
   mutable Mutex mutex_;
   std::string storage_version_ ABSL_GUARDED_BY(mutex_);

@@ -87,7 +87,7 @@ bool CostlyWrites::is_costly(const pb::TxnRequest& txn) const {
 
 // The alarm CORRUPT comes first (MNT-03).
 bool CostlyWrites::is_refused_by_alarm(const pb::TxnRequest& txn) const {
-  return parts_.member.has_nospace_alarm() && api::cost(txn) > 0 &&
+  return parts_.member.lacks_space() && api::cost(txn) > 0 &&
          std::ranges::count(parts_.member.alarms(), apply::AlarmType::corrupt, &apply::Alarm::type) == 0;
 }
 
@@ -150,31 +150,42 @@ void CostlyWrites::check_cost(const WritePtr& write) {
       });
 }
 
-// Takes one pass over the index at most, and reads values only up to the limit for them.
+// Returns the size of the values that the write copies and compares, if they are many. Reads only up to the limit for
+// that.
+uint64_t CostlyWrites::weigh_values(const Write& write, mvcc::Store& store) const {
+  mvcc::ReadTxn read = store.read();
+  read.leave_out_of_metrics();
+  uint64_t total = 0;
+  limits::StopToken stop(write.client);
+  const auto weigh = [&](std::string_view key, std::string_view end) {
+    uint64_t bytes = 0;
+    (void)read.visit(key, end, {.stop = &stop}, [&](const mvcc::KeyValueView& pair) {
+      bytes += end.empty() ? pair.value.size() : pair.encoded.size();
+      if (total + bytes > copied_bytes_.value) stop.stop();
+    });
+    return bytes;
+  };
+  if (count_value_compares(*write.txn) > flat_copies_)
+    visit_value_compares(*write.txn,
+                         [&](const pb::Compare& compare) { total += weigh(compare.key(), compare.range_end()); });
+  if (write.copies <= flat_copies_) return total;
+  const uint64_t compared = total;
+  absl::flat_hash_map<std::string_view, uint64_t> sizes;  // both branches may put a key
+  const uint64_t copied = api::weigh_value_copies(*write.txn, [&](std::string_view key) {
+    const auto [size, is_new] = sizes.try_emplace(key, 0);
+    if (is_new) total += size->second = weigh(key, {});
+    return size->second;
+  });
+  return std::max(total, compared + copied);
+}
+
 absl::Status CostlyWrites::measure(const Write& write) const {
   if (write.client.gone()) return error(EtcdError::canceled);
   const auto store = parts_.member.store();
   uint64_t repeated = 0;
   for (const api::Overlap& overlap : write.overlaps)
     repeated += overlap.surplus * (overlap.puts + store->count_index_keys(overlap.key, overlap.end));
-  mvcc::ReadTxn read = store->read();
-  read.leave_out_of_metrics();
-  absl::flat_hash_map<std::string_view, uint64_t> sizes;
-  uint64_t measured = 0;
-  const auto value_bytes = [&](std::string_view key) {
-    const auto [size, is_new] = sizes.try_emplace(key, 0);
-    if (is_new && measured <= copied_bytes_.value)
-      (void)read.visit(key, {}, {}, [&, &bytes = size->second](const mvcc::KeyValueView& pair) {
-        measured += bytes = pair.value.size();
-      });
-    return size->second;
-  };
-  uint64_t bytes = write.copies > flat_copies_ ? api::weigh_value_copies(*write.txn, value_bytes) : 0;
-  if (count_value_compares(*write.txn) > flat_copies_)
-    visit_value_compares(*write.txn, [&](const pb::Compare& compare) {
-      if (compare.range_end().empty()) bytes += value_bytes(compare.key());
-    });
-  if (!repeated_keys_.allows(repeated) || !copied_bytes_.allows(std::max(bytes, measured)))
+  if (!repeated_keys_.allows(repeated) || !copied_bytes_.allows(weigh_values(write, *store)))
     return error(EtcdError::too_many_ops);
   limits::StopToken stop(write.client, kReaderSteps);
   const absl::Status status = read_needed_values(*write.txn, stop);

@@ -62,6 +62,7 @@ class CostlyWrites {
   void check_caller(const WritePtr& write);
   absl::Status permission_for(const Write& write) const;
   void check_cost(const WritePtr& write);
+  uint64_t weigh_values(const Write& write, mvcc::Store& store) const;
   absl::Status measure(const Write& write) const;
   void wait_for_turn(const WritePtr& write);
   void propose(Write& write);

@@ -61,14 +61,18 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
   std::erase_if(reported_, [&](const std::string& key) { return !std::ranges::binary_search(records, key); });
   for (const std::string& key : records)
     if (reported_.size() < kReportedMax && reported_.insert(key).second) report_record(key);
-  if (structure.ok() && records.empty()) return next_advice_.reset();
+  if (structure.ok() && records.empty()) {
+    has_handed_over_ = false;
+    return next_advice_.reset();
+  }
   const env::Instant now = parts_.executor.now();
   const bool is_alone = others().empty();
   if (!next_advice_) next_advice_ = is_alone ? now : now + kAdviceDelay;
   if (now < *next_advice_) return;
   next_advice_ = now + kAdviceInterval;
-  // It can't send snapshots.
-  if (!is_alone && parts_.member.leader() == parts_.member.member_id()) parts_.hand_over([](const absl::Status&) {});
+  // It can't send snapshots. But the others may be damaged too, and each change of the leader extends all leases.
+  if (!is_alone && parts_.member.leader() == parts_.member.member_id() && !std::exchange(has_handed_over_, true))
+    parts_.hand_over([](const absl::Status&) {});
   parts_.log.error(
       fmt::format(
           "no other member has repaired the damaged database. {}{}",

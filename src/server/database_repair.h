@@ -53,6 +53,7 @@ class DatabaseRepair : public PeriodicJob {
   Index applied_before_;  // at the last request for a database
   std::set<std::string> reported_;
   bool has_reported_structure_ = false;
+  bool has_handed_over_ = false;             // because of the present damage
   std::optional<env::Instant> next_advice_;  // while there is damage
 };
 

@@ -40,7 +40,8 @@ void SpaceMonitor::run() {
   used_ratio_.set(used);
   warn_about_quota(used);
   const bool disk_full = is_disk_full();
-  parts_.publish_low_disk(disk_full);
+  stops_puts_ = disk_full && (stops_puts_ || has_alarm());
+  parts_.publish(disk_full, stops_puts_);
   warning_.set(disk_full || warned_percent_ > 0 ? 1 : 0);
   if (busy_ || !parts_.member.leader()) return;
   const bool alarm = has_alarm();
@@ -74,7 +75,8 @@ void SpaceMonitor::decide_about_full_disk(const startup::MemberVersions& version
   // If this member leads again, the others may have no space either, but run etcd and not say so.
   const bool doubts_etcd =
       leads() && gave_up_leadership_ && of_holdfast.size() <= voters.size() / 2 && !of_etcd.empty();
-  if (with_space <= voters.size() / 2 || doubts_etcd) return raise();
+  stops_puts_ = with_space <= voters.size() / 2 || doubts_etcd;
+  if (stops_puts_) return raise();
   if (parts_.member.waits_for_space())
     parts_.process.die("no space left on device; the other members continue without this one");
   const std::vector<MemberId>& successors = of_holdfast.empty() ? of_etcd : of_holdfast;

@@ -37,7 +37,9 @@ class SpaceMonitor : public PeriodicJob {
     env::FileSystem& files;
     env::Process& process;
     AskMemberVersions ask_versions;
-    std::function<void(bool)> publish_low_disk;  // for the other members
+    // For the other members, and for this one's clients: their puts would use up the reserve as soon as the alarm is
+    // disarmed.
+    std::function<void(bool has_low_disk, bool stops_puts)> publish;
     env::Metrics& metrics;
     Logger& log;
   };
@@ -70,6 +72,7 @@ class SpaceMonitor : public PeriodicJob {
   env::Gauge& warning_;
   int warned_percent_ = 0;
   bool disk_was_full_ = false;
+  bool stops_puts_ = false;
   bool gave_up_leadership_ = false;  // since the disk is full
   bool has_missed_answers_ = false;  // at the last decision
   size_t hand_overs_ = 0;            // selects the successor

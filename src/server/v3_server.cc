@@ -91,7 +91,7 @@ void V3Server::put(const api::CallContext& context, const api::PutView& request,
       request.prev_kv ? answer_large<pb::PutResponse>(std::move(answered)) : answer_put(std::move(answered));
   if (!has_room(api::put_cost(request.key, request.value))) return refuse_for_room(context, std::move(done));
   if (absl::Status status = api::check_put_request(request); !status.ok()) return fail(done, std::move(status));
-  if (request.ignore_value || request.ignore_lease || member().has_nospace_alarm())
+  if (request.ignore_value || request.ignore_lease || member().lacks_space())
     return costly_writes_.propose_put(context, request, std::move(done));
   parts_.proposer.propose_put(context, request, std::move(done));
 }

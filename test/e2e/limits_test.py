@@ -136,15 +136,16 @@ class Limits(unittest.TestCase):
         self.assertEqual(self.actions("txn-copied-bytes"), 1)
 
     def test_compares_of_stored_values(self):
-        def compare(count):
-            compares = [{"key": b"k", "target": "VALUE", "result": "NOT_EQUAL", "value": b""}] * (count // 2)
+        def compare(count, **fields):
+            compares = [{**fields, "key": b"k", "target": "VALUE", "result": "NOT_EQUAL", "value": b""}] * (count // 2)
             self.client.Txn(success=[{"request_txn": {"compare": compares}}] * 2)
         self.client.Put(key=b"k", value=b"v" * 500)
         compare(200)
         self.client.Put(key=b"k", value=b"v" * 1000)
         compare(128)
-        with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
-            compare(130)
+        for fields in {}, {"range_end": b"l"}:
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
+                compare(130, **fields)
 
     def test_a_stranger_is_refused_before_its_copies_are_proposed(self):
         self.client.UserAdd(name="root", password="p")

@@ -51,7 +51,7 @@ class SpaceMonitorTest : public testing::Test {
                                 done(all);
                               });
                             },
-                            [](bool) {}, w_.metrics, w_.log},
+                            [this](bool, bool stops_puts) { stops_puts_ = stops_puts; }, w_.metrics, w_.log},
         SpaceMonitor::Options{seconds(1), kQuota, like_etcd, {"data"}});
     monitor_->start();
     w_.world.pass(seconds(1));
@@ -67,6 +67,7 @@ class SpaceMonitorTest : public testing::Test {
   V3World w_;
   Disk disk_;
   bool etcd_ = false;  // the other member is one of etcd
+  bool stops_puts_ = false;
   startup::MemberVersions others_;
   std::vector<MemberId> successors_;  // this member leads again at once
   std::unique_ptr<SpaceMonitor> monitor_;
@@ -117,10 +118,10 @@ TEST_F(SpaceMonitorTest, AFullDiskRaisesTheAlarm) {
   disk_.space.available_bytes = 1 << 20;
   start();
   w_.world.pass(seconds(1));
-  EXPECT_TRUE(has_alarm());
+  EXPECT_TRUE(has_alarm() && stops_puts_);
   disk_.space.available_bytes = uint64_t{1} << 30;
   w_.world.pass(seconds(2));
-  EXPECT_FALSE(has_alarm());
+  EXPECT_FALSE(has_alarm() || stops_puts_);
 }
 
 TEST_F(SpaceMonitorTest, HandsOverAgainWhileOthersWithSpaceAreAMajority) {

@@ -118,7 +118,7 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
     const std::lock_guard lock(mutex);
     return alarms_now;
   }
-  bool has_nospace_alarm() const override {
+  bool lacks_space() const override {
     return std::ranges::count(alarms(), apply::AlarmType::nospace, &apply::Alarm::type) != 0;
   }
   std::shared_ptr<const membership::RaftCluster> cluster() const override { return cluster_now; }
