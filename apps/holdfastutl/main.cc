@@ -96,17 +96,16 @@ Command migrate_command(Options& options) {
 }
 
 Command check_command(Options& options) {
-  return {
-      .usage = "check <data-dir>",
-      .summary = "Check whether a member can start in a data directory, and what is damaged",
-      .description =
-          "Read the log and the database in a data directory of Holdfast or etcd, and say whether holdfast can "
-          "start there.\nNothing is changed. The exit status is 1 if the start would fail, or something is damaged.",
-      .flags = {{"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log, if it is elsewhere"}},
-      .run = [&options](const Arguments& arguments) {
-        options.dir.path = only_file(arguments, "check");
-        expect(utl::check(options.console, options.dir));
-      }};
+  return {.usage = "check <data-dir>",
+          .summary = "Check whether a member can start in a data directory, and what is damaged",
+          .description =
+              "Read the log and the database in a data directory of Holdfast or etcd, and say whether holdfast can "
+              "start there.\nNothing is changed. The exit status is 1 if the start would fail, or would need a repair.",
+          .flags = {{"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log, if it is elsewhere"}},
+          .run = [&options](const Arguments& arguments) {
+            options.dir.path = only_file(arguments, "check");
+            expect(utl::check(options.console, options.dir));
+          }};
 }
 
 Command version_command(const std::string& program) {

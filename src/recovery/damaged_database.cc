@@ -146,18 +146,15 @@ void DamagedDatabase::note_lost_records(RevisionPair after, RevisionPair before,
 
 // Auth must not go off unnoticed, and must not stay on without an administrator.
 absl::Status DamagedDatabase::check_auth(bool may_disable) {
-  bool is_enabled = false;
+  const bool is_enabled = get(Bucket::auth, auth::kEnabledKey).value_or(std::nullopt) == "\1";
   // Only the end of the bucket would reveal a stale page.
-  const absl::Status enabled = file_->for_each(Bucket::auth, [&](const Cursor& at) {
-    if (at.key() == auth::kEnabledKey) is_enabled = at.value() == "\1";
-    return absl::OkStatus();
-  });
-  if (enabled.ok() && (!is_enabled || get(Bucket::auth_users, auth::kRoot).value_or(std::nullopt)))
+  if (is_enabled ? get(Bucket::auth_users, auth::kRoot).value_or(std::nullopt).has_value()
+                 : file_->for_each(Bucket::auth, [](const Cursor&) { return absl::OkStatus(); }).ok())
     return absl::OkStatus();
   if (!may_disable)
     return absl::DataLossError(
         fmt::format("{} has lost {}. With --drop-damaged and --disable-auth, the new cluster starts without auth",
-                    path_, enabled.ok() ? "the user root" : "the record that says whether auth is on"));
+                    path_, is_enabled ? "the user root" : "the record that says whether auth is on"));
   disables_auth_ = true;
   handling_.dropped.insert(
       "auth is OFF; see to the user root and run `holdfastctl auth enable` before clients can connect");
