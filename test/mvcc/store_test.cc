@@ -431,6 +431,18 @@ TEST_F(StoreTest, DamagedRecordIsAnError) {
   EXPECT_EQ(open_store().code(), absl::StatusCode::kDataLoss);
 }
 
+TEST_F(StoreTest, AWatcherDoesNotSkipAMissingRecord) {
+  for (const char* key : {"a", "b", "c"}) put(key, "1");
+  backend->force_commit({});
+  run_ready();
+  auto& stored = image->state->buckets[0];
+  stored.erase(std::next(stored.begin()));
+  int changes = 0;
+  EXPECT_TRUE(backend::is_damaged_read(
+      store->visit_changes(Revision(2), Revision(4), [&](const Change&) { return ++changes; })));
+  EXPECT_EQ(changes, 1);
+}
+
 TEST_F(StoreTest, AnEmptyRecordOnlyRaisesTheRevision) {  // UTL-06
   put("a", "1");
   backend->force_commit({});
