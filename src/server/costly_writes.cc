@@ -156,7 +156,7 @@ uint64_t CostlyWrites::weigh_values(const Write& write, mvcc::Store& store) cons
   mvcc::ReadTxn read = store.read();
   read.leave_out_of_metrics();
   uint64_t total = 0;
-  limits::StopToken stop(write.client);
+  limits::StopToken stop(limits::kOwnRequest);  // a client that is held back must not weigh less
   const auto weigh = [&](std::string_view key, std::string_view end) {
     uint64_t bytes = 0;
     (void)read.visit(key, end, {.stop = &stop}, [&](const mvcc::KeyValueView& pair) {
@@ -187,7 +187,7 @@ absl::Status CostlyWrites::measure(const Write& write) const {
     repeated += overlap.surplus * (overlap.puts + store->count_index_keys(overlap.key, overlap.end));
   if (!repeated_keys_.allows(repeated) || !copied_bytes_.allows(weigh_values(write, *store)))
     return error(EtcdError::too_many_ops);
-  limits::StopToken stop(write.client, kReaderSteps);
+  limits::StopToken stop(limits::kOwnRequest, kReaderSteps);
   const absl::Status status = read_needed_values(*write.txn, stop);
   return backend::is_damaged_read(status) ? status : absl::OkStatus();
 }

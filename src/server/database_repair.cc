@@ -71,8 +71,8 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
   if (now < *next_advice_) return;
   next_advice_ = now + kAdviceInterval;
   // It can't send snapshots. But the others may be damaged too, and each change of the leader extends all leases.
-  if (!is_alone && parts_.member.leader() == parts_.member.member_id() && !std::exchange(has_handed_over_, true))
-    parts_.hand_over([](const absl::Status&) {});
+  if (!is_alone && parts_.member.leader() == parts_.member.member_id() && !has_handed_over_)
+    parts_.hand_over([this](const absl::Status& status) { has_handed_over_ = status.ok(); });
   parts_.log.error(
       fmt::format(
           "no other member has repaired the damaged database. {}{}",

@@ -63,7 +63,8 @@ void LeaseRequests::renew_for_peer(env::Executor& reply_on, LeaseId id, RenewDon
     if (!status.ok()) return renewal->done(std::move(status));
     env::Executor& reply_on = *renewal->context.reply_on;
     parts_.leadership.ensure(reply_on, [this, renewal = std::move(renewal)](bool leads) mutable {
-      leads&& parts_.leadership.is_leader() ? renew_here(std::move(renewal)) : not_primary(std::move(renewal));
+      if (leads && parts_.leadership.is_leader()) return renew_here(std::move(renewal));
+      not_primary(std::move(renewal));
     });
   });
 }
