@@ -309,15 +309,21 @@ bool LmdbEnv::reserve_space() {
 // One request can delete all keys, and their tombstones must fit before a compaction can free anything.
 void LmdbEnv::reserve_for_tombstones(uint64_t from, uint64_t length) {
   constexpr uint64_t kTombstoneBytes = 160;  // with a key of 100 bytes, and its part of the index snapshot
-  constexpr uint64_t kDiskPart = 8;
+  constexpr uint64_t kDiskPart = 8, kLogSegmentBytes = 64 << 20;
   const lmdb::Tree& keys = state().trees[lmdb::kKeyTree];
-  const uint64_t wanted = std::min(keys.entries * kTombstoneBytes, keys.pages * page_bytes_);
+  uint64_t wanted = std::min(keys.entries * kTombstoneBytes, keys.pages * page_bytes_);
+  const bool is_first = !std::exchange(has_reserved_, true);
   if (from + wanted <= length) return;
   const absl::StatusOr<env::DiskSpace> space = files_.disk_space(env::parent_of(options_.path));
+  if (!space.ok()) return;
   length = file_->size().value_or(length);
-  if (!space.ok() || space->available_bytes < space->low_bytes()) return;
-  const uint64_t end = from + std::min(wanted, space->total_bytes / kDiskPart);
-  if (end <= length) return;
+  wanted = std::min(wanted, space->total_bytes / kDiskPart);
+  // New records pay for their tombstones. Those that the file came with must not fill the disk.
+  if (is_first) unreserved_bytes_ = from + wanted - std::min(from + wanted, length);
+  if (space->available_bytes >= unreserved_bytes_ + options_.reserve_bytes + 2 * space->low_bytes() + kLogSegmentBytes)
+    unreserved_bytes_ = 0;
+  const uint64_t end = from + wanted - std::min(wanted, unreserved_bytes_);
+  if (end <= length || space->available_bytes < space->low_bytes()) return;
   const uint64_t bytes =
       std::min(end - length + options_.reserve_bytes / 2, space->available_bytes - space->low_bytes() / 2);
   if (bytes >= page_bytes_) file_->allocate(length, bytes / page_bytes_ * page_bytes_).IgnoreError();

@@ -107,6 +107,8 @@ class LmdbEnv {
   MDB_dbi main_ = 0;
   std::array<MDB_dbi, lmdb::kTreeCount> dbis_{};
   uint64_t page_bytes_ = 0;
+  bool has_reserved_ = false;
+  uint64_t unreserved_bytes_ = 0;  // for tombstones, because the disk was short of space when the file was opened
   bool is_settled_ = false;
   uint64_t room_made_for_ = 0;    // the transaction after which make_room() was last called
   uint64_t least_allocated_ = 0;  // bytes of the file since then

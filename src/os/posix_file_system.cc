@@ -102,11 +102,13 @@ class PosixFile final : public env::File {
   }
 
   absl::Status preallocate(uint64_t size) override {
-    if (size == 0) return absl::OkStatus();  // fallocate rejects size 0
-    if (absl::Status status = allocate(0, size); !absl::IsUnimplemented(status)) return status;
-    // The file system can't reserve space: set the length at least.
     const absl::StatusOr<uint64_t> now = this->size();
     if (!now.ok()) return now.status();
+    // XFS wants free space for the whole range, even for what is allocated already.
+    const uint64_t from = allocated_bytes().value_or(0) >= *now ? *now : 0;
+    if (from >= size) return absl::OkStatus();
+    if (absl::Status status = allocate(from, size - from); !absl::IsUnimplemented(status)) return status;
+    // The file system can't reserve space: set the length at least.
     return *now >= size ? absl::OkStatus() : truncate(size);
   }
 

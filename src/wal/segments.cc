@@ -105,13 +105,15 @@ absl::Status SegmentPreparer::reuse(const std::string& leftover) {
 absl::Status SegmentPreparer::make(Space space) {
   const auto path_of = [this](uint64_t number) { return fmt::format("{}/{}.tmp", directory_, number % 2); };
   // An earlier process may have left either file, with data in it.
-  for (uint64_t number = made_; number < std::max<uint64_t>(made_ + 1, 2); ++number) {
-    if (made_ == 0 && is_short_of_space(files_, directory_) && reuse(path_of(number)).ok()) {
+  const bool is_first = made_ == 0;
+  for (const uint64_t number : {made_, made_ + 1}) {
+    if (is_first && is_short_of_space(files_, directory_) && reuse(path_of(number)).ok()) {
       made_ = number + 1;
       return absl::OkStatus();
     }
-    if (const absl::Status status = files_.remove(path_of(number)); !status.ok() && !absl::IsNotFound(status))
-      return status;
+    const absl::Status status = files_.remove(path_of(number));
+    if (!status.ok() && !absl::IsNotFound(status)) return status;
+    if (!is_first) break;
   }
   const std::string path = path_of(made_);
   auto file = files_.open(path, env::OpenMode::create);

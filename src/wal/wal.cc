@@ -218,7 +218,9 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   env::File& tail = *segments_.back().file;
   const absl::StatusOr<uint64_t> size = tail.size();
   if (!size.ok()) return size.status();
-  RETURN_IF_ERROR(is_short_of_space(environment_.files, directory_) ? zero_from(tail, offset) : tail.truncate(offset));
+  const bool keeps_space = is_short_of_space(environment_.files, directory_);
+  const absl::Status zeroed = keeps_space ? zero_from(tail, offset) : absl::OkStatus();
+  RETURN_IF_ERROR(!keeps_space || absl::IsResourceExhausted(zeroed) ? tail.truncate(offset) : zeroed);
   // On a full disk, a member must still start and serve reads.
   const absl::Status reserved = tail.preallocate(std::max(*size, options_.segment_bytes));
   if (!absl::IsResourceExhausted(reserved)) RETURN_IF_ERROR(reserved);
