@@ -369,10 +369,9 @@ absl::Status check(Console& console, const DataDir& dir) {
     fmt::print("A member repairs that by itself if another member of Holdfast runs. Otherwise: {}.\n",
                startup::advice_without_peers(dir.paths()));
   if (!found->both.ok()) fmt::print("Log and database don't belong together: {}\n", message(found->both));
+  const bool may_be_repaired = !found->is_etcd && found->log.ok() && backend::is_damage(found->database);
   if (!found->can_start())
-    return failed_precondition(backend::is_damage(found->database) && !found->is_etcd
-                                   ? "a start would fail or need a repair"
-                                   : "a start would fail");
+    return failed_precondition(may_be_repaired ? "a start would fail or need a repair" : "a start would fail");
   if (found->is_etcd)
     RETURN_IF_ERROR(startup::check_room_for_takeover(console.files, dir.paths(), found->takeover_bytes));
   fmt::print("A start {}.\n", found->is_etcd ? "would take the directory over and succeed" : "would succeed");

@@ -101,7 +101,9 @@ absl::StatusOr<bool> DamagedDatabase::MendingCursor::next_readable() {
   } else if (!damage.ok()) {
     database_.handling_.dropped.insert(
         fmt::format("records of the bucket \"{}\"{}", backend::name(bucket_),
-                    bucket_ == Bucket::lease ? "; the keys of these leases no longer expire" : ""));
+                    bucket_ == Bucket::lease  ? "; the keys of these leases no longer expire"
+                    : bucket_ == Bucket::auth ? "; old JWTs may be valid again, so change their key"
+                                              : ""));
   }
   return more;
 }
