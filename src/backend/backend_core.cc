@@ -497,8 +497,9 @@ CommittedView BackendCore::committed_view() {
   Engine::Reader& reader = reader_of(slot);
   reader.may_block = true;
   reader.skips_damaged_values = false;
+  CommittedView view(this, slot);  // first, because damage makes begin() throw in the simulator
   reader.begin();
-  return CommittedView(this, slot);
+  return view;
 }
 
 absl::StatusOr<uint32_t> BackendCore::hash(CommittedView view) {

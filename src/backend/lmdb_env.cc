@@ -313,6 +313,7 @@ void LmdbEnv::reserve_for_tombstones(uint64_t from, uint64_t length) {
   const lmdb::Tree& keys = state().trees[lmdb::kKeyTree];
   uint64_t wanted = std::min(keys.entries * kTombstoneBytes, keys.pages * page_bytes_);
   const bool is_first = !std::exchange(has_reserved_, true);
+  unreserved_bytes_ = std::min(unreserved_bytes_, wanted);
   if (from + wanted <= length) return;
   const absl::StatusOr<env::DiskSpace> space = files_.disk_space(env::parent_of(options_.path));
   if (!space.ok()) return;
@@ -320,8 +321,8 @@ void LmdbEnv::reserve_for_tombstones(uint64_t from, uint64_t length) {
   wanted = std::min(wanted, space->total_bytes / kDiskPart);
   // New records pay for their tombstones. Those that the file came with must not fill the disk.
   if (is_first) unreserved_bytes_ = from + wanted - std::min(from + wanted, length);
-  if (space->available_bytes >= unreserved_bytes_ + options_.reserve_bytes + 2 * space->low_bytes() + kLogSegmentBytes)
-    unreserved_bytes_ = 0;
+  const uint64_t margin = options_.reserve_bytes + 2 * space->low_bytes() + kLogSegmentBytes;
+  unreserved_bytes_ -= std::min(unreserved_bytes_, std::max(space->available_bytes, margin) - margin);
   const uint64_t end = from + wanted - std::min(wanted, unreserved_bytes_);
   if (end <= length || space->available_bytes < space->low_bytes()) return;
   const uint64_t bytes =
