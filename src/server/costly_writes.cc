@@ -161,7 +161,7 @@ uint64_t CostlyWrites::weigh_values(const Write& write, mvcc::Store& store) cons
     uint64_t bytes = 0;
     (void)read.visit(key, end, {.stop = &stop}, [&](const mvcc::KeyValueView& pair) {
       bytes += end.empty() ? pair.value.size() : pair.encoded.size();
-      if (total + bytes > copied_bytes_.value) stop.stop();
+      if (total + bytes > copied_bytes_.value || write.client.gone()) stop.stop();
     });
     return bytes;
   };
@@ -187,6 +187,7 @@ absl::Status CostlyWrites::measure(const Write& write) const {
     repeated += overlap.surplus * (overlap.puts + store->count_index_keys(overlap.key, overlap.end));
   if (!repeated_keys_.allows(repeated) || !copied_bytes_.allows(weigh_values(write, *store)))
     return error(EtcdError::too_many_ops);
+  if (write.client.gone()) return error(EtcdError::canceled);  // its weight may be incomplete
   limits::StopToken stop(limits::kOwnRequest, kReaderSteps);
   const absl::Status status = read_needed_values(*write.txn, stop);
   return backend::is_damaged_read(status) ? status : absl::OkStatus();
