@@ -242,7 +242,13 @@ class Differential(unittest.TestCase):
         subprocess.run([f"{harness.PROGRAMS}/holdfast-bench", "put", f"--endpoint={leader.host}:{leader.client_port}",
                         "--requests=6500", "--key-space=10", "--value-size=1"], check=True, capture_output=True)
         late.start()
-        harness_wait(lambda: late.has_said("applied snapshot"), 60, late.log)
+
+        def has_snapshot():
+            # If etcd 3.6 looks at its log while it replays an old cluster version, our invalid enum values make it panic.
+            if not late.running() and late.has_said("could not visit EnumNumber"):
+                late.start()
+            return late.has_said("applied snapshot")
+        harness_wait(has_snapshot, 60, late.log)
         # Until an entry follows the snapshot, etcd counts itself 6,500 entries behind and refuses all proposals.
         self.must(leader, "Put", key=b"/last")
         late.wait_ready()
