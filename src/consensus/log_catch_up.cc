@@ -8,6 +8,10 @@
 
 namespace holdfast::consensus {
 
+namespace {
+constexpr int kReminderTicks = 2;
+}  // namespace
+
 LogCatchUp::LogCatchUp(Parts parts, Options options)
     : parts_(parts),
       options_(std::move(options)),
@@ -36,6 +40,7 @@ void LogCatchUp::request(raft::Message message) {
 
 void LogCatchUp::send(MemberId id, Follower& follower, wal::CommittedEntries::Piece piece) {
   follower.position = piece.previous_index + piece.entries.size();
+  follower.position_term = piece.entries.empty() ? piece.previous_term : piece.entries.back().term;
   raft::Message append{.type = raft::MessageType::app,
                        .to = id,
                        .from = follower.snapshot.from,
@@ -61,7 +66,10 @@ bool LogCatchUp::on_append_response(const raft::Message& response) {
   }
   if (response.reject) {
     // Later appends are rejected because of the first one.
-    if (follower.in_flight.empty() || response.index != follower.in_flight.front().previous) return false;
+    if (follower.in_flight.empty()) return false;
+    const bool answers_reminder =
+        follower.has_matched && follower.idle_ticks >= kReminderTicks && response.index == follower.position;
+    if (response.index != follower.in_flight.front().previous && !answers_reminder) return false;
     Index after = response.reject_hint;
     if (after >= response.index) {
       mark<"consensus.catch_up_steps_back">();
@@ -155,14 +163,30 @@ void LogCatchUp::send_snapshot(MemberId id) {
   parts_.snapshots.request(std::move(request));
 }
 
+// A follower drops appends while its backlog is long. An empty append after them makes it say what it lacks.
+void LogCatchUp::remind(MemberId id, const Follower& follower) {
+  parts_.peers.send({{.type = raft::MessageType::app,
+                      .to = id,
+                      .from = follower.snapshot.from,
+                      .term = follower.snapshot.term,
+                      .log_term = follower.position_term,
+                      .index = follower.position,
+                      .commit = follower.position}});
+}
+
 void LogCatchUp::on_tick() {
   std::erase_if(followers_, [this](auto& each) {
     auto& [id, follower] = each;
     return waiting_progress(id, follower) == nullptr;
   });
   std::vector<MemberId> silent;
-  for (auto& [id, follower] : followers_)
-    if (!follower.is_reading && ++follower.idle_ticks > options_.patience_ticks) silent.push_back(id);
+  for (auto& [id, follower] : followers_) {
+    if (follower.is_reading) continue;
+    if (++follower.idle_ticks > options_.patience_ticks)
+      silent.push_back(id);
+    else if (follower.idle_ticks >= kReminderTicks && follower.has_matched && !follower.in_flight.empty())
+      remind(id, follower);
+  }
   for (const MemberId id : silent) {
     mark<"consensus.catch_up_given_up">();
     followers_.erase(id);

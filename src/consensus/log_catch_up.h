@@ -70,6 +70,7 @@ class LogCatchUp final : public SnapshotSink {
     bool is_reading = false;
     bool has_matched = false;   // an acknowledgement has shown that its log continues with ours
     Index position = Index(0);  // the last entry that was sent
+    Term position_term = Term(0);
     std::deque<Sent> in_flight = {};
     uint64_t step_back = 1;  // after a rejection without a useful hint
     int idle_ticks = 0;
@@ -79,6 +80,7 @@ class LogCatchUp final : public SnapshotSink {
   void read_from(MemberId id, Follower& follower, Index after);
   void read_more(MemberId id);
   void on_read(MemberId id, const wal::CommittedEntries* reader, absl::StatusOr<wal::CommittedEntries::Piece> piece);
+  void remind(MemberId id, const Follower& follower);
   void send_snapshot(MemberId id);
   void publish_needs();
 
