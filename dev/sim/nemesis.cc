@@ -195,7 +195,9 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
     replace(machine);
     return true;
   }
-  const bool repairs = machine.expects_damage && message.starts_with("the database is damaged");
+  const bool repairs = machine.expects_damage && (message.starts_with("the database is damaged") ||
+                                                  (message.starts_with("failed to install the snapshot") &&
+                                                   message.find("is cut off or damaged") != std::string_view::npos));
   if (!repairs && !patient(machine).excused && !machine.died_joining()) return false;
   restart_later(machine);
   return true;
