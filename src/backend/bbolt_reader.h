@@ -1,6 +1,6 @@
-// BboltFile reads and checks a bbolt file from another program: a member's snapshot, etcd's data directory, a file to
-// restore from. The contents are not trusted: every size and position is checked before use, and a run of pages longer
-// than kBboltRunBytesMax is rejected. BboltCursor iterates over one bucket.
+// BboltFile reads and checks a file in bbolt, etcd's database format: a member's snapshot, etcd's data directory, a
+// file to restore from. The contents are not trusted: every size and position is checked before use, and a run of pages
+// longer than kBboltRunBytesMax is rejected. BboltCursor iterates over one bucket.
 //
 // The format has no checksums for values. The reader checks that the pages form a tree of ascending keys.
 //

@@ -1,5 +1,5 @@
-// LmdbEnv holds an open LMDB file. It runs the write transactions, publishes the committed FileState to readers, and
-// manages the file's disk space (docs/decisions/0096, 0097). Private to backend/.
+// LmdbEnv runs the write transactions on an open LMDB file, publishes the committed FileState to readers, and manages
+// the file's disk space (docs/decisions/0096, 0097). Private to backend/.
 //
 // LMDB writes the file and keeps the pages that readers need. It trusts what it reads, so the env compares the pages
 // that every transaction starts from with what the last one has written.

@@ -1,5 +1,5 @@
-// Implements the interfaces of member_info.h: MemberView reads a member's state, and BackendOperations runs maintenance
-// work on its backend.
+// MemberView reads a running member's state, and BackendOperations runs maintenance work on its database. They
+// implement the interfaces of member_info.h.
 #pragma once
 
 #include <atomic>

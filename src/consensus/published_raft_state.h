@@ -38,9 +38,8 @@ class PublishedRaftState {
     const uint64_t since = alone_since_.load(std::memory_order_acquire);
     return since != 0 && applied_.load(std::memory_order_acquire) >= since;
   }
-  env::Instant ticked() const {
-    return {ticked_.load(std::memory_order_relaxed)};
-  }  // of the last tick; a leader leaves out those soon after a pause
+  // Returns the time of the last tick. A leader leaves out those soon after a pause.
+  env::Instant ticked() const { return {ticked_.load(std::memory_order_relaxed)}; }
   Term term() const { return Term(term_.load(std::memory_order_relaxed)); }
   MemberId lead() const { return MemberId(lead_.load(std::memory_order_acquire)); }
   raft::StateType state() const { return state_.load(std::memory_order_acquire); }

@@ -1,4 +1,4 @@
-// SpaceMonitor watches the room for writes: the quota of the database and the free space of the disks.
+// SpaceMonitor monitors the database quota and the free disk space, and raises and clears the alarm NOSPACE.
 //  - It warns from 80 % of the quota on.
 //  - It raises the alarm NOSPACE shortly before a disk is full, so that reads, deletes and compactions go on. But if
 //    other members with space are a majority, the cluster continues to write without this one. It gives up leadership, and

@@ -1,5 +1,5 @@
-// Manages the segment files of a log: their names, which of them are needed, and the next one, which is prepared in
-// advance. settle_tail() makes sure that reading the last segment returns what is on the disk.
+// These functions name, list and select the segment files of the write-ahead log, and SegmentPreparer creates the next
+// one in advance. settle_tail() makes sure that reading the last segment returns what is on the disk.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Reads, writes and purges snapshot files in etcd's format (SNP-01..SNP-03; etcd server/etcdserver/api/snap):
+// Snapshotter reads, writes and deletes Raft snapshot files in etcd's format (SNP-01..SNP-03; etcd
+// server/etcdserver/api/snap):
 //   {term:016x}-{index:016x}.snap   proto2 {1 crc, 2 data}: CRC-32C of data; data is a raftpb.Snapshot
 //   {index:016x}.snap.db            a whole backend received from the leader
 //   *.broken                        files that couldn't be read, kept for inspection
