@@ -127,6 +127,7 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas,
   if (is_new(first) && is_new(second)) return FoundState{{.meta = first.value_or(MetaPage())}};
   const size_t newer = !first || (second && second->transaction > first->transaction) ? 1 : 0;
   absl::Status failure;
+  size_t foreign = 0;
   for (const size_t slot : {newer, 1 - newer}) {
     const std::optional<MetaPage>&meta = metas.parsed[slot], &other = metas.parsed[1 - slot];
     absl::StatusOr<FileState> state = damaged_page(slot, "is no valid meta page");
@@ -137,6 +138,11 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas,
       if (failure.ok() && (!other || other->transaction + 1 != state->meta.transaction))
         failure = damaged_page(1 - slot, "is no valid meta page");
       return FoundState{*std::move(state), failure};
+    }
+    // A damaged meta page may lead to any leaf. So both must agree that the file is another program's.
+    if (absl::IsFailedPrecondition(status)) {
+      if (++foreign == 2 || (other && other->main.root == kNoPage)) return status;
+      status = damaged_page(slot, "leads to no list of buckets");
     }
     if (!is_damage(status) || mutant("backend.no_older_meta_page")) return status;
     failure.Update(status);

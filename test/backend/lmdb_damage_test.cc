@@ -127,6 +127,22 @@ TEST_F(LmdbDamageTest, OneMetaPageIsEnough) {
   }
 }
 
+// Such a file must not be taken for another program's, which nobody would repair.
+TEST_F(LmdbDamageTest, AMetaPageMayLeadToAnyLeaf) {
+  constexpr size_t kEntriesOffset = 120, kRootOffset = 128, kLowerOffset = 12, kHeaderBytes = 16;
+  const std::string sound = create();
+  for (size_t i = 4; i < 2 * sound.size() / kPageBytes && !HasFailure(); ++i) {
+    SCOPED_TRACE(i);
+    const size_t page = i / 2, meta = i % 2 * kPageBytes;
+    const size_t lower = static_cast<uint8_t>(sound[page * kPageBytes + kLowerOffset]);
+    std::string bytes = sound;
+    bytes[meta + kRootOffset] = static_cast<char>(page);
+    bytes[meta + kEntriesOffset] = static_cast<char>((lower - kHeaderBytes) / 2);
+    write(0, bytes);
+    EXPECT_FALSE(is_noticed());
+  }
+}
+
 TEST_F(LmdbDamageTest, DamagedValueStaysDamagedUntilItIsRepaired) {
   const std::string sound = create(), key = key_of(40);
   const auto engine = *open();

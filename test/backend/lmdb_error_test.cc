@@ -169,9 +169,9 @@ TEST_F(LmdbErrorTest, ReadThatCannotBeginEndsTheProcess) {
 }
 
 TEST_F(LmdbErrorTest, LmdbFilesOfOtherProgramsAreRefusedAndKept) {
-  for (const char* key : {"theirs", "key"}) {
+  for (const auto& [key, commits] : {std::pair("theirs", 1), {"key", 1}, {"theirs", 2}, {"key", 3}}) {
     std::filesystem::remove(options.path);
-    put_directly(key, "v");
+    for (int i = 0; i < commits; ++i) put_directly(key, std::to_string(i));
     const std::string before = file_bytes();
     EXPECT_EQ(open().status(),
               absl::FailedPreconditionError(with_path("backend: {} is an LMDB file of another program")));
