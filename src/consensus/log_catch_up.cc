@@ -9,7 +9,20 @@
 namespace holdfast::consensus {
 
 namespace {
+
 constexpr int kReminderTicks = 2;
+
+// Returns an append after the committed entry (index, term), for the receiver of `snapshot`.
+raft::Message empty_append(const raft::Message& snapshot, Index index, Term term) {
+  return {.type = raft::MessageType::app,
+          .to = snapshot.to,
+          .from = snapshot.from,
+          .term = snapshot.term,
+          .log_term = term,
+          .index = index,
+          .commit = index};
+}
+
 }  // namespace
 
 LogCatchUp::LogCatchUp(Parts parts, Options options)
@@ -39,16 +52,10 @@ void LogCatchUp::request(raft::Message message) {
 }
 
 void LogCatchUp::send(MemberId id, Follower& follower, wal::CommittedEntries::Piece piece) {
-  follower.position = piece.previous_index + piece.entries.size();
+  raft::Message append = empty_append(follower.snapshot, piece.previous_index, piece.previous_term);
+  append.commit = follower.position = piece.previous_index + piece.entries.size();
   follower.position_term = piece.entries.empty() ? piece.previous_term : piece.entries.back().term;
-  raft::Message append{.type = raft::MessageType::app,
-                       .to = id,
-                       .from = follower.snapshot.from,
-                       .term = follower.snapshot.term,
-                       .log_term = piece.previous_term,
-                       .index = piece.previous_index,
-                       .commit = follower.position,
-                       .entries = raft::Entries(std::move(piece.entries))};
+  append.entries = raft::Entries(std::move(piece.entries));
   const size_t bytes = append.entries.size() * sizeof(raft::Entry) + raft::payload_size(append.entries);
   follower.in_flight.push_back({append.index, follower.position, bytes});
   sent_entries_.add(static_cast<double>(append.entries.size()));
@@ -65,8 +72,8 @@ bool LogCatchUp::on_append_response(const raft::Message& response) {
     return true;
   }
   if (response.reject) {
-    // Later appends are rejected because of the first one.
     if (follower.in_flight.empty()) return false;
+    // Only the rejection of the oldest append or of a reminder counts. The others follow from the first.
     const bool answers_reminder =
         follower.has_matched && follower.idle_ticks >= kReminderTicks && response.index == follower.position;
     if (response.index != follower.in_flight.front().previous && !answers_reminder) return false;
@@ -163,17 +170,6 @@ void LogCatchUp::send_snapshot(MemberId id) {
   parts_.snapshots.request(std::move(request));
 }
 
-// A follower drops appends while its backlog is long. An empty append after them makes it say what it lacks.
-void LogCatchUp::remind(MemberId id, const Follower& follower) {
-  parts_.peers.send({{.type = raft::MessageType::app,
-                      .to = id,
-                      .from = follower.snapshot.from,
-                      .term = follower.snapshot.term,
-                      .log_term = follower.position_term,
-                      .index = follower.position,
-                      .commit = follower.position}});
-}
-
 void LogCatchUp::on_tick() {
   std::erase_if(followers_, [this](auto& each) {
     auto& [id, follower] = each;
@@ -182,10 +178,12 @@ void LogCatchUp::on_tick() {
   std::vector<MemberId> silent;
   for (auto& [id, follower] : followers_) {
     if (follower.is_reading) continue;
-    if (++follower.idle_ticks > options_.patience_ticks)
+    if (++follower.idle_ticks > options_.patience_ticks) {
       silent.push_back(id);
-    else if (follower.idle_ticks >= kReminderTicks && follower.has_matched && !follower.in_flight.empty())
-      remind(id, follower);
+    } else if (follower.idle_ticks >= kReminderTicks && follower.has_matched && !follower.in_flight.empty()) {
+      // A follower drops appends while its backlog is long. An empty append after them makes it say what it lacks.
+      parts_.peers.send({empty_append(follower.snapshot, follower.position, follower.position_term)});
+    }
   }
   for (const MemberId id : silent) {
     mark<"consensus.catch_up_given_up">();

@@ -80,7 +80,6 @@ class LogCatchUp final : public SnapshotSink {
   void read_from(MemberId id, Follower& follower, Index after);
   void read_more(MemberId id);
   void on_read(MemberId id, const wal::CommittedEntries* reader, absl::StatusOr<wal::CommittedEntries::Piece> piece);
-  void remind(MemberId id, const Follower& follower);
   void send_snapshot(MemberId id);
   void publish_needs();
 
