@@ -253,8 +253,9 @@ void Nemesis::kill() {
   restart_later(machine);
 }
 
-void Nemesis::stop() {
-  Machine& machine = any_machine();
+void Nemesis::stop() { stop(any_machine()); }
+
+void Nemesis::stop(Machine& machine) {
   if (!machine.serving()) return;
   note("stop", machine.name());
   machine.stop();

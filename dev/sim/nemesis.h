@@ -151,6 +151,7 @@ class Nemesis {
   void power_cut_at_operation();
   void kill();
   void stop();
+  void stop(Machine& machine);
   void kill_all();
   void pause();
   void pause_leader();

@@ -111,7 +111,9 @@ void Nemesis::disk_full() {
   faults.capacity_bytes = machine.disk().used_bytes() + random_.below(100'000);
   break_disk(machine, faults);
   patient(machine).excused = true;
-  later(a_while(seconds(10)), [&machine] { machine.disk().set_faults({}); });
+  const env::Duration time = a_while(seconds(10));
+  later(time, [&machine] { machine.disk().set_faults({}); });
+  if (time > seconds(1) && random_.chance(1, 2)) later(time / 2, [this, &machine] { stop(machine); });
 }
 
 void Nemesis::slow_disk() {
