@@ -232,9 +232,10 @@ class StartCheck {
                                       [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     const bool has_others = data->members.size() > 1 || settings_.initial_cluster.size() > 1;
-    if (data->log.ok() && backend::is_damage(data->database) && has_others && !data->is_etcd && !data->is_in_use &&
+    const absl::Status& damage = data->database.ok() ? data->both : data->database;
+    if (data->log.ok() && backend::is_damage(damage) && has_others && !data->is_etcd && !data->is_in_use &&
         !settings_.force_new_cluster) {
-      report_.warning(message(data->database));
+      report_.warning(message(damage));
       return "repair its database from another member of Holdfast";
     }
     for (const absl::Status& status : {data->log, data->database, data->both})
