@@ -93,8 +93,11 @@ class Member:
 
     def has_said(self, text):
         """Returns whether the log contains the text."""
+        return self.times_said(text) > 0
+
+    def times_said(self, text):
         with open(self.log_path) as f:
-            return text in f.read()
+            return f.read().count(text)
 
     def etcdctl(self, *arguments, check=True, stdin=None, timeout=None):
         patience = [f"--command-timeout={timeout}"] if timeout else harness.etcdctl_patience(check)

@@ -243,9 +243,13 @@ class Differential(unittest.TestCase):
                         "--requests=6500", "--key-space=10", "--value-size=1"], check=True, capture_output=True)
         late.start()
 
+        known_panics = 0
+
         def has_snapshot():
+            nonlocal known_panics
             # If etcd 3.6 looks at its log while it replays an old cluster version, our invalid enum values make it panic.
-            if not late.running() and late.has_said("could not visit EnumNumber"):
+            if not late.running() and (panics := late.times_said("could not visit EnumNumber")) > known_panics:
+                known_panics = panics
                 late.start()
             return late.has_said("applied snapshot")
         harness_wait(has_snapshot, 60, late.log)
