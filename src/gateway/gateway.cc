@@ -105,8 +105,8 @@ Gateway::Gateway(const grpc::GrpcServer& server, Logger& log, Options options)
 
 Gateway::~Gateway() = default;
 
-void Gateway::end_streams() {
-  streams_->end_all(make_status(absl::StatusCode::kUnavailable, "error reading from server: EOF"));
+void Gateway::end_streams(Streams which) {
+  streams_->end(which, make_status(absl::StatusCode::kUnavailable, "error reading from server: EOF"));
 }
 
 void Gateway::add(std::string path, std::string_view service, std::string_view method) {

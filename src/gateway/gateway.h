@@ -48,8 +48,9 @@ class Gateway {
   std::unique_ptr<http::HttpBodySink> receive(const std::string& path, const http::HttpExchangeRef& exchange,
                                               http::HttpFields common) const;
 
-  // Ends all streams with the error that etcd's clients see when a member stops. Thread-safe.
-  void end_streams();
+  // Ends streams with the error that etcd's clients see when a member stops. Thread-safe.
+  enum class Streams : uint8_t { waiting, all };  // waiting: see GrpcOptions::waiting_methods
+  void end_streams(Streams which = Streams::all);
 
   // The gRPC method for a path.
   struct Route {

@@ -263,7 +263,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
       return out_->fail(request.status());
     }
     self_ = shared_from_this();
-    streams_.add(self_, thread);
+    streams_.add(self_, thread, server.may_wait_for_ever(route_.kind, route_.grpc_path));
     call_ = grpc::LocalCall::start(server, thread, *std::move(request), *this, grpc::LocalCall::Counted::yes);
     thread_ = &thread;
     out_->on_drained([this] {
@@ -525,9 +525,9 @@ class StreamSink : public http::HttpBodySink {
 
 }  // namespace
 
-void OpenStreams::add(std::shared_ptr<GatewayStream> stream, net::IoThread& thread) {
+void OpenStreams::add(std::shared_ptr<GatewayStream> stream, net::IoThread& thread, bool may_wait_for_ever) {
   const MutexLock lock(mutex_);
-  open_[stream.get()] = {stream, &thread};
+  open_[stream.get()] = {stream, &thread, may_wait_for_ever};
 }
 
 void OpenStreams::remove(const GatewayStream& stream) {
@@ -535,12 +535,13 @@ void OpenStreams::remove(const GatewayStream& stream) {
   open_.erase(&stream);
 }
 
-void OpenStreams::end_all(const absl::Status& status) {
+void OpenStreams::end(Gateway::Streams which, const absl::Status& status) {
   const MutexLock lock(mutex_);
   for (const auto& [key, open] : open_)
-    open.thread->post([weak = open.stream, status] {
-      if (const auto stream = weak.lock()) stream->end_with(status);
-    });
+    if (which == Gateway::Streams::all || open.may_wait_for_ever)
+      open.thread->post([weak = open.stream, status] {
+        if (const auto stream = weak.lock()) stream->end_with(status);
+      });
 }
 
 std::unique_ptr<GatewayOut> make_http_out(http::HttpExchangeRef exchange, http::HttpFields common) {

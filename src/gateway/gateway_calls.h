@@ -31,15 +31,16 @@ class GatewayStream {
 // The gateway's streams that are open now. Thread-safe.
 class OpenStreams {
  public:
-  void add(std::shared_ptr<GatewayStream> stream, net::IoThread& thread);
+  void add(std::shared_ptr<GatewayStream> stream, net::IoThread& thread, bool may_wait_for_ever);
   void remove(const GatewayStream& stream);
   // Ends each stream on its own thread.
-  void end_all(const absl::Status& status);
+  void end(Gateway::Streams which, const absl::Status& status);
 
  private:
   struct Open {
     std::weak_ptr<GatewayStream> stream;
     net::IoThread* thread;
+    bool may_wait_for_ever;
   };
   Mutex mutex_;
   absl::flat_hash_map<const GatewayStream*, Open> open_ ABSL_GUARDED_BY(mutex_);

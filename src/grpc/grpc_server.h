@@ -9,6 +9,7 @@
 //   listener.start(grpc::choose_protocol({.grpc = &grpc}));
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -70,6 +71,9 @@ struct GrpcOptions {
   // GEN-03. Advertised and enforced as min(this, kStreamsPerConnectionMax).
   uint32_t max_concurrent_streams = UINT32_MAX;
   KeepaliveOptions keepalive;
+  // Paths of the methods whose calls may wait for ever. A graceful stop ends them at once with UNAVAILABLE, and so it
+  // does all bidirectional streams. Other calls may finish.
+  std::vector<std::string> waiting_methods;
 
   // grpc-go starts at 64 KiB and adapts. A fixed 1 MiB keeps a link of 1 Gbit/s with 8 ms latency busy.
   uint32_t stream_window_bytes = 1024 * 1024;
@@ -99,6 +103,9 @@ class GrpcServer {
   void set_error_hook(ErrorHook hook) { on_error_ = std::move(hook); }
 
   const GrpcOptions& options() const { return options_; }
+  bool may_wait_for_ever(MethodKind kind, const std::string& path) const {
+    return kind == MethodKind::bidi_stream || std::ranges::count(options_.waiting_methods, path) != 0;
+  }
   GrpcObserver* observer() const { return observer_; }
   size_t method_count() const { return methods_.size(); }
   const MethodInfo& method_at(size_t index) const { return methods_[index]->info; }

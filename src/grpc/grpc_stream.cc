@@ -53,6 +53,11 @@ void GrpcStream::drop_input(const absl::Status& reason) {
   account();
 }
 
+void GrpcStream::on_server_stop() {
+  if (life_.call() && session_.grpc()->may_wait_for_ever(method_->info.kind, method_->info.path))
+    cancel_call(status(StatusCode::kUnavailable, "the server is stopping"), Notify::client);
+}
+
 void GrpcStream::give_up(const absl::Status& reason) {
   if (life_.call()) {
     cancel_call(reason, Notify::client);

@@ -38,6 +38,8 @@ class GrpcStream final : public CallCarrier {
   size_t missing_bytes() const { return input_done_ ? 0 : reader_.missing_bytes(); }
   bool has_answered() const { return answer_ != Answer::none; }
   void on_end_of_input();
+  // The server is stopping, and the client knows it. Ends the call if it may wait for ever.
+  void on_server_stop();
   // nghttp2 has closed the stream, or the connection is closed. The object may be reused afterwards.
   void on_closed();
   // Returns how many bytes the next DATA frame has, at most `max`; see nghttp2_data_source_read_callback.

@@ -15,7 +15,8 @@ namespace {
 // The values of grpc-go.
 constexpr int kPingStrikesMax = 2;
 constexpr env::Duration kIdlePingInterval = std::chrono::hours(2);
-constexpr env::Duration kGoawayPatience = std::chrono::seconds(5);
+// For the answer to a ping. A call that arrives later is refused in a way that lets its client repeat it.
+constexpr env::Duration kGoawayPatience = std::chrono::milliseconds(500);
 constexpr std::array<uint8_t, 8> kGoawayPing = {'g', 'o', 'i', 'n', 'g', ' ', 'a', 'w'};
 constexpr std::array<uint8_t, 8> kKeepalivePing = {'a', 'l', 'i', 'v', 'e', '?', ' ', ' '};
 constexpr std::string_view kGracefulStop = "graceful_stop";
@@ -417,6 +418,7 @@ void Http2Session::second_goaway() {
   thread().cancel(std::exchange(goaway_timer_, 0));
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, nghttp2_session_get_last_proc_stream_id(session_),
                         NGHTTP2_NO_ERROR, reinterpret_cast<const uint8_t*>(kGracefulStop.data()), kGracefulStop.size());
+  for (size_t i = 0; i < streams_.size(); ++i) streams_[i]->grpc().on_server_stop();
   flush_soon();
 }
 
