@@ -2,6 +2,7 @@
 
 #include <array>
 #include <memory>
+#include <set>
 #include <utility>
 
 #include "base/errors.h"
@@ -55,10 +56,17 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   Connection(TcpProxy& proxy, tcp::socket client) : proxy_(proxy), client_(std::move(client)), server_(proxy.io_) {}
 
   void connect() {
-    const int chosen = proxy_.balancer_.choose();
+    int chosen = proxy_.balancer_.choose();
+    // Without an active endpoint there is nothing to lose, and one may be back.
+    for (int i = 0; chosen < 0 && i < static_cast<int>(proxy_.options_.endpoints.size()); ++i)
+      if (!tried_.contains(i)) chosen = i;
     if (chosen < 0) return;  // closes the client's connection
+    tried_.insert(chosen);
     reach(chosen, [self = shared_from_this(), chosen](const absl::Status& error) {
-      if (error.ok()) return self->forward();
+      if (error.ok()) {
+        self->activate(chosen);
+        return self->forward();
+      }
       if (self->proxy_.balancer_.is_active(chosen)) {
         self->proxy_.balancer_.set_active(chosen, false);
         self->warn("deactivated endpoint", chosen, error);
@@ -72,8 +80,7 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
     reach(index, [self = shared_from_this(), index](const absl::Status& error) {
       if (!error.ok())
         return self->warn("failed to activate endpoint (stay inactive for another interval)", index, error);
-      self->proxy_.balancer_.set_active(index, true);
-      self->proxy_.log_.info("activated", {{"address", self->endpoint(index).address()}});
+      self->activate(index);
     });
   }
 
@@ -86,6 +93,11 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   };
 
   const ProxyEndpoint& endpoint(int index) const { return proxy_.balancer_.endpoints()[static_cast<size_t>(index)]; }
+  void activate(int index) {
+    if (proxy_.balancer_.is_active(index)) return;
+    proxy_.balancer_.set_active(index, true);
+    proxy_.log_.info("activated", {{"address", endpoint(index).address()}});
+  }
   void warn(std::string_view text, int index, const absl::Status& error) const {
     const double interval = std::chrono::duration<double>(proxy_.options_.retry_delay).count();
     proxy_.log_.warn(text, {{"address", endpoint(index).address()}, {"interval", interval}, {"error", message(error)}});
@@ -134,6 +146,7 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   }
 
   TcpProxy& proxy_;
+  std::set<int> tried_;
   StreamSocket client_;
   StreamSocket server_;
   Direction up_{client_, server_, {}};

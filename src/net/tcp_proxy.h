@@ -48,7 +48,7 @@ class EndpointBalancer {
 };
 
 // Runs on the thread that runs `io`. Each connection has two buffers of 64 KiB. An endpoint that can't be reached gets
-// no connections until a later attempt to connect succeeds.
+// no connections until a later attempt to connect succeeds, unless all others have failed too.
 class TcpProxy {
  public:
   struct Options {

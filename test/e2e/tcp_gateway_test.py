@@ -36,6 +36,14 @@ class TcpGatewayTest(unittest.TestCase):
         for i in range(3):
             harness_wait(lambda: put(f"after {i}"), 30, lambda: "no put succeeds")
 
+    def test_serves_as_soon_as_its_only_member_is_back(self):
+        member, = (cluster := Cluster(harness.HOLDFAST)).members
+        self.addCleanup(cluster.close)
+        command = ["etcdctl", "--endpoints", self.start(f"--endpoints={member.url}", "--retry-delay=1h"), "get", "key"]
+        self.assertNotEqual(subprocess.run([*command, "--command-timeout=200ms"], capture_output=True).returncode, 0)
+        cluster.start()
+        subprocess.run([*command, "--command-timeout=30s"], capture_output=True, check=True)
+
     def test_rejects_invalid_configuration(self):
         self.assertIn("should not resolve to the gateway listen addr",
                       self.fail_to_start("--listen-addr=127.0.0.1:2379", "--endpoints=localhost:2379"))
