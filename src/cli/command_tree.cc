@@ -1,7 +1,11 @@
 #include "cli/command_tree.h"
 
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <cstdio>
+#include <iostream>
 #include <optional>
 
 #include "base/errors.h"
@@ -124,7 +128,23 @@ Found find_command(Command& program, const Arguments& arguments) {
   }
 }
 
+void open_standard_descriptors() {
+  for (const int descriptor : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
+    if (fcntl(descriptor, F_GETFD) < 0) open("/dev/null", O_RDWR);  // gets the lowest free number
+}
+
+void confirm(std::string_view question) {
+  fmt::print("{} Type \"yes\": ", question);
+  std::fflush(stdout);
+  std::string answer;
+  if (std::getline(std::cin, answer) && answer == "yes") return;
+  if (std::cin.eof()) fmt::print("\n");
+  std::fflush(stdout);
+  throw Exit{kExitError, "not confirmed; nothing was changed", std::cin.eof() ? "A script confirms with --yes." : ""};
+}
+
 int run(Program& program, const Arguments& arguments) {
+  open_standard_descriptors();
   program.root.commands.push_back(help_command(program));
   if (!arguments.empty() && arguments[0].starts_with("__complete")) return print_completions(program.root, arguments);
 

@@ -73,6 +73,13 @@ struct Program {
   std::string help_footer;          // a line below each help text
 };
 
+// Opens /dev/null in place of a closed standard input, output or error, as Go's runtime does. Otherwise the next file
+// would get that descriptor, and the program's messages with it. run() calls it.
+void open_standard_descriptors();
+
+// Asks the user to type "yes" before a step that can't be undone. Throws Exit after any other answer.
+void confirm(std::string_view question);
+
 // Runs the program and returns its exit code. Adds the commands `help` and `__complete`.
 int run(Program& program, const Arguments& arguments);
 
