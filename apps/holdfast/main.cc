@@ -19,6 +19,7 @@
 #include "apps/holdfast/tcp_gateway.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
+#include "cli/command_tree.h"
 #include "config/command_line.h"
 #include "env/file_system.h"
 #include "os/posix_file_system.h"
@@ -169,6 +170,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
 
 int main(int argc, char** argv) {
   using namespace holdfast;
+  cli::open_standard_descriptors();
   app::prepare_restart(argv);
   app::ignore_signals();
   app::raise_descriptor_limit();

@@ -13,8 +13,10 @@
 #include "http/http.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
+#include "os/posix_file_system.h"
 #include "peer/stream_codec.h"
 #include "startup/discovery.h"
+#include "startup/wanted_members.h"
 
 namespace holdfast::app {
 
@@ -55,9 +57,21 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
     member.initial_cluster = {{config.name, config::url_texts(config.initial_advertise_peer_urls)}};
     member.initial_cluster_token = config.discovery.token;
   }
-  member.initial_cluster_state = config.resolved.cluster_state == config::ClusterState::existing
-                                     ? startup::ClusterState::existing
-                                     : startup::ClusterState::fresh;
+  const config::ClusterState state = config.resolved.cluster_state;
+  member.initial_cluster_state = state == config::ClusterState::automatic  ? startup::ClusterState::automatic
+                                 : state == config::ClusterState::existing ? startup::ClusterState::existing
+                                                                           : startup::ClusterState::fresh;
+  if (!config.members_file.empty()) {
+    member.read_members_file = [path = config.members_file] {
+      constexpr uint64_t kBytesMax = 64 << 10;
+      os::PosixFileSystem files;
+      return env::read_file(files, path, kBytesMax);
+    };
+    // Only a hint, for the repair of a database.
+    member.initial_cluster =
+        startup::parse_members_file(member.read_members_file().value_or("")).value_or(membership::InitialCluster());
+  }
+  member.leader_priority = config.leader_priority;
   member.advertise_peer_urls = config::url_texts(config.initial_advertise_peer_urls);
   member.advertise_client_urls = config::url_texts(config.advertise_client_urls);
   member.strict_reconfig_check = config.strict_reconfig_check;
@@ -170,6 +184,8 @@ grpc::GrpcOptions grpc_settings(const config::ServerConfig& config, const limits
   options.compressed_answer = limits.compressed_answer;
   options.max_receive_message_bytes = config.max_request_bytes + kGrpcOverheadBytes;
   options.max_concurrent_streams = config.max_concurrent_streams;
+  options.waiting_methods = {"/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign", "/v3electionpb.Election/Observe",
+                             "/grpc.health.v1.Health/Watch"};
   options.keepalive.min_ping_interval = config.grpc_keepalive_min_time;
   if (config.grpc_keepalive_interval.count() > 0 && config.grpc_keepalive_timeout.count() > 0) {
     options.keepalive.ping_after_idle = config.grpc_keepalive_interval;

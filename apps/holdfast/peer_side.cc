@@ -39,6 +39,11 @@ absl::Status PeerSide::bind() {
   return absl::OkStatus();
 }
 
+void PeerSide::serve_while_waiting(startup::AutoFinder& finder) {
+  waiting_endpoints_.emplace(finder);
+  for (const auto& listener : listeners_) listener->start_early(waiting_endpoints_->choose_protocol());
+}
+
 absl::Status PeerSide::serve(server::Member& member) {
   const consensus::MemberInfo& info = member.info();
   transport_.start({info.member_id(), info.cluster_id(), member_config_.advertise_peer_urls}, member);
@@ -52,6 +57,7 @@ absl::Status PeerSide::serve(server::Member& member) {
                      },
                      parts_.log));
   endpoints_.add(peer::kRepairPath, peer::repair_endpoint(member.repair_source()));
+  endpoints_.add(peer::kStatusPath, peer::status_endpoint([&member] { return member.status(); }));
   endpoints_.use({info, member.operations(), member.proposer(), member_config_.max_cluster_version});
   const auto choose = grpc::choose_protocol({.http = &endpoints_, .http_options = peer_http_settings(config_)});
   for (size_t i = 0; i < listeners_.size(); ++i) {

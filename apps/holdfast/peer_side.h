@@ -44,6 +44,8 @@ class PeerSide {
   server::LeaderLessor& leader_lessor() { return lease_forwarder_; }
   // Add endpoints before serve().
   peer::PeerEndpoints& endpoints() { return endpoints_; }
+  // Answers for `finder` until serve() is called. It must outlive this object.
+  void serve_while_waiting(startup::AutoFinder& finder);
   // Starts to accept requests of peers. Call it before Member::start().
   absl::Status serve(server::Member& member);
   // Closes the ports and connections and blocks until that is done. Call it after the member has stopped.
@@ -61,6 +63,7 @@ class PeerSide {
   peer::RaftTransport transport_;
   peer::PeerEndpoints endpoints_;
   peer::LeaseForwarder lease_forwarder_;
+  std::optional<peer::WaitingEndpoints> waiting_endpoints_;
   std::vector<net::ListenerOptions> ports_;
   std::vector<std::unique_ptr<net::Listener>> listeners_;
 };

@@ -40,8 +40,10 @@
 #include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
 #include "server/member.h"
+#include "startup/auto_finder.h"
 #include "startup/data_check.h"
 #include "startup/database_fetcher.h"
+#include "startup/member_identity.h"
 #include "tracing/call_tracer.h"
 
 namespace holdfast::app {
@@ -85,6 +87,15 @@ class Latch {
 };
 
 }  // namespace
+
+// Returns a finder's callback, which stores what it has found.
+startup::ClusterFinder::Done take_origin(std::optional<startup::ClusterOrigin>& to,
+                                         UniqueFunction<void(absl::Status)> done) {
+  return [&to, done = std::move(done)](absl::StatusOr<startup::ClusterOrigin> origin) mutable {
+    if (origin.ok()) to = *origin;
+    done(origin.status());
+  };
+}
 
 // Sends spans to the collector, on a thread of its own.
 struct SpanOutput {
@@ -165,6 +176,7 @@ struct RunningServer::Parts {
   PeerDialling dialling;  // tls_name is set by DNS discovery
   bool has_log = false;   // the member has a log from an earlier run
   std::unique_ptr<DiscoveryMeeting> meeting;
+  std::unique_ptr<startup::AutoFinder> auto_finder;
   std::unique_ptr<PeerSide> peers;
   std::unique_ptr<startup::ClusterFinder> finder;
   std::unique_ptr<startup::DatabaseFetcher> fetcher;
@@ -233,7 +245,8 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(wait_for_database(interrupted));
   report_settings();
   RETURN_IF_ERROR(find_cluster(interrupted));
-  RETURN_IF_ERROR(open_or_repair_member(interrupted));
+  RETURN_IF_ERROR(parts_->settings.is_auto() ? open_or_replace_member(interrupted)
+                                             : open_or_repair_member(interrupted));
   RETURN_IF_ERROR(open_metrics_ports());
   open_services();
   export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
@@ -346,6 +359,7 @@ absl::Status RunningServer::check_versions_of_peers() {
 absl::Status RunningServer::find_cluster(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
   if (w.has_log) return check_versions_of_peers();
+  if (w.settings.is_auto()) return absl::OkStatus();
   w.probes.set_step("looking for the other members");
   if (!config_.discovery.endpoints.empty())
     w.meeting = std::make_unique<DiscoveryMeeting>(config_.discovery, clock_, log_);
@@ -353,19 +367,26 @@ absl::Status RunningServer::find_cluster(const std::function<bool()>& interrupte
       startup::ClusterFinder::Parts{w.bulk, &w.peers->remote(), w.names, w.meeting ? &w.meeting->discovery() : nullptr,
                                     log_},
       w.settings);
+  const absl::Status status = wait_for(interrupted, "waiting for other members",
+                                       [&](auto done) { w.finder->find(take_origin(w.origin, std::move(done))); });
+  if (!absl::IsCancelled(status)) w.bulk.post([&w] { w.meeting.reset(); });  // not from its own callback
+  return status;
+}
+
+// Begins work on the bulk executor, and waits for its outcome.
+absl::Status RunningServer::wait_for(const std::function<bool()>& interrupted, std::string_view what,
+                                     absl::FunctionRef<void(UniqueFunction<void(absl::Status)>)> begin) {
   absl::Status status;
-  Latch found;
-  w.finder->find([&, done = found.opener()](absl::StatusOr<startup::ClusterOrigin> origin) mutable {
-    status = origin.status();
-    if (origin.ok()) w.origin = *std::move(origin);
+  Latch finished;
+  begin([&status, done = finished.opener()](absl::Status outcome) mutable {
+    status = std::move(outcome);
     done();
   });
-  while (!found.wait_for(kAskInterval)) {
+  while (!finished.wait_for(kAskInterval)) {
     if (!interrupted()) continue;
-    w.bulk.stop();  // so the callback can't run any more
-    return absl::CancelledError("interrupted while waiting for other members");
+    parts_->bulk.stop();  // so the callback can't run any more
+    return absl::CancelledError(fmt::format("interrupted while {}", what));
   }
-  w.bulk.post([&w] { w.meeting.reset(); });  // not from its own callback
   return status;
 }
 
@@ -406,21 +427,30 @@ absl::Status RunningServer::open_or_repair_member(const std::function<bool()>& i
   w.fetcher = std::make_unique<startup::DatabaseFetcher>(
       startup::DatabaseFetcher::Parts{w.bulk, w.peers->remote(), {w.files, clock_, log_, w.metrics, w.faults}},
       w.settings);
-  Latch fetched;
-  w.fetcher->fetch(status, [&, done = fetched.opener()](absl::Status outcome) mutable {
-    status = std::move(outcome);
-    done();
-  });
-  while (!fetched.wait_for(kAskInterval)) {
-    if (!interrupted()) continue;
-    w.bulk.stop();  // so the callback can't run any more
-    return absl::CancelledError("interrupted while fetching a database");
-  }
-  if (!status.ok()) return status;
+  RETURN_IF_ERROR(
+      wait_for(interrupted, "fetching a database", [&](auto done) { w.fetcher->fetch(status, std::move(done)); }));
   note_repair();
   status = open_member();
   if (backend::is_damage(status)) process_.restart(message(status));
   return status;
+}
+
+// --initial-cluster-state=auto: a member without usable data waits until it has a cluster, and a new ID in it.
+absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& interrupted) {
+  Parts& w = *parts_;
+  const absl::Status unusable =
+      w.has_log ? open_or_repair_member(interrupted) : startup::prepare_data_directory(w.files, w.settings).status();
+  if (unusable.ok() ? w.has_log : !startup::needs_new_id(unusable)) return unusable;
+  w.auto_finder = std::make_unique<startup::AutoFinder>(
+      startup::AutoFinder::Parts{
+          w.bulk, w.peers->remote(), w.names, w.files, w.random, log_,
+          [&w](const std::string& reason) { w.probes.set_step("waiting for a cluster: " + reason); }},
+      w.settings, unusable);
+  w.peers->serve_while_waiting(*w.auto_finder);
+  RETURN_IF_ERROR(wait_for(interrupted, "waiting for a cluster",
+                           [&](auto done) { w.auto_finder->find(take_origin(w.origin, std::move(done))); }));
+  note_repair();
+  return open_member();
 }
 
 absl::Status RunningServer::check_for_corruption() {
@@ -580,10 +610,10 @@ void RunningServer::open_monitor() {
     inspection.describe(response);
     response.set_protection(describe_protection(config_, users_and_roles(w.member->authenticator()), w.files).text);
   };
-  w.monitor = std::make_unique<rpc::MonitorService>(
-      rpc::MonitorService::Parts{w.services->rpc(), w.member->info(), w.member->lessor(), w.member->permissions(),
-                                 *w.watch, *w.traffic, w.io.at(0), w.peers->remote(), log_, std::move(inspect),
-                                 w.inspector, w.member->proposer(), w.member->operations()});
+  w.monitor = std::make_unique<rpc::MonitorService>(rpc::MonitorService::Parts{
+      w.services->rpc(), w.member->info(), w.member->lessor(), w.member->permissions(), *w.watch, *w.traffic,
+      w.io.at(0), w.peers->remote(), log_, std::move(inspect), w.inspector, w.member->proposer(),
+      w.member->operations(), [&w] { return w.member->status(); }});
   w.monitor->register_on(*w.grpc);
 }
 
@@ -650,7 +680,12 @@ void RunningServer::stop() {
   const env::Duration patience = std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
   // Enough for the last line of the gateway's streams.
   constexpr env::Duration kLastLine = std::chrono::milliseconds(200);
-  if (w.gateway) w.timers.post_after(patience - kLastLine, [&w] { w.gateway->end_streams(); });
+  if (w.gateway) {
+    // By then the ports are closed, so that a client that returns at once goes to another member.
+    constexpr env::Duration kPortsClosed = std::chrono::milliseconds(100);
+    w.timers.post_after(kPortsClosed, [&w] { w.gateway->end_streams(gateway::Gateway::Streams::waiting); });
+    w.timers.post_after(patience - kLastLine, [&w] { w.gateway->end_streams(); });
+  }
   if (w.profiles) w.profiles->stop();
   std::deque<Latch> closed;
   for (auto* listeners : {&w.listeners, &w.metrics_listeners})

@@ -6,6 +6,7 @@
 #include <memory>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "base/log.h"
 #include "base/task.h"
@@ -44,6 +45,9 @@ class RunningServer {
   absl::Status find_cluster(const std::function<bool()>& interrupted);
   absl::Status open_member();
   absl::Status open_or_repair_member(const std::function<bool()>& interrupted);
+  absl::Status open_or_replace_member(const std::function<bool()>& interrupted);
+  absl::Status wait_for(const std::function<bool()>& interrupted, std::string_view what,
+                        absl::FunctionRef<void(UniqueFunction<void(absl::Status)>)> begin);
   absl::Status check_for_corruption();
   void on_removed();
   absl::Status find_certificates();

@@ -28,7 +28,9 @@
 #include "os/system_name_resolver.h"
 #include "os/thread_executor.h"
 #include "peer/remote_calls.h"
+#include "startup/auto_finder.h"
 #include "startup/data_check.h"
+#include "startup/member_identity.h"
 #include "startup/takeover.h"
 
 namespace holdfast::app {
@@ -212,16 +214,57 @@ class StartCheck {
   }
 
   std::string check_data() {
+    if (settings_.read_members_file) {
+      const auto text = settings_.read_members_file();
+      const absl::Status status = text.ok() ? startup::parse_members_file(*text).status() : text.status();
+      if (!status.ok()) report_.problem(fmt::format("--members-file can't be used: {}", message(status)));
+    }
     const auto directory = startup::look_at_data_directory(files_, settings_);
     if (!expect_access(directory.status(), settings_.data_dir)) return "";
     if (directory->has_log) return check_restart();
+    if (settings_.is_auto() && !directory->backend.empty())
+      return check_replacement(
+          absl::DataLossError(fmt::format("there is no log in {}; check --wal-dir", settings_.wal_path())));
     if (!directory->backend.empty() || directory->has_etcd_database)
       report_.problem(fmt::format("{} has a database, but there is no log in {}; check --wal-dir", settings_.data_dir,
                                   settings_.wal_path()));
     else
       report_.good(fmt::format("no member has run in {} yet", settings_.data_dir));
     report_.begin("cluster");
-    return check_first_start();
+    return settings_.is_auto() ? check_auto_start(startup::MemberStatus::State::empty) : check_first_start();
+  }
+
+  std::string check_replacement(const absl::Status& unusable) {
+    report_.warning(fmt::format("the data would be set aside: {}", message(unusable)));
+    report_.begin("cluster");
+    return check_auto_start(startup::MemberStatus::State::unusable);
+  }
+
+  // Asks the wanted members once, as a start would.
+  std::string check_auto_start(startup::MemberStatus::State state) {
+    os::SystemNameResolver names;
+    if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_founding(names, settings_))) return "";
+    NullLogger quiet;
+    const PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
+    const peer::TransportSettings transport = transport_settings(
+        config_, settings_, peer_tls_.auto_tls ? config::TlsFiles{.auto_tls = true} : peer_tls_, dialling, quiet);
+    peer::RemoteCalls remote(io_.at(0), transport);
+    membership::InitialCluster others = settings_.initial_cluster;
+    others.erase(settings_.name);
+    std::promise<startup::NamedStatuses> answers;
+    startup::ask_by_name({io_.at(0), remote, settings_.request_timeout()}, others,
+                         [&](startup::NamedStatuses statuses) { answers.set_value(std::move(statuses)); });
+    const startup::NamedStatuses statuses = answers.get_future().get();
+    io_.stop();
+    const startup::Prospect prospect = startup::find_prospect({.state = state,
+                                                               .id = MemberId(os::SystemRandom().next()),
+                                                               .name = settings_.name,
+                                                               .is_auto = true,
+                                                               .token = settings_.initial_cluster_token,
+                                                               .wanted = settings_.initial_cluster},
+                                                              statuses);
+    if (prospect.origin) return fmt::format("found a cluster of {}", membership::to_string(settings_.initial_cluster));
+    return fmt::format("wait for a cluster to found or to join. At present, {}", prospect.waits_for);
   }
 
   std::string check_restart() {
@@ -231,6 +274,13 @@ class StartCheck {
         startup::check_data_directory({files_, clock_, report_, metrics, faults}, settings_,
                                       [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
     if (!expect_access(data.status(), settings_.data_dir)) return "";
+    absl::Status unusable = startup::check_markers(files_, settings_);
+    for (const absl::Status& status : {data->log, data->both})
+      if (settings_.is_auto() && startup::needs_new_id(status) && !backend::is_damage(status)) unusable.Update(status);
+    if (!unusable.ok() && !data->is_in_use && !settings_.force_new_cluster) {
+      if (settings_.is_auto() && startup::needs_new_id(unusable)) return check_replacement(unusable);
+      report_.warning(message(unusable));
+    }
     const bool has_others = data->members.size() > 1 || settings_.initial_cluster.size() > 1;
     const absl::Status& damage = data->database.ok() ? data->both : data->database;
     if (data->log.ok() && backend::is_damage(damage) && has_others && !data->is_etcd && !data->is_in_use &&

@@ -10,6 +10,8 @@
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
 #include "sim/simulated_lmdb.h"
+#include "startup/bootstrap.h"
+#include "startup/member_identity.h"
 #include "startup/snapshot_import.h"
 
 namespace holdfast::sim {
@@ -100,7 +102,7 @@ class Machine::Link : public consensus::Peers {
   // Simulates a connection that exists whenever it can.
   env::Instant active_since(MemberId id) const override {
     const Machine* other = known_.contains(id) ? machine_.world_.find(id) : nullptr;
-    if (other == nullptr || !other->serving()) return {};
+    if (other == nullptr || !other->serving() || other->cluster_ != machine_.cluster_) return {};
     SimNetwork& network = machine_.world_.network;
     if (network.blocked(machine_.address_, other->address_) || network.blocked(other->address_, machine_.address_))
       return {};
@@ -124,7 +126,8 @@ class Machine::Link : public consensus::Peers {
     machine_.member_->report_unreachable(message.to);
     machine_.world_.network.carry(
         machine_.address_, other.address_, 64, process_.effect_time(),
-        [&other, message = std::move(message)]() mutable {
+        [&other, url = machine_.peer_url(), message = std::move(message)]() mutable {
+          if (startup::AutoFinder* finder = other.waiting()) finder->on_call_from({url});
           if (!other.serving()) return;
           ++other.misdelivered_;
           other.receive(std::move(message));
@@ -148,8 +151,13 @@ Machine::Machine(World world, Address address, Role role, startup::MemberConfig 
       process_options_(process_options),
       clock_(world_.scheduler),
       disk_(world_.scheduler.random().next()),
-      id_(role == Role::founder ? founder_id(config_) : MemberId{}),
-      in_cluster_(role == Role::founder) {
+      id_(role == Role::founder && !config_.is_auto() ? founder_id(config_) : MemberId{}),
+      in_cluster_(role == Role::founder || config_.is_auto()) {
+  if (config_.is_auto()) {
+    members_file = membership::to_string(config_.initial_cluster);
+    is_wanted = role == Role::founder;
+    config_.read_members_file = [this] { return members_file; };
+  }
   config_.client_memory = &client_memory_;
   disk_.on_rename([this](std::string_view from) {
     if (from.find(".import-") != from.npos && !from.ends_with("-lock") && !from.ends_with(".successor"))
@@ -162,11 +170,23 @@ Machine::~Machine() { crash(Loss::process); }
 void Machine::join(MemberId id) {
   CHECK(down() && !in_cluster_);
   in_cluster_ = true;
+  begin_life(id);
+  config_.initial_cluster_state = startup::ClusterState::existing;
+}
+
+void Machine::begin_life(MemberId id) {
   id_ = id;
   ++lives_;
   invariants_ = {};
   given_votes_.clear();
-  config_.initial_cluster_state = startup::ClusterState::existing;
+}
+
+void Machine::wipe() {
+  CHECK(down() && config_.is_auto());
+  id_ = {};
+  has_had_data_ = false;
+  disk_.wipe();
+  disk_.set_faults({});
 }
 
 void Machine::leave() {
@@ -238,7 +258,27 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> Machine::open_engine(const std:
 void Machine::open() {
   if (config_.initial_cluster_state == startup::ClusterState::existing && !server::Member::has_log(disk_, config_))
     return find_cluster();
+  if (config_.is_auto() && !server::Member::has_log(disk_, config_))
+    return wait_for_cluster(startup::prepare_data_directory(disk_, config_).status());
   open_member({});
+}
+
+void Machine::fail_start(const absl::Status& status) {
+  process_->die(fmt::format("does not start: {}", message(status)));
+  std::abort();
+}
+
+void Machine::wait_for_cluster(absl::Status unusable) {
+  if (!unusable.ok() && (!config_.is_auto() || !startup::needs_new_id(unusable) || auto_finder_ != nullptr))
+    fail_start(unusable);
+  id_ = {};
+  auto_finder_ = std::make_unique<startup::AutoFinder>(
+      startup::AutoFinder::Parts{*bulk_, *calls_, addresses, disk_, process_->random(), world_.log}, config_,
+      std::move(unusable));
+  auto_finder_->find([this](absl::StatusOr<startup::ClusterOrigin> origin) {
+    if (!origin.ok()) fail_start(origin.status());
+    apply_->post([this, origin = *std::move(origin)]() mutable { open_member(std::move(origin)); });
+  });
 }
 
 void Machine::find_cluster() {
@@ -246,7 +286,7 @@ void Machine::find_cluster() {
   finder_ = std::make_unique<startup::ClusterFinder>(
       startup::ClusterFinder::Parts{*bulk_, calls_.get(), addresses, nullptr, world_.log}, config_);
   finder_->find([this](absl::StatusOr<startup::ClusterOrigin> origin) {
-    if (!origin.ok()) process_->die(fmt::format("does not start: {}", message(origin.status())));
+    if (!origin.ok()) fail_start(origin.status());
     // A member that lags behind may still list this address under an earlier id, whose disk was wiped. An id must not
     // be used again.
     if (origin->self != id_) process_->die(fmt::format("does not start: {:x} is listed", origin->self.value));
@@ -262,15 +302,18 @@ void Machine::open_member(std::optional<startup::ClusterOrigin> origin) {
       {*link_, calls_.get(), calls_.get()}, std::move(origin));
   if (backend::is_damage(opened.status()) && server::Member::has_log(disk_, config_))
     return fetch_database(opened.status());
-  if (!opened.ok()) process_->die(fmt::format("does not start: {}", message(opened.status())));
+  if (!opened.ok()) return wait_for_cluster(opened.status());
   member_ = *std::move(opened);
+  has_had_data_ = true;
+  cluster_ = member_->info().cluster_id();
+  if (config_.is_auto() && !id_) begin_life(member_->info().member_id());
   world_.configurations.restarted(id_, stored_index(*member_));
   raft_changes_.reset();
   const MemberId self = member_->info().member_id();
   if (self != id_) world_.violation(fmt::format("{} is {:x} instead of {:x}", name(), self.value, id_.value));
   if (!config_.corruption_checks.initial) return take_part();
   member_->check_for_corruption([this](const absl::Status& status) {
-    if (!status.ok()) process_->die(fmt::format("does not start: {}", message(status)));
+    if (!status.ok()) fail_start(status);
     take_part();
   });
 }
@@ -282,7 +325,7 @@ void Machine::fetch_database(absl::Status damage) {
       startup::DatabaseFetcher::Parts{*bulk_, *calls_, {disk_, clock_, world_.log, metrics_, process_->faults()}},
       config_);
   fetcher_->fetch(std::move(damage), [this](const absl::Status& status) {
-    if (!status.ok()) process_->die(fmt::format("does not start: {}", message(status)));
+    if (!status.ok()) return wait_for_cluster(status);
     apply_->post([this] { open_member({}); });
   });
 }
@@ -296,6 +339,8 @@ void Machine::take_part() {
 }
 
 void Machine::receive(raft::Message message) {
+  if (const Machine* from = world_.find(message.from); from != nullptr && from->cluster_ != cluster_)
+    return;  // RAFT-03
   if (!member_->info().cluster()->is_removed(message.from)) {
     // Allows answers to a sender that isn't in the member list yet, so that it can catch up (RAFT-23).
     link_->add_remote(message.from, {});
@@ -313,6 +358,10 @@ void Machine::receive(raft::Message message) {
 }
 
 void Machine::told_of_removal() {
+  if (config_.is_auto()) {
+    if (serving()) member_->removed_by_peers();
+    return;
+  }
   if (std::exchange(told_, true)) return;
   world_.scheduler.after(kStopAfterRemoval, [this, start = starts_] {
     if (start == starts_) stop();
@@ -334,8 +383,10 @@ void Machine::inspect(const SimExecutor& executor) {
   if (&executor == raft_ && raft_changes_ != raft.changes()) {
     raft_changes_ = raft.changes();
     absl::Status status = invariants_.check(raft);
-    if (status.ok()) status = world_.cluster_invariants.check(raft);
-    if (status.ok()) status = world_.configurations.check(raft);
+    // A cluster that was founded while a disk was replaced may never get a leader.
+    const bool is_unborn = config_.is_auto() && !raft.lead() && raft.log().last_id().term <= Term(1);
+    if (status.ok() && !is_unborn) status = world_.cluster_invariants.check(raft);
+    if (status.ok() && !is_unborn) status = world_.configurations.check(raft);
     if (const GivenVote* last = given_votes_.empty() ? nullptr : &given_votes_.back();
         last != nullptr && raft.term() <= last->term && raft.vote() != last->candidate)
       status.Update(absl::DataLossError(fmt::format("it has forgotten its vote in term {}", last->term.value)));
@@ -415,6 +466,7 @@ void Machine::end(Loss loss) {
   watch_hub_.reset();
   member_.reset();
   finder_.reset();
+  auto_finder_.reset();
   fetcher_.reset();
   calls_.reset();
   link_.reset();

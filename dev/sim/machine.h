@@ -5,6 +5,8 @@
 // that the cluster has assigned to it. After the cluster has removed it, it must leave(), which wipes the disk; then it
 // may join again with a new id.
 //
+// With --initial-cluster-state=auto, all machines count as part of the cluster, and their ids change by themselves.
+//
 // Call all methods from scheduler events, never from a task of the process.
 //
 // SimMetrics keeps the machine's gauges for the checkers to read.
@@ -26,6 +28,7 @@
 #include "sim/network.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
+#include "startup/auto_finder.h"
 #include "startup/database_fetcher.h"
 
 namespace holdfast::sim {
@@ -109,7 +112,10 @@ class Machine {
   // Joins or leaves the cluster. The process must not be running.
   void join(MemberId id);
   void leave();
-  // Number of join() calls.
+  // Replaces the disk by an empty one. The machine must be down, and have --initial-cluster-state=auto.
+  void wipe();
+  bool has_had_data() const { return has_had_data_; }  // since the last wipe()
+  // Number of ids that it has had, besides that of a founder.
   uint64_t lives() const { return lives_; }
   const std::string& peer_url() const { return config_.advertise_peer_urls.front(); }
   // A second URL for the same address, as localhost is for 127.0.0.1.
@@ -136,6 +142,12 @@ class Machine {
   bool serving() const { return running() && started_ && !stopping_; }
   // The member is open, even if it hasn't started yet or is stopping.
   bool running() const { return member_ != nullptr && process_->alive(); }
+  // Null unless the process waits for a cluster.
+  startup::AutoFinder* waiting() {
+    return process_ != nullptr && process_->alive() && !started_ ? auto_finder_.get() : nullptr;
+  }
+  // The last process has learned that its member was removed.
+  bool was_told_of_removal() const { return told_; }
   bool stopping() const { return process_ != nullptr && stopping_; }
   SimProcess* process() { return process_.get(); }
   server::Member& member() { return *member_; }
@@ -165,6 +177,9 @@ class Machine {
   // Proposals of this process that are still pending.
   uint64_t proposals_pending() const { return static_cast<uint64_t>(metrics_.value("etcd_server_proposals_pending")); }
 
+  // The text of --members-file, and whether the operator wants this machine.
+  std::string members_file;
+  bool is_wanted = true;
   // Unless it is set, damage that the member finds in its database is a violation.
   bool expects_damage = false;
   // For the next start; without the path.
@@ -179,6 +194,9 @@ class Machine {
   class Link;
   void open();
   void find_cluster();
+  void wait_for_cluster(absl::Status unusable);
+  [[noreturn]] void fail_start(const absl::Status& status);
+  void begin_life(MemberId id);
   void open_member(std::optional<startup::ClusterOrigin> origin);
   void fetch_database(absl::Status damage);
   void receive(raft::Message message);
@@ -206,7 +224,9 @@ class Machine {
   std::vector<GivenVote> given_votes_;    // no restart may forget them
   std::optional<uint64_t> raft_changes_;  // raft's change counter at the last check of the invariants, in this process
   MemberId id_;                           // 0: not in the cluster
+  ClusterId cluster_;                     // of the last member that was opened
   bool in_cluster_;
+  bool has_had_data_ = false;
   uint64_t lives_ = 0;
   env::Instant started_at_{0};
   bool died_joining_ = false;
@@ -232,6 +252,7 @@ class Machine {
   uint64_t database_reads_ = 0;  // before the current task
   std::unique_ptr<server::Member::Executors> executors_;
   std::unique_ptr<startup::ClusterFinder> finder_;
+  std::unique_ptr<startup::AutoFinder> auto_finder_;
   std::unique_ptr<startup::DatabaseFetcher> fetcher_;
   std::unique_ptr<server::Member> member_;
   std::shared_ptr<mvcc::WatchHub> watch_hub_;

@@ -84,7 +84,8 @@ void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) 
               to->address(), call->from.address(), kAnswerBytes, leaves,
               [call, result = std::move(result)]() mutable { call->answer(std::move(result)); }, [] {});
         };
-        if (!to->serving()) return reply(scheduler.now(), unavailable("connection refused"));
+        const bool answers = to->serving() || (std::is_same_v<T, startup::MemberStatus> && to->waiting() != nullptr);
+        if (!answers) return reply(scheduler.now(), unavailable("connection refused"));
         to->rpc().post([to, reply, serve = std::move(serve)]() mutable {
           serve(*to, [to, reply](absl::StatusOr<T> result) { reply(to->process()->effect_time(), std::move(result)); });
         });
@@ -119,6 +120,21 @@ void SimRemoteCalls::get_versions(const Request& request, Done<Versions> done) {
                         .cluster = version ? version->to_string() : "not_decided",
                         .is_holdfast = true,
                         .has_full_disk = info.has_low_disk()});
+      },
+      std::move(done));
+}
+
+void SimRemoteCalls::get_status(const Request& request, const std::vector<std::string>& own_urls,
+                                Done<startup::MemberStatus> done) {
+  call<startup::MemberStatus>(
+      request,
+      [own_urls](Machine& to, Done<startup::MemberStatus> answer) {
+        startup::AutoFinder* const finder = to.waiting();
+        if (finder != nullptr) finder->on_call_from(own_urls);
+        const auto status =
+            startup::parse_member_status(to_json(finder != nullptr ? finder->status() : to.member().status()));
+        if (!status) return answer(unavailable("it hasn't started yet"));
+        answer(*status);
       },
       std::move(done));
 }

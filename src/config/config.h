@@ -21,7 +21,7 @@
 
 namespace holdfast::config {
 
-enum class ClusterState : uint8_t { fresh, existing };  // "new", "existing"
+enum class ClusterState : uint8_t { fresh, existing, automatic };  // "new", "existing", "auto"
 enum class CompactionMode : uint8_t { periodic, revision };
 enum class LogFormat : uint8_t { json, console };
 enum class MetricsDetail : uint8_t { basic, extensive };
@@ -126,6 +126,8 @@ struct ServerConfig {
   std::string initial_cluster;  // "name=url,name=url,..."
   std::string initial_cluster_state;
   std::string initial_cluster_token;
+  std::string members_file;
+  uint64_t leader_priority = 0;
   DiscoveryConfig discovery;
   bool strict_reconfig_check = false;
   bool pre_vote = false;

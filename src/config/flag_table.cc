@@ -110,8 +110,16 @@ const ServerFlag kFlags[] = {
      "Client URLs at which clients reach this member."},
     {"initial-cluster", at<&C::initial_cluster>, "default=http://localhost:2380", "", built, clustering, "",
      "Members of a new cluster, as name=URL,name=URL with their peer URLs."},
-    {"initial-cluster-state", Choice{at<&C::initial_cluster_state>, "new|existing"}, "new", "", built, clustering, "",
-     "new for the first start of a new cluster, existing to join a running one. Ignored when a member restarts."},
+    {"initial-cluster-state", Choice{at<&C::initial_cluster_state>, "new|existing|auto"}, "new", "", built, clustering,
+     "",
+     "new for the first start of a new cluster, existing to join a running one; both are ignored when a member "
+     "restarts. With auto, which etcd lacks, members found or join the cluster by themselves, also after a lost disk."},
+    {"members-file", at<&C::members_file>, "", "", built, clustering, "",
+     "With --initial-cluster-state=auto: file with name=URL for each wanted member, instead of --initial-cluster. The "
+     "cluster follows its changes, and removes members that it doesn't name. etcd has no such flag."},
+    {"leader-priority", at<&C::leader_priority>, "1", "", built, clustering, "",
+     "Leadership moves to a healthy member with a higher number. A member with 0 leads only until it can hand over. "
+     "etcd has no such flag."},
     {"initial-cluster-token", at<&C::initial_cluster_token>, "etcd-cluster", "", built, clustering, "",
      "Unique name for the cluster. It keeps clusters with the same member URLs apart."},
     {"discovery-endpoints", SortedTexts{at<&C::discovery, &D::endpoints>}, "", "", built, clustering,

@@ -134,9 +134,20 @@ bool is_blank(const std::string& text) { return text.find_first_not_of(" \t\r\n"
 
 absl::Status check_bootstrap(ServerConfig& config) {
   const DiscoveryConfig& discovery = config.discovery;
-  if (config.initial_cluster_state != "new" && config.initial_cluster_state != "existing")
-    return refuse(fmt::format("unexpected clusterState {}", go_quote(config.initial_cluster_state)));
-  config.resolved.cluster_state = config.initial_cluster_state == "new" ? ClusterState::fresh : ClusterState::existing;
+  const std::string& state = config.initial_cluster_state;
+  if (state != "new" && state != "existing" && state != "auto")
+    return refuse(fmt::format("unexpected clusterState {}", go_quote(state)));
+  config.resolved.cluster_state = state == "new"        ? ClusterState::fresh
+                                  : state == "existing" ? ClusterState::existing
+                                                        : ClusterState::automatic;
+  if (state == "auto" && (!discovery.srv_domain.empty() || !discovery.endpoints.empty()))
+    return refuse("--initial-cluster-state=auto needs --initial-cluster or --members-file, and no discovery");
+  if (state == "auto" && config.max_learners < 1)
+    return refuse("--initial-cluster-state=auto needs --max-learners of at least 1");
+  if (!config.members_file.empty() && state != "auto")
+    return refuse("--members-file needs --initial-cluster-state=auto");
+  if (!config.members_file.empty() && config.explicitly_set.contains("initial-cluster"))
+    return refuse("--members-file and --initial-cluster can't both be set");
   const int ways = static_cast<int>(!config.initial_cluster.empty()) + static_cast<int>(!discovery.srv_domain.empty()) +
                    static_cast<int>(!discovery.endpoints.empty());
   if (ways > 1)

@@ -138,11 +138,12 @@ void ApplyOwner::answer() {
 // Reports that the request is applied, in this sequence: first raft, then waiting reads, then the callers that proposed
 // membership changes (CLU-11: raft must have finished this change before it gets the next one).
 void ApplyOwner::finish(raft::Message request) {
-  parts_.raft.executor().dispatch(
-      [this, responses = std::move(request.responses), conf = std::move(conf_results_)]() mutable {
-        parts_.raft.on_apply_done(std::move(responses));
-        for (ConfResult& c : conf) parts_.waits.trigger(c.id, std::move(c.result));
-      });
+  parts_.raft.executor().dispatch([this, responses = std::move(request.responses), conf = std::move(conf_results_),
+                                   unanswered = std::exchange(unanswered_, {}), term = applied_term_]() mutable {
+    parts_.raft.on_apply_done(std::move(responses));
+    for (ConfResult& c : conf) parts_.waits.trigger(c.id, std::move(c.result));
+    parts_.raft.repeat_lost_proposals(term, unanswered);
+  });
   conf_results_.clear();
   for (ApplyListener* listener : listeners_) listener->on_applied(applied_, applied_term_);
 }
@@ -181,6 +182,7 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
   mark<"consensus.quota_exceeded_in_apply">();
   parts_.log.warn("message exceeded backend quota; raising alarm",
                   {{"quota-size-bytes", parts_.machine.quota().limit_bytes()}});
+  unanswered_.push_back(id);
   raise_no_space_(
       [waits = &parts_.waits, id, result = std::move(result)]() mutable { waits->trigger(id, std::move(result)); });
 }

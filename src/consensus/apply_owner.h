@@ -90,6 +90,7 @@ class ApplyOwner : public ApplySink {
   Term applied_term_;
   std::vector<WaitTable::Answer> answers_;  // results of applied entries, not sent yet
   std::vector<ConfResult> conf_results_;    // of the current request
+  std::vector<uint64_t> unanswered_;        // applied requests whose answers wait for an alarm
 };
 
 }  // namespace holdfast::consensus

@@ -6,6 +6,7 @@
 #include "base/errors.h"
 #include "base/mutant.h"
 #include "startup/bootstrap.h"
+#include "startup/member_identity.h"
 
 namespace holdfast::consensus {
 
@@ -87,13 +88,32 @@ absl::Status Consensus::open_raft() {
   auto made = startup::make_raft_storage(dependencies_.log, conf_state, applied_before, config.backend_path());
   if (!made.ok()) return made.status();
   storage_ = *std::move(made);
+  RaftOwner::Options options = owner_options(config, raft_config(config, log, environment.random.next()));
+  const absl::StatusOr<bool> lacks_entries =
+      startup::has_marker(environment.files, config, startup::Marker::lacks_entries);
+  RETURN_IF_ERROR(lacks_entries.status());
+  options.lacks_entries = *lacks_entries && !mutant("server.forgets_lost_entries");
+  options.store_lacks_entries = [this](bool lacks) {
+    writer_->after_appends([this, lacks] { store_lacks_entries(lacks); });
+  };
   raft = std::make_unique<RaftOwner>(
       RaftOwner::Parts{executors.raft, executors.log, *storage_, shared_.raft_log, environment.log, environment.metrics,
                        shared_.raft_state, shared_.waits, shared_.ids, peers},
-      owner_options(config, raft_config(config, log, environment.random.next())));
+      std::move(options));
   reads = std::make_unique<ReadIndex>(executors.raft, shared_.ids, shared_.raft_state, *raft, environment.log,
                                       environment.metrics, ReadIndex::Options{config.request_timeout()});
   return absl::OkStatus();
+}
+
+void Consensus::store_lacks_entries(bool lacks) {
+  const auto& [config, environment, executors, peers, log] = dependencies_;
+  const absl::Status status = startup::set_marker(environment.files, config, startup::Marker::lacks_entries, lacks);
+  if (!status.ok())
+    environment.log.error("failed to store whether this member lacks entries",
+                          {{"lacks-entries", lacks}, {"error", message(status)}});
+  else if (lacks && config.is_auto())
+    environment.process.restart(
+        fmt::format("{}, because it lacks entries that it has acknowledged", startup::kNeedsNewId));
 }
 
 void Consensus::open_apply() {

@@ -80,6 +80,7 @@ class Consensus {
 
  private:
   absl::Status open_raft();
+  void store_lacks_entries(bool lacks);  // on the log executor
   void open_apply();
 
   MemberDependencies& dependencies_;

@@ -52,10 +52,11 @@ void ask_for_votes_when_saved(std::vector<raft::Message>& messages) {
 
 }  // namespace
 
-GuardedNode::GuardedNode(const raft::Config& config)
+GuardedNode::GuardedNode(const raft::Config& config, bool lacks_entries)
     : RawNode(config),
       logger_(*config.logger),
       unsaved_ticks_max_(kUnsavedTimeoutsMax * config.election_tick),
+      log_state_(lacks_entries ? LogState::recovering : LogState::unknown),
       conf_state_(config.storage->initial_state().conf_state) {}
 
 void GuardedNode::tick() {
@@ -79,7 +80,8 @@ std::string_view GuardedNode::objection_to(const raft::Message& m) const {
     return "it acknowledges entries that don't exist";
   if (unsaved_ticks_ > unsaved_ticks_max_) return "this member's disk hangs";
   if (log_state_ == LogState::recovering && (m.type == vote || m.type == pre_vote || m.type == timeout_now))
-    return "this member doesn't have its lost entries back yet";
+    return "this member doesn't vote until a leader has sent its lost entries again. If no leader can be elected "
+           "without it, and acknowledged writes may be lost, delete member/lacks-entries and restart it";
   if (m.type == heartbeat && m.term >= term()) return m.commit > last ? kEntriesLost : "";
   return log_state_ == LogState::incomplete ? kEntriesLost : "";
 }
@@ -119,7 +121,9 @@ void GuardedNode::step_from_peer(raft::Message message) {
   // have applied the first entry of its term.
   const bool only_voter = conf_state_.voters.size() <= 1 && conf_state_.voters_outgoing.empty();
   const bool too_early = only_voter && !knows_commit_index() && !mutant("server.only_voter_tells_learners_too_early");
-  if (message.type == raft::MessageType::read_index && too_early) return;
+  if (message.type == raft::MessageType::read_index && (too_early || is_only_voter_another())) return;
+  // A proposal with a term is meant for that term's leader alone (docs/decisions/0101).
+  if (message.type == raft::MessageType::prop && message.term != Term(0) && state() != raft::StateType::leader) return;
   // The sender may have applied the previous change, and answered its client, before this member has.
   if (message.type == raft::MessageType::prop && has_conf_change(message) && !accepts_conf_change()) {
     mark<"consensus.forwarded_conf_change_delayed">();
@@ -138,6 +142,7 @@ void GuardedNode::step_from_storage(raft::Message response) {
 
 bool GuardedNode::read_index(SharedBytes context) {
   if (!knows_commit_index() && !mutant("server.only_voter_reads_too_early")) return false;
+  if (is_only_voter_another()) return false;
   RawNode::read_index(std::move(context));
   return true;
 }
@@ -152,7 +157,8 @@ bool GuardedNode::accepts_conf_change() const { return raft().pending_conf_index
 
 void GuardedNode::propose_delayed_changes() {
   while (!delayed_changes_.empty() && accepts_conf_change()) {
-    (void)step(std::move(delayed_changes_.front()));
+    if (delayed_changes_.front().term == Term(0) || state() == raft::StateType::leader)
+      (void)step(std::move(delayed_changes_.front()));
     delayed_changes_.pop_front();
   }
 }
@@ -167,8 +173,13 @@ bool GuardedNode::knows_commit_index() const {
   return committed_in.ok() && *committed_in == term();
 }
 
+bool GuardedNode::is_only_voter_another() const {
+  return state() == raft::StateType::leader && conf_state_.voters.size() == 1 && conf_state_.voters.front() != id() &&
+         !mutant("server.removed_leader_reads_alone");
+}
+
 bool GuardedNode::leads_alone() const {
-  if (state() != raft::StateType::leader) return false;
+  if (state() != raft::StateType::leader || is_only_voter_another()) return false;
   if (mutant("server.leader_reads_as_if_alone")) return true;
   return conf_state_.voters.size() == 1 && conf_state_.voters_outgoing.empty() && conf_state_.learners.empty() &&
          conf_state_.learners_next.empty();

@@ -4,6 +4,7 @@
 //    has sent them again (docs/decisions/0081).
 //  - While its disk hangs, it drops all messages, so that clients and the other members see that it has failed.
 //  - A leader confirms no read index before it has committed an entry of its term, even if it is the only voter.
+//  - Nor does a removed leader that leaves one voter behind. Raft would take itself for that voter.
 //  - A candidate asks for votes only when its own vote is on disk.
 //  - A forwarded conf change waits until the previous one is applied.
 // LogRetention decides how many applied entries stay in memory. Both classes are pure and not thread-safe.
@@ -22,7 +23,8 @@ namespace holdfast::consensus {
 class GuardedNode : private raft::RawNode {
  public:
   // `config.async_storage_writes` must be set.
-  explicit GuardedNode(const raft::Config& config);
+  // `lacks_entries`: an earlier process has found that the log lacks entries.
+  explicit GuardedNode(const raft::Config& config, bool lacks_entries = false);
 
   using RawNode::applied, RawNode::committed, RawNode::has_leader, RawNode::id, RawNode::state, RawNode::term;
   using RawNode::campaign, RawNode::has_ready, RawNode::propose;
@@ -55,11 +57,14 @@ class GuardedNode : private raft::RawNode {
   bool is_learner() const;
   // True once a leader has expected entries that the log doesn't have.
   bool has_missed_entries() const { return missed_entries_; }
+  // True while this member takes no part in elections for that reason. The caller must remember it across restarts.
+  bool lacks_entries() const { return log_state_ == LogState::incomplete || log_state_ == LogState::recovering; }
 
  private:
   // Whether the log has all entries that the leader expects.
   enum class LogState : uint8_t { unknown, confirmed, incomplete, recovering };
 
+  bool is_only_voter_another() const;
   std::string_view objection_to(const raft::Message& message) const;
   void compare_log_with(const raft::Message& heartbeat);
   bool admit(const raft::Message& message);
@@ -69,7 +74,7 @@ class GuardedNode : private raft::RawNode {
   int64_t unsaved_ticks_ = 0;  // for which first_unsaved_ has waited for the disk
   Index first_unsaved_;
   bool missed_entries_ = false;
-  LogState log_state_ = LogState::unknown;
+  LogState log_state_;
   int quiet_ticks_ = 0;  // until a dropped message is logged again
   raft::ConfState conf_state_;
   std::deque<raft::Message> delayed_changes_;

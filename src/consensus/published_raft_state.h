@@ -27,6 +27,7 @@ class PublishedRaftState {
   // The commit index from which on this member has led a cluster without other members; Index(0) if it doesn't.
   void set_alone_since(Index committed) { alone_since_.store(committed.value, std::memory_order_release); }
   void set_is_learner(bool learner) { is_learner_.store(learner, std::memory_order_relaxed); }
+  void set_lacks_entries(bool lacks) { lacks_entries_.store(lacks, std::memory_order_relaxed); }
   void set_ticked(env::Instant at) { ticked_.store(at.nanoseconds, std::memory_order_relaxed); }
   // Called by the apply owner, after everything up to `index` has become readable.
   void set_applied(Index index) { applied_.store(index.value, std::memory_order_release); }
@@ -46,6 +47,7 @@ class PublishedRaftState {
   bool is_leader() const { return state() == raft::StateType::leader; }
   Index committed() const { return Index(committed_.load(std::memory_order_acquire)); }
   Index applied() const { return Index(applied_.load(std::memory_order_acquire)); }
+  bool lacks_entries() const { return lacks_entries_.load(std::memory_order_relaxed); }  // see GuardedNode
   bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
 
  private:
@@ -55,6 +57,7 @@ class PublishedRaftState {
   std::atomic<uint64_t> committed_{0};
   std::atomic<uint64_t> alone_since_{0};
   std::atomic<bool> is_learner_{false};
+  std::atomic<bool> lacks_entries_{false};
   std::atomic<int64_t> ticked_{0};
   // On their own cache line, because another thread writes them.
   alignas(64) std::atomic<uint64_t> applied_{0};

@@ -29,7 +29,7 @@ RaftOwner::RaftOwner(Parts parts, Options options)
       waits_(parts.waits),
       peers_(parts.peers),
       options_(options),
-      node_(with_parts(options.config, parts)),
+      node_(with_parts(options.config, parts), options.lacks_entries),
       retention_(parts.storage, options.retention) {
   env::Metrics& m = parts.metrics;
   metrics_ = {
@@ -43,6 +43,7 @@ RaftOwner::RaftOwner(Parts parts, Options options)
   raft_state_.set_term(node_.term());
   raft_state_.set_committed(node_.committed());
   raft_state_.set_is_learner(node_.is_learner());
+  raft_state_.set_lacks_entries(node_.lacks_entries());
 }
 
 RaftOwner::~RaftOwner() { executor_.cancel(tick_timer_); }
@@ -98,6 +99,8 @@ void RaftOwner::tick() {
   last_tick_ = now;
   node_.tick();
   snapshots_->on_tick();
+  const auto is_awaited = [this](const Proposal& p) { return waits_.contains(p.id); };
+  std::erase_if(submitted_, [&](const Submitted& each) { return std::ranges::none_of(each.proposals, is_awaited); });
   take_arrived();
   if (publish_status_) publish_status_(node_.raw().status());
   arm_tick();
@@ -131,8 +134,8 @@ void RaftOwner::post_proposal(uint64_t id, SharedBytes data, bool only_as_leader
   post({id, raft::EntryType::normal, std::move(data), only_as_leader});
 }
 
-void RaftOwner::post_conf_change(const raft::ConfChange& change) {
-  post({change.id, raft::EntryType::conf_change, SharedBytes(raft::encoded(change))});
+void RaftOwner::post_conf_change(const raft::ConfChange& change, bool only_as_leader) {
+  post({change.id, raft::EntryType::conf_change, SharedBytes(raft::encoded(change)), only_as_leader});
 }
 
 void RaftOwner::step_from_peer(raft::Message message) {
@@ -141,6 +144,12 @@ void RaftOwner::step_from_peer(raft::Message message) {
     return step_committed_entries(std::move(message));
   if (message.type != raft::MessageType::app_resp || snapshots_->on_append_response(message))
     node_.step_from_peer(std::move(message));
+  if (node_.lacks_entries() != raft_state_.lacks_entries()) publish_lacks_entries();
+}
+
+void RaftOwner::publish_lacks_entries() {
+  raft_state_.set_lacks_entries(node_.lacks_entries());
+  if (options_.store_lacks_entries) options_.store_lacks_entries(node_.lacks_entries());
 }
 
 // Entries stay in memory until they are applied. A member that catches up may get them much faster than that, so it
@@ -277,13 +286,13 @@ void RaftOwner::drop_proposals_of_a_leader() {
   });
 }
 
-// Without a leader, proposals stay in this queue until there is one, or until their clients have stopped waiting; etcd
+// Without a leader, and while this one hands over, proposals stay in this queue until there is a new one, or until their clients have stopped waiting; etcd
 // keeps them in a channel. The queue is bounded by the deadlines in the wait table and by the limit on concurrent
 // requests.
 void RaftOwner::submit_proposals() {
   drop_proposals_of_a_leader();
   if (proposals_.empty()) return;
-  if (!node_.has_leader()) {
+  if (!node_.has_leader() || node_.raw().raft().lead_transferee() != raft::kNone) {
     std::erase_if(proposals_, [this](const Proposal& p) { return !waits_.contains(p.id); });
     return;
   }
@@ -294,13 +303,30 @@ void RaftOwner::submit_proposals() {
   }
   std::vector<raft::Entry> entries;
   entries.reserve(proposals_.size());
-  for (Proposal& p : proposals_) entries.push_back({.type = p.type, .data = std::move(p.data)});
+  for (Proposal& p : proposals_) entries.push_back({.type = p.type, .data = p.data});
   if (node_.propose(raft::Entries(std::move(entries))) != raft::StepResult::ok) {
     const absl::Status dropped = make_status(absl::StatusCode::kUnknown, text(raft::StepResult::proposal_dropped));
     for (const Proposal& p : proposals_) waits_.fail(p.id, dropped);
+  } else if (alone_since_ == Index(0)) {
+    submitted_.push_back({node_.term(), std::move(proposals_)});
   }
   proposals_.clear();
   if (!early.empty()) proposals_ = std::move(early);
+}
+
+void RaftOwner::repeat_lost_proposals(Term applied_term, const std::vector<uint64_t>& unanswered) {
+  for (const uint64_t id : unanswered)
+    for (Submitted& each : submitted_) std::erase_if(each.proposals, [id](const Proposal& p) { return p.id == id; });
+  for (; !submitted_.empty() && submitted_.front().term < applied_term; submitted_.pop_front())
+    for (Proposal& p : submitted_.front().proposals) {
+      if (p.only_as_leader) {
+        waits_.fail(p.id, error(EtcdError::not_leader));
+      } else if (waits_.contains(p.id)) {
+        mark<"consensus.lost_proposal_repeated">();
+        proposals_.push_back(std::move(p));
+        schedule_ready();
+      }
+    }
 }
 
 // The messages themselves keep the order that safety requires: a message that depends on a durable write is one of the
@@ -338,6 +364,10 @@ void RaftOwner::dispatch(std::vector<raft::Message> messages) {
     } else if (message.type == raft::MessageType::snap) {
       snapshots_->request(std::move(message));
     } else {
+      // So no later leader accepts it, and repeat_lost_proposals() can't make it take effect twice.
+      if (message.type == raft::MessageType::prop && message.from == node_.id() &&
+          !mutant("server.proposal_without_term"))
+        message.term = node_.term();
       outgoing.push_back(std::move(message));
     }
   }
@@ -366,6 +396,7 @@ void RaftOwner::on_append_done(raft::Message request) {
   if (request.snapshot && !request.snapshot->empty()) {
     const bool newer = storage_.apply_snapshot(*request.snapshot);
     CHECK(newer, "snapshot at index {} is older than the log", request.snapshot->metadata.index.value);
+    if (!mutant("server.repeats_proposals_in_snapshot")) submitted_.clear();  // the snapshot may contain them
     node_.on_snapshot_saved(request.snapshot->metadata);
     raft_state_.set_is_learner(node_.is_learner());
   }

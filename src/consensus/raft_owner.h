@@ -29,7 +29,9 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     raft::Config config;  // RaftOwner sets storage, logger, and the settings for asynchronous writes
     env::Duration heartbeat_interval;
     LogRetention::Options retention;
-    size_t backlog_bytes_max = SIZE_MAX;  // of entries that arrived committed and aren't applied yet
+    size_t backlog_bytes_max = SIZE_MAX;                 // of entries that arrived committed and aren't applied yet
+    bool lacks_entries = false;                          // see GuardedNode
+    std::function<void(bool)> store_lacks_entries = {};  // gets each change of it; must not block
   };
   struct Parts {
     env::Executor& executor;
@@ -65,12 +67,15 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void post_message(raft::Message message, Task stepped = {});
   // `taken` runs on the raft executor after raft has processed all messages, possibly inside the call.
   void post_messages(std::vector<raft::Message> messages, Task taken);
-  void post_conf_change(const raft::ConfChange& change);
+  void post_conf_change(const raft::ConfChange& change, bool only_as_leader = false);
   void begin_transfer(MemberId to) override;
   void ask_match(MemberId id, env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<Match>)> done) override;
   void on_append_done(raft::Message request);
   // Passes the responses to raft, and compacts the log in memory.
   void on_apply_done(std::vector<raft::Message> responses);
+  // Proposes those requests again that a former leader has lost (docs/decisions/0101). An entry of `applied_term` must
+  // be applied, and all results up to it must have left the wait table, except those of `unanswered`.
+  void repeat_lost_proposals(Term applied_term, const std::vector<uint64_t>& unanswered);
   void apply_conf_change(const raft::ConfChange& change, Index entry);
   void transfer_leader(MemberId to);
   void campaign();
@@ -91,9 +96,15 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     SharedBytes data;
     bool only_as_leader = false;
   };
+  // Proposals that went to the leader of `term` together.
+  struct Submitted {
+    Term term;
+    std::vector<Proposal> proposals;
+  };
   static raft::Config with_parts(raft::Config config, Parts& parts);
   void tick();
   void step_from_peer(raft::Message message);
+  void publish_lacks_entries();
   void step_committed_entries(raft::Message message);
   void arm_tick();
   void schedule_ready();
@@ -132,6 +143,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   Mutex mutex_;
   std::vector<Proposal> arrived_ ABSL_GUARDED_BY(mutex_);  // not yet moved to proposals_
   std::vector<Proposal> proposals_;
+  std::deque<Submitted> submitted_;  // until a tick finds that no client waits for them
   bool ready_scheduled_ = false;
   bool started_ = false;
   bool stopped_ = false;

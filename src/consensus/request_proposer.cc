@@ -89,7 +89,7 @@ void RequestProposer::propose_conf_change(const CallContext& context, raft::Conf
   if (options_.auditor != nullptr) options_.auditor->on_proposed(change.id, context);
   waits_.add(change.id, {context.reply_on, now, std::min(context.deadline, now + options_.request_timeout),
                          api::Command::conf_change, std::move(done)});
-  raft_.post_conf_change(std::move(change));
+  raft_.post_conf_change(change, context.only_as_leader);
 }
 
 namespace {

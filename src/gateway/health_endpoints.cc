@@ -231,7 +231,8 @@ net::ChooseProtocol StartupProbes::choose_protocol() {
 void StartupProbes::handle(http::HttpExchangeRef exchange) {
   const http::HttpReply reply(std::move(exchange), {});
   const int status = reply.request().path().starts_with("/livez") ? 200 : 503;
-  reply.respond(status, {{"Content-Type", "text/plain; charset=utf-8"}}, fmt::format("starting: {}\n", step_.load()));
+  const MutexLock lock(mutex_);
+  reply.respond(status, {{"Content-Type", "text/plain; charset=utf-8"}}, fmt::format("starting: {}\n", step_));
 }
 
 }  // namespace holdfast::gateway

@@ -3,13 +3,13 @@
 // still starting.
 #pragma once
 
-#include <atomic>
 #include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "base/log.h"
+#include "base/mutex.h"
 #include "env/metrics.h"
 #include "http/http_replies.h"
 #include "net/listener.h"
@@ -24,8 +24,10 @@ std::string answer_health(const http::HttpReply& reply, std::string_view reason)
 // Thread-safe.
 class StartupProbes final : public http::HttpHandler {
  public:
-  // `step` must be a string literal.
-  void set_step(const char* step) { step_ = step; }
+  void set_step(std::string step) {
+    const MutexLock lock(mutex_);
+    step_ = std::move(step);
+  }
   // For Listener::start_early(): serves HTTP/1 requests for these two paths, and lets all other connections wait.
   net::ChooseProtocol choose_protocol();
 
@@ -33,7 +35,8 @@ class StartupProbes final : public http::HttpHandler {
   void handle(http::HttpExchangeRef exchange) override;
 
   const http::HttpOptions options_{.keep_alive = false};  // the next request may be no probe
-  std::atomic<const char*> step_ = "opening the ports";
+  Mutex mutex_;
+  std::string step_ ABSL_GUARDED_BY(mutex_) = "opening the ports";
 };
 
 class HealthEndpoints {

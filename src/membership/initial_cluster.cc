@@ -147,6 +147,13 @@ absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster&
   return members;
 }
 
+ClusterId founded_cluster_id(const std::vector<MemberRecord>& members) {
+  std::vector<MemberId> ids;
+  ids.reserve(members.size());
+  for (const MemberRecord& member : members) ids.push_back(member.id);
+  return cluster_id(std::move(ids));
+}
+
 std::vector<raft::Entry> founding_entries(std::vector<MemberRecord> members) {
   std::ranges::sort(members, {}, &MemberRecord::id);
   std::vector<raft::Entry> entries;

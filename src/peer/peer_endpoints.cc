@@ -8,6 +8,7 @@
 
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "http/http1_session.h"
 #include "http/http_replies.h"
 #include "json/reader.h"
 #include "membership/cluster.h"
@@ -240,6 +241,31 @@ PeerEndpoints::Handler promote_endpoint(const Identity& self, server::Membership
                          refuse(*exchange, self, members.status());
                        });
   };
+}
+
+PeerEndpoints::Handler status_endpoint(std::function<startup::MemberStatus()> status) {
+  return [status = std::move(status)](const http::HttpExchangeRef& exchange) {
+    if (!http::HttpReply(exchange, {}).require_method("GET")) return;
+    exchange->respond(200, {{"Content-Type", std::string(kJson)}}, startup::to_json(status()) + "\n");
+  };
+}
+
+net::ChooseProtocol WaitingEndpoints::choose_protocol() {
+  return [this](net::Connection& connection, std::string_view begin) -> std::optional<std::unique_ptr<net::Protocol>> {
+    if (!begin.starts_with(fmt::format("GET {} ", kStatusPath)) &&
+        !begin.starts_with(fmt::format("GET {}", kStreamPrefix)))
+      return std::nullopt;
+    return std::make_unique<http::Http1Session>(connection, *this, options_);
+  };
+}
+
+void WaitingEndpoints::handle(http::HttpExchangeRef exchange) {
+  if (const auto urls = membership::parse_urls(peer_urls_of(exchange->request())); urls.ok())
+    finder_.on_call_from(*urls);
+  const startup::MemberStatus status = finder_.status();
+  if (exchange->request().path() != kStatusPath || !status.id)
+    return reply_plain_error(*exchange, 503, "the member hasn't started yet");
+  exchange->respond(200, {{"Content-Type", std::string(kJson)}}, startup::to_json(status) + "\n");
 }
 
 PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source) {

@@ -21,10 +21,12 @@
 #include "consensus/request_path.h"
 #include "http/http.h"
 #include "mvcc/store.h"
+#include "net/listener.h"
 #include "peer/headers.h"
 #include "peer/raft_endpoints.h"
 #include "server/membership_changes.h"
 #include "server/shared_runs.h"
+#include "startup/auto_finder.h"
 
 namespace holdfast::peer {
 
@@ -90,6 +92,26 @@ using IdentifyToken = std::function<absl::StatusOr<auth::Caller>(std::string_vie
 // Returns the handler for PeerEndpoints::add(kPromotePath, ...). The references must outlive it.
 PeerEndpoints::Handler promote_endpoint(const Identity& self, server::MembershipChanges& membership,
                                         IdentifyToken identify, Logger& log);
+
+inline constexpr const char* kStatusPath = "/holdfast/status";
+// Returns the handler for PeerEndpoints::add(kStatusPath, ...).
+PeerEndpoints::Handler status_endpoint(std::function<startup::MemberStatus()> status);
+
+// WaitingEndpoints serves the peer port while a member waits for its cluster. It tells the member's status, and reports
+// calls of running members. Thread-safe.
+class WaitingEndpoints final : public http::HttpHandler {
+ public:
+  // `finder` must outlive the listeners.
+  explicit WaitingEndpoints(startup::AutoFinder& finder) : finder_(finder) {}
+  // For Listener::start_early(). Other requests wait until the member runs.
+  net::ChooseProtocol choose_protocol();
+
+ private:
+  void handle(http::HttpExchangeRef exchange) override;
+
+  startup::AutoFinder& finder_;
+  const http::HttpOptions options_{.keep_alive = false};
+};
 
 // Members of Holdfast ask here for the data with which they repair their databases (startup/repair_messages.h).
 inline constexpr const char* kRepairPath = "/holdfast/repair";

@@ -79,6 +79,19 @@ void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
   });
 }
 
+void RemoteCalls::get_status(const Request& request, const std::vector<std::string>& own_urls,
+                             Done<startup::MemberStatus> done) {
+  http::HttpClientRequest http = get(kStatusPath);
+  if (!own_urls.empty()) http.fields.emplace_back("X-Peerurls", fmt::format("{}", fmt::join(own_urls, ",")));
+  ask(request, std::move(http), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+    if (response.ok() && response->status == 404) return done(absl::UnimplementedError("it doesn't run Holdfast"));
+    if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
+    auto status = startup::parse_member_status(response->body);
+    if (!status) return done(unavailable("its status is malformed"));
+    done(*std::move(status));
+  });
+}
+
 void RemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
   ask(request, get("/downgrade/enabled"),
       [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {

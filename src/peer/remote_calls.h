@@ -21,6 +21,8 @@ class RemoteCalls final : public startup::RemoteCluster {
 
   void get_members(const Request& request, Done<Membership> done) override;
   void get_versions(const Request& request, Done<Versions> done) override;
+  void get_status(const Request& request, const std::vector<std::string>& own_urls,
+                  Done<startup::MemberStatus> done) override;
   void is_downgrading(const Request& request, Done<bool> done) override;
   void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) override;
   void ask_for_repair(const Request& request, std::string body, Done<std::string> done) override;

@@ -6,6 +6,7 @@
 #include "base/errors.h"
 #include "membership/cluster.h"
 #include "monitor.pb.h"
+#include "server/membership_plan.h"
 
 namespace holdfast::rpc {
 
@@ -129,6 +130,45 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
       server, rpc, "/holdfastpb.Monitor/HashState", OnLearner::served,
       [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
         if (permitted(*call, permissions.require_admin(context.caller))) hash_state(std::move(call), context);
+      });
+  register_unary<holdfastpb::PeersRequest>(
+      server, rpc, "/holdfastpb.Monitor/Peers", OnLearner::served,
+      [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
+        if (!permitted(*call, permissions.require_user(context.caller))) return;
+        const limits::Requester& client = *call;
+        peers_.join(0, context, client, [this, call = std::move(call)](const auto& encoded) mutable {
+          if (!encoded.ok()) return parts_.rpc.replies.answer(*call, encoded.status());
+          grpc::finish_on_own_thread(std::move(call), grpc::OutMessage{*encoded, {}});
+        });
+      });
+}
+
+void MonitorService::ask_peers(env::Executor& thread, UniqueFunction<void(absl::StatusOr<std::string>)> done) {
+  const startup::MemberStatus self = parts_.status();
+  std::vector<server::Participant> others = server::list_participants(self.wanted, self.members);
+  std::erase_if(others, [&](const server::Participant& each) { return each.member == self.id; });
+  std::vector<std::vector<std::string>> urls;
+  urls.reserve(others.size());
+  for (const server::Participant& each : others) urls.push_back(each.urls);
+  startup::StatusSurvey{thread, parts_.remote, kContactTimeout}.ask(
+      std::move(urls), [this, others, done = std::move(done)](const startup::StatusSurvey::Answers& answers) mutable {
+        const auto shown = [](startup::MemberStatus status) {
+          status.token.clear();
+          return startup::to_json(status);
+        };
+        holdfastpb::PeersResponse response;
+        response.set_status(shown(parts_.status()));
+        for (size_t i = 0; i < others.size(); ++i) {
+          holdfastpb::PeersResponse::Peer& peer = *response.add_peers();
+          peer.set_name(others[i].name);
+          for (const std::string& url : others[i].urls) peer.add_peer_urls(url);
+          peer.set_member_id(others[i].member.value);
+          if (answers[i].ok())
+            peer.set_status(shown(*answers[i]));
+          else if (!absl::IsUnimplemented(answers[i].status()))
+            peer.set_error(std::string(message(answers[i].status())));
+        }
+        done(apply::serialize_small(response));
       });
 }
 

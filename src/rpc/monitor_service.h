@@ -45,6 +45,7 @@ class MonitorService {
     env::Executor& inspector;
     consensus::LinearizableReader& reader;
     consensus::MemberOperations& operations;
+    std::function<startup::MemberStatus()> status;
   };
   // Starts `traffic`.
   explicit MonitorService(Parts parts);
@@ -67,7 +68,12 @@ class MonitorService {
   void inspect(grpc::UnaryCallRef call);
   void hash_state(grpc::UnaryCallRef call, const api::CallContext& context);
 
+  void ask_peers(env::Executor& thread, UniqueFunction<void(absl::StatusOr<std::string>)> done);
+
   const Parts parts_;
+  // Each run gives an encoded PeersResponse.
+  server::SharedRuns<absl::StatusOr<std::string>> peers_{
+      [this](int64_t, env::Executor& reply_on, auto done) { ask_peers(reply_on, std::move(done)); }};
   server::SharedRuns<absl::StatusOr<consensus::MemberOperations::StateHashes>> state_hashes_;
   std::atomic<int> inspections_{0};  // running or waiting
 

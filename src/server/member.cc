@@ -83,6 +83,7 @@ void Member::start(Events events) {
 
 void Member::stop(Task stopped) {
   Parts& p = *parts_;
+  p.jobs->announce_stop();
   env::Executor& timers = p.dependencies.executors.timers;
   timers.post([&p, &timers, stopped = std::move(stopped)]() mutable {
     p.services->transfer.hand_over(timers, [&p, stopped = std::move(stopped)](const absl::Status& status) mutable {
@@ -110,6 +111,7 @@ LongReads& Member::readers() { return parts_->services->readers; }
 LeaseRequests& Member::leases() { return parts_->services->leases; }
 const apply::GuardedLessor& Member::lessor() const { return parts_->state.machine->leases(); }
 const auth::Permissions& Member::permissions() const { return parts_->state.auth; }
+startup::MemberStatus Member::status() const { return parts_->jobs->status(); }
 const consensus::MemberInfo& Member::info() const { return parts_->shared.view; }
 const std::shared_ptr<mvcc::WatchFeed>& Member::watch_feed() { return parts_->state.watch_feed; }  // shared with hubs
 consensus::RequestProposer& Member::proposer() { return parts_->services->proposer; }
@@ -145,7 +147,10 @@ bool Member::may_need_snapshot() const {
 
 bool Member::is_removed(MemberId id) const { return parts_->shared.view.cluster()->is_removed(id); }
 
-void Member::removed_by_peers() { parts_->consensus.apply->removed_by_peers(); }
+void Member::removed_by_peers() {
+  parts_->consensus.apply->removed_by_peers();
+  parts_->jobs->on_removed_by_peers();
+}
 
 void Member::report_unreachable(MemberId id) {
   parts_->dependencies.executors.raft.post([raft = parts_->consensus.raft.get(), id] { raft->report_unreachable(id); });

@@ -64,7 +64,7 @@ class Member final : public consensus::PeerListener {
   void check_for_corruption(UniqueFunction<void(absl::Status)> done);
   // Any thread. `ready` runs on the timers executor once the member has published its name and URLs (TRP-65).
   // `removed` runs on the apply executor if the cluster has removed this member (MEM-15); the caller should then stop
-  // it soon.
+  // it soon. With --initial-cluster-state=auto it never runs, because the member restarts the process itself.
   struct Events {
     Task ready;
     Task removed;
@@ -84,6 +84,7 @@ class Member final : public consensus::PeerListener {
   const auth::Permissions& permissions() const;
   ClusterServices cluster_services();
   const consensus::MemberInfo& info() const;
+  startup::MemberStatus status() const;  // thread-safe
   // The feed of all changes to the store, shared with the watch hubs.
   const std::shared_ptr<mvcc::WatchFeed>& watch_feed();
   consensus::RequestProposer& proposer();     // thread-safe

@@ -10,6 +10,7 @@
 #include "membership/cluster.h"
 #include "server/auto_compactor.h"
 #include "server/database_repair.h"
+#include "server/leader_preference.h"
 #include "server/leader_transfer.h"
 #include "server/lease_jobs.h"
 #include "server/periodic_job.h"
@@ -125,7 +126,48 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
       corruption_(add(std::make_unique<CorruptionMonitor>(
           CorruptionMonitor::Parts{dependencies.executors.timers, shared.view, shared.operations, services.proposer,
                                    services.proposer, network.remote, dependencies.environment.log},
-          dependencies.config.corruption_checks, dependencies.config.request_timeout()))) {}
+          dependencies.config.corruption_checks, dependencies.config.request_timeout()))) {
+  if (!dependencies.config.is_auto() || remote_ == nullptr) return;
+  auto_membership_ = &add(std::make_unique<AutoMembership>(
+      AutoMembership::Parts{dependencies.executors.timers, dependencies.executors.bulk, dependencies.config,
+                            dependencies.environment, shared.view, [this] { return status(); }, *remote_,
+                            services.proposer, services.proposer, services.transfer, leadership_request()}));
+}
+
+// A follower forwards the request to its leader, also to one of etcd (RAL-10).
+std::function<void()> MemberJobs::leadership_request() const {
+  return [&raft = *consensus_.raft, self = dependencies_.log.member] {
+    raft.executor().post([&raft, self] { raft.transfer_leader(self); });
+  };
+}
+
+startup::MemberStatus MemberJobs::status() const {
+  const consensus::MemberView& view = shared_.view;
+  startup::MemberStatus status{.id = view.member_id(),
+                               .name = dependencies_.config.name,
+                               .cluster = view.cluster_id(),
+                               .leader = view.leader(),
+                               .applied = view.applied(),
+                               .lacks_entries = shared_.raft_state.lacks_entries()};
+  const auto cluster = view.cluster();
+  status.term = view.term();  // after the members: with term 1, they must be the founders
+  for (const auto& [id, member] : cluster->members()) {
+    status.members.push_back(member);
+    if (id != status.id && dependencies_.peers.active_since(id) != env::Instant{}) status.connected.insert(id);
+  }
+  status.removed = cluster->removed();
+  if (const auto& version = cluster->version()) status.cluster_version = version->to_string();
+  status.is_downgrading = cluster->downgrade().enabled;
+  const bool is_unfit = is_stopping_ || status.lacks_entries || view.has_slow_disk() || view.has_low_disk() ||
+                        !view.backend()->damage().empty();
+  status.leader_priority = is_unfit ? 0 : dependencies_.config.leader_priority;
+  if (auto_membership_ != nullptr) auto_membership_->describe(status);
+  return status;
+}
+
+void MemberJobs::on_removed_by_peers() {
+  if (auto_membership_ != nullptr) auto_membership_->on_removed_by_peers();
+}
 
 AskMemberVersions MemberJobs::ask_versions(env::Duration timeout) {
   return ask_member_versions(shared_.view,
@@ -150,6 +192,12 @@ void MemberJobs::listen(Member::Events events) {
                                                     environment.metrics, config.election_timeout(), config.thresholds));
   consensus_.apply->add_listener(leases);
   consensus_.raft->add_listener(leases);
+  if (auto_membership_ != nullptr) events.removed = nullptr;  // the others may still need this member's vote
+  if (config.leader_priority != startup::kDefaultLeaderPriority && remote_ != nullptr)
+    add(std::make_unique<LeaderPreference>(
+        LeaderPreference::Parts{executors.timers, [this] { return status(); }, *remote_, services_.transfer,
+                                leadership_request(), environment.log},
+        LeaderPreference::Options{config.leader_priority, config.heartbeat_interval, config.election_timeout()}));
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));
   consensus_.apply->add_listener(add(std::make_unique<Publisher>(
       Publisher::Parts{executors.timers, services_.proposer, shared_.view, environment.log},

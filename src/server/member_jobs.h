@@ -2,6 +2,7 @@
 // old files.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <vector>
@@ -9,6 +10,7 @@
 #include "consensus/consensus.h"
 #include "consensus/member_dependencies.h"
 #include "consensus/replicated_state.h"
+#include "server/auto_membership.h"
 #include "server/background_job.h"
 #include "server/corruption_monitor.h"
 #include "server/member.h"
@@ -31,9 +33,13 @@ class MemberJobs {
   // Any thread.
   void start();
   void stop();
+  startup::MemberStatus status() const;
+  void announce_stop() { is_stopping_ = true; }
+  void on_removed_by_peers();
 
  private:
   AskMemberVersions ask_versions(env::Duration timeout);
+  std::function<void()> leadership_request() const;
   template <class C>
   C& add(std::unique_ptr<C> job);
 
@@ -45,6 +51,8 @@ class MemberJobs {
   MemberServices& services_;
   std::vector<std::unique_ptr<BackgroundJob>> jobs_;
   CorruptionMonitor& corruption_;
+  AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
+  std::atomic<bool> is_stopping_ = false;
 };
 
 }  // namespace holdfast::server

@@ -10,6 +10,7 @@
 #include "membership/initial_cluster.h"
 #include "raft/raftpb.h"
 #include "startup/data_check.h"
+#include "startup/member_identity.h"
 #include "startup/member_records.h"
 #include "startup/snapshot_import.h"
 #include "startup/takeover.h"
@@ -56,11 +57,11 @@ absl::Status refuse_database_without_log(env::FileSystem& files, const MemberCon
   if (applied.value_or(Index(1)) == Index(0)) return absl::OkStatus();
   if (!applied.ok() && !absl::IsDataLoss(applied.status()) && !absl::IsFailedPrecondition(applied.status()))
     return applied.status();
-  return failed_precondition(
+  return make_needs_new_id(failed_precondition(
       fmt::format("{} has a database, but there is no log in {}; check --wal-dir. If the log is lost, remove this "
                   "member and add it "
                   "anew with an empty directory, or make a new cluster with `holdfastutl recover`. Nothing was changed",
-                  config.data_dir, config.wal_path()));
+                  config.data_dir, config.wal_path())));
 }
 
 }  // namespace
@@ -95,7 +96,7 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, con
 }
 
 absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config) {
-  if (config.initial_cluster_state == ClusterState::existing)
+  if (config.initial_cluster_state != ClusterState::fresh)
     return failed_precondition("the members of an existing cluster must be asked before this one can join it");
   auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
   if (!members.ok()) return members.status();
@@ -104,9 +105,7 @@ absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config) {
   if (self == members->end())
     return failed_precondition(
         fmt::format("couldn't find local name \"{}\" in the initial cluster configuration", config.name));
-  std::vector<MemberId> ids;
-  for (const membership::MemberRecord& m : *members) ids.push_back(m.id);
-  return ClusterOrigin{.self = self->id, .cluster = membership::cluster_id(ids), .members = *std::move(members)};
+  return ClusterOrigin{.self = self->id, .cluster = membership::founded_cluster_id(*members), .members = *members};
 }
 
 absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const MemberConfig& config,
@@ -121,6 +120,11 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
     log.contents.entries = membership::founding_entries(origin.members);
     log.contents.hard_state = {.term = log.contents.entries.back().term, .commit = log.contents.entries.back().index};
   }
+  // The cluster has seen this ID run, so its data was lost. A marker from an earlier attempt may be about another ID.
+  const auto own = std::ranges::find(origin.remotes, origin.self, &membership::MemberRecord::id);
+  RETURN_IF_ERROR(set_marker(environment.files, config, Marker::lacks_entries,
+                             own != origin.remotes.end() && !own->client_urls.empty()));
+  RETURN_IF_ERROR(set_marker(environment.files, config, Marker::retired, false));
   auto wal = wal::Wal::create(environment, wal_options(config), config.wal_path(),
                               wal::encode(wal::Metadata{log.member, log.cluster}), log.contents.hard_state,
                               log.contents.entries);
@@ -250,6 +254,8 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
                                            const OpenEngine& open_engine, std::optional<ClusterOrigin> origin) {
   auto directory = prepare_data_directory(environment.files, config);
   if (!directory.ok()) return directory.status();
+  if (directory->has_log && config.is_auto() && !config.force_new_cluster)
+    RETURN_IF_ERROR(check_markers(environment.files, config));
   if (!directory->has_log && !origin) {
     auto by_flags = origin_by_flags(config);
     if (!by_flags.ok()) return by_flags.status();
@@ -272,6 +278,10 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
   // A log without a backend is rejected at startup, so the backend's name must be durable before the log exists.
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
   if (!log.ok()) RETURN_IF_ERROR(open_log());
+  RETURN_IF_ERROR(forget_next_id(environment.files, config));
+  if (config.force_new_cluster)
+    for (const Marker marker : {Marker::lacks_entries, Marker::retired})
+      RETURN_IF_ERROR(set_marker(environment.files, config, marker, false));
   engine = recover_snapshot_backend(environment.files, config, log->snapshot, *std::move(engine), environment.log);
   if (!engine.ok()) return engine.status();
   const absl::StatusOr<bool> corrected = correct_learners(**engine);

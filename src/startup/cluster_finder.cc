@@ -118,12 +118,6 @@ absl::Status urls_equal(env::NameResolver& names, std::vector<std::string> a, st
   return absl::OkStatus();
 }
 
-ClusterId id_of(const std::vector<membership::MemberRecord>& members) {
-  std::vector<MemberId> ids;
-  for (const membership::MemberRecord& member : members) ids.push_back(member.id);
-  return membership::cluster_id(std::move(ids));
-}
-
 // Formats the cluster as Go prints etcd's RaftCluster.
 std::string describe(const RemoteCluster::Membership& cluster) {
   std::map<MemberId, std::string> ordered;
@@ -240,8 +234,10 @@ void ClusterFinder::ask_bootstrapped() {
 
 void ClusterFinder::discover() {
   const auto found_with = [this](MemberId own) {
-    finish(ClusterOrigin{
-        .kind = ClusterOrigin::Kind::founded, .self = own, .cluster = id_of(members_), .members = members_});
+    finish(ClusterOrigin{.kind = ClusterOrigin::Kind::founded,
+                         .self = own,
+                         .cluster = membership::founded_cluster_id(members_),
+                         .members = members_});
   };
   const MemberId own = self().id;
   if (parts_.discovery == nullptr) return found_with(own);

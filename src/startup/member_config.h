@@ -24,7 +24,7 @@
 
 namespace holdfast::startup {
 
-enum class ClusterState : uint8_t { fresh, existing };  // --initial-cluster-state new | existing
+enum class ClusterState : uint8_t { fresh, existing, automatic };  // --initial-cluster-state new | existing | auto
 
 // See AutoCompactor.
 struct AutoCompaction {
@@ -53,6 +53,9 @@ struct MemberConfig {
   std::map<std::string, std::vector<std::string>> initial_cluster;
   std::string initial_cluster_token = "etcd-cluster";
   ClusterState initial_cluster_state = ClusterState::fresh;
+  // Returns the text of --members-file, and may block. Empty without that flag.
+  std::function<absl::StatusOr<std::string>()> read_members_file;
+  uint64_t leader_priority = 1;
   std::vector<std::string> advertise_peer_urls;
   std::vector<std::string> advertise_client_urls;
   bool strict_reconfig_check = true;
@@ -112,6 +115,7 @@ struct MemberConfig {
   // etcd's ReqTimeout (PUT-07).
   env::Duration request_timeout() const { return std::chrono::seconds(5) + 2 * election_ticks * heartbeat_interval; }
   env::Duration election_timeout() const { return election_ticks * heartbeat_interval; }
+  bool is_auto() const { return initial_cluster_state == ClusterState::automatic; }
   std::string member_dir() const { return data_dir + "/member"; }
   std::string snap_dir() const { return member_dir() + "/snap"; }
   std::string wal_path() const { return wal_dir.empty() ? member_dir() + "/wal" : wal_dir; }

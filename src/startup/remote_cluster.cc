@@ -6,6 +6,25 @@
 
 namespace holdfast::startup {
 
+void StatusSurvey::ask(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Answers)> done) const {
+  using Survey = MemberSurvey<MemberStatus>;
+  std::vector<membership::MemberRecord> numbered;
+  numbered.reserve(machines.size());
+  for (std::vector<std::string>& urls : machines)
+    numbered.push_back({.id = MemberId(numbered.size()), .peer_urls = std::move(urls)});
+  const auto question = [remote = &remote, own = own_urls](const RemoteCluster::Request& request,
+                                                           RemoteCluster::Done<MemberStatus> answer) {
+    remote->get_status(request, own, std::move(answer));
+  };
+  Survey{executor, timeout, question, nullptr}.ask(std::move(numbered),
+                                                   [done = std::move(done)](Survey::Answers answers) mutable {
+                                                     Answers ordered;
+                                                     for (auto& [number, answer] : answers)
+                                                       ordered.push_back(std::move(answer));
+                                                     done(std::move(ordered));
+                                                   });
+}
+
 void VersionSurvey::ask(const std::vector<membership::MemberRecord>& members,
                         UniqueFunction<void(MemberVersions)> done) const {
   using Survey = MemberSurvey<RemoteCluster::Versions>;

@@ -17,6 +17,7 @@
 #include "env/executor.h"
 #include "membership/cluster.h"
 #include "mvcc/store.h"
+#include "startup/member_status.h"
 
 namespace holdfast::startup {
 
@@ -57,6 +58,11 @@ class RemoteCluster {
     bool has_full_disk = false;         // nor this
   };
   virtual void get_versions(const Request& request, Done<Versions> done) = 0;
+
+  // GET /holdfast/status. UNIMPLEMENTED if the member runs etcd. A running member gives its `own_urls`, so that a waiting
+  // one learns of the cluster.
+  virtual void get_status(const Request& request, const std::vector<std::string>& own_urls,
+                          Done<MemberStatus> done) = 0;
 
   // GET /downgrade/enabled.
   virtual void is_downgrading(const Request& request, Done<bool> done) = 0;
@@ -125,6 +131,19 @@ struct MemberSurvey {
       ask_next(pending, std::move(member), next + 1, answer.status());
     });
   }
+};
+
+// StatusSurvey asks several machines for their status in parallel, whether or not they are members.
+struct StatusSurvey {
+  env::Executor& executor;
+  RemoteCluster& remote;
+  env::Duration timeout;                   // for each URL
+  std::vector<std::string> own_urls = {};  // see RemoteCluster::get_status()
+
+  // Takes the peer URLs of each machine, and gives the answers in the same order. Any thread. `done` runs on the
+  // executor, never inside the call.
+  using Answers = std::vector<absl::StatusOr<MemberStatus>>;
+  void ask(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Answers)> done) const;
 };
 
 // nullopt for a member that didn't answer.

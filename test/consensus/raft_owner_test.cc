@@ -166,6 +166,23 @@ TEST_F(GuardedNodeTest, OnlyVoterConfirmsNoReadBeforeItsFirstCommit) {
   EXPECT_EQ(reads[0].index, kFounded + 1);
 }
 
+TEST_F(GuardedNodeTest, ARemovedLeaderIsNotTheOnlyVoter) {
+  GuardedNode node = make_node({MemberId(1)});
+  (void)node.campaign();
+  finish_write(node);
+  finish_write(node);
+  node.apply_conf_change({.type = raft::ConfChangeType::add_node, .node_id = MemberId(2)}, kFounded + 1);
+  node.apply_conf_change({.type = raft::ConfChangeType::remove_node, .node_id = MemberId(1)}, kFounded + 1);
+  ASSERT_EQ(node.state(), raft::StateType::leader);
+  EXPECT_FALSE(node.leads_alone());
+  EXPECT_FALSE(node.read_index(SharedBytes(std::string_view("own"))));
+  node.step_from_peer({.type = raft::MessageType::read_index,
+                       .to = MemberId(1),
+                       .from = MemberId(2),
+                       .entries = raft::Entries(std::vector<raft::Entry>(1))});
+  EXPECT_EQ(std::ranges::count(node.ready().messages, raft::MessageType::read_index_resp, &raft::Message::type), 0);
+}
+
 TEST_F(GuardedNodeTest, AppliesUnsavedEntriesExceptForConfChanges) {
   GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
   const auto is_applied_at_once = [&](raft::EntryType type) {

@@ -10,6 +10,6 @@ holdfast_test(server_member_test
 holdfast_test(server_snapshot_cluster_test SOURCES snapshot_cluster_test.cc DEPENDS server sim_disk sim_world)
 holdfast_test(server_cluster_test
   SOURCES auto_compactor_test.cc downgrades_test.cc leader_transfer_test.cc membership_changes_test.cc
-          version_monitor_test.cc
+          membership_plan_test.cc version_monitor_test.cc
   DEPENDS server)
 holdfast_test(server_purger_test SOURCES purger_test.cc DEPENDS server sim_disk)

@@ -19,6 +19,9 @@ class FakeRemote : public RemoteCluster {
   void get_versions(const Request& request, Done<Versions> done) override {
     answer(request, versions, std::move(done));
   }
+  void get_status(const Request& request, const std::vector<std::string>&, Done<MemberStatus> done) override {
+    answer(request, statuses, std::move(done));
+  }
   void is_downgrading(const Request& request, Done<bool> done) override {
     answer(request, downgrading, std::move(done));
   }
@@ -36,6 +39,7 @@ class FakeRemote : public RemoteCluster {
 
   std::map<std::string, absl::StatusOr<Membership>> memberships;
   std::map<std::string, absl::StatusOr<Versions>> versions;
+  std::map<std::string, absl::StatusOr<MemberStatus>> statuses;
   std::map<std::string, absl::StatusOr<bool>> downgrading;
   std::map<std::string, absl::StatusOr<mvcc::HashResult>> hashes;
   std::map<std::string, absl::StatusOr<std::vector<membership::MemberRecord>>> promotions;

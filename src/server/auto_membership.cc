@@ -1,0 +1,227 @@
+#include "server/auto_membership.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/errors.h"
+#include "base/mark.h"
+#include "fmt/format.h"
+#include "startup/member_identity.h"
+
+namespace holdfast::server {
+
+namespace {
+
+constexpr env::Duration kRoundInterval = std::chrono::milliseconds(500);
+constexpr env::Duration kAnswerTimeoutMin = std::chrono::seconds(2);
+// A learner that is silent for so long gives its place to a machine that waits.
+constexpr env::Duration kLearnerSilenceMax = std::chrono::seconds(15);
+constexpr env::Duration kTakeoverPause = std::chrono::seconds(10);
+
+raft::ConfChange conf_change_for(const MembershipStep& step) {
+  using enum MembershipStep::Action;
+  const MemberId id = step.member.id;
+  if (step.action == remove) return {.type = raft::ConfChangeType::remove_node, .node_id = id};
+  if (step.action == add_learner)
+    return {.type = raft::ConfChangeType::add_learner_node,
+            .node_id = id,
+            .context = SharedBytes(membership::to_json(step.member))};
+  return {.type = raft::ConfChangeType::add_node,
+          .node_id = id,
+          .context = SharedBytes(membership::to_json(membership::ConfChangeContext{{.id = id}, /*is_promote=*/true}))};
+}
+
+std::string_view log_text(MembershipStep::Action action) {
+  using enum MembershipStep::Action;
+  return action == add_learner ? "adding a learner"
+         : action == promote   ? "promoting a learner"
+         : action == remove    ? "removing a member"
+                               : "handing leadership over";
+}
+
+}  // namespace
+
+AutoMembership::AutoMembership(Parts parts)
+    : PeriodicJob(parts.executor, kRoundInterval, FirstRun::at_start),
+      parts_(std::move(parts)),
+      wanted_(parts_.config, parts_.environment.log) {}
+
+void AutoMembership::describe(startup::MemberStatus& status) const {
+  status.is_auto = true;
+  status.token = parts_.config.initial_cluster_token;
+  status.wanted = wanted_.list();
+  if (parts_.config.read_members_file && !status.wanted.empty() && !status.wanted.contains(status.name))
+    status.leader_priority = 0;
+  const absl::Status file = wanted_.file_error();
+  const MutexLock lock(mutex_);
+  status.waits_for = file.ok() ? waits_for_ : std::string(message(file));
+}
+
+void AutoMembership::on_removed_by_peers() {
+  parts_.executor.post([this] { retire(); });
+}
+
+void AutoMembership::reload() {
+  if (!parts_.config.read_members_file || std::exchange(is_reloading_, true)) return;
+  parts_.bulk.post([this] {
+    wanted_.reload();
+    parts_.executor.post([this] { is_reloading_ = false; });
+  });
+}
+
+bool AutoMembership::is_as_wanted(const startup::MemberStatus& self) const {
+  const auto is_there = [&](MemberId id) { return id == self.id || self.connected.contains(id); };
+  if (!is_there(self.leader) || self.removed.contains(self.id)) return false;
+  return std::ranges::all_of(list_participants(self.wanted, self.members), [&](const Participant& each) {
+    if (!each.is_wanted) return !parts_.config.read_members_file;
+    return is_there(each.member) &&
+           !std::ranges::find(self.members, each.member, &membership::MemberRecord::id)->is_learner;
+  });
+}
+
+void AutoMembership::run() {
+  reload();
+  if (is_busy_ || is_retiring_) return;
+  const startup::MemberStatus self = parts_.own_status();
+  if (is_as_wanted(self)) return publish("");
+  is_busy_ = true;
+  if (!self.leads()) return ask(false);
+  // A new leader may not have applied all changes yet.
+  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, term = self.term](const absl::Status& status) {
+    ask(status.ok() && parts_.member.term() == term);
+  });
+}
+
+void AutoMembership::ask(bool is_current_leader) {
+  PlanInput input{.self = parts_.own_status(),
+                  .removes_unwanted = static_cast<bool>(parts_.config.read_members_file),
+                  .max_learners = parts_.config.max_learners};
+  input.participants = list_participants(input.self.wanted, input.self.members);
+  std::vector<std::vector<std::string>> urls;
+  urls.reserve(input.participants.size());
+  for (const Participant& each : input.participants)
+    urls.push_back(each.member == input.self.id ? std::vector<std::string>() : each.urls);
+  const startup::StatusSurvey survey{parts_.executor, parts_.remote,
+                                     std::max(kAnswerTimeoutMin, parts_.config.election_timeout()),
+                                     parts_.config.advertise_peer_urls};
+  survey.ask(std::move(urls),
+             [this, is_current_leader, input = std::move(input)](startup::StatusSurvey::Answers answers) mutable {
+               is_busy_ = false;
+               for (size_t i = 0; i < answers.size(); ++i) input.participants[i].status = std::move(answers[i]);
+               if (!stopped()) conclude(std::move(input), is_current_leader);
+             });
+}
+
+// A founder's cluster never gets a leader if the others have founded another one, because a disk was replaced meanwhile.
+bool AutoMembership::is_obsolete(const PlanInput& input) const {
+  const startup::MemberStatus& self = input.self;
+  const bool is_unborn =
+      !self.leader && self.applied.value == self.members.size() && parts_.member.committed() == self.applied &&
+      membership::founded_cluster_id(self.members) == self.cluster &&
+      std::ranges::all_of(self.members, [](const auto& member) { return member.client_urls.empty(); });
+  return std::ranges::any_of(input.participants, [&](const Participant& each) {
+    if (!each.status.ok() || !each.status->is_running() || each.status->id == self.id) return false;
+    if (each.status->cluster == self.cluster) return each.status->removed.contains(self.id);
+    return is_unborn && each.status->leads() && each.status->token == self.token &&
+           startup::lists_any(each.status->wanted, parts_.config.advertise_peer_urls);
+  });
+}
+
+void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
+  if (is_obsolete(input)) return retire();
+  // The answers say nothing about members that were added since, or about another term.
+  const startup::MemberStatus now = parts_.own_status();
+  if (now.term != input.self.term || now.leader != input.self.leader || now.members != input.self.members ||
+      now.wanted != input.self.wanted)
+    return;
+  if (!now.leads()) {
+    publish("");
+    return take_over_if_needed(std::move(input));
+  }
+  if (!is_current_leader) return;
+  measure_learners(input);
+  const MembershipStep step = plan_next_step(std::move(input));
+  publish(step.action == MembershipStep::Action::none ? step.reason : "");
+  if (step.action != MembershipStep::Action::none) take(step);
+}
+
+// A learner has caught up when it needs little time for the entries that were committed since its last round (Raft paper
+// 4.2.1).
+void AutoMembership::measure_learners(PlanInput& input) {
+  const env::Instant now = parts_.executor.now();
+  // A round takes as long as the timeout while a machine is silent.
+  const env::Duration round_max =
+      2 * std::max(kAnswerTimeoutMin, parts_.config.election_timeout()) + 2 * kRoundInterval;
+  std::map<MemberId, Learner> learners;
+  for (const membership::MemberRecord& member : input.self.members) {
+    if (!member.is_learner) continue;
+    const Learner next{parts_.member.committed(), now, now};
+    Learner& learner = learners[member.id] = learners_.try_emplace(member.id, next).first->second;
+    for (const Participant& each : input.participants) {
+      if (!each.status.ok() || each.status->id != member.id) continue;
+      learner.heard = now;
+      if (each.status->applied < learner.goal) continue;
+      if (now - learner.since <= round_max) input.caught_up.insert(member.id);
+      learner = next;
+    }
+    if (input.self.connected.contains(member.id)) learner.heard = now;
+    if (now - learner.heard > kLearnerSilenceMax) input.abandoned.insert(member.id);
+  }
+  learners_ = std::move(learners);
+}
+
+// A leader of etcd, or one without the flag, changes no members by itself.
+void AutoMembership::take_over_if_needed(PlanInput input) {
+  const startup::MemberStatus self = input.self;
+  const auto leader = std::ranges::find(input.participants, self.leader, &Participant::member);
+  if (!self.leader || leader == input.participants.end() || parts_.member.is_learner() || self.leader_priority == 0 ||
+      parts_.executor.now() < next_takeover_)
+    return;
+  if (leader->status.ok() ? leader->status->is_auto : !absl::IsUnimplemented(leader->status.status())) return;
+  measure_learners(input);
+  const MembershipStep step = plan_next_step(std::move(input));
+  if (step.action == MembershipStep::Action::none) return;
+  parts_.environment.log.info("asking for leadership, to change the members", {{"reason", step.reason}});
+  next_takeover_ = parts_.executor.now() + kTakeoverPause;
+  parts_.ask_for_leadership();
+}
+
+void AutoMembership::take(const MembershipStep& step) {
+  is_busy_ = true;
+  parts_.environment.log.info(
+      log_text(step.action),
+      {{"member-id", step.member.id}, {"peer-urls", step.member.peer_urls}, {"reason", step.reason}});
+  const auto done = [this](const absl::Status& status) {
+    is_busy_ = false;
+    if (status.ok()) return run_now();
+    if (!stopped()) parts_.environment.log.warn("failed to change the members", {{"error", message(status)}});
+  };
+  if (step.action == MembershipStep::Action::hand_over) {
+    mark<"server.unwanted_leader_hands_over">();
+    return parts_.transfer.hand_over_to(parts_.executor, step.member.id, done);
+  }
+  consensus::CallContext context{.reply_on = &parts_.executor};
+  context.only_as_leader = true;
+  parts_.proposer.propose_conf_change(context, conf_change_for(step),
+                                      [done](std::unique_ptr<apply::Result> result) { done(result->status); });
+}
+
+void AutoMembership::publish(std::string reason) {
+  const MutexLock lock(mutex_);
+  if (reason != waits_for_ && !reason.empty())
+    parts_.environment.log.info("the members differ from the wanted ones", {{"reason", reason}});
+  waits_for_ = std::move(reason);
+}
+
+void AutoMembership::retire() {
+  if (stopped() || std::exchange(is_retiring_, true)) return;
+  mark<"server.member_retires">();
+  parts_.bulk.post([&config = parts_.config, &environment = parts_.environment] {
+    const absl::Status status = startup::set_marker(environment.files, config, startup::Marker::retired, true);
+    if (!status.ok())
+      environment.process.die(fmt::format("the member has been removed, and can't store that: {}", message(status)));
+    environment.process.restart(fmt::format("{}, because the cluster has removed it", startup::kNeedsNewId));
+  });
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,74 @@
+// AutoMembership makes the cluster follow the list of wanted members (--initial-cluster-state=auto;
+// docs/decisions/0100).
+//
+// While the cluster differs from the list, or a member isn't connected, it asks all of them for their status. As the
+// leader, it then proposes what plan_next_step() says. As a follower, it takes over from a leader that wouldn't. When it
+// learns that the cluster has removed this member, it restarts the process, which then waits for a new ID.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+
+#include "base/mutex.h"
+#include "consensus/member_info.h"
+#include "consensus/request_path.h"
+#include "server/leader_transfer.h"
+#include "server/membership_plan.h"
+#include "server/periodic_job.h"
+#include "startup/member_config.h"
+#include "startup/remote_cluster.h"
+#include "startup/wanted_members.h"
+
+namespace holdfast::server {
+
+class AutoMembership final : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    env::Executor& bulk;  // reads and writes files
+    const startup::MemberConfig& config;
+    const startup::Environment& environment;
+    const consensus::MemberInfo& member;
+    std::function<startup::MemberStatus()> own_status;
+    startup::RemoteCluster& remote;
+    consensus::ConfChangeProposer& proposer;
+    consensus::LinearizableReader& reader;
+    LeaderTransfer& transfer;
+    std::function<void()> ask_for_leadership;
+  };
+  explicit AutoMembership(Parts parts);
+
+  // Adds the list, and what the cluster waits for. An unwanted member has no priority. Any thread.
+  void describe(startup::MemberStatus& status) const;
+  // Reports that another member has applied this one's removal. Any thread.
+  void on_removed_by_peers();
+
+ private:
+  struct Learner {
+    Index goal;  // the leader's commit index at `since`
+    env::Instant since, heard;
+  };
+  void run() override;
+  void reload();
+  bool is_as_wanted(const startup::MemberStatus& self) const;
+  void ask(bool is_current_leader);
+  void conclude(PlanInput input, bool is_current_leader);
+  bool is_obsolete(const PlanInput& input) const;
+  void measure_learners(PlanInput& input);
+  void take_over_if_needed(PlanInput input);
+  void take(const MembershipStep& step);
+  void publish(std::string reason);
+  void retire();
+
+  const Parts parts_;
+  startup::WantedMembers wanted_;
+  bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;
+  std::map<MemberId, Learner> learners_;
+  env::Instant next_takeover_;
+
+  mutable Mutex mutex_;
+  std::string waits_for_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace holdfast::server

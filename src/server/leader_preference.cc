@@ -1,0 +1,107 @@
+#include "server/leader_preference.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/errors.h"
+#include "base/mark.h"
+
+namespace holdfast::server {
+
+namespace {
+
+// In election timeouts.
+constexpr int kPatienceMin = 3, kPatienceMax = 300;
+// The leader accepts no writes until the new one has all entries.
+constexpr uint64_t kEntriesBehindMax = 1000;
+
+uint64_t priority_of(const absl::StatusOr<startup::MemberStatus>& status) {
+  if (absl::IsUnimplemented(status.status())) return startup::kDefaultLeaderPriority;
+  return status.ok() && status->is_running() ? status->leader_priority : 0;
+}
+
+}  // namespace
+
+LeaderPreference::LeaderPreference(Parts parts, Options options)
+    : PeriodicJob(parts.executor, options.heartbeat_interval, FirstRun::at_start),
+      parts_(std::move(parts)),
+      options_(options),
+      patience_(kPatienceMin * options.election_timeout) {}
+
+void LeaderPreference::pause(env::Duration time) {
+  is_busy_ = false;
+  next_attempt_ = parts_.executor.now() + time;
+}
+
+void LeaderPreference::run() {
+  if (is_busy_) return;
+  const startup::MemberStatus self = parts_.own_status();
+  if (std::exchange(term_, self.term) != self.term) pause(options_.priority == 0 ? env::Duration() : patience_);
+  if (!self.leader || parts_.executor.now() < next_attempt_) return;
+  if (options_.priority == 0 && self.leads()) hand_over(self);
+  if (self.leader_priority > startup::kDefaultLeaderPriority && !self.leads()) take_over(self);
+}
+
+void LeaderPreference::hand_over(const startup::MemberStatus& self) {
+  std::vector<MemberId> voters;
+  std::vector<std::vector<std::string>> urls;
+  for (const membership::MemberRecord& member : self.members) {
+    if (member.is_learner || !self.connected.contains(member.id)) continue;
+    voters.push_back(member.id);
+    urls.push_back(member.peer_urls);
+  }
+  is_busy_ = true;
+  const startup::StatusSurvey survey{parts_.executor, parts_.remote, options_.election_timeout};
+  survey.ask(std::move(urls), [this, voters, applied = self.applied](const startup::StatusSurvey::Answers& answers) {
+    MemberId best;
+    uint64_t highest = 0;
+    for (size_t i = 0; i < answers.size(); ++i) {
+      const bool is_behind = answers[i].ok() && answers[i]->applied + kEntriesBehindMax < applied;
+      if (is_behind || priority_of(answers[i]) <= highest) continue;
+      best = voters[i];
+      highest = priority_of(answers[i]);
+    }
+    if (!best || stopped() || !parts_.own_status().leads()) return pause(options_.election_timeout);
+    mark<"server.priority_zero_hands_over">();
+    parts_.transfer.hand_over_to(parts_.executor, best, [this](const absl::Status& status) {
+      if (!status.ok()) parts_.log.warn("leadership transfer failed", {{"error", message(status)}});
+      pause(patience_);
+    });
+  });
+}
+
+void LeaderPreference::take_over(const startup::MemberStatus& self) {
+  const membership::MemberRecord* leader = nullptr;
+  size_t voters = 0, connected = 0;
+  bool votes = false;
+  for (const membership::MemberRecord& member : self.members) {
+    if (member.is_learner) continue;
+    ++voters;
+    connected += member.id == self.id || self.connected.contains(member.id) ? 1 : 0;
+    votes = votes || member.id == self.id;
+    if (member.id == self.leader) leader = &member;
+  }
+  if (leader == nullptr || !votes || connected <= voters / 2) return pause(patience_);
+  is_busy_ = true;
+  const startup::StatusSurvey survey{parts_.executor, parts_.remote, options_.election_timeout};
+  survey.ask({leader->peer_urls}, [this, term = self.term](const startup::StatusSurvey::Answers& answers) {
+    const absl::StatusOr<startup::MemberStatus>& leader = answers.front();
+    const startup::MemberStatus self = parts_.own_status();
+    const bool is_preferred =
+        leader.ok() ? self.applied + kEntriesBehindMax >= leader->applied : absl::IsUnimplemented(leader.status());
+    if (!is_preferred || priority_of(leader) >= self.leader_priority || self.term != term || stopped())
+      return pause(patience_);
+    const env::Instant now = parts_.executor.now();
+    const env::Duration least = kPatienceMin * options_.election_timeout;
+    const bool is_again = last_request_ != env::Instant{} && now - last_request_ < patience_ + 4 * least;
+    patience_ = is_again ? std::min(2 * patience_, kPatienceMax * options_.election_timeout) : least;
+    last_request_ = now;
+    mark<"server.preferred_member_takes_over">();
+    parts_.log.info("asking for leadership, because of a higher --leader-priority",
+                    {{"current-leader-member-id", self.leader}});
+    parts_.ask_for_leadership();
+    pause(patience_);
+  });
+}
+
+}  // namespace holdfast::server

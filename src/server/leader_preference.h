@@ -1,0 +1,46 @@
+// LeaderPreference moves leadership according to --leader-priority. A member with priority 0 hands over as soon as it
+// leads. One with more than the default asks a leader with less to hand over, once it has followed it for a while. So
+// members with the default do nothing, and may run etcd.
+#pragma once
+
+#include <functional>
+
+#include "base/log.h"
+#include "server/leader_transfer.h"
+#include "server/periodic_job.h"
+#include "startup/remote_cluster.h"
+
+namespace holdfast::server {
+
+class LeaderPreference final : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    std::function<startup::MemberStatus()> own_status;
+    startup::RemoteCluster& remote;
+    LeaderTransfer& transfer;
+    std::function<void()> ask_for_leadership;
+    Logger& log;
+  };
+  struct Options {
+    uint64_t priority;
+    env::Duration heartbeat_interval;
+    env::Duration election_timeout;
+  };
+  LeaderPreference(Parts parts, Options options);
+
+ private:
+  void run() override;
+  void hand_over(const startup::MemberStatus& self);
+  void take_over(const startup::MemberStatus& self);
+  void pause(env::Duration time);
+
+  const Parts parts_;
+  const Options options_;
+  bool is_busy_ = false;
+  Term term_;
+  env::Instant next_attempt_, last_request_;
+  env::Duration patience_;  // grows while this member can't keep the leadership
+};
+
+}  // namespace holdfast::server

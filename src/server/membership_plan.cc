@@ -1,0 +1,206 @@
+#include "server/membership_plan.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "base/errors.h"
+#include "base/mutant.h"
+#include "fmt/format.h"
+#include "startup/wanted_members.h"
+
+namespace holdfast::server {
+
+namespace {
+
+using membership::MemberRecord;
+using Action = MembershipStep::Action;
+
+class Planner {
+ public:
+  explicit Planner(PlanInput input) : input_(std::move(input)), self_(input_.self) { match_by_answers(); }
+
+  MembershipStep plan() {
+    for (const auto find : {&Planner::promotion, &Planner::replacement, &Planner::addition})
+      for (const Participant& each : input_.participants)
+        if (auto step = each.is_wanted ? (this->*find)(each) : std::nullopt) return *std::move(step);
+    if (auto step = input_.removes_unwanted ? removal() : std::nullopt) return *std::move(step);
+    return {.reason = fmt::format("{}", fmt::join(obstacles_, "; "))};
+  }
+
+ private:
+  using Step = std::optional<MembershipStep>;
+
+  // A list may spell a member's URL differently than the cluster does.
+  void match_by_answers() {
+    std::set<MemberId> matched;
+    for (Participant& each : input_.participants)
+      if (!each.member && each.status.ok() && each.status->is_running() && each.status->cluster == self_.cluster &&
+          record(each.status->id) != nullptr)
+        matched.insert(each.member = each.status->id);
+    std::erase_if(input_.participants,
+                  [&](const Participant& each) { return !each.is_wanted && matched.contains(each.member); });
+  }
+
+  const MemberRecord* record(MemberId id) const {
+    const auto found = std::ranges::find(self_.members, id, &MemberRecord::id);
+    return found == self_.members.end() ? nullptr : &*found;
+  }
+  bool votes(const Participant& each) const { return each.member && !record(each.member)->is_learner; }
+  bool runs_as_member(const Participant& each) const {
+    return each.status.ok() && each.status->is_running() && each.status->id == each.member;
+  }
+  bool is_healthy(const Participant& each) const {
+    if (each.member == self_.id) return true;
+    if (!self_.connected.contains(each.member)) return false;
+    if (absl::IsUnimplemented(each.status.status())) return true;  // etcd
+    return runs_as_member(each) && each.status->leader == self_.leader && !each.status->lacks_entries;
+  }
+  std::nullopt_t blocked(const Participant& each, std::string_view why) {
+    obstacles_.push_back(fmt::format("{} {}", each.name, why));
+    return std::nullopt;
+  }
+
+  // Returns why the machine can't be added, or an empty text.
+  std::string objection_to(const Participant& each) const {
+    if (absl::IsUnimplemented(each.status.status())) return "runs etcd, and isn't a member";
+    if (!each.status.ok()) return fmt::format("doesn't answer ({})", message(each.status.status()));
+    const startup::MemberStatus& status = *each.status;
+    if (status.is_running() && status.cluster != self_.cluster) return "belongs to another cluster";
+    if (!status.is_waiting() || self_.removed.contains(status.id) || record(status.id) != nullptr) return "is starting";
+    if (status.name != each.name) return fmt::format("has the URL of {}", status.name);
+    if (status.token != self_.token) return "has another --initial-cluster-token";
+    if (status.wanted.empty()) return fmt::format("isn't ready ({})", status.waits_for);
+    const auto is_listed = [&](const MemberRecord& member) {
+      return startup::lists_any(status.wanted, member.peer_urls);
+    };
+    const bool is_ours =
+        std::ranges::includes(self_.wanted, status.wanted) || std::ranges::any_of(self_.members, is_listed);
+    return is_ours ? "" : "lists no member of this cluster";
+  }
+
+  Step promotion(const Participant& each) {
+    if (!each.member || votes(each)) return std::nullopt;
+    if (!is_healthy(each)) return blocked(each, "is a learner that doesn't run");
+    if (!each.status.ok() || !each.status->is_auto)
+      return blocked(each, "is a learner without --initial-cluster-state=auto, and must be promoted by hand");
+    if (!input_.caught_up.contains(each.member) || !record(each.member)->is_started())
+      return blocked(each, "is catching up");
+    return MembershipStep{Action::promote, *record(each.member), fmt::format("{} has caught up", each.name)};
+  }
+
+  // The process at the member's URL has answered under another ID, so the member can never vote again.
+  Step replacement(const Participant& each) {
+    if (!each.member || each.member == self_.id || !each.status.ok() || each.status->id == each.member)
+      return std::nullopt;
+    if (const std::string objection = objection_to(each); !objection.empty()) return blocked(each, objection);
+    if (self_.connected.contains(each.member))
+      return blocked(each, "has no data, but its former self is still connected");
+    return MembershipStep{Action::remove, *record(each.member), fmt::format("{} has lost its data", each.name)};
+  }
+
+  Step addition(const Participant& each) {
+    if (each.member) return std::nullopt;
+    if (const std::string objection = objection_to(each); !objection.empty()) return blocked(each, objection);
+    if (std::ranges::count(self_.members, true, &MemberRecord::is_learner) < input_.max_learners)
+      return MembershipStep{Action::add_learner,
+                            {.id = each.status->id, .peer_urls = each.urls, .is_learner = true},
+                            fmt::format("{} is wanted, and waits", each.name)};
+    for (const Participant& other : input_.participants)
+      if (other.is_wanted && input_.abandoned.contains(other.member) && !votes(other))
+        return MembershipStep{Action::remove, *record(other.member),
+                              fmt::format("the learner {} is silent, and {} needs its place", other.name, each.name)};
+    return blocked(each, "waits until there are fewer learners than --max-learners");
+  }
+
+  // Returns a member that still wants `victim`, or null. The files of the members don't change at the same time.
+  const Participant* advocate_of(const Participant& victim) const {
+    for (const Participant& each : input_.participants)
+      if (runs_as_member(each) && each.status->is_auto &&
+          (each.status->wanted.empty() || startup::lists_any(each.status->wanted, victim.urls)))
+        return &each;
+    return nullptr;
+  }
+
+  bool keeps_quorum_without(const Participant& victim) const {
+    size_t voters = 0, healthy = 0;
+    for (const Participant& each : input_.participants) {
+      if (&each == &victim || !votes(each)) continue;
+      ++voters;
+      healthy += is_healthy(each) ? 1 : 0;
+    }
+    return healthy > voters / 2 || mutant("server.removal_ignores_quorum");
+  }
+
+  // A leader never removes itself: a voter that missed the commit might need its vote.
+  Step hand_over(const Participant& leader) {
+    const Participant* best = nullptr;
+    const auto rank = [](const Participant& each) {
+      return each.status.ok() ? std::pair(each.status->is_auto, each.status->leader_priority)
+                              : std::pair(false, uint64_t{0});
+    };
+    for (const Participant& each : input_.participants)
+      if (each.is_wanted && votes(each) && is_healthy(each) && (best == nullptr || rank(each) > rank(*best)))
+        best = &each;
+    if (best == nullptr || !rank(*best).first)
+      return blocked(leader, "isn't wanted, but no wanted member with --initial-cluster-state=auto can lead");
+    return MembershipStep{Action::hand_over, *record(best->member), fmt::format("{} isn't wanted", leader.name)};
+  }
+
+  Step removal() {
+    std::vector<const Participant*> unwanted;
+    bool is_complete = true;
+    for (const Participant& each : input_.participants) {
+      if (!each.is_wanted) unwanted.push_back(&each);
+      is_complete = is_complete && (!each.is_wanted || votes(each));
+    }
+    // Those that are down go first, and this member last.
+    std::ranges::stable_sort(
+        unwanted, {}, [&](const Participant* each) { return std::pair(each->member == self_.id, is_healthy(*each)); });
+    for (const Participant* each : unwanted) {
+      if (const Participant* advocate = advocate_of(*each)) {
+        blocked(*each, fmt::format("isn't wanted, but is still in the list of {}", advocate->name));
+      } else if (votes(*each) && !is_complete) {
+        blocked(*each, "isn't wanted, but stays until all wanted members vote");
+      } else if (votes(*each) && !keeps_quorum_without(*each)) {
+        blocked(*each, "isn't wanted, but the quorum needs it");
+      } else if (each->member == self_.id) {
+        return hand_over(*each);
+      } else {
+        return MembershipStep{Action::remove, *record(each->member), fmt::format("{} isn't wanted", each->name)};
+      }
+    }
+    return std::nullopt;
+  }
+
+  PlanInput input_;
+  const startup::MemberStatus& self_;
+  std::vector<std::string> obstacles_;
+};
+
+}  // namespace
+
+std::vector<Participant> list_participants(const membership::InitialCluster& wanted,
+                                           const std::vector<MemberRecord>& members) {
+  std::vector<Participant> participants;
+  for (const auto& [name, urls] : wanted) participants.push_back({.name = name, .urls = urls, .is_wanted = true});
+  for (const MemberRecord& member : members) {
+    const auto found = std::ranges::find_if(participants, [&](const Participant& each) {
+      return !each.member && startup::overlap(each.urls, member.peer_urls);
+    });
+    if (found != participants.end())
+      found->member = member.id;
+    else
+      participants.push_back({.name = member.is_started() ? member.name : hex_id(member.id.value),
+                              .urls = member.peer_urls,
+                              .member = member.id});
+  }
+  return participants;
+}
+
+MembershipStep plan_next_step(PlanInput input) {
+  if (input.self.wanted.empty()) return {};
+  return Planner(std::move(input)).plan();
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,48 @@
+// plan_next_step() chooses the one change that brings a cluster closer to its list of wanted members
+// (docs/decisions/0100). It is pure; AutoMembership collects its input and proposes the change.
+//
+// The order is: promote a learner, remove a member whose machine has lost its data, add a waiting machine as a learner,
+// and last remove what isn't wanted. No step lowers the running voters below a majority.
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "membership/cluster.h"
+#include "startup/member_status.h"
+
+namespace holdfast::server {
+
+// A wanted member, a member of the cluster, or both.
+struct Participant {
+  std::string name;
+  std::vector<std::string> urls;
+  bool is_wanted = false;
+  MemberId member = {};  // the cluster's member at these URLs; 0: none
+  absl::StatusOr<startup::MemberStatus> status = absl::UnknownError("it wasn't asked");
+};
+// Matches the list with the members by their peer URLs.
+std::vector<Participant> list_participants(const membership::InitialCluster& wanted,
+                                           const std::vector<membership::MemberRecord>& members);
+
+struct PlanInput {
+  startup::MemberStatus self;             // from before the others were asked
+  std::vector<Participant> participants;  // with their answers
+  bool removes_unwanted = false;          // the list comes from --members-file
+  int max_learners = 1;
+  std::set<MemberId> caught_up = {};  // learners
+  std::set<MemberId> abandoned = {};  // learners that have been silent for long
+};
+
+struct MembershipStep {
+  enum class Action : uint8_t { none, add_learner, promote, remove, hand_over };
+  Action action = Action::none;
+  membership::MemberRecord member = {};
+  // For none: what is missing, or empty if the cluster is as wanted.
+  std::string reason = {};
+};
+MembershipStep plan_next_step(PlanInput input);
+
+}  // namespace holdfast::server

@@ -1,0 +1,282 @@
+#include "startup/auto_finder.h"
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+#include "base/errors.h"
+#include "base/mark.h"
+#include "base/mutant.h"
+#include "fmt/format.h"
+#include "startup/member_identity.h"
+
+namespace holdfast::startup {
+
+namespace {
+
+using membership::MemberRecord;
+using State = MemberStatus::State;
+
+constexpr env::Duration kRoundPause = std::chrono::milliseconds(250);
+constexpr env::Duration kTimeoutMin = std::chrono::seconds(2);
+constexpr env::Duration kReminderInterval = std::chrono::seconds(30);
+// A running member dials each of its peers several times in this time, even those that no list names.
+constexpr env::Duration kListening = std::chrono::seconds(1);
+constexpr env::Duration kCallRemembered = std::chrono::seconds(10);
+constexpr size_t kCallersMax = 16;
+
+Prospect waiting(std::string reason) { return {.waits_for = std::move(reason)}; }
+
+Prospect join(const MemberStatus& self, const MemberStatus& other) {
+  NullLogger quiet;
+  if (!other.cluster_version.empty() &&
+      !is_compatible({{other.id, RemoteCluster::Versions{.cluster = other.cluster_version}}}, other.is_downgrading,
+                     quiet))
+    return waiting(fmt::format("this server can't join the cluster of {}, whose version is {}{}", other.name,
+                               other.cluster_version, other.is_downgrading ? " and which is being downgraded" : ""));
+  ClusterOrigin origin{.self = self.id, .cluster = other.cluster, .members = other.members};
+  std::ranges::sort(origin.members, {}, &MemberRecord::id);
+  // Before the first election, its records are those of the founding entries. With these entries, this member can be
+  // elected if the first founder is lost.
+  if (other.term == Term(1) && membership::founded_cluster_id(other.members) == other.cluster)
+    return {.origin = std::move(origin)};
+  origin.kind = ClusterOrigin::Kind::joined;
+  origin.remotes = other.members;
+  for (MemberRecord& member : origin.members) member.is_learner = false;  // the log will set it
+  return {.origin = std::move(origin)};
+}
+
+// Says why the leader hasn't added this member. These are the conditions of server::plan_next_step().
+std::string wait_for_leader(const MemberStatus& self, const MemberStatus& leader) {
+  if (leader.is_auto && leader.token != self.token)
+    return fmt::format("the leader {} has another --initial-cluster-token", leader.name);
+  if (leader.is_auto && !leader.wanted.contains(self.name))
+    return fmt::format("{} isn't in the list of wanted members of the leader {}", self.name, leader.name);
+  if (!leader.is_auto)
+    return fmt::format("the leader {} runs without --initial-cluster-state=auto, and a member with it must take over",
+                       leader.name);
+  return fmt::format("the leader {} hasn't added this member yet{}", leader.name,
+                     leader.waits_for.empty() ? "" : " (" + leader.waits_for + ")");
+}
+
+Prospect find_among_running(const MemberStatus& self, std::vector<const MemberStatus*> running) {
+  // The member that knows most comes first.
+  std::ranges::stable_sort(running, std::greater(), [](const MemberStatus* other) {
+    return std::pair(static_cast<bool>(other->leader), other->applied);
+  });
+  const MemberStatus& first = *running.front();
+  for (const MemberStatus* other : running)
+    if (other->leader && other->cluster != first.cluster)
+      return waiting(fmt::format("{} and {} belong to different clusters", first.name, other->name));
+  for (const MemberStatus* other : running) {
+    if (first.leader && other->cluster != first.cluster) continue;
+    const auto own = std::ranges::find(other->members, self.id, &MemberRecord::id);
+    const bool is_listed = own != other->members.end();
+    if (other->removed.contains(self.id) || (is_listed && !own->client_urls.empty())) return {.needs_new_id = true};
+    if (is_listed) return join(self, *other);
+  }
+  for (const MemberStatus* other : running)
+    if (other->leads()) return waiting(wait_for_leader(self, *other));
+  if (!first.leader)
+    return waiting(
+        fmt::format("{} has data, but its cluster has no leader. A majority of the members must start with "
+                    "their data; if that is lost, see `holdfastutl recover`",
+                    first.name));
+  return waiting(first.is_auto ? fmt::format("the cluster of {} hasn't added this member yet", first.name)
+                               : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
+}
+
+// Returns why `other` can't be a founder together with this member, or an empty text.
+std::string objection_to(const MemberStatus& self, const std::string& name, const absl::StatusOr<MemberStatus>& other) {
+  if (absl::IsUnimplemented(other.status()))
+    return fmt::format("{} runs etcd, and only a member with --initial-cluster-state=auto adds others", name);
+  if (!other.ok()) return fmt::format("{} doesn't answer, and may have data ({})", name, message(other.status()));
+  if (other->name != name) return fmt::format("{} answers at the URL of {}", other->name, name);
+  if (other->state == State::unusable) return fmt::format("{} has had data", name);
+  if (other->state != State::empty) return fmt::format("{} is starting", name);
+  if (other->token != self.token) return fmt::format("{} has another --initial-cluster-token", name);
+  if (other->wanted.empty()) return fmt::format("{} isn't ready", name);
+  if (other->wanted != self.wanted) return fmt::format("{} has another list of members", name);
+  return "";
+}
+
+}  // namespace
+
+void ask_by_name(const StatusSurvey& survey, membership::InitialCluster machines,
+                 UniqueFunction<void(NamedStatuses)> done) {
+  std::vector<std::vector<std::string>> urls;
+  urls.reserve(machines.size());
+  for (const auto& [name, each] : machines) urls.push_back(each);
+  survey.ask(std::move(urls),
+             [machines = std::move(machines), done = std::move(done)](StatusSurvey::Answers answers) mutable {
+               NamedStatuses statuses;
+               for (const auto& [name, each] : machines) statuses.emplace(name, std::move(answers[statuses.size()]));
+               done(std::move(statuses));
+             });
+}
+
+Prospect find_prospect(const MemberStatus& self, const NamedStatuses& others) {
+  std::vector<const MemberStatus*> running;
+  for (const auto& [name, other] : others)
+    if (other.ok() && other->is_running()) running.push_back(&*other);
+  if (!running.empty()) return find_among_running(self, std::move(running));
+
+  ClusterOrigin origin{.self = self.id};
+  std::vector<std::string> objections;
+  for (const auto& [name, other] : others)
+    if (std::string objection = objection_to(self, name, other); !objection.empty()) {
+      if (!other.ok() && mutant("startup.silence_means_empty")) continue;
+      objections.push_back(std::move(objection));
+    }
+  if (!objections.empty()) return waiting(fmt::format("{}", fmt::join(objections, "; ")));
+  if (self.state != State::empty) return waiting("no other member has data, and this one founds no empty cluster");
+  for (const auto& [name, urls] : self.wanted) {
+    if (name != self.name && !others.at(name).ok()) continue;
+    const MemberId id = name == self.name ? self.id : others.at(name)->id;
+    if (std::ranges::count(origin.members, id, &MemberRecord::id) != 0) return {.needs_new_id = true};  // a copied disk
+    origin.members.push_back({.id = id, .peer_urls = urls, .name = name});
+  }
+  std::ranges::sort(origin.members, {}, &MemberRecord::id);
+  origin.cluster = membership::founded_cluster_id(origin.members);
+  return {.origin = std::move(origin), .is_first = true};
+}
+
+AutoFinder::AutoFinder(Parts parts, const MemberConfig& config, absl::Status unusable)
+    : parts_(std::move(parts)),
+      config_(config),
+      unusable_(std::move(unusable)),
+      wanted_(config, parts_.log),
+      status_{.state = State::starting, .name = config.name, .is_auto = true, .token = config.initial_cluster_token} {}
+
+MemberStatus AutoFinder::status() const {
+  const MutexLock lock(mutex_);
+  return status_;
+}
+
+void AutoFinder::on_call_from(const std::vector<std::string>& urls) {
+  const MutexLock lock(mutex_);
+  for (const std::string& url : urls)
+    if (callers_.size() < kCallersMax || callers_.contains(url)) callers_[url] = parts_.executor.now();
+}
+
+void AutoFinder::find(ClusterFinder::Done done) {
+  parts_.executor.post([this, done = std::move(done)]() mutable {
+    done_ = std::move(done);
+    began_ = parts_.executor.now();
+    if (absl::Status status = prepare({}); !status.ok()) return done_(std::move(status));
+    ask();
+  });
+}
+
+absl::Status AutoFinder::prepare(MemberId refused) {
+  const absl::StatusOr<MemberId> id = next_id(parts_.files, parts_.random, config_, refused);
+  RETURN_IF_ERROR(id.status());
+  const absl::StatusOr<std::string> folder = find_data_set_aside(parts_.files, config_);
+  RETURN_IF_ERROR(folder.status());
+  lost_data_ = !unusable_.ok()   ? fmt::format("this member's data can't be used: {}", message(unusable_))
+               : folder->empty() ? ""
+                                 : "this member's data was set aside in " + *folder;
+  const MutexLock lock(mutex_);
+  status_.id = *id;
+  status_.state = lost_data_.empty() ? State::empty : State::unusable;
+  return absl::OkStatus();
+}
+
+absl::Status AutoFinder::check_own_entry(const membership::InitialCluster& list) {
+  if (list.empty())
+    return wanted_.file_error().ok() ? failed_precondition("reading --members-file") : wanted_.file_error();
+  if (!list.contains(config_.name))
+    return failed_precondition(fmt::format("{} isn't in its own list of wanted members", config_.name));
+  if (list == checked_) return absl::OkStatus();
+  MemberConfig listed = config_;
+  listed.initial_cluster = list;
+  RETURN_IF_ERROR(verify_founding(parts_.names, listed));
+  checked_ = list;
+  return absl::OkStatus();
+}
+
+void AutoFinder::ask() {
+  wanted_.reload();
+  membership::InitialCluster asked = wanted_.list();
+  const absl::Status entry = check_own_entry(asked);
+  {
+    const MutexLock lock(mutex_);
+    // A member whose own entry is wrong offers itself to nobody.
+    status_.wanted = entry.ok() ? asked : membership::InitialCluster();
+    std::erase_if(callers_, [&](const auto& call) { return parts_.executor.now() - call.second > kCallRemembered; });
+    for (const auto& [url, time] : callers_)
+      if (!lists_any(asked, {url})) asked[url] = {url};
+  }
+  if (!entry.ok()) {
+    candidate_.reset();
+    return wait(std::string(message(entry)));
+  }
+  asked.erase(config_.name);
+  if (asked.empty() && absl::IsDataLoss(unusable_) && !config_.read_members_file) return done_(unusable_);
+  ask_by_name({parts_.executor, parts_.remote, std::max(kTimeoutMin, config_.election_timeout())}, std::move(asked),
+              [this](const NamedStatuses& others) { conclude(others); });
+}
+
+void AutoFinder::conclude(const NamedStatuses& others) {
+  const MemberStatus self = status();
+  Prospect prospect = find_prospect(self, others);
+  const std::optional<ClusterOrigin> before = std::exchange(candidate_, prospect.origin);
+  if (prospect.needs_new_id) {
+    mark<"startup.next_id_refused">();
+    if (absl::Status status = prepare(self.id); !status.ok()) return done_(std::move(status));
+    return wait("this member has chosen another ID");
+  }
+  if (!prospect.origin) return wait(std::move(prospect.waits_for));
+  if (prospect.is_first && !may_found(*prospect.origin, before))
+    return wait("all members are empty, and will found a cluster unless one calls");
+  finish(*std::move(prospect.origin));
+}
+
+// Two equal rounds show that there was a moment at which all were empty. The answers of one round may be of any age.
+bool AutoFinder::may_found(const ClusterOrigin& origin, const std::optional<ClusterOrigin>& before) const {
+  const MutexLock lock(mutex_);
+  return before && before->members == origin.members && callers_.empty() && wanted_.file_error().ok() &&
+         parts_.executor.now() - began_ >= kListening;
+}
+
+void AutoFinder::wait(std::string reason) {
+  if (!lost_data_.empty()) reason = fmt::format("{}; {}", reason, lost_data_);
+  bool is_new = false;
+  {
+    const MutexLock lock(mutex_);
+    is_new = std::exchange(status_.waits_for, reason) != reason;
+  }
+  if (is_new && parts_.on_wait) parts_.on_wait(reason);
+  const env::Instant now = parts_.executor.now();
+  if (is_new || now >= next_warning_) {
+    // A few seconds of waiting are part of each start.
+    const LogLevel level = now - began_ < kCallRemembered && lost_data_.empty() ? LogLevel::info : LogLevel::warn;
+    if (parts_.log.enabled(level))
+      parts_.log.write(level, "waiting for a cluster", {{"reason", reason}}, __FILE__, __LINE__);
+    next_warning_ = now + kReminderInterval;
+  }
+  parts_.executor.post_after(kRoundPause, [this] { ask(); });
+}
+
+void AutoFinder::finish(ClusterOrigin origin) {
+  {
+    const MutexLock lock(mutex_);
+    status_.state = State::starting;
+    status_.waits_for.clear();
+  }
+  if (!unusable_.ok()) {
+    mark<"startup.data_set_aside">();
+    const absl::StatusOr<std::string> folder = set_data_aside(parts_.files, config_, origin.self);
+    if (!folder.ok())
+      return done_(make_status(folder.status().code(),
+                               fmt::format("the unusable data in {} can't be set aside; move it away: {}",
+                                           config_.member_dir(), message(folder.status()))));
+    parts_.log.warn("set the unusable data aside; it can be deleted when this member is healthy",
+                    {{"folder", *folder}, {"error", message(unusable_)}});
+  }
+  parts_.log.info(origin.kind == ClusterOrigin::Kind::founded ? "founding a cluster" : "joining the cluster",
+                  {{"local-member-id", origin.self}, {"cluster-id", origin.cluster}});
+  done_(std::move(origin));
+}
+
+}  // namespace holdfast::startup

@@ -1,0 +1,86 @@
+// AutoFinder finds the cluster for a member with --initial-cluster-state=auto whose data directory is empty or unusable
+// (docs/decisions/0100).
+//
+// The member chooses a random ID, stores it, and tells it to whoever asks for its status. Then it asks the wanted
+// members for theirs, again and again, until one of two things happens:
+//  - All are empty, in two rounds in a row and with the same IDs. It founds the cluster that has these IDs.
+//  - A cluster lists its ID, because the founders have, or the leader has added it (server::AutoMembership). It joins.
+// An ID is used only once, so a member that has lost its data never votes under its former one.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/mutex.h"
+#include "startup/cluster_finder.h"
+#include "startup/member_status.h"
+#include "startup/wanted_members.h"
+
+namespace holdfast::startup {
+
+// What the other machines have said in one round, by name.
+using NamedStatuses = std::map<std::string, absl::StatusOr<MemberStatus>>;
+void ask_by_name(const StatusSurvey& survey, membership::InitialCluster machines,
+                 UniqueFunction<void(NamedStatuses)> done);
+
+// What a waiting member concludes from one round.
+struct Prospect {
+  std::optional<ClusterOrigin> origin = {};
+  bool is_first = false;      // nobody has founded `origin` yet
+  bool needs_new_id = false;  // a cluster has removed the member's ID, or has seen it run
+  std::string waits_for = {};
+};
+// `self` is the member's own status. Pure.
+Prospect find_prospect(const MemberStatus& self, const NamedStatuses& others);
+
+class AutoFinder {
+ public:
+  struct Parts {
+    env::Executor& executor;  // may block on the disk and on DNS
+    RemoteCluster& remote;
+    env::NameResolver& names;
+    env::FileSystem& files;
+    env::RandomSource& random;
+    Logger& log;
+    std::function<void(const std::string&)> on_wait = {};  // gets each new reason, on the executor
+  };
+  // `unusable` is OK for an empty directory, and otherwise the error that needs_new_id().
+  AutoFinder(Parts parts, const MemberConfig& config, absl::Status unusable);
+
+  // Must be called once, on any thread. `done` runs on the executor, after unusable data has been set aside; the finder
+  // must live until then. It gets an error if the disk fails, or if there is no other member that could ever help.
+  void find(ClusterFinder::Done done);
+
+  // Any thread.
+  MemberStatus status() const;
+  // Reports that a running member with these peer URLs has called, which shows that a cluster exists. Any thread.
+  void on_call_from(const std::vector<std::string>& urls);
+
+ private:
+  absl::Status prepare(MemberId refused);
+  absl::Status check_own_entry(const membership::InitialCluster& list);
+  void ask();
+  void conclude(const NamedStatuses& others);
+  bool may_found(const ClusterOrigin& origin, const std::optional<ClusterOrigin>& before) const;
+  void wait(std::string reason);
+  void finish(ClusterOrigin origin);
+
+  const Parts parts_;
+  const MemberConfig& config_;
+  const absl::Status unusable_;
+  WantedMembers wanted_;
+  ClusterFinder::Done done_;
+  std::string lost_data_;  // why the member isn't empty
+  membership::InitialCluster checked_;
+  std::optional<ClusterOrigin> candidate_;  // of the last round
+  env::Instant began_, next_warning_;
+
+  mutable Mutex mutex_;
+  MemberStatus status_ ABSL_GUARDED_BY(mutex_);
+  std::map<std::string, env::Instant> callers_ ABSL_GUARDED_BY(mutex_);  // the last call from each URL
+};
+
+}  // namespace holdfast::startup

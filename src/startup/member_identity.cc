@@ -1,0 +1,147 @@
+#include "startup/member_identity.h"
+
+#include <algorithm>
+
+#include "absl/strings/cord.h"
+#include "base/errors.h"
+#include "fmt/format.h"
+#include "raft/raftpb.h"
+
+namespace holdfast::startup {
+
+namespace {
+
+constexpr std::string_view kSetAside = "set-aside-";
+constexpr char kNeedsNewIdPayload[] = "holdfast/needs-new-id";
+
+std::string next_id_path(const MemberConfig& config) { return config.data_dir + "/next-member-id"; }
+
+bool is_valid(MemberId id) { return id && !raft::is_local_target(id); }
+
+absl::Status remove_durably(env::FileSystem& files, const std::string& path) {
+  const absl::StatusOr<bool> exists = files.exists(path);
+  if (!exists.value_or(false)) return exists.status();
+  RETURN_IF_ERROR(files.remove(path));
+  return files.sync_directory(env::parent_of(path));
+}
+
+std::vector<std::string> names_in(env::FileSystem& files, const std::string& folder) {
+  return files.list(folder).value_or(std::vector<std::string>());
+}
+
+bool is_own_file(std::string_view name) {
+  return name.ends_with(".wal") || name.ends_with(".snap") || name.ends_with(".snap.db") || name == "0.tmp" ||
+         name == "1.tmp" || name == "db" || name == "db-lock" || name == "db.guard" || name == "db.damaged" ||
+         name == "tokens" || name == "retired" || name == "lacks-entries";
+}
+
+// Keeps files of other programs, and the folders that have any. What can't be deleted only takes space.
+void delete_earlier(env::FileSystem& files, const std::string& parent, const std::string& current) {
+  for (const std::string& folder : names_in(files, parent)) {
+    if (!folder.starts_with(kSetAside) || folder == current) continue;
+    for (const char* part : {"/member/wal", "/member/snap", "/member", ""}) {
+      const std::string path = fmt::format("{}/{}{}", parent, folder, part);
+      for (const std::string& name : names_in(files, path))
+        if (is_own_file(name)) files.remove(fmt::format("{}/{}", path, name)).IgnoreError();
+      if (names_in(files, path).empty()) files.remove(path).IgnoreError();
+    }
+  }
+}
+
+// The oldest segment goes first, so that what a crash leaves isn't a log that has lost its end.
+absl::Status move_log(env::FileSystem& files, const std::string& from, const std::string& to) {
+  if (!files.exists(from).value_or(true)) return absl::OkStatus();
+  const auto names = files.list(from);
+  RETURN_IF_ERROR(names.status());
+  for (const std::string& name : *names) {
+    if (!name.ends_with(".wal")) continue;
+    RETURN_IF_ERROR(files.create_directories(to));
+    RETURN_IF_ERROR(env::rename_durably(files, fmt::format("{}/{}", from, name), fmt::format("{}/{}", to, name)));
+  }
+  return files.sync_directory(from);
+}
+
+}  // namespace
+
+std::string marker_path(const MemberConfig& config, Marker marker) {
+  return config.member_dir() + (marker == Marker::retired ? "/retired" : "/lacks-entries");
+}
+
+absl::StatusOr<bool> has_marker(env::FileSystem& files, const MemberConfig& config, Marker marker) {
+  return files.exists(marker_path(config, marker));
+}
+
+absl::Status set_marker(env::FileSystem& files, const MemberConfig& config, Marker marker, bool present) {
+  const std::string path = marker_path(config, marker);
+  if (!present) return remove_durably(files, path);
+  RETURN_IF_ERROR(files.open(path, env::OpenMode::create_or_open).status());
+  return files.sync_directory(config.member_dir());
+}
+
+absl::Status check_markers(env::FileSystem& files, const MemberConfig& config) {
+  for (const auto& [marker, text] :
+       {std::pair(Marker::retired, "the cluster has removed this member"),
+        {Marker::lacks_entries, "the log lacks entries that this member has acknowledged"}}) {
+    const absl::StatusOr<bool> has = has_marker(files, config, marker);
+    RETURN_IF_ERROR(has.status());
+    if (*has) return make_needs_new_id(failed_precondition(fmt::format("{} ({})", text, marker_path(config, marker))));
+  }
+  return absl::OkStatus();
+}
+
+bool needs_new_id(const absl::Status& status) {
+  return absl::IsDataLoss(status) || status.GetPayload(kNeedsNewIdPayload).has_value();
+}
+
+absl::Status make_needs_new_id(absl::Status status) {
+  status.SetPayload(kNeedsNewIdPayload, absl::Cord());
+  return status;
+}
+
+absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& random, const MemberConfig& config,
+                                 MemberId refused) {
+  constexpr size_t kDigits = 16;
+  const std::string path = next_id_path(config);
+  // Any error will do as a reason for a new ID: the cluster replaces one that it has added already.
+  const std::string stored = env::read_file(files, path, kDigits).value_or("");
+  MemberId id = stored.size() == kDigits ? membership::parse_member_key(stored).value_or(MemberId()) : MemberId();
+  const bool is_new = !is_valid(id) || id == refused;
+  while (!is_valid(id) || id == refused) id = MemberId(random.next());
+  RETURN_IF_ERROR(files.create_directories(config.data_dir));
+  const auto file = files.open(path, env::OpenMode::create_or_open);
+  RETURN_IF_ERROR(file.status());
+  if (is_new) {
+    RETURN_IF_ERROR((*file)->truncate(0));
+    RETURN_IF_ERROR((*file)->write_at(0, fmt::format("{:016x}", id.value)));
+  }
+  RETURN_IF_ERROR((*file)->sync());
+  RETURN_IF_ERROR(files.sync_directory(config.data_dir));
+  return id;
+}
+
+absl::Status forget_next_id(env::FileSystem& files, const MemberConfig& config) {
+  return remove_durably(files, next_id_path(config));
+}
+
+absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const MemberConfig& config, MemberId next) {
+  const std::string name = fmt::format("{}{:x}", kSetAside, next.value), folder = config.data_dir + "/" + name;
+  if (files.exists(folder + "/member").value_or(false)) return folder;
+  if (!config.wal_dir.empty()) {
+    RETURN_IF_ERROR(move_log(files, config.wal_dir, config.wal_dir + "/" + name));
+    delete_earlier(files, config.wal_dir, name);
+  }
+  RETURN_IF_ERROR(files.create_directories(folder));
+  RETURN_IF_ERROR(env::rename_durably(files, config.member_dir(), folder + "/member"));
+  RETURN_IF_ERROR(files.sync_directory(config.data_dir));
+  delete_earlier(files, config.data_dir, name);
+  return folder;
+}
+
+absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const MemberConfig& config) {
+  const auto names = files.list(config.data_dir);
+  RETURN_IF_ERROR(names.status());
+  const auto found = std::ranges::find_if(*names, [](const std::string& name) { return name.starts_with(kSetAside); });
+  return found == names->end() ? "" : config.data_dir + "/" + *found;
+}
+
+}  // namespace holdfast::startup

@@ -1,0 +1,47 @@
+// These functions keep what a data directory says about its member's ID besides the log: that the ID must not vote or be
+// used any more, and the ID with which the directory will join a cluster (docs/decisions/0081, 0100). They block on the
+// disk, and their changes are durable when they return.
+#pragma once
+
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "base/types.h"
+#include "env/file_system.h"
+#include "env/process.h"
+#include "startup/member_config.h"
+
+namespace holdfast::startup {
+
+// Each marker is an empty file in member/.
+enum class Marker : uint8_t {
+  lacks_entries,  // the log has lost entries that the member has acknowledged
+  retired         // the cluster has removed the member; only with --initial-cluster-state=auto
+};
+std::string marker_path(const MemberConfig& config, Marker marker);
+absl::StatusOr<bool> has_marker(env::FileSystem& files, const MemberConfig& config, Marker marker);
+absl::Status set_marker(env::FileSystem& files, const MemberConfig& config, Marker marker, bool present);
+
+// The text with which a member restarts after it has set a marker, in order to join under a new ID.
+inline constexpr std::string_view kNeedsNewId = "this member needs a new ID";
+
+// Returns an error that needs_new_id() if the directory has a marker.
+absl::Status check_markers(env::FileSystem& files, const MemberConfig& config);
+// Returns true for an error of a start after which the member can only return under a new ID.
+bool needs_new_id(const absl::Status& status);
+absl::Status make_needs_new_id(absl::Status status);
+
+// Returns the directory's next ID, and first chooses one if there is none or it is `refused`. No member has used it.
+absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& random, const MemberConfig& config,
+                                 MemberId refused = {});
+// Must be called when the log exists, and before the member sends anything.
+absl::Status forget_next_id(env::FileSystem& files, const MemberConfig& config);
+
+// Moves member/ into the folder set-aside-ID of the data directory, and the files of a --wal-dir into such a folder
+// there. Deletes the log and the database that were set aside before. Returns the folder. May be repeated after a
+// crash.
+absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const MemberConfig& config, MemberId next);
+// Returns such a folder, or an empty text.
+absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const MemberConfig& config);
+
+}  // namespace holdfast::startup

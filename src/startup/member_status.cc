@@ -1,0 +1,94 @@
+#include "startup/member_status.h"
+
+#include <algorithm>
+#include <array>
+
+#include "fmt/format.h"
+#include "json/reader.h"
+#include "raft/raftpb.h"
+
+namespace holdfast::startup {
+
+namespace {
+
+constexpr std::array<std::string_view, 4> kStateNames = {"empty", "unusable", "starting", "running"};
+
+std::string json_text(std::string_view text) {
+  std::string out;
+  json::append_string(out, text);
+  return out;
+}
+
+std::string json_ids(const std::set<MemberId>& ids) {
+  std::vector<uint64_t> numbers;
+  numbers.reserve(ids.size());
+  for (const MemberId id : ids) numbers.push_back(id.value);
+  return fmt::format("[{}]", fmt::join(numbers, ","));
+}
+
+bool read_ids(json::JsonReader& reader, std::set<MemberId>& ids) {
+  return reader.array([&](json::JsonReader& element) {
+    MemberId id;
+    if (!element.unsigned_number(id.value)) return false;
+    ids.insert(id);
+    return true;
+  });
+}
+
+bool read_members(json::JsonReader& reader, std::vector<membership::MemberRecord>& members) {
+  std::string text;
+  auto parsed = reader.raw(text) ? membership::parse_members(text) : std::nullopt;
+  if (parsed) members = *std::move(parsed);
+  return parsed.has_value();
+}
+
+}  // namespace
+
+std::string to_json(const MemberStatus& s) {
+  std::string members = membership::to_json(s.members);
+  members.pop_back();  // its newline
+  return fmt::format(
+      R"({{"state":"{}","id":{},"name":{},"auto":{},"token":{},"wanted":{},"waitsFor":{},"cluster":{},"term":{},)"
+      R"("leader":{},"applied":{},"members":{},"removed":{},"connected":{},"clusterVersion":{},"downgrading":{},)"
+      R"("leaderPriority":{},"lacksEntries":{}}})",
+      kStateNames[static_cast<size_t>(s.state)], s.id.value, json_text(s.name), s.is_auto, json_text(s.token),
+      json_text(membership::to_string(s.wanted)), json_text(s.waits_for), s.cluster.value, s.term.value, s.leader.value,
+      s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
+      s.is_downgrading, s.leader_priority, s.lacks_entries);
+}
+
+std::optional<MemberStatus> parse_member_status(std::string_view text) {
+  MemberStatus s;
+  std::string state, wanted;
+  json::JsonReader reader(text);
+  const bool is_whole = reader.object([&](std::string_view name, json::JsonReader& value) {
+    if (name == "state") return value.string(state);
+    if (name == "id") return value.unsigned_number(s.id.value);
+    if (name == "name") return value.string(s.name);
+    if (name == "auto") return value.boolean(s.is_auto);
+    if (name == "token") return value.string(s.token);
+    if (name == "wanted") return value.string(wanted);
+    if (name == "waitsFor") return value.string(s.waits_for);
+    if (name == "cluster") return value.unsigned_number(s.cluster.value);
+    if (name == "term") return value.unsigned_number(s.term.value);
+    if (name == "leader") return value.unsigned_number(s.leader.value);
+    if (name == "applied") return value.unsigned_number(s.applied.value);
+    if (name == "members") return read_members(value, s.members);
+    if (name == "removed") return read_ids(value, s.removed);
+    if (name == "connected") return read_ids(value, s.connected);
+    if (name == "clusterVersion") return value.string(s.cluster_version);
+    if (name == "downgrading") return value.boolean(s.is_downgrading);
+    if (name == "leaderPriority") return value.unsigned_number(s.leader_priority);
+    if (name == "lacksEntries") return value.boolean(s.lacks_entries);
+    return value.skip();
+  });
+  const auto known = std::ranges::find(kStateNames, state);
+  auto list = membership::parse_initial_cluster(wanted);
+  if (!is_whole || !reader.at_end() || known == kStateNames.end() || !list.ok() || !s.id || raft::is_local_target(s.id))
+    return std::nullopt;
+  s.state = static_cast<MemberStatus::State>(known - kStateNames.begin());
+  s.wanted = *std::move(list);
+  return s;
+}
+
+}  // namespace holdfast::startup

@@ -1,0 +1,60 @@
+// MemberStatus is what a member of Holdfast says about itself on its peer port (GET /holdfast/status), also before it
+// belongs to a cluster. Automatic membership, leader priorities and `holdfastctl doctor` rely on it
+// (docs/decisions/0100).
+#pragma once
+
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/types.h"
+#include "membership/cluster.h"
+#include "membership/initial_cluster.h"
+
+namespace holdfast::startup {
+
+inline constexpr uint64_t kDefaultLeaderPriority = 1;  // also that of a member of etcd
+
+struct MemberStatus {
+  enum class State : uint8_t {
+    empty,     // it waits for a cluster, and has never had data
+    unusable,  // it waits for a cluster, because its data is damaged or that of a removed member
+    starting,  // it has found its cluster
+    running
+  };
+  bool is_waiting() const { return state == State::empty || state == State::unusable; }
+  bool is_running() const { return state == State::running; }
+  bool leads() const { return is_running() && leader == id; }
+  bool operator==(const MemberStatus&) const = default;
+
+  State state = State::running;
+  MemberId id = {};  // while it waits: the ID that it has chosen, and never used
+  std::string name = {};
+
+  // Only with --initial-cluster-state=auto.
+  bool is_auto = false;
+  std::string token = {};
+  membership::InitialCluster wanted = {};
+  std::string waits_for = {};  // why it doesn't run, or why the cluster differs from `wanted`
+
+  // Only while it runs.
+  ClusterId cluster = {};
+  Term term = {};
+  MemberId leader = {};
+  Index applied = {};
+  std::vector<membership::MemberRecord> members = {};
+  std::set<MemberId> removed = {};
+  std::set<MemberId> connected = {};
+  std::string cluster_version = {};  // empty: not decided
+  bool is_downgrading = false;
+  uint64_t leader_priority = kDefaultLeaderPriority;  // 0 while it stops, isn't wanted, or can't rely on its disk
+  bool lacks_entries = false;                         // see consensus::GuardedNode
+};
+
+std::string to_json(const MemberStatus& status);
+// Skips unknown fields. Returns nothing if the text is malformed, or has no valid state or ID.
+std::optional<MemberStatus> parse_member_status(std::string_view text);
+
+}  // namespace holdfast::startup

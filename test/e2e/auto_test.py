@@ -1,0 +1,281 @@
+"""Runs clusters with --initial-cluster-state=auto and --leader-priority (docs/auto.md)."""
+import contextlib
+import glob
+import itertools
+import json
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import threading
+import time
+import unittest
+import urllib.error
+import urllib.request
+
+import harness
+from authority import Authority
+from cluster_harness import harness_wait
+from monitor_case import PATIENCE, MonitorCase, ctl, encoded, post, put
+
+AUTO = "--initial-cluster-state=auto"
+
+
+def readiness(member):
+    try:
+        with urllib.request.urlopen(member.url + "/readyz", timeout=2) as answer:
+            return answer.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.read().decode()
+    except OSError:
+        return ""
+
+
+def voters_of(member):
+    """Returns the IDs of the voters by name, or nothing while there is a learner."""
+    members = json.loads(ctl(member, "member", "list", "-w", "json", "--command-timeout=2s").stdout or "{}").get("members", [])
+    return {} if any(each.get("isLearner") for each in members) else {each.get("name"): each["ID"] for each in members}
+
+
+def wipe(member):
+    member.kill()
+    shutil.rmtree(member.data_dir)
+
+
+class Auto(MonitorCase):
+    def auto_cluster(self, size, *flags):
+        return self.new_cluster(size, AUTO, *flags)
+
+    def use_file(self, cluster, members):
+        path = pathlib.Path(cluster.folder, "members")
+        path.write_text("".join(f"{member.name}={member.peer_url}\n" for member in members))
+        for member in cluster.members:
+            member.bootstrap = [f"--members-file={path}"]
+
+    def wait_for_voters(self, members):
+        names = {member.name for member in members}
+        self.eventually(lambda: (voters_of(members[0]), members[0].log()), lambda seen: set(seen[0]) == names)
+        for member in members:
+            member.wait_ready(PATIENCE)
+
+    def wait_for_new_id(self, member, other, before):
+        self.eventually(lambda: (voters_of(other), member.log()),
+                        lambda seen: set(seen[0]) == set(before) and seen[0][member.name] != before[member.name])
+        self.assertEqual(member.wait_ready(PATIENCE).get("key"), "value")
+
+    def expect_waiting(self, member, reason):
+        self.eventually(lambda: readiness(member), lambda text: reason in text)
+        self.assertTrue(member.has_said(reason))
+
+    @contextlib.contextmanager
+    def load(self, members):
+        """Writes through the members. Afterwards the first of them must have all acknowledged keys."""
+        stopping, acknowledged = threading.Event(), set()
+
+        def write(member):
+            for number in itertools.takewhile(lambda _: not stopping.wait(0.01), itertools.count()):
+                with contextlib.suppress(OSError, KeyError, ValueError):
+                    put(member, f"load/{member.name}/{number}")
+                    acknowledged.add(f"load/{member.name}/{number}")
+        threads = [threading.Thread(target=write, args=[member], daemon=True) for member in members]
+        for thread in threads:
+            thread.start()
+        try:
+            yield
+        finally:
+            stopping.set()
+        written = set(acknowledged)
+        self.assertGreater(len(written), 10)
+        self.assertLessEqual(written, set(ctl(members[0], "get", "load/", "--prefix", "--keys-only").stdout.split()))
+
+    def test_a_member_without_usable_data_replaces_itself(self):
+        cluster = self.auto_cluster(3).start()
+        first, _, third = cluster.members
+        put(first, "key", "value")
+        before = voters_of(first)
+        wipe(third)
+        third.start()
+        began = time.monotonic()
+        self.wait_for_new_id(third, first, before)
+        print(f"a wiped member votes again after {time.monotonic() - began:.1f} s")
+
+        def damage_log():
+            with open(glob.glob(third.data_dir + "/member/wal/*.wal")[0], "r+b") as log:
+                log.seek(200)
+                log.write(b"damage")
+
+        def restore_older_copy():
+            shutil.copytree(third.data_dir, third.data_dir + ".copy")
+            third.start().wait_ready().put("later", "value")
+            first.get("later")
+            wipe(third)
+            os.rename(third.data_dir + ".copy", third.data_dir)
+
+        for harm in (damage_log, lambda: shutil.rmtree(third.data_dir + "/member/wal"), restore_older_copy,
+                     lambda: first.etcdctl_when_healthy("member", "remove", f"{before['m3']:x}")):
+            before = voters_of(first)
+            third.stop()
+            harm()
+            third.start()
+            self.wait_for_new_id(third, first, before)
+            self.assertEqual(len(glob.glob(third.data_dir + "/set-aside-*/member/snap/db")), 1)
+
+    def test_empty_members_wait_for_the_one_with_data(self):
+        cluster = self.auto_cluster(3)
+        first, second, third = cluster.members
+        first.start()
+        self.expect_waiting(first, "m2 doesn't answer, and may have data")
+        second.start(), third.start()
+        put(third.wait_ready(), "key", "value")
+        third.stop()
+        for member in (first, second):
+            wipe(member)
+            member.start()
+        self.expect_waiting(first, "m3 doesn't answer, and may have data")
+        third.start()
+        self.expect_waiting(second, "m3 has data, but its cluster has no leader")
+        self.assertIn("m3 has data", ctl(second, "doctor", "--command-timeout=1s").stdout)
+
+        third.stop()
+        os.rename(third.data_dir, third.data_dir + ".old")
+        subprocess.run([harness.UTL, "recover", third.data_dir + ".old", "--data-dir", third.data_dir, "--yes"],
+                       check=True, capture_output=True)
+        third.start()
+        self.wait_for_voters([third, first, second])
+        self.assertEqual(first.get("key"), "value")
+
+    def test_scaling_under_load(self):
+        cluster = self.auto_cluster(5)
+        members = cluster.members
+        self.use_file(cluster, members[:1])
+        for member in members:
+            member.start()
+        self.expect_waiting(members[4], "m5 isn't in its own list")
+        members[0].wait_ready()
+        with self.load(members[2:] + members[:2]):
+            for wanted in (members[:3], members, members[:3], members[2:]):  # the last step removes the leader
+                self.use_file(cluster, wanted)
+                self.wait_for_voters(wanted)
+        self.expect_waiting(members[0], "the cluster has removed this member")
+
+    def test_a_wrong_list_changes_nothing(self):
+        cluster = self.auto_cluster(3)
+        self.use_file(cluster, cluster.members)
+        first = cluster.start().members[0]
+        before = voters_of(first)
+        for text, problem in ("", "names no member"), (f"m1={first.peer_url} typo=http://127.0.0.1:1", "typo doesn't answer"):
+            pathlib.Path(cluster.folder, "members").write_text(text)
+            self.eventually(lambda: ctl(first, "doctor").stdout, lambda report: problem in report)
+            self.assertEqual(voters_of(first), before)
+
+    def test_a_list_of_one_does_not_found_beside_the_cluster(self):
+        cluster = self.auto_cluster(3).start()
+        first, second, _ = cluster.members
+        put(first, "key", "value")
+        before = voters_of(first)
+        wipe(first)
+        first.bootstrap = [f"--initial-cluster=m1={first.peer_url}"]
+        first.start()
+        self.wait_for_new_id(first, second, before)
+
+    @unittest.skipUnless(harness.ETCD_37 and harness.have("openssl"), harness.NO_ETCD)
+    def test_beside_etcd_with_tls_and_auth(self):
+        authority = Authority()
+        self.addCleanup(authority.folder.cleanup)
+        certificate, key = authority.issue("peer")
+        cluster = self.new_cluster(3, f"--peer-cert-file={certificate}", f"--peer-key-file={key}",
+                                   f"--peer-trusted-ca-file={authority.certificate}")
+        etcd, first, second = cluster.members
+        etcd.binary = harness.ETCD_37
+        for member in cluster.members:
+            member.scheme = "https"
+        cluster.start()
+        put(first, "key", "value")
+        first.stop()
+        first.start(AUTO).wait_ready()
+        cluster.leader().etcdctl("move-leader", etcd.hex_id())
+        old_id = second.id()
+        password = pathlib.Path(cluster.folder, "password")
+        for text, status in ("pw\n", 0), ("pw", 0), ("other", 2):
+            password.write_text(text)
+            self.assertEqual(ctl(first, "auth", "enable", f"--root-password-file={password}").returncode, status)
+        wipe(second)
+        second.start(AUTO)
+        self.eventually(lambda: ctl(etcd, "member", "list", "--user=root:pw").stdout,
+                        lambda text: text.count(", false") == 3 and f"{old_id:x}" not in text)
+        self.assertEqual(second.get("key", "--user=root:pw"), "value")
+
+    def test_priorities(self):
+        cluster = self.new_cluster(3)
+        small, usual, preferred = cluster.members
+        small.flags, preferred.flags = ["--leader-priority=0"], ["--leader-priority=2"]
+        cluster.start()
+        self.eventually(cluster.leader, lambda leader: leader is preferred)
+        # Only the small member has this write, so it must win the election.
+        usual.kill()
+        put(preferred, "key", "value")
+        preferred.kill()
+        usual.start()
+        self.eventually(cluster.leader, lambda leader: leader is usual)
+        self.assertEqual(usual.wait_ready().get("key"), "value")
+        preferred.start()
+        self.eventually(cluster.leader, lambda leader: leader is preferred)
+
+
+class WithoutTheFlag(MonitorCase):
+    def test_a_wiped_member_does_not_vote_after_a_restart(self):
+        cluster = self.new_cluster(3).start()
+        leader, (behind, wiped) = cluster.leader(), cluster.followers()
+        behind.kill()
+        put(leader, "key", "acknowledged")
+        wipe(wiped)
+        wiped.start(state="existing")
+        harness_wait(lambda: wiped.has_said("lacks entries"), PATIENCE, wiped.log)
+        leader.kill(), wiped.kill()
+        behind.start(), wiped.start()
+        harness_wait(lambda: wiped.has_said("doesn't vote until"), PATIENCE, wiped.log)
+        leader.start()
+        self.assertEqual(behind.wait_ready().get("key"), "acknowledged")
+        harness_wait(lambda: not os.path.exists(wiped.data_dir + "/member/lacks-entries"), PATIENCE, wiped.log)
+
+    def test_writes_in_flight_survive_the_leader(self):
+        for binary in filter(None, [harness.HOLDFAST, harness.ETCD_37]):
+            cluster = self.new_cluster(3)
+            leader, follower, _ = cluster.members
+            leader.binary = binary
+            cluster.start().leader().etcdctl("move-leader", leader.hex_id())
+            put(follower, "first")
+            leader.pause()
+            # The request waits in the paused leader's socket, and must not take effect there later.
+            revision = put(follower, "once")
+            leader.resume()
+            self.eventually(lambda: ctl(leader, "put", "last", "v").returncode, lambda status: status == 0)
+            pair, = post(follower, "kv/range", key=encoded("once"))["kvs"]
+            self.assertEqual((pair["version"], pair["mod_revision"]), ("1", str(revision)))
+
+    def test_a_stop_ends_watches_and_they_go_on_elsewhere(self):
+        cluster = self.new_cluster(3).start()
+        endpoints = ",".join(member.url for member in cluster.members)
+        with subprocess.Popen(["etcdctl", f"--endpoints={endpoints}", "watch", "key", "--rev=1"], stdout=subprocess.PIPE,
+                              text=True, env={**os.environ, "ETCDCTL_API": "3"}) as watch:
+            try:
+                for member in cluster.members:
+                    put(member, "key", member.name)
+                    self.assertEqual([watch.stdout.readline() for _ in range(3)], ["PUT\n", "key\n", member.name + "\n"])
+                    member.stop()
+                    member.start().wait_ready()
+            finally:
+                watch.kill()
+
+    def test_a_stop_does_not_wait_for_streams(self):
+        member = self.single("--election-timeout=49000")  # calls get 103 s to finish
+        put(member, "key")
+        self.watch(member, "key")
+        with subprocess.Popen([harness.CTL, f"--endpoints={member.url}", "lock", "name"], stdout=subprocess.PIPE) as holder:
+            holder.stdout.readline()  # it has a watch and a keep-alive stream
+            member.process.terminate()
+            try:
+                self.assertEqual(member.process.wait(60), -signal.SIGTERM)
+            finally:
+                holder.kill()

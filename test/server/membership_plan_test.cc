@@ -1,0 +1,117 @@
+// Tests the steps by which a cluster follows its list of wanted members. Members are letters, and `a` leads.
+#include "server/membership_plan.h"
+
+#include <map>
+
+#include "gtest/gtest.h"
+
+namespace holdfast::server {
+namespace {
+
+class MembershipPlanTest : public testing::Test {
+ protected:
+  using Status = startup::MemberStatus;
+  static std::vector<std::string> urls_of(char name) { return {std::string("http://") + name + ":1"}; }
+  static membership::InitialCluster list_of(std::string_view names) {
+    membership::InitialCluster list;
+    for (const char name : names) list[{name}] = urls_of(name);
+    return list;
+  }
+  // All members run, and all other wanted machines wait.
+  void set_up(std::string_view voters, std::string_view wanted, std::string_view learners = "") {
+    statuses.clear();
+    input = {.removes_unwanted = true};
+    input.self = {.id = MemberId('a'), .is_auto = true, .wanted = list_of(wanted), .leader = MemberId('a')};
+    for (const char name : wanted) wipe(name);
+    for (const char name : std::string(voters) + std::string(learners)) {
+      input.self.members.push_back({MemberId(name), urls_of(name), learners.find(name) != learners.npos, {name}});
+      input.self.connected.insert(MemberId(name));
+      statuses[name] = {
+          .id = MemberId(name), .name = {name}, .is_auto = true, .wanted = list_of(wanted), .leader = MemberId('a')};
+    }
+  }
+  void stop(char name) {
+    input.self.connected.erase(MemberId(name));
+    statuses.erase(name);
+  }
+  Status& wipe(char name) {
+    stop(name);
+    return statuses[name] = {Status::State::empty, MemberId(1000 + name), {name}, true, "", input.self.wanted};
+  }
+  std::string step() {
+    input.participants = list_participants(input.self.wanted, input.self.members);
+    for (Participant& each : input.participants)
+      if (statuses.contains(each.name[0]) && each.name != "a") each.status = statuses[each.name[0]];
+    const MembershipStep next = plan_next_step(input);
+    constexpr const char* kActions[] = {"", "add ", "promote ", "remove ", "hand over to "};
+    if (next.action == MembershipStep::Action::none) return next.reason;
+    return kActions[static_cast<int>(next.action)] + next.member.peer_urls.front().substr(7, 1);
+  }
+
+  PlanInput input;
+  std::map<char, Status> statuses;
+};
+
+TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineAnswersUnderAnotherId) {
+  set_up("abc", "abc");
+  stop('c');
+  EXPECT_EQ(step(), "");
+  wipe('c').token = "other";
+  EXPECT_EQ(step(), "c has another --initial-cluster-token");
+  wipe('c').wanted = list_of("xyz");
+  EXPECT_EQ(step(), "c lists no member of this cluster");
+  wipe('c').name = "x";
+  EXPECT_EQ(step(), "c has the URL of x");
+  wipe('c');
+  EXPECT_EQ(step(), "remove c");
+  input.self.connected.insert(MemberId('c'));
+  EXPECT_EQ(step(), "c has no data, but its former self is still connected");
+}
+
+TEST_F(MembershipPlanTest, GrowsByOneLearnerAtATime) {
+  set_up("a", "abc");
+  EXPECT_EQ(step(), "add b");
+  set_up("a", "abc", "b");
+  EXPECT_EQ(step(), "b is catching up; c waits until there are fewer learners than --max-learners");
+  input.caught_up = {MemberId('b')};
+  EXPECT_EQ(step(), "promote b");
+  statuses['b'].is_auto = false;
+  EXPECT_NE(step().find("promoted by hand"), std::string::npos);
+  stop('b');
+  input.abandoned = {MemberId('b')};
+  EXPECT_EQ(step(), "remove b");
+}
+
+TEST_F(MembershipPlanTest, RemovesTheDeadFirstAndTheLeaderNever) {
+  set_up("abcde", "bc");
+  stop('e');
+  EXPECT_EQ(step(), "remove e");
+  set_up("abcd", "bc");
+  EXPECT_EQ(step(), "remove d");
+  set_up("abc", "bc");
+  statuses['c'].leader_priority = 2;
+  EXPECT_EQ(step(), "hand over to c");
+  input.removes_unwanted = false;
+  EXPECT_EQ(step(), "");
+}
+
+TEST_F(MembershipPlanTest, ARemovalWaits) {
+  set_up("abc", "ab");
+  stop('b');
+  EXPECT_EQ(step(), "c isn't wanted, but the quorum needs it");
+  set_up("abc", "ab");
+  statuses['b'].wanted = list_of("abc");
+  EXPECT_EQ(step(), "c isn't wanted, but is still in the list of b");
+  set_up("abc", "abx");  // a typo
+  stop('x');
+  EXPECT_EQ(step(), "x doesn't answer (it wasn't asked); c isn't wanted, but stays until all wanted members vote");
+}
+
+TEST_F(MembershipPlanTest, AListMaySpellAUrlDifferently) {
+  set_up("abc", "abc");
+  input.self.members.back().peer_urls = {"http://10.0.0.3:1"};
+  EXPECT_EQ(step(), "");
+}
+
+}  // namespace
+}  // namespace holdfast::server
