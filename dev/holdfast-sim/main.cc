@@ -34,7 +34,7 @@ using holdfast::sim::SimReport;
 
 constexpr const char* kUsage =
     R"(usage: holdfast-sim (--seed=N | --seeds=A..B) [--members=N] [--hours=H] [--until=T] [--jobs=N]
-                    [--leases] [--engine] [--direct] [--auth] [--all-modes] [--require-marks] [--trace]
+                    [--leases] [--engine] [--direct] [--auth] [--auto] [--all-modes] [--require-marks] [--trace]
        holdfast-sim --check-history=FILE
 Prints a line a run. Exits 1 if something was violated.
 
@@ -97,7 +97,9 @@ std::vector<holdfast::cli::Flag> declare(Flags& f, GivenTexts& given) {
           {"engine", &f.engine, "no cluster: the storage engine alone, with full disks and damaged meta pages"},
           {"direct", &f.options.direct, "clients send each request to one member, once, without the client library"},
           {"auth", &f.options.auth, "clients log in, and their rights change; not with --leases or --direct"},
-          {"all-modes", &f.all_modes, "the seed chooses among --leases, --engine, --direct and --auth"},
+          {"auto", &f.options.auto_membership,
+           "--initial-cluster-state=auto: disks are lost, and the wanted members change"},
+          {"all-modes", &f.all_modes, "the seed chooses among --leases, --engine, --direct, --auth and --auto"},
           {"require-marks", &f.require_marks, "list how many runs reached each mark (src/base/mark.h); each needs one"},
           {"trace", &f.options.trace, "print what happens on stderr"},
           {"check-history", &f.history, "no run: judge what real clients recorded in `FILE` (dev/sim/history_file.h)"},
@@ -113,14 +115,15 @@ std::string take_over(const GivenTexts& given, const holdfast::cli::Flags& decla
   if (!given.hours.empty() && !parse_time(given.hours, kHour, flags.options.chaos)) return "--hours is out of range";
   if (!given.until.empty() && !parse_time(given.until, kSecond, flags.options.until)) return "--until is out of range";
   flags.options.members = static_cast<decltype(flags.options.members)>(given.members);
-  for (const char* name : {"members", "hours", "leases", "engine", "direct", "auth", "all-modes"})
+  for (const char* name : {"members", "hours", "leases", "engine", "direct", "auth", "auto", "all-modes"})
     if (const holdfast::cli::Flag& flag = *holdfast::cli::find_flag(declared, name); flag.changed)
       flags.repeated += " --" + flag.name + (flag.value() == "true" ? "" : "=" + flag.value());
   if (flags.engine && flags.repeated != " --engine") return "--engine can't be used with the flags for clusters";
   if (flags.options.auth && (flags.leases || flags.options.direct))
     return "--auth can't be used with --leases or --direct";
-  if (flags.all_modes && (flags.leases || flags.options.direct || flags.options.auth))
-    return "--all-modes can't be used with --leases, --direct or --auth";
+  if (flags.options.auto_membership && flags.leases) return "--auto can't be used with --leases";
+  if (flags.all_modes && (flags.options.auto_membership || flags.leases || flags.options.direct || flags.options.auth))
+    return "--all-modes can't be used with --leases, --direct, --auth or --auto";
   return "";
 }
 
@@ -175,6 +178,7 @@ Flags with_mode_of(uint64_t seed, Flags flags) {
   flags.leases = tenth == 0 || tenth == 9;
   flags.options.direct = tenth < 6;
   flags.options.auth = tenth == 8;
+  flags.options.auto_membership = tenth == 5 || tenth == 6;
   return flags;
 }
 

@@ -30,7 +30,7 @@ Administrator::Administrator(SimScheduler& scheduler, std::vector<std::unique_pt
 }
 
 void Administrator::start() {
-  if (knobs_.between_changes.count() == 0) return;
+  if (knobs_.between_changes.count() == 0 || knobs_.config.is_auto()) return;
   tick();
 }
 
@@ -100,7 +100,12 @@ void Administrator::reconcile(const membership::RaftCluster& cluster) {
     if (machine != nullptr && !machine->in_cluster()) begin(*machine, id);
   }
   for (const auto& machine : machines_) {
-    if (!machine->in_cluster() || !removal_is_known(machine->id())) continue;
+    if (!machine->in_cluster()) continue;
+    if (!removal_is_known(machine->id())) {
+      // A removed leader may have stopped before anybody else knew, and its vote may be needed. A supervisor restarts it.
+      if (machine->down() && machine->was_told_of_removal()) machine->start();
+      continue;
+    }
     unsettled_ = scheduler_.now();
     if (going_.insert(machine->id()).second)
       scheduler_.after(env::Duration(random_.between(0, kHandlingMax)), [this, &m = *machine] { take_out(m); });
@@ -145,14 +150,12 @@ MemberId Administrator::any_of(const Map& members) {
   }
 }
 
-// Doesn't remove one of the last two voters. If it leads, and the other one doesn't learn that the removal was
-// committed, both wait for each other forever, in etcd's clusters as well (found by --seed=22743). Two removals at once
-// could have the same result.
+// Two removals at once could leave the cluster to a voter that has just been removed.
 bool Administrator::may_remove(const membership::RaftCluster& cluster, MemberId id) const {
   const membership::MemberRecord* member = cluster.find(id);
   if (member == nullptr) return false;
   const size_t voters = cluster.voters().size();
-  return member->is_learner || voters > 3 || (voters == 3 && under_way_ == 0);
+  return member->is_learner || voters > 3 || (voters > 1 && under_way_ == 0);
 }
 
 void Administrator::remove(MemberId id) {

@@ -9,7 +9,6 @@
 // It makes only changes that raft can survive:
 //  - A member id never returns without its disk.
 //  - A removed member is wiped only after a remaining member has applied the removal.
-//  - A cluster of two voters isn't reduced to one.
 #pragma once
 
 #include <cstdint>

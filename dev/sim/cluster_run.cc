@@ -45,7 +45,10 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
                              [this](Machine& m) {
                                if (knobs_.refused_dials) refuse_dials(scheduler_, network_, m, machines_);
                              },
-                             [this](const raft::Raft& raft) { on_step(raft); },
+                             [this](const raft::Raft& raft) {
+                               if (auto_operator_) auto_operator_->on_step(raft);
+                               on_step(raft);
+                             },
                              /*ends_after_loss=*/true};
   for (int i = 0; i < knobs_.machines; ++i)
     machines_.push_back(std::make_unique<Machine>(
@@ -57,7 +60,7 @@ ClusterRun::~ClusterRun() = default;
 
 Machine* ClusterRun::find(MemberId id) {
   for (const auto& machine : machines_)
-    if (machine->in_cluster() && machine->id() == id) return machine.get();
+    if (machine->in_cluster() && id && machine->id() == id) return machine.get();
   return nullptr;
 }
 
@@ -70,13 +73,16 @@ Machine* ClusterRun::find_url(const std::string& url) {
 std::vector<size_t> ClusterRun::part_of_cluster() const {
   std::vector<size_t> found;
   for (size_t i = 0; i < machines_.size(); ++i)
-    if (machines_[i]->in_cluster()) found.push_back(i);
+    if (machines_[i]->in_cluster() && machines_[i]->is_wanted) found.push_back(i);
   return found;
 }
 
 void ClusterRun::add_nemesis() {
   nemesis_ = std::make_unique<Nemesis>(scheduler_, network_, machines_, knobs_, log_);
   administrator_ = std::make_unique<Administrator>(scheduler_, machines_, knobs_, log_);
+  if (knobs_.config.is_auto())
+    auto_operator_ = std::make_unique<AutoOperator>(scheduler_, machines_, knobs_, log_,
+                                                    [this](std::string what) { violate(std::move(what)); });
 }
 
 void ClusterRun::violate(std::string what) {
@@ -106,8 +112,9 @@ void ClusterRun::run_phases() {
   // The machines start at different times.
   for (auto& machine : machines_)
     scheduler_.after(env::Duration(scheduler_.random().between(0, 1'000'000'000)), [&machine] {
-      if (machine->in_cluster()) machine->start();
+      if (machine->in_cluster() && machine->down()) machine->start();
     });
+  if (auto_operator_) auto_operator_->start();
   run_for(seconds(2));
   start_clients();
   run_for(seconds(static_cast<int64_t>(scheduler_.random().below(6))));
@@ -121,6 +128,7 @@ void ClusterRun::run_phases() {
   }
   nemesis_->heal();
   administrator_->finish();
+  if (auto_operator_) auto_operator_->finish();
   run_for(seconds(5));
   stop_clients();
   if (scheduler_.stopped() || scheduler_.now() >= end) return;
@@ -139,8 +147,9 @@ SimReport ClusterRun::run() {
   report_.events = scheduler_.events();
   report_.faults = nemesis_->faults();
   report_.joined = administrator_->counts().joined;
-  report_.left = administrator_->counts().left;
+  report_.left = auto_operator_ ? auto_operator_->wipes() : administrator_->counts().left;
   for (const auto& machine : machines_) {
+    if (auto_operator_) report_.joined += machine->lives();
     report_.snapshots_sent += machine->snapshots_sent();
     report_.snapshots_installed += machine->snapshots_installed();
   }

@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 #include "sim/administrator.h"
+#include "sim/auto_operator.h"
 #include "sim/knobs.h"
 #include "sim/machine.h"
 #include "sim/nemesis.h"
@@ -63,6 +64,8 @@ class ClusterRun {
 
   // Indices of the machines that belong to the cluster.
   std::vector<size_t> part_of_cluster() const;
+  // Must be called when the machine's process has ended by itself.
+  void on_ended(Machine& machine, const std::string& message);
   // Records the first violation and ends the run. Later ones are ignored.
   void violate(std::string what);
 
@@ -77,6 +80,7 @@ class ClusterRun {
   std::vector<std::unique_ptr<Machine>> machines_;
   std::unique_ptr<Nemesis> nemesis_;
   std::unique_ptr<Administrator> administrator_;
+  std::unique_ptr<AutoOperator> auto_operator_;  // only with --initial-cluster-state=auto
   SimReport report_;
 
  private:
@@ -85,7 +89,6 @@ class ClusterRun {
   void run_phases();
   // Reports a violation if a member has a CORRUPT alarm: no simulated fault damages the backend's data.
   void look_for_alarms();
-  void on_ended(Machine& machine, const std::string& message);
 };
 
 }  // namespace holdfast::sim

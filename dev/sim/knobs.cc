@@ -134,6 +134,15 @@ void draw_watches(Random& random, Knobs& knobs) {
   thresholds.watch_turn_matches = pick<size_t>(random, {2, 16});
 }
 
+void draw_auto(Random& random, Knobs& knobs) {
+  knobs.config.initial_cluster_state = startup::ClusterState::automatic;
+  knobs.config.max_learners = pick(random, {1, 1, 2});
+  knobs.machines = std::clamp(knobs.members + pick(random, {0, 1, 2, 2}), 3, 7);
+  knobs.between_changes = milliseconds(pick(random, {500, 2'000, 5'000}));
+  if (random.chance(1, 2)) return;
+  for (int i = 0; i < knobs.machines; ++i) knobs.leader_priorities.push_back(pick<uint64_t>(random, {0, 1, 1, 2, 3}));
+}
+
 void draw_tokens(Random& random, startup::MemberConfig& config) {
   config.bcrypt_cost = auth::kMinBcryptCost;
   config.auth_token_ttl = seconds(pick(random, {3, 300, 300}));
@@ -149,6 +158,7 @@ startup::MemberConfig config_of(const Knobs& knobs, int machine) {
   config.advertise_peer_urls = {peer_url_of(machine)};
   config.advertise_client_urls = {fmt::format("http://10.0.0.{}:2379", machine + 1)};
   for (int i = 0; i < knobs.members; ++i) config.initial_cluster[name_of(i)] = {peer_url_of(i)};
+  if (!knobs.leader_priorities.empty()) config.leader_priority = knobs.leader_priorities[static_cast<size_t>(machine)];
   return config;
 }
 

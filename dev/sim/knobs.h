@@ -48,9 +48,10 @@ struct Knobs {
   int members = 3;   // founding members
   int machines = 3;  // founding members and spare machines that may join
   int members_max = 3;
-  env::Duration between_changes{0};  // average time between membership changes; 0: none
-  bool learners_stay = false;        // members join only as learners and aren't promoted
-  bool address_mistakes = false;     // members are added with the address of a running one, and removed again
+  env::Duration between_changes{0};         // average time between membership changes; 0: none
+  bool learners_stay = false;               // members join only as learners and aren't promoted
+  bool address_mistakes = false;            // members are added with the address of a running one, and removed again
+  std::vector<uint64_t> leader_priorities;  // by machine; empty: the default
   backend::LmdbOptions database{.map_bytes = 1 << 30, .reserve_bytes = 64 << 10};
   startup::MemberConfig config;  // common settings; name and data_dir are set per member
   Wiring wiring = Wiring::own_executors;
@@ -74,6 +75,9 @@ void draw_quota(Random& random, Knobs& knobs);
 // Draws the size of fragments and the number of scans. Some runs get many watchers on busy I/O threads, so that they
 // fall behind.
 void draw_watches(Random& random, Knobs& knobs);
+
+// Turns --initial-cluster-state=auto on, adds spare machines, and draws their priorities.
+void draw_auto(Random& random, Knobs& knobs);
 
 // Draws the kind and the lifetime of tokens.
 void draw_tokens(Random& random, startup::MemberConfig& config);

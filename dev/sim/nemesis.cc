@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "fmt/format.h"
+#include "startup/member_identity.h"
 
 namespace holdfast::sim {
 
@@ -198,7 +199,8 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
   const bool repairs = machine.expects_damage && (message.starts_with("the database is damaged") ||
                                                   (message.starts_with("failed to install the snapshot") &&
                                                    message.find("is cut off or damaged") != std::string_view::npos));
-  if (!repairs && !patient(machine).excused && !machine.died_joining()) return false;
+  const bool retires = knobs_.config.is_auto() && message.starts_with(startup::kNeedsNewId);
+  if (!repairs && !retires && !patient(machine).excused && !machine.died_joining()) return false;
   restart_later(machine);
   return true;
 }

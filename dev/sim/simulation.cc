@@ -30,6 +30,9 @@ constexpr env::Duration kSettleMax = seconds(240);
 // leases, and the time to revoke it.
 constexpr env::Duration kLeasesEndMax = seconds(40);
 
+// How long a cluster that has lost its majority is watched, in case a second one appears.
+constexpr env::Duration kWithoutMajority = seconds(40);
+
 class Simulation final : public ClusterRun {
  public:
   explicit Simulation(const SimOptions& options);
@@ -50,6 +53,7 @@ class Simulation final : public ClusterRun {
   void probe(size_t machine);
   void learn_changes(mvcc::Store& store);
   void compare_digests();
+  void add_digest(Machine& machine);
   void require(const Verdict& verdict, std::string_view what);
 
   StateDigests digests_;
@@ -79,6 +83,7 @@ Knobs knobs_of(Random& random, const SimOptions& options) {
   draw_quota(random, knobs);
   draw_watches(random, knobs);
   if (options.auth) draw_tokens(random, knobs.config);
+  if (options.auto_membership) draw_auto(random, knobs);
   return knobs;
 }
 
@@ -177,17 +182,25 @@ void Simulation::learn_changes(mvcc::Store& store) {
 
 void Simulation::compare_digests() {
   for (auto& machine : machines_) {
-    if (!machine->serving()) continue;
-    const auto store = machine->member().info().store();
-    // Without live keys, etcd's hash includes records that a compaction hasn't deleted yet, and these differ between
-    // members.
-    const auto all = store->read().range(std::string_view("\0", 1), std::string_view("\0", 1), {.limit = 1});
-    if (!all.ok() || all->count == 0) continue;
-    const auto hash = store->hash_kv(Revision(0));
-    if (!hash.ok()) continue;
-    require(digests_.add(machine->id(), hash->hash_revision.value, hash->compact_revision.value, hash->hash), "state");
-    scheduler_.note(hash->hash);
+    try {
+      if (machine->serving()) add_digest(*machine);
+    } catch (const ProcessDied& died) {  // as a client's read can end a member with a damaged database
+      machine->crash(Machine::Loss::process);
+      on_ended(*machine, died.message);
+    }
   }
+}
+
+void Simulation::add_digest(Machine& machine) {
+  const auto store = machine.member().info().store();
+  // Without live keys, etcd's hash includes records that a compaction hasn't deleted yet, and these differ between
+  // members.
+  const auto all = store->read().range(std::string_view("\0", 1), std::string_view("\0", 1), {.limit = 1});
+  if (!all.ok() || all->count == 0) return;
+  const auto hash = store->hash_kv(Revision(0));
+  if (!hash.ok()) return;
+  require(digests_.add(machine.id(), hash->hash_revision.value, hash->compact_revision.value, hash->hash), "state");
+  scheduler_.note(hash->hash);
 }
 
 bool Simulation::agree() const {
@@ -224,14 +237,21 @@ void Simulation::probe(size_t machine) {
 void Simulation::converge() {
   const env::Instant healed = scheduler_.now();
   size_t leases = SIZE_MAX;  // fewest that were left after all members agreed
-  env::Instant leases_since{0};
+  env::Instant leases_since{0}, unsettled{0}, had_majority = healed;
   const auto deadline = [&] {
-    return std::clamp(std::max(administrator_->last_active(), leases_since), healed, healed + kSettleMax) +
+    return std::clamp(std::max({administrator_->last_active(), leases_since, unsettled}), healed, healed + kSettleMax) +
            kConvergeMax;
   };
   std::vector<size_t> members;
   while (!scheduler_.stopped() && scheduler_.now() < deadline()) {
     scheduler_.run_until(scheduler_.now() + milliseconds(100));
+    if (auto_operator_ && !auto_operator_->settled()) {
+      unsettled = scheduler_.now();
+      if (!auto_operator_->has_lost_majority()) had_majority = scheduler_.now();
+      report_.lost_majority = scheduler_.now() - had_majority > kWithoutMajority;
+      if (report_.lost_majority) return;
+      continue;
+    }
     if (!administrator_->settled() || (options_.auth && !changer_->idle())) continue;
     if (members != part_of_cluster()) {
       members = part_of_cluster();
@@ -254,13 +274,14 @@ void Simulation::converge() {
   for (const size_t i : part_of_cluster()) {
     auto& machine = machines_[i];
     if (!machine->serving()) {
-      state += fmt::format("\n  {} does not run", machine->name());
+      state += fmt::format("\n  {} does not run{}", machine->name(),
+                           machine->waiting() != nullptr ? ": " + machine->waiting()->status().waits_for : "");
       continue;
     }
     const consensus::MemberInfo& info = machine->member().info();
-    state += fmt::format("\n  {} {:x}: leader {:x} term {} committed {} applied {} pending {}", machine->name(),
+    state += fmt::format("\n  {} {:x}: leader {:x} term {} committed {} applied {} pending {} {}", machine->name(),
                          machine->id().value, info.leader().value, info.term().value, info.committed().value,
-                         info.applied().value, machine->proposals_pending());
+                         info.applied().value, machine->proposals_pending(), machine->member().status().waits_for);
   }
   violate(fmt::format("liveness: {} s after everything healed and settled, {} of {} members served{}{}\n  {}",
                       kConvergeMax / seconds(1), probed_, part_of_cluster().size(),
@@ -269,7 +290,7 @@ void Simulation::converge() {
 
 void Simulation::judge() {
   compare_digests();
-  for (const size_t i : part_of_cluster()) {
+  for (const size_t i : report_.lost_majority ? std::vector<size_t>() : part_of_cluster()) {
     auto& machine = machines_[i];
     mvcc::ReadTxn txn = machine->member().info().store()->read();
     const auto all = txn.range(std::string_view("\0", 1), std::string_view("\0", 1), {});
@@ -310,7 +331,10 @@ std::string describe(const SimReport& r) {
       "seed {} members {} virtual {:.1f} s events {} operations {} acknowledged {} unknown {} faults {} snapshots "
       "{}/{} members +{}/-{}{} digest {:016x}{}",
       r.seed, r.members, env::in_seconds(r.virtual_time), r.events, r.operations, r.acknowledged, r.unknown, r.faults,
-      r.snapshots_sent, r.snapshots_installed, r.joined, r.left, rights, r.digest, r.undecided ? " UNDECIDED" : "");
+      r.snapshots_sent, r.snapshots_installed, r.joined, r.left, rights, r.digest,
+      r.undecided       ? " UNDECIDED"
+      : r.lost_majority ? " without a majority"
+                        : "");
 }
 
 }  // namespace holdfast::sim

@@ -18,6 +18,7 @@ struct SimOptions {
   bool trace = false;              // logs all events to stderr
   bool direct = false;             // clients call the members directly, without the client library
   bool auth = false;               // clients log in, and their rights change; not with `direct`
+  bool auto_membership = false;    // --initial-cluster-state=auto, with lost disks and changing lists
 };
 
 struct SimReport {
@@ -36,8 +37,9 @@ struct SimReport {
   uint64_t rights_changes = 0;
   uint64_t denied = 0;  // operations without permission
   uint64_t digest = 0;
-  bool undecided = false;  // a checker gave up its search
-  std::string violation;   // empty: none
+  bool lost_majority = false;  // so the cluster had to wait, and only safety was checked
+  bool undecided = false;      // a checker gave up its search
+  std::string violation;       // empty: none
 };
 
 SimReport simulate(const SimOptions& options);

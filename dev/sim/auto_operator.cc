@@ -1,0 +1,140 @@
+#include "sim/auto_operator.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "fmt/format.h"
+
+namespace holdfast::sim {
+
+namespace {
+
+using std::chrono::seconds;
+
+constexpr env::Duration kDeliveryMax = seconds(4);
+// A member that is paused, or whose disk hangs, may act on a list for so long after it was replaced.
+constexpr env::Duration kListUsedMax = seconds(40);
+
+}  // namespace
+
+AutoOperator::AutoOperator(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const Knobs& knobs,
+                           Logger& log, std::function<void(std::string)> violation)
+    : scheduler_(scheduler),
+      machines_(machines),
+      knobs_(knobs),
+      log_(log),
+      violation_(std::move(violation)),
+      random_(scheduler.random().fork()),
+      is_reckless_(random_.chance(1, 8)),
+      lists_(1),
+      delivered_(machines.size()) {
+  for (const auto& machine : machines_)
+    if (machine->is_wanted) lists_.front().list.insert(machine.get());
+}
+
+void AutoOperator::start() {
+  // The cluster is founded at about this time.
+  if (random_.chance(1, 3))
+    scheduler_.after(env::Duration(random_.between(1'500'000'000, 2'600'000'000)), [this] { wipe(); });
+  act_later();
+}
+
+void AutoOperator::act_later() {
+  scheduler_.after(seconds(1) + env::Duration(random_.between(0, 2 * knobs_.between_changes.count())), [this] {
+    if (is_over_) return;
+    random_.chance(1, 2) ? wipe() : change_list();
+    act_later();
+  });
+}
+
+void AutoOperator::on_step(const raft::Raft& raft) {
+  if (raft.state() != raft::StateType::leader) return;
+  for (const auto& machine : machines_) {
+    if (machine->id() != raft.id() || !machine->running()) continue;
+    const ClusterId cluster = machine->member().info().cluster_id();
+    if (cluster_ && cluster != cluster_) violation_(fmt::format("{} leads a second cluster", machine->name()));
+    cluster_ = cluster;
+  }
+}
+
+std::vector<AutoOperator::List> AutoOperator::lists_in_use() const {
+  std::vector<List> lists;
+  for (const Published& each : lists_)
+    if (scheduler_.now() - kListUsedMax < each.replaced) lists.push_back(each.list);
+  return lists;
+}
+
+Machine* AutoOperator::most_advanced() const {
+  Machine* best = nullptr;
+  for (const auto& machine : machines_) {
+    if (!machine->serving() || (cluster_ && machine->member().info().cluster_id() != cluster_)) continue;
+    if (best == nullptr || machine->member().info().applied() > best->member().info().applied()) best = machine.get();
+  }
+  return best;
+}
+
+bool AutoOperator::has_majority_without(const Machine* lost) const {
+  Machine* const best = most_advanced();
+  if (best == nullptr) return false;
+  const std::vector<MemberId> voters = best->member().info().cluster()->voters();
+  const auto left = std::ranges::count_if(machines_, [&](const auto& machine) {
+    return machine.get() != lost && std::ranges::count(voters, machine->id()) != 0;
+  });
+  return 2 * static_cast<size_t>(left) > voters.size();
+}
+
+void AutoOperator::wipe() {
+  Machine& machine = *machines_[random_.below(machines_.size())];
+  if (cluster_ && machine.has_had_data()) {
+    if (!is_reckless_ && !has_majority_without(&machine)) return;
+    const auto is_anchor = [&](const Machine* other) { return other != &machine && other->has_had_data(); };
+    for (const List& list : lists_in_use())
+      if (std::ranges::none_of(list, is_anchor)) return;
+  }
+  log_.warn("a disk is replaced", {{"machine", machine.name()}, {"member", machine.id()}});
+  ++wipes_;
+  machine.crash(Machine::Loss::power);
+  machine.wipe();
+  scheduler_.after(env::Duration(random_.between(0, 3'000'000'000) >> random_.below(8)), [&machine] {
+    if (machine.down()) machine.start();
+  });
+}
+
+void AutoOperator::change_list() {
+  if (!cluster_) return;
+  List list = lists_.back().list;
+  for (uint64_t changes = 1 + random_.below(4); changes > 0; --changes)
+    if (const Machine* machine = machines_[random_.below(machines_.size())].get(); list.erase(machine) == 0)
+      list.insert(machine);
+  if (std::ranges::none_of(list, &Machine::has_had_data)) return;
+  std::string text;
+  for (const auto& machine : machines_) {
+    machine->is_wanted = list.contains(machine.get());
+    if (machine->is_wanted) text += fmt::format("{}={} ", machine->name(), machine->peer_url());
+  }
+  log_.warn("the list changes", {{"wanted", text}});
+  lists_.back().replaced = scheduler_.now() + kDeliveryMax;
+  lists_.push_back({std::move(list)});
+  for (size_t i = 0; i < machines_.size(); ++i)
+    scheduler_.after(env::Duration(random_.between(0, kDeliveryMax.count())),
+                     [this, i, text, number = lists_.size() - 1] {
+                       if (delivered_[i] > number) return;
+                       delivered_[i] = number;
+                       machines_[i]->members_file = text;
+                     });
+}
+
+bool AutoOperator::settled() const {
+  const List& wanted = lists_.back().list;
+  return std::ranges::all_of(machines_, [&](const auto& machine) {
+    if (!machine->is_wanted) return true;
+    if (!machine->serving()) return false;
+    const auto cluster = machine->member().info().cluster();
+    const std::vector<MemberId> voters = cluster->voters();
+    return cluster->members().size() == wanted.size() && std::ranges::all_of(wanted, [&](const Machine* each) {
+             return std::ranges::count(voters, each->id()) == 1;
+           });
+  });
+}
+
+}  // namespace holdfast::sim

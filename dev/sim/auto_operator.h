@@ -1,0 +1,65 @@
+// AutoOperator looks after a simulated cluster with --initial-cluster-state=auto. It only replaces disks by empty ones,
+// and changes the list of wanted members, which reaches each machine at another time. It checks that no second cluster
+// ever gets a leader.
+//
+// It keeps one rule, without which no member could know better: each list names a machine that has had data. In some
+// runs it wipes disks without regard to the majority. The cluster must then wait for ever.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "sim/knobs.h"
+#include "sim/machine.h"
+
+namespace holdfast::sim {
+
+class AutoOperator {
+ public:
+  AutoOperator(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const Knobs& knobs,
+               Logger& log, std::function<void(std::string)> violation);
+
+  void start();
+  // Makes no more changes. Lists that are on their way still arrive.
+  void finish() { is_over_ = true; }
+  // Must be called after each change of a member's raft state.
+  void on_step(const raft::Raft& raft);
+
+  // True if the voters are exactly the wanted machines.
+  bool settled() const;
+  // True if too few voters have their data to elect a leader.
+  bool has_lost_majority() const { return !has_majority_without(nullptr); }
+  uint64_t wipes() const { return wipes_; }
+
+ private:
+  using List = std::set<const Machine*>;
+
+  void act_later();
+  void wipe();
+  void change_list();
+  std::vector<List> lists_in_use() const;
+  Machine* most_advanced() const;
+  bool has_majority_without(const Machine* lost) const;
+
+  SimScheduler& scheduler_;
+  std::vector<std::unique_ptr<Machine>>& machines_;
+  const Knobs& knobs_;
+  Logger& log_;
+  const std::function<void(std::string)> violation_;
+  Random random_;
+  const bool is_reckless_;
+  struct Published {
+    List list;
+    env::Instant replaced{INT64_MAX};
+  };
+  std::vector<Published> lists_;
+  std::vector<size_t> delivered_;  // for each machine: the position of its list
+  ClusterId cluster_;              // the first that had a leader
+  uint64_t wipes_ = 0;
+  bool is_over_ = false;
+};
+
+}  // namespace holdfast::sim
