@@ -1,6 +1,9 @@
 #include "apps/holdfastutl/recover_command.h"
 
-#include <iostream>
+#include <sys/stat.h>
+
+#include <ctime>
+#include <filesystem>
 #include <set>
 
 #include "absl/cleanup/cleanup.h"
@@ -47,10 +50,77 @@ startup::OpenEngine lmdb_opener(Console& console) {
   };
 }
 
+// Returns when the log or the database was last written; 0 if that is unknown. Copying may have changed it.
+std::time_t last_write(const startup::MemberConfig& paths) {
+  std::vector<std::string> files = {paths.backend_path()};
+  std::error_code ignored;
+  for (std::filesystem::directory_iterator at(paths.wal_path(), ignored), end; at != end; at.increment(ignored))
+    if (at->path().extension() == ".wal") files.push_back(at->path());
+  std::time_t last = 0;
+  for (const std::string& path : files)
+    if (struct stat info{}; stat(path.c_str(), &info) == 0) last = std::max(last, info.st_mtime);
+  return last;
+}
+
+std::string date_text(std::time_t time) {
+  std::tm parts{};
+  char text[32] = {};
+  std::strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S UTC", gmtime_r(&time, &parts));
+  return text;
+}
+
+// `mv m1 m1.old` moves the current directory into one that an earlier recovery has left.
+void refuse_hidden_directories(const cli::Arguments& directories) {
+  std::error_code ignored;
+  for (const std::string& directory : directories)
+    for (std::filesystem::directory_iterator at(directory, ignored), end; at != end; at.increment(ignored)) {
+      const std::string name = at->path().filename();
+      const auto is_same = [&](const std::string& given) {
+        return std::filesystem::equivalent(given, at->path(), ignored);
+      };
+      if (name.starts_with("set-aside-") || name == kUnfinished || std::ranges::any_of(directories, is_same) ||
+          !std::filesystem::exists(at->path() / "member/snap", ignored))
+        continue;
+      expect(failed_precondition(fmt::format(
+          "{} contains another data directory, {}, which was last written at {}. Name that one instead, or move it out",
+          directory, at->path().string(), date_text(last_write({.data_dir = at->path()})))));
+    }
+}
+
+void print_comparison(const std::vector<recovery::Survivor>& survivors, uint64_t compared) {
+  if (compared == 0) return fmt::print("\nThere are no two databases whose keys could be compared.\n");
+  fmt::print("\nRecords of keys that were compared between the databases: {}.\n", compared);
+  for (const recovery::Survivor& each : survivors)
+    if (each.outvoted + each.disputed > 0)
+      fmt::print("- {} differs in {}, first at revision {}. {}\n", each.paths.data_dir, each.outvoted + each.disputed,
+                 each.first_difference.value,
+                 each.outvoted > 0 ? "More copies, or a checksum, say that it is wrong."
+                                   : "It is unknown which copy is right.");
+}
+
+// A script must not go on if the choice is doubtful.
+void check_choice(const RecoverOptions& options, const std::vector<recovery::Survivor>& survivors,
+                  const recovery::Plan& plan) {
+  constexpr std::time_t kAgeMax = 24 * 3600;
+  std::vector<std::string> doubts;
+  if (plan.database != nullptr && plan.database->outvoted + plan.database->disputed > 0)
+    doubts.push_back(fmt::format("the database of {} may have wrong values", plan.database->paths.data_dir));
+  for (const recovery::Survivor& other : survivors)
+    if (last_write(other.paths) > last_write(plan.best->paths) + kAgeMax && other.data.last < plan.last)
+      doubts.push_back(fmt::format("{} is more than a day older than {}, and may be from an earlier cluster",
+                                   plan.best->paths.data_dir, other.paths.data_dir));
+  for (const std::string& doubt : doubts) fmt::print("WARNING: {}.\n", doubt);
+  if (!doubts.empty() && options.yes && !options.dry_run)
+    expect(failed_precondition(
+        fmt::format("{}; name only the directories that shall count, or confirm without --yes", doubts.front())));
+}
+
 void print_survivor(const recovery::Survivor& survivor) {
   const startup::DataCheck& data = survivor.data;
   fmt::print("{}{}\n", survivor.paths.data_dir,
              data.identity.node_id ? fmt::format(" (member {:x})", data.identity.node_id.value) : "");
+  if (const std::time_t time = last_write(survivor.paths))
+    fmt::print("  It was last written at {}.\n", date_text(time));
   if (data.log.ok())
     fmt::print("  The log ends at entry {} of term {}.\n", data.last.value,
                (data.entries.empty() ? data.snapshot_term : data.entries.back().term).value);
@@ -154,13 +224,6 @@ void name_new_member(const RecoverOptions& options, const membership::MemberReco
   config.initial_cluster_token = fmt::format("recovered-{:x}", os::SystemRandom().next());
 }
 
-bool user_confirms() {
-  fmt::print("Create it? Type \"yes\": ");
-  std::fflush(stdout);
-  std::string answer;
-  return std::getline(std::cin, answer) && answer == "yes";
-}
-
 void check_arguments(Console& console, const RecoverOptions& options, const cli::Arguments& directories) {
   if (directories.empty()) expect(invalid_argument("recover needs the data directories that are left"));
   if (!options.old_wal_dirs.empty() && options.old_wal_dirs.size() != directories.size())
@@ -190,11 +253,30 @@ void finish_recovery(Console& console, const startup::MemberConfig& config, Revi
       config.name, data_dir);
 }
 
+// Builds the new database. If the chosen one turns out to be unreadable, tries the next best.
+std::pair<recovery::Plan, recovery::Salvage> salvage_best(Console& console, std::vector<recovery::Survivor>& survivors,
+                                                          const startup::MemberConfig& config) {
+  while (true) {
+    recovery::Plan plan = value_of(recovery::make_plan(survivors));
+    expect(console.files.remove_all(config.data_dir));
+    expect(console.files.create_directories(config.snap_dir()));
+    auto salvage = recovery::salvage(console.wal_environment(), console.process, lmdb_opener(console), plan,
+                                     config.backend_path());
+    if (!absl::IsDataLoss(salvage.status()) || plan.database == nullptr)
+      return {std::move(plan), value_of(std::move(salvage))};
+    fmt::print("The database of {} can't be used after all: {}\n", plan.database->paths.data_dir,
+               message(salvage.status()));
+    survivors[static_cast<size_t>(plan.database - survivors.data())].data.database = salvage.status();
+  }
+}
+
 void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   Console console;
   check_arguments(console, options, directories);
-  const std::vector<recovery::Survivor> survivors = examine_all(console, options, directories);
-  const recovery::Plan plan = value_of(recovery::make_plan(survivors));
+  refuse_hidden_directories(directories);
+  std::vector<recovery::Survivor> survivors = examine_all(console, options, directories);
+  expect(recovery::make_plan(survivors).status());
+  print_comparison(survivors, recovery::compare_copies(console.files, survivors));
 
   startup::MemberConfig config{.data_dir = options.data_dir + "/" + kUnfinished};
   const bool existed = value_of(console.files.exists(options.data_dir));
@@ -203,19 +285,17 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
     console.files.remove_all(config.data_dir).IgnoreError();
     if (!existed) console.files.remove(options.data_dir).IgnoreError();  // only if it is empty
   };
-  expect(console.files.remove_all(config.data_dir));
-  expect(console.files.create_directories(config.snap_dir()));
-  const recovery::Salvage salvage = value_of(
-      recovery::salvage(console.wal_environment(), console.process, lmdb_opener(console), plan, config.backend_path()));
+  const auto [plan, salvage] = salvage_best(console, survivors, config);
   print_kept_and_lost(plan, salvage);
   print_advice(survivors, salvage);
+  check_choice(options, survivors, plan);
   if (options.dry_run) return;
 
   name_new_member(options, salvage.cluster.find(plan.best->data.identity.node_id), config);
   const Revision revision = salvage.revision + static_cast<int64_t>(options.bump_revision);
   fmt::print("The new cluster in {} will have the one member {}, and start at revision {}.\n", options.data_dir,
              membership::to_string(config.initial_cluster), revision.value);
-  if (!options.yes && !user_confirms()) expect(absl::CancelledError("not confirmed; nothing was created"));
+  if (!options.yes) cli::confirm("Create it?");
   finish_recovery(console, config, revision, options.data_dir);
 }
 

@@ -62,12 +62,12 @@ struct Candidate {
   Position last;
   Index committed;
 
-  // What is known to be committed comes first, then the rule of Raft's elections (3.6.1). Among equals, the one that
-  // loses least to damage wins, and then an undamaged directory.
+  // What is known to be committed comes first, then the rule of Raft's elections (3.6.1). Among equals, one that agrees with the other copies wins, then the one that loses least to damage, and then an undamaged directory.
   auto rank() const {
     const DamageHandling* damage = database != nullptr ? database->damage.get() : nullptr;
     const auto losses = damage != nullptr ? std::ssize(damage->dropped) : 0;
-    return std::tuple(committed, last.term, last.index, -losses, damage == nullptr, database == log,
+    const bool is_outvoted = database != nullptr && database->outvoted > 0;
+    return std::tuple(committed, last.term, last.index, !is_outvoted, -losses, damage == nullptr, database == log,
                       database != nullptr);
   }
 };
@@ -101,6 +101,58 @@ absl::Status check_one_cluster(const std::vector<Survivor>& survivors) {
                                           survivor.paths.data_dir));
   }
   return absl::OkStatus();
+}
+
+// A cluster that was founded again with the same flags has the same ID. Within one, index and term identify an entry.
+absl::Status check_one_history(const std::vector<Survivor>& survivors) {
+  for (const Survivor& a : survivors)
+    for (const Survivor& b : survivors) {
+      if (&b == &a) break;
+      for (const raft::Entry& entry : a.data.entries) {
+        if (entry.index <= b.data.snapshot || entry.term <= Term(1) || term_in(b.data, entry.index) != entry.term)
+          continue;
+        if (b.data.entries[entry.index.value - b.data.snapshot.value - 1].data.view() != entry.data.view())
+          return invalid_argument(
+              fmt::format("{} and {} have different entries at index {}, so one of them is from an earlier cluster "
+                          "with the same ID; leave that one out",
+                          b.paths.data_dir, a.paths.data_dir, entry.index.value));
+      }
+    }
+  return absl::OkStatus();
+}
+
+struct Copy {
+  Survivor* survivor;
+  std::unique_ptr<backend::DatabaseFile> file;
+  std::unique_ptr<backend::DatabaseFile::Cursor> cursor = nullptr;  // null at the end
+
+  void advance() {
+    const absl::StatusOr<bool> more = cursor->next();
+    survivor->data.database.Update(more.status());
+    if (!more.value_or(false)) cursor = nullptr;
+  }
+  // A record that has passed its checksum outweighs all of etcd's.
+  int weight() const { return survivor->data.is_etcd ? 1 : 100; }
+};
+
+// All copies are at the same key.
+void compare_record(const std::vector<Copy*>& copies) {
+  const auto votes_for = [&](const Copy* copy) {
+    int votes = 0;
+    for (const Copy* other : copies) votes += other->cursor->value() == copy->cursor->value() ? other->weight() : 0;
+    return votes;
+  };
+  for (Copy* copy : copies) {
+    int against = 0;
+    for (const Copy* other : copies)
+      if (other->cursor->value() != copy->cursor->value()) against = std::max(against, votes_for(other));
+    if (against == 0 || against < votes_for(copy)) continue;
+    Survivor& survivor = *copy->survivor;
+    if (backend::RevisionKey key;
+        survivor.outvoted + survivor.disputed == 0 && backend::parse_revision_key(copy->cursor->key(), key))
+      survivor.first_difference = Revision(key.revision.main);
+    ++(against > votes_for(copy) ? survivor.outvoted : survivor.disputed);
+  }
 }
 
 // An entry at an index that is known to be committed is no loss: it is the committed one, or was never acknowledged.
@@ -140,8 +192,38 @@ absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment,
   return survivor;
 }
 
+uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors) {
+  std::vector<Copy> copies;
+  for (Survivor& survivor : survivors) {
+    const startup::DataCheck& data = survivor.data;
+    if (!data.database.ok() || survivors.size() < 2) continue;
+    // The reader of a damaged database lists what it drops, and must run only once more.
+    if (survivor.damage != nullptr) continue;
+    auto file = data.bbolt_file.empty() ? survivor.open_backend(data.backend_file)
+                                        : backend::open_database_file(files, data.bbolt_file);
+    survivor.data.database = file.status();
+    if (!file.ok()) continue;
+    Copy& copy = copies.emplace_back(Copy{&survivor, *std::move(file)});
+    copy.cursor = copy.file->cursor(backend::Bucket::key);
+    copy.advance();
+  }
+  uint64_t compared = 0;
+  for (std::vector<Copy*> lowest;; lowest.clear()) {
+    for (Copy& copy : copies) {
+      if (copy.cursor == nullptr) continue;
+      if (!lowest.empty() && copy.cursor->key() < lowest.front()->cursor->key()) lowest.clear();
+      if (lowest.empty() || copy.cursor->key() == lowest.front()->cursor->key()) lowest.push_back(&copy);
+    }
+    if (lowest.empty()) return compared;
+    compared += lowest.size() > 1 ? 1 : 0;
+    compare_record(lowest);
+    for (Copy* copy : lowest) copy->advance();
+  }
+}
+
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
   RETURN_IF_ERROR(check_one_cluster(survivors));
+  RETURN_IF_ERROR(check_one_history(survivors));
   const std::vector<Candidate> candidates = candidates_among(survivors);
   if (candidates.empty())
     return absl::DataLossError(

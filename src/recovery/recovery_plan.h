@@ -20,6 +20,10 @@ struct Survivor {
   startup::OpenBackendFile open_backend;  // reads the database as `data` describes it
   // Null unless the database can only be read with examine_damaged(). Shared with `open_backend`.
   std::shared_ptr<DamageHandling> damage = nullptr;
+  // Set by compare_copies(): records of keys that differ from another copy's. They are outvoted if more copies, or one
+  // with checksums, say otherwise.
+  uint64_t outvoted = 0, disputed = 0;
+  Revision first_difference = {};
 };
 
 // Damage is reported in `data`. Errors: NotFound if there is neither a log nor a database, Unavailable if the member
@@ -31,6 +35,10 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const s
 // the same.
 absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
                                          DamageOptions options);
+
+// Compares the records of keys that several usable databases have. One that can't be read gets its error. Returns the
+// number of records that were compared.
+uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors);
 
 struct DroppedEntry {
   const Survivor* found_in;
@@ -51,7 +59,7 @@ struct Plan {
   std::vector<DroppedEntry> dropped;
 };
 
-// Errors: InvalidArgument unless all survivors are known to be of one cluster, DataLoss if none can be used.
+// Errors: InvalidArgument unless all survivors are known to be of one cluster and one history, DataLoss if none can be used.
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors);
 
 // Describes a log entry in one line, without values and passwords.

@@ -7,6 +7,7 @@ import unittest
 
 import harness
 from cluster_harness import Cluster
+from corruption_test import WRITTEN, alter
 from restore_test import UTL, digests
 
 
@@ -60,6 +61,46 @@ class Recover(unittest.TestCase):
         best.put("third", "3")
         best.stop()
         self.assertIn("different clusters", recover(*directories, best.data_dir, f"--data-dir={behind.data_dir}").stderr)
+
+    def test_copies_are_compared(self):
+        cluster = self.cluster(*[harness.HOLDFAST] * 3)
+        first, second, third = cluster.members
+        first.put("key", WRITTEN.decode())
+        for member in (third, second, first):  # the first has the longest log
+            member.get("key", "--consistency=s") or member.get("key")
+            member.stop()
+        alter(first)
+        alter(second, WRITTEN, WRITTEN)
+        new = f"--data-dir={cluster.folder}/new"
+        undecided = recover(first.data_dir, second.data_dir, new, "--yes")
+        self.assertIn("may have wrong values", undecided.stderr)
+        alter(third, WRITTEN, WRITTEN)
+        result = recover(first.data_dir, second.data_dir, third.data_dir, new, "--yes", "--name=m1",
+                         f"--initial-advertise-peer-urls={first.peer_url}")
+        self.assertIn(f"{first.data_dir} differs in 1, first at revision 2. More copies", result.stdout, result.stderr)
+        self.assertRegex(result.stdout, r"last written at 20\d\d-")
+        self.assertEqual(first.start(new).wait_ready().get("key"), WRITTEN.decode())
+
+    def test_directories_of_an_earlier_cluster(self):
+        member, = self.cluster(harness.HOLDFAST).members
+        for value in ("old", "older"):
+            member.put("key", value)
+        old = self.wreck(member)
+        member.start().wait_ready().put("key", "current")
+        member.kill()
+        new = f"--data-dir={member.data_dir}.new"
+        self.assertIn("an earlier cluster", recover(old, member.data_dir, new, "--yes").stderr)
+        inner = shutil.move(member.data_dir, old)
+        self.assertIn(f"contains another data directory, {inner}", recover(old, new, "--yes").stderr)
+
+    def test_a_read_only_mount(self):
+        harness.require(subprocess.run(["unshare", "--mount", "true"]).returncode == 0, "mount namespaces can't be made here")
+        member, = self.cluster(harness.HOLDFAST).members
+        member.put("key", "value")
+        old = self.wreck(member)
+        subprocess.run(["unshare", "--mount", "sh", "-ec", 'mount --bind -o ro "$1" "$1"; "$0" recover "$1" --data-dir="$2" --yes',
+                        UTL, old, member.data_dir], check=True, capture_output=True)
+        self.assertEqual(member.start().wait_ready().get("key"), "value")
 
     def test_damage(self):
         member, = self.cluster(harness.HOLDFAST).members
