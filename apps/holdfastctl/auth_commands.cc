@@ -7,6 +7,7 @@
 #include "apps/holdfastctl/kv_requests.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "os/posix_file_system.h"
 
 namespace holdfast::ctl {
 
@@ -19,8 +20,35 @@ void refuse_unless(bool condition, const char* error) {
 }
 
 // Enables authentication. The user root must exist; its role is created if necessary.
-void enable(CommandContext& session, const cli::Arguments& arguments) {
+// Gives root the password in the file. Returns false if authentication is enabled already, and the password is right.
+bool prepare_root(CommandContext& session, const std::string& path) {
+  constexpr uint64_t kPasswordBytesMax = 4096;
+  os::PosixFileSystem files;
+  const absl::StatusOr<std::string> text = env::read_file(files, path, kPasswordBytesMax);
+  if (!text.ok()) throw cli::Exit{cli::kExitError, std::string(message(text.status())), ""};
+  pb::AuthenticateRequest login;
+  login.set_name(kRoot);
+  login.set_password(text->substr(0, text->find_last_not_of("\r\n") + 1));
+  refuse_unless(!login.password().empty(), "the password of root must not be empty");
+  const absl::Status logged_in = session.client().call(login, session.short_call()).status();
+  if (logged_in.ok()) return false;
+  if (!is(logged_in, EtcdError::auth_not_enabled)) session.fail(logged_in);
+  pb::AuthUserAddRequest add;
+  add.set_name(kRoot);
+  add.set_password(login.password());
+  if (const absl::Status added = session.client().call(add, session.short_call()).status(); !added.ok()) {
+    if (!is(added, EtcdError::user_already_exist)) session.fail(added);
+    pb::AuthUserChangePasswordRequest change;
+    change.set_name(kRoot);
+    change.set_password(login.password());
+    session.call(change);
+  }
+  return true;
+}
+
+void enable(CommandContext& session, const std::string& password_file, const cli::Arguments& arguments) {
   refuse_unless(arguments.empty(), "auth enable command does not accept any arguments");
+  if (!password_file.empty() && !prepare_root(session, password_file)) return write("Authentication Enabled\n");
   client::Client& client = session.client();
   absl::Status enabled = client.call(pb::AuthEnableRequest(), session.short_call()).status();
   if (is(enabled, EtcdError::root_role_not_exist)) {
@@ -286,13 +314,17 @@ auto complete_role(CommandContext& session) {
 
 cli::Command auth_command(CommandContext& session) {
   cli::Command command;
+  const auto password_file = std::make_shared<std::string>();  // shared by the flag and the function
   command.usage = "auth <enable or disable>";
   command.summary = "Enable or disable authentication";
   command.group = kAuthGroup;
   command.commands = {
       {.usage = "enable",
        .summary = "Enable authentication; the user root must exist",
-       .run = [&session](const cli::Arguments& arguments) { enable(session, arguments); }},
+       .flags = {{"root-password-file", password_file.get(),
+                  "first create root with the password in `FILE`; if authentication is on, only check that password"}},
+       .run = [&session,
+               password_file](const cli::Arguments& arguments) { enable(session, *password_file, arguments); }},
       {.usage = "disable",
        .summary = "Disable authentication",
        .run = [&session](const cli::Arguments& arguments) { disable(session, arguments); }},

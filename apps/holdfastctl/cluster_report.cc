@@ -11,6 +11,7 @@
 #include <memory>
 #include <thread>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "apps/holdfastctl/http_page.h"
@@ -83,11 +84,39 @@ std::optional<int> certificate_days(const config::Url& url, env::Duration timeou
   return seconds < 0 ? days - 1 : days;
 }
 
+// A peer of etcd has a series only once it has been connected.
+std::optional<std::set<MemberId>> connected_by_metrics(const std::map<std::string, double>& metrics) {
+  if (!metrics.contains("etcd_server_has_leader")) return std::nullopt;
+  constexpr std::string_view kRemote = "Remote=\"";
+  std::set<MemberId> connected;
+  for (const auto& [name, value] : metrics)
+    if (const size_t at = name.find(kRemote);
+        name.starts_with("etcd_network_active_peers{") && at != std::string::npos && value > 0)
+      connected.insert(MemberId(std::strtoull(&name[at + kRemote.size()], nullptr, 16)));
+  return connected;
+}
+
+// A call without a connection ends with DEADLINE_EXCEEDED, which hides the reason.
+absl::Status with_cause(const absl::Status& status) {
+  const std::string reason = client::connection_error(status);
+  return reason.empty() ? status : absl::UnavailableError(reason);
+}
+
 // Reads what a member tells without gRPC, and so without a login.
 void read_pages(const client::Options& options, env::Duration timeout, MemberReport& report) {
   const auto urls = config::parse_urls(report.endpoint);
   if (!urls.ok()) return;
   report.certificate_days = certificate_days(urls->front(), options.dial_timeout);
+  if (!report.answers()) {
+    constexpr std::string_view kStarting = "starting: ";
+    const auto ready =
+        get_page(report.endpoint, "/readyz", options, std::min<env::Duration>(timeout, options.dial_timeout));
+    if (ready.ok() && ready->body.starts_with(kStarting)) {
+      report.starting = ready->body.substr(kStarting.size());
+      absl::StripAsciiWhitespace(&report.starting);
+      return;
+    }
+  }
   const double asked_at = unix_time();
   const auto version = get_page(report.endpoint, "/version", options, timeout);
   if (!version.ok()) return;
@@ -97,6 +126,7 @@ void read_pages(const client::Options& options, env::Duration timeout, MemberRep
   report.metrics_page = std::move(page->body);
   report.metrics = parse_metrics(report.metrics_page);
 
+  report.connected = connected_by_metrics(report.metrics);
   // Each watcher that starts in the past is behind for a moment.
   constexpr const char* kSlowWatchers = "etcd_debugging_mvcc_slow_watcher_total";
   if (report.metrics[kSlowWatchers] == 0) return;
@@ -126,22 +156,132 @@ absl::Status inspect_member(CommandContext& session, MemberReport& report) {
   return absl::OkStatus();
 }
 
-void examine(CommandContext& session, const client::Options& options, MemberReport& report) {
-  if (report.member.clienturls().empty()) {
-    report.error = absl::UnavailableError("it was never started");
-    return;
-  }
-  for (const std::string& url : report.member.clienturls()) {
-    auto status = session.client().call(pb::StatusRequest(), session.short_call(url));
-    report.error = status.status();
-    if (report.endpoint.empty()) report.endpoint = url;
-    if (!status.ok()) continue;
-    report.endpoint = url;
-    report.status = *std::move(status);
-    break;
-  }
+// Runs `work` for all reports at the same time.
+void for_all(std::vector<MemberReport>& reports, const std::function<void(MemberReport&)>& work) {
+  std::vector<std::thread> threads;
+  threads.reserve(reports.size());
+  for (MemberReport& report : reports) threads.emplace_back([&] { work(report); });
+  for (std::thread& thread : threads) thread.join();
+}
+
+// Asks whoever is at the URL.
+MemberReport probe(CommandContext& session, const client::Options& options, const std::string& url) {
+  MemberReport report{.endpoint = url};
+  report.member.set_name(url);
+  auto status = session.client().call(pb::StatusRequest(), session.short_call(url));
+  report.error = with_cause(status.status());
+  if (status.ok()) report.status = *std::move(status);
   read_pages(options, session.options().command_timeout, report);
-  if (report.answers()) report.inspection_error = inspect_member(session, report);
+  return report;
+}
+
+std::vector<MemberReport> probe_endpoints(CommandContext& session, const client::Options& options) {
+  std::vector<MemberReport> given;
+  for (const std::string& endpoint : options.endpoints) {
+    const bool has_scheme = endpoint.find("://") != std::string::npos || endpoint.starts_with("unix:");
+    given.push_back({.endpoint = (has_scheme ? "" : options.tls ? "https://" : "http://") + endpoint});
+  }
+  for_all(given, [&](MemberReport& report) { report = probe(session, options, report.endpoint); });
+  return given;
+}
+
+// Asks the endpoints that know most. A learner lists no members, but one of Holdfast tells them in its status.
+absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std::vector<MemberReport> given) {
+  std::ranges::stable_sort(given, std::greater(), [](const MemberReport& each) {
+    return std::tuple(each.answers(), !absl::IsUnavailable(each.error), each.status.leader() != 0,
+                      each.status.raftappliedindex());
+  });
+  absl::Status failure;
+  for (const MemberReport& each : given) {
+    failure.Update(each.error);
+    if (!each.answers()) continue;
+    auto list = session.client().call(pb::MemberListRequest(), session.short_call(each.endpoint));
+    if (list.ok()) return list;
+    failure.Update(with_cause(list.status()));
+    const auto peers = session.client().call(holdfastpb::PeersRequest(), session.short_call(each.endpoint));
+    const auto view = peers.ok() ? startup::parse_member_status(peers->status()) : std::nullopt;
+    if (!view) continue;
+    pb::MemberListResponse told;
+    *told.mutable_header() = each.status.header();
+    for (const membership::MemberRecord& record : view->members) {
+      pb::Member& member = *told.add_members();
+      member.set_id(record.id.value);
+      member.set_name(record.name);
+      member.set_islearner(record.is_learner);
+      member.mutable_peerurls()->Add(record.peer_urls.begin(), record.peer_urls.end());
+      member.mutable_clienturls()->Add(record.client_urls.begin(), record.client_urls.end());
+    }
+    return told;
+  }
+  return failure.ok() ? absl::UnavailableError("no endpoint was given") : failure;
+}
+
+bool is_answer_of(const MemberReport& report, const pb::Member& member, uint64_t cluster) {
+  return report.answers() && report.status.header().member_id() == member.id() &&
+         report.status.header().cluster_id() == cluster;
+}
+
+// Prefers a given endpoint, because this machine may be unable to reach the advertised URLs. Another member may answer
+// at those, for example if all advertise localhost.
+MemberReport reach(CommandContext& session, const client::Options& options, const pb::Member& member, uint64_t cluster,
+                   const std::vector<MemberReport>& given) {
+  for (const MemberReport& each : given)
+    if (is_answer_of(each, member, cluster)) return each;
+  std::optional<MemberReport> first;
+  for (const std::string& url : member.clienturls()) {
+    const auto known = std::ranges::find(given, url, &MemberReport::endpoint);
+    MemberReport report = known != given.end() ? *known : probe(session, options, url);
+    if (is_answer_of(report, member, cluster)) return report;
+    const pb::ResponseHeader& header = report.status.header();
+    if (report.answers())
+      report = {
+          .endpoint = url,
+          .error = absl::UnavailableError(fmt::format("member {:x} of {} cluster answers there", header.member_id(),
+                                                      header.cluster_id() == cluster ? "this" : "another"))};
+    if (!first) first = std::move(report);
+  }
+  return first.value_or(MemberReport{.error = absl::UnavailableError("it was never started")});
+}
+
+// Lets each member ask its peers. So one member that answers tells about all that it reaches.
+void collect_views(CommandContext& session, std::vector<MemberReport>& members) {
+  constexpr env::Duration kTimeoutMin = std::chrono::seconds(5);  // the member waits for its peers
+  std::vector<holdfastpb::PeersResponse> answers(members.size());
+  for_all(members, [&](MemberReport& member) {
+    if (!member.answers()) return;
+    answers[static_cast<size_t>(&member - members.data())] =
+        session.client()
+            .call(holdfastpb::PeersRequest(),
+                  {.timeout = std::max(kTimeoutMin, session.options().command_timeout), .endpoint = member.endpoint})
+            .value_or(holdfastpb::PeersResponse());
+  });
+  for (size_t i = 0; i < members.size(); ++i) members[i].view = startup::parse_member_status(answers[i].status());
+  for (size_t i = 0; i < members.size(); ++i)
+    for (const holdfastpb::PeersResponse::Peer& peer : answers[i].peers()) {
+      const auto other = std::ranges::find(members, MemberId(peer.member_id()), &MemberReport::id);
+      if (other == members.end()) continue;
+      if (!peer.error().empty()) members[i].dial_errors[other->id()] = peer.error();
+      if (!other->view) other->view = startup::parse_member_status(peer.status());
+    }
+  for (MemberReport& member : members)
+    if (member.view && member.view->is_running() && member.view->id == member.id())
+      member.connected = member.view->connected;
+}
+
+// Members that were started alone with the same name and peer URL have the same IDs.
+bool are_different_processes(const MemberReport& a, const MemberReport& b) {
+  const std::string own = fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", a.status.header().member_id());
+  constexpr const char* kStart = "process_start_time_seconds";
+  for (const MemberReport* each : {&a, &b})
+    if (!each->metrics.contains(own) || !each->metrics.contains(kStart)) return false;
+  return a.metrics.at(kStart) != b.metrics.at(kStart);
+}
+
+bool is_stranger(const MemberReport& given, const std::vector<MemberReport>& members, uint64_t cluster) {
+  return std::ranges::none_of(members, [&](const MemberReport& each) {
+    if (!given.answers()) return each.endpoint == given.endpoint;
+    return is_answer_of(given, each.member, cluster) && !are_different_processes(given, each);
+  });
 }
 
 // The revision may be compacted soon, so a failure isn't an error.
@@ -188,32 +328,33 @@ std::map<std::string, double> parse_metrics(std::string_view page) {
 }
 
 ClusterReport collect_report(CommandContext& session) {
-  ClusterReport report;
-  const auto members = session.client().call(pb::MemberListRequest(), session.short_call());
+  session.client();
   const client::Options options = session.client_options();
-  report.error = members.status();
-  if (members.ok()) {
-    for (const pb::Member& member : members->members()) report.members.push_back({.member = member});
-  } else {
-    for (const std::string& endpoint : options.endpoints) {
-      const char* scheme = endpoint.find("://") != std::string::npos ? "" : options.tls ? "https://" : "http://";
-      report.members.push_back({.endpoint = scheme + endpoint, .error = report.error});
-      report.members.back().member.set_name(endpoint);
-    }
-  }
+  const std::vector<MemberReport> given = probe_endpoints(session, options);
+  const auto list = list_members(session, given);
+  if (!list.ok()) return {.error = list.status(), .members = given};
 
-  std::vector<std::thread> threads;
-  for (MemberReport& member : report.members)
-    threads.emplace_back([&] {
-      if (members.ok()) return examine(session, options, member);
-      read_pages(options, session.options().command_timeout, member);
-    });
-  for (std::thread& thread : threads) thread.join();
-  if (!members.ok()) return report;
-
+  ClusterReport report;
+  const uint64_t cluster = list->header().cluster_id();
+  for (const pb::Member& member : list->members()) report.members.push_back({.member = member});
+  for_all(report.members, [&](MemberReport& each) {
+    const pb::Member member = each.member;
+    each = reach(session, options, member, cluster, given);
+    each.member = member;
+    if (each.answers()) each.inspection_error = with_cause(inspect_member(session, each));
+  });
+  for (const MemberReport& each : given)
+    if (is_stranger(each, report.members, cluster)) report.strangers.push_back(each);
+  collect_views(session, report.members);
   compare_data(session, report);
-  if (const auto alarms = session.client().call(pb::AlarmRequest(), session.short_call()); alarms.ok())
-    report.alarms.assign(alarms->alarms().begin(), alarms->alarms().end());
+  const auto voter = std::ranges::find_if(report.members, [](const MemberReport& each) {
+    return each.answers() && each.status.leader() != 0 && !each.member.islearner();
+  });
+  const auto alarms = voter == report.members.end()
+                          ? absl::UnavailableError("no voting member with a leader answers")
+                          : session.client().call(pb::AlarmRequest(), session.short_call(voter->endpoint));
+  report.alarms_error = with_cause(alarms.status());
+  if (alarms.ok()) report.alarms.assign(alarms->alarms().begin(), alarms->alarms().end());
   return report;
 }
 

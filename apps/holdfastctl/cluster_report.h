@@ -10,12 +10,16 @@
 #include "apps/holdfastctl/session.h"
 #include "apps/holdfastctl/state_comparison.h"
 #include "monitor.pb.h"
+#include "startup/member_status.h"
 
 // Lets client::Client call Holdfast's own methods; see client/methods.h.
 namespace holdfastpb {
 constexpr holdfast::client::Method<TopResponse> method_of(const TopRequest*) { return {"/holdfastpb.Monitor/Top"}; }
 constexpr holdfast::client::Method<InspectResponse> method_of(const InspectRequest*) {
   return {"/holdfastpb.Monitor/Inspect"};
+}
+constexpr holdfast::client::Method<PeersResponse> method_of(const PeersRequest*) {
+  return {"/holdfastpb.Monitor/Peers"};
 }
 constexpr holdfast::client::Method<HashStateResponse> method_of(const HashStateRequest*) {
   return {"/holdfastpb.Monitor/HashState"};
@@ -27,7 +31,7 @@ namespace holdfast::ctl {
 struct MemberReport {
   pb::Member member;
   std::string endpoint;       // the client URL that answered, or the first one; empty if the member was never started
-  absl::Status error;         // why the member doesn't answer
+  absl::Status error;         // why the member doesn't answer this machine, with the cause
   pb::StatusResponse status;  // empty if it doesn't answer
   std::optional<pb::HashKVResponse> hash;
   std::string metrics_page;               // empty if the member doesn't serve /metrics on its client port
@@ -40,14 +44,23 @@ struct MemberReport {
   holdfastpb::TopResponse top;
   absl::Status inspection_error;
 
+  std::string starting;  // what /readyz says that it waits for; empty once it serves
+  // What the process at its peer URL says, to this machine or to another member. Only Holdfast does.
+  std::optional<startup::MemberStatus> view;
+  std::optional<std::set<MemberId>> connected;  // its peers; unknown if neither it nor its metrics tell
+  std::map<MemberId, std::string> dial_errors;  // of its calls to its peers
+
+  MemberId id() const { return MemberId(member.id()); }
   std::string name() const;
   bool answers() const { return error.ok(); }
 };
 
 struct ClusterReport {
-  absl::Status error;                 // why no member could list the others
-  std::vector<MemberReport> members;  // after `error`: the given endpoints, with what they tell without gRPC
+  absl::Status error;                   // why no member could list the others
+  std::vector<MemberReport> members;    // after `error`: the given endpoints, with what they tell without gRPC
+  std::vector<MemberReport> strangers;  // given endpoints that are silent or in another cluster, and no member's
   std::vector<pb::AlarmMember> alarms;
+  absl::Status alarms_error;
   CommonRevision common;
   StateComparison state;
 };

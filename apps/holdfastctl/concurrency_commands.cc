@@ -33,8 +33,10 @@ class InterruptibleSession {
   InterruptibleSession(const InterruptibleSession&) = delete;
 
   recipes::Session& operator*() { return *opened_; }
-  void enter(Stage stage) { stage_ = stage; }
-  void wait_for_loss() { opened_->wait_for_loss().IgnoreError(); }
+  void enter(Stage stage) {
+    interruption_.ignore_signals(stage == Stage::running_program);
+    stage_ = stage;
+  }
 
  private:
   void interrupt() {
@@ -54,6 +56,41 @@ class InterruptibleSession {
   std::atomic<int64_t> lease_{0};
   Interruption interruption_{[this] { interrupt(); }};
   std::optional<recipes::Session> opened_;
+};
+
+// Notices that a session's key is deleted, or that its lease may have ended.
+class KeyGuard {
+ public:
+  KeyGuard(recipes::Session& session, const pb::RangeResponse& own)
+      : session_(session), deletions_(session.client().watch(deletions_of(own))) {}
+
+  // Returns why the key is lost, or an empty text. Doesn't block.
+  const std::string& loss() {
+    pb::WatchResponse response;
+    while (loss_.empty() && is_watching_ && !deletions_.call_when_ready([] {})) {
+      is_watching_ = deletions_.next(response);
+      if (is_watching_ && !response.events().empty()) loss_ = "its key was deleted, or its lease has ended";
+    }
+    if (const absl::Status lease = session_.check(); loss_.empty() && !lease.ok()) loss_ = message(lease);
+    return loss_;
+  }
+  void wait_for_loss() {
+    while (loss().empty()) wait_for(std::chrono::milliseconds(100));
+  }
+
+ private:
+  static pb::WatchCreateRequest deletions_of(const pb::RangeResponse& own) {
+    pb::WatchCreateRequest request;
+    request.set_key(own.kvs(0).key());
+    request.set_start_revision(own.header().revision() + 1);
+    request.add_filters(pb::WatchCreateRequest::NOPUT);
+    return request;
+  }
+
+  recipes::Session& session_;
+  client::Stream<pb::WatchResponse> deletions_;
+  bool is_watching_ = true;  // a compaction can end the watch; then only the lease counts
+  std::string loss_;
 };
 
 void print_pairs(CommandContext& session, const pb::RangeResponse& response) {
@@ -76,15 +113,22 @@ void lock(CommandContext& session, int64_t ttl, const cli::Arguments& arguments)
   held.enter(arguments.size() > 1 ? InterruptibleSession::Stage::running_program
                                   : InterruptibleSession::Stage::holding);
   const pb::RangeResponse own = own_key(session, mutex.key());
+  KeyGuard guard(*held, own);
   if (arguments.size() > 1) {
+    bool was_ended = false;
     const Ended ended = run_program(
-        {arguments.begin() + 1, arguments.end()},
-        {fmt::format("ETCD_LOCK_KEY={}", own.kvs(0).key()), fmt::format("ETCD_LOCK_REV={}", own.header().revision())});
+        {{arguments.begin() + 1, arguments.end()},
+         {fmt::format("ETCD_LOCK_KEY={}", own.kvs(0).key()), fmt::format("ETCD_LOCK_REV={}", own.header().revision())},
+         session.descriptors(),
+         [&] { return !(was_ended = !guard.loss().empty()); }});
+    if (was_ended)
+      throw cli::Exit{cli::kExitError, fmt::format("the lock was lost ({}), and the program was ended", guard.loss()),
+                      ""};
     if (!ended.error.empty()) throw cli::Exit{ended.code, ended.error, ""};
     return;
   }
   print_pairs(session, own);
-  held.wait_for_loss();
+  guard.wait_for_loss();
   throw cli::Exit{cli::kExitError, "session expired", ""};
 }
 
@@ -94,8 +138,9 @@ void campaign(CommandContext& session, const std::string& name, const std::strin
   recipes::Election election(*held, name);
   if (const absl::Status elected = election.campaign(proposal); !elected.ok()) session.fail(elected);
   held.enter(InterruptibleSession::Stage::holding);
-  print_pairs(session, own_key(session, election.key()));
-  held.wait_for_loss();
+  const pb::RangeResponse own = own_key(session, election.key());
+  print_pairs(session, own);
+  KeyGuard(*held, own).wait_for_loss();
   throw cli::Exit{cli::kExitError, "elect: session expired", ""};
 }
 
@@ -114,7 +159,7 @@ cli::Command lock_command(CommandContext& session) {
   command.usage = "lock <lockname> [exec-command arg1 arg2 ...]";
   command.summary = "Hold a lock, alone or while a program runs";
   command.description = R"(Wait for a lock, and hold it until the command is interrupted, or while a program runs. The
-program gets the variables ETCD_LOCK_KEY and ETCD_LOCK_REV:
+program gets the variables ETCD_LOCK_KEY and ETCD_LOCK_REV. If the lock is lost, it is ended, and the command fails:
 
   lock nightly-backup -- backup --full)";
   command.group = kConcurrencyGroup;

@@ -30,24 +30,22 @@ constexpr int64_t kUnusedBytes = 1 << 30;  // or a quarter of the quota
 // The findings about one cluster. Each check adds its own.
 class Examination {
  public:
-  Examination(const ClusterReport& cluster, std::string program, uint64_t flood_rate)
-      : cluster_(cluster), program_(std::move(program)), flood_rate_(static_cast<double>(flood_rate)) {}
+  Examination(const ClusterReport& cluster, const Invocation& command, uint64_t flood_rate)
+      : cluster_(cluster), command_(command), flood_rate_(static_cast<double>(flood_rate)) {}
 
   std::vector<Finding> run() {
+    findings_ = diagnose_members(cluster_, command_);
     if (cluster_.error.ok()) {
-      check_majority();
       check_alarms();
       check_data();
       check_versions();
       check_old_etcds();
       check_clocks();
       check_voters();
-    } else {
-      explain_failure();
     }
     for (const MemberReport& member : cluster_.members) {
       check_certificates(member);  // may be why it doesn't answer
-      if (!member.answers()) continue;
+      if (!member.answers() || !cluster_.error.ok()) continue;
       check_database(member);
       check_damage(member);
       check_disk(member);
@@ -69,9 +67,6 @@ class Examination {
       if (condition(member)) found.push_back(&member);
     return found;
   }
-  static std::string names(const std::vector<const MemberReport*>& members) {
-    return absl::StrJoin(members, ", ", [](std::string* out, const MemberReport* m) { out->append(m->name()); });
-  }
   static double metric(const MemberReport& member, const std::string& name) {
     const auto found = member.metrics.find(name);
     return found == member.metrics.end() ? 0 : found->second;
@@ -80,79 +75,63 @@ class Examination {
     findings_.push_back({severity, std::move(id), std::move(problem), std::move(meaning), std::move(advice)});
   }
 
-  // No endpoint has listed the members.
-  void explain_failure() {
-    const absl::Status& status = cluster_.error;
-    for (const EtcdError refusal :
-         {EtcdError::user_empty, EtcdError::auth_failed, EtcdError::invalid_auth_token, EtcdError::permission_denied})
-      if (is(status, refusal))
-        return add(
-            Severity::critical, "not-permitted", fmt::format("The cluster refuses to answer: {}.", error_text(status)),
-            "Authentication is on, and nothing was examined.", fmt::format("Run `{} doctor --user=root`.", program_));
-    const auto leaderless = members([](const MemberReport& m) {
-      return m.metrics.contains("etcd_server_has_leader") && metric(m, "etcd_server_has_leader") == 0;
-    });
-    if (!leaderless.empty())
-      return add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names(leaderless)),
-                 "They reach no majority. Writes, linearizable reads and logins fail.",
-                 "Start the members that are down, and check the network on the port of their peer URLs.");
-    add(Severity::critical, "no-answer", fmt::format("No endpoint answers: {}.", error_text(status)),
-        "Either all members are down, or this machine can't reach them.",
-        "Check --endpoints and the TLS flags, and whether the members run: `systemctl status holdfast`.");
-  }
-
-  void check_majority() {
-    const auto voters = members([](const MemberReport& m) { return !m.member.islearner(); });
-    const auto down = members([](const MemberReport& m) { return !m.answers(); });
-    const auto voters_down = members([](const MemberReport& m) { return !m.answers() && !m.member.islearner(); });
-    const size_t majority = voters.size() / 2 + 1;
-    const size_t up = voters.size() - voters_down.size();
-    for (const MemberReport* member : down) {
-      const std::string at = member->endpoint.empty() ? "" : " at " + member->endpoint;
-      add(up <= majority && !member->member.islearner() ? Severity::critical : Severity::warning, "member-down",
-          fmt::format("Member {}{} doesn't answer: {}.", member->name(), at, error_text(member->error)),
-          up < majority    ? "The cluster has stopped."
-          : up == majority ? "If one more member fails, the cluster stops."
-                           : "The cluster tolerates fewer failures.",
-          up < majority
-              ? "Start the member: `systemctl start holdfast`."
-              : fmt::format("Start the member. If its data is lost, run `{} member replace {:x} NAME --peer-urls=URL`.",
-                            program_, member->member.id()));
-    }
-    if (up < majority)
-      add(Severity::critical, "no-majority", fmt::format("Only {} of {} voting members answer.", up, voters.size()),
-          fmt::format("All writes and linearizable reads fail until {} voting members run.", majority),
-          "Start members that are down. If their data is lost, run `holdfastutl recover` on the data directories that "
-          "are left, or `holdfastutl snapshot restore`.");
-    const auto leaderless = members([](const MemberReport& m) { return m.answers() && m.status.leader() == 0; });
-    if (up >= majority && !leaderless.empty())
-      add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names(leaderless)),
-          "Writes and linearizable reads through them fail.",
-          "Check the network between the members, on the port of their peer URLs.");
+  std::string advice_to_make_room() const {
+    int64_t revision = INT64_MAX;
+    for (const MemberReport& member : cluster_.members)
+      if (member.answers()) revision = std::min(revision, member.status.header().revision());
+    return fmt::format("Raise the members' --quota-backend-bytes. Or, if no client needs the history, run {} and {}.",
+                       command_(fmt::format("compaction --physical {}", revision)), command_("defrag --cluster"));
   }
 
   void check_alarms() {
+    const bool has_leader = !members([](const MemberReport& m) { return m.status.leader() != 0; }).empty();
+    if (!cluster_.alarms_error.ok() && has_leader)
+      add(Severity::note, "not-examined",
+          fmt::format("The alarms weren't checked: {}.", cause_of(cluster_.alarms_error)),
+          "A full or corrupt database may have gone unnoticed.", fmt::format("Run {}.", command_("alarm list")));
     for (const pb::AlarmMember& alarm : cluster_.alarms) {
+      const auto found = members([&](const MemberReport& m) { return m.member.id() == alarm.memberid(); });
+      const std::string disarm = fmt::format(" Last, run {}.", command_("alarm disarm"));
       if (alarm.alarm() == pb::NOSPACE)
         add(Severity::critical, "no-space", fmt::format("The database of member {:x} is full.", alarm.memberid()),
-            "The cluster rejects all writes that need space.",
-            fmt::format("Run `{0} compaction REVISION`, `{0} defrag --cluster` and `{0} alarm disarm`, or raise the "
-                        "members' --quota-backend-bytes.",
-                        program_));
+            "The cluster rejects all writes that need space.", advice_to_make_room() + disarm);
       if (alarm.alarm() == pb::CORRUPT)
         add(Severity::critical, "corrupt", fmt::format("Member {:x} has other data than the others.", alarm.memberid()),
             "The cluster rejects all writes.",
-            fmt::format("Remove this member, delete its data directory and add it again. Then run `{} alarm disarm`.",
-                        program_));
+            (found.empty() ? fmt::format("Check that the present members agree: {}.",
+                                         command_("endpoint hashkv --cluster --compare"))
+                           : advice_to_replace(cluster_, *found.front(), command_)) +
+                disarm);
     }
+  }
+
+  // Returns the only member whose keys differ from those of a majority, or null.
+  const MemberReport* outvoted() const {
+    for (const MemberReport* member : members([](const MemberReport& m) { return m.hash.has_value(); })) {
+      const auto agreeing = members([&](const MemberReport& m) {
+        return m.hash && m.hash->compact_revision() == member->hash->compact_revision() &&
+               m.hash->hash() == member->hash->hash();
+      });
+      const auto others = members([&](const MemberReport& m) {
+        return m.hash && m.hash->compact_revision() == member->hash->compact_revision() &&
+               m.hash->hash() != member->hash->hash();
+      });
+      if (2 * agreeing.size() > cluster_.members.size() && others.size() == 1) return others.front();
+    }
+    return nullptr;
   }
 
   void check_data() {
     const auto add_difference = [this](const std::string& problem) {
+      std::vector<std::string> saves;
+      for (const MemberReport* member : members([](const MemberReport& m) { return m.answers(); }))
+        saves.push_back(command_(fmt::format("snapshot save {:x}.db", member->member.id()), member->endpoint));
+      const MemberReport* wrong = outvoted();
       add(Severity::critical, "different-data", problem, "Clients get different answers from different members.",
-          fmt::format(
-              "Run `{0} snapshot save` for each member, and then `{0} member replace` for those with wrong data.",
-              program_));
+          fmt::format("Save all versions: {}. {}", absl::StrJoin(saves, ", "),
+                      wrong != nullptr
+                          ? advice_to_replace(cluster_, *wrong, command_)
+                          : "Compare them, and replace the members whose data is wrong (docs/replace-member.md)."));
     };
     // Members that were compacted at different revisions have different hashes.
     std::map<int64_t, std::map<uint32_t, std::vector<std::string>>> hashes;
@@ -175,12 +154,12 @@ class Examination {
       add(Severity::warning, "different-passwords",
           fmt::format("The members have different hashes of passwords: {}.", list_groups(state.passwords)),
           "That is harmless for passwords that were set under etcd 3.4. Otherwise, logins depend on the member.",
-          fmt::format("Set the passwords again with `{} user passwd`.", program_));
+          fmt::format("Set the password of each user again, with the command `{} user passwd`.", command_.program));
     if (!state.left_out.empty() || !state.unsettled.empty())
       add(Severity::note, "not-examined",
           "Users, roles, leases, members and alarms couldn't be compared on all members.",
           "A difference between members may have gone unnoticed.",
-          fmt::format("Run `{} endpoint hashkv --cluster --compare`.", program_));
+          fmt::format("Run {}.", command_("endpoint hashkv --cluster --compare")));
   }
 
   void check_old_etcds() {
@@ -209,7 +188,7 @@ class Examination {
     add(Severity::note, "mixed-versions",
         fmt::format("The members have different versions: {}.", absl::StrJoin(groups, ", ")),
         "That is normal during an upgrade. New features are off until it is finished.",
-        fmt::format("Finish the upgrade. `{} endpoint status --cluster -w table` shows its progress.", program_));
+        fmt::format("Finish the upgrade. {} shows its progress.", command_("endpoint status --cluster -w table")));
   }
 
   void check_clocks() {
@@ -232,7 +211,7 @@ class Examination {
     if (!voters.empty() && voters.size() % 2 == 0)
       add(Severity::note, "even-voters", fmt::format("There are {} voting members, an even number.", voters.size()),
           fmt::format("The cluster tolerates no more failures than with {}.", voters.size() - 1),
-          fmt::format("Add a member with `{} member add`, or remove one.", program_));
+          "Add a member, or remove one (docs/cluster.md).");
   }
 
   void check_database(const MemberReport& member) {
@@ -247,15 +226,14 @@ class Examination {
       add(used >= kQuotaCritical ? Severity::critical : Severity::warning, "nearly-full",
           fmt::format("The database of {} fills {:.0f} % of its quota ({}).", member.name(), used * 100,
                       human_bytes(static_cast<int64_t>(quota))),
-          "At 100 %, the cluster rejects writes.",
-          fmt::format("Run `{0} compaction REVISION` and `{0} defrag`, or raise --quota-backend-bytes.", program_));
+          "At 100 %, the cluster rejects writes.", advice_to_make_room());
     const int64_t unused = status.dbsize() - status.dbsizeinuse();
     const int64_t tolerated = quota > 0 ? std::min(kUnusedBytes, static_cast<int64_t>(quota / 4)) : kUnusedBytes;
     if (unused > tolerated && unused > status.dbsizeinuse())
       add(Severity::note, "unused-space",
           fmt::format("{} of the database file of {} is unused.", human_bytes(unused), member.name()),
           "New data will use the space, but other programs can't.",
-          fmt::format("Run `{} defrag --endpoints={}`.", program_, member.endpoint));
+          fmt::format("Run {}.", command_("defrag", member.endpoint)));
     const double revision = metric(member, "etcd_debugging_mvcc_current_revision");
     const double compacted = std::max(0.0, metric(member, "etcd_debugging_mvcc_compact_revision"));
     const double kept = revision - compacted;
@@ -264,9 +242,9 @@ class Examination {
       add(Severity::warning, "many-revisions",
           fmt::format("{} keeps {:.0f} old revisions of {:.0f} keys.", member.name(), kept, keys),
           "They fill the database and make the start slower.",
-          fmt::format("Run `{} compaction {:.0f}` if no client needs the history, and set --auto-compaction-retention "
+          fmt::format("Run {} if no client needs the history, and set --auto-compaction-retention "
                       "on the members.",
-                      program_, revision));
+                      command_(fmt::format("compaction {:.0f}", revision))));
   }
 
   void check_damage(const MemberReport& member) {
@@ -354,7 +332,10 @@ class Examination {
     if (member.member.islearner())
       add(Severity::note, "learner", fmt::format("{} is a learner.", member.name()),
           "It receives all data, but doesn't vote.",
-          fmt::format("Run `{} member promote {:x}` when it has caught up.", program_, member.member.id()));
+          member.view && member.view->is_auto
+              ? "The leader promotes it when it has caught up."
+              : fmt::format("Run {} when it has caught up.",
+                            command_(fmt::format("member promote {:x}", member.member.id()))));
   }
 
   void check_watchers(const MemberReport& member) {
@@ -372,17 +353,19 @@ class Examination {
       problem += fmt::format(" Client {} has the most.", worst->name());
     add(Severity::warning, "slow-watchers", std::move(problem),
         "These clients see changes late, and a compaction may cancel their watches.",
-        fmt::format("Look for clients that are overloaded or watch too many keys: `{} top --cluster --sort=slow`.",
-                    program_));
+        fmt::format("Look for clients that are overloaded or watch too many keys: {}.",
+                    command_("top --cluster --sort=slow")));
   }
 
   void check_inspection(const MemberReport& member) {
     if (member.inspection_error.ok()) return;
-    const bool refused = is(member.inspection_error, EtcdError::permission_denied);
+    const bool refused = is_refusal(member.inspection_error), hangs = absl::IsDeadlineExceeded(member.inspection_error);
     add(refused ? Severity::note : Severity::warning, "not-examined",
-        fmt::format("{} wasn't examined completely: {}.", member.name(), error_text(member.inspection_error)),
-        refused ? "Its data, disk, clients and peer certificates weren't checked." : "Its disk may hang.",
-        fmt::format("Run `{} doctor {}`.", program_, refused ? "--user=root" : "--command-timeout=1m"));
+        fmt::format("{} wasn't examined completely: {}.", member.name(), cause_of(member.inspection_error)),
+        fmt::format("Its data, disk, clients and peer certificates weren't checked.{}",
+                    hangs ? " Its disk may hang." : ""),
+        refused ? "Run the doctor again with --user=root."
+                : fmt::format("Run {}.", command_("doctor --command-timeout=1m")));
   }
 
   void check_clients(const MemberReport& member) {
@@ -396,8 +379,8 @@ class Examination {
           fmt::format("Client {} sends {:.0f} requests a second to {}, {:.0f} % of all. One came from {}.",
                       client.name(), rate, member.name(), requests / all * 100, client.example()),
           "Other clients wait longer. The usual causes are polling instead of a watch, and retries without a pause.",
-          fmt::format("Run `{} top --endpoints={}` to see the keys. If this load is normal, raise --flood-rate.",
-                      program_, member.endpoint));
+          fmt::format("Run {} to see the keys. If this load is normal, raise --flood-rate.",
+                      command_("top", member.endpoint)));
     }
     const double open = metric(member, "process_open_fds"), limit = metric(member, "process_max_fds");
     if (limit > 0 && open > limit * kDescriptorsInUse)
@@ -408,15 +391,15 @@ class Examination {
   }
 
   const ClusterReport& cluster_;
-  const std::string program_;
+  const Invocation& command_;
   const double flood_rate_;
   std::vector<Finding> findings_;
 };
 
 }  // namespace
 
-std::vector<Finding> diagnose(const ClusterReport& report, const std::string& program, uint64_t flood_rate) {
-  return Examination(report, program, flood_rate).run();
+std::vector<Finding> diagnose(const ClusterReport& report, const Invocation& command, uint64_t flood_rate) {
+  return Examination(report, command, flood_rate).run();
 }
 
 }  // namespace holdfast::ctl

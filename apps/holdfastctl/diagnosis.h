@@ -25,8 +25,28 @@ struct Finding {
 // Requests per second from which a client floods a member, if it also sends more than all other clients together.
 inline constexpr uint64_t kDefaultFloodRate = 2000;
 
-// Returns the findings, worst first. `program` is the name to use in commands.
-std::vector<Finding> diagnose(const ClusterReport& report, const std::string& program,
+// Writes the commands in the advice so that they can be pasted into the shell in which the doctor ran.
+struct Invocation {
+  std::string program = "holdfastctl";
+  std::string flags = {};               // see CommandContext::connection_flags()
+  std::string endpoints = {};           // that answered; empty: the default
+  bool has_endpoints_variable = false;  // ETCDCTL_ENDPOINTS is set, and conflicts with the flag
+  // Returns the command in backticks. It goes to `endpoint`, unless that is empty.
+  std::string operator()(std::string_view arguments, const std::string& endpoint = {}) const;
+};
+
+// Returns the findings, worst first.
+std::vector<Finding> diagnose(const ClusterReport& report, const Invocation& command,
                               uint64_t flood_rate = kDefaultFloodRate);
+
+// The part of diagnose() that says which members run and reach each other. It goes by what the members see, and by what
+// this machine sees only if they don't tell.
+std::vector<Finding> diagnose_members(const ClusterReport& report, const Invocation& command);
+// Returns the steps that give a member whose data is lost or wrong the data of the others.
+std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const Invocation& command);
+// Returns an error's text without gRPC's frame.
+std::string cause_of(const absl::Status& status);
+// Returns true for the errors of a missing or wrong login, or of missing rights.
+bool is_refusal(const absl::Status& status);
 
 }  // namespace holdfast::ctl

@@ -1,5 +1,9 @@
+#include <fcntl.h>
 #include <openssl/evp.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
+#include <cstring>
 #include <memory>
 
 #include "apps/holdfastctl/ctl_commands.h"
@@ -80,9 +84,18 @@ void move_leader(CommandContext& session, const cli::Arguments& arguments) {
   require_format<pb::MoveLeaderResponse>(session.format());
   client::CallOptions options = session.short_call();
   const std::vector<std::string> endpoints = session.options().endpoints;
+  absl::Status failure;
+  size_t failures = 0;
   for (const std::string& endpoint : endpoints) {
     options.endpoint = endpoint;
-    const pb::StatusResponse status = session.value(session.client().call(pb::StatusRequest(), options));
+    const auto answer = session.client().call(pb::StatusRequest(), options);
+    if (!answer.ok()) {
+      failure = answer.status();
+      if (++failures == endpoints.size()) session.fail(failure);
+      fmt::print(stderr, "Skipping {}: {}\n", endpoint, error_text(failure));
+      continue;
+    }
+    const pb::StatusResponse& status = *answer;
     if (status.leader() != status.header().member_id()) continue;
     pb::MoveLeaderRequest request;
     request.set_targetid(*target);
@@ -235,7 +248,6 @@ class PartFile {
     expect(env::write_gradually(*file_, size_, bytes), "could not write snapshot");
     size_ += bytes.size();
   }
-  uint64_t size() const { return size_; }
 
   // A member without checksums, such as etcd, sends what it has.
   void check() {
@@ -260,6 +272,67 @@ class PartFile {
   uint64_t size_ = 0;
 };
 
+// Returns true if the snapshot can't be written under another name first: for "-", a pipe, a device and /dev/stdout.
+bool is_stream(const std::string& path) {
+  struct stat target{}, link{}, out{};
+  if (path == "-") return true;
+  if (stat(path.c_str(), &target) != 0 || S_ISDIR(target.st_mode)) return false;
+  const bool is_stdout = lstat(path.c_str(), &link) == 0 && S_ISLNK(link.st_mode) && fstat(STDOUT_FILENO, &out) == 0 &&
+                         out.st_dev == target.st_dev && out.st_ino == target.st_ino;
+  return !S_ISREG(target.st_mode) || is_stdout || path.starts_with("/dev/fd/");
+}
+
+// Passes the pieces of a snapshot to `take`, and checks their hash. Returns the server's version, if it tells it.
+std::string download(CommandContext& session, const std::function<void(std::string_view)>& take) {
+  // A server may need minutes for the first piece of a large database.
+  constexpr env::Duration kSilenceMax = std::chrono::minutes(10);
+  // Without --command-timeout, a large database may take as long as it needs. But a member must answer.
+  client::CallOptions options;
+  if (session.is_set("command-timeout")) {
+    options = session.short_call();
+  } else if (const absl::Status status = session.client().call(pb::StatusRequest(), session.short_call()).status();
+             absl::IsDeadlineExceeded(status) && !client::connection_error(status).empty()) {
+    session.fail(status, cli::kExitInterrupted);
+  }
+  auto stream = session.client().snapshot(options);
+  EndingHash hash;
+  pb::SnapshotResponse piece;
+  std::string version;
+  uint64_t bytes = 0;
+  {
+    ProgressLine progress;
+    while (stream.next(piece, kSilenceMax)) {
+      if (!piece.version().empty()) version = piece.version();
+      take(piece.blob());
+      hash.add(piece.blob());
+      bytes += piece.blob().size();
+      progress.show(fmt::format("{} of {}", human_bytes(static_cast<int64_t>(bytes)),
+                                human_bytes(static_cast<int64_t>(bytes + piece.remaining_bytes()))));
+    }
+  }
+  if (!stream.status().ok()) session.fail(stream.status(), cli::kExitInterrupted);
+  if (bytes % kPageBytes != kHashBytes) fail(fmt::format("sha256 checksum not found [bytes: {}]", bytes));
+  if (!hash.matches()) fail("the snapshot was damaged on the way: its sha256 checksum is wrong", "Try again.");
+  return version;
+}
+
+void save_to_stream(CommandContext& session, const std::string& path) {
+  const int out = path == "-" ? STDOUT_FILENO : open(path.c_str(), O_WRONLY | O_CLOEXEC | O_TRUNC);
+  if (out < 0) fail(fmt::format("could not open {} ({})", path, std::strerror(errno)));
+  if (isatty(out) == 1) fail("a snapshot isn't written to a terminal", "Name a file, or use a pipe.");
+  download(session, [out](std::string_view bytes) {
+    while (!bytes.empty()) {
+      const ssize_t written = ::write(out, bytes.data(), bytes.size());
+      if (written < 0 && errno != EINTR) fail(fmt::format("could not write snapshot: {}", std::strerror(errno)));
+      bytes.remove_prefix(static_cast<size_t>(std::max<ssize_t>(written, 0)));
+    }
+  });
+  if (fsync(out) != 0 && errno != EINVAL && errno != EROFS)
+    fail(fmt::format("could not fsync snapshot: {}", std::strerror(errno)));
+  fmt::print(stderr,
+             "Snapshot written. Its checksum is right; its records weren't checked, which `snapshot status` does.\n");
+}
+
 void save(CommandContext& session, const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("snapshot save expects one argument <filename>");
   const std::vector<std::string>& endpoints = session.options().endpoints;
@@ -267,28 +340,9 @@ void save(CommandContext& session, const cli::Arguments& arguments) {
     fail(fmt::format("snapshot must be requested to one selected node, not multiple [{}]", fmt::join(endpoints, " ")),
          "Choose one with --endpoints.");
   session.client();
+  if (is_stream(arguments[0])) return save_to_stream(session, arguments[0]);
   PartFile part(arguments[0]);
-
-  // Without --command-timeout, a large database may take as long as it needs. But a member must answer.
-  client::CallOptions options;
-  if (session.is_set("command-timeout")) options = session.short_call();
-  auto stream = session.client().snapshot(options);
-  EndingHash hash;
-  pb::SnapshotResponse piece;
-  std::string version;
-  {
-    ProgressLine progress;
-    while (stream.next(piece)) {
-      if (!piece.version().empty()) version = piece.version();
-      part.write(piece.blob());
-      hash.add(piece.blob());
-      progress.show(fmt::format("{} of {}", human_bytes(static_cast<int64_t>(part.size())),
-                                human_bytes(static_cast<int64_t>(part.size() + piece.remaining_bytes()))));
-    }
-  }
-  if (!stream.status().ok()) session.fail(stream.status(), cli::kExitInterrupted);
-  if (part.size() % kPageBytes != kHashBytes) fail(fmt::format("sha256 checksum not found [bytes: {}]", part.size()));
-  if (!hash.matches()) fail("the snapshot was damaged on the way: its sha256 checksum is wrong", "Try again.");
+  const std::string version = download(session, [&](std::string_view bytes) { part.write(bytes); });
   part.check();
   part.rename(arguments[0]);
   write(fmt::format("Snapshot saved at {}\n{}", arguments[0],
@@ -318,17 +372,18 @@ cli::Command snapshot_command(CommandContext& session) {
   {0} snapshot save --endpoints=10.0.0.1:2379 "backup_$(date +%F).db")",
                                  session.program());
   command.group = kClusterGroup;
-  command.commands = {{.usage = "save <filename>",
-                       .summary = "Save the database of a member to a file",
-                       .description = "Save the database of a member to a file, from which `snapshot restore` of "
-                                      "holdfastutl or etcdutl\nmakes a new cluster. The file has its final name only "
-                                      "when it is complete and checked.",
-                       .examples = command.examples,
-                       .run = [&session](const cli::Arguments& arguments) { save(session, arguments); }},
-                      utl::restore_command(),
-                      {.usage = "status <filename>",
-                       .summary = "Check a snapshot and show its hash, revision, number of records and size",
-                       .run = [&session](const cli::Arguments& arguments) { show_snapshot(session, arguments); }}};
+  command.commands = {
+      {.usage = "save <filename>",
+       .summary = "Save the database of a member to a file",
+       .description = "Save the database of a member to a file, from which `snapshot restore` of "
+                      "holdfastutl or etcdutl\nmakes a new cluster. The file has its final name only "
+                      "when it is complete and checked.\nWith the name -, the snapshot goes to standard output.",
+       .examples = command.examples,
+       .run = [&session](const cli::Arguments& arguments) { save(session, arguments); }},
+      utl::restore_command(),
+      {.usage = "status <filename>",
+       .summary = "Check a snapshot and show its hash, revision, number of records and size",
+       .run = [&session](const cli::Arguments& arguments) { show_snapshot(session, arguments); }}};
   return command;
 }
 

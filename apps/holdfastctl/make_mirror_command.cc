@@ -2,6 +2,7 @@
 #include <atomic>
 #include <memory>
 #include <thread>
+#include <utility>
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
@@ -92,7 +93,13 @@ class Destination {
   // Must be called before a change of another revision, because a transaction can't write a key twice.
   void flush() {
     if (txn_.success().empty()) return;
-    session_.value(client_.call(txn_, session_.short_call()));
+    wait_for_destination();
+    // Repeating the transaction changes no value.
+    for (absl::Status status; !(status = client_.call(txn_, {}).status()).ok(); wait_for_destination()) {
+      if (!absl::IsUnavailable(status)) session_.fail(status);
+      wait_for(std::chrono::seconds(1));
+      is_connected_ = false;
+    }
     report_.add(txn_.success_size());
     txn_.Clear();
     bytes_ = 0;
@@ -100,6 +107,17 @@ class Destination {
   }
 
  private:
+  // A call without a timeout would wait as well, but in silence.
+  void wait_for_destination() {
+    for (bool has_warned = false; !is_connected_;) {
+      const absl::Status status = client_.call(pb::StatusRequest(), session_.short_call()).status();
+      const std::string reason = client::connection_error(status);
+      is_connected_ = reason.empty();
+      if (!is_connected_ && !std::exchange(has_warned, true))
+        fmt::print(stderr, "Waiting for the destination: {}\n", reason);
+    }
+  }
+
   pb::RequestOp& next(const mvccpb::KeyValue& pair) {
     const size_t size = pair.key().size() + pair.value().size();
     if (static_cast<uint64_t>(txn_.success_size()) >= options_.txn_ops_max || bytes_ + size > kTxnBytesMax) flush();
@@ -118,13 +136,15 @@ class Destination {
   client::Client client_;
   pb::TxnRequest txn_;
   size_t bytes_ = 0;
+  bool is_connected_ = false;
   ProgressLine progress_;
   Report report_;
 };
 
 void copy_all(CommandContext& session, recipes::Mirror& mirror, Destination& to) {
+  client::CallOptions options = session.short_call();  // only to notice a wrong source
   while (true) {
-    const pb::RangeResponse page = session.value(mirror.next_page(session.short_call()));
+    const pb::RangeResponse page = session.value(mirror.next_page(std::exchange(options, {})));
     if (page.kvs().empty()) break;
     for (const mvccpb::KeyValue& pair : page.kvs()) to.put(pair);
   }

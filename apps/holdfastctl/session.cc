@@ -106,22 +106,22 @@ std::vector<std::string> discover(const GlobalOptions& options) {
   return found;
 }
 
-// Restores the terminal's settings at the end.
+// Turns the echo of a terminal off for a while. Does nothing for a pipe or a file.
 class HiddenInput {
  public:
-  HiddenInput() {
-    if (tcgetattr(STDIN_FILENO, &before_) != 0)
-      throw cli::Exit{cli::kExitError, "can't ask for the password: standard input is not a terminal",
-                      "Give it with --password, or as --user=NAME:PASSWORD."};
+  HiddenInput() : is_terminal_(tcgetattr(STDIN_FILENO, &before_) == 0) {
     termios hidden = before_;
     hidden.c_lflag &= ~static_cast<tcflag_t>(ECHO);
-    tcsetattr(STDIN_FILENO, TCSAFLUSH, &hidden);
+    if (is_terminal_) tcsetattr(STDIN_FILENO, TCSAFLUSH, &hidden);
   }
-  ~HiddenInput() { tcsetattr(STDIN_FILENO, TCSAFLUSH, &before_); }
+  ~HiddenInput() {
+    if (is_terminal_) tcsetattr(STDIN_FILENO, TCSAFLUSH, &before_);
+  }
   HiddenInput(const HiddenInput&) = delete;
 
  private:
   termios before_{};
+  const bool is_terminal_;
 };
 
 }  // namespace
@@ -255,6 +255,17 @@ std::vector<std::string> CommandContext::endpoints(bool whole_cluster) {
   return all;
 }
 
+std::string CommandContext::connection_flags() {
+  std::string text;
+  for (const char* name : {"cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify", "user"}) {
+    const cli::Flag& flag = *cli::find_flag(flags_, name);
+    if (!is_set(name) || std::getenv(variable_of(flag).c_str()) != nullptr) continue;
+    const std::string value = flag.value();
+    text += fmt::format(" --{}={}", name, shell_word(flag.name == "user" ? value.substr(0, value.find(':')) : value));
+  }
+  return text;
+}
+
 Format CommandContext::format() { return parse_format(options().format); }
 
 void CommandContext::fail(const absl::Status& status, int exit_code, std::string_view form) {
@@ -292,13 +303,20 @@ std::string error_text(const absl::Status& status) {
 }
 
 std::string ask_password(const std::string& prompt) {
-  write(prompt);
+  // Standard output may be a pipe for the command's result, such as a snapshot.
+  const auto show = [](std::string_view text) {
+    isatty(STDOUT_FILENO) == 1 ? write(text) : fmt::print(stderr, "{}", text);
+  };
+  show(prompt);
   std::string password;
   {
     const HiddenInput hidden;
     for (int c = std::getchar(); c != EOF && c != '\n'; c = std::getchar()) password += static_cast<char>(c);
   }
-  write("\n");
+  show("\n");
+  if (password.empty() && std::feof(stdin))
+    throw cli::Exit{cli::kExitError, "can't ask for the password: standard input has ended",
+                    "Give it there, with --password, or as --user=NAME:PASSWORD."};
   return std::string(absl::StripAsciiWhitespace(password));
 }
 

@@ -3,13 +3,17 @@
 // thread-safe, except client() and print() after the first call of client().
 #pragma once
 
+#include <algorithm>
 #include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_replace.h"
 #include "apps/holdfastctl/output.h"
+#include "apps/holdfastctl/terminal.h"
 #include "cli/command_tree.h"
 #include "client/client.h"
 
@@ -49,6 +53,8 @@ class CommandContext {
 
   // Name of the program, for messages that mention a command.
   const std::string& program() const { return program_; }
+  // Those that the process was started with; see Job.
+  const std::set<int>& descriptors() const { return descriptors_; }
   std::vector<cli::Flag> global_flags();
   // Must be called once, when the global flags are in their final place.
   void set_flags(cli::Flags flags) { flags_ = std::move(flags); }
@@ -68,6 +74,9 @@ class CommandContext {
   // Returns the endpoints as the user gave them, or the client URLs of all members.
   std::vector<std::string> endpoints(bool whole_cluster);
 
+  // Returns the global flags from the command line that another command needs to connect, besides --endpoints, with a
+  // space before each. They are quoted for a shell, and contain no password or token.
+  std::string connection_flags();
   Format format();
   // Makes a call and returns the answer.
   template <class Request>
@@ -100,6 +109,7 @@ class CommandContext {
   void login(client::Options& to);
 
   const std::string program_;
+  const std::set<int> descriptors_ = inherited_descriptors();
   GlobalOptions options_;
   cli::Flags flags_;
   bool environment_read_ = false;
@@ -107,13 +117,22 @@ class CommandContext {
   std::unique_ptr<client::Client> client_;
 };
 
+// Quotes the text if a shell would change it.
+inline std::string shell_word(const std::string& text) {
+  const auto is_plain = [](char c) {
+    return absl::ascii_isalnum(c) || std::string_view("-_./:,=@").find(c) != std::string_view::npos;
+  };
+  if (!text.empty() && std::ranges::all_of(text, is_plain)) return text;
+  return "'" + absl::StrReplaceAll(text, {{"'", "'\\''"}}) + "'";
+}
+
 // Waits. A signal ends the program as usual.
 void wait_for(env::Duration duration);
 
 // Returns the error as etcdctl prints it.
 std::string error_text(const absl::Status& status);
 
-// Asks for a password on the terminal, without showing it. Ends the program if there is no terminal.
+// Reads a password from standard input; a terminal doesn't show it. Ends the program if there is no line.
 std::string ask_password(const std::string& prompt);
 
 // Parses an ID in hexadecimal. Ends the program with "WHAT (reason), expecting ID in Hex" if it is invalid.

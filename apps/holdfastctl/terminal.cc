@@ -3,13 +3,18 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <spawn.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
 #include <cstring>
+#include <filesystem>
+#include <fstream>
+#include <map>
 
 #include "base/text.h"
 #include "fmt/format.h"
@@ -38,6 +43,52 @@ std::vector<std::string> merge_environment(const std::vector<std::string>& added
   return all;
 }
 
+// Returns the processes that descend from this one, without those that have ended.
+std::vector<pid_t> descendants() {
+  std::multimap<pid_t, pid_t> children;
+  std::error_code ignored;
+  for (std::filesystem::directory_iterator at("/proc", ignored), end; at != end; at.increment(ignored)) {
+    const pid_t process = std::atoi(at->path().filename().c_str());
+    std::string line;  // "12 (name) S 11 ..."
+    if (process == 0 || !std::getline(std::ifstream(at->path() / "stat"), line)) continue;
+    const size_t state = line.rfind(')') + 2;
+    if (state + 2 < line.size() && line[state] != 'Z') children.emplace(std::atoi(&line[state + 2]), process);
+  }
+  std::vector<pid_t> found = {getpid()};
+  for (size_t i = 0; i < found.size(); ++i)
+    for (auto [child, last] = children.equal_range(found[i]); child != last; ++child) found.push_back(child->second);
+  found.erase(found.begin());
+  return found;
+}
+
+void end_descendants(pid_t child) {
+  constexpr auto kGrace = std::chrono::seconds(2);
+  std::set<pid_t> all = {child};  // also without /proc
+  for (const pid_t process : descendants()) all.insert(process);
+  for (const pid_t process : all) kill(process, SIGTERM);
+  const auto deadline = std::chrono::steady_clock::now() + kGrace;
+  while (!descendants().empty() && std::chrono::steady_clock::now() < deadline)
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
+  for (const pid_t process : descendants()) kill(process, SIGKILL);
+  kill(child, SIGKILL);
+}
+
+// Returns the child's status. Also collects the orphans that this process has adopted.
+int wait_for_child(pid_t child, const std::function<bool()>& may_run) {
+  constexpr std::chrono::microseconds kPauseMax = std::chrono::milliseconds(50);
+  bool is_ended = false;
+  for (std::chrono::microseconds pause(500);; pause = std::min(2 * pause, kPauseMax)) {
+    int status = 0;
+    for (pid_t ended = 0; (ended = waitpid(-1, &status, WNOHANG)) != 0;)
+      if (ended == child || ended < 0) return status;
+    if (!is_ended && !may_run()) {
+      is_ended = true;
+      end_descendants(child);
+    }
+    std::this_thread::sleep_for(pause);
+  }
+}
+
 std::string spawn_error(const std::string& program, int error) {
   if (error == ENOENT && program.find('/') == std::string::npos)
     return fmt::format("exec: {}: executable file not found in $PATH", go_quote(program));
@@ -46,19 +97,38 @@ std::string spawn_error(const std::string& program, int error) {
 
 }  // namespace
 
-Ended run_program(const std::vector<std::string>& command, const std::vector<std::string>& environment) {
-  const std::vector<std::string> variables = merge_environment(environment);
-  sigset_t none, all;
+std::set<int> inherited_descriptors() {
+  std::set<int> found;
+  std::error_code ignored;
+  for (std::filesystem::directory_iterator at("/proc/self/fd", ignored), end; at != end; at.increment(ignored))
+    found.insert(std::atoi(at->path().filename().c_str()));
+  std::erase_if(found, [](int descriptor) { return descriptor <= STDERR_FILENO || fcntl(descriptor, F_GETFD) != 0; });
+  return found;
+}
+
+Ended run_program(const Job& job) {
+  const std::vector<std::string>& command = job.command;
+  const std::vector<std::string> variables = merge_environment(job.environment);
+  std::signal(SIGCHLD, SIG_DFL);                      // if it was ignored, there would be no exit status
+  if (job.may_run) prctl(PR_SET_CHILD_SUBREAPER, 1);  // so that end_descendants() finds orphans
+  // Other signals that are ignored stay so, as SIGHUP under nohup.
+  sigset_t none, defaults;
   sigemptyset(&none);
-  sigfillset(&all);
+  sigemptyset(&defaults);
+  sigaddset(&defaults, SIGPIPE);
+  sigaddset(&defaults, SIGTERM);
   posix_spawnattr_t attributes;
   posix_spawnattr_init(&attributes);
   posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
   posix_spawnattr_setsigmask(&attributes, &none);
-  posix_spawnattr_setsigdefault(&attributes, &all);
+  posix_spawnattr_setsigdefault(&attributes, &defaults);
   posix_spawn_file_actions_t files;
   posix_spawn_file_actions_init(&files);
   posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+  const int last = job.descriptors.empty() ? STDERR_FILENO : *job.descriptors.rbegin();
+  for (int descriptor = STDERR_FILENO + 1; descriptor < last; ++descriptor)
+    if (!job.descriptors.contains(descriptor)) posix_spawn_file_actions_addclose(&files, descriptor);
+  posix_spawn_file_actions_addclosefrom_np(&files, last + 1);
   pid_t child = 0;
   const int error = posix_spawnp(&child, command[0].c_str(), &files, &attributes, pointers(command).data(),
                                  pointers(variables).data());
@@ -66,8 +136,8 @@ Ended run_program(const std::vector<std::string>& command, const std::vector<std
   posix_spawnattr_destroy(&attributes);
   if (error != 0) return {1, spawn_error(command[0], error)};
 
-  int status = 0;
-  while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
+  int status = job.may_run ? wait_for_child(child, job.may_run) : 0;
+  while (!job.may_run && waitpid(child, &status, 0) < 0 && errno == EINTR) {
   }
   if (WIFSIGNALED(status)) return {128 + WTERMSIG(status), fmt::format("signal: {}", strsignal(WTERMSIG(status)))};
   const int code = WEXITSTATUS(status);
@@ -102,6 +172,7 @@ void Interruption::run() {
   const sigset_t signals = handled_signals();
   int signal = 0;
   while (sigwait(&signals, &signal) == 0 && !stopped_) {
+    if (is_ignoring_) continue;
     if (requested_.exchange(true)) std::_Exit(128 + signal);
     act_();
   }

@@ -5,6 +5,7 @@
 #include <atomic>
 #include <chrono>
 #include <functional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <thread>
@@ -17,19 +18,29 @@ struct Ended {
   std::string error;  // as Go prints it: "exit status 3", "signal: killed"; empty after success
 };
 
-// Runs a program with its arguments and waits for it. `environment` ("NAME=value") is added to the variables of this
-// process. The program has no input, writes to the same places as this one, and handles signals by default.
-Ended run_program(const std::vector<std::string>& command, const std::vector<std::string>& environment);
+// Returns this process's file descriptors besides the standard ones. Call it before the process opens any.
+std::set<int> inherited_descriptors();
+
+struct Job {
+  std::vector<std::string> command;
+  std::vector<std::string> environment;  // "NAME=value"; added to the variables of this process
+  std::set<int> descriptors;             // that it inherits, besides standard output and error
+  std::function<bool()> may_run = {};    // asked several times a second; only one job at a time may have it
+};
+// Runs a program and waits for it. It has no input. When it may not run any more, it and all processes that it has
+// started get SIGTERM, and SIGKILL two seconds later.
+Ended run_program(const Job& job);
 
 // Lets a command finish its work when the user interrupts it (SIGINT or SIGTERM), instead of ending at once.
 class Interruption {
  public:
   // Must be created before other threads, because they inherit the blocked signals. `act` is called once, on a thread
-  // of its own. A second signal ends the process.
+  // of its own. A second signal ends the process, except while signals are ignored.
   explicit Interruption(std::function<void()> act);
   ~Interruption();
   Interruption(const Interruption&) = delete;
 
+  void ignore_signals(bool ignore) { is_ignoring_ = ignore; }
   bool requested() const { return requested_; }
 
  private:
@@ -37,6 +48,7 @@ class Interruption {
 
   const std::function<void()> act_;
   std::atomic<bool> requested_{false};
+  std::atomic<bool> is_ignoring_{false};
   std::atomic<bool> stopped_{false};
   std::thread thread_;
 };

@@ -76,13 +76,16 @@ WatchStream start(CommandContext& session, const WatchOptions& options, const cl
 }
 
 // Runs the program once for each event. Ends the process if it fails, like etcdctl.
-void run_for_events(const std::vector<std::string>& program, const pb::WatchResponse& response) {
+void run_for_events(CommandContext& session, const std::vector<std::string>& program,
+                    const pb::WatchResponse& response) {
   for (const mvccpb::Event& event : response.events()) {
-    const Ended ended = run_program(
-        program, {fmt::format("ETCD_WATCH_REVISION={}", response.header().revision()),
-                  fmt::format("ETCD_WATCH_EVENT_TYPE={}", go_quote(mvccpb::Event::EventType_Name(event.type()))),
-                  fmt::format("ETCD_WATCH_KEY={}", go_quote(event.kv().key())),
-                  fmt::format("ETCD_WATCH_VALUE={}", go_quote(event.kv().value()))});
+    const Ended ended =
+        run_program({program,
+                     {fmt::format("ETCD_WATCH_REVISION={}", response.header().revision()),
+                      fmt::format("ETCD_WATCH_EVENT_TYPE={}", go_quote(mvccpb::Event::EventType_Name(event.type()))),
+                      fmt::format("ETCD_WATCH_KEY={}", go_quote(event.kv().key())),
+                      fmt::format("ETCD_WATCH_VALUE={}", go_quote(event.kv().value()))},
+                     session.descriptors()});
     if (ended.error.empty()) continue;
     std::string words;
     for (const std::string& word : program) words += (words.empty() ? "" : " ") + go_quote(word);
@@ -111,7 +114,7 @@ void print_events(CommandContext& session, WatchStream& stream, const std::vecto
     response.clear_fragment();
     if (session.format() == Format::protobuf) response.clear_cancel_reason();
     session.print(response, [&] { return simple_text(response, session.options().hex); });
-    if (!program.empty()) run_for_events(program, response);
+    if (!program.empty()) run_for_events(session, program, response);
   }
   const absl::Status end = stream.status();
   if (!canceled && !end.ok() && !absl::IsCancelled(end))

@@ -49,6 +49,13 @@ absl::StatusOr<Session> Session::open(client::Client& client, const SessionOptio
   return Session(client, lease->id());
 }
 
+absl::Status Session::check() {
+  pb::LeaseKeepAliveResponse renewal;
+  while (!renewals_->call_when_ready([] {}))
+    if (!renewals_->next(renewal)) return renewals_->status();
+  return absl::OkStatus();
+}
+
 absl::Status Session::wait_for_loss() {
   pb::LeaseKeepAliveResponse renewal;
   while (renewals_->next(renewal)) {

@@ -37,6 +37,8 @@ class Session {
   int64_t lease() const { return lease_; }
   // Blocks until the lease can't be kept alive, and returns the reason. All locks of the session may be lost then.
   absl::Status wait_for_loss();
+  // Returns that reason if it is known already, and otherwise OK. Doesn't block.
+  absl::Status check();
   // Revokes the lease, which releases all locks. Without close(), they are released when the lease expires.
   absl::Status close(const client::CallOptions& options = {});
 

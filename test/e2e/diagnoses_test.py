@@ -4,6 +4,7 @@ import os
 import pathlib
 import re
 import resource
+import shutil
 import subprocess
 import tarfile
 import tempfile
@@ -47,12 +48,12 @@ class Diagnoses(MonitorCase):
                         "--key-space=10", "--value-size=1"], capture_output=True, timeout=PATIENCE)
 
     def test_each_finding_has_a_case_and_is_documented(self):
-        source = (HERE / "../../apps/holdfastctl/diagnosis.cc").read_text()
-        names = re.findall(r'Severity::\w+,\s+"([a-z-]+)"', source)
+        source = "".join(path.read_text() for path in (HERE / "../../apps/holdfastctl").glob("*diagnosis.cc"))
+        names = re.findall(r'(?:Severity::\w+|severity),\s+"([a-z-]+)"', source)
         self.assertGreater(len(names), 20)
         cases = pathlib.Path(__file__).read_text() + "".join((HERE / f"{name}_test.py").read_text() for name in ("corruption", "damage", "mixed"))
         for name in names:
-            self.assertTrue(f'"{name}": ' in cases, name)
+            self.assertTrue(f'"{name}": ' in cases or f'("{name}", ' in (HERE / "doctor_random_test.py").read_text(), name)
             self.assertTrue(f"| `{name}` |" in (HERE / "../../docs/monitoring.md").read_text(), name)
 
     def test_members(self):
@@ -66,7 +67,23 @@ class Diagnoses(MonitorCase):
         self.expect(first, {"even-voters": "2 voting", "learner": "m3"})
         second.kill()
         self.expect(first, {"member-down": "m2", "no-majority": "1 of 2"}, SHORT)
-        self.expect(second, {"no-answer": ""}, SHORT)
+        self.expect(second, {"no-answer": "refused"}, SHORT)
+
+    def test_endpoints_of_other_clusters(self):
+        first, second = self.single(), self.single()
+        self.expect(first, {"separate-clusters": "isn't in the same cluster", "endpoint-down": "127.0.0.1:1 .*refused"},
+                    f"--endpoints={second.url},127.0.0.1:1", SHORT)
+
+    def test_members_that_have_lost_their_data(self):
+        cluster = self.new_cluster(3, "--initial-cluster-state=auto").start()
+        first, second = cluster.leader(), cluster.followers()[0]
+        second.kill()
+        shutil.rmtree(second.data_dir)
+        second.start("--initial-cluster-token=typo")
+        self.expect(first, {"member-waits": "another --initial-cluster-token", "members-differ": second.name}, SHORT)
+        second.kill()
+        second.start("--initial-cluster-state=existing")
+        self.expect(first, {"lost-entries": second.name}, SHORT)
 
     @unittest.skipUnless(harness.have("gcc", BENCH), "gcc or holdfast-bench is missing")
     def test_sick_machines(self):
@@ -141,7 +158,9 @@ class Diagnoses(MonitorCase):
         member.start(f"--listen-client-urls={member.url},{secure}", f"--advertise-client-urls={secure}").wait_ready()
         self.expect(member, {"certificate-expires": "--peer-cert-file of m1"}, f"--cacert={authority.certificate}")
         # Also if the certificate is why the member can't be asked.
-        self.expect(member, {"certificate-expires": "--cert-file of m1", "member-down": "m1"}, SHORT)
+        member.stop()
+        member.start(f"--listen-client-urls={secure}", f"--advertise-client-urls={secure}")
+        self.expect(member, {"certificate-expires": "--cert-file of", "no-answer": "x509"}, f"--endpoints={secure}", SHORT)
 
     @unittest.skipUnless(harness.ETCD_37, harness.NO_ETCD)
     def test_member_of_etcd(self):

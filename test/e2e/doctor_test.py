@@ -21,7 +21,7 @@ class DoctorTest(unittest.TestCase):
     def run_program(self, cluster, *arguments):
         endpoints = ",".join(member.url for member in cluster.members if member.running())
         return subprocess.run([PROGRAM, f"--endpoints={endpoints}", "--command-timeout=1s", *arguments],
-                              capture_output=True, text=True, timeout=60)
+                              stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60)
 
     def test_doctor(self):
         cluster = self.cluster()
@@ -62,7 +62,7 @@ class DoctorTest(unittest.TestCase):
         self.addCleanup(cluster.close)
         old, new = cluster.members[0], Member(cluster, "new", harness.HOLDFAST)
         old.put("key", "value")
-        command = ["member", "replace", old.hex_id(), "new", f"--peer-urls={new.peer_url}"]
+        command = ["member", "replace", old.hex_id(), "new", f"--peer-urls={new.peer_url}", "--yes"]
         cluster.members.append(new)
         for _ in range(2):  # the second run shows the variables again
             self.assertIn(f"new={new.peer_url}", self.interrupt_replace(old.url, command))
@@ -81,9 +81,18 @@ class DoctorTest(unittest.TestCase):
         self.assertIn("belongs to the member m1", taken.stderr)
         unknown = self.run_program(cluster, "member", "replace", "123", "new", "--peer-urls=http://127.0.0.1:1")
         self.assertIn("member add new --learner", unknown.stderr)
+        for arguments, error in (([old_id, "m2", f"--peer-urls={cluster.members[1].peer_url}", "--yes"], "a voting member already"),
+                                 (["m3", "m1", "--peer-urls=http://127.0.0.1:1", "--yes"], "belongs to another member"),
+                                 (["m3", "m3", f"--peer-urls={old.peer_url}", "--yes"], "still runs"),
+                                 (["m3", "new", "--peer-urls=http://127.0.0.1:1"], "not confirmed")):
+            result = self.run_program(cluster, "member", "replace", *arguments)
+            self.assertIn(error, result.stderr)
+            self.assertNotEqual(result.returncode, 0)
+            self.assertEqual(len(old.json("member", "list")["members"]), 3)
+        self.assertIn(f"Remove m3, {old_id} at {old.peer_url}, which is running", result.stdout)
         old.kill()
         new = Member(cluster, "new", harness.HOLDFAST)
-        command = ["member", "replace", old_id, "new", f"--peer-urls={new.peer_url}"]
+        command = ["member", "replace", old_id, "new", f"--peer-urls={new.peer_url}", "--yes"]
         endpoints = ",".join(member.url for member in cluster.members[:2])
         printed = self.interrupt_replace(endpoints, command)
         self.assertIn("run it again", printed)

@@ -4,8 +4,7 @@
 
 namespace holdfast::ctl {
 
-// Of session.h and cluster_report.h, which need a network.
-std::string error_text(const absl::Status& status) { return std::string(status.message()); }
+// Of cluster_report.h, which needs a network.
 std::string MemberReport::name() const { return member.name(); }
 
 namespace {
@@ -45,7 +44,7 @@ ClusterReport healthy() {
 // "critical member-down, note even-voters"
 std::string summary(const ClusterReport& cluster) {
   std::string text;
-  for (const Finding& finding : diagnose(cluster, "holdfastctl")) {
+  for (const Finding& finding : diagnose(cluster, {})) {
     constexpr const char* kNames[] = {"critical ", "warning ", "note "};
     text += (text.empty() ? "" : ", ") + std::string(kNames[static_cast<int>(finding.severity)]) + finding.id;
     EXPECT_FALSE(finding.problem.empty() || finding.meaning.empty() || finding.advice.empty()) << finding.id;
@@ -65,6 +64,11 @@ TEST(Diagnosis, MembersThatDoNotAnswer) {
   stop(cluster.members[2]);
   EXPECT_EQ(summary(cluster), "critical member-down");
   stop(cluster.members[1]);
+  EXPECT_EQ(summary(cluster), "critical member-down, critical member-down") << "it still has a leader";
+  cluster.members[0].connected = {MemberId(2), MemberId(3)};
+  EXPECT_EQ(summary(cluster), "warning member-unreachable, warning member-unreachable");
+  cluster.members[0].connected->clear();
+  cluster.members[0].status.set_leader(0);
   EXPECT_EQ(summary(cluster), "critical member-down, critical member-down, critical no-majority");
   cluster.error = absl::UnavailableError("connection refused");
   EXPECT_EQ(summary(cluster), "critical no-answer");

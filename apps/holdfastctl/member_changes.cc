@@ -1,0 +1,293 @@
+#include "apps/holdfastctl/member_changes.h"
+
+#include <algorithm>
+#include <optional>
+#include <vector>
+
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
+#include "apps/holdfastctl/cluster_report.h"
+#include "apps/holdfastctl/ctl_commands.h"
+#include "apps/holdfastctl/terminal.h"
+#include "base/errors.h"
+#include "base/text.h"
+#include "config/url.h"
+#include "fmt/format.h"
+
+namespace holdfast::ctl {
+
+namespace {
+
+// Attempts to add or remove a member, one a second. The cluster's check of its health looks at the last 5 seconds.
+constexpr int kChangeAttempts = 15;
+
+bool is_temporary(const absl::Status& status) {
+  return absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
+         is(status, EtcdError::member_not_enough_started);
+}
+
+// Waits until the learner has received the data, and lets it vote.
+void promote_when_ready(CommandContext& session, const pb::Member& learner, const std::string& name) {
+  pb::MemberPromoteRequest request;
+  request.set_id(learner.id());
+  ProgressLine progress;
+  for (;;) {
+    const absl::Status status = session.client().call(request, session.short_call()).status();
+    // An attempt that timed out may have succeeded.
+    if (status.ok() || is(status, EtcdError::member_not_learner)) return;
+    const bool temporary = is(status, EtcdError::learner_not_ready) || is_temporary(status);
+    if (!temporary) session.fail(status);
+    progress.show(fmt::format("waiting until {} has started and received the data", name));
+    wait_for(std::chrono::seconds(1));
+  }
+}
+
+// A call to a member that is down takes the whole timeout, so a long --command-timeout doesn't apply.
+client::CallOptions call_to_old_member(CommandContext& session, const std::string& url) {
+  return {.timeout = std::min<env::Duration>(session.options().command_timeout, std::chrono::seconds(5)),
+          .endpoint = url};
+}
+
+bool answers(CommandContext& session, const pb::Member& member) {
+  return std::any_of(member.clienturls().begin(), member.clienturls().end(), [&](const std::string& url) {
+    return session.client().call(pb::StatusRequest(), call_to_old_member(session, url)).ok();
+  });
+}
+
+// Returns an empty string if it is unknown.
+std::string client_url_of(CommandContext& session, uint64_t id) {
+  const auto members = session.client().call(pb::MemberListRequest(), session.short_call());
+  if (!members.ok()) return {};
+  for (const pb::Member& member : members->members())
+    if (member.id() == id && !member.clienturls().empty()) return member.clienturls(0);
+  return {};
+}
+
+// The old member may be the only endpoint, and end before it has answered. So each second attempt goes to `other_url`,
+// unless that is empty.
+void remove_old(CommandContext& session, uint64_t id, const pb::ResponseHeader& header,
+                const std::string& other_url = {}) {
+  pb::MemberRemoveRequest request;
+  request.set_id(id);
+  for (int attempt = 1;; ++attempt) {
+    client::CallOptions options = session.short_call();
+    if (attempt % 2 == 0 && !other_url.empty()) options.endpoint = other_url;
+    const absl::Status status = session.client().call(request, options).status();
+    if (status.ok() || is(status, EtcdError::member_not_found)) return write(change_text(id, "removed from", header));
+    if (!is_temporary(status) || attempt == kChangeAttempts) session.fail(status);
+    wait_for(std::chrono::seconds(1));
+  }
+}
+
+// If the old member leads, makes it hand over, so that its removal doesn't stop writes for an election. Other members
+// reject the request.
+void hand_over_leadership(CommandContext& session, const pb::Member& old, uint64_t successor) {
+  if (old.clienturls().empty()) return;
+  pb::MoveLeaderRequest request;
+  request.set_targetid(successor);
+  session.client().call(request, call_to_old_member(session, old.clienturls(0))).IgnoreError();
+}
+
+// Adds the new member. The cluster accepts none while a member is down or has just started, so this is tried again, and
+// `make_room` is called before each new attempt.
+pb::MemberAddResponse add_learner(CommandContext& session, const pb::MemberAddRequest& request,
+                                  const std::function<void()>& make_room) {
+  ProgressLine progress;
+  for (int attempt = 1;; ++attempt) {
+    auto added = session.client().call(request, session.short_call());
+    if (added.ok()) return *std::move(added);
+    if (!is(added.status(), EtcdError::unhealthy) || attempt == kChangeAttempts) session.fail(added.status());
+    make_room();
+    progress.show("waiting until all members are connected");
+    wait_for(std::chrono::seconds(1));
+  }
+}
+
+struct Replacement {
+  std::string name;
+  pb::MemberAddRequest add;
+  pb::MemberListResponse members;
+  std::optional<pb::Member> old;    // none: an earlier run has removed it
+  std::optional<pb::Member> added;  // by an earlier run
+  bool keeps_address = false;
+  bool old_runs = false;
+};
+
+std::string describe(const pb::Member& member) {
+  return fmt::format("{}{:x} at {}", member.name().empty() ? "" : member.name() + ", ", member.id(),
+                     absl::StrJoin(member.peerurls(), ","));
+}
+
+template <class Condition>
+std::optional<pb::Member> only_member_with(const Members& members, std::string_view what, Condition condition) {
+  if (std::ranges::count_if(members, condition) > 1)
+    refuse_arguments(fmt::format("several members have {}", what), "The command `member list` shows the IDs.");
+  const auto found = std::ranges::find_if(members, condition);
+  return found == members.end() ? std::nullopt : std::optional(*found);
+}
+
+pb::MemberListResponse current_members(CommandContext& session) {
+  pb::MemberListRequest list;
+  list.set_linearizable(true);
+  return session.call(list);
+}
+
+// Finds the old member, and what an earlier run has done. Refuses what a mistake could produce as well.
+void find_members(CommandContext& session, const std::string& old_text, Replacement& plan) {
+  const Members& members = plan.members.members();
+  const uint64_t old_id = cli::parse_uint(old_text, 16).value_or(0);
+  plan.old = only_member_with(members, "this name or ID", [&](const pb::Member& member) {
+    return member.id() == old_id || (!old_text.empty() && member.name() == old_text);
+  });
+  const auto at_url = only_member_with(members, "these peer URLs", [&](const pb::Member& member) {
+    return std::ranges::find_first_of(member.peerurls(), plan.add.peerurls()) != member.peerurls().end();
+  });
+  plan.keeps_address = plan.old && at_url && plan.old->id() == at_url->id();
+  if (plan.keeps_address && at_url->islearner() && at_url->id() != old_id && old_text == plan.name) {
+    plan.old.reset();  // the name is that of the new member by now
+    plan.keeps_address = false;
+  }
+  if (at_url && !plan.keeps_address) {
+    if (!at_url->name().empty() && at_url->name() != plan.name)
+      refuse_arguments(fmt::format("this peer URL belongs to the member {}", at_url->name()));
+    if (!at_url->islearner())
+      throw cli::Exit{
+          cli::kExitError, fmt::format("{} is a voting member already; nothing was changed", describe(*at_url)),
+          plan.old
+              ? fmt::format("If an earlier run has added it, finish with `{} member remove {:x}`, which removes {}.",
+                            session.program(), plan.old->id(), describe(*plan.old))
+              : fmt::format("There is no member {}. If an earlier run has removed it, all is done.", old_text)};
+    plan.added = at_url;
+  }
+  // A mistyped ID looks the same as a run that ended between the removal and the addition.
+  if (!plan.old && !plan.added)
+    throw cli::Exit{cli::kExitError, std::string(text(EtcdError::member_not_found)),
+                    fmt::format("If an earlier run has removed it, run `{} member add {} --learner --peer-urls={}`, "
+                                "and then this command again.",
+                                session.program(), plan.name, absl::StrJoin(plan.add.peerurls(), ","))};
+  for (const pb::Member& member : members)
+    if (member.name() == plan.name && member.id() != plan.old.value_or(pb::Member()).id() &&
+        member.id() != plan.added.value_or(pb::Member()).id())
+      refuse_arguments(fmt::format("the name {} belongs to another member, {}", plan.name, describe(member)));
+}
+
+Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, const std::string& peer_urls) {
+  if (arguments.size() != 2)
+    refuse_arguments("the name or ID of the old member and the name of the new one are needed",
+                     "The command `member list` shows the members.");
+  Replacement plan{.name = arguments[1]};
+  *plan.add.mutable_peerurls() = peer_urls_of(peer_urls);
+  plan.add.set_islearner(true);
+  plan.members = current_members(session);
+  find_members(session, arguments[0], plan);
+  // This machine may be unable to reach a member that the others reach.
+  const auto peers = session.client().call(holdfastpb::PeersRequest(), session.short_call());
+  const auto view = peers.ok() ? startup::parse_member_status(peers->status()) : std::nullopt;
+  if (view && view->is_auto)
+    throw cli::Exit{
+        cli::kExitError, "this cluster has --initial-cluster-state=auto, and replaces members by itself",
+        "Start the member with an empty data directory. For another address, change the list of wanted members."};
+  const MemberId old(plan.old.value_or(pb::Member()).id());
+  plan.old_runs =
+      plan.old && ((view && (view->id == old || view->connected.contains(old))) || answers(session, *plan.old));
+  if (plan.keeps_address && plan.old_runs)
+    refuse_arguments("the old member still runs at this peer URL", "Stop it first.");
+  return plan;
+}
+
+std::string plan_text(const Replacement& plan) {
+  std::vector<std::string> steps;
+  const std::string removal = plan.old
+                                  ? fmt::format("Remove {}, which {}. It can never return with its data.",
+                                                describe(*plan.old), plan.old_runs ? "is running" : "doesn't answer")
+                                  : "";
+  if (plan.keeps_address) steps.push_back(removal);
+  if (!plan.added)
+    steps.push_back(fmt::format("Add {} at {} as a learner.", plan.name, absl::StrJoin(plan.add.peerurls(), ",")));
+  steps.push_back(
+      fmt::format("Wait until {} has the data, and let it vote.", plan.added ? describe(*plan.added) : plan.name));
+  if (plan.old && !plan.keeps_address)
+    steps.push_back(removal + (plan.old_runs || plan.added
+                                   ? ""
+                                   : " This comes first if the cluster accepts no learner otherwise."));
+  std::string text = fmt::format("Plan for cluster {:x}:\n", plan.members.header().cluster_id());
+  for (size_t i = 0; i < steps.size(); ++i) text += fmt::format("{}. {}\n", i + 1, steps[i]);
+  return text;
+}
+
+void check_outcome(CommandContext& session, const Replacement& plan, const pb::Member& added, const std::string& url) {
+  pb::MemberListRequest list;
+  list.set_linearizable(true);
+  // The old member may have been the only endpoint.
+  auto now = session.client().call(list, session.short_call(url));
+  if (!now.ok()) now = session.client().call(list, session.short_call());
+  const pb::MemberListResponse members =
+      session.value(std::move(now), cli::kExitError, "all steps were taken, but the members can't be listed: {}");
+  const auto votes = [&](const pb::Member& member) { return member.id() == added.id() && !member.islearner(); };
+  const auto is_old = [&](const pb::Member& member) { return plan.old && member.id() == plan.old->id(); };
+  if (std::ranges::none_of(members.members(), votes) || std::ranges::any_of(members.members(), is_old))
+    throw cli::Exit{cli::kExitError, "somebody else has changed the members meanwhile",
+                    "The command `member list` shows them."};
+}
+
+}  // namespace
+
+google::protobuf::RepeatedPtrField<std::string> peer_urls_of(const std::string& flag) {
+  if (flag.empty()) refuse_arguments("member peer urls not provided", "Give them with --peer-urls=URL[,URL...].");
+  const auto parsed = config::parse_urls(flag);
+  if (!parsed.ok()) throw cli::Exit{cli::kExitError, std::string(message(parsed.status())), ""};
+  const std::vector<std::string> urls = absl::StrSplit(flag, ',');
+  return {urls.begin(), urls.end()};
+}
+
+std::string change_text(uint64_t id, std::string_view did, const pb::ResponseHeader& header) {
+  return fmt::format("Member {:16x} {} cluster {:16x}\n", id, did, header.cluster_id());
+}
+
+std::string variables_for(const Members& members, uint64_t id, const std::string& name, const std::string& peer_urls) {
+  std::vector<std::string> cluster;
+  for (const pb::Member& member : members)
+    for (const std::string& url : member.peerurls())
+      cluster.push_back(fmt::format("{}={}", member.id() == id ? name : member.name(), url));
+  return fmt::format(
+      "\nETCD_NAME={}\nETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\n"
+      "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
+      go_quote(name), go_quote(absl::StrJoin(cluster, ",")), go_quote(peer_urls));
+}
+
+void replace_member(CommandContext& session, const cli::Arguments& arguments, const std::string& peer_urls,
+                    bool is_confirmed) {
+  const Replacement plan = make_plan(session, arguments, peer_urls);
+  write(plan_text(plan));
+  if (!is_confirmed) cli::confirm("Go on?");
+  write("If this command is interrupted, run it again: it continues.\n");
+  const pb::ResponseHeader& header = plan.members.header();
+  bool has_old = plan.old.has_value();
+  const auto remove_first = [&] {
+    if (std::exchange(has_old, false)) remove_old(session, plan.old->id(), header);
+  };
+  if (plan.keeps_address) remove_first();
+
+  pb::Member member = plan.added.value_or(pb::Member());
+  Members members = plan.members.members();
+  if (!plan.added) {
+    const pb::MemberAddResponse added = add_learner(session, plan.add, [&] {
+      if (!plan.old_runs) remove_first();
+    });
+    member = added.member();
+    members = added.members();
+    write(change_text(member.id(), "added as learner to", header));
+  }
+  if (member.name().empty())
+    write(variables_for(members, member.id(), plan.name, peer_urls) + "\nStart the new member with these variables.\n");
+  promote_when_ready(session, member, plan.name);
+  write(change_text(member.id(), "promoted in", header));
+  const std::string url = client_url_of(session, member.id());
+  if (has_old) {
+    hand_over_leadership(session, *plan.old, member.id());
+    remove_old(session, plan.old->id(), header, url);
+  }
+  check_outcome(session, plan, member, url);
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,295 @@
+// The findings about which members run, and which reach each other (diagnosis.h).
+#include <algorithm>
+#include <set>
+
+#include "absl/strings/str_join.h"
+#include "apps/holdfastctl/diagnosis.h"
+#include "base/errors.h"
+#include "fmt/format.h"
+
+namespace holdfast::ctl {
+
+namespace {
+
+using Reports = std::vector<const MemberReport*>;
+
+std::string names_of(const Reports& members) {
+  return absl::StrJoin(members, ", ", [](std::string* out, const MemberReport* m) { out->append(m->name()); });
+}
+
+bool is_auto(const ClusterReport& cluster) {
+  return std::ranges::any_of(cluster.members, [](const MemberReport& m) { return m.view && m.view->is_auto; });
+}
+
+bool mentions(const std::string& cause, std::initializer_list<std::string_view> words) {
+  return std::ranges::any_of(words, [&](std::string_view word) { return cause.find(word) != std::string::npos; });
+}
+
+std::string advice_to_connect(const std::string& cause) {
+  if (mentions(cause, {"certificate required", "bad certificate", "unknown ca"}))
+    return "Give a client certificate that the member accepts, with --cert and --key.";
+  if (mentions(cause, {"x509", "certificate"}))
+    return "Give the CA that signed the member's certificate with --cacert, and use a name that the certificate has.";
+  if (mentions(cause, {"tls", "TLS", "preface"}))
+    return "Check whether the endpoint needs http:// or https://, and --cert.";
+  if (mentions(cause, {"answers there"})) return "Give each member its own --advertise-client-urls.";
+  return "Give --endpoints that this machine can reach, or run the doctor on a member's machine.";
+}
+
+class MemberExamination {
+ public:
+  MemberExamination(const ClusterReport& cluster, const Invocation& command) : cluster_(cluster), command_(command) {}
+
+  std::vector<Finding> run() {
+    if (!cluster_.error.ok()) {
+      explain_failure();
+      return std::move(findings_);
+    }
+    for (const MemberReport& member : cluster_.members) {
+      if (member.member.islearner()) continue;
+      ++voters_;
+      voters_up_ += runs(member) && !lacks_entries(member) ? 1 : 0;
+    }
+    has_leader_ = !having([](const MemberReport& m) { return leader_of(m).value_or(0) != 0; }).empty();
+    check_strangers();
+    for (const MemberReport& member : cluster_.members) check_member(member);
+    check_majority();
+    check_links();
+    check_wanted();
+    return std::move(findings_);
+  }
+
+ private:
+  template <class Condition>
+  Reports having(Condition condition) const {
+    Reports found;
+    for (const MemberReport& member : cluster_.members)
+      if (condition(member)) found.push_back(&member);
+    return found;
+  }
+  void add(Severity severity, std::string id, std::string problem, std::string meaning, std::string advice) {
+    findings_.push_back({severity, std::move(id), std::move(problem), std::move(meaning), std::move(advice)});
+  }
+  size_t majority() const { return voters_ / 2 + 1; }
+
+  static bool tells(const MemberReport& m) { return m.view && m.view->is_running() && m.view->id == m.id(); }
+  static bool lacks_entries(const MemberReport& m) { return tells(m) && m.view->lacks_entries; }
+  static std::optional<uint64_t> leader_of(const MemberReport& m) {
+    if (tells(m)) return m.view->leader.value;
+    return m.answers() ? std::optional(m.status.leader()) : std::nullopt;
+  }
+  // A connection outlives a machine without power for some seconds, so a failed call counts more.
+  static bool reaches(const MemberReport& from, const MemberReport& to) {
+    return from.connected && from.connected->contains(to.id()) && !from.dial_errors.contains(to.id());
+  }
+  bool runs(const MemberReport& m) const {
+    if (m.answers() || tells(m)) return true;
+    return !m.view && !having([&](const MemberReport& other) { return reaches(other, m); }).empty();
+  }
+
+  // No endpoint has listed the members.
+  void explain_failure() {
+    if (is_refusal(cluster_.error))
+      return add(Severity::critical, "not-permitted",
+                 fmt::format("The cluster refuses to answer: {}.", cause_of(cluster_.error)),
+                 "Authentication is on, and nothing was examined.", "Run the doctor again with --user=root.");
+    for (const MemberReport* each : having([](const MemberReport& m) { return !m.starting.empty(); }))
+      add(Severity::critical, "member-waits",
+          fmt::format("The member at {} is starting: {}.", each->endpoint, each->starting),
+          "It serves no clients yet, and nothing else was examined.",
+          "Start all members, and give the endpoints of all with --endpoints. Keep their data directories.");
+    const Reports leaderless = having([](const MemberReport& m) {
+      const auto metric = m.metrics.find("etcd_server_has_leader");
+      return metric != m.metrics.end() && metric->second == 0;
+    });
+    if (!leaderless.empty())
+      add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names_of(leaderless)),
+          "They reach no majority. Writes, linearizable reads and logins fail.",
+          "Start the members that are down, and check the network on the port of their peer URLs.");
+    if (!findings_.empty()) return;
+    std::vector<std::string> causes;
+    causes.reserve(cluster_.members.size());
+    for (const MemberReport& each : cluster_.members)
+      causes.push_back(fmt::format("{} ({})", each.endpoint, cause_of(each.answers() ? cluster_.error : each.error)));
+    add(Severity::critical, "no-answer", fmt::format("No endpoint answers: {}.", absl::StrJoin(causes, ", ")),
+        "Nothing was examined. The members may be down, or only out of this machine's reach.",
+        advice_to_connect(cause_of(cluster_.error)));
+  }
+
+  void add_other_cluster(std::string problem) {
+    add(Severity::critical, "separate-clusters", std::move(problem),
+        "Clients see different data at different endpoints.",
+        "If an endpoint is wrong, correct it. Otherwise save a snapshot of each cluster, choose the one whose data "
+        "shall "
+        "stay, and add the other machines to it with empty data directories.");
+  }
+
+  void check_strangers() {
+    for (const MemberReport& each : cluster_.strangers) {
+      const pb::ResponseHeader& header = each.status.header();
+      if (each.answers())
+        add_other_cluster(fmt::format("{} isn't in the same cluster as {}: it answers as member {:x} of cluster {:x}.",
+                                      each.endpoint, names_of(having([](const MemberReport&) { return true; })),
+                                      header.member_id(), header.cluster_id()));
+      else if (!each.starting.empty())
+        add(Severity::warning, "member-waits",
+            fmt::format("The member at {} is starting: {}.", each.endpoint, each.starting), "It serves no clients yet.",
+            "If that lasts, read its log.");
+      else
+        add(Severity::warning, "endpoint-down",
+            fmt::format("The endpoint {} doesn't answer: {}.", each.endpoint, cause_of(each.error)),
+            "No member advertises it. Clients that use it are slower.", advice_to_connect(cause_of(each.error)));
+    }
+    for (const MemberReport* leader : having([](const MemberReport& m) { return tells(m) && m.view->leads(); }))
+      for (const MemberReport* other : having([&](const MemberReport& m) { return leader_of(m) == m.member.id(); }))
+        if (leader->view->removed.contains(other->id()))
+          add_other_cluster(
+              fmt::format("{} and {} both lead, as after --force-new-cluster.", leader->name(), other->name()));
+  }
+
+  std::string consequence(const MemberReport& member) const {
+    if (member.member.islearner()) return "It is a learner, and the quorum doesn't need it.";
+    if (voters_up_ < majority()) return "The quorum needs it.";
+    return voters_up_ == majority() ? "If one more member fails, the cluster stops."
+                                    : "The cluster tolerates fewer failures.";
+  }
+
+  void check_member(const MemberReport& member) {
+    const Severity severity =
+        voters_up_ <= majority() && !member.member.islearner() ? Severity::critical : Severity::warning;
+    const std::string at = member.endpoint.empty() ? "" : " at " + member.endpoint;
+    const bool can_replace = has_leader_ && voters_up_ >= majority();
+    if (lacks_entries(member))
+      return add(severity, "lost-entries",
+                 fmt::format("{} lacks entries that it has acknowledged, and doesn't vote.", member.name()),
+                 "Its data directory was emptied, or replaced by an older copy. " + consequence(member),
+                 can_replace ? advice_to_replace(cluster_, member, command_) : "Start the other members.");
+    if (runs(member) && !member.answers() && member.starting.empty())
+      return add(Severity::warning, "member-unreachable",
+                 fmt::format("This machine can't reach {}{}: {}.", member.name(), at, cause_of(member.error)),
+                 "It runs, and other members reach it. Its data, disk and clients weren't checked.",
+                 advice_to_connect(cause_of(member.error)));
+    if (member.answers()) return;
+    if (member.view && member.view->is_running() && !tells(member))
+      return add_other_cluster(fmt::format("At the peer URL of {} runs member {:x} of cluster {:x}.", member.name(),
+                                           member.view->id.value, member.view->cluster.value));
+    if (member.view || !member.starting.empty())
+      return add(severity, "member-waits",
+                 fmt::format("{} is starting: {}.", member.name(),
+                             member.starting.empty() ? member.view->waits_for : member.starting),
+                 consequence(member), "Start all members that are down, and keep their data directories.");
+    std::string seen;
+    for (const MemberReport* other : having([&](const MemberReport& m) { return m.connected.has_value(); })) {
+      const auto error = other->dial_errors.find(member.id());
+      if (seen.empty() || error != other->dial_errors.end())
+        seen = fmt::format(" {} doesn't reach it either{}.", other->name(),
+                           error == other->dial_errors.end() ? "" : ": " + error->second);
+    }
+    add(severity, "member-down",
+        fmt::format("Member {}{} doesn't answer: {}.{}", member.name(), at, cause_of(member.error), seen),
+        seen.empty() ? "Whether the other members reach it couldn't be checked." : consequence(member),
+        fmt::format("Start it, or repair its network.{}",
+                    can_replace && !seen.empty()
+                        ? " Only if its data is lost: " + advice_to_replace(cluster_, member, command_)
+                        : ""));
+  }
+
+  void check_majority() {
+    const Reports leaderless = having([](const MemberReport& m) { return leader_of(m) == 0 && !lacks_entries(m); });
+    if (!has_leader_ && voters_up_ < majority())
+      add(Severity::critical, "no-majority",
+          fmt::format("Only {} of {} voting members are known to run, and none knows a leader.", voters_up_, voters_),
+          fmt::format("Writes and linearizable reads fail until {} reach each other. If the others do, behind a broken "
+                      "network, they go on without these.",
+                      majority()),
+          "Start the members that are down, or repair the network; nothing is lost then. Only if their data is gone "
+          "for "
+          "good, follow docs/lost-majority.md.");
+    else if (!leaderless.empty())
+      add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names_of(leaderless)),
+          "Writes and linearizable reads through them fail.",
+          "Check the network between the members, on the port of their peer URLs, and their disks.");
+  }
+
+  void check_links() {
+    const Reports running = having([&](const MemberReport& m) { return runs(m); });
+    for (size_t i = 0; i < running.size(); ++i)
+      for (size_t j = i + 1; j < running.size(); ++j) check_link(*running[i], *running[j]);
+  }
+
+  void check_link(const MemberReport& a, const MemberReport& b) {
+    std::vector<std::string> causes;
+    bool is_known = false, is_connected = false;
+    for (const auto& [from, to] : {std::pair(&a, &b), {&b, &a}}) {
+      if (const auto error = from->dial_errors.find(to->id()); error != from->dial_errors.end())
+        causes.push_back(
+            fmt::format(" {} to {}: {}.", from->name(), absl::StrJoin(to->member.peerurls(), ","), error->second));
+      is_known = is_known || from->connected;
+      is_connected = is_connected || (from->connected && from->connected->contains(to->id()));
+    }
+    if (causes.empty() && (is_connected || !is_known)) return;
+    const bool is_cut = !is_connected || causes.size() == 2;
+    add(is_cut && !a.member.islearner() && !b.member.islearner() ? Severity::critical : Severity::warning,
+        "broken-link",
+        fmt::format("{} and {} {}.{}", a.name(), b.name(),
+                    is_cut ? "run, but don't reach each other" : "can connect only in one direction",
+                    absl::StrJoin(causes, "")),
+        is_cut ? "If one of them leads, the other is cut off, and the loss of another member may stop the cluster."
+               : "Snapshots and requests about leases may not get through.",
+        "Check firewalls, routes and peer certificates between these two machines.");
+  }
+
+  void check_wanted() {
+    for (const MemberReport* each :
+         having([](const MemberReport& m) { return tells(m) && !m.view->waits_for.empty(); }))
+      add(Severity::warning, "members-differ",
+          fmt::format("{} can't follow its list of wanted members: {}.", each->name(), each->view->waits_for),
+          "That is normal for a minute after a change. Meanwhile, the cluster keeps its present members.",
+          "Give all members the same list and token, and start those that it names.");
+  }
+
+  const ClusterReport& cluster_;
+  const Invocation& command_;
+  size_t voters_ = 0, voters_up_ = 0;
+  bool has_leader_ = false;
+  std::vector<Finding> findings_;
+};
+
+}  // namespace
+
+std::string Invocation::operator()(std::string_view arguments, const std::string& endpoint) const {
+  const std::string to = endpoint.empty() ? endpoints : endpoint;
+  if (has_endpoints_variable && !endpoint.empty())
+    return fmt::format("`ETCDCTL_ENDPOINTS={} {} {}{}`", shell_word(to), program, arguments, flags);
+  return fmt::format("`{} {}{}{}`", program, arguments,
+                     to.empty() || has_endpoints_variable ? "" : " --endpoints=" + shell_word(to), flags);
+}
+
+std::string cause_of(const absl::Status& status) {
+  return absl::IsDeadlineExceeded(status) ? "no answer in time" : std::string(message(status));
+}
+
+bool is_refusal(const absl::Status& status) {
+  return std::ranges::any_of(std::array{EtcdError::user_empty, EtcdError::auth_failed, EtcdError::invalid_auth_token,
+                                        EtcdError::permission_denied},
+                             [&](EtcdError refusal) { return is(status, refusal); });
+}
+
+std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const Invocation& command) {
+  const std::string first = fmt::format("Stop {}, and move its data directory aside.", member.name());
+  if (is_auto(report)) return first + " Then start it: it joins again by itself.";
+  const auto other = std::ranges::find_if(report.members, [&](const MemberReport& each) {
+    return &each != &member && each.answers() && each.status.leader() != 0 && !each.member.islearner();
+  });
+  return fmt::format(
+      "{} Then run {}.", first,
+      command(fmt::format("member replace {:x} {} --peer-urls={}", member.member.id(), shell_word(member.name()),
+                          shell_word(absl::StrJoin(member.member.peerurls(), ","))),
+              other != report.members.end() ? other->endpoint : ""));
+}
+
+std::vector<Finding> diagnose_members(const ClusterReport& report, const Invocation& command) {
+  return MemberExamination(report, command).run();
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,82 @@
+"""Uses holdfastctl as scripts do: with pipes, closed descriptors, ignored signals, and members that come and go."""
+import os
+import pathlib
+import subprocess
+
+import harness
+from cluster_harness import harness_wait
+from monitor_case import PATIENCE, MonitorCase, put
+
+
+class Scripts(MonitorCase):
+    def setUp(self):
+        self.cluster = self.new_cluster(1).start()
+        self.member, self.folder = self.cluster.members[0], pathlib.Path(self.cluster.folder)
+
+    def start(self, script):
+        process = subprocess.Popen(["bash", "-eo", "pipefail", "-c", script], cwd=self.folder, stdin=subprocess.DEVNULL,
+                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                                   env={**os.environ, "ETCDCTL_ENDPOINTS": self.member.url,
+                                        "PATH": f"{harness.PROGRAMS}:{os.environ['PATH']}"})
+        self.addCleanup(process.kill)
+        return process
+
+    def sh(self, script, status=0):
+        process = self.start(script)
+        output = process.communicate(timeout=PATIENCE)[0]
+        self.assertEqual(process.returncode, status, f"{script}\n{output}")
+        return output
+
+    def test_passwords_from_a_pipe(self):
+        self.sh(r"printf 'pw\npw\n' | holdfastctl user add root; holdfastctl auth enable")
+        self.assertEqual(self.sh("echo pw | holdfastctl --user root put a b 2>/dev/null"), "OK\n")
+        self.assertIn("standard input has ended", self.sh("holdfastctl --user root get a", 1))
+
+    def test_a_job_inherits_what_the_caller_gave_and_nothing_else(self):
+        self.sh("nohup holdfastctl lock l -- sh -c 'kill -HUP $$'")
+        for command in ("lock l", "watch key --rev=1"):
+            put(self.member, "key")
+            self.sh(f"holdfastctl {command} -- sh -c 'ls -l /proc/$$/fd >&7; exit 1' 7>list", 1)
+            self.assertNotRegex((self.folder / "list").read_text(), "socket|anon_inode")
+            self.assertIn("/list", (self.folder / "list").read_text())
+
+    def test_a_job_ends_with_its_lock(self):
+        for loss in ("del l/ --prefix", "lease revoke $(holdfastctl lease list | tail -1)", None):
+            (self.folder / "child").unlink(missing_ok=True)
+            holder = self.start("""exec holdfastctl lock --ttl=2 l -- sh -c \
+                '(trap "" TERM; exec sleep 600) & echo $! >new; mv new child; wait'""")
+            harness_wait((self.folder / "child").exists, PATIENCE, self.member.log)
+            for _ in range(3):
+                holder.terminate()
+            self.sh(f"holdfastctl {loss}") if loss else self.member.kill()
+            self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
+            self.assertEqual(holder.returncode, 1)
+
+    def test_snapshots_go_to_pipes_and_need_no_standard_descriptors(self):
+        put(self.member, "key")
+        self.sh("""holdfastctl snapshot save closed.db <&- >&- 2>&-
+                   holdfastctl snapshot save - | gzip | gunzip >dash.db
+                   holdfastctl snapshot save /dev/stdout >stdout.db
+                   mkfifo fifo; cat fifo >fifo.db & holdfastctl snapshot save fifo; wait; test -p fifo
+                   for name in closed dash stdout fifo; do holdfastutl snapshot restore $name.db --data-dir $name.etcd 2>&-; done""")
+        self.sh("holdfastctl snapshot save - >/dev/full", 5)
+        self.member.kill()
+        self.assertIn("Connection refused", self.sh("holdfastctl snapshot save dead.db", 5))
+        self.assertEqual(list(self.folder.glob("dead.db*")), [])
+
+    def test_a_mirror_waits_for_its_destination(self):
+        destination = self.single()
+        destination.kill()
+        put(self.member, "first")
+        mirror = self.start(f"exec holdfastctl make-mirror --command-timeout=500ms {destination.url}")
+        for key in ("first", "second"):
+            put(self.member, key)
+            if key == "first":
+                self.assertIn("Waiting for the destination", mirror.stdout.readline())
+            destination.start().wait_ready()
+            self.eventually(lambda: destination.get(key), lambda value: value == "v")
+            destination.kill()
+        self.assertIsNone(mirror.poll())
+
+    def test_move_leader_skips_a_dead_endpoint(self):
+        self.sh(f"ETCDCTL_ENDPOINTS=127.0.0.1:1,$ETCDCTL_ENDPOINTS holdfastctl move-leader {self.member.hex_id()} --command-timeout=2s")
