@@ -11,17 +11,20 @@ holdfast_e2e_tests(cluster hanging_disk snapshot stop watch OPTIONS PARTS core t
 holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
                    lease limits membership metrics mixed not_grpc peer_refusals peer_tls ports restore takeover tls
                    OPTIONS PARTS core)
+holdfast_e2e_tests(auto OPTIONS PARTS core threads)
+holdfast_e2e_tests(scripts OPTIONS PARTS core)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
 holdfast_e2e_tests(damage OPTIONS PARTS core threads SELECT "not endurance")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
 # `make test-long`.
-holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential discovery docs doctor large_answers lease_scale
-                   load_generator names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
+holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential discovery docs doctor doctor_random
+                   large_answers lease_scale load_generator names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
                    OPTIONS PARTS e2e)
 holdfast_e2e_tests(space OPTIONS PARTS e2e SELECT "not reads_")
 holdfast_e2e_tests(console monitoring OPTIONS PARTS console)
 holdfast_e2e_tests(kubeadm OPTIONS PARTS kubeadm TIMEOUT 1200)
+holdfast_e2e_tests(helm OPTIONS PARTS helm TIMEOUT 1200)
 holdfast_e2e_tests(hostile OPTIONS PARTS hostile)
 holdfast_e2e_tests(image kubernetes OPTIONS PARTS packages TIMEOUT 900)
 holdfast_python_test(e2e_faults_five_members faults_test.py SELECT five_members NEEDS programs PARTS endurance TIMEOUT 900)

@@ -1,5 +1,5 @@
-# The number of members is fixed: ETCD_INITIAL_CLUSTER names them all. A member that lost its volume must be replaced with
-# `etcdctl member remove` and `member add`, and started with ETCD_INITIAL_CLUSTER_STATE=existing.
+# The number of members is fixed: ETCD_INITIAL_CLUSTER names them all. A member that has lost its volume replaces itself.
+# contrib/helm/holdfast can also scale.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -8,7 +8,7 @@ metadata:
 spec:
   replicas: 3
   serviceName: holdfast-peers
-  # All at once: no member is ready before two of them run. Updates still go one by one.
+  # All at once: a new cluster needs all its members. Updates still go one by one.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: holdfast}
@@ -48,6 +48,7 @@ spec:
               value: "holdfast-0=$(PEER_SCHEME)://holdfast-0.holdfast-peers:2380,\
                 holdfast-1=$(PEER_SCHEME)://holdfast-1.holdfast-peers:2380,\
                 holdfast-2=$(PEER_SCHEME)://holdfast-2.holdfast-peers:2380"
+            - {name: ETCD_INITIAL_CLUSTER_STATE, value: auto}
             - {name: ETCD_INITIAL_CLUSTER_TOKEN, value: holdfast}
             - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "$(PEER_SCHEME)://$(ETCD_NAME).holdfast-peers:2380"}
             - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://$(ETCD_NAME).holdfast-peers:2379"}

@@ -1,0 +1,7 @@
+apiVersion: v2
+name: holdfast
+description: A cluster of Holdfast, a replacement for etcd, that replaces lost members and scales by itself
+type: application
+version: 0.1.0
+appVersion: 0.1.0
+kubeVersion: ">=1.27.0-0"

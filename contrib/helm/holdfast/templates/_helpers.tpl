@@ -1,0 +1,106 @@
+{{- define "holdfast.name" -}}
+{{ .Values.nameOverride | default .Chart.Name }}
+{{- end }}
+
+{{/* Short enough for the names and labels that the StatefulSet derives from it. */}}
+{{- define "holdfast.fullname" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- $joined := contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name) -}}
+{{ .Values.fullnameOverride | default $joined | trunc 52 | trimSuffix "-" }}
+{{- end }}
+
+{{/* The domain of the pods' names. */}}
+{{- define "holdfast.domain" -}}
+{{ include "holdfast.fullname" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "holdfast.selector" -}}
+app.kubernetes.io/name: {{ include "holdfast.name" . }}
+app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/component: member
+{{- end }}
+
+{{- define "holdfast.labels" -}}
+{{ include "holdfast.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "holdfast.image" -}}
+{{- with .Values.image -}}
+{{ with .registry }}{{ . }}/{{ end }}{{ .repository }}
+{{- if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes auth.client or auth.peer. */}}
+{{- define "holdfast.scheme" -}}
+{{ .secureTransport | ternary "https" "http" }}
+{{- end }}
+
+{{/* Takes (list $ "client") or (list $ "peer"). Returns YAML with the secret and the paths of its files, if there is one. */}}
+{{- define "holdfast.tls" -}}
+{{- $root := first . -}}
+{{- $kind := last . -}}
+{{- $tls := get $root.Values.auth $kind -}}
+{{- $sources := compact (list $tls.existingSecret $tls.issuerRef $tls.useAutoTLS) -}}
+{{- if ne (len $sources) ($tls.secureTransport | ternary 1 0) -}}
+{{- fail (printf "auth.%s.secureTransport and exactly one of existingSecret, issuerRef and useAutoTLS must be set together" $kind) -}}
+{{- end -}}
+{{- if and $tls.enableAuthentication (not $tls.issuerRef) (not (and $tls.existingSecret $tls.caFilename)) -}}
+{{- fail (printf "auth.%s.enableAuthentication needs issuerRef, or existingSecret and caFilename" $kind) -}}
+{{- end -}}
+{{- if or $tls.issuerRef $tls.existingSecret }}
+secret: {{ $tls.existingSecret | default (printf "%s-%s-tls" (include "holdfast.fullname" $root) $kind) }}
+cert: /etc/holdfast/{{ $kind }}/{{ empty $tls.issuerRef | ternary $tls.certFilename "tls.crt" }}
+key: /etc/holdfast/{{ $kind }}/{{ empty $tls.issuerRef | ternary $tls.certKeyFilename "tls.key" }}
+{{- with empty $tls.issuerRef | ternary $tls.caFilename "ca.crt" }}
+ca: /etc/holdfast/{{ $kind }}/{{ . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "holdfast.passwordSecret" -}}
+{{ .Values.auth.rbac.existingSecret | default (include "holdfast.fullname" .) }}
+{{- end }}
+
+{{/* What the pods of the members and of the job have in common. */}}
+{{- define "holdfast.podSettings" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+{{- if .Values.podSecurityContext.enabled }}
+securityContext: {{ omit .Values.podSecurityContext "enabled" | toJson }}
+{{- end }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . }}
+  {{- end }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{ toJson . }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{- define "holdfast.containerSettings" -}}
+image: {{ include "holdfast.image" . | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+resources: {{ toJson .Values.resources }}
+{{- if .Values.containerSecurityContext.enabled }}
+securityContext: {{ omit .Values.containerSecurityContext "enabled" | toJson }}
+{{- end }}
+{{- end }}
+
+{{- define "holdfast.ipFamilies" -}}
+{{- with .Values.service.ipFamilyPolicy }}
+ipFamilyPolicy: {{ . }}
+{{- end }}
+{{- with .Values.service.ipFamilies }}
+ipFamilies: {{ toJson . }}
+{{- end }}
+{{- end }}

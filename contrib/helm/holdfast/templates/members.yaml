@@ -1,0 +1,23 @@
+{{- $name := include "holdfast.fullname" . }}
+{{- $replicas := int .Values.replicaCount }}
+{{- $before := dig "data" "count" "0" (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) | int }}
+{{- $count := .Values.memberCount | default $replicas | default $before | default 1 | int }}
+{{- if and (gt $replicas 0) (gt $count $replicas) }}
+{{- fail "memberCount must not be higher than replicaCount" }}
+{{- end }}
+{{- /* Kubernetes ends the pods before the members read their new list. */}}
+{{- if and (gt $replicas 0) (le (mul 2 $replicas) $before) }}
+{{- fail (printf "%d pods are no majority of the present %d members. First upgrade with memberCount=%d and the present replicaCount, and wait until `holdfastctl member list` agrees" $replicas $before $replicas) }}
+{{- end }}
+# The only object besides the StatefulSet's `replicas` that scaling changes, so no pod restarts.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-members
+  labels: {{- include "holdfast.labels" . | nindent 4 }}
+data:
+  count: {{ quote $count }}
+  members: |
+    {{- range until $count }}
+    {{ $name }}-{{ . }}={{ include "holdfast.scheme" $.Values.auth.peer }}://{{ $name }}-{{ . }}.{{ include "holdfast.domain" $ }}:2380
+    {{- end }}

@@ -1,0 +1,129 @@
+{{- $name := include "holdfast.fullname" . }}
+{{- $domain := include "holdfast.domain" . }}
+{{- $clientScheme := include "holdfast.scheme" .Values.auth.client }}
+{{- $peerScheme := include "holdfast.scheme" .Values.auth.peer }}
+{{- $files := dict "client" (include "holdfast.tls" (list . "client") | fromYaml) "peer" (include "holdfast.tls" (list . "peer") | fromYaml) }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "holdfast.labels" . | nindent 4 }}
+spec:
+  replicas: {{ int .Values.replicaCount }}
+  serviceName: {{ $name }}-headless
+  # A new cluster needs all its pods at once. Updates still go one by one.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "holdfast.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "holdfast.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      {{- include "holdfast.podSettings" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . }}
+      {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
+      {{- end }}
+      {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "holdfast.selector" . | fromYaml)) }}
+      {{- if .Values.affinity }}
+      affinity: {{ toJson .Values.affinity }}
+      {{- else if eq .Values.podAntiAffinityPreset "hard" }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $term }}]
+      {{- else if eq .Values.podAntiAffinityPreset "soft" }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution: [{weight: 100, podAffinityTerm: {{ toJson $term }}}]
+      {{- end }}
+      containers:
+        - name: holdfast
+          {{- include "holdfast.containerSettings" . | nindent 10 }}
+          command: [holdfast]
+          env:
+            - name: ETCD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - {name: ETCD_DATA_DIR, value: /var/lib/etcd/data}
+            - {name: ETCD_INITIAL_CLUSTER_STATE, value: auto}
+            - {name: ETCD_MEMBERS_FILE, value: /etc/holdfast/members/members}
+            - {name: ETCD_INITIAL_CLUSTER_TOKEN, value: {{ .Values.initialClusterToken | default (print .Release.Namespace "/" $name) | quote }}}
+            - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "{{ $peerScheme }}://$(ETCD_NAME).{{ $domain }}:2380"}
+            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "{{ $clientScheme }}://$(ETCD_NAME).{{ $domain }}:2379"}
+            # As in etcd, 0.0.0.0 includes IPv6.
+            - {name: ETCD_LISTEN_PEER_URLS, value: "{{ $peerScheme }}://0.0.0.0:2380"}
+            - {name: ETCD_LISTEN_CLIENT_URLS, value: "{{ $clientScheme }}://0.0.0.0:2379"}
+            - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381"}
+            - {name: ETCD_AUTO_COMPACTION_MODE, value: {{ quote .Values.autoCompactionMode }}}
+            - {name: ETCD_AUTO_COMPACTION_RETENTION, value: {{ toJson .Values.autoCompactionRetention | trimAll "\"" | quote }}}
+            - {name: ETCD_LOG_LEVEL, value: {{ quote .Values.logLevel }}}
+            {{- range $kind, $prefix := dict "client" "ETCD_" "peer" "ETCD_PEER_" }}
+            {{- $tls := get $.Values.auth $kind }}
+            {{- if $tls.useAutoTLS }}
+            - {name: {{ $prefix }}AUTO_TLS, value: "true"}
+            {{- end }}
+            {{- with get $files $kind }}
+            - {name: {{ $prefix }}CERT_FILE, value: {{ quote .cert }}}
+            - {name: {{ $prefix }}KEY_FILE, value: {{ quote .key }}}
+            {{- /* A trusted CA makes the port demand certificates. Peers need it to verify each other. */}}
+            {{- if and .ca (or $tls.enableAuthentication (eq $kind "peer")) }}
+            - {name: {{ $prefix }}TRUSTED_CA_FILE, value: {{ quote .ca }}}
+            - {name: {{ $prefix }}CLIENT_CERT_AUTH, value: "true"}
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - {name: client, containerPort: 2379}
+            - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 2381}
+          {{- range $probe, $path := dict "startupProbe" "/livez" "livenessProbe" "/livez" "readinessProbe" "/readyz" }}
+          {{- with get $.Values $probe }}
+          {{- if .enabled }}
+          {{ $probe }}: {{ merge (dict "httpGet" (dict "port" "metrics" "path" $path)) (omit . "enabled") | toJson }}
+          {{- end }}
+          {{- end }}
+          {{- end }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/etcd}
+            - {name: members, mountPath: /etc/holdfast/members, readOnly: true}
+            {{- range $kind, $tls := $files }}
+            {{- if $tls }}
+            - {name: {{ $kind }}-tls, mountPath: /etc/holdfast/{{ $kind }}, readOnly: true}
+            {{- end }}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+      volumes:
+        - name: members
+          configMap: {name: {{ $name }}-members}
+        {{- range $kind, $tls := $files }}
+        {{- if $tls }}
+        - name: {{ $kind }}-tls
+          secret: {secretName: {{ $tls.secret }}, defaultMode: 288}  # 0440
+        {{- end }}
+        {{- end }}
+        {{- if not .Values.persistence.enabled }}
+        - {name: data, emptyDir: {}}
+        {{- end }}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+  {{- with .Values.persistence }}
+  {{- if .enabled }}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: {{ toJson .accessModes }}
+        {{- with .storageClass }}
+        storageClassName: {{ trimPrefix "-" . | quote }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .size }}}
+  {{- end }}
+  {{- end }}

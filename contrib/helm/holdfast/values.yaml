@@ -1,0 +1,113 @@
+# The names are those of Bitnami's etcd chart where they mean the same. docs/helm.md explains how to use them.
+
+# Number of pods. 0 stops the cluster and keeps its members.
+replicaCount: 3
+# Number of members, if it must be lower than replicaCount for a while; see "Scaling" in docs/helm.md.
+memberCount: null
+
+image:
+  registry: ""
+  repository: holdfast
+  tag: ""  # the chart's appVersion
+  digest: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+nameOverride: ""
+fullnameOverride: ""
+clusterDomain: cluster.local
+commonLabels: {}
+
+auth:
+  rbac:
+    # Creates the user root and turns authentication on. A job does it after each install and upgrade.
+    create: true
+    rootPassword: ""  # without it and existingSecret, the chart generates one and keeps it
+    existingSecret: ""
+    existingSecretPasswordKey: etcd-root-password
+  # For each of client and peer, secureTransport needs one of: existingSecret, issuerRef, useAutoTLS.
+  client:
+    secureTransport: false
+    useAutoTLS: false
+    existingSecret: ""
+    issuerRef: {}  # of cert-manager, such as {kind: Issuer, name: clients}; its secret has the usual file names
+    enableAuthentication: false  # demands certificates from clients
+    certFilename: cert.pem
+    certKeyFilename: key.pem
+    caFilename: ""
+  peer:
+    secureTransport: false
+    useAutoTLS: false
+    existingSecret: ""
+    issuerRef: {}  # must not sign certificates of clients
+    enableAuthentication: false
+    certFilename: cert.pem
+    certKeyFilename: key.pem
+    caFilename: ""
+
+autoCompactionMode: periodic
+autoCompactionRetention: 1h
+initialClusterToken: ""  # namespace and name of the release
+logLevel: info
+# Any other flag, such as [{name: ETCD_QUOTA_BACKEND_BYTES, value: "4000000000"}].
+extraEnvVars: []
+extraVolumes: []
+extraVolumeMounts: []
+
+persistence:
+  enabled: true
+  storageClass: ""  # "-" means none
+  accessModes: [ReadWriteOnce]
+  size: 8Gi
+
+resources:
+  requests: {cpu: 100m, memory: 256Mi}
+
+podSecurityContext:
+  enabled: true
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+containerSecurityContext:
+  enabled: true
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+  seccompProfile: {type: RuntimeDefault}
+
+# A restart doesn't bring back a lost quorum, so only the readiness probe asks for one.
+startupProbe: {enabled: true, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 150}
+livenessProbe: {enabled: true, periodSeconds: 10, timeoutSeconds: 15, failureThreshold: 8}
+readinessProbe: {enabled: true, periodSeconds: 2, timeoutSeconds: 15, failureThreshold: 3}
+terminationGracePeriodSeconds: 30
+
+podAntiAffinityPreset: soft  # one member for each node: soft, hard or ""; `affinity` replaces it
+affinity: {}
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+
+pdb:
+  create: true
+  minAvailable: ""
+  maxUnavailable: 1
+
+service:
+  type: ClusterIP
+  ports: {client: 2379}
+  annotations: {}
+  # The pods listen on IPv4 and IPv6. These two are only needed to choose in a dual-stack cluster.
+  ipFamilyPolicy: ""
+  ipFamilies: []
+
+metrics:
+  # Port 2381 always has /metrics and the probes, without TLS and authentication.
+  serviceMonitor:
+    enabled: false
+    interval: 30s
+    labels: {}
