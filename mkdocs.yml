@@ -19,6 +19,8 @@ nav:
       - from-etcd.md
   - Operation:
       - monitoring.md
+      - auto.md
+      - helm.md
       - replace-member.md
       - backup.md
       - lost-majority.md

@@ -48,6 +48,7 @@ HAS_NEW_REVISION = "prints 1000000002 holdfastctl get greeting -w json"
 AROUND = {
     "first-steps.md": ([], ["prints green holdfastctl get /app/colour", "until grep -q alive terminal.log; do sleep 0.05; done"]),
     "cluster.md": ([], [HAS_DATA]),
+    "auto.md": (CLUSTER[:1], [HAS_DATA]),
     "from-etcd.md": (ETCD_CLUSTER, [HAS_DATA]),
     "replace-member.md": (CLUSTER, ["wait $terminal", "ETCDCTL_ENDPOINTS=10.0.0.3:2379", HAS_DATA]),
     "backup.md": (CLUSTER, [HAS_DATA, HAS_NEW_REVISION]),
