@@ -40,7 +40,7 @@ absl::Status PeerSide::bind() {
 }
 
 void PeerSide::serve_while_waiting(startup::AutoFinder& finder) {
-  waiting_endpoints_.emplace(finder);
+  waiting_endpoints_.emplace(finder, peer_http_settings(config_));
   for (const auto& listener : listeners_) listener->start_early(waiting_endpoints_->choose_protocol());
 }
 

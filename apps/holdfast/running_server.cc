@@ -443,13 +443,13 @@ absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& 
   if (unusable.ok() ? w.has_log : !startup::needs_new_id(unusable)) return unusable;
   w.auto_finder = std::make_unique<startup::AutoFinder>(
       startup::AutoFinder::Parts{
-          w.bulk, w.peers->remote(), w.names, w.files, w.random, log_,
+          w.bulk, w.peers->remote(), w.names, w.files, w.random, process_, log_,
           [&w](const std::string& reason) { w.probes.set_step("waiting for a cluster: " + reason); }},
       w.settings, unusable);
+  note_repair();  // a member that has got this far waits before its next restart
   w.peers->serve_while_waiting(*w.auto_finder);
   RETURN_IF_ERROR(wait_for(interrupted, "waiting for a cluster",
                            [&](auto done) { w.auto_finder->find(take_origin(w.origin, std::move(done))); }));
-  note_repair();
   return open_member();
 }
 

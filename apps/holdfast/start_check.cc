@@ -256,13 +256,14 @@ class StartCheck {
                          [&](startup::NamedStatuses statuses) { answers.set_value(std::move(statuses)); });
     const startup::NamedStatuses statuses = answers.get_future().get();
     io_.stop();
-    const startup::Prospect prospect = startup::find_prospect({.state = state,
-                                                               .id = MemberId(os::SystemRandom().next()),
-                                                               .name = settings_.name,
-                                                               .is_auto = true,
-                                                               .token = settings_.initial_cluster_token,
-                                                               .wanted = settings_.initial_cluster},
-                                                              statuses);
+    const startup::Prospect prospect =
+        startup::find_prospect({.state = state,
+                                .id = MemberId(os::SystemRandom().next()),
+                                .name = settings_.name,
+                                .is_auto = true,
+                                .token = startup::token_digest(settings_.initial_cluster_token),
+                                .wanted = settings_.initial_cluster},
+                               statuses);
     if (prospect.origin) return fmt::format("found a cluster of {}", membership::to_string(settings_.initial_cluster));
     return fmt::format("wait for a cluster to found or to join. At present, {}", prospect.waits_for);
   }
@@ -277,6 +278,9 @@ class StartCheck {
     absl::Status unusable = startup::check_markers(files_, settings_);
     for (const absl::Status& status : {data->log, data->both})
       if (settings_.is_auto() && startup::needs_new_id(status) && !backend::is_damage(status)) unusable.Update(status);
+    if (const auto own = std::ranges::find(data->members, data->identity.node_id, &membership::MemberRecord::id);
+        settings_.is_auto() && own != data->members.end())
+      unusable.Update(startup::check_not_copied(settings_, &*own));
     if (!unusable.ok() && !data->is_in_use && !settings_.force_new_cluster) {
       if (settings_.is_auto() && startup::needs_new_id(unusable)) return check_replacement(unusable);
       report_.warning(message(unusable));

@@ -273,7 +273,7 @@ void Machine::wait_for_cluster(absl::Status unusable) {
     fail_start(unusable);
   id_ = {};
   auto_finder_ = std::make_unique<startup::AutoFinder>(
-      startup::AutoFinder::Parts{*bulk_, *calls_, addresses, disk_, process_->random(), world_.log}, config_,
+      startup::AutoFinder::Parts{*bulk_, *calls_, addresses, disk_, process_->random(), *process_, world_.log}, config_,
       std::move(unusable));
   auto_finder_->find([this](absl::StatusOr<startup::ClusterOrigin> origin) {
     if (!origin.ok()) fail_start(origin.status());

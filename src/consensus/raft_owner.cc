@@ -286,9 +286,9 @@ void RaftOwner::drop_proposals_of_a_leader() {
   });
 }
 
-// Without a leader, and while this one hands over, proposals stay in this queue until there is a new one, or until their clients have stopped waiting; etcd
-// keeps them in a channel. The queue is bounded by the deadlines in the wait table and by the limit on concurrent
-// requests.
+// Without a leader, and while this one hands over, proposals stay in this queue until there is a new one, or until
+// their clients have stopped waiting; etcd keeps them in a channel. The queue is bounded by the deadlines in the wait
+// table and by the limit on concurrent requests.
 void RaftOwner::submit_proposals() {
   drop_proposals_of_a_leader();
   if (proposals_.empty()) return;

@@ -102,7 +102,9 @@ PeerEndpoints::Handler status_endpoint(std::function<startup::MemberStatus()> st
 class WaitingEndpoints final : public http::HttpHandler {
  public:
   // `finder` must outlive the listeners.
-  explicit WaitingEndpoints(startup::AutoFinder& finder) : finder_(finder) {}
+  WaitingEndpoints(startup::AutoFinder& finder, http::HttpOptions options) : finder_(finder), options_(options) {
+    options_.keep_alive = false;  // the next request may be for the member
+  }
   // For Listener::start_early(). Other requests wait until the member runs.
   net::ChooseProtocol choose_protocol();
 
@@ -110,7 +112,7 @@ class WaitingEndpoints final : public http::HttpHandler {
   void handle(http::HttpExchangeRef exchange) override;
 
   startup::AutoFinder& finder_;
-  const http::HttpOptions options_{.keep_alive = false};
+  http::HttpOptions options_;
 };
 
 // Members of Holdfast ask here for the data with which they repair their databases (startup/repair_messages.h).

@@ -23,9 +23,11 @@ http::HttpClientRequest get(std::string target) {
 }
 
 absl::Status check_ok(const absl::StatusOr<http::HttpResponse>& response) {
+  constexpr size_t kErrorBytesMax = 1000;
   if (!response.ok()) return response.status();
   if (response->status != 200)
-    return unavailable(fmt::format("unexpected http status {}: {}", response->status, response->body));
+    return unavailable(
+        fmt::format("unexpected http status {}: {}", response->status, response->body.substr(0, kErrorBytesMax)));
   return absl::OkStatus();
 }
 

@@ -152,19 +152,15 @@ void MonitorService::ask_peers(env::Executor& thread, UniqueFunction<void(absl::
   for (const server::Participant& each : others) urls.push_back(each.urls);
   startup::StatusSurvey{thread, parts_.remote, kContactTimeout}.ask(
       std::move(urls), [this, others, done = std::move(done)](const startup::StatusSurvey::Answers& answers) mutable {
-        const auto shown = [](startup::MemberStatus status) {
-          status.token.clear();
-          return startup::to_json(status);
-        };
         holdfastpb::PeersResponse response;
-        response.set_status(shown(parts_.status()));
+        response.set_status(startup::to_json(parts_.status()));
         for (size_t i = 0; i < others.size(); ++i) {
           holdfastpb::PeersResponse::Peer& peer = *response.add_peers();
           peer.set_name(others[i].name);
           for (const std::string& url : others[i].urls) peer.add_peer_urls(url);
           peer.set_member_id(others[i].member.value);
           if (answers[i].ok())
-            peer.set_status(shown(*answers[i]));
+            peer.set_status(startup::to_json(*answers[i]));
           else if (!absl::IsUnimplemented(answers[i].status()))
             peer.set_error(std::string(message(answers[i].status())));
         }

@@ -48,7 +48,7 @@ AutoMembership::AutoMembership(Parts parts)
 
 void AutoMembership::describe(startup::MemberStatus& status) const {
   status.is_auto = true;
-  status.token = parts_.config.initial_cluster_token;
+  status.token = startup::token_digest(parts_.config.initial_cluster_token);
   status.wanted = wanted_.list();
   if (parts_.config.read_members_file && !status.wanted.empty() && !status.wanted.contains(status.name))
     status.leader_priority = 0;
@@ -58,7 +58,7 @@ void AutoMembership::describe(startup::MemberStatus& status) const {
 }
 
 void AutoMembership::on_removed_by_peers() {
-  parts_.executor.post([this] { retire(); });
+  parts_.executor.post([this] { retire_unless_needed(); });
 }
 
 void AutoMembership::reload() {
@@ -128,7 +128,7 @@ bool AutoMembership::is_obsolete(const PlanInput& input) const {
 }
 
 void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
-  if (is_obsolete(input)) return retire();
+  if (is_obsolete(input)) return retire_unless_needed();
   // The answers say nothing about members that were added since, or about another term.
   const startup::MemberStatus now = parts_.own_status();
   if (now.term != input.self.term || now.leader != input.self.leader || now.members != input.self.members ||
@@ -211,6 +211,27 @@ void AutoMembership::publish(std::string reason) {
   if (reason != waits_for_ && !reason.empty())
     parts_.environment.log.info("the members differ from the wanted ones", {{"reason", reason}});
   waits_for_ = std::move(reason);
+}
+
+// A member that was started with --force-new-cluster says that all others are removed. If they still have a quorum, they
+// may have writes that it lacks.
+void AutoMembership::retire_unless_needed() {
+  constexpr int kPatienceTimeouts = 3;
+  if (parts_.member.cluster()->is_removed(parts_.member.member_id())) return retire();
+  if (stopped() || std::exchange(is_in_doubt_, true)) return;
+  const uint64_t doubt = ++doubts_;
+  parts_.executor.post_after(kPatienceTimeouts * parts_.config.election_timeout(), [this, doubt] {
+    if (is_in_doubt_ && doubts_ == doubt) retire();
+  });
+  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this](const absl::Status& status) {
+    if (!status.ok() && !is(status, EtcdError::leader_changed)) return;
+    is_in_doubt_ = false;
+    if (!status.ok() || parts_.executor.now() < next_warning_) return;
+    next_warning_ = parts_.executor.now() + std::chrono::minutes(1);
+    parts_.environment.log.error(
+        "another member says that this one was removed, but it still has a quorum; was that member started with "
+        "--force-new-cluster?");
+  });
 }
 
 void AutoMembership::retire() {

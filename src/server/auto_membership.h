@@ -59,13 +59,16 @@ class AutoMembership final : public PeriodicJob {
   void take_over_if_needed(PlanInput input);
   void take(const MembershipStep& step);
   void publish(std::string reason);
+  void retire_unless_needed();
   void retire();
 
   const Parts parts_;
   startup::WantedMembers wanted_;
   bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;
   std::map<MemberId, Learner> learners_;
-  env::Instant next_takeover_;
+  env::Instant next_takeover_, next_warning_;
+  uint64_t doubts_ = 0;  // counts the reads that have tested a removal
+  bool is_in_doubt_ = false;
 
   mutable Mutex mutex_;
   std::string waits_for_ ABSL_GUARDED_BY(mutex_);

@@ -13,6 +13,7 @@
 #include "server/member_jobs.h"
 #include "server/member_services.h"
 #include "startup/bootstrap.h"
+#include "startup/member_identity.h"
 #include "wal/wal.h"
 
 namespace holdfast::server {
@@ -52,6 +53,9 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const startup::MemberConfig
   if (!origins.ok()) return origins.status();
   auto parts = std::make_unique<Parts>(config, environment, executors, network, std::move(origins->log));
   RETURN_IF_ERROR(parts->state.open(std::move(origins->engine)));
+  if (config.is_auto())
+    RETURN_IF_ERROR(
+        startup::check_not_copied(config, parts->state.machine->cluster()->find(parts->dependencies.log.member)));
   RETURN_IF_ERROR(parts->consensus.open());
   parts->received_snapshots = std::make_unique<consensus::ReceivedSnapshots>(
       consensus::ReceivedSnapshots::Parts{*parts->consensus.raft, parts->shared.raft_state, executors.bulk,

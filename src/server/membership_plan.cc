@@ -31,15 +31,19 @@ class Planner {
  private:
   using Step = std::optional<MembershipStep>;
 
-  // A list may spell a member's URL differently than the cluster does.
+  // A list may spell a member's URL differently than the cluster does. Then the same process answers at both.
   void match_by_answers() {
-    std::set<MemberId> matched;
-    for (Participant& each : input_.participants)
-      if (!each.member && each.status.ok() && each.status->is_running() && each.status->cluster == self_.cluster &&
-          record(each.status->id) != nullptr)
-        matched.insert(each.member = each.status->id);
-    std::erase_if(input_.participants,
-                  [&](const Participant& each) { return !each.is_wanted && matched.contains(each.member); });
+    auto& all = input_.participants;
+    for (size_t i = 0; i < all.size(); ++i) {
+      if (all[i].member || !all[i].status.ok() || all[i].status->name != all[i].name) continue;
+      const MemberId id = all[i].status->id;
+      const auto same = std::ranges::find_if(all, [&](const Participant& other) {
+        return !other.is_wanted && (other.member == id || (other.status.ok() && other.status->id == id));
+      });
+      if (same == all.end()) continue;
+      all[i].member = same->member;
+      all.erase(same);  // the unwanted ones come last
+    }
   }
 
   const MemberRecord* record(MemberId id) const {
@@ -67,8 +71,8 @@ class Planner {
     if (!each.status.ok()) return fmt::format("doesn't answer ({})", message(each.status.status()));
     const startup::MemberStatus& status = *each.status;
     if (status.is_running() && status.cluster != self_.cluster) return "belongs to another cluster";
-    if (!status.is_waiting() || self_.removed.contains(status.id) || record(status.id) != nullptr) return "is starting";
     if (status.name != each.name) return fmt::format("has the URL of {}", status.name);
+    if (!status.is_waiting() || self_.removed.contains(status.id) || record(status.id) != nullptr) return "is starting";
     if (status.token != self_.token) return "has another --initial-cluster-token";
     if (status.wanted.empty()) return fmt::format("isn't ready ({})", status.waits_for);
     const auto is_listed = [&](const MemberRecord& member) {

@@ -23,7 +23,8 @@ constexpr env::Duration kReminderInterval = std::chrono::seconds(30);
 // A running member dials each of its peers several times in this time, even those that no list names.
 constexpr env::Duration kListening = std::chrono::seconds(1);
 constexpr env::Duration kCallRemembered = std::chrono::seconds(10);
-constexpr size_t kCallersMax = 16;
+constexpr env::Duration kRetryInterval = std::chrono::seconds(30);
+constexpr size_t kCallersMax = 16, kUrlBytesMax = 300, kReasonBytesMax = 4000;
 
 Prospect waiting(std::string reason) { return {.waits_for = std::move(reason)}; }
 
@@ -65,16 +66,16 @@ Prospect find_among_running(const MemberStatus& self, std::vector<const MemberSt
     return std::pair(static_cast<bool>(other->leader), other->applied);
   });
   const MemberStatus& first = *running.front();
-  for (const MemberStatus* other : running)
-    if (other->leader && other->cluster != first.cluster)
-      return waiting(fmt::format("{} and {} belong to different clusters", first.name, other->name));
   for (const MemberStatus* other : running) {
-    if (first.leader && other->cluster != first.cluster) continue;
+    if (first.leader && !other->leader && other->cluster != first.cluster) continue;  // it may never get one
     const auto own = std::ranges::find(other->members, self.id, &MemberRecord::id);
     const bool is_listed = own != other->members.end();
     if (other->removed.contains(self.id) || (is_listed && !own->client_urls.empty())) return {.needs_new_id = true};
     if (is_listed) return join(self, *other);
   }
+  for (const MemberStatus* other : running)
+    if (other->leader && other->cluster != first.cluster)
+      return waiting(fmt::format("{} and {} belong to different clusters", first.name, other->name));
   for (const MemberStatus* other : running)
     if (other->leads()) return waiting(wait_for_leader(self, *other));
   if (!first.leader)
@@ -146,7 +147,10 @@ AutoFinder::AutoFinder(Parts parts, const MemberConfig& config, absl::Status unu
       config_(config),
       unusable_(std::move(unusable)),
       wanted_(config, parts_.log),
-      status_{.state = State::starting, .name = config.name, .is_auto = true, .token = config.initial_cluster_token} {}
+      status_{.state = State::starting,
+              .name = config.name,
+              .is_auto = true,
+              .token = token_digest(config.initial_cluster_token)} {}
 
 MemberStatus AutoFinder::status() const {
   const MutexLock lock(mutex_);
@@ -156,13 +160,14 @@ MemberStatus AutoFinder::status() const {
 void AutoFinder::on_call_from(const std::vector<std::string>& urls) {
   const MutexLock lock(mutex_);
   for (const std::string& url : urls)
-    if (callers_.size() < kCallersMax || callers_.contains(url)) callers_[url] = parts_.executor.now();
+    if (url.size() <= kUrlBytesMax && (callers_.size() < kCallersMax || callers_.contains(url)))
+      callers_[url] = parts_.executor.now();
 }
 
 void AutoFinder::find(ClusterFinder::Done done) {
   parts_.executor.post([this, done = std::move(done)]() mutable {
     done_ = std::move(done);
-    began_ = parts_.executor.now();
+    began_ = leader_seen_ = parts_.executor.now();
     if (absl::Status status = prepare({}); !status.ok()) return done_(std::move(status));
     ask();
   });
@@ -218,6 +223,12 @@ void AutoFinder::ask() {
 }
 
 void AutoFinder::conclude(const NamedStatuses& others) {
+  const env::Instant now = parts_.executor.now();
+  for (const auto& [name, other] : others)
+    if (other.ok() && other->leader) leader_seen_ = now;
+  // A disk may fail for a moment, or be mounted late.
+  if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && check_markers(parts_.files, config_).ok())
+    parts_.process.restart(fmt::format("{}, unless its data can be used by now; starting again", kNeedsNewId));
   const MemberStatus self = status();
   Prospect prospect = find_prospect(self, others);
   const std::optional<ClusterOrigin> before = std::exchange(candidate_, prospect.origin);
@@ -240,6 +251,7 @@ bool AutoFinder::may_found(const ClusterOrigin& origin, const std::optional<Clus
 }
 
 void AutoFinder::wait(std::string reason) {
+  reason.resize(std::min(reason.size(), kReasonBytesMax));
   if (!lost_data_.empty()) reason = fmt::format("{}; {}", reason, lost_data_);
   bool is_new = false;
   {

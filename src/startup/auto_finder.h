@@ -44,6 +44,7 @@ class AutoFinder {
     env::NameResolver& names;
     env::FileSystem& files;
     env::RandomSource& random;
+    env::Process& process;  // restarted while nobody can help, in case the data has become readable
     Logger& log;
     std::function<void(const std::string&)> on_wait = {};  // gets each new reason, on the executor
   };
@@ -76,7 +77,7 @@ class AutoFinder {
   std::string lost_data_;  // why the member isn't empty
   membership::InitialCluster checked_;
   std::optional<ClusterOrigin> candidate_;  // of the last round
-  env::Instant began_, next_warning_;
+  env::Instant began_, leader_seen_, next_warning_;
 
   mutable Mutex mutex_;
   MemberStatus status_ ABSL_GUARDED_BY(mutex_);

@@ -137,7 +137,10 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
 absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const MemberConfig& config) {
   auto opened = wal::Wal::open_newest(environment, wal_options(config), config.wal_path(),
                                       wal::newest_snapshot_file(environment.files, config.snap_dir()));
-  if (!opened.ok()) return with_prefix("failed to open WAL", opened.status());
+  if (!opened.ok()) {
+    const absl::Status status = with_prefix("failed to open WAL", opened.status());
+    return wal::fault_of(opened.status()) != wal::Fault::none ? make_needs_new_id(status) : status;
+  }
   auto metadata = wal::decode_metadata(opened->contents.metadata);
   if (!metadata.ok()) return with_prefix("failed to read WAL metadata", metadata.status());
 
@@ -252,10 +255,10 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
 
 absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& environment,
                                            const OpenEngine& open_engine, std::optional<ClusterOrigin> origin) {
+  if (!origin && config.is_auto() && !config.force_new_cluster)
+    RETURN_IF_ERROR(check_markers(environment.files, config));
   auto directory = prepare_data_directory(environment.files, config);
   if (!directory.ok()) return directory.status();
-  if (directory->has_log && config.is_auto() && !config.force_new_cluster)
-    RETURN_IF_ERROR(check_markers(environment.files, config));
   if (!directory->has_log && !origin) {
     auto by_flags = origin_by_flags(config);
     if (!by_flags.ok()) return by_flags.status();

@@ -15,6 +15,7 @@
 #include "membership/v2_store.h"
 #include "startup/bootstrap.h"
 #include "startup/data_check.h"
+#include "startup/member_identity.h"
 #include "startup/snapshot_import.h"
 #include "wal/replay.h"
 #include "wal/snap_file.h"
@@ -44,9 +45,11 @@ void DatabaseFetcher::fetch(absl::Status damage, UniqueFunction<void(absl::Statu
     damage_ = std::move(damage);
     done_ = std::move(done);
     const absl::Status found = find_peers();
-    if (!found.ok())
-      return done_(make_status(damage_.code(),
-                               fmt::format("{}. The log can't be used either: {}", message(damage_), message(found))));
+    if (!found.ok()) {
+      const absl::Status both = make_status(
+          damage_.code(), fmt::format("{}. The log can't be used either: {}", message(damage_), message(found)));
+      return done_(needs_new_id(found) ? make_needs_new_id(both) : both);
+    }
     if (urls_.empty())
       return done_(make_status(damage_.code(), fmt::format("{}. There is no other member to repair it from. {}",
                                                            message(damage_), advice_without_peers(config_))));
@@ -182,6 +185,9 @@ void DatabaseFetcher::on_failure(const absl::Status& status) {
   if (std::exchange(file_, nullptr) != nullptr || written_ != 0)
     parts_.environment.files.remove(download_path()).IgnoreError();
   written_ = 0;
+  if (config_.is_auto() && message(status).find(text(EtcdError::member_not_found)) != std::string_view::npos)
+    return done_(make_needs_new_id(
+        make_status(damage_.code(), fmt::format("{}. {} doesn't know this member", message(damage_), url_))));
   if (const env::Instant now = parts_.executor.now(); asked_ <= urls_.size() || now >= next_warning_) {
     next_warning_ = now + kWarningInterval;
     parts_.environment.logger.warn(

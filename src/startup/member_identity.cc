@@ -6,6 +6,8 @@
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "raft/raftpb.h"
+#include "startup/wanted_members.h"
+#include "wal/record.h"
 
 namespace holdfast::startup {
 
@@ -48,7 +50,6 @@ void delete_earlier(env::FileSystem& files, const std::string& parent, const std
   }
 }
 
-// The oldest segment goes first, so that what a crash leaves isn't a log that has lost its end.
 absl::Status move_log(env::FileSystem& files, const std::string& from, const std::string& to) {
   if (!files.exists(from).value_or(true)) return absl::OkStatus();
   const auto names = files.list(from);
@@ -89,8 +90,17 @@ absl::Status check_markers(env::FileSystem& files, const MemberConfig& config) {
   return absl::OkStatus();
 }
 
+absl::Status check_not_copied(const MemberConfig& config, const membership::MemberRecord* stored) {
+  if (stored == nullptr || !stored->is_started() || stored->name == config.name ||
+      overlap(stored->peer_urls, config.advertise_peer_urls))
+    return absl::OkStatus();
+  return make_needs_new_id(failed_precondition(
+      fmt::format("it is a copy of the data of {} at {}", stored->name, fmt::join(stored->peer_urls, ","))));
+}
+
 bool needs_new_id(const absl::Status& status) {
-  return absl::IsDataLoss(status) || status.GetPayload(kNeedsNewIdPayload).has_value();
+  return absl::IsDataLoss(status) || wal::fault_of(status) != wal::Fault::none ||
+         status.GetPayload(kNeedsNewIdPayload).has_value();
 }
 
 absl::Status make_needs_new_id(absl::Status status) {
@@ -127,6 +137,7 @@ absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const MemberC
   const std::string name = fmt::format("{}{:x}", kSetAside, next.value), folder = config.data_dir + "/" + name;
   if (files.exists(folder + "/member").value_or(false)) return folder;
   if (!config.wal_dir.empty()) {
+    RETURN_IF_ERROR(set_marker(files, config, Marker::retired, true));  // nobody must use what a crash leaves
     RETURN_IF_ERROR(move_log(files, config.wal_dir, config.wal_dir + "/" + name));
     delete_earlier(files, config.wal_dir, name);
   }

@@ -9,6 +9,7 @@
 #include "base/types.h"
 #include "env/file_system.h"
 #include "env/process.h"
+#include "membership/cluster.h"
 #include "startup/member_config.h"
 
 namespace holdfast::startup {
@@ -27,6 +28,9 @@ inline constexpr std::string_view kNeedsNewId = "this member needs a new ID";
 
 // Returns an error that needs_new_id() if the directory has a marker.
 absl::Status check_markers(env::FileSystem& files, const MemberConfig& config);
+// The same if the stored record of the directory's member, which may be null, has another name and other peer URLs. The
+// original may still run, and two members must not vote under one ID.
+absl::Status check_not_copied(const MemberConfig& config, const membership::MemberRecord* stored);
 // Returns true for an error of a start after which the member can only return under a new ID.
 bool needs_new_id(const absl::Status& status);
 absl::Status make_needs_new_id(absl::Status status);

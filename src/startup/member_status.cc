@@ -44,6 +44,8 @@ bool read_members(json::JsonReader& reader, std::vector<membership::MemberRecord
 
 }  // namespace
 
+std::string token_digest(std::string_view token) { return fmt::format("{:x}", membership::member_id({}, token).value); }
+
 std::string to_json(const MemberStatus& s) {
   std::string members = membership::to_json(s.members);
   members.pop_back();  // its newline

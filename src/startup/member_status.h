@@ -35,7 +35,7 @@ struct MemberStatus {
 
   // Only with --initial-cluster-state=auto.
   bool is_auto = false;
-  std::string token = {};
+  std::string token = {};  // token_digest()
   membership::InitialCluster wanted = {};
   std::string waits_for = {};  // why it doesn't run, or why the cluster differs from `wanted`
 
@@ -52,6 +52,9 @@ struct MemberStatus {
   uint64_t leader_priority = kDefaultLeaderPriority;  // 0 while it stops, isn't wanted, or can't rely on its disk
   bool lacks_entries = false;                         // see consensus::GuardedNode
 };
+
+// Stands for --initial-cluster-token, which some operators keep secret.
+std::string token_digest(std::string_view token);
 
 std::string to_json(const MemberStatus& status);
 // Skips unknown fields. Returns nothing if the text is malformed, or has no valid state or ID.

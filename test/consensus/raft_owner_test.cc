@@ -303,23 +303,27 @@ TEST_F(OwnerTest, OnlyALeaderKnowsHowFarItsFollowersAre) {
   EXPECT_EQ(ask(MemberId(2)), error(EtcdError::member_not_found));
 }
 
-TEST_F(OwnerTest, ProposalsThatRaftCannotTakeFailAtOnce) {
+TEST_F(OwnerTest, ProposalsWaitForAHandOverOrFailAtOnce) {
   start({MemberId(1)});
-  const auto result_of_proposal = [&](bool only_as_leader) {
-    absl::Status status;
+  std::optional<absl::Status> status;
+  const auto propose = [&](bool only_as_leader) {
+    status.reset();
     const uint64_t id = ids_.next();
     waits_.add(id, {&executor_, clock_.now(), kNoDeadline, api::Command::put,
                     [&](std::unique_ptr<apply::Result> result) { status = result->status; }});
     owner_->post_proposal(id, SharedBytes("x"), only_as_leader);
     executor_.run();
-    return status;
   };
-  EXPECT_EQ(result_of_proposal(true), error(EtcdError::not_leader));
+  propose(true);
+  EXPECT_EQ(status, error(EtcdError::not_leader));
   owner_->campaign();
   executor_.run();
   owner_->apply_conf_change({.node_id = MemberId(2)}, owner_->node().applied());
   owner_->begin_transfer(MemberId(2));
-  EXPECT_EQ(message(result_of_proposal(false)), "raft proposal dropped");
+  const Index last = owner_->node().raft().log().last_id().index;
+  propose(false);
+  EXPECT_EQ(status, std::nullopt);
+  EXPECT_EQ(owner_->node().raft().log().last_id().index, last);
 }
 
 TEST_F(RaftOwnerTest, KeepsFewerEntriesIfTheyAreLarge) {

@@ -112,8 +112,11 @@ class Auto(MonitorCase):
             wipe(third)
             os.rename(third.data_dir + ".copy", third.data_dir)
 
-        for harm in (damage_log, lambda: shutil.rmtree(third.data_dir + "/member/wal"), restore_older_copy,
-                     lambda: first.etcdctl_when_healthy("member", "remove", f"{before['m3']:x}")):
+        def remove():
+            first.etcdctl_when_healthy("member", "remove", f"{before['m3']:x}")
+
+        for harm in (damage_log, lambda: shutil.rmtree(third.data_dir + "/member/wal"), restore_older_copy, remove,
+                     lambda: (remove(), pathlib.Path(third.data_dir, "member/snap/db").write_bytes(b"damage" * 9999))):
             before = voters_of(first)
             third.stop()
             harm()
@@ -144,6 +147,33 @@ class Auto(MonitorCase):
         third.start()
         self.wait_for_voters([third, first, second])
         self.assertEqual(first.get("key"), "value")
+
+    def test_a_cloned_machine_gets_its_own_id(self):
+        cluster = self.auto_cluster(4)
+        *originals, clone = cluster.members
+        self.use_file(cluster, originals)
+        for member in originals:
+            member.start()
+        put(originals[0].wait_ready(), "key", "value")
+        originals[1].wait_ready().stop()
+        before = voters_of(originals[0])
+        shutil.copytree(originals[1].data_dir, clone.data_dir)
+        self.use_file(cluster, cluster.members)
+        clone.start()
+        self.wait_for_voters([originals[0], clone, originals[2], originals[1].start()])
+        self.assertLess(before.items(), voters_of(clone).items())
+
+    def test_a_majority_keeps_its_data_beside_a_forced_member(self):
+        cluster = self.auto_cluster(3).start()
+        forced, second, third = cluster.members
+        forced.stop()
+        put(second, "key", "value")
+        before = voters_of(second)
+        forced.start("--force-new-cluster")
+        for member in (second, third):
+            harness_wait(lambda: member.has_said("still has a quorum"), PATIENCE, member.log)
+        self.assertEqual((voters_of(third), third.get("key")), (before, "value"))
+        self.assertIn("both lead", ctl(second, "doctor").stdout)
 
     def test_scaling_under_load(self):
         cluster = self.auto_cluster(5)

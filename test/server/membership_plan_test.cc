@@ -111,6 +111,14 @@ TEST_F(MembershipPlanTest, AListMaySpellAUrlDifferently) {
   set_up("abc", "abc");
   input.self.members.back().peer_urls = {"http://10.0.0.3:1"};
   EXPECT_EQ(step(), "");
+  wipe('c');
+  EXPECT_EQ(step(), "remove 1");
+}
+
+TEST_F(MembershipPlanTest, AMemberAtTwoListedUrlsCountsOnce) {
+  set_up("abc", "abd");
+  statuses['d'] = statuses['b'];
+  EXPECT_EQ(step(), "d has the URL of b; c isn't wanted, but stays until all wanted members vote");
 }
 
 }  // namespace

@@ -7,6 +7,7 @@
 #include "startup/member_identity.h"
 #include "test/manual_executor.h"
 #include "test/startup/fake_remote.h"
+#include "test/throwing_process.h"
 
 namespace holdfast::startup {
 namespace {
@@ -23,7 +24,7 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
   }
   void start(absl::Status unusable = absl::OkStatus()) {
     origin.reset();
-    finder.emplace(AutoFinder::Parts{executor, remote, *this, disk, *this, log}, config, std::move(unusable));
+    finder.emplace(AutoFinder::Parts{executor, remote, *this, disk, *this, process, log}, config, std::move(unusable));
     finder->find([this](absl::StatusOr<ClusterOrigin> found) { origin = *std::move(found); });
     executor.run();
   }
@@ -34,8 +35,9 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
     }
   }
   MemberStatus& make_empty(const std::string& name, uint64_t id) {
-    return *(remote.statuses["http://" + name + ":1"] = MemberStatus{
-                 State::empty, MemberId(id), name, true, config.initial_cluster_token, config.initial_cluster});
+    return *(remote.statuses["http://" + name + ":1"] =
+                 MemberStatus{State::empty, MemberId(id), name, true, token_digest(config.initial_cluster_token),
+                              config.initial_cluster});
   }
   // Its cluster has a member `listed` at this member's URL.
   MemberStatus& make_running(MemberId listed) {
@@ -56,6 +58,7 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
   ManualExecutor executor{clock};
   FakeRemote remote;
   sim::SimDisk disk{1};
+  ThrowingProcess process;
   NullLogger log;
   MemberConfig config;
   std::optional<AutoFinder> finder;
@@ -155,11 +158,17 @@ TEST_F(AutoFinderTest, DataIsSetAsideOnlyWhenAClusterHasAddedTheMember) {
   ASSERT_TRUE(set_data_aside(disk, config, MemberId(0x66)).ok());
   EXPECT_EQ(disk.files_under("/data"),
             (std::vector<std::string>{"/data/next-member-id", "/data/set-aside-65/member/notes",
-                                      "/data/set-aside-66/member/snap/db"}));
+                                      "/data/set-aside-66/member/retired", "/data/set-aside-66/member/snap/db"}));
   make_empty("b", 2);
   start();
   run_rounds();
   EXPECT_FALSE(origin) << "it has had data";
+}
+
+TEST_F(AutoFinderTest, UnusableDataIsTriedAgainWhileNobodyCanHelp) {
+  start(absl::DataLossError("input/output error"));
+  run_rounds(100);
+  EXPECT_ANY_THROW(run_rounds(100));
 }
 
 TEST_F(AutoFinderTest, AListCountsWhenItHasBeenReadTwice) {
