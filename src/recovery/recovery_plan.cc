@@ -131,26 +131,32 @@ struct Copy {
     survivor->data.database.Update(more.status());
     if (!more.value_or(false)) cursor = nullptr;
   }
-  // A record that has passed its checksum outweighs all of etcd's.
-  int weight() const { return survivor->data.is_etcd ? 1 : 100; }
+  // A checksum decides a tie, but it may have been computed after the damage.
+  int weight() const { return survivor->data.is_etcd ? 2 : 3; }
 };
 
-// All copies are at the same key.
-void compare_record(const std::vector<Copy*>& copies) {
+Revision revision_of(std::string_view key) {
+  backend::RevisionKey parsed;
+  return Revision(backend::parse_revision_key(key, parsed) ? parsed.revision.main : 0);
+}
+
+// Each copy has the record `key`, or lacks it although it has later ones.
+void compare_record(const std::vector<Copy*>& copies, std::string_view key) {
+  const auto value_of = [key](const Copy* copy) {
+    return copy->cursor->key() == key ? std::optional(copy->cursor->value()) : std::nullopt;
+  };
   const auto votes_for = [&](const Copy* copy) {
     int votes = 0;
-    for (const Copy* other : copies) votes += other->cursor->value() == copy->cursor->value() ? other->weight() : 0;
+    for (const Copy* other : copies) votes += value_of(other) == value_of(copy) ? other->weight() : 0;
     return votes;
   };
   for (Copy* copy : copies) {
     int against = 0;
     for (const Copy* other : copies)
-      if (other->cursor->value() != copy->cursor->value()) against = std::max(against, votes_for(other));
+      if (value_of(other) != value_of(copy)) against = std::max(against, votes_for(other));
     if (against == 0 || against < votes_for(copy)) continue;
     Survivor& survivor = *copy->survivor;
-    if (backend::RevisionKey key;
-        survivor.outvoted + survivor.disputed == 0 && backend::parse_revision_key(copy->cursor->key(), key))
-      survivor.first_difference = Revision(key.revision.main);
+    if (survivor.outvoted + survivor.disputed == 0) survivor.first_difference = revision_of(key);
     ++(against > votes_for(copy) ? survivor.outvoted : survivor.disputed);
   }
 }
@@ -194,6 +200,7 @@ absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment,
 
 uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors) {
   std::vector<Copy> copies;
+  Revision compacted;  // up to here, a copy may lack records
   for (Survivor& survivor : survivors) {
     const startup::DataCheck& data = survivor.data;
     if (!data.database.ok() || survivors.size() < 2) continue;
@@ -203,21 +210,26 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
                                         : backend::open_database_file(files, data.bbolt_file);
     survivor.data.database = file.status();
     if (!file.ok()) continue;
+    for (const std::string_view key : {backend::kScheduledCompactKey, backend::kFinishedCompactKey})
+      compacted = std::max(compacted,
+                           revision_of((*file)->get(backend::Bucket::meta, key).value_or(std::nullopt).value_or("")));
     Copy& copy = copies.emplace_back(Copy{&survivor, *std::move(file)});
     copy.cursor = copy.file->cursor(backend::Bucket::key);
     copy.advance();
   }
   uint64_t compared = 0;
-  for (std::vector<Copy*> lowest;; lowest.clear()) {
-    for (Copy& copy : copies) {
-      if (copy.cursor == nullptr) continue;
-      if (!lowest.empty() && copy.cursor->key() < lowest.front()->cursor->key()) lowest.clear();
-      if (lowest.empty() || copy.cursor->key() == lowest.front()->cursor->key()) lowest.push_back(&copy);
-    }
-    if (lowest.empty()) return compared;
-    compared += lowest.size() > 1 ? 1 : 0;
-    compare_record(lowest);
-    for (Copy* copy : lowest) copy->advance();
+  for (std::vector<Copy*> open;; open.clear()) {
+    for (Copy& copy : copies)
+      if (copy.cursor != nullptr) open.push_back(&copy);
+    if (open.empty()) return compared;
+    const std::string key(
+        std::ranges::min(open, {}, [](const Copy* copy) { return copy->cursor->key(); })->cursor->key());
+    if (revision_of(key) <= compacted)
+      std::erase_if(open, [&](const Copy* copy) { return copy->cursor->key() != key; });
+    compared += open.size() > 1 ? 1 : 0;
+    compare_record(open, key);
+    for (Copy* copy : open)
+      if (copy->cursor->key() == key) copy->advance();
   }
 }
 

@@ -20,7 +20,7 @@ struct Survivor {
   startup::OpenBackendFile open_backend;  // reads the database as `data` describes it
   // Null unless the database can only be read with examine_damaged(). Shared with `open_backend`.
   std::shared_ptr<DamageHandling> damage = nullptr;
-  // Set by compare_copies(): records of keys that differ from another copy's. They are outvoted if more copies, or one
+  // Set by compare_copies(): records of keys that differ from another copy's. They are outvoted if more copies, or as many
   // with checksums, say otherwise.
   uint64_t outvoted = 0, disputed = 0;
   Revision first_difference = {};
