@@ -84,6 +84,10 @@ std::optional<int> certificate_days(const config::Url& url, env::Duration timeou
   return seconds < 0 ? days - 1 : days;
 }
 
+std::string id_metric(const MemberReport& report) {
+  return fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", report.status.header().member_id());
+}
+
 // A peer of etcd has a series only once it has been connected.
 std::optional<std::set<MemberId>> connected_by_metrics(const std::map<std::string, double>& metrics) {
   if (!metrics.contains("etcd_server_has_leader")) return std::nullopt;
@@ -123,6 +127,10 @@ void read_pages(const client::Options& options, env::Duration timeout, MemberRep
   report.clock_ahead = clock_ahead(*version, asked_at, unix_time());
   auto page = get_page(report.endpoint, "/metrics", options, timeout);
   if (!page.ok() || page->status != 200) return;
+  // A load balancer may have led this connection to another member.
+  if (report.answers() && page->body.find("etcd_server_id{") != std::string::npos &&
+      page->body.find(id_metric(report)) == std::string::npos)
+    return;
   report.metrics_page = std::move(page->body);
   report.metrics = parse_metrics(report.metrics_page);
 
@@ -225,9 +233,12 @@ bool is_answer_of(const MemberReport& report, const pb::Member& member, uint64_t
 // at those, for example if all advertise localhost.
 MemberReport reach(CommandContext& session, const client::Options& options, const pb::Member& member, uint64_t cluster,
                    const std::vector<MemberReport>& given) {
-  for (const MemberReport& each : given)
-    if (is_answer_of(each, member, cluster)) return each;
   std::optional<MemberReport> first;
+  for (const MemberReport& each : given) {
+    if (!is_answer_of(each, member, cluster)) continue;
+    if (!each.metrics.empty()) return each;
+    first = each;
+  }
   for (const std::string& url : member.clienturls()) {
     const auto known = std::ranges::find(given, url, &MemberReport::endpoint);
     MemberReport report = known != given.end() ? *known : probe(session, options, url);
@@ -244,7 +255,8 @@ MemberReport reach(CommandContext& session, const client::Options& options, cons
 }
 
 // Lets each member ask its peers. So one member that answers tells about all that it reaches.
-void collect_views(CommandContext& session, std::vector<MemberReport>& members) {
+void collect_views(CommandContext& session, ClusterReport& report) {
+  std::vector<MemberReport>& members = report.members;
   constexpr env::Duration kTimeoutMin = std::chrono::seconds(5);  // the member waits for its peers
   std::vector<holdfastpb::PeersResponse> answers(members.size());
   for_all(members, [&](MemberReport& member) {
@@ -259,9 +271,13 @@ void collect_views(CommandContext& session, std::vector<MemberReport>& members) 
   for (size_t i = 0; i < members.size(); ++i)
     for (const holdfastpb::PeersResponse::Peer& peer : answers[i].peers()) {
       const auto other = std::ranges::find(members, MemberId(peer.member_id()), &MemberReport::id);
-      if (other == members.end()) continue;
+      const auto status = startup::parse_member_status(peer.status());
+      if (other == members.end()) {
+        if (status) report.outsiders[peer.name()] = *status;
+        continue;
+      }
       if (!peer.error().empty()) members[i].dial_errors[other->id()] = peer.error();
-      if (!other->view) other->view = startup::parse_member_status(peer.status());
+      if (!other->view) other->view = status;
     }
   for (MemberReport& member : members)
     if (member.view && member.view->is_running() && member.view->id == member.id())
@@ -270,10 +286,8 @@ void collect_views(CommandContext& session, std::vector<MemberReport>& members) 
 
 // Members that were started alone with the same name and peer URL have the same IDs.
 bool are_different_processes(const MemberReport& a, const MemberReport& b) {
-  const std::string own = fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", a.status.header().member_id());
   constexpr const char* kStart = "process_start_time_seconds";
-  for (const MemberReport* each : {&a, &b})
-    if (!each->metrics.contains(own) || !each->metrics.contains(kStart)) return false;
+  if (!a.metrics.contains(kStart) || !b.metrics.contains(kStart)) return false;
   return a.metrics.at(kStart) != b.metrics.at(kStart);
 }
 
@@ -306,6 +320,7 @@ void compare_data(CommandContext& session, ClusterReport& report) {
   for (MemberReport& member : members) {
     if (!member.answers()) continue;
     auto hash = session.client().call(request, session.short_call(member.endpoint));
+    member.hash_error = with_cause(hash.status());
     if (hash.ok()) member.hash = *std::move(hash);
   }
 }
@@ -345,7 +360,7 @@ ClusterReport collect_report(CommandContext& session) {
   });
   for (const MemberReport& each : given)
     if (is_stranger(each, report.members, cluster)) report.strangers.push_back(each);
-  collect_views(session, report.members);
+  collect_views(session, report);
   compare_data(session, report);
   const auto voter = std::ranges::find_if(report.members, [](const MemberReport& each) {
     return each.answers() && each.status.leader() != 0 && !each.member.islearner();

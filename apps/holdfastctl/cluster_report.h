@@ -34,6 +34,7 @@ struct MemberReport {
   absl::Status error;         // why the member doesn't answer this machine, with the cause
   pb::StatusResponse status;  // empty if it doesn't answer
   std::optional<pb::HashKVResponse> hash;
+  absl::Status hash_error;
   std::string metrics_page;               // empty if the member doesn't serve /metrics on its client port
   std::map<std::string, double> metrics;  // value by name with labels, as in the page
   std::optional<double> clock_ahead;      // of this machine's clock, in seconds: at least so much
@@ -59,6 +60,7 @@ struct ClusterReport {
   absl::Status error;                   // why no member could list the others
   std::vector<MemberReport> members;    // after `error`: the given endpoints, with what they tell without gRPC
   std::vector<MemberReport> strangers;  // given endpoints that are silent or in another cluster, and no member's
+  std::map<std::string, startup::MemberStatus> outsiders;  // wanted machines that are no members, by name
   std::vector<pb::AlarmMember> alarms;
   absl::Status alarms_error;
   CommonRevision common;

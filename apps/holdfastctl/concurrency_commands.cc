@@ -61,8 +61,8 @@ class InterruptibleSession {
 // Notices that a session's key is deleted, or that its lease may have ended.
 class KeyGuard {
  public:
-  KeyGuard(recipes::Session& session, const pb::RangeResponse& own)
-      : session_(session), deletions_(session.client().watch(deletions_of(own))) {}
+  KeyGuard(recipes::Session& session, const pb::RangeResponse& own, const client::CallOptions& options)
+      : session_(session), deletions_(session.client().watch(deletions_of(own), options)) {}
 
   // Returns why the key is lost, or an empty text. Doesn't block.
   const std::string& loss() {
@@ -89,7 +89,7 @@ class KeyGuard {
 
   recipes::Session& session_;
   client::Stream<pb::WatchResponse> deletions_;
-  bool is_watching_ = true;  // a compaction can end the watch; then only the lease counts
+  bool is_watching_ = true;  // a compaction or an outage can end the watch; then only the lease counts
   std::string loss_;
 };
 
@@ -113,17 +113,19 @@ void lock(CommandContext& session, int64_t ttl, const cli::Arguments& arguments)
   held.enter(arguments.size() > 1 ? InterruptibleSession::Stage::running_program
                                   : InterruptibleSession::Stage::holding);
   const pb::RangeResponse own = own_key(session, mutex.key());
-  KeyGuard guard(*held, own);
+  KeyGuard guard(*held, own, session.short_call());
   if (arguments.size() > 1) {
-    bool was_ended = false;
+    const auto check = [&] {
+      if (!guard.loss().empty())
+        throw cli::Exit{cli::kExitError, fmt::format("the lock was lost: {}", guard.loss()), ""};
+    };
+    check();
     const Ended ended = run_program(
         {{arguments.begin() + 1, arguments.end()},
          {fmt::format("ETCD_LOCK_KEY={}", own.kvs(0).key()), fmt::format("ETCD_LOCK_REV={}", own.header().revision())},
          session.descriptors(),
-         [&] { return !(was_ended = !guard.loss().empty()); }});
-    if (was_ended)
-      throw cli::Exit{cli::kExitError, fmt::format("the lock was lost ({}), and the program was ended", guard.loss()),
-                      ""};
+         [&] { return guard.loss().empty(); }});
+    check();
     if (!ended.error.empty()) throw cli::Exit{ended.code, ended.error, ""};
     return;
   }
@@ -140,7 +142,7 @@ void campaign(CommandContext& session, const std::string& name, const std::strin
   held.enter(InterruptibleSession::Stage::holding);
   const pb::RangeResponse own = own_key(session, election.key());
   print_pairs(session, own);
-  KeyGuard(*held, own).wait_for_loss();
+  KeyGuard(*held, own, session.short_call()).wait_for_loss();
   throw cli::Exit{cli::kExitError, "elect: session expired", ""};
 }
 
@@ -159,7 +161,8 @@ cli::Command lock_command(CommandContext& session) {
   command.usage = "lock <lockname> [exec-command arg1 arg2 ...]";
   command.summary = "Hold a lock, alone or while a program runs";
   command.description = R"(Wait for a lock, and hold it until the command is interrupted, or while a program runs. The
-program gets the variables ETCD_LOCK_KEY and ETCD_LOCK_REV. If the lock is lost, it is ended, and the command fails:
+program gets the variables ETCD_LOCK_KEY and ETCD_LOCK_REV. If the lock is lost, it is ended, and the command fails.
+That may take until three seconds after the next holder has begun:
 
   lock nightly-backup -- backup --full)";
   command.group = kConcurrencyGroup;

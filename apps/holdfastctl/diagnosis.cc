@@ -144,6 +144,18 @@ class Examination {
         groups.push_back(fmt::format("{} ({})", absl::StrJoin(names, ", "), hash));
       add_difference(fmt::format("The members' data differ: {}.", absl::StrJoin(groups, " and ")));
     }
+    const auto answering = members([](const MemberReport& m) { return m.answers(); });
+    for (const MemberReport* member : answering.size() > 1 ? answering : std::vector<const MemberReport*>()) {
+      const auto comparable = members([&](const MemberReport& m) {
+        return m.hash && member->hash && m.hash->compact_revision() == member->hash->compact_revision();
+      });
+      if (comparable.size() < 2)
+        add(Severity::note, "not-examined",
+            fmt::format("The keys of {} weren't compared: {}.", member->name(),
+                        member->hash ? "no other hash is for the same compaction" : cause_of(member->hash_error)),
+            "A difference between members may have gone unnoticed.",
+            fmt::format("Run {}.", command_("endpoint hashkv --cluster --compare --command-timeout=10m")));
+    }
     if (!cluster_.common.lacking.empty())
       add_difference(fmt::format("The members' data differ: revision {} is missing at {}.", cluster_.common.revision,
                                  absl::StrJoin(cluster_.common.lacking, ", ")));

@@ -291,7 +291,7 @@ std::string download(CommandContext& session, const std::function<void(std::stri
   if (session.is_set("command-timeout")) {
     options = session.short_call();
   } else if (const absl::Status status = session.client().call(pb::StatusRequest(), session.short_call()).status();
-             absl::IsDeadlineExceeded(status) && !client::connection_error(status).empty()) {
+             absl::IsDeadlineExceeded(status)) {
     session.fail(status, cli::kExitInterrupted);
   }
   auto stream = session.client().snapshot(options);

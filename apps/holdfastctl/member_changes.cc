@@ -50,7 +50,8 @@ client::CallOptions call_to_old_member(CommandContext& session, const std::strin
 
 bool answers(CommandContext& session, const pb::Member& member) {
   return std::any_of(member.clienturls().begin(), member.clienturls().end(), [&](const std::string& url) {
-    return session.client().call(pb::StatusRequest(), call_to_old_member(session, url)).ok();
+    const auto status = session.client().call(pb::StatusRequest(), call_to_old_member(session, url));
+    return status.ok() && status->header().member_id() == member.id();
   });
 }
 
@@ -104,6 +105,7 @@ pb::MemberAddResponse add_learner(CommandContext& session, const pb::MemberAddRe
 }
 
 struct Replacement {
+  std::string old_text;
   std::string name;
   pb::MemberAddRequest add;
   pb::MemberListResponse members;
@@ -133,33 +135,39 @@ pb::MemberListResponse current_members(CommandContext& session) {
 }
 
 // Finds the old member, and what an earlier run has done. Refuses what a mistake could produce as well.
-void find_members(CommandContext& session, const std::string& old_text, Replacement& plan) {
+void find_members(CommandContext& session, const std::optional<startup::MemberStatus>& view, Replacement& plan) {
+  const std::string& old_text = plan.old_text;
   const Members& members = plan.members.members();
   const uint64_t old_id = cli::parse_uint(old_text, 16).value_or(0);
-  plan.old = only_member_with(members, "this name or ID", [&](const pb::Member& member) {
-    return member.id() == old_id || (!old_text.empty() && member.name() == old_text);
-  });
   const auto at_url = only_member_with(members, "these peer URLs", [&](const pb::Member& member) {
     return std::ranges::find_first_of(member.peerurls(), plan.add.peerurls()) != member.peerurls().end();
   });
+  // An earlier run may have given the old name to the new member.
+  const bool may_be_new = at_url && old_text == plan.name &&
+                          (at_url->islearner() || std::ranges::count(members, old_text, &pb::Member::name) > 1);
+  plan.old = only_member_with(members, "this name or ID", [&](const pb::Member& member) {
+    return member.id() == old_id ||
+           (!old_text.empty() && member.name() == old_text && !(may_be_new && member.id() == at_url->id()));
+  });
   plan.keeps_address = plan.old && at_url && plan.old->id() == at_url->id();
-  if (plan.keeps_address && at_url->islearner() && at_url->id() != old_id && old_text == plan.name) {
-    plan.old.reset();  // the name is that of the new member by now
-    plan.keeps_address = false;
-  }
+  const bool may_be_removed =
+      old_text == plan.name || (old_id != 0 && (!view || view->removed.contains(MemberId(old_id))));
+  if (!plan.old && !may_be_removed)
+    throw cli::Exit{
+        cli::kExitError, std::string(text(EtcdError::member_not_found)),
+        "The command `member list` shows the members. To continue an earlier run, give the old member's ID."};
   if (at_url && !plan.keeps_address) {
     if (!at_url->name().empty() && at_url->name() != plan.name)
       refuse_arguments(fmt::format("this peer URL belongs to the member {}", at_url->name()));
     if (!at_url->islearner())
       throw cli::Exit{
           cli::kExitError, fmt::format("{} is a voting member already; nothing was changed", describe(*at_url)),
-          plan.old
-              ? fmt::format("If an earlier run has added it, finish with `{} member remove {:x}`, which removes {}.",
-                            session.program(), plan.old->id(), describe(*plan.old))
-              : fmt::format("There is no member {}. If an earlier run has removed it, all is done.", old_text)};
+          plan.old ? fmt::format("Check the names. Only if an interrupted run has added it, finish with `{} member "
+                                 "remove {:x}`, which removes {} for good.",
+                                 session.program(), plan.old->id(), describe(*plan.old))
+                   : fmt::format("There is no member {}. If an earlier run has removed it, all is done.", old_text)};
     plan.added = at_url;
   }
-  // A mistyped ID looks the same as a run that ended between the removal and the addition.
   if (!plan.old && !plan.added)
     throw cli::Exit{cli::kExitError, std::string(text(EtcdError::member_not_found)),
                     fmt::format("If an earlier run has removed it, run `{} member add {} --learner --peer-urls={}`, "
@@ -175,11 +183,10 @@ Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, 
   if (arguments.size() != 2)
     refuse_arguments("the name or ID of the old member and the name of the new one are needed",
                      "The command `member list` shows the members.");
-  Replacement plan{.name = arguments[1]};
+  Replacement plan{.old_text = arguments[0], .name = arguments[1]};
   *plan.add.mutable_peerurls() = peer_urls_of(peer_urls);
   plan.add.set_islearner(true);
   plan.members = current_members(session);
-  find_members(session, arguments[0], plan);
   // This machine may be unable to reach a member that the others reach.
   const auto peers = session.client().call(holdfastpb::PeersRequest(), session.short_call());
   const auto view = peers.ok() ? startup::parse_member_status(peers->status()) : std::nullopt;
@@ -187,11 +194,14 @@ Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, 
     throw cli::Exit{
         cli::kExitError, "this cluster has --initial-cluster-state=auto, and replaces members by itself",
         "Start the member with an empty data directory. For another address, change the list of wanted members."};
+  find_members(session, view, plan);
   const MemberId old(plan.old.value_or(pb::Member()).id());
   plan.old_runs =
       plan.old && ((view && (view->id == old || view->connected.contains(old))) || answers(session, *plan.old));
   if (plan.keeps_address && plan.old_runs)
-    refuse_arguments("the old member still runs at this peer URL", "Stop it first.");
+    refuse_arguments(
+        "the old member still runs at this peer URL",
+        "If an earlier run has finished, this is the new member, and all is done. Otherwise stop it first.");
   return plan;
 }
 
@@ -201,6 +211,7 @@ std::string plan_text(const Replacement& plan) {
                                   ? fmt::format("Remove {}, which {}. It can never return with its data.",
                                                 describe(*plan.old), plan.old_runs ? "is running" : "doesn't answer")
                                   : "";
+  if (!plan.old) steps.push_back(fmt::format("Remove nobody, because there is no old member {}.", plan.old_text));
   if (plan.keeps_address) steps.push_back(removal);
   if (!plan.added)
     steps.push_back(fmt::format("Add {} at {} as a learner.", plan.name, absl::StrJoin(plan.add.peerurls(), ",")));
@@ -248,7 +259,12 @@ std::string variables_for(const Members& members, uint64_t id, const std::string
   std::vector<std::string> cluster;
   for (const pb::Member& member : members)
     for (const std::string& url : member.peerurls())
-      cluster.push_back(fmt::format("{}={}", member.id() == id ? name : member.name(), url));
+      // Entries with the same name would count as one member.
+      cluster.push_back(fmt::format("{}={}",
+                                    member.id() == id       ? name
+                                    : member.name() == name ? hex_id(member.id())
+                                                            : member.name(),
+                                    url));
   return fmt::format(
       "\nETCD_NAME={}\nETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\n"
       "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
@@ -260,7 +276,8 @@ void replace_member(CommandContext& session, const cli::Arguments& arguments, co
   const Replacement plan = make_plan(session, arguments, peer_urls);
   write(plan_text(plan));
   if (!is_confirmed) cli::confirm("Go on?");
-  write("If this command is interrupted, run it again: it continues.\n");
+  write(fmt::format("If this command is interrupted, run it again{}: it continues.\n",
+                    plan.old ? fmt::format(" with the old member's ID, {:x}", plan.old->id()) : ""));
   const pb::ResponseHeader& header = plan.members.header();
   bool has_old = plan.old.has_value();
   const auto remove_first = [&] {

@@ -25,15 +25,54 @@ bool mentions(const std::string& cause, std::initializer_list<std::string_view> 
   return std::ranges::any_of(words, [&](std::string_view word) { return cause.find(word) != std::string::npos; });
 }
 
+// `reason` is what a member waits for.
+std::string advice_to_proceed(const std::string& reason) {
+  const std::pair<std::string_view, std::string_view> kAdvice[] = {
+      {"--wal-dir", "Check the member's --wal-dir, and that its disk is mounted."},
+      {"--members-file", "Correct that file."},
+      {"token", "Give all members the same --initial-cluster-token."},
+      {"another cluster",
+       "Stop the members of the cluster that shall not stay, and start them with empty data directories."},
+      {"x509", "Check the peer certificates of both machines."},
+      {"tls:", "Check the peer certificates of both machines."},
+      {"runs etcd",
+       "Restart one member of Holdfast that has data with --initial-cluster-state=auto, or use `member add`."},
+      {"list", "Give all members the same list, with the right names and URLs."},
+      {"doesn't answer", "Start that member, and check its URL and the network."},
+      {"catching up", "Wait."}};
+  for (const auto& [word, advice] : kAdvice)
+    if (mentions(reason, {word})) return std::string(advice);
+  return "Start the members that are down, and keep all data directories. If all run, give the doctor all their "
+         "endpoints, and read their logs.";
+}
+
 std::string advice_to_connect(const std::string& cause) {
-  if (mentions(cause, {"certificate required", "bad certificate", "unknown ca"}))
-    return "Give a client certificate that the member accepts, with --cert and --key.";
+  if (mentions(cause, {"remote error", "alert", "certificate required"}))
+    return "Give a valid client certificate that the member accepts, with --cert and --key.";
   if (mentions(cause, {"x509", "certificate"}))
     return "Give the CA that signed the member's certificate with --cacert, and use a name that the certificate has.";
   if (mentions(cause, {"tls", "TLS", "preface"}))
     return "Check whether the endpoint needs http:// or https://, and --cert.";
   if (mentions(cause, {"answers there"})) return "Give each member its own --advertise-client-urls.";
-  return "Give --endpoints that this machine can reach, or run the doctor on a member's machine.";
+  return "Check the port, and http:// or https://. Give --endpoints that this machine can reach, or run the doctor on "
+         "a member's machine.";
+}
+
+bool tells(const MemberReport& m) { return m.view && m.view->is_running() && m.view->id == m.id(); }
+bool lacks_entries(const MemberReport& m) { return tells(m) && m.view->lacks_entries; }
+
+// Returns nothing if the member doesn't say.
+std::optional<uint64_t> leader_of(const MemberReport& m) {
+  if (tells(m)) return m.view->leader.value;
+  return m.answers() ? std::optional(m.status.leader()) : std::nullopt;
+}
+
+// A connection outlives a machine without power for some seconds, so a failed call counts more.
+bool runs(const ClusterReport& cluster, const MemberReport& m) {
+  if (m.answers() || tells(m)) return true;
+  return !m.view && std::ranges::any_of(cluster.members, [&](const MemberReport& other) {
+    return other.connected && other.connected->contains(m.id()) && !other.dial_errors.contains(m.id());
+  });
 }
 
 class MemberExamination {
@@ -50,7 +89,7 @@ class MemberExamination {
       ++voters_;
       voters_up_ += runs(member) && !lacks_entries(member) ? 1 : 0;
     }
-    has_leader_ = !having([](const MemberReport& m) { return leader_of(m).value_or(0) != 0; }).empty();
+    has_leader_ = !having([&](const MemberReport& m) { return knows_leader(m); }).empty();
     check_strangers();
     for (const MemberReport& member : cluster_.members) check_member(member);
     check_majority();
@@ -72,19 +111,15 @@ class MemberExamination {
   }
   size_t majority() const { return voters_ / 2 + 1; }
 
-  static bool tells(const MemberReport& m) { return m.view && m.view->is_running() && m.view->id == m.id(); }
-  static bool lacks_entries(const MemberReport& m) { return tells(m) && m.view->lacks_entries; }
-  static std::optional<uint64_t> leader_of(const MemberReport& m) {
-    if (tells(m)) return m.view->leader.value;
-    return m.answers() ? std::optional(m.status.leader()) : std::nullopt;
-  }
-  // A connection outlives a machine without power for some seconds, so a failed call counts more.
-  static bool reaches(const MemberReport& from, const MemberReport& to) {
-    return from.connected && from.connected->contains(to.id()) && !from.dial_errors.contains(to.id());
-  }
-  bool runs(const MemberReport& m) const {
-    if (m.answers() || tells(m)) return true;
-    return !m.view && !having([&](const MemberReport& other) { return reaches(other, m); }).empty();
+  bool runs(const MemberReport& member) const { return ctl::runs(cluster_, member); }
+
+  // A learner never campaigns, so it remembers a leader that has died or stepped down.
+  bool knows_leader(const MemberReport& member) const {
+    const uint64_t leader = leader_of(member).value_or(0);
+    if (leader == 0 || !member.member.islearner()) return leader != 0;
+    return std::ranges::any_of(cluster_.members, [&](const MemberReport& m) {
+      return m.member.id() == leader && runs(m) && leader_of(m).value_or(leader) == leader;
+    });
   }
 
   // No endpoint has listed the members.
@@ -96,16 +131,16 @@ class MemberExamination {
     for (const MemberReport* each : having([](const MemberReport& m) { return !m.starting.empty(); }))
       add(Severity::critical, "member-waits",
           fmt::format("The member at {} is starting: {}.", each->endpoint, each->starting),
-          "It serves no clients yet, and nothing else was examined.",
-          "Start all members, and give the endpoints of all with --endpoints. Keep their data directories.");
+          "It serves no clients yet, and nothing else was examined.", advice_to_proceed(each->starting));
     const Reports leaderless = having([](const MemberReport& m) {
       const auto metric = m.metrics.find("etcd_server_has_leader");
       return metric != m.metrics.end() && metric->second == 0;
     });
     if (!leaderless.empty())
       add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names_of(leaderless)),
-          "They reach no majority. Writes, linearizable reads and logins fail.",
-          "Start the members that are down, and check the network on the port of their peer URLs.");
+          "They reach no majority. Writes, linearizable reads and logins fail, so nothing else was examined.",
+          "Start the members that are down, and check the network on the port of their peer URLs. Only if their data "
+          "is gone for good, follow docs/lost-majority.md.");
     if (!findings_.empty()) return;
     std::vector<std::string> causes;
     causes.reserve(cluster_.members.size());
@@ -127,14 +162,25 @@ class MemberExamination {
   void check_strangers() {
     for (const MemberReport& each : cluster_.strangers) {
       const pb::ResponseHeader& header = each.status.header();
-      if (each.answers())
+      const Reports twins = having([&](const MemberReport& m) {
+        return m.answers() && m.member.id() == header.member_id() &&
+               m.status.header().cluster_id() == header.cluster_id();
+      });
+      if (!twins.empty())
+        add(Severity::critical, "separate-clusters",
+            fmt::format("{} and {} are different processes with the ID of {}.", twins.front()->endpoint, each.endpoint,
+                        twins.front()->name()),
+            "A data directory was copied, or both were started alone with the same flags. Acknowledged writes may be "
+            "lost.",
+            "Save a snapshot of each. Then stop the copy, and add its machine with an empty data directory.");
+      else if (each.answers())
         add_other_cluster(fmt::format("{} isn't in the same cluster as {}: it answers as member {:x} of cluster {:x}.",
                                       each.endpoint, names_of(having([](const MemberReport&) { return true; })),
                                       header.member_id(), header.cluster_id()));
       else if (!each.starting.empty())
         add(Severity::warning, "member-waits",
             fmt::format("The member at {} is starting: {}.", each.endpoint, each.starting), "It serves no clients yet.",
-            "If that lasts, read its log.");
+            advice_to_proceed(each.starting));
       else
         add(Severity::warning, "endpoint-down",
             fmt::format("The endpoint {} doesn't answer: {}.", each.endpoint, cause_of(each.error)),
@@ -159,6 +205,7 @@ class MemberExamination {
         voters_up_ <= majority() && !member.member.islearner() ? Severity::critical : Severity::warning;
     const std::string at = member.endpoint.empty() ? "" : " at " + member.endpoint;
     const bool can_replace = has_leader_ && voters_up_ >= majority();
+    const bool has_successor = member.view && member.view->is_running() && !tells(member);
     if (lacks_entries(member))
       return add(severity, "lost-entries",
                  fmt::format("{} lacks entries that it has acknowledged, and doesn't vote.", member.name()),
@@ -170,14 +217,33 @@ class MemberExamination {
                  "It runs, and other members reach it. Its data, disk and clients weren't checked.",
                  advice_to_connect(cause_of(member.error)));
     if (member.answers()) return;
-    if (member.view && member.view->is_running() && !tells(member))
+    const auto is_in_same_cluster = [&](const MemberReport& m) {
+      return tells(m) && m.view->cluster == member.view->cluster;
+    };
+    if (has_successor && !having(is_in_same_cluster).empty())
+      return add(
+          severity, "member-waits",
+          fmt::format("{} is starting: it has a new ID, which the asked member doesn't list yet.", member.name()),
+          consequence(member), "Run the doctor again.");
+    if (has_successor)
       return add_other_cluster(fmt::format("At the peer URL of {} runs member {:x} of cluster {:x}.", member.name(),
                                            member.view->id.value, member.view->cluster.value));
-    if (member.view || !member.starting.empty())
+    if (member.view || !member.starting.empty()) {
+      const std::string& reason = member.starting.empty() ? member.view->waits_for : member.starting;
+      const Reports failing = having([&](const MemberReport& m) { return m.dial_errors.contains(member.id()); });
+      if (failing.empty())
+        return add(severity, "member-waits", fmt::format("{} is starting: {}.", member.name(), reason),
+                   consequence(member), advice_to_proceed(reason));
       return add(severity, "member-waits",
-                 fmt::format("{} is starting: {}.", member.name(),
-                             member.starting.empty() ? member.view->waits_for : member.starting),
-                 consequence(member), "Start all members that are down, and keep their data directories.");
+                 fmt::format("{} is starting: {}. {} can't call it: {}.", member.name(), reason,
+                             failing.front()->name(), failing.front()->dial_errors.at(member.id())),
+                 consequence(member), "If that lasts, check its peer certificate, and the firewall on its peer port.");
+    }
+    if (member.member.name().empty())
+      return add(severity, "member-down", fmt::format("Member {} was added, but never started.", member.name()),
+                 consequence(member),
+                 fmt::format("Start it at {}, or run {}.", absl::StrJoin(member.member.peerurls(), ","),
+                             command_("member remove " + member.name())));
     std::string seen;
     for (const MemberReport* other : having([&](const MemberReport& m) { return m.connected.has_value(); })) {
       const auto error = other->dial_errors.find(member.id());
@@ -240,12 +306,16 @@ class MemberExamination {
   }
 
   void check_wanted() {
+    const Reports telling = having(tells);
+    for (const auto& [name, status] : cluster_.outsiders)
+      if (status.is_running() && !telling.empty() && status.cluster != telling.front()->view->cluster)
+        add_other_cluster(fmt::format("{} is a wanted member, but runs in cluster {:x}.", name, status.cluster.value));
     for (const MemberReport* each :
          having([](const MemberReport& m) { return tells(m) && !m.view->waits_for.empty(); }))
       add(Severity::warning, "members-differ",
           fmt::format("{} can't follow its list of wanted members: {}.", each->name(), each->view->waits_for),
           "That is normal for a minute after a change. Meanwhile, the cluster keeps its present members.",
-          "Give all members the same list and token, and start those that it names.");
+          advice_to_proceed(each->view->waits_for));
   }
 
   const ClusterReport& cluster_;
@@ -276,8 +346,19 @@ bool is_refusal(const absl::Status& status) {
 }
 
 std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const Invocation& command) {
+  size_t voters = 0, others = 0;
+  for (const MemberReport& each : report.members) {
+    if (each.member.islearner()) continue;
+    ++voters;
+    others += &each != &member && runs(report, each) && !lacks_entries(each) ? 1 : 0;
+  }
+  if (others <= voters / 2)
+    return fmt::format(
+        "Don't stop {} or change its data while the quorum needs it. First start or add other members; "
+        "if there are none, follow docs/lost-majority.md.",
+        member.name());
   const std::string first = fmt::format("Stop {}, and move its data directory aside.", member.name());
-  if (is_auto(report)) return first + " Then start it: it joins again by itself.";
+  if (is_auto(report)) return first + " Then start it with --initial-cluster-state=auto: it joins again by itself.";
   const auto other = std::ranges::find_if(report.members, [&](const MemberReport& each) {
     return &each != &member && each.answers() && each.status.leader() != 0 && !each.member.islearner();
   });

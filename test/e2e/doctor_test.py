@@ -61,11 +61,13 @@ class DoctorTest(unittest.TestCase):
         cluster = Cluster(harness.HOLDFAST).start()
         self.addCleanup(cluster.close)
         old, new = cluster.members[0], Member(cluster, "new", harness.HOLDFAST)
+        new.flags = ["--name=m1"]  # it moves
         old.put("key", "value")
-        command = ["member", "replace", old.hex_id(), "new", f"--peer-urls={new.peer_url}", "--yes"]
+        command = ["member", "replace", "m1", "m1", f"--peer-urls={new.peer_url}", "--yes"]
         cluster.members.append(new)
         for _ in range(2):  # the second run shows the variables again
-            self.assertIn(f"new={new.peer_url}", self.interrupt_replace(old.url, command))
+            new.bootstrap = ["--initial-cluster", self.interrupt_replace(old.url, command).split('CLUSTER="')[1].split('"')[0]]
+        self.assertIn("member not found", self.run_program(cluster, *command[:2], "123", *command[3:]).stderr)
         new.start(state="existing")
         last = subprocess.run([PROGRAM, f"--endpoints={old.url}", *command], capture_output=True, text=True, timeout=120)
         self.assertEqual(last.returncode, 0, last.stdout + last.stderr + old.log())
@@ -80,7 +82,7 @@ class DoctorTest(unittest.TestCase):
         taken = self.run_program(cluster, "member", "replace", old_id, "new", f"--peer-urls={cluster.members[0].peer_url}")
         self.assertIn("belongs to the member m1", taken.stderr)
         unknown = self.run_program(cluster, "member", "replace", "123", "new", "--peer-urls=http://127.0.0.1:1")
-        self.assertIn("member add new --learner", unknown.stderr)
+        self.assertIn("member not found", unknown.stderr)
         for arguments, error in (([old_id, "m2", f"--peer-urls={cluster.members[1].peer_url}", "--yes"], "a voting member already"),
                                  (["m3", "m1", "--peer-urls=http://127.0.0.1:1", "--yes"], "belongs to another member"),
                                  (["m3", "m3", f"--peer-urls={old.peer_url}", "--yes"], "still runs"),

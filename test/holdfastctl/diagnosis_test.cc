@@ -97,7 +97,14 @@ TEST(Diagnosis, AlarmsAndDifferentData) {
   cluster = healthy();
   cluster.members[1].hash->set_hash(8);
   cluster.members[1].hash->set_compact_revision(5);  // hashes after different compactions differ
-  EXPECT_EQ(summary(cluster), "");
+  EXPECT_EQ(summary(cluster), "note not-examined");
+}
+
+TEST(Diagnosis, NoAdviceGivesUpTheQuorum) {
+  ClusterReport cluster = healthy();
+  EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Stop m2"));
+  stop(cluster.members[2]);
+  EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Don't stop m2"));
 }
 
 TEST(Diagnosis, DatabaseSize) {
