@@ -30,9 +30,12 @@ DOMAIN = f"{NAMESPACE}.svc.cluster.local"
 
 class ControlPlane:
     def __init__(self, programs, folder):
-        self.folder, self.token, self.processes = folder, secrets.token_hex(16), []
-        self.store = harness.Server(harness.HOLDFAST, "--unsafe-no-fsync").start()
-        self.authority = Authority()
+        self.programs, self.folder, self.token, self.processes = programs, folder, secrets.token_hex(16), []
+        self.store, self.authority = harness.Server(harness.HOLDFAST, "--unsafe-no-fsync"), Authority()
+
+    def start(self):
+        programs, folder = self.programs, self.folder
+        self.store.start()
         certificate, key = self.authority.issue("api")
         self.tls = ssl.create_default_context(cafile=self.authority.certificate)
         (folder / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
@@ -47,9 +50,14 @@ class ControlPlane:
         self.run(programs / "kube-apiserver", f"--etcd-servers={self.store.url}", "--bind-address=127.0.0.1",
                  "--advertise-address=fd00::1", "--service-cluster-ip-range=fd01::/112", "--endpoint-reconciler-type=none",
                  f"--tls-cert-file={certificate}", f"--tls-private-key-file={key}", f"--token-auth-file={folder}/tokens",
-                 f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}",
+                 f"--service-account-key-file={certificate}", f"--service-account-signing-key-file={key}",
                  "--service-account-issuer=test", "--disable-admission-plugins=ServiceAccount")
-        harness_wait(lambda: harness.listens(6443) and self.call("GET", f"/api/v1/namespaces/{NAMESPACE}"), 120, self.logs)
+
+        def is_ready():
+            assert self.processes[0].poll() is None, self.logs()
+            with contextlib.suppress(OSError):
+                return self.call("GET", f"/api/v1/namespaces/{NAMESPACE}")
+        harness_wait(is_ready, 120, self.logs)
         self.run(programs / "kube-controller-manager", f"--kubeconfig={self.kubeconfig}", "--leader-elect=false",
                  "--secure-port=0", "--controllers=statefulset,job,disruption,garbagecollector,pvc-protection")
 

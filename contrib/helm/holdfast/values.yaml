@@ -2,8 +2,8 @@
 
 # Number of pods. 0 stops the cluster and keeps its members.
 replicaCount: 3
-# Number of members, if it must be lower than replicaCount for a while; see "Scaling" in docs/helm.md.
-memberCount: null
+# Number of members, if it must be lower than replicaCount for a while; see "Scaling" in docs/helm.md. 0: replicaCount.
+memberCount: 0
 
 image:
   registry: ""
@@ -40,7 +40,9 @@ auth:
     useAutoTLS: false
     existingSecret: ""
     issuerRef: {}  # must not sign certificates of clients
-    enableAuthentication: false
+    enableAuthentication: false  # follows from a CA; if set, the chart refuses values without one
+    # Also checks a calling peer's address against its certificate. That needs current reverse DNS for pods.
+    verifyAddress: false
     certFilename: cert.pem
     certKeyFilename: key.pem
     caFilename: ""

@@ -1,5 +1,8 @@
 {{- $name := include "holdfast.fullname" . }}
 {{- $rbac := .Values.auth.rbac }}
+{{- if kindIs "float64" $rbac.rootPassword }}
+{{- fail "auth.rbac.rootPassword must be in quotes" }}
+{{- end }}
 {{- if and $rbac.create (not $rbac.existingSecret) }}
 {{- $stored := dig "data" $rbac.existingSecretPasswordKey "" (lookup "v1" "Secret" .Release.Namespace $name) | b64dec }}
 apiVersion: v1

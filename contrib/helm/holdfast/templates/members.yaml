@@ -1,7 +1,7 @@
 {{- $name := include "holdfast.fullname" . }}
 {{- $replicas := int .Values.replicaCount }}
 {{- $before := dig "data" "count" "0" (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) | int }}
-{{- $count := .Values.memberCount | default $replicas | default $before | default 1 | int }}
+{{- $count := int .Values.memberCount | default $replicas | default $before | default 1 | int }}
 {{- if and (gt $replicas 0) (gt $count $replicas) }}
 {{- fail "memberCount must not be higher than replicaCount" }}
 {{- end }}

@@ -80,6 +80,9 @@ spec:
             {{- end }}
             {{- end }}
             {{- end }}
+            {{- if and $files.peer (not .Values.auth.peer.verifyAddress) }}
+            - {name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
+            {{- end }}
             {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: client, containerPort: 2379}
