@@ -195,9 +195,16 @@ Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, 
         cli::kExitError, "this cluster has --initial-cluster-state=auto, and replaces members by itself",
         "Start the member with an empty data directory. For another address, change the list of wanted members."};
   find_members(session, view, plan);
-  const MemberId old(plan.old.value_or(pb::Member()).id());
-  plan.old_runs =
-      plan.old && ((view && (view->id == old || view->connected.contains(old))) || answers(session, *plan.old));
+  const auto runs = [&](const pb::Member& member) {
+    const MemberId id(member.id());
+    return (view && (view->id == id || view->connected.contains(id))) || answers(session, member);
+  };
+  plan.old_runs = plan.old && runs(*plan.old);
+  // The leader would promote it for the progress that it once made.
+  if (plan.added && !plan.added->name().empty() && !runs(*plan.added))
+    refuse_arguments(
+        fmt::format("the learner {} doesn't answer", describe(*plan.added)),
+        fmt::format("Start it. If its data is lost, give its ID as the old member: {:x}.", plan.added->id()));
   if (plan.keeps_address && plan.old_runs)
     refuse_arguments(
         "the old member still runs at this peer URL",

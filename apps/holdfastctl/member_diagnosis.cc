@@ -13,6 +13,11 @@ namespace {
 
 using Reports = std::vector<const MemberReport*>;
 
+constexpr std::string_view kAdviceForTwoClusters =
+    "If an endpoint or a listed URL is wrong, correct it. Otherwise save a snapshot of each cluster, choose the one "
+    "whose "
+    "data shall stay, and add the other machines to it with empty data directories.";
+
 std::string names_of(const Reports& members) {
   return absl::StrJoin(members, ", ", [](std::string* out, const MemberReport* m) { out->append(m->name()); });
 }
@@ -31,8 +36,7 @@ std::string advice_to_proceed(const std::string& reason) {
       {"--wal-dir", "Check the member's --wal-dir, and that its disk is mounted."},
       {"--members-file", "Correct that file."},
       {"token", "Give all members the same --initial-cluster-token."},
-      {"another cluster",
-       "Stop the members of the cluster that shall not stay, and start them with empty data directories."},
+      {"another cluster", kAdviceForTwoClusters},
       {"x509", "Check the peer certificates of both machines."},
       {"tls:", "Check the peer certificates of both machines."},
       {"runs etcd",
@@ -153,10 +157,7 @@ class MemberExamination {
 
   void add_other_cluster(std::string problem) {
     add(Severity::critical, "separate-clusters", std::move(problem),
-        "Clients see different data at different endpoints.",
-        "If an endpoint is wrong, correct it. Otherwise save a snapshot of each cluster, choose the one whose data "
-        "shall "
-        "stay, and add the other machines to it with empty data directories.");
+        "Clients see different data at different endpoints.", std::string(kAdviceForTwoClusters));
   }
 
   void check_strangers() {

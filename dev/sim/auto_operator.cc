@@ -76,7 +76,11 @@ Machine* AutoOperator::most_advanced() const {
 bool AutoOperator::has_majority_without(const Machine* lost) const {
   Machine* const best = most_advanced();
   if (best == nullptr) return false;
-  const std::vector<MemberId> voters = best->member().info().cluster()->voters();
+  std::vector<MemberId> voters = best->member().info().cluster()->voters();
+  // The last voter may have lost power before it had stored that it is alone. No leader can tell it (docs/auto.md).
+  for (const auto& machine : machines_)
+    if (voters == std::vector{machine->id()} && machine->serving())
+      voters = machine->member().info().cluster()->voters();
   const auto left = std::ranges::count_if(machines_, [&](const auto& machine) {
     return machine.get() != lost && std::ranges::count(voters, machine->id()) != 0;
   });

@@ -31,7 +31,10 @@ void RepairSource::answer(std::string_view bytes, Done answered) {
   std::optional<startup::RepairRequest> request = startup::decode_repair_request(bytes);
   if (!request) return answered(invalid_argument("the request is malformed"));
   if (request->cluster != parts_.member.cluster_id()) return answered(error(EtcdError::cluster_id_mismatch));
-  if (parts_.member.cluster()->find(request->member) == nullptr) return answered(error(EtcdError::member_not_found));
+  const auto cluster = parts_.member.cluster();
+  if (cluster->is_removed(request->member)) return answered(error(EtcdError::member_not_found));
+  if (cluster->find(request->member) == nullptr)
+    return answered(absl::UnavailableError("it doesn't know this member yet"));
   if (!begin_request(request->member)) return answered(absl::UnavailableError("an earlier request isn't answered yet"));
   Done done = [this, member = request->member,
                answered = std::move(answered)](absl::StatusOr<std::string> answer) mutable {

@@ -131,8 +131,8 @@ struct Copy {
     survivor->data.database.Update(more.status());
     if (!more.value_or(false)) cursor = nullptr;
   }
-  // A checksum decides a tie, but it may have been computed after the damage.
-  int weight() const { return survivor->data.is_etcd ? 2 : 3; }
+  // A checksum decides a tie, but it may have been computed after the damage. A missing record has none.
+  int weight(std::string_view key) const { return survivor->data.is_etcd || cursor->key() != key ? 2 : 3; }
 };
 
 Revision revision_of(std::string_view key) {
@@ -147,7 +147,7 @@ void compare_record(const std::vector<Copy*>& copies, std::string_view key) {
   };
   const auto votes_for = [&](const Copy* copy) {
     int votes = 0;
-    for (const Copy* other : copies) votes += value_of(other) == value_of(copy) ? other->weight() : 0;
+    for (const Copy* other : copies) votes += value_of(other) == value_of(copy) ? other->weight(key) : 0;
     return votes;
   };
   for (Copy* copy : copies) {

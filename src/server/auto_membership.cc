@@ -44,7 +44,9 @@ std::string_view log_text(MembershipStep::Action action) {
 AutoMembership::AutoMembership(Parts parts)
     : PeriodicJob(parts.executor, kRoundInterval, FirstRun::at_start),
       parts_(std::move(parts)),
-      wanted_(parts_.config, parts_.environment.log) {}
+      wanted_(parts_.config, parts_.environment.log),
+      is_wrongly_removed_(startup::has_marker(parts_.environment.files, parts_.config, startup::Marker::wrongly_removed)
+                              .value_or(false)) {}
 
 void AutoMembership::describe(startup::MemberStatus& status) const {
   status.is_auto = true;
@@ -83,7 +85,10 @@ void AutoMembership::run() {
   reload();
   if (is_busy_ || is_retiring_) return;
   const startup::MemberStatus self = parts_.own_status();
-  if (is_as_wanted(self)) return publish("");
+  if (is_as_wanted(self)) {
+    set_wrongly_removed(false);
+    return publish("");
+  }
   is_busy_ = true;
   if (!self.leads()) return ask(false);
   // A new leader may not have applied all changes yet.
@@ -213,25 +218,40 @@ void AutoMembership::publish(std::string reason) {
   waits_for_ = std::move(reason);
 }
 
-// A member that was started with --force-new-cluster says that all others are removed. If they still have a quorum, they
-// may have writes that it lacks.
+// A member that was started with --force-new-cluster says that all others are removed. If they have had a quorum since,
+// they may have writes that it lacks. A read shows that: after it, a member has applied its removal if there is one.
 void AutoMembership::retire_unless_needed() {
   constexpr int kPatienceTimeouts = 3;
-  if (parts_.member.cluster()->is_removed(parts_.member.member_id())) return retire();
+  const auto is_removed = [this] { return parts_.member.cluster()->is_removed(parts_.member.member_id()); };
+  if (is_removed()) return retire();
+  if (is_wrongly_removed_) return warn_of_forced_member();
   if (stopped() || std::exchange(is_in_doubt_, true)) return;
   const uint64_t doubt = ++doubts_;
   parts_.executor.post_after(kPatienceTimeouts * parts_.config.election_timeout(), [this, doubt] {
     if (is_in_doubt_ && doubts_ == doubt) retire();
   });
-  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this](const absl::Status& status) {
+  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, is_removed](const absl::Status& status) {
     if (!status.ok() && !is(status, EtcdError::leader_changed)) return;
     is_in_doubt_ = false;
-    if (!status.ok() || parts_.executor.now() < next_warning_) return;
-    next_warning_ = parts_.executor.now() + std::chrono::minutes(1);
-    parts_.environment.log.error(
-        "another member says that this one was removed, but it still has a quorum; was that member started with "
-        "--force-new-cluster?");
+    if (status.ok() && !is_removed()) set_wrongly_removed(true);
   });
+}
+
+void AutoMembership::set_wrongly_removed(bool value) {
+  if (stopped() || std::exchange(is_wrongly_removed_, value) == value) return;
+  parts_.bulk.post([&config = parts_.config, &environment = parts_.environment, value] {
+    const absl::Status status = startup::set_marker(environment.files, config, startup::Marker::wrongly_removed, value);
+    if (!status.ok()) environment.log.warn("failed to store a marker", {{"error", message(status)}});
+  });
+}
+
+void AutoMembership::warn_of_forced_member() {
+  if (parts_.executor.now() < next_warning_) return;
+  next_warning_ = parts_.executor.now() + std::chrono::minutes(1);
+  parts_.environment.log.error(
+      "another member says that this one was removed, but it has had a quorum since, and keeps its data. If that "
+      "member "
+      "was started with --force-new-cluster, stop it, and run `holdfastctl doctor`");
 }
 
 void AutoMembership::retire() {

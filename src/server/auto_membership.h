@@ -60,10 +60,13 @@ class AutoMembership final : public PeriodicJob {
   void take(const MembershipStep& step);
   void publish(std::string reason);
   void retire_unless_needed();
+  void set_wrongly_removed(bool value);
+  void warn_of_forced_member();
   void retire();
 
   const Parts parts_;
   startup::WantedMembers wanted_;
+  bool is_wrongly_removed_;  // as the marker
   bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;
   std::map<MemberId, Learner> learners_;
   env::Instant next_takeover_, next_warning_;

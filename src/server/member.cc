@@ -53,7 +53,7 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const startup::MemberConfig
   if (!origins.ok()) return origins.status();
   auto parts = std::make_unique<Parts>(config, environment, executors, network, std::move(origins->log));
   RETURN_IF_ERROR(parts->state.open(std::move(origins->engine)));
-  if (config.is_auto())
+  if (config.is_auto() && !config.force_new_cluster)
     RETURN_IF_ERROR(
         startup::check_not_copied(config, parts->state.machine->cluster()->find(parts->dependencies.log.member)));
   RETURN_IF_ERROR(parts->consensus.open());

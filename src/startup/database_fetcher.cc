@@ -187,7 +187,7 @@ void DatabaseFetcher::on_failure(const absl::Status& status) {
   written_ = 0;
   if (config_.is_auto() && message(status).find(text(EtcdError::member_not_found)) != std::string_view::npos)
     return done_(make_needs_new_id(
-        make_status(damage_.code(), fmt::format("{}. {} doesn't know this member", message(damage_), url_))));
+        make_status(damage_.code(), fmt::format("{}. {} has removed this member", message(damage_), url_))));
   if (const env::Instant now = parts_.executor.now(); asked_ <= urls_.size() || now >= next_warning_) {
     next_warning_ = now + kWarningInterval;
     parts_.environment.logger.warn(

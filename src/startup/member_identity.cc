@@ -18,6 +18,8 @@ constexpr char kNeedsNewIdPayload[] = "holdfast/needs-new-id";
 
 std::string next_id_path(const MemberConfig& config) { return config.data_dir + "/next-member-id"; }
 
+constexpr std::string_view kMarkerNames[] = {"lacks-entries", "retired", "wrongly-removed"};
+
 bool is_valid(MemberId id) { return id && !raft::is_local_target(id); }
 
 absl::Status remove_durably(env::FileSystem& files, const std::string& path) {
@@ -34,7 +36,7 @@ std::vector<std::string> names_in(env::FileSystem& files, const std::string& fol
 bool is_own_file(std::string_view name) {
   return name.ends_with(".wal") || name.ends_with(".snap") || name.ends_with(".snap.db") || name == "0.tmp" ||
          name == "1.tmp" || name == "db" || name == "db-lock" || name == "db.guard" || name == "db.damaged" ||
-         name == "tokens" || name == "retired" || name == "lacks-entries";
+         name == "tokens" || std::ranges::count(kMarkerNames, name) != 0;
 }
 
 // Keeps files of other programs, and the folders that have any. What can't be deleted only takes space.
@@ -65,7 +67,7 @@ absl::Status move_log(env::FileSystem& files, const std::string& from, const std
 }  // namespace
 
 std::string marker_path(const MemberConfig& config, Marker marker) {
-  return config.member_dir() + (marker == Marker::retired ? "/retired" : "/lacks-entries");
+  return config.member_dir() + "/" + std::string(kMarkerNames[static_cast<size_t>(marker)]);
 }
 
 absl::StatusOr<bool> has_marker(env::FileSystem& files, const MemberConfig& config, Marker marker) {
@@ -95,7 +97,8 @@ absl::Status check_not_copied(const MemberConfig& config, const membership::Memb
       overlap(stored->peer_urls, config.advertise_peer_urls))
     return absl::OkStatus();
   return make_needs_new_id(failed_precondition(
-      fmt::format("it is a copy of the data of {} at {}", stored->name, fmt::join(stored->peer_urls, ","))));
+      fmt::format("it is a copy of the data of {} at {} (if that member has moved, start it with its former name)",
+                  stored->name, fmt::join(stored->peer_urls, ","))));
 }
 
 bool needs_new_id(const absl::Status& status) {

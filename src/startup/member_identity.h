@@ -17,7 +17,9 @@ namespace holdfast::startup {
 // Each marker is an empty file in member/.
 enum class Marker : uint8_t {
   lacks_entries,  // the log has lost entries that the member has acknowledged
-  retired         // the cluster has removed the member; only with --initial-cluster-state=auto
+  // The others exist only with --initial-cluster-state=auto.
+  retired,         // the cluster has removed the member
+  wrongly_removed  // a peer says so, but the member had a quorum afterwards
 };
 std::string marker_path(const MemberConfig& config, Marker marker);
 absl::StatusOr<bool> has_marker(env::FileSystem& files, const MemberConfig& config, Marker marker);

@@ -171,9 +171,17 @@ class Auto(MonitorCase):
         before = voters_of(second)
         forced.start("--force-new-cluster")
         for member in (second, third):
-            harness_wait(lambda: member.has_said("still has a quorum"), PATIENCE, member.log)
+            harness_wait(lambda: member.has_said("has had a quorum since"), PATIENCE, member.log)
+        # They don't give in while they have none.
+        second.kill(), third.kill()
+        second.start()
+        time.sleep(5)
+        third.start().wait_ready(PATIENCE)
         self.assertEqual((voters_of(third), third.get("key")), (before, "value"))
         self.assertIn("both lead", ctl(second, "doctor").stdout)
+        wipe(forced)
+        self.wait_for_new_id(forced.start(), second, before)
+        harness_wait(lambda: not os.path.exists(second.data_dir + "/member/wrongly-removed"), PATIENCE, second.log)
 
     def test_scaling_under_load(self):
         cluster = self.auto_cluster(5)

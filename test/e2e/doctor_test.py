@@ -69,6 +69,11 @@ class DoctorTest(unittest.TestCase):
             new.bootstrap = ["--initial-cluster", self.interrupt_replace(old.url, command).split('CLUSTER="')[1].split('"')[0]]
         self.assertIn("member not found", self.run_program(cluster, *command[:2], "123", *command[3:]).stderr)
         new.start(state="existing")
+        harness_wait(lambda: all(each.get("name") for each in old.json("member", "list")["members"]), 60, new.log)
+        new.kill()  # its promotion would stop the cluster
+        harness_wait(lambda: "doesn't answer" in self.run_program(cluster, *command[:-1]).stderr, 60, old.log)
+        new.start(state="existing")
+        harness_wait(lambda: "not confirmed" in self.run_program(cluster, *command[:-1]).stderr, 60, new.log)
         last = subprocess.run([PROGRAM, f"--endpoints={old.url}", *command], capture_output=True, text=True, timeout=120)
         self.assertEqual(last.returncode, 0, last.stdout + last.stderr + old.log())
         self.assertEqual(old.process.wait(60), 0)
