@@ -198,8 +198,8 @@ absl::StatusOr<uint32_t> LmdbEnv::free_list_checksum() const {
   constexpr size_t kBytesMax = 256 << 10, kEntryBytes = 256;  // an entry counts as much as the time that it takes
   uint32_t checksum = 0;
   size_t bytes = 0;
-  RETURN_IF_ERROR(lmdb::visit_free_pages(state(), [&](uint64_t, std::string_view pages) {
-    checksum = crc32c_extend(checksum, pages);
+  RETURN_IF_ERROR(lmdb::visit_free_pages(state(), [&](uint64_t transaction, std::string_view pages) {
+    checksum = crc32c_extend(checksum ^ static_cast<uint32_t>(transaction), pages);
     return (bytes += kEntryBytes + pages.size()) < kBytesMax;
   }));
   // Each transaction adds an entry at the end.

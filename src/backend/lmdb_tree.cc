@@ -315,6 +315,14 @@ absl::StatusOr<std::string_view> TreeCursor::value() {
   return run->substr(kPageHeaderBytes, value_bytes_);
 }
 
+std::vector<std::string_view> TreeCursor::values_at_similar_pages() const {
+  std::vector<std::string_view> values;
+  for (uint64_t bit = 1; bit < pages_.count; bit *= 2)
+    if (const uint64_t page = overflow_page_ ^ bit; lies_inside(pages_, page, kPageHeaderBytes + value_bytes_))
+      values.emplace_back(pages_.map + page * pages_.page_bytes + kPageHeaderBytes, value_bytes_);
+  return values;
+}
+
 std::string_view TreeCursor::value_in_map() const {
   if (overflow_page_ == kNoPage) return inline_value_;
   if (!lies_inside(pages_, overflow_page_, kPageHeaderBytes + value_bytes_)) return {};

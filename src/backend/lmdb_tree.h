@@ -125,6 +125,9 @@ class TreeCursor {
   absl::StatusOr<std::string_view> value();
   // The value's place in the map, which may not be loaded. Empty if it lies outside.
   std::string_view value_in_map() const;
+  bool has_own_pages() const { return overflow_page_ != kNoPage; }
+  // Returns what value_in_map() would be if one bit of the number of its first page were different.
+  std::vector<std::string_view> values_at_similar_pages() const;
   bool is_tree() const { return is_tree_; }  // the value is a Tree
   uint64_t page() const { return frames_.empty() ? tree_.root : frames_.back().page; }
 

@@ -25,6 +25,16 @@ std::string long_place(Bucket bucket, std::string_view key, uint32_t number) {
   return place.append(reinterpret_cast<const char*>(&number), sizeof number);
 }
 
+// A flipped bit may make a record point to the pages of another large value. That looks like a damaged value, but LMDB
+// would free those pages, and later use them twice. The record's own value is then found nearby.
+absl::Status check_pages_are_own(const lmdb::TreeCursor& cursor, size_t tree, std::string_view key) {
+  const auto is_sound = [&](std::string_view stored) { return lmdb::verify_record(tree, key, stored); };
+  if (!cursor.has_own_pages() || cursor.key() != key || is_sound(cursor.value_in_map()) ||
+      std::ranges::none_of(cursor.values_at_similar_pages(), is_sound))
+    return absl::OkStatus();
+  return lmdb::damaged_page(cursor.page(), "points to the pages of another value");
+}
+
 }  // namespace
 
 LmdbWriter::OpenTree* LmdbWriter::open(size_t tree) {
@@ -44,6 +54,7 @@ std::optional<std::string_view> LmdbWriter::find(size_t tree, std::string_view k
   OpenTree* const opened = open(tree);
   if (opened == nullptr) return std::nullopt;
   if (!mutant("backend.writer_trusts_its_pages")) damage_ = opened->committed.check_for_write(key);
+  if (!failed() && env_.state().has_checksums) damage_ = check_pages_are_own(opened->committed, tree, key);
   if (failed()) return std::nullopt;
   MDB_val at = to_val(key), stored;
   const int rc = mdb_cursor_get(opened->cursor, &at, &stored, MDB_SET);

@@ -162,6 +162,22 @@ TEST_F(LmdbDamageTest, DamagedValueStaysDamagedUntilItIsRepaired) {
   EXPECT_TRUE(engine->damage().empty());
 }
 
+// Seed 30013663 of the simulator.
+TEST_F(LmdbDamageTest, PagesOfAnotherValueAreNotFreed) {
+  auto engine = *open();
+  ASSERT_TRUE(engine
+                  ->commit([&](Engine::Writer& writer) {
+                    for (int64_t revision = 2; revision < 10; ++revision)
+                      writer.put(Bucket::key, key_of(revision), std::string(3000, 'v'));
+                  })
+                  .ok());
+  const size_t pointer = env::read_file(files, options.path, 1 << 30)->find(key_of(5)) + key_of(5).size();
+  const char flipped = static_cast<char>(env::read_file(files, options.path, 1 << 30)->at(pointer) ^ 1);
+  write(pointer, {&flipped, 1});
+  const absl::Status status = engine->commit([&](Engine::Writer& writer) { writer.erase(Bucket::key, key_of(5)); });
+  EXPECT_TRUE(is_damage(status) && status.ToString().find("another value") != std::string::npos) << status;
+}
+
 // Each of its records is sound, but the newest ones are missing.
 TEST_F(LmdbDamageTest, ScrubberNoticesALostWrite) {
   const std::string old = create();
