@@ -6,6 +6,8 @@
 #include "base/errors.h"
 #include "base/mark.h"
 #include "fmt/format.h"
+#include "fmt/ranges.h"
+#include "mvcc/store.h"
 #include "startup/member_identity.h"
 
 namespace holdfast::server {
@@ -22,8 +24,8 @@ raft::ConfChange conf_change_for(const MembershipStep& step) {
   using enum MembershipStep::Action;
   const MemberId id = step.member.id;
   if (step.action == remove) return {.type = raft::ConfChangeType::remove_node, .node_id = id};
-  if (step.action == add_learner)
-    return {.type = raft::ConfChangeType::add_learner_node,
+  if (step.action == add_learner || step.action == update)
+    return {.type = step.action == update ? raft::ConfChangeType::update_node : raft::ConfChangeType::add_learner_node,
             .node_id = id,
             .context = SharedBytes(membership::to_json(step.member))};
   return {.type = raft::ConfChangeType::add_node,
@@ -36,7 +38,14 @@ std::string_view log_text(MembershipStep::Action action) {
   return action == add_learner ? "adding a learner"
          : action == promote   ? "promoting a learner"
          : action == remove    ? "removing a member"
+         : action == update    ? "updating a member"
                                : "handing leadership over";
+}
+
+std::string describe_move(const startup::MemberStatus& self, const std::vector<std::string>& advertised) {
+  const auto own = std::ranges::find(self.members, self.id, &membership::MemberRecord::id);
+  if (own == self.members.end() || startup::overlap(own->peer_urls, advertised)) return "";
+  return fmt::format("it has moved from {}, and there is no leader to store that", fmt::join(own->peer_urls, ","));
 }
 
 }  // namespace
@@ -118,10 +127,12 @@ void AutoMembership::ask(bool is_current_leader) {
 }
 
 // A founder's cluster never gets a leader if the others have founded another one, because a disk was replaced meanwhile.
+// One that was restored from a snapshot looks the same, but has revisions.
 bool AutoMembership::is_obsolete(const PlanInput& input) const {
   const startup::MemberStatus& self = input.self;
   const bool is_unborn =
-      !self.leader && self.applied.value == self.members.size() && parts_.member.committed() == self.applied &&
+      !self.leader && parts_.member.store()->current_revision() == Revision(1) &&
+      self.applied.value == self.members.size() && parts_.member.committed() == self.applied &&
       membership::founded_cluster_id(self.members) == self.cluster &&
       std::ranges::all_of(self.members, [](const auto& member) { return member.client_urls.empty(); });
   return std::ranges::any_of(input.participants, [&](const Participant& each) {
@@ -140,7 +151,7 @@ void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
       now.wanted != input.self.wanted)
     return;
   if (!now.leads()) {
-    publish("");
+    publish(now.leader ? "" : describe_move(now, parts_.config.advertise_peer_urls));
     return take_over_if_needed(std::move(input));
   }
   if (!is_current_leader) return;

@@ -21,7 +21,7 @@ class Planner {
   explicit Planner(PlanInput input) : input_(std::move(input)), self_(input_.self) { match_by_answers(); }
 
   MembershipStep plan() {
-    for (const auto find : {&Planner::promotion, &Planner::replacement, &Planner::addition})
+    for (const auto find : {&Planner::relocation, &Planner::promotion, &Planner::replacement, &Planner::addition})
       for (const Participant& each : input_.participants)
         if (auto step = each.is_wanted ? (this->*find)(each) : std::nullopt) return *std::move(step);
     if (auto step = input_.removes_unwanted ? removal() : std::nullopt) return *std::move(step);
@@ -42,6 +42,7 @@ class Planner {
       });
       if (same == all.end()) continue;
       all[i].member = same->member;
+      if (same->member == id && !same->status.ok()) moved_.insert(id);
       all.erase(same);  // the unwanted ones come last
     }
   }
@@ -67,7 +68,8 @@ class Planner {
 
   // Returns why the machine can't be added, or an empty text.
   std::string objection_to(const Participant& each) const {
-    if (absl::IsUnimplemented(each.status.status())) return "runs etcd, and isn't a member";
+    if (absl::IsUnimplemented(each.status.status()))
+      return "isn't a member, and its URL is a client port or that of etcd";
     if (!each.status.ok()) return fmt::format("doesn't answer ({})", message(each.status.status()));
     const startup::MemberStatus& status = *each.status;
     if (status.is_running() && status.cluster != self_.cluster) return "belongs to another cluster";
@@ -81,6 +83,18 @@ class Planner {
     const bool is_ours =
         std::ranges::includes(self_.wanted, status.wanted) || std::ranges::any_of(self_.members, is_listed);
     return is_ours ? "" : "lists no member of this cluster";
+  }
+
+  // The member answers at its listed URLs, which are those of its own list, and no longer at the stored ones.
+  Step relocation(const Participant& each) {
+    if (!moved_.contains(each.member) || !runs_as_member(each) || each.status->cluster != self_.cluster)
+      return std::nullopt;
+    const auto own = each.status->wanted.find(each.name);
+    if (own == each.status->wanted.end() || own->second != each.urls)
+      return blocked(each, "has another URL in its own list");
+    return MembershipStep{Action::update,
+                          {.id = each.member, .peer_urls = each.urls, .is_learner = !votes(each)},
+                          fmt::format("{} has moved", each.name)};
   }
 
   Step promotion(const Participant& each) {
@@ -179,6 +193,7 @@ class Planner {
 
   PlanInput input_;
   const startup::MemberStatus& self_;
+  std::set<MemberId> moved_;
   std::vector<std::string> obstacles_;
 };
 

@@ -1,7 +1,7 @@
 // plan_next_step() chooses the one change that brings a cluster closer to its list of wanted members
 // (docs/decisions/0100). It is pure; AutoMembership collects its input and proposes the change.
 //
-// The order is: promote a learner, remove a member whose machine has lost its data, add a waiting machine as a learner,
+// The order is: update the URLs of a member that has moved, promote a learner, remove a member whose machine has lost its data, add a waiting machine as a learner,
 // and last remove what isn't wanted. No step lowers the running voters below a majority.
 #pragma once
 
@@ -37,7 +37,7 @@ struct PlanInput {
 };
 
 struct MembershipStep {
-  enum class Action : uint8_t { none, add_learner, promote, remove, hand_over };
+  enum class Action : uint8_t { none, add_learner, promote, remove, hand_over, update };
   Action action = Action::none;
   membership::MemberRecord member = {};
   // For none: what is missing, or empty if the cluster is as wanted.

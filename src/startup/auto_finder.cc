@@ -90,7 +90,9 @@ Prospect find_among_running(const MemberStatus& self, std::vector<const MemberSt
 // Returns why `other` can't be a founder together with this member, or an empty text.
 std::string objection_to(const MemberStatus& self, const std::string& name, const absl::StatusOr<MemberStatus>& other) {
   if (absl::IsUnimplemented(other.status()))
-    return fmt::format("{} runs etcd, and only a member with --initial-cluster-state=auto adds others", name);
+    return fmt::format(
+        "{} runs etcd (or its URL is a client port), and only a member with --initial-cluster-state=auto adds others",
+        name);
   if (!other.ok()) return fmt::format("{} doesn't answer, and may have data ({})", name, message(other.status()));
   if (other->name != name) return fmt::format("{} answers at the URL of {}", other->name, name);
   if (other->state == State::unusable) return fmt::format("{} has had data", name);

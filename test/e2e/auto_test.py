@@ -183,6 +183,36 @@ class Auto(MonitorCase):
         self.wait_for_new_id(forced.start(), second, before)
         harness_wait(lambda: not os.path.exists(second.data_dir + "/member/wrongly-removed"), PATIENCE, second.log)
 
+    def test_members_move_to_other_peer_urls(self):
+        cluster = self.auto_cluster(3)
+        self.use_file(cluster, cluster.members)
+        first = cluster.start().members[0]
+        before = voters_of(first)
+        for member in cluster.members:
+            member.stop()
+            member.peer_port, = harness.free_ports(1)
+            self.use_file(cluster, cluster.members)
+            member.start()
+            self.eventually(lambda: ctl(first, "member", "list").stdout, lambda text: member.peer_url in text)
+        put(first, "key")
+        self.assertEqual(voters_of(first), before)
+
+    def test_a_restored_member_keeps_its_data_beside_the_old_cluster(self):
+        cluster = self.auto_cluster(3).start()
+        restored, second, _ = cluster.members
+        put(second, "key", "value")
+        ctl(second, "snapshot", "save", f"{cluster.folder}/backup")
+        ctl(second, "del", "key")
+        wipe(restored)
+        members = ",".join(f"{member.name}={member.peer_url}" for member in cluster.members)
+        subprocess.run([harness.UTL, "snapshot", "restore", f"{cluster.folder}/backup", "--name=m1", f"--initial-cluster={members}",
+                        f"--data-dir={restored.data_dir}", f"--initial-advertise-peer-urls={restored.peer_url}"],
+                       check=True, capture_output=True)
+        restored.start()
+        self.eventually(lambda: ctl(second, "doctor", "--command-timeout=1s").stdout, lambda report: "another cluster" in report)
+        time.sleep(5)  # longer than a founder waits before it gives up
+        self.assertFalse(restored.has_said("needs a new ID"))
+
     def test_scaling_under_load(self):
         cluster = self.auto_cluster(5)
         members = cluster.members

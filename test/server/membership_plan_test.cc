@@ -43,7 +43,7 @@ class MembershipPlanTest : public testing::Test {
     for (Participant& each : input.participants)
       if (statuses.contains(each.name[0]) && each.name != "a") each.status = statuses[each.name[0]];
     const MembershipStep next = plan_next_step(input);
-    constexpr const char* kActions[] = {"", "add ", "promote ", "remove ", "hand over to "};
+    constexpr const char* kActions[] = {"", "add ", "promote ", "remove ", "hand over to ", "move to "};
     if (next.action == MembershipStep::Action::none) return next.reason;
     return kActions[static_cast<int>(next.action)] + next.member.peer_urls.front().substr(7, 1);
   }
