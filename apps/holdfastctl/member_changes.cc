@@ -31,10 +31,14 @@ void promote_when_ready(CommandContext& session, const pb::Member& learner, cons
   pb::MemberPromoteRequest request;
   request.set_id(learner.id());
   ProgressLine progress;
-  for (;;) {
+  for (bool may_have_succeeded = false;;) {
     const absl::Status status = session.client().call(request, session.short_call()).status();
-    // An attempt that timed out may have succeeded.
-    if (status.ok() || is(status, EtcdError::member_not_learner)) return;
+    if (status.ok() || (may_have_succeeded && is(status, EtcdError::member_not_learner))) return;
+    // Two runs with the same new member would remove two old ones.
+    if (is(status, EtcdError::member_not_learner))
+      throw cli::Exit{cli::kExitError, fmt::format("somebody else has promoted {}", name),
+                      "Check `member list`, and remove the old member yourself if it is still to go."};
+    may_have_succeeded = absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status);
     const bool temporary = is(status, EtcdError::learner_not_ready) || is_temporary(status);
     if (!temporary) session.fail(status);
     progress.show(fmt::format("waiting until {} has started and received the data", name));

@@ -39,15 +39,19 @@ std::string advice_to_proceed(const std::string& reason) {
       {"another cluster", kAdviceForTwoClusters},
       {"x509", "Check the peer certificates of both machines."},
       {"tls:", "Check the peer certificates of both machines."},
-      {"runs etcd",
-       "Restart one member of Holdfast that has data with --initial-cluster-state=auto, or use `member add`."},
+      {"has moved", "Start a majority of the members at their former peer URLs. Then move one at a time."},
+      {"client port", "Check that the list has peer URLs. If that member does run etcd, use `member add`."},
+      {"has the URL of", "Give each member of the list its own peer URL."},
+      {"no other member has data",
+       "The data of all members is lost or damaged. Follow docs/lost-majority.md, or restore a backup "
+       "(docs/backup.md)."},
       {"list", "Give all members the same list, with the right names and URLs."},
       {"doesn't answer", "Start that member, and check its URL and the network."},
       {"catching up", "Wait."}};
   for (const auto& [word, advice] : kAdvice)
     if (mentions(reason, {word})) return std::string(advice);
-  return "Start the members that are down, and keep all data directories. If all run, give the doctor all their "
-         "endpoints, and read their logs.";
+  return "Keep all data directories. If members are down, start them. If all run, check that each has its own data "
+         "directory and peer URL, and read their logs.";
 }
 
 std::string advice_to_connect(const std::string& cause) {

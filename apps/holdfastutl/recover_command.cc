@@ -18,6 +18,7 @@
 #include "membership/initial_cluster.h"
 #include "recovery/new_cluster.h"
 #include "recovery/salvage.h"
+#include "startup/member_identity.h"
 
 namespace holdfast::utl {
 
@@ -109,6 +110,10 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
     if (last_write(other.paths) > last_write(plan.best->paths) + kAgeMax && other.data.last < plan.last)
       doubts.push_back(fmt::format("{} is more than a day older than {}, and may be from an earlier cluster",
                                    plan.best->paths.data_dir, other.paths.data_dir));
+  if (std::error_code ignored;
+      std::filesystem::exists(startup::marker_path(plan.best->paths, startup::Marker::retired), ignored))
+    doubts.push_back(
+        fmt::format("the cluster has removed the member of {}, and went on without it", plan.best->paths.data_dir));
   for (const std::string& doubt : doubts) fmt::print("WARNING: {}.\n", doubt);
   if (!doubts.empty() && options.yes && !options.dry_run)
     expect(failed_precondition(

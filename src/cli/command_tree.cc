@@ -1,6 +1,7 @@
 #include "cli/command_tree.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -130,7 +131,13 @@ Found find_command(Command& program, const Arguments& arguments) {
 
 void open_standard_descriptors() {
   for (const int descriptor : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
-    if (fcntl(descriptor, F_GETFD) < 0) open("/dev/null", O_RDWR);  // gets the lowest free number
+    if (fcntl(descriptor, F_GETFD) < 0) open("/dev/null", O_RDWR | O_SYNC);  // gets the lowest free number
+}
+
+// O_SYNC means nothing for /dev/null, and serves as a mark.
+bool was_closed(int descriptor) {
+  struct stat info{};
+  return fstat(descriptor, &info) == 0 && S_ISCHR(info.st_mode) && (fcntl(descriptor, F_GETFL) & O_SYNC) == O_SYNC;
 }
 
 void confirm(std::string_view question) {

@@ -76,6 +76,7 @@ struct Program {
 // Opens /dev/null in place of a closed standard input, output or error, as Go's runtime does. Otherwise the next file
 // would get that descriptor, and the program's messages with it. run() calls it.
 void open_standard_descriptors();
+bool was_closed(int descriptor);
 
 // Asks the user to type "yes" before a step that can't be undone. Throws Exit after any other answer.
 void confirm(std::string_view question);

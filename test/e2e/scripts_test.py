@@ -60,6 +60,7 @@ class Scripts(MonitorCase):
                    mkfifo fifo; cat fifo >fifo.db & holdfastctl snapshot save fifo; wait; test -p fifo
                    for name in closed dash stdout fifo; do holdfastutl snapshot restore $name.db --data-dir $name.etcd 2>&-; done""")
         self.sh("holdfastctl snapshot save - >/dev/full", 5)
+        self.sh("holdfastctl snapshot save - >&-", 5)
         self.member.pause()
         self.sh("holdfastctl snapshot save dead.db", 5)
         self.member.kill()
