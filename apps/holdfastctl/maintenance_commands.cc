@@ -319,7 +319,8 @@ std::string download(CommandContext& session, const std::function<void(std::stri
 void save_to_stream(CommandContext& session, const std::string& path) {
   const int out = path == "-" ? STDOUT_FILENO : open(path.c_str(), O_WRONLY | O_CLOEXEC | O_TRUNC);
   if (out < 0) fail(fmt::format("could not open {} ({})", path, std::strerror(errno)));
-  if (cli::was_closed(out)) fail("the standard output is closed");
+  if (cli::was_closed(STDOUT_FILENO) && (path == "-" || path.starts_with("/dev/") || path.starts_with("/proc/")))
+    fail("the standard output is closed");
   if (isatty(out) == 1) fail("a snapshot isn't written to a terminal", "Name a file, or use a pipe.");
   download(session, [out](std::string_view bytes) {
     while (!bytes.empty()) {

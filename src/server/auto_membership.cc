@@ -42,6 +42,17 @@ std::string_view log_text(MembershipStep::Action action) {
                                : "handing leadership over";
 }
 
+// A forced cluster keeps only one of the former members. So one that keeps two has really removed this member.
+bool is_removal_confirmed(const PlanInput& input) {
+  const auto is_known = [&](const membership::MemberRecord& member) {
+    return std::ranges::count(input.self.members, member.id, &membership::MemberRecord::id) != 0;
+  };
+  return std::ranges::any_of(input.participants, [&](const Participant& each) {
+    return each.status.ok() && each.status->removed.contains(input.self.id) &&
+           std::ranges::count_if(each.status->members, is_known) > 1;
+  });
+}
+
 std::string describe_move(const startup::MemberStatus& self, const std::vector<std::string>& advertised) {
   const auto own = std::ranges::find(self.members, self.id, &membership::MemberRecord::id);
   if (own == self.members.end() || startup::overlap(own->peer_urls, advertised)) return "";
@@ -85,8 +96,8 @@ bool AutoMembership::is_as_wanted(const startup::MemberStatus& self) const {
   if (!is_there(self.leader) || self.removed.contains(self.id)) return false;
   return std::ranges::all_of(list_participants(self.wanted, self.members), [&](const Participant& each) {
     if (!each.is_wanted) return !parts_.config.read_members_file;
-    return is_there(each.member) &&
-           !std::ranges::find(self.members, each.member, &membership::MemberRecord::id)->is_learner;
+    const auto member = std::ranges::find(self.members, each.member, &membership::MemberRecord::id);
+    return is_there(each.member) && !member->is_learner && member->name == each.name;
   });
 }
 
@@ -109,12 +120,14 @@ void AutoMembership::run() {
 void AutoMembership::ask(bool is_current_leader) {
   PlanInput input{.self = parts_.own_status(),
                   .removes_unwanted = static_cast<bool>(parts_.config.read_members_file),
-                  .max_learners = parts_.config.max_learners};
+                  .max_learners = parts_.config.max_learners,
+                  .advertised = parts_.config.advertise_peer_urls};
   input.participants = list_participants(input.self.wanted, input.self.members);
   std::vector<std::vector<std::string>> urls;
   urls.reserve(input.participants.size());
   for (const Participant& each : input.participants)
-    urls.push_back(each.member == input.self.id ? std::vector<std::string>() : each.urls);
+    urls.push_back(each.member == input.self.id && each.name == input.self.name ? std::vector<std::string>()
+                                                                                : each.urls);
   const startup::StatusSurvey survey{parts_.executor, parts_.remote,
                                      std::max(kAnswerTimeoutMin, parts_.config.election_timeout()),
                                      parts_.config.advertise_peer_urls};
@@ -144,6 +157,7 @@ bool AutoMembership::is_obsolete(const PlanInput& input) const {
 }
 
 void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
+  if (is_wrongly_removed_ && is_removal_confirmed(input)) set_wrongly_removed(false);
   if (is_obsolete(input)) return retire_unless_needed();
   // The answers say nothing about members that were added since, or about another term.
   const startup::MemberStatus now = parts_.own_status();

@@ -16,6 +16,12 @@ namespace {
 using membership::MemberRecord;
 using Action = MembershipStep::Action;
 
+Participant unwanted(const MemberRecord& member) {
+  return {.name = member.is_started() ? member.name : hex_id(member.id.value),
+          .urls = member.peer_urls,
+          .member = member.id};
+}
+
 class Planner {
  public:
   explicit Planner(PlanInput input) : input_(std::move(input)), self_(input_.self) { match_by_answers(); }
@@ -31,19 +37,28 @@ class Planner {
  private:
   using Step = std::optional<MembershipStep>;
 
-  // A list may spell a member's URL differently than the cluster does. Then the same process answers at both.
+  // What answers at a listed URL counts more than the stored URLs. The list may spell them differently, or the member may
+  // have moved, even to the former URL of another.
   void match_by_answers() {
     auto& all = input_.participants;
-    for (size_t i = 0; i < all.size(); ++i) {
-      if (all[i].member || !all[i].status.ok() || all[i].status->name != all[i].name) continue;
+    for (size_t i = 0; i < all.size() && all[i].is_wanted; ++i) {
+      if (!all[i].status.ok() || all[i].status->name != all[i].name || all[i].status->id == all[i].member) continue;
       const MemberId id = all[i].status->id;
-      const auto same = std::ranges::find_if(all, [&](const Participant& other) {
-        return !other.is_wanted && (other.member == id || (other.status.ok() && other.status->id == id));
-      });
-      if (same == all.end()) continue;
-      all[i].member = same->member;
-      if (same->member == id && !same->status.ok()) moved_.insert(id);
-      all.erase(same);  // the unwanted ones come last
+      auto former = std::ranges::find(all, id, &Participant::member);
+      if (former == all.end() && !all[i].member)  // it has lost its data
+        former = std::ranges::find_if(all, [&](const Participant& other) {
+          return !other.is_wanted && other.status.ok() && other.status->id == id;
+        });
+      // A wanted member that answers under this ID as well is the original, and this one is a copy.
+      if (former == all.end() || (former->is_wanted && (runs_as_member(*former) || former->name == self_.name)))
+        continue;
+      const bool has_left = id == self_.id ? !startup::overlap(former->urls, input_.advertised) &&
+                                                 startup::overlap(all[i].urls, input_.advertised)
+                                           : !runs_as_member(*former);
+      if (former->member == id && has_left) moved_.insert(id);
+      const MemberId displaced = std::exchange(all[i].member, std::exchange(former->member, MemberId()));
+      if (!former->is_wanted) all.erase(former);  // the unwanted ones come last
+      if (displaced) all.push_back(unwanted(*record(displaced)));
     }
   }
 
@@ -57,7 +72,8 @@ class Planner {
   }
   bool is_healthy(const Participant& each) const {
     if (each.member == self_.id) return true;
-    if (!self_.connected.contains(each.member)) return false;
+    // One that has moved follows its leader over the connections that it opens itself.
+    if (!self_.connected.contains(each.member) && !moved_.contains(each.member)) return false;
     if (absl::IsUnimplemented(each.status.status())) return true;  // etcd
     return runs_as_member(each) && each.status->leader == self_.leader && !each.status->lacks_entries;
   }
@@ -85,10 +101,21 @@ class Planner {
     return is_ours ? "" : "lists no member of this cluster";
   }
 
+  std::string objection_to_urls(const Participant& each) const {
+    for (const MemberRecord& member : self_.members)
+      if (member.id != each.member && startup::overlap(member.peer_urls, each.urls))
+        return fmt::format("is at a URL that is still stored for {}", unwanted(member).name);
+    return "";
+  }
+
   // The member answers at its listed URLs, which are those of its own list, and no longer at the stored ones.
   Step relocation(const Participant& each) {
     if (!moved_.contains(each.member) || !runs_as_member(each) || each.status->cluster != self_.cluster)
       return std::nullopt;
+    // --initial-cluster is often out of date, and would undo `member update`.
+    if (!input_.removes_unwanted)
+      return blocked(each, "is stored with another URL than in the list; see `member update`");
+    if (const std::string objection = objection_to_urls(each); !objection.empty()) return blocked(each, objection);
     const auto own = each.status->wanted.find(each.name);
     if (own == each.status->wanted.end() || own->second != each.urls)
       return blocked(each, "has another URL in its own list");
@@ -114,12 +141,15 @@ class Planner {
     if (const std::string objection = objection_to(each); !objection.empty()) return blocked(each, objection);
     if (self_.connected.contains(each.member))
       return blocked(each, "has no data, but its former self is still connected");
+    if (votes(each) && !keeps_quorum_without(each))
+      return blocked(each, "has no data, and the other voters have no quorum");
     return MembershipStep{Action::remove, *record(each.member), fmt::format("{} has lost its data", each.name)};
   }
 
   Step addition(const Participant& each) {
     if (each.member) return std::nullopt;
     if (const std::string objection = objection_to(each); !objection.empty()) return blocked(each, objection);
+    if (const std::string objection = objection_to_urls(each); !objection.empty()) return blocked(each, objection);
     if (std::ranges::count(self_.members, true, &MemberRecord::is_learner) < input_.max_learners)
       return MembershipStep{Action::add_learner,
                             {.id = each.status->id, .peer_urls = each.urls, .is_learner = true},
@@ -133,9 +163,13 @@ class Planner {
 
   // Returns a member that still wants `victim`, or null. The files of the members don't change at the same time.
   const Participant* advocate_of(const Participant& victim) const {
+    // An entry that this member has too stands for another machine.
+    const auto names_victim = [&](const auto& entry) {
+      return startup::overlap(entry.second, victim.urls) && std::ranges::count(self_.wanted, entry) == 0;
+    };
     for (const Participant& each : input_.participants)
       if (runs_as_member(each) && each.status->is_auto &&
-          (each.status->wanted.empty() || startup::lists_any(each.status->wanted, victim.urls)))
+          (each.status->wanted.empty() || std::ranges::any_of(each.status->wanted, names_victim)))
         return &each;
     return nullptr;
   }
@@ -166,16 +200,16 @@ class Planner {
   }
 
   Step removal() {
-    std::vector<const Participant*> unwanted;
+    std::vector<const Participant*> victims;
     bool is_complete = true;
     for (const Participant& each : input_.participants) {
-      if (!each.is_wanted) unwanted.push_back(&each);
+      if (!each.is_wanted) victims.push_back(&each);
       is_complete = is_complete && (!each.is_wanted || votes(each));
     }
     // Those that are down go first, and this member last.
     std::ranges::stable_sort(
-        unwanted, {}, [&](const Participant* each) { return std::pair(each->member == self_.id, is_healthy(*each)); });
-    for (const Participant* each : unwanted) {
+        victims, {}, [&](const Participant* each) { return std::pair(each->member == self_.id, is_healthy(*each)); });
+    for (const Participant* each : victims) {
       if (const Participant* advocate = advocate_of(*each)) {
         blocked(*each, fmt::format("isn't wanted, but is still in the list of {}", advocate->name));
       } else if (votes(*each) && !is_complete) {
@@ -210,9 +244,7 @@ std::vector<Participant> list_participants(const membership::InitialCluster& wan
     if (found != participants.end())
       found->member = member.id;
     else
-      participants.push_back({.name = member.is_started() ? member.name : hex_id(member.id.value),
-                              .urls = member.peer_urls,
-                              .member = member.id});
+      participants.push_back(unwanted(member));
   }
   return participants;
 }

@@ -32,8 +32,9 @@ struct PlanInput {
   std::vector<Participant> participants;  // with their answers
   bool removes_unwanted = false;          // the list comes from --members-file
   int max_learners = 1;
-  std::set<MemberId> caught_up = {};  // learners
-  std::set<MemberId> abandoned = {};  // learners that have been silent for long
+  std::vector<std::string> advertised = {};  // this member's peer URLs
+  std::set<MemberId> caught_up = {};         // learners
+  std::set<MemberId> abandoned = {};         // learners that have been silent for long
 };
 
 struct MembershipStep {

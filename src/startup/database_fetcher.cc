@@ -185,7 +185,8 @@ void DatabaseFetcher::on_failure(const absl::Status& status) {
   if (std::exchange(file_, nullptr) != nullptr || written_ != 0)
     parts_.environment.files.remove(download_path()).IgnoreError();
   written_ = 0;
-  if (config_.is_auto() && message(status).find(text(EtcdError::member_not_found)) != std::string_view::npos)
+  if (config_.is_auto() && message(status).find(text(EtcdError::member_not_found)) != std::string_view::npos &&
+      !has_marker(parts_.environment.files, config_, Marker::wrongly_removed).value_or(false))
     return done_(make_needs_new_id(
         make_status(damage_.code(), fmt::format("{}. {} has removed this member", message(damage_), url_))));
   if (const env::Instant now = parts_.executor.now(); asked_ <= urls_.size() || now >= next_warning_) {

@@ -68,6 +68,36 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineAnswersUnderAnotherI
   EXPECT_EQ(step(), "c has no data, but its former self is still connected");
 }
 
+TEST_F(MembershipPlanTest, FollowsAMemberToItsNewUrl) {
+  set_up("abc", "abc");
+  input.self.members[2].peer_urls = urls_of('x');
+  input.self.members[2].name = "x";  // so that step() gives that URL no answer
+  EXPECT_EQ(step(), "move to c");
+  statuses['x'] = statuses['c'];
+  EXPECT_EQ(step(), "") << "it answers at both";
+  statuses.erase('x');
+  input.removes_unwanted = false;
+  EXPECT_EQ(step(), "c is stored with another URL than in the list; see `member update`");
+}
+
+TEST_F(MembershipPlanTest, AUrlMayGetAnotherOwner) {
+  set_up("abc", "abcd");
+  input.self.members[2].peer_urls = urls_of('d');
+  input.self.connected.erase(MemberId('c'));
+  EXPECT_EQ(step(), "move to c") << "c has moved, and the empty d has its former URL";
+
+  set_up("abc", "ac");
+  stop('b');
+  input.self.connected.erase(MemberId('c'));
+  std::swap(input.self.members[1].peer_urls, input.self.members[2].peer_urls);
+  input.self.members[2].name = "x";
+  EXPECT_EQ(step(), "remove c") << "c has moved to the URL of the dead b, which goes first";
+
+  set_up("abc", "abc");
+  std::swap(input.self.members[1].peer_urls, input.self.members[2].peer_urls);
+  EXPECT_EQ(step(), "b is at a URL that is still stored for c; c is at a URL that is still stored for b");
+}
+
 TEST_F(MembershipPlanTest, GrowsByOneLearnerAtATime) {
   set_up("a", "abc");
   EXPECT_EQ(step(), "add b");
