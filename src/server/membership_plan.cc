@@ -139,6 +139,8 @@ class Planner {
     if (!each.member || each.member == self_.id || !each.status.ok() || each.status->id == each.member)
       return std::nullopt;
     if (const std::string objection = objection_to(each); !objection.empty()) return blocked(each, objection);
+    if (const std::string& name = record(each.member)->name; name != each.name && self_.wanted.contains(name))
+      return blocked(each, fmt::format("is at a URL that is still stored for {}", name));  // which is moving
     if (self_.connected.contains(each.member))
       return blocked(each, "has no data, but its former self is still connected");
     if (votes(each) && !keeps_quorum_without(each))

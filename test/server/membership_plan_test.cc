@@ -85,6 +85,8 @@ TEST_F(MembershipPlanTest, AUrlMayGetAnotherOwner) {
   input.self.members[2].peer_urls = urls_of('d');
   input.self.connected.erase(MemberId('c'));
   EXPECT_EQ(step(), "move to c") << "c has moved, and the empty d has its former URL";
+  stop('c');
+  EXPECT_EQ(step(), "d is at a URL that is still stored for c; c doesn't answer (it wasn't asked)");
 
   set_up("abc", "ac");
   stop('b');
