@@ -1,11 +1,13 @@
-// ./get 127.0.0.1:2379 greeting
+// Prints a value.
 #include <holdfast/client.h>
 
-#include <iostream>
+#include "example.h"
 
-int main(int, char** arguments) {
-  holdfast::client::Client client({.endpoints = {arguments[1]}});
-  const auto response = client.get(arguments[2]);
-  if (!response.ok()) std::cerr << response.status() << "\n";
-  if (response.ok() && response->kvs_size() != 0) std::cout << response->kvs(0).value() << "\n";
+using namespace holdfast;
+
+int main(int count, char** arguments) {
+  check_usage(count, 2, "get ENDPOINT KEY");
+  client::Client client({.endpoints = {arguments[1]}});
+  const auto response = check(client.get(arguments[2]));
+  for (const auto& pair : response.kvs()) std::cout << pair.value() << "\n";
 }

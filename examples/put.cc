@@ -1,11 +1,12 @@
-// ./put 127.0.0.1:2379 greeting hello
+// Stores a value.
 #include <holdfast/client.h>
 
-#include <iostream>
+#include "example.h"
 
-int main(int, char** arguments) {
-  holdfast::client::Client client({.endpoints = {arguments[1]}});
-  const auto response = client.put(arguments[2], arguments[3]);
-  std::cout << response.status() << "\n";
-  return response.ok() ? 0 : 1;
+using namespace holdfast;
+
+int main(int count, char** arguments) {
+  check_usage(count, 3, "put ENDPOINT KEY VALUE");
+  client::Client client({.endpoints = {arguments[1]}});
+  std::cout << "revision " << check(client.put(arguments[2], arguments[3])).header().revision() << "\n";
 }

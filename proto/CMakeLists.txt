@@ -1,14 +1,19 @@
 set(names kv version membership auth rpc raft_internal lease v3lock v3election health otlp monitor)
 set(sources)
+set(gen ${CMAKE_CURRENT_BINARY_DIR}/gen)
+# Protobuf ends a process that has two files of one name. So they are compiled as holdfast/NAME.proto, and a program with
+# the client library can have its own auth.proto.
 foreach(name IN LISTS names)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${name}.proto)
+  file(READ ${name}.proto text)
+  string(REGEX REPLACE "import \"([a-z_]+\\.proto)\"" "import \"holdfast/\\1\"" text "${text}")
+  file(CONFIGURE OUTPUT ${gen}/holdfast/${name}.proto CONTENT "${text}" @ONLY)
   add_custom_command(
-    OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/gen/${name}.pb.cc ${CMAKE_CURRENT_BINARY_DIR}/gen/${name}.pb.h
-    COMMAND ${CMAKE_COMMAND} -E make_directory ${CMAKE_CURRENT_BINARY_DIR}/gen
-    COMMAND protobuf::protoc -I ${CMAKE_CURRENT_SOURCE_DIR} --cpp_out=${CMAKE_CURRENT_BINARY_DIR}/gen
-            ${CMAKE_CURRENT_SOURCE_DIR}/${name}.proto
-    DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${name}.proto
+    OUTPUT ${gen}/holdfast/${name}.pb.cc ${gen}/holdfast/${name}.pb.h
+    COMMAND protobuf::protoc -I ${gen} --cpp_out=${gen} ${gen}/holdfast/${name}.proto
+    DEPENDS ${gen}/holdfast/${name}.proto
     VERBATIM)
-  list(APPEND sources ${CMAKE_CURRENT_BINARY_DIR}/gen/${name}.pb.cc)
+  list(APPEND sources ${gen}/holdfast/${name}.pb.cc)
 endforeach()
 
 add_custom_target(proto_sources DEPENDS ${sources})
@@ -17,7 +22,7 @@ add_dependencies(generated_sources proto_sources)
 # Included as "rpc.pb.h", "kv.pb.h", ...
 add_library(holdfast_proto STATIC ${sources})
 add_dependencies(holdfast_proto proto_sources)
-target_include_directories(holdfast_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR}/gen)
+target_include_directories(holdfast_proto SYSTEM PUBLIC ${gen} ${gen}/holdfast)
 target_link_libraries(holdfast_proto PUBLIC protobuf::libprotobuf)
 # Generated files define the same names.
 set_target_properties(holdfast_proto PROPERTIES UNITY_BUILD OFF)

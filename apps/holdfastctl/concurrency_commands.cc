@@ -109,7 +109,7 @@ void lock(CommandContext& session, int64_t ttl, const cli::Arguments& arguments)
   require_format<pb::RangeResponse>(session.format());
   InterruptibleSession held(session, ttl);
   recipes::Mutex mutex(*held, arguments[0]);
-  if (const absl::Status locked = mutex.lock(); !locked.ok()) session.fail(locked);
+  if (const absl::Status locked = mutex.acquire(); !locked.ok()) session.fail(locked);
   held.enter(arguments.size() > 1 ? InterruptibleSession::Stage::running_program
                                   : InterruptibleSession::Stage::holding);
   const pb::RangeResponse own = own_key(session, mutex.key());

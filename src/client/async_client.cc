@@ -72,6 +72,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
       deadline_timer_ = executor().post_at(deadline_, [this] { on_deadline(); });
     }
     proceed();
+    if (!options_.timeout && request_.connect_timeout.count() > 0) check_connection_later();
   }
 
   // Called after each login.
@@ -144,6 +145,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
     head.metadata.insert(head.metadata.end(), options_.metadata.begin(), options_.metadata.end());
     if (options_.timeout) head.timeout = std::max(deadline_ - executor().now(), env::Duration(1));
     call_ = channel.start(std::move(head), shared_from_this());
+    was_sent_ = true;
     call_->write(request_.message);
     for (std::string& message : std::exchange(unwritten_, {})) call_->write(std::move(message));
     if (request_.body == Request::Body::complete || half_closed_) call_->half_close();
@@ -193,6 +195,15 @@ class AsyncClient::RepeatedCall final : public TransportCall,
     });
   }
 
+  void check_connection_later() {
+    deadline_timer_ = executor().post_after(request_.connect_timeout, [this] {
+      deadline_timer_ = 0;
+      const absl::Status failure = client_->connection_failure(waits_for_login_ ? "" : options_.endpoint);
+      const bool was_sent = std::exchange(was_sent_, call_ != nullptr);
+      failure.ok() || was_sent ? check_connection_later() : end(failure);
+    });
+  }
+
   void on_deadline() {
     deadline_timer_ = 0;
     absl::Status status = error(EtcdError::deadline_exceeded);
@@ -232,6 +243,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
   uint64_t ticket_ = 0;
   size_t attempts_ = 0;
   bool waits_for_login_ = false;
+  bool was_sent_ = false;  // since the last check of the connection, or still then
   bool received_ = false;
   bool outdated_ = false;  // the response was ignored
   bool half_closed_ = false;
@@ -267,6 +279,16 @@ std::shared_ptr<Balancer> AsyncClient::balancer_for(const std::string& endpoint)
   return dedicated;
 }
 
+absl::Status AsyncClient::connection_failure(const std::string& endpoint) const {
+  const auto dedicated = dedicated_.find(endpoint);
+  const Balancer& balancer = *(dedicated == dedicated_.end() ? balancer_ : dedicated->second);
+  const absl::Status& reason = balancer.connection_error();
+  if (reason.ok() || balancer.is_connected()) return absl::OkStatus();
+  absl::Status failure = absl::UnavailableError(fmt::format("etcdclient: can't connect: {}", message(reason)));
+  failure.SetPayload(kConnectionError, absl::Cord(reason.message()));
+  return failure;
+}
+
 void AsyncClient::set_endpoints(std::vector<std::string> endpoints) {
   options_.endpoints = std::move(endpoints);
   release(std::exchange(balancer_,
@@ -288,19 +310,24 @@ void AsyncClient::release(std::shared_ptr<Balancer> balancer) {
 void AsyncClient::sync(const CallOptions& options, UniqueFunction<void(const absl::Status&)> done) {
   pb::MemberListRequest request;
   request.set_linearizable(true);
-  call(request, options,
-       [this, done = std::move(done)](const absl::Status& status, const pb::MemberListResponse& list) mutable {
-         if (!status.ok()) return done(status);
-         std::vector<std::string> endpoints;
-         for (const pb::Member& member : list.members())
-           if (!member.name().empty() && !member.islearner())
-             endpoints.insert(endpoints.end(), member.clienturls().begin(), member.clienturls().end());
-         // One unusable endpoint would make all calls fail, including the next sync.
-         std::erase_if(endpoints, [this](const std::string& endpoint) { return !transport_.open(endpoint).ok(); });
-         if (endpoints.empty()) return done(failed_precondition("the members have no client URLs"));
-         if (endpoints != options_.endpoints) set_endpoints(std::move(endpoints));
-         done(status);
-       });
+  unary({.path = path_of<pb::MemberListRequest>,
+         .retry = method_of(&request).retry,
+         .message = serialize_small(request),
+         .connect_timeout = options_.connect_timeout},
+        options, [this, done = std::move(done)](absl::Status status, std::string_view bytes) mutable {
+          pb::MemberListResponse list;
+          if (status.ok()) status = parse_response(bytes, list);
+          if (!status.ok()) return done(status);
+          std::vector<std::string> endpoints;
+          for (const pb::Member& member : list.members())
+            if (!member.name().empty() && !member.islearner())
+              endpoints.insert(endpoints.end(), member.clienturls().begin(), member.clienturls().end());
+          // One unusable endpoint would make all calls fail, including the next sync.
+          std::erase_if(endpoints, [this](const std::string& endpoint) { return !transport_.open(endpoint).ok(); });
+          if (endpoints.empty()) return done(failed_precondition("the members have no client URLs"));
+          if (endpoints != options_.endpoints) set_endpoints(std::move(endpoints));
+          done(status);
+        });
 }
 
 void AsyncClient::sync_later() {
@@ -328,14 +355,20 @@ namespace {
 class UnaryEvents final : public CallEvents {
  public:
   explicit UnaryEvents(AsyncClient::Done done) : done_(std::move(done)) {}
-  void on_message(std::string_view message) override { response_ = message; }
+  void on_message(std::string_view message) override {
+    if (++responses_ == 1) response_ = message;
+  }
+  // An empty response would pass for a key that doesn't exist.
   void on_end(const absl::Status& status, Sent) override {
-    done_(status, status.ok() ? std::string_view(response_) : std::string_view());
+    if (!status.ok()) return done_(status, {});
+    if (responses_ == 1) return done_(status, response_);
+    done_(absl::InternalError(fmt::format("cardinality violation: a unary call got {} responses", responses_)), {});
   }
 
  private:
   AsyncClient::Done done_;
   std::string response_;
+  size_t responses_ = 0;
 };
 
 }  // namespace

@@ -42,6 +42,7 @@ class AsyncClient {
     // With `open`, the caller sends more messages, and repeats the call itself once it has reached a server.
     enum class Body : uint8_t { complete, open };
     Body body = Body::complete;
+    env::Duration connect_timeout{};  // as in Options
   };
   // Starts a call. `events` runs in later tasks. It is shared with the call until that has ended.
   std::shared_ptr<TransportCall> start(Request request, const CallOptions& options, std::shared_ptr<CallEvents> events);
@@ -67,6 +68,9 @@ class AsyncClient {
             done(std::move(parsed), std::move(response));
           });
   }
+
+  // Returns UNAVAILABLE with the reason while no connection can be made to `endpoint`, or to any if that is empty.
+  absl::Status connection_failure(const std::string& endpoint) const;
 
   size_t max_request_bytes() const { return options_.max_request_bytes; }
   const std::vector<std::string>& endpoints() const { return options_.endpoints; }

@@ -104,6 +104,11 @@ Channel* Balancer::next_connected() {
   return nullptr;
 }
 
+bool Balancer::is_connected() const {
+  return std::ranges::any_of(endpoints_,
+                             [](const Endpoint& each) { return each.channel && each.channel->connected(); });
+}
+
 bool Balancer::may_connect(const Endpoint& endpoint) const {
   return !endpoint.connecting && !endpoint.channel->connected() && endpoint.retry_at <= transport_.executor().now();
 }

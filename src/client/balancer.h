@@ -36,6 +36,7 @@ class Balancer {
   const absl::Status& status() const { return status_; }
   // Why the latest attempt to connect failed; OK if an endpoint has been reached since.
   const absl::Status& connection_error() const { return connection_error_; }
+  bool is_connected() const;  // to any endpoint
   size_t size() const { return endpoints_.size(); }
 
  private:

@@ -18,6 +18,11 @@ constexpr size_t kMostBytesOfWatch = 16 * 1024 * 1024;
 constexpr size_t kMostBytesOfStream = 4 * 1024 * 1024;
 constexpr size_t kMostRenewals = 16;  // CLI-16
 
+absl::Status with_connection_error(absl::Status status, const absl::Status& failure) {
+  failure.ForEachPayload([&](auto name, const absl::Cord& value) { status.SetPayload(name, value); });
+  return status;
+}
+
 }  // namespace
 
 // Moves the responses of a call with a single request to a queue, and pauses the call while the queue is full.
@@ -87,6 +92,7 @@ class RenewalReader final : public LeaseKeeper::Listener {
 Client::Core::Core(std::unique_ptr<Transport> connections, Options options)
     : key_prefix(options.key_prefix),
       first_renewal_timeout(options.dial_timeout + std::chrono::seconds(1)),
+      connect_timeout(options.connect_timeout),
       transport(std::move(connections)),
       tasks(std::make_shared<ClientTasks>(transport->executor())) {
   run([&] {
@@ -143,7 +149,11 @@ Stream<Response> Client::Core::open(const char* path, const google::protobuf::Me
   reader->queue = queue;
   const auto message = serialize(request);
   if (message.ok())
-    run([&] { reader->call = async->start({path, Retry::always, *message}, options, reader); });
+    run([&] {
+      reader->call =
+          async->start({.path = path, .retry = Retry::always, .message = *message, .connect_timeout = connect_timeout},
+                       options, reader);
+    });
   else
     queue->end(message.status());
   return Stream<Response>(queue);
@@ -199,10 +209,12 @@ void Client::Core::start(const char* path, Retry retry, std::string message, con
       [this, path, retry, message = std::move(message), options, done = std::move(done)]() mutable {
         // Callbacks may start calls while the client is being destroyed.
         if (!async) return done(make_status(absl::StatusCode::kCancelled, "context canceled"), "");
+        AsyncClient::Request request{
+            .path = path, .retry = retry, .message = std::move(message), .connect_timeout = connect_timeout};
         if (leasing)
-          leasing->unary({path, retry, std::move(message)}, options, std::move(done));
+          leasing->unary(std::move(request), options, std::move(done));
         else
-          async->unary({path, retry, std::move(message)}, options, std::move(done));
+          async->unary(std::move(request), options, std::move(done));
       });
 }
 
@@ -323,10 +335,15 @@ Stream<pb::WatchResponse> Client::watch(const pb::WatchCreateRequest& request, c
     reader->watcher = &core_->watcher(options);
     reader->number = reader->watcher->add(std::move(prefixed), reader);
   });
-  if (!options.timeout) {
-    created.wait();
-  } else if (created.wait_for(*options.timeout) != std::future_status::ready) {
-    queue->end(error(EtcdError::deadline_exceeded));
+  if (!options.timeout && core_->connect_timeout.count() <= 0) created.wait();
+  absl::Status failure;
+  while (failure.ok() &&
+         created.wait_for(options.timeout.value_or(core_->connect_timeout)) != std::future_status::ready) {
+    core_->run([&] { failure = core_->async->connection_failure(options.endpoint); });
+    if (options.timeout) failure = with_connection_error(error(EtcdError::deadline_exceeded), failure);
+  }
+  if (!failure.ok()) {
+    queue->end(failure);
     queue->cancel();
   }
   return Stream<pb::WatchResponse>(queue);

@@ -44,12 +44,12 @@ class Client {
   Client& operator=(Client&&) noexcept;
 
   // INVALID_ARGUMENT if the options can't be used, for example because of an unreadable certificate.
-  absl::Status status() const;
+  [[nodiscard]] absl::Status status() const;
 
   // Makes a unary call. There is one for each request message of etcd's API:
   //   client.call(StatusRequest(), {.endpoint = "10.0.0.1:2379"})  // absl::StatusOr<StatusResponse>
   template <class Request>
-  absl::StatusOr<ResponseTo<Request>> call(const Request& request, const CallOptions& options = {}) {
+  [[nodiscard]] absl::StatusOr<ResponseTo<Request>> call(const Request& request, const CallOptions& options = {}) {
     constexpr auto method = method_of(static_cast<const Request*>(nullptr));
     ResponseTo<Request> response;
     absl::Status status = call(method.path, method.retry, request, response, options);
@@ -70,11 +70,12 @@ class Client {
   }
 
   // Shortcuts for frequent calls.
-  absl::StatusOr<pb::PutResponse> put(const std::string& key, const std::string& value,
-                                      const CallOptions& options = {});
-  absl::StatusOr<pb::RangeResponse> get(const std::string& key, const CallOptions& options = {});
-  absl::StatusOr<pb::RangeResponse> get_prefix(const std::string& prefix, const CallOptions& options = {});
-  absl::StatusOr<pb::DeleteRangeResponse> erase(const std::string& key, const CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::PutResponse> put(const std::string& key, const std::string& value,
+                                                    const CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::RangeResponse> get(const std::string& key, const CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::RangeResponse> get_prefix(const std::string& prefix,
+                                                             const CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::DeleteRangeResponse> erase(const std::string& key, const CallOptions& options = {});
 
   // Watches keys, and returns when the server has created the watch. The stream continues after lost connections,
   // without gaps and repetitions. It ends if the server cancels the watch: the last message then has `canceled` set,
@@ -82,13 +83,14 @@ class Client {
   Stream<pb::WatchResponse> watch(const pb::WatchCreateRequest& request, const CallOptions& options = {});
   Stream<pb::WatchResponse> watch(const std::string& key, const CallOptions& options = {});
   // Asks for a progress notification, which all watches receive. Returns FAILED_PRECONDITION if there is no watch.
-  absl::Status request_progress();
+  [[nodiscard]] absl::Status request_progress();
 
   // Renews a lease until the stream is destroyed. The messages needn't be read; the oldest ones are dropped. The stream
   // ends with NOT_FOUND if the lease has expired or was revoked.
   Stream<pb::LeaseKeepAliveResponse> keep_alive(int64_t lease);
   // Renews a lease once. Returns NOT_FOUND if it doesn't exist.
-  absl::StatusOr<pb::LeaseKeepAliveResponse> keep_alive_once(int64_t lease, const CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::LeaseKeepAliveResponse> keep_alive_once(int64_t lease,
+                                                                           const CallOptions& options = {});
 
   // Reads a member's database, which ends with its SHA-256 hash. A broken snapshot isn't resumed.
   Stream<pb::SnapshotResponse> snapshot(const CallOptions& options = {});
@@ -99,18 +101,18 @@ class Client {
   // Monotonic time, for timeouts of operations with several calls.
   std::chrono::nanoseconds now() const;
   // Replaces the endpoints by the client URLs of all started voting members (CLI-07).
-  absl::Status sync(const CallOptions& options = {});
+  [[nodiscard]] absl::Status sync(const CallOptions& options = {});
   // Asks all endpoints for their etcd version, so that a program can reject an old cluster (CLI-08). The timeout is for
   // each of them.
-  absl::StatusOr<Version> oldest_version(const CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<Version> oldest_version(const CallOptions& options = {});
 
   // For the library's own classes.
   struct Core;
   Core& core() { return *core_; }
 
  private:
-  absl::Status call(const char* path, Retry retry, const google::protobuf::MessageLite& request,
-                    google::protobuf::MessageLite& response, const CallOptions& options);
+  [[nodiscard]] absl::Status call(const char* path, Retry retry, const google::protobuf::MessageLite& request,
+                                  google::protobuf::MessageLite& response, const CallOptions& options);
 
   void start(const char* path, Retry retry, const google::protobuf::MessageLite& request,
              std::unique_ptr<google::protobuf::MessageLite> response, const CallOptions& options,

@@ -1,11 +1,10 @@
 // Calls for C++20 coroutines. Thousands of them can be in progress without a thread each:
 //
-//   Coroutine<absl::Status> move(Client& client, std::string from, std::string to) {
-//     const auto found = co_await async(client, get_request(from));    // absl::StatusOr<RangeResponse>
-//     if (!found.ok()) co_return found.status();
-//     ...
-//   }
-//   const absl::Status moved = move(client, "a", "b").wait();
+//   const auto count = [](Client& client, pb::RangeRequest request) -> Coroutine<int64_t> {
+//     const auto found = co_await async(client, request);    // absl::StatusOr<pb::RangeResponse>
+//     co_return found.ok() ? found->count() : -1;
+//   };
+//   std::cout << count(client, op::get_prefix("jobs/").request_range()).wait();
 //
 // async() and next() can be awaited in any coroutine type. They resume it on the client's thread, which must never be
 // blocked: no blocking calls of the client there. They return a CallAwaiter for a unary call and a MessageAwaiter for a
@@ -26,7 +25,7 @@ namespace holdfast::client {
 
 // Awaits a unary call. The client must outlive it.
 template <class Request>
-class CallAwaiter {
+class [[nodiscard]] CallAwaiter {
  public:
   CallAwaiter(Client& client, const Request& request, const CallOptions& options)
       : client_(client), request_(request), options_(options) {}
@@ -61,7 +60,7 @@ void async(Client& client, const Request& request, CallOptions&& options) = dele
 
 // Awaits the next message of a stream. Gives false when the stream has ended. Both must outlive it.
 template <class Response>
-class MessageAwaiter {
+class [[nodiscard]] MessageAwaiter {
  public:
   MessageAwaiter(Stream<Response>& stream, Response& response) : stream_(stream), response_(response) {}
   bool await_ready() const noexcept { return false; }
@@ -123,7 +122,7 @@ class [[nodiscard]] Coroutine {
   }
 
   // Blocks until the result is there.
-  Result wait() {
+  [[nodiscard]] Result wait() {
     promise_type& promise = handle_.promise();
     std::unique_lock lock(promise.mutex);
     promise.over.wait(lock, [&] { return promise.ended; });

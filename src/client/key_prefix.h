@@ -16,7 +16,7 @@ bool in_range(const std::string& key, const std::string& first, const std::strin
 
 // Messages without keys stay as they are. Returns an error for a request without a key, which the server would no
 // longer notice.
-absl::Status add_prefix(const std::string& prefix, google::protobuf::MessageLite& request);
+[[nodiscard]] absl::Status add_prefix(const std::string& prefix, google::protobuf::MessageLite& request);
 void remove_prefix(const std::string& prefix, google::protobuf::MessageLite& response);
 
 }  // namespace holdfast::client

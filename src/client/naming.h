@@ -2,7 +2,7 @@
 // can dial them as "etcd:///TARGET".
 //
 //   Naming billing(client, "services/billing");
-//   billing.add("services/billing/host-1", {.address = "10.0.0.1:8080"}, session->lease());
+//   const auto added = billing.add("services/billing/host-1", {.address = "10.0.0.1:8080"}, session.lease());
 //   const auto endpoints = billing.next();          // now, and then after each change
 #pragma once
 
@@ -34,17 +34,17 @@ class Naming {
   ~Naming();
 
   // Return INVALID_ARGUMENT unless the key begins with the target and "/", and the metadata are JSON.
-  absl::Status add(const std::string& key, const ServiceEndpoint& endpoint, int64_t lease = 0,
-                   const CallOptions& options = {});
-  absl::Status remove(const std::string& key, const CallOptions& options = {});
+  [[nodiscard]] absl::Status add(const std::string& key, const ServiceEndpoint& endpoint, int64_t lease = 0,
+                                 const CallOptions& options = {});
+  [[nodiscard]] absl::Status remove(const std::string& key, const CallOptions& options = {});
   // Keys with other values than endpoints are left out.
-  absl::StatusOr<ServiceEndpoints> list(const CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<ServiceEndpoints> list(const CallOptions& options = {});
   // Returns all endpoints. Later calls wait until they have changed. It can be called again after an error.
-  absl::StatusOr<ServiceEndpoints> next(const CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<ServiceEndpoints> next(const CallOptions& options = {});
 
  private:
   struct Changes;
-  absl::Status check(const std::string& key) const;
+  [[nodiscard]] absl::Status check(const std::string& key) const;
 
   Client& client_;
   const std::string target_;

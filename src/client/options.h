@@ -38,9 +38,12 @@ struct Options {
   bool monotonic_reads = false;
 
   std::chrono::nanoseconds dial_timeout = std::chrono::seconds(5);  // for one endpoint; then the next one is tried
+  // A call without a timeout fails with UNAVAILABLE and the reason if it can reach no endpoint for this long. 0: it waits.
+  // Watches that were created, renewals of leases, and waits for locks always wait.
+  std::chrono::nanoseconds connect_timeout = std::chrono::seconds(10);
   // While calls are open: a ping after this time without input, and another connection if no answer comes. 0: never.
   // Servers disconnect clients that ping more often than every 5 s.
-  std::chrono::nanoseconds keep_alive_time{};
+  std::chrono::nanoseconds keep_alive_time = std::chrono::seconds(10);
   std::chrono::nanoseconds keep_alive_timeout = std::chrono::seconds(20);
   bool keep_alive_without_calls =
       false;  // etcd disconnects such clients; for load balancers that close idle connections
@@ -63,8 +66,8 @@ struct Options {
 };
 
 struct CallOptions {
-  // The call ends with DEADLINE_EXCEEDED after this time, whatever it is waiting for. None: it waits until a server can
-  // be reached.
+  // The call ends with DEADLINE_EXCEEDED after this time, whatever it is waiting for. None: see
+  // Options::connect_timeout.
   std::optional<std::chrono::nanoseconds> timeout;
   // Sends the call to this endpoint alone. It needn't be one of the client's.
   std::string endpoint;

@@ -56,14 +56,8 @@ class ResponseQueue final : public MessageSource {
   bool next(google::protobuf::MessageLite& message, std::optional<std::chrono::nanoseconds> timeout) override {
     MutexLock lock(mutex_);
     const auto has_news = [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return ended_ || !responses_.empty(); };
-    if (!timeout) {
-      while (!has_news()) readable_.wait(lock);
-    } else if (!readable_.wait_for(lock, *timeout, has_news)) {
-      lock.unlock();
-      end(error(EtcdError::deadline_exceeded));
-      cancel();
-      return false;
-    }
+    while (!timeout && !has_news()) readable_.wait(lock);
+    timed_out_ = timeout && !readable_.wait_for(lock, *timeout, has_news);
     if (responses_.empty()) return false;
     static_cast<Response&>(message) = std::move(responses_.front().first);
     bytes_ -= responses_.front().second;
@@ -81,14 +75,19 @@ class ResponseQueue final : public MessageSource {
     ready_ = std::move(ready);
     return true;
   }
+  bool timed_out() const override {
+    const MutexLock lock(mutex_);
+    return timed_out_;
+  }
   absl::Status status() const override {
     const MutexLock lock(mutex_);
-    return status_;
+    return timed_out_ ? error(EtcdError::deadline_exceeded) : status_;
   }
   void cancel() override {
     {
       const MutexLock lock(mutex_);
       responses_.clear();
+      timed_out_ = false;
       if (std::exchange(cancelled_, true)) return;
     }
     end(make_status(absl::StatusCode::kCancelled, "context canceled"));
@@ -113,6 +112,7 @@ class ResponseQueue final : public MessageSource {
   size_t bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   bool full_ ABSL_GUARDED_BY(mutex_) = false;
   bool ended_ ABSL_GUARDED_BY(mutex_) = false;
+  bool timed_out_ ABSL_GUARDED_BY(mutex_) = false;
   bool cancelled_ ABSL_GUARDED_BY(mutex_) = false;
   absl::Status status_ ABSL_GUARDED_BY(mutex_);
 };

@@ -19,19 +19,20 @@ class MessageSource {
   virtual ~MessageSource() = default;
   virtual bool next(google::protobuf::MessageLite& message, std::optional<std::chrono::nanoseconds> timeout) = 0;
   virtual bool call_when_ready(std::function<void()> ready) = 0;
+  virtual bool timed_out() const = 0;
   virtual absl::Status status() const = 0;
   virtual void cancel() = 0;
 };
 
 // Reads the messages of one call:
 //
-//   etcdserverpb::WatchResponse response;
-//   while (stream.next(response)) ...
+//   auto stream = client.watch("greeting");
+//   for (pb::WatchResponse response; stream.next(response);) std::cout << response.DebugString();
 //   std::cerr << stream.status() << "\n";
 //
 // One thread may read while others call cancel(). The destructor cancels the call.
 template <class Response>
-class Stream {
+class [[nodiscard]] Stream {
  public:
   explicit Stream(std::shared_ptr<MessageSource> source) : source_(std::move(source)) {}
   Stream(Stream&&) noexcept = default;
@@ -43,16 +44,17 @@ class Stream {
     if (source_) source_->cancel();
   }
 
-  // Waits for the next message. Returns false when the stream has ended. A timeout ends it with DEADLINE_EXCEEDED if no
-  // message comes in time.
-  bool next(Response& response, std::optional<std::chrono::nanoseconds> timeout = {}) {
+  // Waits for the next message. Returns false when the stream has ended, or if none comes within the timeout.
+  [[nodiscard]] bool next(Response& response, std::optional<std::chrono::nanoseconds> timeout = {}) {
     return source_->next(response, timeout);
   }
+  // Whether the last next() has timed out. The stream goes on then, and loses nothing.
+  [[nodiscard]] bool timed_out() const { return source_->timed_out(); }
   // Returns false if next() has a message or the end already. Otherwise `ready` runs on the client's thread, once, when
   // that is so. It mustn't block.
-  bool call_when_ready(std::function<void()> ready) { return source_->call_when_ready(std::move(ready)); }
-  // Why the stream ended: OK if the server has sent everything, CANCELLED after cancel().
-  absl::Status status() const { return source_->status(); }
+  [[nodiscard]] bool call_when_ready(std::function<void()> ready) { return source_->call_when_ready(std::move(ready)); }
+  // Why next() has returned false: OK if the server has sent everything, CANCELLED after cancel(), DEADLINE_EXCEEDED if it has timed out.
+  [[nodiscard]] absl::Status status() const { return source_->status(); }
   void cancel() { source_->cancel(); }
 
  private:

@@ -1,6 +1,8 @@
 // Builds transactions (CLI-13):
 //
-//   client.call(Txn().when(version_of("k") == 0).then(op::put("k", "v")).otherwise(op::get("k")).request());
+//   Txn txn;
+//   txn.when(version_of("k") == 0).then(op::put("k", "v")).otherwise(op::get("k"));
+//   const auto response = client.call(txn.request());
 //
 // This puts "k" if it doesn't exist, and reads it otherwise. Property is the part of a key that a condition compares.
 //
@@ -85,7 +87,7 @@ class Txn {
     ((*request_.mutable_failure()->Add() = std::forward<Operation>(operations)), ...);
     return *this;
   }
-  const pb::TxnRequest& request() const { return request_; }
+  [[nodiscard]] const pb::TxnRequest& request() const { return request_; }
 
  private:
   pb::TxnRequest request_;

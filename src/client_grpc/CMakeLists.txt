@@ -5,7 +5,7 @@ holdfast_library(client_grpc
 # The client SDK: one archive with all code that system packages don't provide, the headers, and
 # files for pkg-config and CMake. Installed as the component "client".
 set(objects)
-foreach(library base env limits json client recipes client_grpc net http grpc os proto)
+foreach(library IN LISTS HOLDFAST_CLIENT_LIBRARIES)
   list(APPEND objects $<TARGET_OBJECTS:holdfast_${library}>)
 endforeach()
 add_library(holdfast-client STATIC ${objects})
@@ -31,5 +31,5 @@ foreach(path client/client client/coroutine client/key_prefix client/methods cli
   install(FILES ${headers}/${name}.h DESTINATION include/holdfast COMPONENT client)
 endforeach()
 foreach(name auth kv rpc version)
-  install(FILES ${CMAKE_BINARY_DIR}/proto/gen/${name}.pb.h DESTINATION include/holdfast COMPONENT client)
+  install(FILES ${CMAKE_BINARY_DIR}/proto/gen/holdfast/${name}.pb.h DESTINATION include/holdfast COMPONENT client)
 endforeach()

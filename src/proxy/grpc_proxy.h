@@ -28,7 +28,8 @@ class GrpcProxy {
     std::function<std::string()> metrics_text;
   };
   struct Options {
-    client::Options cluster;  // without a user: calls have their clients' tokens
+    // Without a user: calls have their clients' tokens.
+    client::Options cluster{.connect_timeout = {}, .keep_alive_time = {}};
     grpc::GrpcOptions server;
     std::string key_prefix;
     std::string leasing_prefix;     // empty: no leasing

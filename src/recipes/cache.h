@@ -2,6 +2,7 @@
 // etcd's package cache (CCH-01..06).
 //
 //   auto cache = Cache::open(client, "pods/");
+//   if (!cache.ok()) return cache.status();
 //   const auto pods = cache->get(op::get_prefix("pods/web/").request_range());
 //
 // Thread-safe. The client must be connected to members, not to a gRPC proxy.
@@ -27,8 +28,9 @@ struct CacheOptions {
 class Cache {
  public:
   // Returns when all keys have been read. `client` must outlive the cache.
-  static absl::StatusOr<Cache> open(client::Client& client, const std::string& prefix, const CacheOptions& cache = {},
-                                    const client::CallOptions& options = {});
+  [[nodiscard]] static absl::StatusOr<Cache> open(client::Client& client, const std::string& prefix,
+                                                  const CacheOptions& cache = {},
+                                                  const client::CallOptions& options = {});
   // Ends the watches with CANCELLED.
   ~Cache();
   Cache(Cache&&) noexcept;
@@ -39,7 +41,8 @@ class Cache {
   //
   // Revisions before the history count as compacted. Returns INVALID_ARGUMENT for keys without the prefix, and
   // UNIMPLEMENTED for sorting and for filters by revision.
-  absl::StatusOr<pb::RangeResponse> get(const pb::RangeRequest& request, const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::RangeResponse> get(const pb::RangeRequest& request,
+                                                      const client::CallOptions& options = {});
 
   // Like Client::watch(); revision 0 is the cache's next one. A watch ends as compacted if it falls behind the history,
   // or if the cache has missed changes and reads all keys again.

@@ -2,7 +2,7 @@
 // LeaderObserver reports the current leader and later changes.
 //
 //   Election election(session, "scheduler");
-//   if (election.campaign("host-1").ok()) ...       // leads until resign(), or until the session is lost
+//   return election.campaign("host-1");             // leads until resign(), or until the session is lost
 #pragma once
 
 #include <cstdint>
@@ -29,14 +29,14 @@ class Election {
   Election(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
 
   // Waits until this session leads, and announces `value`. If that fails, the session is no candidate any more.
-  absl::Status campaign(const std::string& value, const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status campaign(const std::string& value, const client::CallOptions& options = {});
   // Announces another value. Returns "election: not leader" if the session doesn't lead.
-  absl::Status proclaim(const std::string& value, const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status proclaim(const std::string& value, const client::CallOptions& options = {});
   // Lets the next candidate lead.
-  absl::Status resign(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status resign(const client::CallOptions& options = {});
 
   // Returns the leader's key and value, or "election: no leader".
-  absl::StatusOr<pb::RangeResponse> leader(const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::RangeResponse> leader(const client::CallOptions& options = {});
 
   // The key of this session's candidacy, and its create revision.
   const std::string& key() const { return key_; }
@@ -59,7 +59,7 @@ class LeaderObserver {
 
   // Waits for the next leader or value. Of the options, only the timeout is used. After an error, the next call goes
   // on where this one stopped.
-  absl::StatusOr<pb::RangeResponse> next(const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::RangeResponse> next(const client::CallOptions& options = {});
 
  private:
   client::Client& client_;

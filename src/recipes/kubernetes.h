@@ -24,16 +24,17 @@ class Kubernetes {
     int64_t revision = 0;                // of the store
   };
   // Revision 0 is the current one.
-  absl::StatusOr<Object> get(const std::string& key, int64_t revision = 0, const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<Object> get(const std::string& key, int64_t revision = 0,
+                                           const client::CallOptions& options = {});
 
   struct Page {
     int64_t revision = 0;     // 0: the current one
     int64_t limit = 0;        // 0: none
     std::string continue_at;  // the last key of the previous page with "\0" appended
   };
-  absl::StatusOr<pb::RangeResponse> list(const std::string& prefix, const Page& page,
-                                         const client::CallOptions& options = {});
-  absl::StatusOr<int64_t> count(const std::string& prefix, const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::RangeResponse> list(const std::string& prefix, const Page& page,
+                                                       const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<int64_t> count(const std::string& prefix, const client::CallOptions& options = {});
 
   // Writes if the key's last change is `expected_revision`, or if it doesn't exist and that is 0.
   struct Written {
@@ -41,14 +42,14 @@ class Kubernetes {
     int64_t revision = 0;                     // of the store
     std::optional<mvccpb::KeyValue> current;  // if the write failed and the key exists
   };
-  absl::StatusOr<Written> put(const std::string& key, const std::string& value, int64_t expected_revision,
-                              int64_t lease = 0, const client::CallOptions& options = {});
-  absl::StatusOr<Written> erase(const std::string& key, int64_t expected_revision,
-                                const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<Written> put(const std::string& key, const std::string& value, int64_t expected_revision,
+                                            int64_t lease = 0, const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<Written> erase(const std::string& key, int64_t expected_revision,
+                                              const client::CallOptions& options = {});
 
  private:
-  absl::StatusOr<Written> write(const std::string& key, int64_t expected_revision, pb::RequestOp operation,
-                                const client::CallOptions& options);
+  [[nodiscard]] absl::StatusOr<Written> write(const std::string& key, int64_t expected_revision,
+                                              pb::RequestOp operation, const client::CallOptions& options);
 
   client::Client& client_;
 };

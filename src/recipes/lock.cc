@@ -72,15 +72,15 @@ absl::Status Session::close(const client::CallOptions& options) {
 
 // ---- Mutex
 
-absl::Status Mutex::lock(const client::CallOptions& options) {
+absl::Status Mutex::acquire(const client::CallOptions& options) {
   return compete(session_, name_, {.goal = client::Candidate::Goal::lock}, options, key_, revision_);
 }
 
-absl::Status Mutex::try_lock(const client::CallOptions& options) {
+absl::Status Mutex::try_acquire(const client::CallOptions& options) {
   return compete(session_, name_, {.goal = client::Candidate::Goal::try_lock}, options, key_, revision_);
 }
 
-absl::Status Mutex::unlock(const client::CallOptions& options) {
+absl::Status Mutex::release(const client::CallOptions& options) {
   if (revision_ == 0) return failed_precondition("mutex: lock has already been released");
   const absl::Status status = session_.client().erase(key_, options).status();
   if (status.ok()) revision_ = 0;

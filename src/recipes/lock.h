@@ -2,9 +2,11 @@
 // clients can take part. A Session keeps a lease alive, and a Mutex is a lock that a session holds.
 //
 //   auto session = Session::open(client);
+//   if (!session.ok()) return session.status();
 //   Mutex mutex(*session, "jobs/cleanup");
-//   if (mutex.lock().ok()) ...                      // until unlock(), or until the session is lost
+//   return mutex.acquire();                         // held until release(), or until the session is lost
 //
+// The methods aren't called lock() and unlock(), because std::lock_guard would accept those and ignore their errors.
 // The timeout of an operation's options is for the whole operation.
 #pragma once
 
@@ -30,17 +32,17 @@ struct SessionOptions {
 class Session {
  public:
   // `client` must outlive the session.
-  static absl::StatusOr<Session> open(client::Client& client, const SessionOptions& session = {},
-                                      const client::CallOptions& options = {});
+  [[nodiscard]] static absl::StatusOr<Session> open(client::Client& client, const SessionOptions& session = {},
+                                                    const client::CallOptions& options = {});
 
   client::Client& client() const { return *client_; }
   int64_t lease() const { return lease_; }
   // Blocks until the lease can't be kept alive, and returns the reason. All locks of the session may be lost then.
-  absl::Status wait_for_loss();
+  [[nodiscard]] absl::Status wait_for_loss();
   // Returns that reason if it is known already, and otherwise OK. Doesn't block.
-  absl::Status check();
+  [[nodiscard]] absl::Status check();
   // Revokes the lease, which releases all locks. Without close(), they are released when the lease expires.
-  absl::Status close(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status close(const client::CallOptions& options = {});
 
  private:
   Session(client::Client& client, int64_t lease);
@@ -56,10 +58,10 @@ class Mutex {
   Mutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
 
   // Waits until this session has the lock. If that fails, it stops waiting for it.
-  absl::Status lock(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status acquire(const client::CallOptions& options = {});
   // Returns FAILED_PRECONDITION "mutex: Locked by another session" at once if that is so.
-  absl::Status try_lock(const client::CallOptions& options = {});
-  absl::Status unlock(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status try_acquire(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status release(const client::CallOptions& options = {});
 
   // The key that represents the lock, and its revision.
   const std::string& key() const { return key_; }

@@ -1,7 +1,9 @@
 // Copies a key space: first all keys at one revision, then every later change (CNC-09).
 //
 //   Mirror mirror(client, "config/");
-//   for (auto page = mirror.next_page(); page.ok() && page->kvs_size() != 0; page = mirror.next_page()) ...
+//   auto page = mirror.next_page();
+//   for (; page.ok() && page->kvs_size() != 0; page = mirror.next_page()) std::cout << page->DebugString();
+//   if (!page.ok()) return page.status();
 //   auto changes = mirror.changes();                // begins after the copied revision
 #pragma once
 
@@ -23,7 +25,7 @@ class Mirror {
       : client_(client), prefix_(std::move(prefix)), revision_(revision) {}
 
   // Returns the next keys, at most 1000. No keys mean that all have been read.
-  absl::StatusOr<pb::RangeResponse> next_page(const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<pb::RangeResponse> next_page(const client::CallOptions& options = {});
   // Must be called after the last page.
   client::Stream<pb::WatchResponse> changes(const client::CallOptions& options = {});
   // The revision of all pages; 0 before the first one.

@@ -183,8 +183,8 @@ absl::StatusOr<std::string> PriorityQueue::pop(const client::CallOptions& option
 
 // ---- SharedMutex
 
-absl::Status SharedMutex::acquire(const char* own, const char* conflicting, const client::CallOptions& options) {
-  if (!key_.empty()) return failed_precondition("mutex: unlock() must be called first");
+absl::Status SharedMutex::wait_for_turn(const char* own, const char* conflicting, const client::CallOptions& options) {
+  if (!key_.empty()) return failed_precondition("mutex: release() must be called first");
   client::Client& client = session_.client();
   const Deadline deadline(client, options);
   const auto revision = create_unique_key(client, name_ + own, "", session_.lease(), deadline, key_);
@@ -194,11 +194,11 @@ absl::Status SharedMutex::acquire(const char* own, const char* conflicting, cons
     const auto found = client.get(key_, deadline.left());
     status = found.ok() && found->kvs().empty() ? failed_precondition("mutex: session is expired") : found.status();
   }
-  if (!status.ok()) unlock({.timeout = client::kWithdrawTimeout}).IgnoreError();
+  if (!status.ok()) release({.timeout = client::kWithdrawTimeout}).IgnoreError();
   return status;
 }
 
-absl::Status SharedMutex::unlock(const client::CallOptions& options) {
+absl::Status SharedMutex::release(const client::CallOptions& options) {
   if (key_.empty()) return failed_precondition("mutex: lock has already been released");
   absl::Status status = session_.client().erase(key_, options).status();
   if (status.ok()) key_.clear();

@@ -19,9 +19,11 @@ class Barrier {
  public:
   Barrier(client::Client& client, std::string key) : client_(client), key_(std::move(key)) {}
   // Returns ALREADY_EXISTS if the barrier is held.
-  absl::Status hold(const client::CallOptions& options = {});
-  absl::Status release(const client::CallOptions& options = {}) { return client_.erase(key_, options).status(); }
-  absl::Status wait(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status hold(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status release(const client::CallOptions& options = {}) {
+    return client_.erase(key_, options).status();
+  }
+  [[nodiscard]] absl::Status wait(const client::CallOptions& options = {});
 
  private:
   client::Client& client_;
@@ -34,12 +36,12 @@ class DoubleBarrier {
   DoubleBarrier(Session& session, std::string name, int count)
       : session_(session), name_(std::move(name)), count_(count) {}
   // Waits until all have entered. Further ones get RESOURCE_EXHAUSTED.
-  absl::Status enter(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status enter(const client::CallOptions& options = {});
   // Waits until all have called leave(), or lost their session.
-  absl::Status leave(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status leave(const client::CallOptions& options = {});
 
  private:
-  absl::Status wait_until_ready(int64_t revision, const client::CallOptions& options);
+  [[nodiscard]] absl::Status wait_until_ready(int64_t revision, const client::CallOptions& options);
 
   Session& session_;
   const std::string name_;
@@ -51,9 +53,9 @@ class DoubleBarrier {
 class Queue {
  public:
   Queue(client::Client& client, std::string name) : client_(client), name_(std::move(name)) {}
-  absl::Status push(const std::string& value, const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status push(const std::string& value, const client::CallOptions& options = {});
   // Waits for a value. At most one reader gets it: it is lost if the connection breaks while it is being removed.
-  absl::StatusOr<std::string> pop(const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<std::string> pop(const client::CallOptions& options = {});
 
  private:
   client::Client& client_;
@@ -64,8 +66,8 @@ class Queue {
 class PriorityQueue {
  public:
   PriorityQueue(client::Client& client, std::string name) : client_(client), name_(std::move(name)) {}
-  absl::Status push(const std::string& value, uint16_t priority, const client::CallOptions& options = {});
-  absl::StatusOr<std::string> pop(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status push(const std::string& value, uint16_t priority, const client::CallOptions& options = {});
+  [[nodiscard]] absl::StatusOr<std::string> pop(const client::CallOptions& options = {});
 
  private:
   client::Client& client_;
@@ -76,13 +78,18 @@ class PriorityQueue {
 class SharedMutex {
  public:
   SharedMutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
-  absl::Status lock(const client::CallOptions& options = {}) { return acquire("/write", "/", options); }
-  absl::Status lock_shared(const client::CallOptions& options = {}) { return acquire("/read", "/write", options); }
+  [[nodiscard]] absl::Status acquire(const client::CallOptions& options = {}) {
+    return wait_for_turn("/write", "/", options);
+  }
+  [[nodiscard]] absl::Status acquire_shared(const client::CallOptions& options = {}) {
+    return wait_for_turn("/read", "/write", options);
+  }
   // Releases either kind.
-  absl::Status unlock(const client::CallOptions& options = {});
+  [[nodiscard]] absl::Status release(const client::CallOptions& options = {});
 
  private:
-  absl::Status acquire(const char* own, const char* conflicting, const client::CallOptions& options);
+  [[nodiscard]] absl::Status wait_for_turn(const char* own, const char* conflicting,
+                                           const client::CallOptions& options);
 
   Session& session_;
   const std::string name_;

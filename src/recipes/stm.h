@@ -1,6 +1,6 @@
 // Software transactional memory: repeats a function until all its reads and writes can be committed together (CNC-05).
 //
-//   run_stm(client, [](Stm& stm) {
+//   const auto committed = run_stm(client, [](Stm& stm) {
 //     const auto balance = stm.get("alice");
 //     if (!balance.ok()) return balance.status();
 //     stm.put("alice", std::to_string(std::stoi(*balance) - 10));
@@ -39,9 +39,9 @@ struct StmOptions {
 class Stm {
  public:
   // Returns the value, or "" if the key doesn't exist. After an error, the function must return it.
-  absl::StatusOr<std::string> get(const std::string& key);
+  [[nodiscard]] absl::StatusOr<std::string> get(const std::string& key);
   // Returns the revision of the key's last change, or 0.
-  absl::StatusOr<int64_t> revision(const std::string& key);
+  [[nodiscard]] absl::StatusOr<int64_t> revision(const std::string& key);
   void put(const std::string& key, const std::string& value);
   void erase(const std::string& key);
 
@@ -58,9 +58,9 @@ class Stm {
     int64_t header_revision = 0;  // when it was read
   };
   bool one_revision() const { return isolation_ <= Isolation::serializable; }
-  absl::StatusOr<Read> read(const std::string& key);
+  [[nodiscard]] absl::StatusOr<Read> read(const std::string& key);
   // Returns nothing if another client has changed a key.
-  absl::StatusOr<std::optional<pb::TxnResponse>> commit();
+  [[nodiscard]] absl::StatusOr<std::optional<pb::TxnResponse>> commit();
 
   client::Client& client_;
   const Isolation isolation_;
@@ -71,7 +71,8 @@ class Stm {
 };
 
 // Returns the response to the successful commit, or the function's error.
-absl::StatusOr<pb::TxnResponse> run_stm(client::Client& client, const std::function<absl::Status(Stm&)>& function,
-                                        const StmOptions& options = {});
+[[nodiscard]] absl::StatusOr<pb::TxnResponse> run_stm(client::Client& client,
+                                                      const std::function<absl::Status(Stm&)>& function,
+                                                      const StmOptions& options = {});
 
 }  // namespace holdfast::recipes

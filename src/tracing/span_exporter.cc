@@ -32,7 +32,8 @@ SpanExporter::SpanExporter(client::Transport& transport, env::Metrics& metrics, 
   if (!options.instance_id.empty()) SpanAttributes(resource_).text("service.instance.id", options.instance_id);
   executor_.post([this, &transport, address = options.address] {
     client_ = std::make_unique<client::AsyncClient>(
-        transport, client::Options{.endpoints = {address}, .max_request_bytes = kCollectorMessageBytesMax});
+        transport,
+        client::Options{.endpoints = {address}, .keep_alive_time = {}, .max_request_bytes = kCollectorMessageBytesMax});
     send_periodically();
   });
 }

@@ -59,6 +59,36 @@ TEST_F(Calls, HaveVersionAndMetadata) {
   EXPECT_EQ((**put)->header().revision(), 7);
 }
 
+TEST_F(Calls, NeedExactlyOneResponse) {
+  connect({"a"});
+  for (const int responses : {0, 2}) {
+    const auto read = call(pb::RangeRequest());
+    for (int i = 0; i < responses; ++i) server("a").last().answer(pb::RangeResponse());
+    server("a").last().end(absl::OkStatus());
+    transport.run();
+    EXPECT_TRUE(absl::IsInternal(read->value().status())) << responses;
+  }
+}
+
+TEST_F(Calls, GiveUpOnlyWhileTheyReachNobody) {
+  connect({"a", "b"});
+  std::optional<absl::Status> result;
+  const auto read = [&] {
+    result.reset();
+    client->unary({.path = path_of<pb::RangeRequest>, .retry = Retry::always, .connect_timeout = seconds(10)}, {},
+                  [&](const absl::Status& status, std::string_view) { result = status; });
+  };
+  server("a").stop();
+  read();
+  transport.pass(seconds(60));
+  EXPECT_EQ(result, std::nullopt) << "b is slow";
+  server("b").stop();
+  transport.pass(seconds(9));
+  EXPECT_EQ(result, std::nullopt);
+  transport.pass(seconds(12));
+  EXPECT_EQ(message(result.value()), "etcdclient: can't connect: connection refused");
+}
+
 // CLI-04
 TEST_F(Calls, ReadsAreRetriedOnAnotherEndpoint) {
   connect({"a", "b"});

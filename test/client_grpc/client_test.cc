@@ -309,6 +309,24 @@ TEST(Client, ReportsConnectionErrors) {
   EXPECT_NE(connection_error(status).find("refused"), std::string::npos) << connection_error(status);
 }
 
+TEST(Client, SaysWhyItCannotConnect) {
+  ServerProcess server("unused");
+  Client client({.endpoints = {server.endpoint()}, .connect_timeout = std::chrono::milliseconds(50)});
+  for (const absl::Status& status : {client.put("k", "v").status(), client.watch("k").status()})
+    EXPECT_TRUE(absl::IsUnavailable(status) && message(status).ends_with("refused")) << status;
+}
+
+TEST_P(WithServer, AWatchGoesOnAfterATimeout) {
+  Client client = connect();
+  auto watch = client.watch("k", kPatient);
+  pb::WatchResponse response;
+  ASSERT_FALSE(watch.next(response, std::chrono::milliseconds(1)));
+  EXPECT_TRUE(watch.timed_out() && absl::IsDeadlineExceeded(watch.status()));
+  ASSERT_TRUE(client.put("k", "v", kPatient).ok());
+  ASSERT_TRUE(watch.next(response, kPatient.timeout)) << watch.status();
+  EXPECT_EQ(response.events(0).kv().value(), "v");
+}
+
 TEST(Client, RefusesUnusableOptions) {
   EXPECT_EQ(Client({.endpoints = {"no-port"}}).status().code(), absl::StatusCode::kInvalidArgument);
   const absl::Status status = Client({.tls = TlsOptions{.ca_file = "/missing.pem"}}).get("k").status();

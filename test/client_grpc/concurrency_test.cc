@@ -66,11 +66,11 @@ TEST_P(Concurrency, MutexIsHeldByOneSession) {
       recipes::Session own = session();
       recipes::Mutex mutex(own, "lock");
       for (int round = 0; round < 5; ++round) {
-        ASSERT_EQ(mutex.lock(kPatient), absl::OkStatus());
+        ASSERT_EQ(mutex.acquire(kPatient), absl::OkStatus());
         EXPECT_EQ(holders.fetch_add(1), 0);
         EXPECT_TRUE(client->call(Txn().when(mutex.is_owner()).request(), kPatient)->succeeded());
         holders.fetch_sub(1);
-        ASSERT_EQ(mutex.unlock(kPatient), absl::OkStatus());
+        ASSERT_EQ(mutex.release(kPatient), absl::OkStatus());
       }
     });
   for (std::thread& worker : workers) worker.join();
@@ -83,12 +83,12 @@ TEST_P(Concurrency, MutexOfAnotherSession) {
   recipes::Session second = session();
   recipes::Mutex held(first, "lock");
   recipes::Mutex wanted(second, "lock");
-  ASSERT_EQ(held.lock(kPatient), absl::OkStatus());
-  EXPECT_EQ(wanted.try_lock(kPatient).message(), "mutex: Locked by another session");
-  EXPECT_EQ(wanted.lock({.timeout = milliseconds(200)}), error(EtcdError::deadline_exceeded));
+  ASSERT_EQ(held.acquire(kPatient), absl::OkStatus());
+  EXPECT_EQ(wanted.try_acquire(kPatient).message(), "mutex: Locked by another session");
+  EXPECT_EQ(wanted.acquire({.timeout = milliseconds(200)}), error(EtcdError::deadline_exceeded));
   EXPECT_EQ(client->get_prefix("lock/", kPatient)->count(), 1) << "it no longer waits";
   ASSERT_EQ(first.close(kPatient), absl::OkStatus());
-  EXPECT_EQ(wanted.lock(kPatient), absl::OkStatus());
+  EXPECT_EQ(wanted.acquire(kPatient), absl::OkStatus());
   EXPECT_EQ(first.wait_for_loss().code(), absl::StatusCode::kCancelled);
 }
 
@@ -168,18 +168,18 @@ TEST_P(Concurrency, Queues) {
 TEST_P(Concurrency, SharedMutexHasReadersOrOneWriter) {
   recipes::Session own = session();
   recipes::SharedMutex first(own, "rw"), second(own, "rw"), writer(own, "rw");
-  ASSERT_TRUE(first.lock_shared(kPatient).ok());
-  ASSERT_TRUE(second.lock_shared(kPatient).ok());
+  ASSERT_TRUE(first.acquire_shared(kPatient).ok());
+  ASSERT_TRUE(second.acquire_shared(kPatient).ok());
   std::jthread waiting([&] {
-    EXPECT_EQ(writer.lock(kPatient), absl::OkStatus());
+    EXPECT_EQ(writer.acquire(kPatient), absl::OkStatus());
     EXPECT_EQ(client->get_prefix("rw/read", kPatient)->count(), 0);
   });
   while (client->get_prefix("rw/write", kPatient).value().count() == 0) {
   }
-  EXPECT_TRUE(second.unlock(kPatient).ok());
-  EXPECT_TRUE(first.unlock(kPatient).ok());
+  EXPECT_TRUE(second.release(kPatient).ok());
+  EXPECT_TRUE(first.release(kPatient).ok());
   waiting.join();
-  EXPECT_TRUE(absl::IsDeadlineExceeded(first.lock_shared({.timeout = milliseconds(50)})));
+  EXPECT_TRUE(absl::IsDeadlineExceeded(first.acquire_shared({.timeout = milliseconds(50)})));
 }
 
 // CNC-05: no money is lost, and none is made.

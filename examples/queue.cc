@@ -1,0 +1,34 @@
+// Shows queues, barriers and a shared lock. The two sides would usually be different processes.
+#include <holdfast/recipes.h>
+
+#include "example.h"
+
+using namespace holdfast;
+
+int main(int count, char** arguments) {
+  check_usage(count, 1, "queue ENDPOINT");
+  client::Client client({.endpoints = {arguments[1]}});
+  auto session = check(recipes::Session::open(client));
+  recipes::Barrier loading(client, "jobs/loading");
+  recipes::PriorityQueue jobs(client, "jobs/waiting");
+  recipes::Queue results(client, "jobs/done");
+
+  // The producer keeps the workers back until all jobs are there.
+  check(loading.hold());
+  check(jobs.push("tidy", 9));
+  check(jobs.push("repair", 1));
+  check(loading.release());
+
+  // A team of one worker begins and ends together. A writer of the settings would wait for it.
+  recipes::DoubleBarrier team(session, "jobs/team", 1);
+  recipes::SharedMutex settings(session, "jobs/settings");
+  check(loading.wait());
+  check(team.enter());
+  check(settings.acquire_shared());
+  check(results.push(check(jobs.pop()) + " is done"));
+  check(settings.release());
+  check(team.leave());
+
+  std::cout << check(results.pop()) << "\n";
+  check(session.close());
+}
