@@ -31,10 +31,10 @@
 #include "monitor.pb.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
+#include "net/system_name_resolver.h"
 #include "os/prometheus_metrics.h"
 #include "os/resources.h"
 #include "os/system.h"
-#include "os/system_name_resolver.h"
 #include "os/zap_logger.h"
 #include "rpc/grpc_services.h"
 #include "rpc/monitor_service.h"
@@ -42,6 +42,7 @@
 #include "server/member.h"
 #include "startup/auto_finder.h"
 #include "startup/data_check.h"
+#include "startup/data_format.h"
 #include "startup/database_fetcher.h"
 #include "startup/member_identity.h"
 #include "tracing/call_tracer.h"
@@ -172,7 +173,7 @@ struct RunningServer::Parts {
   net::IoPool io;
 
   startup::MemberConfig settings;
-  os::SystemNameResolver names;
+  net::SystemNameResolver names;
   PeerDialling dialling;  // tls_name is set by DNS discovery
   bool has_log = false;   // the member has a log from an earlier run
   std::unique_ptr<DiscoveryMeeting> meeting;
@@ -269,6 +270,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   w.settings.client_memory = &w.client_memory;
   RETURN_IF_ERROR(read_auth_settings(config_, w.files, log_, w.settings));
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
+  RETURN_IF_ERROR(startup::check_data_format(w.files, w.settings));
   w.has_log = server::Member::has_log(w.files, w.settings);
   if (w.has_log && !config_.discovery.endpoints.empty())
     log_.warn("discovery token is ignored since cluster already initialized; valid logs are found",
@@ -414,6 +416,8 @@ absl::Status RunningServer::open_member() {
     done();
   });
   opened.wait();
+  // Format 1 doesn't depend on the file, so a disk that is too full for it stops nothing.
+  if (status.ok()) startup::store_data_format(w.files, w.settings).IgnoreError();
   return status;
 }
 

@@ -8,6 +8,7 @@
 #include "fmt/format.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
+#include "startup/data_format.h"
 #include "startup/snapshot_import.h"
 #include "startup/takeover.h"
 #include "wal/record.h"
@@ -119,6 +120,7 @@ absl::Status no_database(const MemberConfig& config) {
 
 absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const MemberConfig& config) {
   using backend::FileFormat;
+  RETURN_IF_ERROR(check_data_format(files, config));
   const auto has_interim = files.exists(config.interim_backend_path());
   if (!has_interim.ok()) return has_interim.status();
   const auto format = backend::format_of(files, config.backend_path());
@@ -182,6 +184,7 @@ absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& enviro
 
 absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
                                               const OpenBackendFile& open_backend) {
+  RETURN_IF_ERROR(check_data_format(environment.files, config));
   auto directory = look_for_databases(environment.files, config);
   if (directory.ok() && directory->backend.empty() && !directory->has_etcd_database) {
     if (!wal::exists(environment.files, config.wal_path()).value_or(true)) return no_log(config);

@@ -52,6 +52,38 @@ class DataDir(unittest.TestCase):
         self.assertIn(text, str(caught.exception))
         self.assertEqual(contents(self.data(server)), before)
 
+    def test_a_newer_format_is_refused(self):
+        for flags in [], ["--initial-cluster-state=auto"]:
+            server = self.server(*flags).start()
+            server.stop()
+            os.rename(self.data(server, "member/format-1"), self.data(server, "member/format-2"))
+            with open(self.data(server, "member/snap/db"), "wb") as database:
+                database.write(b"the future" * 9999)
+            self.refused(server, "has format 2, and this release of Holdfast knows only up to 1")
+        data, before = self.data(server), contents(self.data(server))
+        for command in (["check", data], ["defrag", "--data-dir", data], ["migrate", "--data-dir", data],
+                        ["recover", data, "--yes", "--data-dir", data + ".new"]):
+            result = subprocess.run([harness.UTL, *command], capture_output=True, text=True)
+            self.assertIn("has format 2", result.stderr, command)
+            self.assertNotEqual(result.returncode, 0)
+        self.assertEqual(contents(data), before)
+
+    def test_directories_of_all_releases_can_be_used(self):
+        """released_data/make has written each of them before a release. They must never change."""
+        archives = glob.glob(HERE + "/released_data/*.tar.gz")
+        self.assertTrue(archives)
+        for archive in archives:
+            server = self.server()
+            subprocess.run(["tar", "-xf", archive, "-C", server.folder], check=True)
+            subprocess.run([harness.UTL, "check", self.data(server)], check=True, capture_output=True)
+            server.start()
+            for command in ["get", "", "--prefix"], ["get", "history", "--rev=5"], ["lease", "list"], ["role", "get", "app"]:
+                found = subprocess.run([harness.CTL, f"--endpoints={server.url}", "--user=root:pw", *command], capture_output=True, text=True)
+                with open(f"{server.folder}/expected-{command[0]}-{len(command[1])}") as expected:
+                    self.assertEqual((found.stdout, found.stderr), (expected.read(), ""))
+            self.assertNotIn('"level":"error"', server.log())
+            server.etcdctl("--user=root:pw", "put", "new", "value")
+
     @unittest.skipUnless(os.geteuid() == 0 and harness.have("setpriv"), "only root can start a server as another user")
     def test_directory_of_another_user(self):
         """The error of a directory that root has restored names the owner, the user and the command that helps."""
@@ -216,7 +248,9 @@ class DataDir(unittest.TestCase):
             library, switch = os.path.join(folder, "broken.so"), os.path.join(folder, "broken")
             subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, os.path.join(HERE, "broken_disk.c"), "-ldl"],
                            check=True)
-            server = self.server(environment={"LD_PRELOAD": library, "BROKEN_DISK": switch}).start()
+            server = self.server(environment={"LD_PRELOAD": library, "BROKEN_DISK": switch})
+            server.binary = harness.PRELOADABLE
+            server.start()
             server.etcdctl("put", "k", "v")
             open(switch, "w").close()
             self.assertNotEqual(server.etcdctl("put", "k", "lost", check=False).returncode, 0)

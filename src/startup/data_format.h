@@ -1,0 +1,23 @@
+// These functions keep the version of a data directory's format. It is in the name of the empty file member/format-N, which
+// needs no room on a full disk. A directory without that file is of etcd, or has format 1.
+//
+// A release that writes something which an earlier one would misread must raise the version first. The earlier one would
+// otherwise take it for damage, and replace it.
+#pragma once
+
+#include <string_view>
+
+#include "absl/status/status.h"
+#include "env/file_system.h"
+#include "startup/member_config.h"
+
+namespace holdfast::startup {
+
+inline constexpr int kDataFormat = 1;
+inline constexpr std::string_view kDataFormatPrefix = "format-";
+
+// Returns FailedPrecondition if the directory has a newer format.
+absl::Status check_data_format(env::FileSystem& files, const MemberConfig& config);
+absl::Status store_data_format(env::FileSystem& files, const MemberConfig& config);
+
+}  // namespace holdfast::startup
