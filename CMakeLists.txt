@@ -16,6 +16,7 @@ option(HOLDFAST_BUILD_TESTS "Build the tests (needs GoogleTest, grpc++, lld and 
 option(HOLDFAST_BUILD_MICROBENCHMARKS "Build raft-bench and wal-bench (needs Google Benchmark)" OFF)
 option(HOLDFAST_CCACHE "Compile through ccache" OFF)
 option(HOLDFAST_SYSTEM_PACKAGES_ONLY "Use the libraries in /usr, and none in /usr/local or on PATH" OFF)
+option(HOLDFAST_STATIC "Link the programs statically (needs the static version of each library)" OFF)
 option(HOLDFAST_FAULT_POINTS "Compile fault points in (simulation and tests only)" OFF)
 option(HOLDFAST_MUTANTS "Build with planted bugs, for tools/mutants alone" OFF)
 option(HOLDFAST_FUZZ "Build libFuzzer targets (needs clang)" OFF)
@@ -28,12 +29,19 @@ include(holdfast)
 set(HOLDFAST_LIBRARIES base env limits json raft lease auth membership wal backend mvcc api apply client recipes startup recovery
                        consensus server net http grpc os client_grpc rpc gateway tracing proxy peer config cli)
 
+# The parts of the client library.
+set(HOLDFAST_CLIENT_LIBRARIES base env limits json client recipes client_grpc net http grpc os proto)
+
 # The headers that the build generates. clang-tidy needs them.
 add_custom_target(generated_sources)
 
 add_subdirectory(proto)
 foreach(library IN LISTS HOLDFAST_LIBRARIES)
   add_subdirectory(src/${library})
+endforeach()
+# So that they can be linked into shared libraries.
+foreach(library IN LISTS HOLDFAST_CLIENT_LIBRARIES)
+  target_compile_options(holdfast_${library} PRIVATE -fPIC -fno-semantic-interposition)
 endforeach()
 foreach(folder apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-bench
                dev/sim dev/holdfast-sim dev/raft-transcript dev/microbench)
@@ -45,6 +53,3 @@ elseif(HOLDFAST_BUILD_TESTS)
   enable_testing()
   add_subdirectory(test)
 endif()
-
-# What `cmake --install` and the Debian package contain.
-install(TARGETS holdfast holdfastctl holdfastutl holdfast-bench)

@@ -23,7 +23,7 @@ file(CONFIGURE OUTPUT ${CMAKE_BINARY_DIR}/empty.cc CONTENT "")
 function(holdfast_test_headers name)
   add_library(${name} OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
   set_target_properties(${name} PROPERTIES HOLDFAST_IS_TEST ON UNITY_BUILD OFF)
-  target_link_libraries(${name} PRIVATE holdfast_flags fmt::fmt GTest::gmock)
+  target_link_libraries(${name} PRIVATE holdfast_flags fmt::fmt-header-only GTest::gmock)
   target_precompile_headers(${name} PRIVATE
     <algorithm> <chrono> <condition_variable> <deque> <filesystem> <fstream> <functional> <future> <map> <mutex>
     <optional> <set> <span> <thread> <variant> <absl/container/btree_map.h> <absl/container/flat_hash_map.h>

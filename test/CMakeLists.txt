@@ -2,7 +2,7 @@ include(tests)
 
 # What the tests that start servers may run.
 add_custom_target(programs)
-add_dependencies(programs holdfast holdfastctl holdfastutl holdfast-bench holdfast-sim)
+add_dependencies(programs holdfast holdfast-dynamic holdfastctl holdfastutl holdfast-bench holdfast-sim)
 
 # The other releases of etcd that the part etcd-releases tests with. holdfast_etcd_path() also knows "debian".
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS etcd-programs/releases.txt etcd-programs/go.mod)

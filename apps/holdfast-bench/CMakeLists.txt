@@ -4,3 +4,4 @@ target_include_directories(holdfast_bench PUBLIC ${CMAKE_SOURCE_DIR})
 target_link_libraries(holdfast_bench PUBLIC holdfast_flags holdfast_grpc holdfast_os holdfast_cli
                                             holdfast_proto)
 holdfast_app(holdfast-bench SOURCES main.cc DEPENDS bench)
+holdfast_ship(holdfast-bench)

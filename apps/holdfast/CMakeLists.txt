@@ -1,14 +1,22 @@
-holdfast_app(holdfast
-  SOURCES client_ports.cc discovery_client.cc inspection.cc limits.cc main.cc member_settings.cc peer_check.cc peer_side.cc
-          profile_endpoints.cc protection.cc proxy_command.cc running_server.cc self_restart.cc start_check.cc
-          tcp_gateway.cc web_console.cc
-  DEPENDS server rpc gateway tracing proxy net http grpc peer os config cli)
-target_include_directories(holdfast PRIVATE ${CMAKE_SOURCE_DIR})
-# Sanitizers have their own malloc. The library is named by its file, because libjemalloc-dev can't be installed for two
-# architectures (docs/decisions/0078).
+add_library(holdfast_main OBJECT
+  client_ports.cc discovery_client.cc inspection.cc limits.cc main.cc member_settings.cc peer_check.cc peer_side.cc
+  profile_endpoints.cc protection.cc proxy_command.cc running_server.cc self_restart.cc start_check.cc tcp_gateway.cc
+  web_console.cc)
+set(libraries server rpc gateway tracing proxy net http grpc peer os config cli)
+list(TRANSFORM libraries PREPEND holdfast_)
+target_link_libraries(holdfast_main PUBLIC holdfast_flags ${libraries})
+target_include_directories(holdfast_main PRIVATE ${CMAKE_SOURCE_DIR})
+# Sanitizers have their own malloc.
 if(NOT HOLDFAST_SANITIZE AND NOT HOLDFAST_FUZZ)
-  find_library(JEMALLOC_LIBRARY libjemalloc.so.2 REQUIRED)
-  target_link_libraries(holdfast PRIVATE ${JEMALLOC_LIBRARY})
+  find_library(JEMALLOC jemalloc REQUIRED)
+  target_link_libraries(holdfast_main PUBLIC ${JEMALLOC})
+endif()
+
+holdfast_app(holdfast DEPENDS main)
+holdfast_ship(holdfast)
+# The same with shared libraries, for the tests and benchmarks that simulate a disk or a clock with LD_PRELOAD.
+if(HOLDFAST_BUILD_TESTS OR HOLDFAST_BUILD_MICROBENCHMARKS)
+  holdfast_app(holdfast-dynamic DEPENDS main)
 endif()
 
 # The web console is compiled into the server.
@@ -18,6 +26,6 @@ add_custom_command(OUTPUT console_files.inc
           -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
   DEPENDS ${console_files} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
 add_custom_target(console_files DEPENDS console_files.inc)
-add_dependencies(holdfast console_files)
+add_dependencies(holdfast_main console_files)
 add_dependencies(generated_sources console_files)
-target_include_directories(holdfast PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
+target_include_directories(holdfast_main PRIVATE ${CMAKE_CURRENT_BINARY_DIR})

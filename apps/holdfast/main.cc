@@ -22,8 +22,9 @@
 #include "cli/command_tree.h"
 #include "config/command_line.h"
 #include "env/file_system.h"
+#include "os/crash_report.h"
+#include "os/default_host.h"
 #include "os/posix_file_system.h"
-#include "os/system_name_resolver.h"
 #include "os/zap_logger.h"
 
 extern char** environ;
@@ -171,6 +172,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
 int main(int argc, char** argv) {
   using namespace holdfast;
   cli::open_standard_descriptors();
+  os::report_crashes();
   app::prepare_restart(argv);
   app::ignore_signals();
   app::raise_descriptor_limit();

@@ -20,10 +20,10 @@
 #include "fmt/format.h"
 #include "grpc/protocol_choice.h"
 #include "net/certificate_names.h"
+#include "net/system_name_resolver.h"
 #include "os/posix_file_system.h"
 #include "os/prometheus_metrics.h"
 #include "os/system.h"
-#include "os/system_name_resolver.h"
 #include "os/zap_logger.h"
 #include "proxy/grpc_proxy.h"
 
@@ -164,7 +164,7 @@ proxy::GrpcProxy::Options proxy_options(ProxySettings s, const limits::Limits& l
 void resolve_listen_address(std::string& host) {
   if (host.empty()) host = "0.0.0.0";
   if (config::is_ip_address(host)) return;
-  const std::vector<std::string> addresses = required(os::SystemNameResolver().addresses(host));
+  const std::vector<std::string> addresses = required(net::SystemNameResolver().addresses(host));
   for (const std::string& address : addresses) {
     host = address;
     if (address.find(':') == std::string::npos) return;

@@ -15,6 +15,8 @@
 #include <string_view>
 #include <vector>
 
+#include "os/crash_report.h"
+
 extern char** environ;
 
 namespace holdfast::app {
@@ -70,8 +72,6 @@ void on_crash(int signal) {
     print(kText);
     restart_now();
   }
-  std::signal(signal, SIG_DFL);
-  raise(signal);
 }
 
 }  // namespace
@@ -117,14 +117,7 @@ void note_repair() { restart_state().count = 0; }
 
 void handle_database_crashes(const std::string& suspect_path) {
   restart_state().suspect_path = suspect_path;
-  for (const int signal : {SIGBUS, SIGSEGV, SIGABRT}) {
-    struct sigaction action{};
-    sigaction(signal, nullptr, &action);
-    if (action.sa_handler != SIG_DFL) continue;  // a sanitizer has its own
-    action.sa_handler = on_crash;
-    action.sa_flags = SA_NODEFER;  // a blocked signal would stay blocked in the new run
-    sigaction(signal, &action, nullptr);
-  }
+  os::report_crashes(on_crash);
 }
 
 }  // namespace holdfast::app

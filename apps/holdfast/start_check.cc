@@ -22,10 +22,10 @@
 #include "base/text.h"
 #include "fmt/format.h"
 #include "membership/initial_cluster.h"
+#include "net/system_name_resolver.h"
 #include "net/tls.h"
 #include "os/posix_file_system.h"
 #include "os/system.h"
-#include "os/system_name_resolver.h"
 #include "os/thread_executor.h"
 #include "peer/remote_calls.h"
 #include "startup/auto_finder.h"
@@ -242,7 +242,7 @@ class StartCheck {
 
   // Asks the wanted members once, as a start would.
   std::string check_auto_start(startup::MemberStatus::State state) {
-    os::SystemNameResolver names;
+    net::SystemNameResolver names;
     if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_founding(names, settings_))) return "";
     NullLogger quiet;
     const PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
@@ -345,7 +345,7 @@ class StartCheck {
     if (!config_.discovery.endpoints.empty())
       return "register with the discovery service, which wasn't contacted, and wait there for the other members";
     NullLogger quiet;  // it is normal that the other members of a new cluster don't answer yet
-    os::SystemNameResolver names;
+    net::SystemNameResolver names;
     PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
     if (!config_.discovery.srv_domain.empty() &&
         !report_.expect(find_initial_cluster_by_dns(config_, names, quiet, settings_, dialling.tls_name)))

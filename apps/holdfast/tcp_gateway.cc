@@ -15,9 +15,10 @@
 #include "fmt/format.h"
 #include "http/http_client.h"
 #include "net/addresses.h"
+#include "net/resolver.h"
+#include "net/system_name_resolver.h"
 #include "net/tcp_proxy.h"
 #include "os/system.h"
-#include "os/system_name_resolver.h"
 #include "os/zap_logger.h"
 
 namespace holdfast::app {
@@ -73,7 +74,7 @@ bool has_valid_certificate(const net::ProxyEndpoint& endpoint, const SrvDiscover
 }
 
 std::vector<std::string> resolve(const std::string& host, std::string_view role) {
-  auto addresses = os::SystemNameResolver().addresses(host);
+  auto addresses = net::SystemNameResolver().addresses(host);
   if (!addresses.ok()) fail(fmt::format("failed to resolve {} host: {}", role, host));
   return *std::move(addresses);
 }
@@ -92,19 +93,16 @@ void reject_own_address(const net::ProxyEndpoint& own, const std::vector<net::Pr
 boost::asio::ip::tcp::acceptor listen(boost::asio::io_context& io, const net::ProxyEndpoint& own) {
   using boost::asio::ip::tcp;
   boost::system::error_code error;
-  const auto found = tcp::resolver(io).resolve(own.host, std::to_string(own.port),
-                                               tcp::resolver::passive | tcp::resolver::numeric_service, error);
+  const auto found = net::wait_for_addresses(own.host.empty() ? "0.0.0.0" : own.host);
+  if (!found.ok()) fail(fmt::format("listen tcp: {}", message(found.status())));
+  // Like Go, it prefers IPv4.
+  const auto ipv4 = std::ranges::find_if(*found, [](const auto& address) { return address.is_v4(); });
   tcp::acceptor acceptor(io);
-  if (!error) {
-    // Like Go, it prefers IPv4.
-    const auto ipv4 =
-        std::find_if(found.begin(), found.end(), [](const auto& each) { return each.endpoint().address().is_v4(); });
-    const tcp::endpoint endpoint =
-        net::open_for(acceptor, (ipv4 != found.end() ? ipv4 : found.begin())->endpoint(), error);
-    if (!error) acceptor.set_option(tcp::acceptor::reuse_address(true), error);
-    if (!error) acceptor.bind(endpoint, error);
-    if (!error) acceptor.listen(boost::asio::socket_base::max_listen_connections, error);
-  }
+  const tcp::endpoint endpoint =
+      net::open_for(acceptor, {ipv4 != found->end() ? *ipv4 : found->front(), own.port}, error);
+  if (!error) acceptor.set_option(tcp::acceptor::reuse_address(true), error);
+  if (!error) acceptor.bind(endpoint, error);
+  if (!error) acceptor.listen(boost::asio::socket_base::max_listen_connections, error);
   if (error) fail(fmt::format("listen tcp {}: {}", own.address(), error.message()));
   return acceptor;
 }
@@ -140,7 +138,7 @@ void start(const Settings& settings, const std::vector<std::string>& arguments) 
 
 std::vector<SrvEndpoint> discover_endpoints(const SrvDiscovery& discovery, Logger& log) {
   if (discovery.domain.empty()) return {};
-  os::SystemNameResolver names;
+  net::SystemNameResolver names;
   const std::string suffix = discovery.service.empty() ? "" : "-" + discovery.service;
   std::vector<SrvEndpoint> found;
   std::vector<std::string> errors;

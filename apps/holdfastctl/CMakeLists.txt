@@ -8,7 +8,5 @@ holdfast_app(holdfastctl
              DEPENDS api client_grpc recipes cli config json membership startup net http grpc os proto utl)
 target_include_directories(holdfastctl PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(holdfastctl PRIVATE OpenSSL::Crypto OpenSSL::SSL)
-# Each shared library adds startup time.
-target_link_options(holdfastctl PRIVATE -Wl,--as-needed)
-set_target_properties(holdfastctl PROPERTIES RULE_LAUNCH_LINK ${CMAKE_SOURCE_DIR}/cmake/link-static)
 set_source_files_properties(utility_commands.cc PROPERTIES COMPILE_DEFINITIONS HOLDFAST_VERSION="${PROJECT_VERSION}")
+holdfast_ship(holdfastctl)

@@ -1,11 +1,11 @@
 #include "apps/holdfastctl/cluster_report.h"
 
-#include <netdb.h>
 #include <openssl/ssl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <boost/asio/ip/tcp.hpp>
 #include <chrono>
 #include <ctime>
 #include <memory>
@@ -17,6 +17,7 @@
 #include "apps/holdfastctl/http_page.h"
 #include "config/url.h"
 #include "fmt/format.h"
+#include "net/resolver.h"
 
 namespace holdfast::ctl {
 
@@ -45,23 +46,18 @@ double unix_time() {
 }
 
 int connect_to(const config::Url& url, env::Duration timeout) {
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  if (getaddrinfo(url.hostname().c_str(), url.port().c_str(), &hints, &found) != 0) return -1;
+  const auto port = static_cast<uint16_t>(cli::parse_uint(url.port(), 10).value_or(0));
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(timeout).count();
   const timeval limit{std::max<time_t>(seconds, 1), 0};
-  int descriptor = -1;
-  for (const addrinfo* address = found; address != nullptr && descriptor < 0; address = address->ai_next) {
-    descriptor = socket(address->ai_family, address->ai_socktype | SOCK_CLOEXEC, 0);
+  for (const auto& address : net::wait_for_addresses(url.hostname()).value_or(net::Addresses())) {
+    const boost::asio::ip::tcp::endpoint to(address, port);
+    const int descriptor = socket(to.protocol().family(), SOCK_STREAM | SOCK_CLOEXEC, 0);
     setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));  // also limits connect()
     setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
-    if (connect(descriptor, address->ai_addr, address->ai_addrlen) == 0) break;
+    if (connect(descriptor, to.data(), static_cast<socklen_t>(to.size())) == 0) return descriptor;
     close(descriptor);
-    descriptor = -1;
   }
-  freeaddrinfo(found);
-  return descriptor;
+  return -1;
 }
 
 // Returns the days until the server's certificate expires; negative if it has expired. Doesn't verify it, because a

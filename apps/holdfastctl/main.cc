@@ -3,9 +3,11 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/session.h"
+#include "os/crash_report.h"
 
 int main(int argc, char** argv) {
   using namespace holdfast;
+  os::report_crashes();
   const std::string path = argv[0];
   ctl::CommandContext session(path.substr(path.rfind('/') + 1));
   cli::Program program;

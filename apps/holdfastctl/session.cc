@@ -18,7 +18,7 @@
 #include "client/client.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
-#include "os/system_name_resolver.h"
+#include "net/system_name_resolver.h"
 
 namespace holdfast::ctl {
 
@@ -79,7 +79,7 @@ void warn_of_unknown_variables(const cli::Flags& flags) {
 
 // Finds the client endpoints of a domain in its SRV records, those with TLS first.
 std::vector<std::string> discover(const GlobalOptions& options) {
-  os::SystemNameResolver names;
+  net::SystemNameResolver names;
   const std::string suffix = options.discovery_service.empty() ? "" : "-" + options.discovery_service;
   std::vector<std::string> found;
   std::string errors;
@@ -227,6 +227,7 @@ client::Options CommandContext::client_options() {
   }
   login(to);
   to.dial_timeout = o.dial_timeout;
+  to.connect_timeout = {};  // as in etcdctl, commands without a timeout wait
   to.keep_alive_time = o.keep_alive_time;
   to.keep_alive_timeout = o.keep_alive_timeout;
   if (o.request_bytes_max > 0) to.max_request_bytes = static_cast<size_t>(o.request_bytes_max);

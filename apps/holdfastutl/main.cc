@@ -12,6 +12,7 @@
 #include "cli/command_tree.h"
 #include "fmt/format.h"
 #include "membership/version.h"
+#include "os/crash_report.h"
 
 namespace {
 
@@ -121,6 +122,7 @@ Command version_command(const std::string& program) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  os::report_crashes();
   const std::string path = argv[0];
   const std::string name = path.substr(path.rfind('/') + 1);
   Options options;

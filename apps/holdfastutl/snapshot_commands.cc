@@ -23,7 +23,7 @@
 #include "membership/initial_cluster.h"
 #include "mvcc/key_value.h"
 #include "mvcc/store.h"
-#include "os/system_name_resolver.h"
+#include "net/system_name_resolver.h"
 #include "recovery/new_cluster.h"
 #include "startup/cluster_finder.h"
 
@@ -277,7 +277,7 @@ absl::StatusOr<startup::MemberConfig> founding_config(const RestoreOptions& opti
   auto cluster = membership::parse_initial_cluster(options.initial_cluster);
   if (!cluster.ok()) return cluster.status();
   config.initial_cluster = *std::move(cluster);
-  os::SystemNameResolver names;
+  net::SystemNameResolver names;
   RETURN_IF_ERROR(startup::verify_founding(names, config));
   return config;
 }

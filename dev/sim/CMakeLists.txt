@@ -2,7 +2,7 @@
 holdfast_library(sim_disk
   SOURCES disk_node.cc sim_disk.cc
   DEPENDS base env
-  PACKAGES absl::status absl::statusor fmt::fmt)
+  PACKAGES absl::status absl::statusor fmt::fmt-header-only)
 
 # LMDB on the simulated disk: a copy of its static library, with the functions of simulated_lmdb.cc in place of the system's.
 # Its objects go into the program itself, so that they take precedence over the shared library.
@@ -24,7 +24,7 @@ target_link_libraries(holdfast_sim_lmdb PUBLIC holdfast_sim_disk INTERFACE -Wl,-
 holdfast_library(sim_world
   SOURCES checkers.cc kv_model.cc linearizability.cc network.cc scheduler.cc sim_process.cc
   DEPENDS base env raft
-  PACKAGES absl::flat_hash_map absl::flat_hash_set fmt::fmt)
+  PACKAGES absl::flat_hash_map absl::flat_hash_set fmt::fmt-header-only)
 
 # Simulated machines that run complete members.
 holdfast_library(sim
@@ -32,5 +32,5 @@ holdfast_library(sim
           lease_simulation.cc library_client.cc machine.cc nemesis.cc nemesis_disks.cc peer_traffic.cc rights.cc simulation.cc
           slow_reading.cc watch_clients.cc workload.cc
   DEPENDS sim_lmdb sim_world sim_disk base env raft auth membership wal backend mvcc api apply client startup consensus server proto
-  PACKAGES absl::status absl::statusor absl::strings fmt::fmt)
+  PACKAGES absl::status absl::statusor absl::strings fmt::fmt-header-only)
 set_source_files_properties(check_failed.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -5,19 +5,12 @@ add_custom_target(holdfast_git_sha
   BYPRODUCTS ${git_sha_header}
   COMMENT "git commit")
 
-if(CMAKE_CROSSCOMPILING)
-  # Debian installs libyaml-cpp-dev for one architecture only. Its headers suit every architecture, and the linker gets the
-  # runtime library.
-  file(GLOB yaml_cpp /usr/lib/${CMAKE_LIBRARY_ARCHITECTURE}/libyaml-cpp.so.0.?)
-else()
-  pkg_check_modules(YAML_CPP REQUIRED IMPORTED_TARGET yaml-cpp)
-  set(yaml_cpp PkgConfig::YAML_CPP)
-endif()
+pkg_check_modules(YAML_CPP REQUIRED IMPORTED_TARGET yaml-cpp)
 holdfast_library(config
   SOURCES command_line.cc config.cc config_file.cc feature_gates.cc flag_table.cc go_values.cc help.cc
           settings_report.cc unknown_settings.cc url.cc validate.cc
   DEPENDS base env limits membership
-  PACKAGES ${yaml_cpp})
+  PACKAGES PkgConfig::YAML_CPP)
 add_dependencies(holdfast_config holdfast_git_sha)
 add_dependencies(generated_sources holdfast_git_sha)
 target_include_directories(holdfast_config PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/generated)

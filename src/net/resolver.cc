@@ -262,6 +262,16 @@ void look_up_addresses(asio::io_context& io, const std::string& host,
   try_names(io, host, names_to_try(host), ARES_SUCCESS, std::move(done));
 }
 
+absl::StatusOr<Addresses> wait_for_addresses(const std::string& host) {
+  error_code error;
+  if (const auto literal = asio::ip::make_address(host, error); !error) return Addresses{literal};
+  asio::io_context io;
+  absl::StatusOr<Addresses> result;
+  look_up_addresses(io, host, [&](const absl::StatusOr<Addresses>& found) { result = found; });
+  io.run();
+  return result;
+}
+
 void look_up_names(asio::io_context& io, const asio::ip::address& address,
                    std::function<void(const std::vector<std::string>&)> done) {
   std::vector<std::string> names;

@@ -21,6 +21,9 @@ using Addresses = std::vector<boost::asio::ip::address>;
 void look_up_addresses(boost::asio::io_context& io, const std::string& host,
                        std::function<void(const absl::StatusOr<Addresses>&)> done);
 
+// The same, but it blocks any thread that calls it. `host` may be an IP address.
+absl::StatusOr<Addresses> wait_for_addresses(const std::string& host);
+
 // Finds all names of the address; none after an error.
 void look_up_names(boost::asio::io_context& io, const boost::asio::ip::address& address,
                    std::function<void(const std::vector<std::string>&)> done);

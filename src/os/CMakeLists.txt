@@ -1,5 +1,8 @@
 holdfast_library(os
-  SOURCES allocator.cc log_file.cc resources.cc posix_file_system.cc profile.cc prometheus_metrics.cc system.cc
-          system_name_resolver.cc thread_executor.cc zap_logger.cc
+  SOURCES allocator.cc code_segments.cc crash_report.cc default_host.cc log_file.cc posix_file_system.cc profile.cc
+          prometheus_metrics.cc resources.cc system.cc thread_executor.cc zap_logger.cc
   DEPENDS base env limits
-  PACKAGES absl::flat_hash_map absl::status absl::statusor absl::strings fmt::fmt ZLIB::ZLIB resolv)
+  PACKAGES absl::flat_hash_map absl::status absl::statusor absl::strings fmt::fmt-header-only ZLIB::ZLIB)
+
+add_library(holdfast_static_program OBJECT static_program.cc)
+target_link_libraries(holdfast_static_program PRIVATE holdfast_flags OpenSSL::Crypto)

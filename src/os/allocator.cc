@@ -15,6 +15,9 @@
 
 // jemalloc's control function, or null if the program isn't linked with jemalloc.
 extern "C" [[gnu::weak]] int mallctl(const char* name, void* old_value, size_t* old_size, void* value, size_t size);
+// In a static program, these would bring the C library's malloc in beside jemalloc.
+#pragma weak mallinfo2
+#pragma weak malloc_trim
 
 namespace holdfast::os {
 
@@ -45,7 +48,7 @@ absl::Status no_heap_profiles() {
 Profile parse_heap_dump(std::istream& dump) {
   Profile profile{.sample_types = {{"inuse_objects", "count"}, {"inuse_space", "bytes"}},
                   .period_type = {"space", "bytes"},
-                  .hidden_library = "libjemalloc"};
+                  .hides_allocator = true};
   std::string line;
   std::getline(dump, line, '/');
   dump >> profile.period;

@@ -2,8 +2,6 @@
 
 #include <dirent.h>
 #include <fcntl.h>
-#include <grp.h>
-#include <pwd.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -14,9 +12,11 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
+#include <fstream>
 #include <optional>
 #include <system_error>
 
+#include "absl/strings/str_split.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "os/log_file.h"
@@ -331,18 +331,26 @@ namespace {
 
 constexpr int kEntriesMax = 10'000;
 
+// Returns the fields of the line of /etc/passwd or /etc/group with this ID. getpwuid() would load modules.
+std::vector<std::string> account_of(const char* path, const std::string& id) {
+  std::ifstream file(path);
+  for (std::string line; std::getline(file, line);)
+    if (std::vector<std::string> fields = absl::StrSplit(line, ':'); fields.size() >= 4 && fields[2] == id)
+      return fields;
+  return {};
+}
+
 std::string user_name(uid_t user) {
-  const passwd* entry = getpwuid(user);
-  return entry == nullptr ? std::to_string(user) : entry->pw_name;
+  const auto account = account_of("/etc/passwd", std::to_string(user));
+  return account.empty() ? std::to_string(user) : account[0];
 }
 
 // "user:group", as chown takes it, with the user's login group.
 std::string user_and_group(uid_t user) {
-  const passwd* entry = getpwuid(user);
-  if (entry == nullptr) return std::to_string(user);
-  const std::string name = entry->pw_name;
-  const group* login_group = getgrgid(entry->pw_gid);
-  return login_group == nullptr ? name : fmt::format("{}:{}", name, login_group->gr_name);
+  const auto account = account_of("/etc/passwd", std::to_string(user));
+  if (account.empty()) return std::to_string(user);
+  const auto group = account_of("/etc/group", account[3]);
+  return group.empty() ? account[0] : fmt::format("{}:{}", account[0], group[0]);
 }
 
 std::optional<uid_t> owner_of(const std::filesystem::path& path) {

@@ -18,62 +18,13 @@
 #include "base/check.h"
 #include "base/wire.h"
 #include "fmt/format.h"
+#include "os/code_segments.h"
 
 namespace holdfast::os {
 
-// --- names of functions ---
-
-// The machine code of the program or of one library, in memory.
-struct CodeSegment {
-  std::string path;
-  std::string build_id;  // hexadecimal; may be empty
-  uintptr_t base = 0;    // added to the addresses in the file
-  uintptr_t begin = 0, end = 0;
-  uint64_t file_offset = 0;
-
-  bool contains(uintptr_t address) const { return begin <= address && address < end; }
-  bool is(std::string_view library) const { return !library.empty() && path.find(library) != std::string::npos; }
-};
-
 namespace {
 
-// Still leads to the running program after an upgrade has replaced its file.
-constexpr const char* kOwnProgram = "/proc/self/exe";
-
-std::string build_id_of(const dl_phdr_info& object) {
-  const auto padded = [](size_t bytes) { return (bytes + 3) / 4 * 4; };
-  std::string id;
-  for (const Elf64_Phdr& header : std::span(object.dlpi_phdr, object.dlpi_phnum)) {
-    if (header.p_type != PT_NOTE) continue;
-    const auto* notes = reinterpret_cast<const uint8_t*>(object.dlpi_addr + header.p_vaddr);
-    for (size_t at = 0; at + sizeof(Elf64_Nhdr) <= header.p_memsz;) {
-      const auto& note = *reinterpret_cast<const Elf64_Nhdr*>(notes + at);
-      at += sizeof note + padded(note.n_namesz);
-      if (note.n_type == NT_GNU_BUILD_ID && id.empty())
-        for (const uint8_t byte : std::span(notes + at, note.n_descsz)) id += fmt::format("{:02x}", byte);
-      at += padded(note.n_descsz);
-    }
-  }
-  return id;
-}
-
-// The program comes first.
-std::vector<CodeSegment> code_segments() {
-  std::vector<CodeSegment> segments;
-  dl_iterate_phdr(
-      [](dl_phdr_info* object, size_t, void* found) {
-        for (const Elf64_Phdr& header : std::span(object->dlpi_phdr, object->dlpi_phnum)) {
-          if (header.p_type != PT_LOAD || (header.p_flags & PF_X) == 0) continue;
-          const uintptr_t begin = object->dlpi_addr + header.p_vaddr;
-          static_cast<std::vector<CodeSegment>*>(found)->push_back(
-              {*object->dlpi_name == '\0' ? kOwnProgram : object->dlpi_name, build_id_of(*object), object->dlpi_addr,
-               begin, begin + header.p_memsz, header.p_offset});
-        }
-        return 0;
-      },
-      &segments);
-  return segments;
-}
+// --- names of functions ---
 
 // Returns nothing if the file is missing or too short.
 template <class T>
@@ -130,8 +81,10 @@ class PprofEncoder {
     writer_.put_int64(12, profile_.period);
     for (const auto& [stack, values] : profile_.samples)
       for (const uintptr_t address : stack) locations_[address] = 0;
-    for (const CodeSegment& segment : code_segments())
-      if (!segment.is(profile_.hidden_library)) add_mapping(segment);
+    if (profile_.hides_allocator)
+      for (const CodeSegment& code : allocator_code())
+        std::erase_if(locations_, [&](const auto& location) { return code.contains(location.first); });
+    for (const CodeSegment& segment : code_segments()) add_mapping(segment);
     for (const auto& [stack, values] : profile_.samples) add_sample(stack, values);
     return std::move(out_);
   }
@@ -214,9 +167,7 @@ struct CpuSampler::Buffer {
   };
   std::array<Slot, 1024> slots;  // enough for 100 busy cores
   std::atomic<size_t> next{0};
-  // Code that isn't unwound, because a wrong step would crash the process: OpenSSL's assembly has handwritten unwind
-  // tables, and libgcc rewrites the stack while it throws an exception.
-  std::vector<CodeSegment> unsafe_code;
+  const std::vector<CodeSegment> unsafe_code = code_without_safe_unwinding();
 };
 
 namespace {
@@ -228,14 +179,6 @@ constexpr size_t kDistinctStacksMax = 50'000;
 // Global, because a signal handler has no argument of ours.
 std::atomic<CpuSampler::Buffer*> active_buffer{nullptr};
 std::atomic<int> running_handlers{0};
-
-uintptr_t interrupted_address(const ucontext_t& context) {
-#ifdef __aarch64__
-  return context.uc_mcontext.pc;
-#else
-  return static_cast<uintptr_t>(context.uc_mcontext.gregs[REG_RIP]);
-#endif
-}
 
 void record_stack(CpuSampler::Buffer& buffer, uintptr_t address) {
   using State = CpuSampler::Buffer::State;
@@ -281,8 +224,6 @@ CpuSampler::CpuSampler()
                .period = env::Duration(kSamplePeriod).count()} {
   void* frame = nullptr;
   backtrace(&frame, 1);  // the first call loads the unwinder, which a signal handler must not do
-  for (const CodeSegment& segment : code_segments())
-    if (segment.is("libcrypto") || segment.is("libgcc")) buffer_->unsafe_code.push_back(segment);
   CHECK(active_buffer.exchange(buffer_.get()) == nullptr, "only one CpuSampler may exist");
   struct sigaction action{};
   action.sa_sigaction = on_profiling_signal;

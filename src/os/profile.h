@@ -23,7 +23,7 @@ struct Profile {
   int64_t period = 0;  // between two samples
   int64_t unix_nanoseconds = 0;
   env::Duration duration{};
-  std::string hidden_library;                     // frames in files with this text in their name are left out
+  bool hides_allocator = false;                   // its frames are left out
   std::map<Stack, std::vector<int64_t>> samples;  // one value for each sample type
 };
 

@@ -92,6 +92,7 @@ class Diagnoses(MonitorCase):
         subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, HERE / "sick_machine.c"], check=True)
         first, second, third = cluster.members
         for member in cluster.members:
+            member.binary = harness.PRELOADABLE
             member.prefix = ["env", f"LD_PRELOAD={library}", f"MACHINE={member.data_dir}"]
         third.prefix.append("CLOCK_AHEAD=30")
         cluster.start()

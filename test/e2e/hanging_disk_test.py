@@ -12,7 +12,7 @@ from cluster_harness import Cluster, harness_wait
 class HangingDisk(unittest.TestCase):
     def start(self, members, election_timeout=5000):
         """A member stops answering its peers when its disk has hung for three election timeouts."""
-        self.cluster = Cluster(*[harness.HOLDFAST] * members, flags=[f"--election-timeout={election_timeout}"])
+        self.cluster = Cluster(*[harness.PRELOADABLE] * members, flags=[f"--election-timeout={election_timeout}"])
         self.addCleanup(self.cluster.close)
         library = self.cluster.folder + "/disk.so"
         subprocess.run(["cc", "-shared", "-fPIC", "-o", library, pathlib.Path(__file__).with_name("sick_machine.c")],

@@ -20,6 +20,9 @@ from free_ports import free_ports  # noqa: E402
 # The folder of the programs. $HOLDFAST_BIN names another server, such as one with a sanitizer.
 PROGRAMS = os.path.abspath(os.environ.get("HOLDFAST_TOOLS", reference_etcd.ROOT / "build/release/bin"))
 HOLDFAST = os.path.abspath(os.environ.get("HOLDFAST_BIN", f"{PROGRAMS}/holdfast"))
+# For LD_PRELOAD, which has no effect on a static program.
+PRELOADABLE = HOLDFAST if "HOLDFAST_BIN" in os.environ else f"{PROGRAMS}/holdfast-dynamic"
+OURS = {HOLDFAST, PRELOADABLE}
 CTL, UTL, BENCH, SIM = (f"{PROGRAMS}/holdfast{name}" for name in ("ctl", "utl", "-bench", "-sim"))
 # As on a machine with eight cores, whatever this one has.
 IO_THREADS = int(os.environ.get("HOLDFAST_E2E_IO_THREADS", "4"))
@@ -32,7 +35,7 @@ ETCD = os.environ.get("HOLDFAST_ETCD", ETCD_37)
 
 def own_flags(binary):
     """Returns the flags that tests give to holdfast, but not to etcd. Later flags override them."""
-    return [f"--io-threads={IO_THREADS}"] if binary == HOLDFAST else []
+    return [f"--io-threads={IO_THREADS}"] if binary in OURS else []
 
 
 class Server:
@@ -136,7 +139,7 @@ CRASHES = []  # test/conftest.py reports them
 
 def note_crash(process, read_log):
     """Records it if the process is a Holdfast that has crashed. A test may otherwise never look at it again."""
-    if process and HOLDFAST in process.args and -(process.poll() or 0) in CRASH_SIGNALS:
+    if process and OURS.intersection(process.args) and -(process.poll() or 0) in CRASH_SIGNALS:
         CRASHES.append(f"{signal.Signals(-process.returncode).name}: {read_log()[-3000:]}")
 
 
@@ -145,7 +148,7 @@ def end(process, read_log):
     if process and process.poll() is None:
         process.terminate()
         process.send_signal(signal.SIGCONT)
-        is_ours = HOLDFAST in process.args
+        is_ours = OURS.intersection(process.args)
         try:
             if process.wait(60 if is_ours else 20) > 0 and is_ours:
                 CRASHES.append(f"status {process.returncode} after SIGTERM: {read_log()[-3000:]}")

@@ -5,7 +5,7 @@
 #include <limits>
 #include <thread>
 
-#include "os/system_name_resolver.h"
+#include "os/default_host.h"
 
 namespace holdfast::os {
 namespace {

@@ -19,6 +19,8 @@ def test_program_is_hardened(program):
     assert "GNU_RELRO" in headers and "TEXTREL" not in headers
     assert re.search(r"GNU_STACK.* RW ", headers)
     symbols = readelf("--syms")
+    assert "NEEDED" not in headers and "INTERP" not in headers, "it must be static"
+    assert not re.search(r" __nss_lookup_function\n", symbols), "it would load modules"
     assert "__stack_chk_fail" in symbols
     assert re.search(r"__(mem|str|v?sn?printf|read|explicit_bzero|longjmp)\w*_chk", symbols), "_FORTIFY_SOURCE"
     assert "__glibcxx_assert_fail" in symbols, "_GLIBCXX_ASSERTIONS"

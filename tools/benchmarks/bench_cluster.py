@@ -100,6 +100,8 @@ class ClusterMeasurements:
         try:
             for server in servers:
                 server.initial_cluster, server.flags, server.environment = together, list(flags), dict(environment)
+                if "LD_PRELOAD" in server.environment:
+                    server.binary += "-dynamic"
                 server.launch()
             for server in servers:
                 server.wait_healthy()

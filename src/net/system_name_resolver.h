@@ -1,5 +1,4 @@
-// Implements env::NameResolver with the system's resolver (nsswitch, /etc/hosts, DNS). Calls block. parse_srv_answer()
-// parses DNS SRV records. find_default_host() finds the address at which other machines can most likely reach this one.
+// Implements env::NameResolver with /etc/hosts and DNS, like resolver.h. Calls block.
 #pragma once
 
 #include <string>
@@ -7,7 +6,7 @@
 #include "absl/status/statusor.h"
 #include "env/process.h"
 
-namespace holdfast::os {
+namespace holdfast::net {
 
 class SystemNameResolver final : public env::NameResolver {
  public:
@@ -19,7 +18,4 @@ class SystemNameResolver final : public env::NameResolver {
 // because the input is untrusted.
 absl::StatusOr<std::vector<env::NameResolver::Service>> parse_srv_answer(const unsigned char* answer, size_t size);
 
-// Finds the address at which other machines can most likely reach this one (FLG-07; etcd pkg/netutil).
-absl::StatusOr<std::string> find_default_host();
-
-}  // namespace holdfast::os
+}  // namespace holdfast::net

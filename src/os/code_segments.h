@@ -1,0 +1,39 @@
+// These functions say where the machine code of this process is in memory, for profiles and reports of crashes. They
+// work in static programs and in those with shared libraries. Thread-safe, but not for signal handlers.
+#pragma once
+
+#include <ucontext.h>
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+namespace holdfast::os {
+
+// Still leads to the running program after an upgrade has replaced its file.
+inline constexpr const char* kOwnProgram = "/proc/self/exe";
+
+// The code of the program or of one library.
+struct CodeSegment {
+  std::string path;
+  std::string build_id;  // hexadecimal; may be empty
+  uintptr_t base = 0;    // added to the addresses in the file
+  uintptr_t begin = 0, end = 0;
+  uint64_t file_offset = 0;
+
+  bool contains(uintptr_t address) const { return begin <= address && address < end; }
+};
+
+// Returns the program's, and then those of the shared libraries.
+std::vector<CodeSegment> code_segments();
+
+// Returns where a signal has interrupted its thread. Safe in the handler.
+uintptr_t interrupted_address(const ucontext_t& context);
+
+// These set only `begin` and `end`.
+std::vector<CodeSegment> allocator_code();
+// A stack walk that starts there may crash: OpenSSL's assembly has handwritten unwind tables, and libgcc rewrites the
+// stack while it throws an exception.
+std::vector<CodeSegment> code_without_safe_unwinding();
+
+}  // namespace holdfast::os

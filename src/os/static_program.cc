@@ -1,0 +1,45 @@
+// What a static program needs in order to run on any distribution (docs/decisions/0102). cmake/link-static redirects the
+// functions below to their __wrap_ versions.
+#include <netdb.h>
+#include <openssl/crypto.h>
+#include <unwind.h>
+
+namespace {
+
+bool can_unwind = false;
+
+[[gnu::constructor(101)]] void prepare_static_program() {
+  can_unwind = true;
+  // The machine's openssl.cnf is meant for another OpenSSL, and may ask for modules. etcd doesn't read it either.
+  OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr);
+}
+
+}  // namespace
+
+// NOLINTBEGIN: the linker prescribes the names
+extern "C" {
+
+// jemalloc tries the unwinder at the first allocation. That is before the C library can find the unwind tables.
+_Unwind_Reason_Code __real__Unwind_Backtrace(_Unwind_Trace_Fn visit, void* argument);
+_Unwind_Reason_Code __wrap__Unwind_Backtrace(_Unwind_Trace_Fn visit, void* argument) {
+  return can_unwind ? __real__Unwind_Backtrace(visit, argument) : _URC_END_OF_STACK;
+}
+
+// OpenSSL and c-ares refer to these, for features that Holdfast doesn't use. They would load the machine's modules,
+// which crash beside another version of the C library.
+void* __wrap_dlopen(const char*, int) { return nullptr; }
+int __wrap_getaddrinfo(const char*, const char*, const addrinfo*, addrinfo**) { return EAI_FAIL; }
+void __wrap_freeaddrinfo(addrinfo*) {}
+int __wrap_getnameinfo(const sockaddr*, socklen_t, char*, socklen_t, char*, socklen_t, int) { return EAI_FAIL; }
+hostent* __wrap_gethostbyname(const char*) { return nullptr; }
+servent* __wrap_getservbyname(const char*, const char*) { return nullptr; }
+int __wrap_getservbyname_r(const char*, const char*, servent*, char*, size_t, servent** found) {
+  *found = nullptr;
+  return 0;
+}
+int __wrap_getservbyport_r(int, const char*, servent*, char*, size_t, servent** found) {
+  *found = nullptr;
+  return 0;
+}
+}
+// NOLINTEND
