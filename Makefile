@@ -26,14 +26,16 @@ machine = $(shell dpkg --print-architecture)
 cross = $(if $(filter-out $(machine) arm64,$(ARCH)),$(error ARCH must be $(machine) or arm64),$(filter-out $(machine),$(ARCH)))
 preset = $(or $(cross),release)
 programs = holdfast holdfastctl holdfastutl
+packed = $(programs) holdfast-bench holdfast-client
 
-.PHONY: help deps build image cross-test demo run cluster check test coverage hostile package docs bench lint tidy fuzz clean
+.PHONY: help deps build release image demo run cluster check test coverage hostile package docs bench lint tidy fuzz clean
 
 help:
 	@echo 'make demo      a member, from the first put to kill -9 and back'
 	@echo 'make run       a member in ./default.etcd; ARGS="--name=..." for flags'
 	@echo 'make cluster   three members on this machine until Ctrl-C; ARGS="--snapshot-count=..." for flags'
 	@echo 'make build     holdfast, holdfastctl and holdfastutl in build/release/bin'
+	@echo 'make release   archives, packages, images and the Helm chart for amd64 and arm64, in dist'
 	@echo 'make package   Debian packages in build/release/packages; ARCH=arm64 cross-compiles, in build/arm64'
 	@echo 'make image     OCI archive for docker load, podman load; ARCH=arm64 cross-compiles'
 	@echo 'make check     T=NAME builds and runs one test; PRESET=test, asan or tsan instead of debug'
@@ -55,17 +57,17 @@ build:
 	@tools/install-deps build
 	@tools/build release $(programs)
 
+release:
+	@tools/install-deps build package rpm image $(if $(filter arm64,$(machine)),,cross)
+	@tools/build release $(packed)
+	@$(if $(filter arm64,$(machine)),,tools/sysroot && tools/build arm64 $(packed))
+	@tools/release build/release $(if $(filter arm64,$(machine)),,build/arm64)
+
 image:
 	@tools/install-deps build image $(cross:%=cross)
+	@$(cross:%=tools/sysroot)
 	@tools/build $(preset) $(programs)
-	@tools/image --build build/$(preset)
-
-# Adds arm64 to the machine's architectures. `tools/clean-root make cross-test` leaves the machine as it is.
-cross-test:
-	@tools/install-deps test package-test
-	@$(MAKE) --no-print-directory package image ARCH=arm64
-	HOLDFAST_NO_SKIPS=1 python3 -m pytest test/packages/cross_test.py
-	HOLDFAST_NO_SKIPS=1 HOLDFAST_TOOLS=build/arm64/bin python3 -m pytest test/e2e/image_test.py
+	@tools/release --only=image --output=build build/$(preset)
 
 demo:
 	@tools/install-deps build demo
@@ -98,8 +100,9 @@ hostile:
 
 package:
 	@tools/install-deps build package $(cross:%=cross)
-	@tools/build $(preset) $(programs) holdfast-bench holdfast-client
-	@tools/package build/$(preset)
+	@$(cross:%=tools/sysroot)
+	@tools/build $(preset) $(packed)
+	@tools/release --only=debs --output=build/$(preset)/packages build/$(preset)
 
 docs:
 	@tools/install-deps docs
@@ -124,6 +127,6 @@ fuzz:
 	@tools/fuzz
 
 clean:
-	rm -rf build
+	rm -rf build dist
 
 endif

@@ -1,7 +1,8 @@
-"""Checks that container engines can read the archive that tools/image writes, and runs a member from its files
+"""Checks that container engines can read the archive that tools/release writes, and runs a member from its files
 alone. If the build is for another architecture, the member runs under qemu."""
 import json
 import os
+import shutil
 import subprocess
 import tempfile
 import unittest
@@ -16,7 +17,9 @@ MEGABYTE = 1_000_000
 
 
 def make_image(archive):
-    subprocess.run([os.path.join(ROOT, "tools", "image"), "--build", BUILD, "--output", archive], check=True)
+    with tempfile.TemporaryDirectory() as folder:
+        subprocess.run([os.path.join(ROOT, "tools", "release"), "--only=image", "--output", folder, BUILD], check=True)
+        shutil.move(os.path.join(folder, *os.listdir(folder)), archive)
 
 
 class ImageTest(unittest.TestCase):

@@ -1,12 +1,15 @@
-# The Debian packages of the programs in this build folder.
-set(packages ${CMAKE_BINARY_DIR}/packages)
-holdfast_command_test(package_build COMMAND tools/package ${CMAKE_BINARY_DIR} NEEDS programs holdfast-client PARTS packages BUSY)
-holdfast_command_test(package_check COMMAND test/packages/check ${packages} NEEDS package_build PARTS packages BUSY)
+# The files of a release, for the programs in this build folder.
+set(dist ${CMAKE_BINARY_DIR}/dist)
+set(shipped programs holdfast-client)
+holdfast_command_test(package_build COMMAND tools/release --output=${dist} ${CMAKE_BINARY_DIR} NEEDS ${shipped} PARTS packages BUSY)
+holdfast_command_test(package_check COMMAND test/packages/check ${dist} NEEDS package_build PARTS packages BUSY)
 holdfast_command_test(package_lifecycle NEEDS package_build PARTS packages BUSY TIMEOUT 900
-                      COMMAND tools/clean-root --bind-ro ${packages}:/packages --bind-ro ${CMAKE_CURRENT_SOURCE_DIR}:/test
+                      COMMAND tools/clean-root --bind-ro ${dist}:/packages --bind-ro ${CMAKE_CURRENT_SOURCE_DIR}:/test
                               /test/lifecycle)
+holdfast_python_test(package_contents release_test.py SELECT "not Long" NEEDS package_build PARTS packages BUSY
+                     ENVIRONMENT HOLDFAST_DIST=${dist})
 set_tests_properties(package_build PROPERTIES FIXTURES_SETUP packages)
-set_tests_properties(package_check package_lifecycle PROPERTIES FIXTURES_REQUIRED packages)
+set_tests_properties(package_check package_lifecycle package_contents PROPERTIES FIXTURES_REQUIRED packages)
 
-# `make cross-test` runs it.
-holdfast_use_test_files(cross_test.py)
+# Those of `make release`, for all architectures.
+holdfast_python_test(release release_test.py PARTS release BUSY TIMEOUT 3600 ENVIRONMENT HOLDFAST_DIST=${CMAKE_SOURCE_DIR}/dist)

@@ -1,0 +1,32 @@
+name: Long tests
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  part:
+    strategy:
+      fail-fast: false
+      matrix:
+        # All parts of tools/run-tests. test/packages/release_test.py compares the lists.
+        part: [e2e, etcd-releases, chaos, hostile, honest, clients, console, packages, release, kubeadm, helm, benchmarks,
+               endurance, mutants, seeds, asan, tsan, coverage, demo-debian-12, test-debian-12, demo-debian-13, test-debian-13]
+    runs-on: ubuntu-24.04
+    container:
+      image: debian:12
+      options: --privileged --init  # the tests use network namespaces and loop devices
+    timeout-minutes: 180
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get install -y --no-install-recommends bzip2 curl
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: make test-long ${{ matrix.part }}

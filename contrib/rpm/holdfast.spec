@@ -1,0 +1,74 @@
+# tools/release_parts/packages.py puts the files of the Debian package into the source folder, and adds the changelog.
+# The scripts are in Lua, so that the package can be installed into an empty root. They do nothing there.
+%global __os_install_post %{nil}
+%global _build_id_links none
+%global _unitdir /usr/lib/systemd/system
+
+Name: holdfast
+Version: %{holdfast_version}
+Release: 1
+Summary: Distributed key-value store, compatible with etcd
+Group: System Environment/Daemons
+License: %{holdfast_licenses}
+AutoReqProv: no
+
+%description
+Holdfast stores the configuration and the coordination data of a distributed
+system. It has etcd's API, peer protocol and flags. This package contains the
+server, the client, and the tool for the files of a stopped member.
+
+%package as-etcd
+Summary: The program names of etcd for Holdfast
+Group: System Environment/Daemons
+License: Apache-2.0
+BuildArch: noarch
+Requires: holdfast = %{version}
+Conflicts: etcd
+
+%description as-etcd
+This package contains the commands of etcd as links to those of Holdfast.
+
+%prep
+%build
+
+%install
+cd %{_sourcedir}/files
+install -D -m 644 -t %{buildroot}%{_unitdir} $(find . -name '*.service')
+install -D -m 644 -t %{buildroot}/usr/share/licenses/holdfast ../LICENSE usr/share/doc/holdfast/LICENSES-OF-LIBRARIES.gz
+install -D -m 644 -t %{buildroot}/usr/share/doc/holdfast usr/share/doc/holdfast/*.md*
+install -D -m 644 -t %{buildroot}/usr/share/zsh/site-functions usr/share/zsh/vendor-completions/*
+cp -r --parents etc usr/bin usr/lib/sysusers.d usr/share/man usr/share/bash-completion usr/share/fish %{buildroot}
+for suffix in '' ctl utl; do ln -s holdfast$suffix %{buildroot}/usr/bin/etcd$suffix; done
+
+# systemd creates /var/lib/holdfast at the first start.
+%post -p <lua>
+if posix.access("/usr/bin/systemd-sysusers", "x") then
+  os.execute("/usr/bin/systemd-sysusers holdfast.conf")
+elseif posix.access("/usr/sbin/useradd", "x") and not posix.getpasswd("holdfast") then
+  os.execute("/usr/sbin/useradd --system --user-group --home-dir /var/lib/holdfast --shell /sbin/nologin holdfast")
+end
+if posix.access("/run/systemd/system") then os.execute("systemctl daemon-reload") end
+
+# An upgrade restarts nothing, so that the members of a cluster can be restarted one after the other.
+%preun -p <lua>
+if tonumber(arg[2]) == 0 and posix.access("/run/systemd/system") then
+  os.execute("systemctl disable holdfast.service holdfast@.service; systemctl stop holdfast.service 'holdfast@*.service'")
+end
+
+%files
+%license /usr/share/licenses/holdfast
+%doc /usr/share/doc/holdfast
+%dir /etc/holdfast
+%config(noreplace) /etc/holdfast/holdfast.yml
+/usr/bin/holdfast*
+/usr/lib/sysusers.d/holdfast.conf
+%{_unitdir}/*
+/usr/share/bash-completion/completions/*
+/usr/share/fish/vendor_completions.d/*
+/usr/share/man/man1/*
+/usr/share/zsh/site-functions/*
+
+%files as-etcd
+/usr/bin/etcd*
+
+%changelog

@@ -1,0 +1,54 @@
+"""Makes the packages for Debian from contrib/debian, and those for RPM from contrib/rpm."""
+import email.utils
+import pathlib
+import re
+import shutil
+import tempfile
+
+from . import libraries
+from .build import PROGRAMS, ROOT, date, epoch, run
+
+MAINTAINER = re.search(r"Maintainer: (.*)", (ROOT / "contrib/debian/control").read_text())[1]
+
+
+def debs_of(build):
+    """Returns the contents by file name."""
+    with tempfile.TemporaryDirectory() as folder:
+        debian = pathlib.Path(folder, "source/debian")
+        shutil.copytree(ROOT / "contrib/debian", debian)
+        shutil.copytree(ROOT / "contrib/systemd", debian, dirs_exist_ok=True)
+        shutil.copytree(ROOT / "examples", debian / "examples")
+        for path in "CHANGELOG.md", "docs/install.md", "docs/client.md":
+            shutil.copy(ROOT / path, debian)
+        for name in *PROGRAMS, "holdfast-bench":
+            (debian / "bin").mkdir(exist_ok=True)
+            (debian / "bin" / name).write_bytes(build.program(name))
+        (debian / "LICENSES-OF-LIBRARIES").write_bytes(libraries.licenses(build))
+        (debian / "holdfast.substvars.in").write_text(
+            "holdfast:Libraries=" + ", ".join(f"{each.source} (= {each.version})" for each in libraries.libraries_of(build)) + "\n")
+        (debian / "changelog").write_text(
+            f"holdfast ({build.version}) unstable; urgency=medium\n\n"
+            f"  * Version {build.version}. The changes are in /usr/share/doc/holdfast/CHANGELOG.md.gz.\n\n"
+            f" -- {MAINTAINER}  {email.utils.format_datetime(date())}\n")
+        run("env", f"BUILD={build.folder}", f"SOURCE_DATE_EPOCH={epoch()}", "dpkg-buildpackage", "--build=binary",
+            f"--host-arch={build.architecture}", "--no-check-builddeps", "--no-sign", cwd=debian.parent)
+        return {file.name: file.read_bytes() for file in pathlib.Path(folder).glob("*.deb")}
+
+
+def rpms_of(build, deb):
+    """Returns the contents by file name. The files come from `deb`, the contents of Debian's package holdfast."""
+    with tempfile.TemporaryDirectory() as folder:
+        pathlib.Path(folder, "holdfast.deb").write_bytes(deb)
+        run("dpkg-deb", "--extract", "holdfast.deb", "files", cwd=folder)
+        shutil.copy(ROOT / "LICENSE", folder)
+        spec = pathlib.Path(folder, "holdfast.spec")
+        spec.write_text((ROOT / "contrib/rpm/holdfast.spec").read_text() +
+                        f"* {date():%a %b %d %Y} {MAINTAINER} - {build.version}-1\n- See CHANGELOG.md.gz.\n")
+        licenses = sorted({"Apache-2.0", *(f"({each.license})" if " " in each.license else each.license
+                                           for each in libraries.libraries_of(build))})
+        macros = {"_topdir": folder, "_sourcedir": folder, "_tmppath": folder, "_dbpath": folder, "holdfast_version": build.version,
+                  "holdfast_licenses": " AND ".join(licenses), "_buildhost": "holdfast", "use_source_date_epoch_as_buildtime": 1,
+                  "clamp_mtime_to_source_date_epoch": 1, "_binary_payload": "w6.gzdio"}
+        run("env", f"HOME={folder}", f"SOURCE_DATE_EPOCH={epoch()}", "rpmbuild", "-bb", f"--target={build.machine}-linux",
+            *(f"--define={name} {value}" for name, value in macros.items()), spec)
+        return {file.name: file.read_bytes() for file in pathlib.Path(folder).glob("RPMS/*/*.rpm")}
