@@ -8,28 +8,33 @@ theme:
   highlightjs: false  # it would be loaded from another site
 extra_css: [site.css]
 hooks: [tools/mkdocs_hooks.py]
-# Pages that aren't listed here are added at the end.
 nav:
-  - index.md
+  - Overview: index.md
   - Getting started:
       - first-steps.md
       - install.md
       - cluster.md
       - tls.md
+      - helm.md
+  - Coming from etcd:
       - from-etcd.md
+      - kubeadm.md
+      - differences.md
   - Operation:
       - monitoring.md
       - auto.md
-      - helm.md
       - replace-member.md
       - backup.md
       - lost-majority.md
+      - damage.md
       - tuning.md
       - security.md
       - proxy.md
       - tracing.md
   - Reference:
       - flags.md
+      - holdfastctl.md
+      - holdfastutl.md
       - alarms.md
       - metrics.md
       - client.md

@@ -3,19 +3,14 @@ import os
 import pathlib
 import re
 
-FOLDERS = {"behaviour": "What etcd does", "decisions": "Decisions"}
+# Notes for Holdfast's developers. They would bury the guides in the navigation and in searches.
+INTERNAL = "behaviour/", "decisions/"
 
 
-def on_config(config):
-    """Adds the pages that mkdocs.yml doesn't list to the navigation."""
-    docs = pathlib.Path(config["docs_dir"])
-    listed = re.findall(r"[\w/-]+\.md", str(config["nav"]))
-    more = [page.name for page in sorted(docs.glob("*.md")) if page.name not in listed]
-    for folder, title in FOLDERS.items():
-        pages = sorted((docs / folder).glob("*.md"), key=lambda page: (page.name != "README.md", page.name))
-        more.append({title: [f"{folder}/{page.name}" for page in pages]})
-    config["nav"].append({"More": more})
-    return config
+def on_files(files, **_):
+    for file in [file for file in files if file.src_uri.startswith(INTERNAL)]:
+        files.remove(file)
+    return files
 
 
 def on_post_page(html, config, **_):
@@ -28,10 +23,10 @@ def on_post_page(html, config, **_):
 def on_page_markdown(markdown, page, **_):
     def without_outside_link(link):
         target = os.path.normpath(os.path.join(os.path.dirname(page.file.src_path), link[2]))
-        return link[1] if target.startswith("..") else link[0]
+        return link[1] if target.startswith(("..", *INTERNAL)) else link[0]
 
-    # The site doesn't contain the source code.
-    markdown = re.sub(r"\[([^\]]*)\]\((\.\./[^)]*)\)", without_outside_link, markdown)
+    # The site doesn't contain the source code and the internal notes.
+    markdown = re.sub(r"\[([^\]]*)\]\(([^)]*)\)", without_outside_link, markdown)
     # Unlike CommonMark, mkdocs needs an empty line between a paragraph and a list. Odd parts are code.
     parts = re.split(r"(?ms)(^```.*?^```)", markdown)
     parts[::2] = [re.sub(r"(?m)^(?!- |\d+\. )(\S.*\n)(?=- |1\. )", r"\1\n", text) for text in parts[::2]]

@@ -22,6 +22,5 @@ advertise-client-urls: http://localhost:2379
 # Database size in bytes above which writes are rejected. The default is 2 GiB.
 #quota-backend-bytes: 8589934592
 
-# Old revisions are deleted after this time. By default all are kept until a client requests a compaction.
-#auto-compaction-mode: periodic
-#auto-compaction-retention: 1h
+# Old revisions are deleted after this time. With "0", all are kept until a client requests a compaction.
+auto-compaction-retention: 1h

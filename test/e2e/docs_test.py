@@ -11,6 +11,7 @@ import urllib.request
 
 import harness
 from cluster_harness import harness_wait
+from command_reference import reference
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -109,6 +110,7 @@ class Site(unittest.TestCase):
             result = subprocess.run(["mkdocs", "build", "--site-dir", site], cwd=ROOT, capture_output=True, text=True)
             self.assertEqual(result.returncode, 0, result.stderr)
             index = pathlib.Path(site, "index.html").read_text()
+            self.assertNotIn('"decisions/', pathlib.Path(site, "search/search_index.json").read_text())
             self.assertTrue(pathlib.Path(site, re.search(r'src="(js/jquery.*?)"', index)[1]).exists())
         self.assertNotRegex(index, r'<(script|link)[^>]*="(https?:)?//')
         for page in DOCS.glob("*.md"):
@@ -128,6 +130,13 @@ class Site(unittest.TestCase):
         for guide in "tuning.md", "alarms.md":
             self.assertEqual(set(re.findall(r"`((?:etcd|holdfast|go)_\w+)`", (DOCS / guide).read_text())) - set(metrics), set())
 
+    def test_the_references_of_the_tools_are_current(self):
+        for program in harness.CTL, harness.UTL:
+            page = DOCS / f"{os.path.basename(program)}.md"
+            if os.environ.get("HOLDFAST_REWRITE"):
+                page.write_text(reference(program))
+            self.assertEqual(page.read_text(), reference(program), "run with HOLDFAST_REWRITE=1")
+
     def test_every_alarm_is_explained(self):
         types = re.search(r"enum class AlarmType.*?{(.*?)}", (ROOT / "src/apply/alarm_store.h").read_text())[1]
         self.assertEqual(re.findall(r"(?m)^## (\w+)", (DOCS / "alarms.md").read_text().lower()),
@@ -135,16 +144,32 @@ class Site(unittest.TestCase):
 
 
 class Guides(unittest.TestCase):
-    """Has one test for each page with commands."""
+    """Has one test for each page with commands, and one for a cluster's whole life."""
+
+    def test_one_after_another(self):
+        """Later guides meet the files and variables that earlier ones have left."""
+        replace = [*blocks("replace-member.md"), "wait $terminal", "rm terminal.log"]
+        lose_majority = ["on 'stop_unit holdfast@$NAME KILL; rm -r /var/lib/holdfast/$NAME' 2 3", *blocks("lost-majority.md")]
+        follow_advice = """stop_unit holdfast@m3; rm -r /var/lib/holdfast/m3
+            advice=$({ ETCDCTL_COMMAND_TIMEOUT=5s holdfastctl doctor -w json || true; } | grep -o '`[^`]*member replace[^`]*`' | tr -d '`')
+            (eval "$advice --yes") > >(tee terminal.log) & terminal=$!
+            until grep -qs 'Start the new member' terminal.log; do sleep 0.05; done
+            systemctl start holdfast@m3; wait $terminal; rm terminal.log"""
+        console = re.search(r"`(http://10\.0\.0\.1\S*/console/)`", (DOCS / "cluster.md").read_text())[1]
+        self.run_commands([*MEMBER, "systemctl stop holdfast", *CLUSTER, f"prints '<html' curl -fs {console}", *blocks("monitoring.md"), *blocks("tuning.md"),
+                           *replace, *replace, follow_advice, *blocks("backup.md"), *blocks("backup.md"), *lose_majority, HAS_DATA])
 
     def run_page(self, page):
-        harness.require(os.geteuid() == 0 and harness.have("ip", "curl") and harness.ETCD_37, "needs root, ip, curl and etcd 3.7")
         before, after = AROUND.get(page, (MEMBER, []))
-        script = "\n".join(['. "$SOURCE/test/e2e/docs_machine.sh"', *before, *blocks(page), *after])
+        self.run_commands([*before, *blocks(page), *after])
+
+    def run_commands(self, commands):
+        harness.require(os.geteuid() == 0 and harness.have("ip", "curl") and harness.ETCD_37, "needs root, ip, curl and etcd 3.7")
+        script = "\n".join(['. "$SOURCE/test/e2e/docs_machine.sh"', *commands])
         environment = {**os.environ, "SOURCE": str(ROOT), "PROGRAMS": harness.PROGRAMS, "ETCD_PROGRAMS": os.path.dirname(harness.ETCD_37)}
         # All processes of the namespace end with the shell.
         result = subprocess.run(
-            ["timeout", "--signal=KILL", "200", "unshare", "--net", "--pid", "--mount-proc", "--kill-child", "bash", "-c", script],
+            ["timeout", "--signal=KILL", "400", "unshare", "--net", "--pid", "--mount-proc", "--kill-child", "bash", "-c", script],
             env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         self.assertEqual(result.returncode, 0, result.stdout[-8000:])
 

@@ -56,6 +56,7 @@ spec:
             - {name: ETCD_LISTEN_CLIENT_URLS, value: "http://0.0.0.0:2379"}
             - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381"}
             - {name: ETCD_DATA_DIR, value: /var/lib/etcd/data}
+            - {name: ETCD_AUTO_COMPACTION_RETENTION, value: 1h}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
