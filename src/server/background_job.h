@@ -45,11 +45,12 @@ class AfterReplayJob : public BackgroundJob, public consensus::ApplyListener {
   }
 
  protected:
-  // All three run on the executor.
+  // All of these run on the executor.
+  virtual Index applied() const { return member_.applied(); }
   virtual void on_started() {}
   virtual void on_replayed() = 0;  // called once
   void look_whether_replayed() {
-    reached_ = reached_ || member_.applied() >= awaited_;
+    reached_ = reached_ || applied() >= awaited_;
     if (started_ && reached_ && !std::exchange(replayed_, true)) on_replayed();
   }
 

@@ -36,6 +36,8 @@ class SingleVoterElection : public AfterReplayJob {
   void stop() override {}
 
  private:
+  // Raft hears of it a moment after the other threads.
+  Index applied() const override { return raft_.node().raft().log().applied(); }
   void on_replayed() override { raft_.advance_ticks(2 * election_ticks_ - 1); }
 
   consensus::RaftOwner& raft_;
