@@ -65,6 +65,7 @@ AutoMembership::AutoMembership(Parts parts)
     : PeriodicJob(parts.executor, kRoundInterval, FirstRun::at_start),
       parts_(std::move(parts)),
       wanted_(parts_.config, parts_.environment.log),
+      in_contact_(parts_.executor.now()),
       is_wrongly_removed_(startup::has_marker(parts_.environment.files, parts_.config, startup::Marker::wrongly_removed)
                               .value_or(false)) {}
 
@@ -156,9 +157,17 @@ bool AutoMembership::is_obsolete(const PlanInput& input) const {
   });
 }
 
+// A learner that was removed before it got any entry knows no members. If its list has only itself, nobody can tell it.
+bool AutoMembership::is_forgotten(const PlanInput& input) {
+  const bool has_nobody_to_ask = input.self.members.empty() && input.participants.size() <= 1;
+  if (!has_nobody_to_ask || input.self.leader || parts_.member.committed() != Index(0))
+    in_contact_ = parts_.executor.now();
+  return parts_.executor.now() - in_contact_ > kLearnerSilenceMax;
+}
+
 void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
   if (is_wrongly_removed_ && is_removal_confirmed(input)) set_wrongly_removed(false);
-  if (is_obsolete(input)) return retire_unless_needed();
+  if (is_obsolete(input) || is_forgotten(input)) return retire_unless_needed();
   // The answers say nothing about members that were added since, or about another term.
   const startup::MemberStatus now = parts_.own_status();
   if (now.term != input.self.term || now.leader != input.self.leader || now.members != input.self.members ||

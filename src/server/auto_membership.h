@@ -55,6 +55,7 @@ class AutoMembership final : public PeriodicJob {
   void ask(bool is_current_leader);
   void conclude(PlanInput input, bool is_current_leader);
   bool is_obsolete(const PlanInput& input) const;
+  bool is_forgotten(const PlanInput& input);
   void measure_learners(PlanInput& input);
   void take_over_if_needed(PlanInput input);
   void take(const MembershipStep& step);
@@ -66,6 +67,7 @@ class AutoMembership final : public PeriodicJob {
 
   const Parts parts_;
   startup::WantedMembers wanted_;
+  env::Instant in_contact_;  // when it last had a leader, or somebody to ask
   bool is_wrongly_removed_;  // as the marker
   bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;
   std::map<MemberId, Learner> learners_;
