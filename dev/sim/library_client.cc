@@ -171,7 +171,7 @@ class SimConnection : public std::enable_shared_from_this<SimConnection> {
 
  private:
   bool member_serves() const { return machine.starts() == start_ && machine.serving(); }
-  bool loses(uint32_t ppm) { return cut_ = cut_ || host.random.chance(ppm, 1'000'000); }
+  bool loses(uint32_t ppm) { return cut_ = cut_ || (machine.loses_messages && host.random.chance(ppm, 1'000'000)); }
   void check_later() {
     if (calls_.empty() || std::exchange(checking_, true)) return;
     host.executor.post_after(host.up_to(kNoticeMax), [self = shared_from_this()] {

@@ -186,6 +186,8 @@ class Machine {
   backend::LmdbOptions database_options{.map_bytes = 1 << 30, .reserve_bytes = 64 << 10};
   // Longest time that a client takes to read a large answer from this machine.
   env::Duration read_time_max{0};
+  // Between it and the client library. A response of hundreds of fragments might never get through.
+  bool loses_messages = true;
   // See WatchHub::Options. Set them before the first call of watch_hub().
   size_t fragment_bytes_max = 2 << 20;
   int watch_scans_max = mvcc::kWatchScansMax;

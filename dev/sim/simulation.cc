@@ -50,6 +50,7 @@ class Simulation final : public ClusterRun {
   bool agree() const;
   // Largest number of leases on any member.
   size_t leases_left() const;
+  bool last_voter_is_stranded() const;
   void probe(size_t machine);
   void learn_changes(mvcc::Store& store);
   void compare_digests();
@@ -109,7 +110,10 @@ void Simulation::start_clients() {
 }
 
 void Simulation::stop_clients() {
-  for (auto& machine : machines_) machine->read_time_max = {};
+  for (auto& machine : machines_) {
+    machine->read_time_max = {};
+    machine->loses_messages = false;
+  }
   workload_->stop();
   watchers_->settle();
   if (options_.auth) changer_->stop();
@@ -234,6 +238,19 @@ void Simulation::probe(size_t machine) {
   });
 }
 
+// The last voter may have lost power before it had stored that it is alone. No leader can tell it (docs/auto.md).
+bool Simulation::last_voter_is_stranded() const {
+  const auto voters_at = [](const auto& machine) {
+    return machine->serving() ? machine->member().info().cluster()->voters() : std::vector<MemberId>();
+  };
+  return std::ranges::any_of(machines_, [&](const auto& last) {
+    return voters_at(last).size() == 2 && std::ranges::any_of(machines_, [&](const auto& other) {
+             return voters_at(other) == std::vector{last->id()} &&
+                    other->member().info().applied() > last->member().info().applied();
+           });
+  });
+}
+
 void Simulation::converge() {
   const env::Instant healed = scheduler_.now();
   size_t leases = SIZE_MAX;  // fewest that were left after all members agreed
@@ -270,6 +287,8 @@ void Simulation::converge() {
             fmt::format("leases: {} are left, and none has ended for {} s", leases, kLeasesEndMax / seconds(1)));
     }
   }
+  report_.lost_majority = last_voter_is_stranded();
+  if (report_.lost_majority) return;
   std::string state;
   for (const size_t i : part_of_cluster()) {
     auto& machine = machines_[i];

@@ -8,7 +8,8 @@ import unittest
 
 SIM = os.environ["HOLDFAST_TOOLS"] + "/holdfast-sim"
 LINE = re.compile(r"^seed (\d+) members (\d) virtual ([\d.]+) s events (\d+) operations (\d+) acknowledged (\d+) "
-                  r"unknown (\d+) faults (\d+) snapshots (\d+)/(\d+) members \+(\d+)/-(\d+) digest ([0-9a-f]{16})$")
+                  r"unknown (\d+) faults (\d+) snapshots (\d+)/(\d+) members \+(\d+)/-(\d+) digest ([0-9a-f]{16})"
+                  r"( UNDECIDED| without a majority)?$")
 
 
 def run(*flags):
