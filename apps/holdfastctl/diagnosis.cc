@@ -30,7 +30,7 @@ constexpr int64_t kUnusedBytes = 1 << 30;  // or a quarter of the quota
 // The findings about one cluster. Each check adds its own.
 class Examination {
  public:
-  Examination(const ClusterReport& cluster, const Invocation& command, uint64_t flood_rate)
+  Examination(const ClusterReport& cluster, const AdviceCommand& command, uint64_t flood_rate)
       : cluster_(cluster), command_(command), flood_rate_(static_cast<double>(flood_rate)) {}
 
   std::vector<Finding> run() {
@@ -403,14 +403,14 @@ class Examination {
   }
 
   const ClusterReport& cluster_;
-  const Invocation& command_;
+  const AdviceCommand& command_;
   const double flood_rate_;
   std::vector<Finding> findings_;
 };
 
 }  // namespace
 
-std::vector<Finding> diagnose(const ClusterReport& report, const Invocation& command, uint64_t flood_rate) {
+std::vector<Finding> diagnose(const ClusterReport& report, const AdviceCommand& command, uint64_t flood_rate) {
   return Examination(report, command, flood_rate).run();
 }
 

@@ -26,7 +26,7 @@ struct Finding {
 inline constexpr uint64_t kDefaultFloodRate = 2000;
 
 // Writes the commands in the advice so that they can be pasted into the shell in which the doctor ran.
-struct Invocation {
+struct AdviceCommand {
   std::string program = "holdfastctl";
   std::string flags = {};               // see CommandContext::connection_flags()
   std::string endpoints = {};           // that answered; empty: the default
@@ -36,14 +36,14 @@ struct Invocation {
 };
 
 // Returns the findings, worst first.
-std::vector<Finding> diagnose(const ClusterReport& report, const Invocation& command,
+std::vector<Finding> diagnose(const ClusterReport& report, const AdviceCommand& command,
                               uint64_t flood_rate = kDefaultFloodRate);
 
 // The part of diagnose() that says which members run and reach each other. It goes by what the members see, and by what
 // this machine sees only if they don't tell.
-std::vector<Finding> diagnose_members(const ClusterReport& report, const Invocation& command);
+std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceCommand& command);
 // Returns the steps that give a member whose data is lost or wrong the data of the others.
-std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const Invocation& command);
+std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const AdviceCommand& command);
 // Returns an error's text without gRPC's frame.
 std::string cause_of(const absl::Status& status);
 // Returns true for the errors of a missing or wrong login, or of missing rights.

@@ -141,7 +141,7 @@ void write_bundle(const std::string& path, const ClusterReport& report, const st
     throw cli::Exit{cli::kExitError, fmt::format("can't write {} ({})", path, message(status)), ""};
 }
 
-Invocation invocation_of(CommandContext& session, const ClusterReport& report) {
+AdviceCommand advice_command_of(CommandContext& session, const ClusterReport& report) {
   std::vector<std::string> endpoints;
   for (const MemberReport& member : report.members)
     if (member.answers() && !member.member.islearner()) endpoints.push_back(member.endpoint);
@@ -154,7 +154,7 @@ void examine_cluster(CommandContext& session, const std::string& bundle, uint64_
   const Format format = session.format();
   if (format != Format::simple && format != Format::json) refuse_format(format);
   const ClusterReport report = collect_report(session);
-  const std::vector<Finding> findings = diagnose(report, invocation_of(session, report), flood_rate);
+  const std::vector<Finding> findings = diagnose(report, advice_command_of(session, report), flood_rate);
   write(format == Format::json ? to_json(report, findings) : to_text(report, findings));
   if (!bundle.empty()) write_bundle(bundle, report, findings);
   if (!findings.empty() && findings.front().severity != Severity::note) throw cli::Exit{cli::kExitError, "", ""};

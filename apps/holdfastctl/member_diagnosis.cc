@@ -88,7 +88,8 @@ bool runs(const ClusterReport& cluster, const MemberReport& m) {
 
 class MemberExamination {
  public:
-  MemberExamination(const ClusterReport& cluster, const Invocation& command) : cluster_(cluster), command_(command) {}
+  MemberExamination(const ClusterReport& cluster, const AdviceCommand& command)
+      : cluster_(cluster), command_(command) {}
 
   std::vector<Finding> run() {
     if (!cluster_.error.ok()) {
@@ -327,7 +328,7 @@ class MemberExamination {
   }
 
   const ClusterReport& cluster_;
-  const Invocation& command_;
+  const AdviceCommand& command_;
   size_t voters_ = 0, voters_up_ = 0;
   bool has_leader_ = false;
   std::vector<Finding> findings_;
@@ -335,7 +336,7 @@ class MemberExamination {
 
 }  // namespace
 
-std::string Invocation::operator()(std::string_view arguments, const std::string& endpoint) const {
+std::string AdviceCommand::operator()(std::string_view arguments, const std::string& endpoint) const {
   const std::string to = endpoint.empty() ? endpoints : endpoint;
   if (has_endpoints_variable && !endpoint.empty())
     return fmt::format("`ETCDCTL_ENDPOINTS={} {} {}{}`", shell_word(to), program, arguments, flags);
@@ -353,7 +354,7 @@ bool is_refusal(const absl::Status& status) {
                              [&](EtcdError refusal) { return is(status, refusal); });
 }
 
-std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const Invocation& command) {
+std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const AdviceCommand& command) {
   size_t voters = 0, others = 0;
   for (const MemberReport& each : report.members) {
     if (each.member.islearner()) continue;
@@ -377,7 +378,7 @@ std::string advice_to_replace(const ClusterReport& report, const MemberReport& m
               other != report.members.end() ? other->endpoint : ""));
 }
 
-std::vector<Finding> diagnose_members(const ClusterReport& report, const Invocation& command) {
+std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceCommand& command) {
   return MemberExamination(report, command).run();
 }
 

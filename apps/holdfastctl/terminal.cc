@@ -1,6 +1,7 @@
 #include "apps/holdfastctl/terminal.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <pthread.h>
 #include <spawn.h>
 #include <sys/prctl.h>
@@ -61,23 +62,23 @@ std::vector<pid_t> descendants() {
   return found;
 }
 
+constexpr int kPauseMillisecondsMax = 20;
+
 void end_descendants(pid_t child) {
   constexpr auto kGrace = std::chrono::seconds(2);
   std::set<pid_t> all = {child};  // also without /proc
   for (const pid_t process : descendants()) all.insert(process);
   for (const pid_t process : all) kill(process, SIGTERM);
   const auto deadline = std::chrono::steady_clock::now() + kGrace;
-  while (!descendants().empty() && std::chrono::steady_clock::now() < deadline)
-    std::this_thread::sleep_for(std::chrono::milliseconds(20));
+  while (!descendants().empty() && std::chrono::steady_clock::now() < deadline) poll(nullptr, 0, kPauseMillisecondsMax);
   for (const pid_t process : descendants()) kill(process, SIGKILL);
   kill(child, SIGKILL);
 }
 
 // Returns the child's status. Also collects the orphans that this process has adopted.
 int wait_for_child(pid_t child, const std::function<bool()>& may_run) {
-  constexpr std::chrono::microseconds kPauseMax = std::chrono::milliseconds(50);
   bool is_ended = false;
-  for (std::chrono::microseconds pause(500);; pause = std::min(2 * pause, kPauseMax)) {
+  for (int pause = 1;; pause = std::min(2 * pause, kPauseMillisecondsMax)) {
     int status = 0;
     for (pid_t ended = 0; (ended = waitpid(-1, &status, WNOHANG)) != 0;)
       if (ended == child || ended < 0) return status;
@@ -85,7 +86,7 @@ int wait_for_child(pid_t child, const std::function<bool()>& may_run) {
       is_ended = true;
       end_descendants(child);
     }
-    std::this_thread::sleep_for(pause);
+    poll(nullptr, 0, pause);
   }
 }
 

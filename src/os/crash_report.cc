@@ -57,7 +57,7 @@ void print_report(int signal, uintptr_t interrupted, const CodeSegment& program)
 }
 
 void on_fatal_signal(int signal, siginfo_t*, void* context) {
-  constexpr unsigned kReportSecondsMax = 3;
+  constexpr int kReportMillisecondsMax = 3000;
   pid_t reporter = 0;
   if (crash_state->reporter.compare_exchange_strong(reporter, gettid())) {
     crash_state->reported_signal = signal;
@@ -65,7 +65,7 @@ void on_fatal_signal(int signal, siginfo_t*, void* context) {
   } else if (reporter == gettid()) {
     signal = crash_state->reported_signal;  // a damaged stack has made the report crash too
   } else {
-    sleep(kReportSecondsMax);
+    poll(nullptr, 0, kReportMillisecondsMax);
   }
   if (crash_state->last_act != nullptr) crash_state->last_act(signal);
   std::signal(signal, SIG_DFL);

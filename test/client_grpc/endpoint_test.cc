@@ -57,7 +57,7 @@ TEST(Endpoint, TlsByScheme) {
 
 // Servers disconnect clients that ping more often.
 TEST(Endpoint, KeepAliveHasALowerLimit) {
-  EXPECT_EQ(endpoint("host:1").ping_after_idle, seconds(0));
+  EXPECT_EQ(endpoint("host:1", {.keep_alive_time = {}}).ping_after_idle, seconds(0));
   EXPECT_EQ(endpoint("host:1", {.keep_alive_time = seconds(2)}).ping_after_idle, seconds(10));
   EXPECT_EQ(endpoint("host:1", {.keep_alive_time = seconds(30)}).ping_after_idle, seconds(30));
 }

@@ -76,7 +76,8 @@ class DataDir(unittest.TestCase):
             server = self.server()
             subprocess.run(["tar", "-xf", archive, "-C", server.folder], check=True)
             subprocess.run([harness.UTL, "check", self.data(server)], check=True, capture_output=True)
-            server.start()
+            server.launch()  # start() has no password
+            harness_wait(lambda: "ready to serve client requests" in server.log(), 30, server.log)
             for command in ["get", "", "--prefix"], ["get", "history", "--rev=5"], ["lease", "list"], ["role", "get", "app"]:
                 found = subprocess.run([harness.CTL, f"--endpoints={server.url}", "--user=root:pw", *command], capture_output=True, text=True)
                 with open(f"{server.folder}/expected-{command[0]}-{len(command[1])}") as expected:
