@@ -72,22 +72,41 @@ absl::Status Session::close(const client::CallOptions& options) {
 
 // ---- Mutex
 
-absl::Status Mutex::acquire(const client::CallOptions& options) {
-  return compete(session_, name_, {.goal = client::Candidate::Goal::lock}, options, key_, revision_);
+absl::Status Mutex::acquire(const client::CallOptions& options) { return take(true, options); }
+
+absl::Status Mutex::try_acquire(const client::CallOptions& options) { return take(false, options); }
+
+// Two mutexes of one session would have the same key, and so both would get the lock.
+absl::Status Mutex::take(bool waits, const client::CallOptions& options) {
+  if (!has_claim_) {
+    const std::lock_guard lock(session_.claims_->mutex);
+    has_claim_ = session_.claims_->names.insert(name_).second;
+  }
+  if (!has_claim_) return failed_precondition("mutex: another mutex of this session has the lock, or waits for it");
+  using enum client::Candidate::Goal;
+  absl::Status status = compete(session_, name_, {.goal = waits ? lock : try_lock}, options, key_, revision_);
+  has_lock_ = status.ok();
+  if (revision_ == 0) give_up_claim();
+  return status;
 }
 
-absl::Status Mutex::try_acquire(const client::CallOptions& options) {
-  return compete(session_, name_, {.goal = client::Candidate::Goal::try_lock}, options, key_, revision_);
+void Mutex::give_up_claim() {
+  if (!std::exchange(has_claim_, false)) return;
+  const std::lock_guard lock(session_.claims_->mutex);
+  session_.claims_->names.erase(name_);
 }
 
 absl::Status Mutex::release(const client::CallOptions& options) {
   if (revision_ == 0) return failed_precondition("mutex: lock has already been released");
-  const absl::Status status = session_.client().erase(key_, options).status();
-  if (status.ok()) revision_ = 0;
-  return status;
+  if (absl::Status status = session_.client().erase(key_, options).status(); !status.ok()) return status;
+  revision_ = 0;
+  has_lock_ = false;
+  give_up_claim();
+  return absl::OkStatus();
 }
 
-pb::Compare Mutex::is_owner() const { return client::create_revision_of(key_) == revision_; }
+// A key that doesn't exist has the create revision 0.
+pb::Compare Mutex::is_owner() const { return client::create_revision_of(key_) == (has_lock_ ? revision_ : -1); }
 
 // ---- Election
 

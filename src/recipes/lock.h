@@ -12,6 +12,8 @@
 
 #include <cstdint>
 #include <memory>
+#include <mutex>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -45,17 +47,29 @@ class Session {
   [[nodiscard]] absl::Status close(const client::CallOptions& options = {});
 
  private:
+  friend class Mutex;
+  // The names of the locks that a Mutex of this session holds or waits for.
+  struct Claims {
+    std::mutex mutex;
+    std::set<std::string> names;
+  };
   Session(client::Client& client, int64_t lease);
 
   client::Client* client_;
   int64_t lease_;
   std::unique_ptr<client::Stream<pb::LeaseKeepAliveResponse>> renewals_;
+  std::unique_ptr<Claims> claims_ = std::make_unique<Claims>();
 };
 
+// A lock that a session holds. Only one thread at a time may use it.
 class Mutex {
  public:
-  // Mutexes with the same name exclude each other, if they have different sessions. `session` must outlive the mutex.
+  // Mutexes with the same name exclude each other. Within one session, the second doesn't wait, but fails with
+  // FAILED_PRECONDITION: each thread needs its own session. `session` must outlive the mutex.
   Mutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
+  Mutex(const Mutex&) = delete;
+  // Doesn't release the lock.
+  ~Mutex() { give_up_claim(); }
 
   // Waits until this session has the lock. If that fails, it stops waiting for it.
   [[nodiscard]] absl::Status acquire(const client::CallOptions& options = {});
@@ -70,10 +84,14 @@ class Mutex {
   pb::Compare is_owner() const;
 
  private:
+  absl::Status take(bool waits, const client::CallOptions& options);
+  void give_up_claim();
+
   Session& session_;
   const std::string name_;
   std::string key_;
-  int64_t revision_ = 0;
+  int64_t revision_ = 0;  // 0: it has no key. A failed acquire() may be unable to delete its key.
+  bool has_claim_ = false, has_lock_ = false;
 };
 
 }  // namespace holdfast::recipes

@@ -77,6 +77,22 @@ TEST_P(Concurrency, MutexIsHeldByOneSession) {
   EXPECT_EQ(client->get_prefix("lock/", kPatient)->count(), 0);
 }
 
+TEST_P(Concurrency, OnlyTheHolderOfAMutexIsItsOwner) {
+  recipes::Session first = session(), second = session();
+  recipes::Mutex held(first, "lock"), of_same_session(first, "lock"), of_other_session(second, "lock");
+  const auto owns = [&](const recipes::Mutex& mutex) {
+    return client->call(Txn().when(mutex.is_owner()).request(), kPatient)->succeeded();
+  };
+  ASSERT_EQ(held.acquire(kPatient), absl::OkStatus());
+  EXPECT_EQ(of_same_session.acquire(kPatient).code(), absl::StatusCode::kFailedPrecondition);
+  EXPECT_FALSE(of_other_session.try_acquire(kPatient).ok());
+  EXPECT_FALSE(owns(of_other_session));
+  EXPECT_TRUE(owns(held));
+  ASSERT_EQ(held.release(kPatient), absl::OkStatus());
+  EXPECT_FALSE(owns(held));
+  EXPECT_EQ(of_same_session.acquire(kPatient), absl::OkStatus());
+}
+
 // CNC-01, CNC-02
 TEST_P(Concurrency, MutexOfAnotherSession) {
   recipes::Session first = session();
