@@ -13,6 +13,7 @@
 
 #include <condition_variable>
 #include <coroutine>
+#include <cstdio>
 #include <exception>
 #include <mutex>
 #include <optional>
@@ -80,7 +81,7 @@ MessageAwaiter<Response> next(Stream<Response>& stream, Response& response) {
 }
 
 // A coroutine with a result. It begins at once, on the thread that calls it, and can be awaited by another coroutine or
-// by a thread. Its destructor must not run before its end.
+// by a thread. It must have been awaited before its destructor runs, which otherwise may end the process.
 template <class Result>
 class [[nodiscard]] Coroutine {
  public:
@@ -118,7 +119,12 @@ class [[nodiscard]] Coroutine {
   Coroutine(Coroutine&& other) noexcept : handle_(std::exchange(other.handle_, nullptr)) {}
   Coroutine& operator=(Coroutine&&) = delete;
   ~Coroutine() {
-    if (handle_) handle_.destroy();
+    if (!handle_) return;
+    if (const std::lock_guard lock(handle_.promise().mutex); !handle_.promise().ended) {
+      std::fputs("holdfast: a Coroutine was destroyed before its end; wait for it on every path\n", stderr);
+      std::terminate();  // its call would write into freed memory
+    }
+    handle_.destroy();
   }
 
   // Blocks until the result is there.
