@@ -7,6 +7,7 @@
 #include "apps/holdfast-bench/watch.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "os/crash_report.h"
 #include "os/posix_file_system.h"
 #include "os/system.h"
 
@@ -31,6 +32,7 @@ absl::StatusOr<LoadResult> run(const BenchOptions& options) {
 
 int main(int argc, char** argv) {
   using namespace holdfast;
+  os::report_crashes();
   std::signal(SIGPIPE, SIG_IGN);
   auto line = bench::parse(std::vector<std::string>(argv + 1, argv + argc));
   if (!line.ok()) {

@@ -40,12 +40,16 @@ install -D -m 644 -t %{buildroot}/usr/share/zsh/site-functions usr/share/zsh/ven
 cp -r --parents etc usr/bin usr/lib/sysusers.d usr/share/man usr/share/bash-completion usr/share/fish %{buildroot}
 for suffix in '' ctl utl; do ln -s holdfast$suffix %{buildroot}/usr/bin/etcd$suffix; done
 
-# systemd creates /var/lib/holdfast at the first start.
 %post -p <lua>
 if posix.access("/usr/bin/systemd-sysusers", "x") then
   os.execute("/usr/bin/systemd-sysusers holdfast.conf")
 elseif posix.access("/usr/sbin/useradd", "x") and not posix.getpasswd("holdfast") then
   os.execute("/usr/sbin/useradd --system --user-group --home-dir /var/lib/holdfast --shell /sbin/nologin holdfast")
+end
+-- systemd would create it at the first start, but a move from etcd needs it before. It stays when the package is removed.
+if posix.getpasswd("holdfast") and posix.mkdir("/var/lib/holdfast") then
+  posix.chmod("/var/lib/holdfast", "rwx------")
+  posix.chown("/var/lib/holdfast", "holdfast", "holdfast")
 end
 if posix.access("/run/systemd/system") then os.execute("systemctl daemon-reload") end
 

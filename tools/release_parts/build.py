@@ -43,6 +43,12 @@ def epoch():
     return int(os.environ.get("SOURCE_DATE_EPOCH") or git("log", "-1", "--format=%ct") or (ROOT / "LICENSE").stat().st_mtime)
 
 
+@functools.cache
+def ignored_files():
+    listing = git("ls-files", "-z", "--others", "--ignored", "--exclude-standard", "contrib", "docs", "examples")
+    return {ROOT / path for path in listing.split("\0") if path}
+
+
 def date():
     return datetime.datetime.fromtimestamp(epoch(), datetime.timezone.utc)
 
@@ -96,9 +102,9 @@ class Files:
         self.entries[entry.name] = entry, content
 
     def add_sources(self, path, folder, *patterns):
-        """Adds the files of the repository's folder that match one of the patterns."""
+        """Adds the files of the repository's folder that match one of the patterns, except those that git ignores."""
         for pattern in patterns:
-            for file in filter(pathlib.Path.is_file, (ROOT / folder).glob(pattern)):
+            for file in (each for each in (ROOT / folder).glob(pattern) if each.is_file() and each not in ignored_files()):
                 self.add(f"{path}/{file.relative_to(ROOT / folder)}", file.read_bytes())
 
     def tar(self):

@@ -6,7 +6,7 @@ import shutil
 import tempfile
 
 from . import libraries
-from .build import PROGRAMS, ROOT, date, epoch, run
+from .build import PROGRAMS, ROOT, date, epoch, ignored_files, run
 
 MAINTAINER = re.search(r"Maintainer: (.*)", (ROOT / "contrib/debian/control").read_text())[1]
 
@@ -17,7 +17,8 @@ def debs_of(build):
         debian = pathlib.Path(folder, "source/debian")
         shutil.copytree(ROOT / "contrib/debian", debian)
         shutil.copytree(ROOT / "contrib/systemd", debian, dirs_exist_ok=True)
-        shutil.copytree(ROOT / "examples", debian / "examples")
+        shutil.copytree(ROOT / "examples", debian / "examples",
+                        ignore=lambda folder, names: [name for name in names if pathlib.Path(folder, name) in ignored_files()])
         for path in "CHANGELOG.md", "docs/install.md", "docs/client.md":
             shutil.copy(ROOT / path, debian)
         for name in *PROGRAMS, "holdfast-bench":
