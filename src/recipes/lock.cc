@@ -1,9 +1,11 @@
 // Implements lock.h and election.h: they wait for the classes of candidate.h.
 #include "recipes/lock.h"
 
+#include <set>
 #include <utility>
 
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "client/candidate.h"
 #include "client/client_core.h"
 #include "client/txn.h"
@@ -34,10 +36,17 @@ absl::Status compete(Session& session, const std::string& name, client::Candidat
 
 // ---- Session
 
+// The names of the locks that a Mutex of this session holds or waits for.
+struct Session::Claims {
+  holdfast::Mutex mutex;
+  std::set<std::string> names ABSL_GUARDED_BY(mutex);
+};
+
 Session::Session(client::Client& client, int64_t lease)
     : client_(&client),
       lease_(lease),
-      renewals_(std::make_unique<client::Stream<pb::LeaseKeepAliveResponse>>(client.keep_alive(lease))) {}
+      renewals_(std::make_unique<client::Stream<pb::LeaseKeepAliveResponse>>(client.keep_alive(lease))),
+      claims_(std::make_shared<Claims>()) {}
 
 absl::StatusOr<Session> Session::open(client::Client& client, const SessionOptions& session,
                                       const client::CallOptions& options) {
@@ -79,7 +88,7 @@ absl::Status Mutex::try_acquire(const client::CallOptions& options) { return tak
 // Two mutexes of one session would have the same key, and so both would get the lock.
 absl::Status Mutex::take(bool waits, const client::CallOptions& options) {
   if (!has_claim_) {
-    const std::lock_guard lock(session_.claims_->mutex);
+    const MutexLock lock(session_.claims_->mutex);
     has_claim_ = session_.claims_->names.insert(name_).second;
   }
   if (!has_claim_) return failed_precondition("mutex: another mutex of this session has the lock, or waits for it");
@@ -92,7 +101,7 @@ absl::Status Mutex::take(bool waits, const client::CallOptions& options) {
 
 void Mutex::give_up_claim() {
   if (!std::exchange(has_claim_, false)) return;
-  const std::lock_guard lock(session_.claims_->mutex);
+  const MutexLock lock(session_.claims_->mutex);
   session_.claims_->names.erase(name_);
 }
 

@@ -12,8 +12,6 @@
 
 #include <cstdint>
 #include <memory>
-#include <mutex>
-#include <set>
 #include <string>
 #include <utility>
 
@@ -48,17 +46,13 @@ class Session {
 
  private:
   friend class Mutex;
-  // The names of the locks that a Mutex of this session holds or waits for.
-  struct Claims {
-    std::mutex mutex;
-    std::set<std::string> names;
-  };
+  struct Claims;
   Session(client::Client& client, int64_t lease);
 
   client::Client* client_;
   int64_t lease_;
   std::unique_ptr<client::Stream<pb::LeaseKeepAliveResponse>> renewals_;
-  std::unique_ptr<Claims> claims_ = std::make_unique<Claims>();
+  std::shared_ptr<Claims> claims_;  // shared only so that the type may be incomplete
 };
 
 // A lock that a session holds. Only one thread at a time may use it.
