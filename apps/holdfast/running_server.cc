@@ -442,7 +442,7 @@ absl::Status RunningServer::open_or_repair_member(const std::function<bool()>& i
 // --initial-cluster-state=auto: a member without usable data waits until it has a cluster, and a new ID in it.
 absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
-  const absl::Status unusable =
+  absl::Status unusable =
       w.has_log ? open_or_repair_member(interrupted) : startup::prepare_data_directory(w.files, w.settings).status();
   if (unusable.ok() ? w.has_log : !startup::needs_new_id(unusable)) return unusable;
   w.auto_finder = std::make_unique<startup::AutoFinder>(

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_join.h"
 #include "apps/holdfastctl/diagnosis.h"
+#include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 
@@ -70,11 +71,15 @@ std::string advice_to_connect(const std::string& cause) {
 }
 
 bool tells(const MemberReport& m) { return m.view && m.view->is_running() && m.view->id == m.id(); }
-bool lacks_entries(const MemberReport& m) { return tells(m) && m.view->lacks_entries; }
+const startup::MemberStatus& view_of(const MemberReport& m) {
+  CHECK(m.view.has_value());
+  return *m.view;
+}
+bool lacks_entries(const MemberReport& m) { return tells(m) && view_of(m).lacks_entries; }
 
 // Returns nothing if the member doesn't say.
 std::optional<uint64_t> leader_of(const MemberReport& m) {
-  if (tells(m)) return m.view->leader.value;
+  if (tells(m)) return view_of(m).leader.value;
   return m.answers() ? std::optional(m.status.leader()) : std::nullopt;
 }
 
@@ -195,9 +200,9 @@ class MemberExamination {
             fmt::format("The endpoint {} doesn't answer: {}.", each.endpoint, cause_of(each.error)),
             "No member advertises it. Clients that use it are slower.", advice_to_connect(cause_of(each.error)));
     }
-    for (const MemberReport* leader : having([](const MemberReport& m) { return tells(m) && m.view->leads(); }))
+    for (const MemberReport* leader : having([](const MemberReport& m) { return tells(m) && view_of(m).leads(); }))
       for (const MemberReport* other : having([&](const MemberReport& m) { return leader_of(m) == m.member.id(); }))
-        if (leader->view->removed.contains(other->id()))
+        if (view_of(*leader).removed.contains(other->id()))
           add_other_cluster(
               fmt::format("{} and {} both lead, as after --force-new-cluster.", leader->name(), other->name()));
   }
@@ -238,7 +243,7 @@ class MemberExamination {
       return add_other_cluster(fmt::format("At the peer URL of {} runs member {:x} of cluster {:x}.", member.name(),
                                            member.view->id.value, member.view->cluster.value));
     if (member.view || !member.starting.empty()) {
-      const std::string& reason = member.starting.empty() ? member.view->waits_for : member.starting;
+      const std::string& reason = member.starting.empty() ? view_of(member).waits_for : member.starting;
       const Reports failing = having([&](const MemberReport& m) { return m.dial_errors.contains(member.id()); });
       if (failing.empty())
         return add(severity, "member-waits", fmt::format("{} is starting: {}.", member.name(), reason),
@@ -317,14 +322,14 @@ class MemberExamination {
   void check_wanted() {
     const Reports telling = having(tells);
     for (const auto& [name, status] : cluster_.outsiders)
-      if (status.is_running() && !telling.empty() && status.cluster != telling.front()->view->cluster)
+      if (status.is_running() && !telling.empty() && status.cluster != view_of(*telling.front()).cluster)
         add_other_cluster(fmt::format("{} is a wanted member, but runs in cluster {:x}.", name, status.cluster.value));
     for (const MemberReport* each :
-         having([](const MemberReport& m) { return tells(m) && !m.view->waits_for.empty(); }))
+         having([](const MemberReport& m) { return tells(m) && !view_of(m).waits_for.empty(); }))
       add(Severity::warning, "members-differ",
-          fmt::format("{} can't follow its list of wanted members: {}.", each->name(), each->view->waits_for),
+          fmt::format("{} can't follow its list of wanted members: {}.", each->name(), view_of(*each).waits_for),
           "That is normal for a minute after a change. Meanwhile, the cluster keeps its present members.",
-          advice_to_proceed(each->view->waits_for));
+          advice_to_proceed(view_of(*each).waits_for));
   }
 
   const ClusterReport& cluster_;

@@ -525,7 +525,7 @@ class StreamSink : public http::HttpBodySink {
 
 }  // namespace
 
-void OpenStreams::add(std::shared_ptr<GatewayStream> stream, net::IoThread& thread, bool may_wait_for_ever) {
+void OpenStreams::add(const std::shared_ptr<GatewayStream>& stream, net::IoThread& thread, bool may_wait_for_ever) {
   const MutexLock lock(mutex_);
   open_[stream.get()] = {stream, &thread, may_wait_for_ever};
 }

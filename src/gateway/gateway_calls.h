@@ -31,7 +31,7 @@ class GatewayStream {
 // The gateway's streams that are open now. Thread-safe.
 class OpenStreams {
  public:
-  void add(std::shared_ptr<GatewayStream> stream, net::IoThread& thread, bool may_wait_for_ever);
+  void add(const std::shared_ptr<GatewayStream>& stream, net::IoThread& thread, bool may_wait_for_ever);
   void remove(const GatewayStream& stream);
   // Ends each stream on its own thread.
   void end(Gateway::Streams which, const absl::Status& status);

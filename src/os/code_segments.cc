@@ -23,6 +23,7 @@ std::string build_id_of(const dl_phdr_info& object) {
   std::string id;
   for (const Elf64_Phdr& header : std::span(object.dlpi_phdr, object.dlpi_phnum)) {
     if (header.p_type != PT_NOTE) continue;
+    // NOLINTNEXTLINE(performance-no-int-to-ptr): the loader gives addresses as numbers
     const auto* notes = reinterpret_cast<const uint8_t*>(object.dlpi_addr + header.p_vaddr);
     for (size_t at = 0; at + sizeof(Elf64_Nhdr) <= header.p_memsz;) {
       const auto& note = *reinterpret_cast<const Elf64_Nhdr*>(notes + at);

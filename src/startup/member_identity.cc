@@ -138,7 +138,8 @@ absl::Status forget_next_id(env::FileSystem& files, const MemberConfig& config) 
 }
 
 absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const MemberConfig& config, MemberId next) {
-  const std::string name = fmt::format("{}{:x}", kSetAside, next.value), folder = config.data_dir + "/" + name;
+  const std::string name = fmt::format("{}{:x}", kSetAside, next.value);
+  std::string folder = config.data_dir + "/" + name;
   if (files.exists(folder + "/member").value_or(false)) return folder;
   if (!config.wal_dir.empty()) {
     RETURN_IF_ERROR(set_marker(files, config, Marker::retired, true));  // nobody must use what a crash leaves

@@ -38,8 +38,9 @@ bool read_ids(json::JsonReader& reader, std::set<MemberId>& ids) {
 bool read_members(json::JsonReader& reader, std::vector<membership::MemberRecord>& members) {
   std::string text;
   auto parsed = reader.raw(text) ? membership::parse_members(text) : std::nullopt;
-  if (parsed) members = *std::move(parsed);
-  return parsed.has_value();
+  if (!parsed) return false;
+  members = *std::move(parsed);
+  return true;
 }
 
 }  // namespace

@@ -67,7 +67,7 @@ TEST(Diagnosis, MembersThatDoNotAnswer) {
   EXPECT_EQ(summary(cluster), "critical member-down, critical member-down") << "it still has a leader";
   cluster.members[0].connected = {MemberId(2), MemberId(3)};
   EXPECT_EQ(summary(cluster), "warning member-unreachable, warning member-unreachable");
-  cluster.members[0].connected->clear();
+  cluster.members[0].connected.emplace();
   cluster.members[0].status.set_leader(0);
   EXPECT_EQ(summary(cluster), "critical member-down, critical member-down, critical no-majority");
   cluster.error = absl::UnavailableError("connection refused");
