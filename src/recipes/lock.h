@@ -78,7 +78,7 @@ class Mutex {
   pb::Compare is_owner() const;
 
  private:
-  absl::Status take(bool waits, const client::CallOptions& options);
+  [[nodiscard]] absl::Status take(bool waits, const client::CallOptions& options);
   void give_up_claim();
 
   Session& session_;
