@@ -121,15 +121,10 @@ void apply_updated(State& state, const raft::ConfChange& change, bool should_app
   const auto member = membership::parse_member(change.context.view());
   if (!member || member->id != change.node_id) return;  // validate() rejected it when the entry was new
   RecordChanges records;
-  // As in etcd, this updates the state in memory even if the entry isn't new.
   const bool known = state.cluster.update_peer_urls(member->id, member->peer_urls, records);
   outcome.effect = ConfChangeOutcome::Effect::updated;
   outcome.peer_urls = member->peer_urls;
-  if (!known) return;
-  if (!should_apply) {
-    state.publish_cluster();
-    return;
-  }
+  if (!known || !should_apply) return;
   state.write(records);
   if (member->is_learner)
     state.releases.mistaken_learners.erase(member->id);
@@ -156,11 +151,21 @@ absl::Status validate(State& state, const raft::ConfChange& change) {
   return promotes ? error(EtcdError::member_not_learner) : absl::OkStatus();
 }
 
+// The log doesn't say whether a change was refused when it was new. The stored cluster has the result of all replayed
+// changes, so one that contradicts it was refused, or replaced by a later one.
+bool is_in_effect(const membership::RaftCluster& cluster, const raft::ConfChange& change) {
+  if (change.type == raft::ConfChangeType::remove_node) return cluster.is_removed(change.node_id);
+  const membership::MemberRecord* stored = cluster.find(change.node_id);
+  const auto member = membership::parse_member(change.context.view());
+  return stored != nullptr && member && member->peer_urls == stored->peer_urls;
+}
+
 }  // namespace
 
 ConfChangeOutcome apply_conf_change(State& state, const raft::ConfChange& change, bool should_apply) {
   ConfChangeOutcome outcome;
   outcome.for_raft = change;
+  if (!should_apply && !is_in_effect(state.cluster, change)) return outcome;
   if (should_apply) {
     outcome.tell_raft = true;
     outcome.status = validate(state, change);

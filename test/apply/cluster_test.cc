@@ -210,5 +210,21 @@ TEST_F(Clusters, ReplayedConfChangesAreNotPassedToRaft) {
   EXPECT_EQ(machine->cluster()->members().size(), 1u);
 }
 
+TEST_F(Clusters, RefusedConfChangesStayRefusedInAReplay) {
+  change(add(0x11, "http://a"));
+  change(add(0x22, "http://b", true));
+  const std::vector refused = {remove(0x11), add(0x33, "http://a"), update(0x22, "http://a")};
+  for (const raft::ConfChange& each : refused) ASSERT_FALSE(change(each).status.ok());
+  commit();
+  close();
+  open();
+  for (const raft::ConfChange& each : refused) {
+    const ConfChangeOutcome outcome = machine->apply_conf_change(each, false);
+    EXPECT_EQ(outcome.effect, Effect::none);
+    EXPECT_FALSE(outcome.removed_self);
+  }
+  EXPECT_EQ(machine->cluster()->find(MemberId(0x22))->peer_urls, std::vector<std::string>{"http://b"});
+}
+
 }  // namespace
 }  // namespace holdfast::apply
