@@ -4,6 +4,7 @@
 
 #include "base/errors.h"
 #include "base/mark.h"
+#include "base/mutant.h"
 #include "base/wire.h"
 
 namespace holdfast::server {
@@ -84,6 +85,7 @@ void LeaseExpirer::run() {
   });
   if (expired.empty()) return;
   due_.assign(expired.begin(), expired.end());
+  if (mutant("server.deposed_leader_revokes_leases")) return revoke_next();
   leadership_.ensure(executor_, [this](bool leads) {
     // The lessor returns these leases again later.
     if (!leads) due_.clear();
