@@ -70,6 +70,20 @@ Machine* ClusterRun::find_url(const std::string& url) {
   return nullptr;
 }
 
+bool ClusterRun::last_voter_is_stranded() const {
+  const auto voters_at = [](const auto& machine) {
+    return machine->serving() ? machine->member().info().cluster()->voters() : std::vector<MemberId>();
+  };
+  if (const std::vector<size_t> left = part_of_cluster(); left.size() == 1)
+    return voters_at(machines_[left.front()]).size() == 2;
+  return std::ranges::any_of(machines_, [&](const auto& last) {
+    return voters_at(last).size() == 2 && std::ranges::any_of(machines_, [&](const auto& other) {
+             return voters_at(other) == std::vector{last->id()} &&
+                    other->member().info().applied() > last->member().info().applied();
+           });
+  });
+}
+
 std::vector<size_t> ClusterRun::part_of_cluster() const {
   std::vector<size_t> found;
   for (size_t i = 0; i < machines_.size(); ++i)

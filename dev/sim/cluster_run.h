@@ -64,6 +64,8 @@ class ClusterRun {
 
   // Indices of the machines that belong to the cluster.
   std::vector<size_t> part_of_cluster() const;
+  // The last voter may have lost power before it had stored that it is alone. No leader can tell it (docs/auto.md).
+  bool last_voter_is_stranded() const;
   // Must be called when the machine's process has ended by itself.
   void on_ended(Machine& machine, const std::string& message);
   // Records the first violation and ends the run. Later ones are ignored.

@@ -256,7 +256,8 @@ void LeaseSimulation::converge() {
     });
     if (workload_->idle() && empty && administrator_->settled()) return;
   }
-  if (!scheduler_.stopped())
+  report_.lost_majority = last_voter_is_stranded();
+  if (!scheduler_.stopped() && !report_.lost_majority)
     violate(fmt::format("{} s after everything healed, not all leases have ended", kQuietMax / seconds(1)));
 }
 

@@ -50,7 +50,6 @@ class Simulation final : public ClusterRun {
   bool agree() const;
   // Largest number of leases on any member.
   size_t leases_left() const;
-  bool last_voter_is_stranded() const;
   void probe(size_t machine);
   void learn_changes(mvcc::Store& store);
   void compare_digests();
@@ -235,19 +234,6 @@ void Simulation::probe(size_t machine) {
   workload_->probe(machine, [this](bool served) {
     probing_ = false;
     if (served) ++probed_;
-  });
-}
-
-// The last voter may have lost power before it had stored that it is alone. No leader can tell it (docs/auto.md).
-bool Simulation::last_voter_is_stranded() const {
-  const auto voters_at = [](const auto& machine) {
-    return machine->serving() ? machine->member().info().cluster()->voters() : std::vector<MemberId>();
-  };
-  return std::ranges::any_of(machines_, [&](const auto& last) {
-    return voters_at(last).size() == 2 && std::ranges::any_of(machines_, [&](const auto& other) {
-             return voters_at(other) == std::vector{last->id()} &&
-                    other->member().info().applied() > last->member().info().applied();
-           });
   });
 }
 
