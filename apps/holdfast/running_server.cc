@@ -672,8 +672,8 @@ void RunningServer::on_ready() {
   os::notify_systemd("READY=1");
 }
 
-// The order is important: first the ports, so that no new work arrives, then the member, then all threads. The objects
-// that tasks use are destroyed last.
+// The order is important: first leadership, then the ports, so that no new work arrives, then the member, then all
+// threads. The objects that tasks use are destroyed last.
 void RunningServer::stop() {
   Parts& w = *parts_;
   os::notify_systemd("STOPPING=1");
@@ -681,6 +681,11 @@ void RunningServer::stop() {
     MutexLock lock(w.serving);
     w.stopping = true;
   }
+  // A watch that requires a leader, as Kubernetes' do, ends for good if it moves to another member during the election.
+  Latch handed_over;
+  w.member->hand_over(handed_over.opener());
+  handed_over.wait();
+  log_.info("closing the client ports");
   const env::Duration patience = std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
   // Enough for the last line of the gateway's streams.
   constexpr env::Duration kLastLine = std::chrono::milliseconds(200);

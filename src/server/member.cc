@@ -36,6 +36,7 @@ struct Member::Parts {
   std::unique_ptr<consensus::ReceivedSnapshots> received_snapshots;
   std::unique_ptr<MemberServices> services;
   std::unique_ptr<MemberJobs> jobs;
+  bool has_failed_to_hand_over = false;  // on the timers' executor
 };
 
 bool Member::has_log(env::FileSystem& files, const startup::MemberConfig& config) {
@@ -73,32 +74,40 @@ void Member::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
 }
 
 void Member::start(Events events) {
-  auto& [network, dependencies, shared, state, consensus, received_snapshots, services, jobs] = *parts_;
-  jobs->listen(std::move(events));
-  const auto cluster = state.machine->cluster();
+  const consensus::MemberDependencies& dependencies = parts_->dependencies;
+  parts_->jobs->listen(std::move(events));
+  const auto cluster = parts_->state.machine->cluster();
   const MemberId self = dependencies.log.member;
   for (const membership::MemberRecord& remote : dependencies.log.remotes)
     if (remote.id != self) dependencies.peers.add_remote(remote.id, remote.peer_urls);
   for (const auto& [id, member] : cluster->members())
     if (id != self) dependencies.peers.add(id, member.peer_urls);
-  consensus.start();
-  jobs->start();
+  parts_->consensus.start();
+  parts_->jobs->start();
 }
 
-void Member::stop(Task stopped) {
+void Member::hand_over(Task done) {
   Parts& p = *parts_;
   p.jobs->announce_stop();
   env::Executor& timers = p.dependencies.executors.timers;
-  timers.post([&p, &timers, stopped = std::move(stopped)]() mutable {
-    p.services->transfer.hand_over(timers, [&p, stopped = std::move(stopped)](const absl::Status& status) mutable {
+  timers.post([&p, &timers, done = std::move(done)]() mutable {
+    if (p.has_failed_to_hand_over) return done();
+    p.services->transfer.hand_over(timers, [&p, done = std::move(done)](const absl::Status& status) mutable {
+      p.has_failed_to_hand_over = !status.ok();
       if (!status.ok())
         p.dependencies.environment.log.warn(
             "leadership transfer failed", {{"local-member-id", p.dependencies.log.member}, {"error", message(status)}});
-      p.jobs->stop();
-      p.consensus.stop([&p, stopped = std::move(stopped)]() mutable {
-        p.state.save_tokens();
-        stopped();
-      });
+      done();
+    });
+  });
+}
+
+void Member::stop(Task stopped) {
+  hand_over([&p = *parts_, stopped = std::move(stopped)]() mutable {
+    p.jobs->stop();
+    p.consensus.stop([&p, stopped = std::move(stopped)]() mutable {
+      p.state.save_tokens();
+      stopped();
     });
   });
 }

@@ -336,6 +336,14 @@ class WithoutTheFlag(MonitorCase):
             finally:
                 watch.kill()
 
+    def test_a_leader_hands_over_before_it_ends_watches(self):
+        """A watch that requires a leader is cancelled if it moves to another member during the election."""
+        leader = self.new_cluster(3).start().leader()
+        self.watch(leader, "key")
+        leader.stop()
+        log = leader.log()
+        self.assertLess(log.index("leadership transfer"), log.index("closing the client ports"))
+
     def test_a_stop_does_not_wait_for_streams(self):
         member = self.single("--election-timeout=49000")  # calls get 103 s to finish
         put(member, "key")
