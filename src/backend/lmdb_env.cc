@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <cerrno>
 #include <charconv>
-#include <tuple>
 #include <vector>
 
 #include "backend/backend.h"
@@ -53,12 +52,6 @@ absl::StatusCode code_of(int rc) {
   }
 }
 
-// Leaves a transaction in which LMDB has met damage that our checks can't see, such as a free page that is in use.
-struct FailedAssertion {
-  std::string text;
-};
-[[noreturn]] void throw_failed_assertion(MDB_env*, const char* text) { throw FailedAssertion{text}; }
-
 // LMDB would create its lock file sparse and write to it through a memory map, which on a full disk raises SIGBUS.
 absl::Status reserve_lock_file(env::FileSystem& files, const std::string& path) {
   constexpr uint64_t kBytes = 4096 + (kReadersMax + 3) * 64;  // a header, and a cache line for each reader
@@ -104,7 +97,6 @@ absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& option
   RETURN_IF_ERROR(self->open_trees());
   RETURN_IF_ERROR(self->find_map());
   RETURN_IF_ERROR(self->publish());
-  mdb_env_set_assert(self->env_, throw_failed_assertion);
   self->pin_ = std::make_unique<PagePin>(*self);
   return self;
 }
@@ -253,14 +245,6 @@ absl::Status LmdbEnv::write_error(int rc, std::string_view operation) {
 }
 
 absl::Status LmdbEnv::commit(absl::FunctionRef<void(LmdbWriter&)> fill, const OnChange& on_change) {
-  try {
-    return commit_or_throw(fill, on_change);
-  } catch (const FailedAssertion& failed) {
-    return lmdb::in_file(damage_error(failed.text), options_.path);
-  }
-}
-
-absl::Status LmdbEnv::commit_or_throw(absl::FunctionRef<void(LmdbWriter&)> fill, const OnChange& on_change) {
   RETURN_IF_ERROR(restore_roots());
   pin_->update();
   MDB_txn* begun = nullptr;
@@ -277,9 +261,7 @@ absl::Status LmdbEnv::commit_or_throw(absl::FunctionRef<void(LmdbWriter&)> fill,
   if (rc == 0 && !state().has_checksums) rc = mdb_del(begun, main_, &key, nullptr);
   if (rc != 0) return write_error(rc, "write");
   errno = 0;
-  rc = mdb_txn_commit(begun);
-  std::ignore = txn.release();  // LMDB has ended it, unless it threw
-  RETURN_IF_ERROR(write_error(rc, "commit"));
+  RETURN_IF_ERROR(write_error(mdb_txn_commit(txn.release()), "commit"));
   is_settled_ = false;
   // The transaction can't be repeated any more, so no error may look as if it could.
   const absl::Status published = publish();

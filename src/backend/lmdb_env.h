@@ -90,7 +90,6 @@ class LmdbEnv {
   absl::Status open_with_lmdb();
   absl::Status open_trees();
   absl::Status find_map();
-  absl::Status commit_or_throw(absl::FunctionRef<void(LmdbWriter&)> fill, const OnChange& on_change);
   absl::Status publish();
   absl::StatusOr<uint32_t> free_list_checksum() const;
   absl::Status restore(uint64_t page, std::string_view bytes);

@@ -4,8 +4,6 @@
 
 #include "backend/database_file.h"
 #include "backend/lmdb_engine.h"
-#include "backend/lmdb_state.h"
-#include "base/errors.h"
 #include "base/log.h"
 #include "base/random.h"
 #include "gtest/gtest.h"
@@ -165,30 +163,6 @@ TEST_F(LmdbDamageTest, DamagedValueStaysDamagedUntilItIsRepaired) {
 }
 
 // Seed 30013663 of the simulator.
-// LMDB asserts that a page isn't its own copy.
-TEST_F(LmdbDamageTest, AFreePageThatIsInUseDoesNotEndTheProcess) {
-  const std::string sound = create();
-  const auto meta = std::max(*lmdb::MetaPage::parse(sound.data(), 0), *lmdb::MetaPage::parse(&sound[kPageBytes], 1),
-                             [](const auto& a, const auto& b) { return a.transaction < b.transaction; });
-  options.verified_bytes = 0;
-  size_t assertions = 0;
-  // A page is filled from its end, so the oldest entry is there.
-  for (size_t at = (meta.free.root + 1) * kPageBytes - 1; at > meta.free.root * kPageBytes && assertions == 0; --at) {
-    if (sound[at] == 0) continue;
-    for (size_t page = lmdb::kMetaPages; page < sound.size() / kPageBytes; ++page) {
-      std::string bytes = sound;
-      bytes[at] = static_cast<char>(page);
-      write(0, bytes);
-      const auto engine = open();
-      if (!engine.ok()) continue;
-      const absl::Status status = (*engine)->commit([](Engine::Writer& w) { w.put(Bucket::key, key_of(80), "new"); });
-      EXPECT_TRUE(status.ok() || is_damage(status)) << status;
-      assertions += message(status).find("Assertion") != std::string::npos;
-    }
-  }
-  EXPECT_GT(assertions, 0u);
-}
-
 TEST_F(LmdbDamageTest, PagesOfAnotherValueAreNotFreed) {
   auto engine = *open();
   ASSERT_TRUE(engine
