@@ -7,7 +7,7 @@ holdfast_library(sim_disk
 # LMDB on the simulated disk: a copy of its static library, with the functions of simulated_lmdb.cc in place of the system's.
 # Its objects go into the program itself, so that they take precedence over the shared library.
 find_library(LMDB_STATIC_LIBRARY liblmdb.a HINTS ${LMDB_LIBRARY_DIRS} REQUIRED)
-set(renamed close writev fdatasync fsync munmap mdb_txn_renew)
+set(renamed abort close writev fdatasync fsync munmap mdb_txn_renew)
 foreach(name open fcntl fstatfs pread pwrite pwritev lseek ftruncate mmap)
   list(APPEND renamed ${name} ${name}64)
 endforeach()

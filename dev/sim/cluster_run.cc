@@ -74,8 +74,9 @@ bool ClusterRun::last_voter_is_stranded() const {
   const auto voters_at = [](const auto& machine) {
     return machine->serving() ? machine->member().info().cluster()->voters() : std::vector<MemberId>();
   };
-  if (const std::vector<size_t> left = part_of_cluster(); left.size() == 1)
-    return voters_at(machines_[left.front()]).size() == 2;
+  // A machine is taken out only after its removal was committed.
+  if (std::ranges::count_if(machines_, &Machine::in_cluster) == 1)
+    return voters_at(*std::ranges::find_if(machines_, &Machine::in_cluster)).size() == 2;
   return std::ranges::any_of(machines_, [&](const auto& last) {
     return voters_at(last).size() == 2 && std::ranges::any_of(machines_, [&](const auto& other) {
              return voters_at(other) == std::vector{last->id()} &&

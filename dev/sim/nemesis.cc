@@ -7,7 +7,9 @@
 #include <utility>
 #include <vector>
 
+#include "backend/lmdb_engine.h"
 #include "fmt/format.h"
+#include "sim/simulated_lmdb.h"
 #include "startup/member_identity.h"
 
 namespace holdfast::sim {
@@ -194,6 +196,11 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
   }
   if (noticed_loss(machine, message)) {
     replace(machine);
+    return true;
+  }
+  if (machine.expects_damage && message == kLmdbAborted) {  // as the server's signal handler does
+    machine.disk().open(backend::suspect_path(machine.database_path()), env::OpenMode::create_or_open).IgnoreError();
+    restart_later(machine);
     return true;
   }
   const bool repairs = machine.expects_damage && (message.starts_with("the database is damaged") ||
