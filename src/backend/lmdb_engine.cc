@@ -260,8 +260,12 @@ absl::StatusOr<bool> LmdbEngine::punch_step() {
   constexpr uint64_t kStepPages = 4096;
   const uint64_t first = std::exchange(punched_to_, 0);
   // What a transaction has freed can be punched only after the next one.
-  if (first == 0) note(settle());
-  if (first == 0) RETURN_IF_ERROR(lmdb::in_file(lmdb::check_page_count(own_env().state()), options_.path));
+  if (first == 0) {
+    const absl::Status settled = settle();
+    note(settled);
+    if (is_damage(settled)) return settled;
+    RETURN_IF_ERROR(lmdb::in_file(lmdb::check_page_count(own_env().state()), options_.path));
+  }
   RETURN_IF_ERROR(own_env().punch_free_pages(first, first + kStepPages));
   if (first + kStepPages <= own_env().state().meta.last_page) punched_to_ = first + kStepPages;
   return punched_to_ == 0;
