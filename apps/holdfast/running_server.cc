@@ -682,9 +682,11 @@ void RunningServer::stop() {
     w.stopping = true;
   }
   // A watch that requires a leader, as Kubernetes' do, ends for good if it moves to another member during the election.
-  Latch handed_over;
-  w.member->hand_over(handed_over.opener());
-  handed_over.wait();
+  if (const auto& info = w.member->info(); info.leader() == info.member_id()) {
+    Latch handed_over;
+    w.member->hand_over(handed_over.opener());
+    handed_over.wait();
+  }
   log_.info("closing the client ports");
   const env::Duration patience = std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
   // Enough for the last line of the gateway's streams.

@@ -1,6 +1,6 @@
 // Applies the commands and conf changes that change the cluster (CLU-05, CLU-08, MEM-06..09, VER-01, VER-07, VER-08).
-// Changes that the backend already contains aren't stored again. But versions, attributes, downgrades and peer URLs
-// still update the state in memory, as in etcd.
+// Changes that the backend already contains aren't stored again. But versions, attributes and downgrades still
+// update the state in memory, as in etcd.
 #include "apply/commands.h"
 #include "base/check.h"
 #include "base/errors.h"

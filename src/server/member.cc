@@ -36,7 +36,7 @@ struct Member::Parts {
   std::unique_ptr<consensus::ReceivedSnapshots> received_snapshots;
   std::unique_ptr<MemberServices> services;
   std::unique_ptr<MemberJobs> jobs;
-  bool has_failed_to_hand_over = false;  // on the timers' executor
+  bool hand_over_timed_out = false;  // on the timers' executor
 };
 
 bool Member::has_log(env::FileSystem& files, const startup::MemberConfig& config) {
@@ -91,9 +91,9 @@ void Member::hand_over(Task done) {
   p.jobs->announce_stop();
   env::Executor& timers = p.dependencies.executors.timers;
   timers.post([&p, &timers, done = std::move(done)]() mutable {
-    if (p.has_failed_to_hand_over) return done();
+    if (p.hand_over_timed_out) return done();
     p.services->transfer.hand_over(timers, [&p, done = std::move(done)](const absl::Status& status) mutable {
-      p.has_failed_to_hand_over = !status.ok();
+      p.hand_over_timed_out = is(status, EtcdError::leader_transfer_timeout);
       if (!status.ok())
         p.dependencies.environment.log.warn(
             "leadership transfer failed", {{"local-member-id", p.dependencies.log.member}, {"error", message(status)}});

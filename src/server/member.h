@@ -71,7 +71,7 @@ class Member final : public consensus::PeerListener {
   };
   void start(Events events);
   // Any thread; only before stop(). A leader tries to transfer leadership to another member (OPS-11), unless that has
-  // failed before. `done` runs on the timers' executor.
+  // timed out before. `done` runs on the timers' executor.
   void hand_over(Task done);
   // Any thread; call it once. It begins with hand_over(). Pending requests fail with `stopped`. Everything applied is
   // committed to the backend, and the files are closed. `stopped` runs on one of the member's executors.

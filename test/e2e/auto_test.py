@@ -341,8 +341,8 @@ class WithoutTheFlag(MonitorCase):
         leader = self.new_cluster(3).start().leader()
         self.watch(leader, "key")
         leader.stop()
-        log = leader.log()
-        self.assertLess(log.index("leadership transfer"), log.index("closing the client ports"))
+        # It fails if the leader isn't connected to another member yet.
+        self.assertRegex(leader.log(), r"(?s)leadership transfer (finished|failed).*closing the client ports")
 
     def test_a_stop_does_not_wait_for_streams(self):
         member = self.single("--election-timeout=49000")  # calls get 103 s to finish
