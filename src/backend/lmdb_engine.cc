@@ -261,7 +261,7 @@ absl::StatusOr<bool> LmdbEngine::punch_step() {
   const uint64_t first = std::exchange(punched_to_, 0);
   // What a transaction has freed can be punched only after the next one.
   if (first == 0) {
-    const absl::Status settled = settle();
+    absl::Status settled = settle();
     note(settled);
     if (is_damage(settled)) return settled;
     RETURN_IF_ERROR(lmdb::in_file(lmdb::check_page_count(own_env().state()), options_.path));
