@@ -13,13 +13,17 @@
 #include <cstring>
 #include <deque>
 #include <fstream>
+#include <iterator>
 #include <map>
 #include <memory>
+#include <optional>
+#include <span>
 #include <sstream>
 #include <utility>
 
 #include "base/text.h"
 #include "fmt/format.h"
+#include "fmt/ranges.h"
 
 namespace holdfast::net {
 namespace {
@@ -30,12 +34,57 @@ using boost::system::error_code;
 // Shorter than the timeouts for connecting, so that the second name server is asked in time. Each round doubles it.
 constexpr int kFirstTimeoutMs = 700;
 constexpr int kRounds = 4;
+// Some networks drop the queries for one family of addresses. After this time, the other family's answer is enough.
+constexpr auto kBothFamiliesWait = std::chrono::milliseconds(400);
+
+// The parts of /etc/resolv.conf that c-ares would ignore or treat differently from Go.
+struct Settings {
+  std::vector<std::string> servers;
+  std::optional<std::vector<std::string>> domains;
+  int dots_min = 1;
+  int timeout_seconds = 5, attempts = 2;  // for each server
+  bool only_tcp = false;
+};
+
+void read_option(std::string_view option, Settings& settings) {
+  const auto read = [&](std::string_view name, int& value, int min, int max) {
+    if (!option.starts_with(name)) return;
+    std::from_chars(option.data() + name.size(), option.data() + option.size(), value);
+    value = std::clamp(value, min, max);
+  };
+  read("ndots:", settings.dots_min, 0, 15);
+  read("timeout:", settings.timeout_seconds, 1, 30);
+  read("attempts:", settings.attempts, 1, 5);
+  if (option == "use-vc" || option == "usevc" || option == "tcp") settings.only_tcp = true;
+}
+
+Settings read_settings() {
+  Settings settings;
+  std::ifstream file("/etc/resolv.conf");
+  for (std::string line; std::getline(file, line);) {
+    std::istringstream words(line);
+    std::string keyword;
+    words >> keyword;
+    const std::vector<std::string> values(std::istream_iterator<std::string>{words}, {});
+    if (keyword == "search" || keyword == "domain") settings.domains = values;
+    if (keyword == "nameserver" && !values.empty()) settings.servers.push_back(values.front());
+    if (keyword == "options")
+      for (const std::string& option : values) read_option(option, settings);
+  }
+  return settings;
+}
 
 // Runs one query of c-ares in an io_context. Its timer and its waits for sockets keep it alive.
 class Query : public std::enable_shared_from_this<Query> {
  public:
-  explicit Query(asio::io_context& io) : io_(io), timer_(io) {
+  // Leaves out the name servers before `first_server`.
+  Query(asio::io_context& io, const Settings& settings, size_t first_server = 0)
+      : io_(io),
+        timer_(io),
+        deadline_(began_ + std::chrono::seconds(settings.timeout_seconds * settings.attempts) *
+                               std::max<int>(1, static_cast<int>(settings.servers.size()))) {
     ares_options options{};
+    options.flags = ARES_FLAG_USEVC;
     options.timeout = kFirstTimeoutMs;
     options.tries = kRounds;
     char only_dns[] = "b";
@@ -45,7 +94,12 @@ class Query : public std::enable_shared_from_this<Query> {
       static_cast<Query*>(self)->on_socket_state(socket, reads != 0, writes != 0);
     };
     status_ = ares_init_options(&channel_, &options,
-                                ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB);
+                                ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB |
+                                    (settings.only_tcp ? ARES_OPT_FLAGS : 0));
+    if (status_ == ARES_SUCCESS && first_server > 0) {
+      const std::span rest = std::span(settings.servers).subspan(first_server);
+      status_ = ares_set_servers_csv(channel_, fmt::format("{}", fmt::join(rest, ",")).c_str());
+    }
     finished_ = status_ != ARES_SUCCESS;
   }
   Query(const Query&) = delete;
@@ -54,8 +108,8 @@ class Query : public std::enable_shared_from_this<Query> {
   }
 
   void find_addresses(const std::string& host) {
-    const ares_addrinfo_hints hints{.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    if (!finished_) ares_getaddrinfo(channel_, host.c_str(), nullptr, &hints, on_addresses, this);
+    unsplit_host_ = host;
+    ask(host, AF_UNSPEC, on_addresses);
   }
   void find_names(const asio::ip::address& address) {
     if (finished_) return;
@@ -74,6 +128,7 @@ class Query : public std::enable_shared_from_this<Query> {
   const std::vector<std::string>& names() const { return names_; }
 
  private:
+  using Clock = asio::steady_timer::clock_type;
   struct Interest {
     bool wanted = false;
     bool awaited = false;
@@ -85,6 +140,15 @@ class Query : public std::enable_shared_from_this<Query> {
     asio::posix::stream_descriptor descriptor;
     Interest read, write;
   };
+
+  void ask(const std::string& host, int family, ares_addrinfo_callback on_answer) {
+    const ares_addrinfo_hints hints{.ai_family = family, .ai_socktype = SOCK_STREAM};
+    if (!finished_) ares_getaddrinfo(channel_, host.c_str(), nullptr, &hints, on_answer, this);
+  }
+  static void on_one_family(void* self, int status, int timeouts, ares_addrinfo* found) {
+    if (found != nullptr && found->nodes != nullptr) return on_addresses(self, status, timeouts, found);
+    if (found != nullptr) ares_freeaddrinfo(found);
+  }
 
   static Query& finish(void* self, int status) {
     Query& query = *static_cast<Query*>(self);
@@ -99,7 +163,7 @@ class Query : public std::enable_shared_from_this<Query> {
       asio::ip::tcp::endpoint endpoint;
       if (node->ai_addrlen > endpoint.capacity()) continue;
       std::memcpy(endpoint.data(), node->ai_addr, node->ai_addrlen);
-      query.addresses_.push_back(endpoint.address());
+      if (std::ranges::count(query.addresses_, endpoint.address()) == 0) query.addresses_.push_back(endpoint.address());
     }
     if (found != nullptr) ares_freeaddrinfo(found);
   }
@@ -124,6 +188,12 @@ class Query : public std::enable_shared_from_this<Query> {
   }
 
   void go_on() {
+    const Clock::time_point now = Clock::now();
+    if (!unsplit_host_.empty() && now >= began_ + kBothFamiliesWait) {
+      for (const int family : {AF_INET, AF_INET6}) ask(unsplit_host_, family, on_one_family);
+      unsplit_host_.clear();
+    }
+    if (!finished_ && now >= deadline_) finish(this, ARES_ETIMEOUT);
     if (finished_) {
       sockets_.clear();
       timer_.cancel();
@@ -136,7 +206,8 @@ class Query : public std::enable_shared_from_this<Query> {
     }
     timeval longest{.tv_sec = 1}, room{};
     const timeval* next = ares_timeout(channel_, &longest, &room);
-    timer_.expires_after(std::chrono::seconds(next->tv_sec) + std::chrono::microseconds(next->tv_usec));
+    const Clock::time_point retry = now + std::chrono::seconds(next->tv_sec) + std::chrono::microseconds(next->tv_usec);
+    timer_.expires_at(std::min(retry, unsplit_host_.empty() ? deadline_ : began_ + kBothFamiliesWait));
     timer_.async_wait([self = shared_from_this()](const error_code& error) {
       if (!error) self->process(ARES_SOCKET_BAD, ARES_SOCKET_BAD);
     });
@@ -161,6 +232,8 @@ class Query : public std::enable_shared_from_this<Query> {
 
   asio::io_context& io_;
   asio::steady_timer timer_;
+  const Clock::time_point began_ = Clock::now(), deadline_;
+  std::string unsplit_host_;  // until each family has a query of its own
   ares_channel channel_ = nullptr;
   std::map<ares_socket_t, std::shared_ptr<Socket>> sockets_;  // waits refer to them weakly
   std::function<void(const Query&)> done_;
@@ -201,33 +274,18 @@ Addresses local_addresses(const std::string& host) {
 
 // Returns the absolute names that the search list makes of `host`, in Go's order. c-ares would give up at the first
 // domain whose server is broken.
-std::deque<std::string> names_to_try(const std::string& host) {
+std::deque<std::string> names_to_try(const std::string& host, const Settings& settings) {
   if (host.ends_with('.')) return {host};
   std::deque<std::string> names;
   const auto add_domain = [&](std::string_view domain) {
     if (domain != ".") names.push_back(fmt::format("{}.{}{}", host, domain, domain.ends_with('.') ? "" : "."));
   };
-  bool has_list = false;
-  int dots_min = 1;
-  std::ifstream file("/etc/resolv.conf");
-  for (std::string line; std::getline(file, line);) {
-    std::istringstream words(line);
-    std::string keyword;
-    words >> keyword;
-    const bool has_domains = keyword == "search" || keyword == "domain";
-    if (has_domains) names.clear();
-    has_list = has_list || has_domains;
-    for (std::string word; words >> word;) {
-      if (has_domains) add_domain(word);
-      if (keyword == "options" && word.starts_with("ndots:"))
-        std::from_chars(word.data() + 6, word.data() + word.size(), dots_min);
-    }
-  }
+  if (settings.domains) std::ranges::for_each(*settings.domains, add_domain);
   // Without a list, the domain of this machine's name is searched.
   std::array<char, 256> own{};
-  if (!has_list && gethostname(own.data(), own.size() - 1) == 0)
+  if (!settings.domains && gethostname(own.data(), own.size() - 1) == 0)
     if (const char* dot = std::strchr(own.data(), '.'); dot != nullptr && dot[1] != '\0') add_domain(dot + 1);
-  names.insert(std::ranges::count(host, '.') >= dots_min ? names.begin() : names.end(), host + '.');
+  names.insert(std::ranges::count(host, '.') >= settings.dots_min ? names.begin() : names.end(), host + '.');
   return names;
 }
 
@@ -239,17 +297,30 @@ std::string_view reason(int status) {
   return status == ARES_ETIMEOUT ? "i/o timeout" : ares_strerror(status);
 }
 
-// `status` is the most telling error so far.
-void try_names(asio::io_context& io, const std::string& host, std::deque<std::string> names, int status,
-               std::function<void(const absl::StatusOr<Addresses>&)> done) {
-  const auto query = std::make_shared<Query>(io);
-  query->find_addresses(names.front());
-  names.pop_front();
-  query->wait([&io, host, names = std::move(names), status, done = std::move(done)](const Query& found) {
-    if (!found.addresses().empty()) return done(found.addresses());
-    const int worst = is_unknown(status) ? found.status() : status;
-    if (!names.empty()) return try_names(io, host, names, worst, done);
-    done(absl::NotFoundError(fmt::format("lookup {}: {}", host, reason(worst))));
+// The state of a look-up between its queries.
+struct Search {
+  std::string host;
+  Settings settings;
+  std::deque<std::string> names;
+  size_t first_server = 0;
+  int status = ARES_SUCCESS;  // the most telling error so far
+  std::function<void(const absl::StatusOr<Addresses>&)> done;
+};
+
+void try_next_name(asio::io_context& io, Search search) {
+  const auto query = std::make_shared<Query>(io, search.settings, search.first_server);
+  query->find_addresses(search.names.front());
+  query->wait([&io, search = std::move(search)](const Query& found) mutable {
+    if (!found.addresses().empty()) return search.done(found.addresses());
+    if (is_unknown(search.status)) search.status = found.status();
+    // A server that doesn't recurse gives empty answers, and c-ares doesn't tell these from real ones.
+    const bool is_empty = found.status() == ARES_SUCCESS || found.status() == ARES_ENODATA;
+    if (!is_empty || ++search.first_server >= search.settings.servers.size()) {
+      search.first_server = 0;
+      search.names.pop_front();
+    }
+    if (!search.names.empty()) return try_next_name(io, std::move(search));
+    search.done(absl::NotFoundError(fmt::format("lookup {}: {}", search.host, reason(search.status))));
   });
 }
 
@@ -259,7 +330,9 @@ void look_up_addresses(asio::io_context& io, const std::string& host,
                        std::function<void(const absl::StatusOr<Addresses>&)> done) {
   if (Addresses addresses = local_addresses(host); !addresses.empty())
     return asio::post(io, [addresses = std::move(addresses), done = std::move(done)] { done(addresses); });
-  try_names(io, host, names_to_try(host), ARES_SUCCESS, std::move(done));
+  const Settings settings = read_settings();
+  try_next_name(io,
+                {.host = host, .settings = settings, .names = names_to_try(host, settings), .done = std::move(done)});
 }
 
 absl::StatusOr<Addresses> wait_for_addresses(const std::string& host) {
@@ -278,7 +351,7 @@ void look_up_names(asio::io_context& io, const asio::ip::address& address,
   for (auto& [listed, name] : read_hosts_file())
     if (listed == address) names.push_back(std::move(name));
   if (!names.empty()) return asio::post(io, [names = std::move(names), done = std::move(done)] { done(names); });
-  const auto query = std::make_shared<Query>(io);
+  const auto query = std::make_shared<Query>(io, read_settings());
   query->find_names(address);
   query->wait([done = std::move(done)](const Query& found) { done(found.names()); });
 }

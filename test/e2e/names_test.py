@@ -1,7 +1,8 @@
 """Tests host names and IPv6 in a network namespace with a name server of its own. The same tests run on etcd.
 NET-01 NET-02 NET-03 NET-05 TLS-05"""
 import ipaddress
-import socket
+import pathlib
+import socketserver
 import struct
 import subprocess
 import tempfile
@@ -16,6 +17,8 @@ from cluster_harness import Cluster, harness_wait
 A, PTR, AAAA = 1, 12, 28
 SERVER_FAILURE, NO_SUCH_NAME = 0x8182, 0x8183
 DEAD = "10.9.9.9"  # packets to it vanish
+GOOD, NOT_RECURSIVE, ONLY_TCP = "127.0.0.53", "127.0.0.54", "127.0.0.55"  # name servers
+RESOLV_CONF = tempfile.NamedTemporaryFile()
 RECORDS = {}  # lists of addresses or names, by name; None: queries get no answer
 
 
@@ -28,21 +31,37 @@ def encoded(kind, value):
         return b"".join(bytes([len(label)]) + label.encode() for label in value.split(".")) + b"\0" if kind == PTR else None
 
 
-def serve_names(server):
-    while True:
-        query, sender = server.recvfrom(1500)
-        end, labels = 12, []
-        while query[end]:
-            labels.append(query[end + 1:end + 1 + query[end]].decode().lower())
-            end += 1 + query[end]
-        name, kind = ".".join(labels), int.from_bytes(query[end + 1:end + 3], "big")
-        if RECORDS.get(name, []) is None:
-            continue
-        found = [data for value in RECORDS.get(name, []) if (data := encoded(kind, value))]
-        flags = 0x8180 if name in RECORDS else SERVER_FAILURE if name.endswith(".broken.test") else NO_SUCH_NAME
-        server.sendto(query[:2] + struct.pack(">5H", flags, 1, len(found), 0, 0) +
-                      query[12:end + 5] + b"".join(struct.pack(">3HIH", 0xc00c, kind, 1, 0, len(data)) + data for data in found),
-                      sender)
+def answer_to(query, server):
+    end, labels = 12, []
+    while query[end]:
+        labels.append(query[end + 1:end + 1 + query[end]].decode().lower())
+        end += 1 + query[end]
+    name, kind = ".".join(labels), int.from_bytes(query[end + 1:end + 3], "big")
+    if RECORDS.get(name, []) is None or (kind == AAAA and name.endswith(".drops-aaaa.test")):
+        return b""
+    found = [data for value in RECORDS.get(name, []) if (data := encoded(kind, value))]
+    flags = 0x8180 if name in RECORDS else SERVER_FAILURE if name.endswith(".broken.test") else NO_SUCH_NAME
+    if server == NOT_RECURSIVE:
+        flags, found = 0x8100, []
+    return (query[:2] + struct.pack(">5H", flags, 1, len(found), 0, 0) + query[12:end + 5] +
+            b"".join(struct.pack(">3HIH", 0xc00c, kind, 1, 0, len(data)) + data for data in found))
+
+
+class OverUdp(socketserver.BaseRequestHandler):
+    def handle(self):
+        if answer := answer_to(self.request[0], self.server.server_address[0]):
+            self.request[1].sendto(answer, self.client_address)
+
+
+class OverTcp(socketserver.StreamRequestHandler):
+    def handle(self):
+        while length := self.rfile.read(2):
+            if answer := answer_to(self.rfile.read(int.from_bytes(length, "big")), self.server.server_address[0]):
+                self.wfile.write(len(answer).to_bytes(2, "big") + answer)
+
+
+def set_resolver(*lines):
+    pathlib.Path(RESOLV_CONF.name).write_text("\n".join(lines) + "\n")
 
 
 def setUpModule():
@@ -52,12 +71,11 @@ def setUpModule():
                " ip link set end up && ip address add 10.9.9.1/24 dev hole &&"
                f" ip neighbour add {DEAD} lladdr 02:00:00:00:00:09 dev hole &&"
                " ip address add fd00:9::1/64 dev hole nodad && ip neighbour add fd00:9::9 lladdr 02:00:00:00:00:09 dev hole")
-    with tempfile.NamedTemporaryFile("w") as settings:
-        print("nameserver 127.0.0.53\nsearch broken.test cluster.test\noptions ndots:2", file=settings, flush=True)
-        network.sh(f"mount --bind {settings.name} /etc/resolv.conf")
-    server = socket.socket(type=socket.SOCK_DGRAM)
-    server.bind(("127.0.0.53", 53))
-    threading.Thread(target=serve_names, args=[server], daemon=True).start()
+    network.sh(f"mount --bind {RESOLV_CONF.name} /etc/resolv.conf")
+    for server in (socketserver.UDPServer((GOOD, 53), OverUdp), socketserver.UDPServer((NOT_RECURSIVE, 53), OverUdp),
+                   socketserver.ThreadingTCPServer((ONLY_TCP, 53), OverTcp)):
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, daemon=True).start()
 
 
 class Names:
@@ -66,6 +84,7 @@ class Names:
     def setUp(self):
         harness.require(self.server, harness.NO_ETCD)
         RECORDS.clear()
+        set_resolver(f"nameserver {GOOD}", "search broken.test cluster.test", "options ndots:2")
 
     def start_everywhere(self):
         server = harness.Server(self.server)
@@ -92,6 +111,33 @@ class Names:
         silent = [f"silent{number}.test" for number in range(8)]
         RECORDS.update(dict.fromkeys(silent))
         self.assert_reaches(",".join(f"{host}:{port}" for host in [*silent, "good.test"]))
+
+    def assert_peers_meet(self, host):
+        RECORDS[host] = ["10.9.8.1"]
+        cluster = Cluster(self.server, self.server)
+        self.addCleanup(cluster.close)
+        urls = [f"http://{host}:{member.peer_port}" for member in cluster.members]
+        for member, url in zip(cluster.members, urls):
+            member.bootstrap = ["--initial-cluster", f"m1={urls[0]},m2={urls[1]}"]
+            member.start(f"--listen-peer-urls=http://0.0.0.0:{member.peer_port}", f"--initial-advertise-peer-urls={url}")
+        harness_wait(lambda: harness.serves(cluster.members[0]), 60, cluster.members[0].log)
+
+    def test_peers_if_queries_for_ipv6_vanish(self):
+        set_resolver(f"nameserver {GOOD}", "options timeout:1 attempts:1")
+        self.assert_peers_meet("m.drops-aaaa.test")
+
+    def test_peers_behind_a_silent_search_domain(self):
+        set_resolver(f"nameserver {GOOD}", "search silent.test", "options ndots:5 timeout:1 attempts:1")
+        RECORDS["m.test.silent.test"] = None
+        self.assert_peers_meet("m.test")
+
+    def test_peers_if_the_first_server_does_not_recurse(self):
+        set_resolver(f"nameserver {NOT_RECURSIVE}", f"nameserver {GOOD}")
+        self.assert_peers_meet("m.test")
+
+    def test_peers_if_only_tcp_works(self):
+        set_resolver(f"nameserver {ONLY_TCP}", "options use-vc")
+        self.assert_peers_meet("m.test")
 
     def test_peers_with_a_wildcard_that_fits_one_reverse_name(self):
         RECORDS.update({"m.cluster.test": ["fd00:9::9", "10.9.8.1"],
