@@ -183,9 +183,9 @@ void load_system_authorities(SSL_CTX* context) {
     std::ostringstream content;
     content << std::ifstream(path).rdbuf();
     const std::string text = content.str();
-    for (size_t at = 0, end = 0;
-         (at = text.find(kBegin, end)) != text.npos && (end = text.find(kEnd, at)) != text.npos;)
-      blocks.insert(text.substr(at, end + kEnd.size() - at));
+    for (size_t end = text.find(kEnd); end != text.npos; end = text.find(kEnd, end + 1))
+      if (const size_t at = text.rfind(kBegin, end); at != text.npos)  // skips a block that was cut off
+        blocks.insert(text.substr(at, end + kEnd.size() - at));
   }
   for (const std::string& block : blocks) {
     const std::unique_ptr<BIO, decltype(&BIO_free)> pem(BIO_new_mem_buf(block.data(), static_cast<int>(block.size())),

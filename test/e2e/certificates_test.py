@@ -204,6 +204,10 @@ class Certificates:
         os.link(root.pem, os.path.join(folder, "any-name"))
         self.assertTrue(self.client_accepts([], sent, SSL_CERT_DIR=f"/no/such/folder:{folder}"))
         self.assertTrue(self.client_accepts([], sent, SSL_CERT_FILE=root.pem))
+        with open(root.pem) as whole, open(os.path.join(folder, "bundle"), "w") as bundle:
+            text = whole.read()
+            bundle.write(text[:200] + "\n" + text)
+        self.assertTrue(self.client_accepts([], sent, SSL_CERT_FILE=bundle.name))
         self.assertFalse(self.client_accepts([], sent))
 
     def test_key_usage_of_a_server_with_tls_1_2(self):
