@@ -83,8 +83,9 @@ absl::StatusOr<LogLevel> parse_log_level(std::string_view text) {
 
 absl::Status validate_rotation(ServerConfig& config) {
   const auto& outputs = config.log_outputs;
-  const auto files = std::count_if(outputs.begin(), outputs.end(),
-                                   [](const std::string& output) { return !is_standard_stream(output); });
+  const auto files = std::count_if(outputs.begin(), outputs.end(), [](const std::string& output) {
+    return !is_standard_stream(output) && output != "systemd/journal";
+  });
   if ((outputs.size() == 1 && files == 0) || files > 1)
     return refuse("--log-outputs requires a single file path when --log-rotate-config-json is defined");
   auto rotation = parse_log_rotation(config.log_rotation_config_json);
@@ -274,8 +275,6 @@ absl::Status validate_logging(ServerConfig& config) {
   };
   if (outputs.size() > 1 && has("default")) return refuse("multi logoutput for \"default\" is not supported yet");
   if (has("")) return refuse("--log-outputs must not contain empty paths");
-  if (has("systemd/journal"))
-    return refuse("--log-outputs=systemd/journal is not supported by this version of holdfast yet");
   if (config.enable_log_rotation)
     if (auto status = validate_rotation(config); !status.ok()) return status;
   const auto level = parse_log_level(config.log_level);

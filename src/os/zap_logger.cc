@@ -10,6 +10,7 @@
 
 #include "base/text.h"
 #include "fmt/format.h"
+#include "os/journal.h"
 
 namespace holdfast::os {
 
@@ -229,7 +230,10 @@ absl::StatusOr<std::unique_ptr<ZapLogger>> open_zap_logger(const LogDestinations
       outputs.push_back(log_to_descriptor(name == "stderr" ? STDERR_FILENO : STDOUT_FILENO));
       continue;
     }
-    auto output = log_to_file(name, destinations.rotate ? std::optional(destinations.rotation) : std::nullopt, clock);
+    auto output =
+        name == "systemd/journal"
+            ? log_to_journal()
+            : log_to_file(name, destinations.rotate ? std::optional(destinations.rotation) : std::nullopt, clock);
     if (!output.ok()) return output.status();
     outputs.push_back(*std::move(output));
   }

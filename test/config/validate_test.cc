@@ -144,8 +144,7 @@ TEST(Validate, Logging) {
   EXPECT_EQ(error({{"logger", "capnslog"}}), "--logger=capnslog is removed in v3.5");
   EXPECT_EQ(error({{"logger", "x"}}), "unknown logger option \"x\"");
   EXPECT_EQ(error({{"log-outputs", "default,stderr"}}), "multi logoutput for \"default\" is not supported yet");
-  EXPECT_EQ(error({{"log-outputs", "systemd/journal"}}),
-            "--log-outputs=systemd/journal is not supported by this version of holdfast yet");
+  EXPECT_EQ(error({{"log-outputs", "systemd/journal"}}), "");
   EXPECT_EQ(error({{"log-level", "loud"}}), "unrecognized level: \"loud\"");
   EXPECT_EQ(error({{"log-level", "WARN"}}), "");
   EXPECT_EQ(error({{"log-format", "xml"}}), "unknown log format: xml, supported values json, console");
