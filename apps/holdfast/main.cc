@@ -1,4 +1,5 @@
 // holdfast: the server. Handles flags, logs and signals; running_server.cc creates everything else.
+#include <pthread.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -68,6 +69,18 @@ void raise_descriptor_limit() {
     limit.rlim_cur = limit.rlim_max;
     (void)setrlimit(RLIMIT_NOFILE, &limit);
   }
+}
+
+// The parsers' limits on nesting assume the usual stack. Threads would get only what `ulimit -s` says.
+void raise_thread_stack_size() {
+  constexpr size_t kBytesMin = 2 << 20;
+  pthread_attr_t attributes;
+  if (pthread_getattr_default_np(&attributes) != 0) return;
+  if (size_t bytes = 0; pthread_attr_getstacksize(&attributes, &bytes) == 0 && bytes < kBytesMin) {
+    pthread_attr_setstacksize(&attributes, kBytesMin);
+    pthread_setattr_default_np(&attributes);
+  }
+  pthread_attr_destroy(&attributes);
 }
 
 os::ZapLoggerOptions log_options(const config::ServerConfig& config) {
@@ -176,6 +189,7 @@ int main(int argc, char** argv) {
   app::prepare_restart(argv);
   app::ignore_signals();
   app::raise_descriptor_limit();
+  app::raise_thread_stack_size();
   std::vector<std::string> arguments(argv + 1, argv + argc);
   if (!arguments.empty() && arguments[0] == "gateway") return app::run_gateway(arguments);
   const bool only_check = !arguments.empty() && arguments[0] == "check";
@@ -197,7 +211,6 @@ int main(int argc, char** argv) {
   };
   surroundings.default_host = os::find_default_host();
   const config::Outcome outcome = config::read_configuration(arguments, surroundings);
-  app::raise_descriptor_limit();
   if (only_check && outcome.to_stdout.empty()) return app::check_start(outcome);  // unless it is --help or --version
   std::fputs(outcome.to_stdout.c_str(), stdout);
   std::fputs(outcome.to_stderr.c_str(), stderr);
