@@ -23,6 +23,7 @@
 #include "membership/v2_store.h"
 #include "membership/version.h"
 #include "startup/data_check.h"
+#include "startup/data_format.h"
 #include "startup/database_fetcher.h"
 #include "startup/takeover.h"
 #include "wal/record.h"
@@ -294,6 +295,9 @@ absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, Locked
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& console, const std::string& path) {
+  if (("/" + path).ends_with("/member/snap/db"))
+    RETURN_IF_ERROR(
+        startup::check_data_format(console.files, {.data_dir = env::parent_of(env::parent_of(env::parent_of(path)))}));
   if (("/" + path).ends_with("/db") && !console.files.exists(path).value_or(true)) {
     const std::string early = path.substr(0, path.size() - 2) + "holdfast.lmdb";
     if (console.files.exists(early).value_or(false)) return backend::open_database_file(console.files, early);

@@ -9,13 +9,12 @@ namespace holdfast::startup {
 absl::Status check_data_format(env::FileSystem& files, const MemberConfig& config) {
   // Whoever uses the directory next reports it if it can't be read.
   for (const std::string& name : files.list(config.member_dir()).value_or(std::vector<std::string>())) {
-    uint64_t format = 0;
-    if (name.starts_with(kDataFormatPrefix) && absl::SimpleAtoi(name.substr(kDataFormatPrefix.size()), &format) &&
-        format > kDataFormat)
+    if (!name.starts_with(kDataFormatPrefix)) continue;
+    const std::string format = name.substr(kDataFormatPrefix.size());
+    if (unsigned number = 0; !absl::SimpleAtoi(format, &number) || number > kDataFormat)
       return failed_precondition(
           fmt::format("the data in {} has format {}, and this release of Holdfast knows only up to {}. Use a newer "
-                      "release, or restore "
-                      "a snapshot into another directory. Nothing was changed",
+                      "release, or restore a snapshot into another directory. Nothing was changed",
                       config.data_dir, format, kDataFormat));
   }
   return absl::OkStatus();

@@ -16,7 +16,7 @@ namespace holdfast::startup {
 inline constexpr int kDataFormat = 1;
 inline constexpr std::string_view kDataFormatPrefix = "format-";
 
-// Returns FailedPrecondition if the directory has a newer format.
+// Returns FailedPrecondition if the directory has a newer or an unknown format.
 absl::Status check_data_format(env::FileSystem& files, const MemberConfig& config);
 absl::Status store_data_format(env::FileSystem& files, const MemberConfig& config);
 

@@ -1,16 +1,20 @@
 """Tests invalid data directories and broken disks: the member must print a clear message, exit with an error, and
 damage nothing. DIR-01 DIR-02 DIR-05 DIR-06 WAL-06 WAL-10 PUT-21 F-002 F-003"""
 import concurrent.futures
+import contextlib
 import glob
 import hashlib
+import http.client
 import os
 import shutil
+import socket
 import subprocess
 import tempfile
 import time
 import unittest
 
 import harness
+import network
 from cluster_harness import harness_wait
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -62,11 +66,14 @@ class DataDir(unittest.TestCase):
             self.refused(server, "has format 2, and this release of Holdfast knows only up to 1")
         data, before = self.data(server), contents(self.data(server))
         for command in (["check", data], ["defrag", "--data-dir", data], ["migrate", "--data-dir", data],
-                        ["recover", data, "--yes", "--data-dir", data + ".new"]):
+                        ["recover", data, "--yes", "--data-dir", data + ".new"], ["hashkv", data + "/member/snap/db"],
+                        ["snapshot", "restore", data + "/member/snap/db", "--skip-hash-check", "--data-dir", data + ".new"]):
             result = subprocess.run([harness.UTL, *command], capture_output=True, text=True)
             self.assertIn("has format 2", result.stderr, command)
             self.assertNotEqual(result.returncode, 0)
         self.assertEqual(contents(data), before)
+        os.rename(f"{data}/member/format-2", f"{data}/member/format-1.1")
+        self.refused(server, "has format 1.1")
 
     def test_directories_of_all_releases_can_be_used(self):
         """released_data/make has written each of them before a release. They must never change."""
@@ -330,6 +337,35 @@ class Flags(unittest.TestCase):
                 self.assertEqual(ran.returncode, 1, ran.stderr)
                 self.assertIn("file descriptor limit of etcd process is too low; please set higher", ran.stderr)
                 self.assertFalse(os.path.exists(os.path.join(folder, "d", "member", "wal")))
+
+    def test_nested_request_with_a_small_stack(self):
+        server = harness.Server(harness.HOLDFAST)
+        self.addCleanup(server.close)
+        server.prefix = ["prlimit", "--stack=262144"]
+        server.start()
+        for depth in 45, 100, 1000, 4000:
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=60)) as connection:
+                connection.request("POST", "/v3/kv/txn", '{"success":[{"request_txn":' * depth + "{}" + "}]}" * depth)
+                self.assertIn(connection.getresponse().status, (200, 400))
+
+    # TLS-13
+    @unittest.skipUnless(network.may_make_networks(), "only root can mount a file system")
+    def test_log_in_the_journal(self):
+        server = harness.Server(harness.HOLDFAST, "--log-outputs=systemd/journal")
+        self.addCleanup(server.close)
+        server.prefix = ["unshare", "--mount", "sh", "-c", f'mount --bind {server.folder} /run && exec "$@"', "sh"]
+        with self.assertRaisesRegex(RuntimeError, "can't find journal"):
+            server.start()
+        os.makedirs(f"{server.folder}/systemd/journal")
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as journal:
+            journal.bind(f"{server.folder}/systemd/journal/socket")
+            journal.settimeout(60)
+            server.launch()
+            while b"ready to serve client requests" not in (entry := journal.recv(65536)):
+                pass
+        self.assertRegex(entry, rb'\APRIORITY=6\nSYSLOG_IDENTIFIER=holdfast\nMESSAGE={"level":"info",.*}\n\Z')
+        server.stop()
+        self.assertIn('"level":"info"', server.log())  # without the journal, the log goes to the standard error
 
     # F-029
     @unittest.skipUnless(os.geteuid() == 0 and harness.have("setpriv"), "only root can start a server as another user")
