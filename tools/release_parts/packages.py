@@ -1,5 +1,6 @@
 """Makes the packages for Debian from contrib/debian, and those for RPM from contrib/rpm."""
 import email.utils
+import os
 import pathlib
 import re
 import shutil
@@ -31,6 +32,8 @@ def debs_of(build):
             f"holdfast ({build.version}) unstable; urgency=medium\n\n"
             f"  * Version {build.version}. The changes are in /usr/share/doc/holdfast/CHANGELOG.md.gz.\n\n"
             f" -- {MAINTAINER}  {email.utils.format_datetime(date())}\n")
+        for file in debian.rglob("*"):  # dpkg keeps times before SOURCE_DATE_EPOCH, which would be those of the checkout
+            os.utime(file, (epoch(), epoch()), follow_symlinks=False)
         run("env", f"BUILD={build.folder}", f"SOURCE_DATE_EPOCH={epoch()}", "dpkg-buildpackage", "--build=binary",
             f"--host-arch={build.architecture}", "--no-check-builddeps", "--no-sign", cwd=debian.parent)
         return {file.name: file.read_bytes() for file in pathlib.Path(folder).glob("*.deb")}
