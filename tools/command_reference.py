@@ -27,7 +27,7 @@ def sections(program, words):
 
 def reference(program):
     head = (f"# {os.path.basename(program)}\n\n"
-            "This page is made from the program's help. After a change there, run the test `e2e_docs` with `HOLDFAST_REWRITE=1`.\n")
+            "<!-- Made from the program's help. After a change there, run the test e2e_docs with HOLDFAST_REWRITE=1. -->\n")
     return "\n".join([head, *sections(program, [])])
 
 
