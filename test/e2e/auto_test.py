@@ -342,7 +342,8 @@ class WithoutTheFlag(MonitorCase):
         self.watch(leader, "key")
         leader.stop()
         # It fails if the leader isn't connected to another member yet.
-        self.assertRegex(leader.log(), r"(?s)leadership transfer (finished|failed).*closing the client ports")
+        with open(leader.log_path) as log:
+            self.assertRegex(log.read(), r"(?s)leadership transfer (finished|failed).*closing the client ports")
 
     def test_a_stop_does_not_wait_for_streams(self):
         member = self.single("--election-timeout=49000")  # calls get 103 s to finish

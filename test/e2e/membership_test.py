@@ -184,7 +184,7 @@ class Membership(unittest.TestCase):
                       leader.etcdctl("--endpoints", endpoints, "move-leader", "1234", check=False).stderr)
         term = first.status()["raftTerm"]
         first.stop()
-        self.assertIn("leadership transfer finished", first.log())
+        self.assertTrue(first.has_said("leadership transfer finished"), first.log())
         self.assertEqual(cluster.leader([leader, second]).status()["raftTerm"], term + 1)
 
     # MEM-14
