@@ -280,7 +280,7 @@ class StartCheck {
       if (settings_.is_auto() && startup::needs_new_id(status) && !backend::is_damage(status)) unusable.Update(status);
     if (const auto own = std::ranges::find(data->members, data->identity.node_id, &membership::MemberRecord::id);
         settings_.is_auto() && own != data->members.end())
-      unusable.Update(startup::check_not_copied(settings_, &*own));
+      unusable.Update(startup::check_not_copied(settings_, data->identity.cluster_id, &*own));
     if (!unusable.ok() && !data->is_in_use && !settings_.force_new_cluster) {
       if (settings_.is_auto() && startup::needs_new_id(unusable)) return check_replacement(unusable);
       report_.warning(message(unusable));

@@ -148,6 +148,7 @@ AutoFinder::AutoFinder(Parts parts, const MemberConfig& config, absl::Status unu
     : parts_(std::move(parts)),
       config_(config),
       unusable_(std::move(unusable)),
+      may_be_foreign_(cluster_of_copy(unusable_)),
       wanted_(config, parts_.log),
       status_{.state = State::starting,
               .name = config.name,
@@ -208,8 +209,8 @@ void AutoFinder::ask() {
   const absl::Status entry = check_own_entry(asked);
   {
     const MutexLock lock(mutex_);
-    // A member whose own entry is wrong offers itself to nobody.
-    status_.wanted = entry.ok() ? asked : membership::InitialCluster();
+    // A member whose own entry or directory may be wrong offers itself to nobody.
+    status_.wanted = entry.ok() && !may_be_foreign_ ? asked : membership::InitialCluster();
     std::erase_if(callers_, [&](const auto& call) { return parts_.executor.now() - call.second > kCallRemembered; });
     for (const auto& [url, time] : callers_)
       if (!lists_any(asked, {url})) asked[url] = {url};
@@ -231,6 +232,15 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   // A disk may fail for a moment, or be mounted late.
   if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && check_markers(parts_.files, config_).ok())
     parts_.process.restart(fmt::format("{}, unless its data can be used by now; starting again", kNeedsNewId));
+  // After a typo in --data-dir, the directory may be all that is left of another cluster.
+  if (const ClusterId cluster = cluster_of_copy(unusable_)) {
+    may_be_foreign_ = std::ranges::none_of(others, [&](const auto& each) {
+      return each.second.ok() && each.second->is_running() && each.second->cluster == cluster;
+    });
+    if (may_be_foreign_)
+      return wait(
+          fmt::format("no member of the data's cluster {:x} answers; check --data-dir and --wal-dir", cluster.value));
+  }
   const MemberStatus self = status();
   Prospect prospect = find_prospect(self, others);
   const std::optional<ClusterOrigin> before = std::exchange(candidate_, prospect.origin);

@@ -72,6 +72,7 @@ class AutoFinder {
   const Parts parts_;
   const MemberConfig& config_;
   const absl::Status unusable_;
+  bool may_be_foreign_;  // the data is another member's, and no member of its cluster has answered yet
   WantedMembers wanted_;
   ClusterFinder::Done done_;
   std::string lost_data_;  // why the member isn't empty

@@ -163,6 +163,19 @@ class Auto(MonitorCase):
         self.wait_for_voters([originals[0], clone, originals[2], originals[1].start()])
         self.assertLess(before.items(), voters_of(clone).items())
 
+    def test_the_data_of_another_cluster_is_left_alone(self):
+        cluster, other = self.auto_cluster(3).start(), self.auto_cluster(1).start()
+        (owner,), mistaken = other.members, cluster.members[2]
+        put(owner, "key", "value")
+        owner.stop()
+        before = voters_of(mistaken)
+        mistaken.stop()
+        mistaken.start(f"--data-dir={owner.data_dir}")
+        harness_wait(lambda: mistaken.has_said("no member of the data's cluster"), PATIENCE, mistaken.log)
+        mistaken.stop()
+        self.assertEqual(owner.start().wait_ready().get("key"), "value")
+        self.assertEqual(voters_of(mistaken.start().wait_ready()), before)
+
     def test_a_majority_keeps_its_data_beside_a_forced_member(self):
         cluster = self.auto_cluster(3).start()
         forced, second, third = cluster.members
