@@ -224,7 +224,8 @@ class MemberExamination {
       return add(severity, "lost-entries",
                  fmt::format("{} lacks entries that it has acknowledged, and doesn't vote.", member.name()),
                  "Its data directory was emptied, or replaced by an older copy. " + consequence(member),
-                 can_replace ? advice_to_replace(cluster_, member, command_) : "Start the other members.");
+                 can_replace ? advice_to_replace(cluster_, member, command_)
+                             : "Start the other members. If a majority lacks entries, follow docs/lost-majority.md.");
     if (runs(member) && !member.answers() && member.starting.empty())
       return add(Severity::warning, "member-unreachable",
                  fmt::format("This machine can't reach {}{}: {}.", member.name(), at, cause_of(member.error)),
@@ -283,8 +284,7 @@ class MemberExamination {
                       "network, they go on without these.",
                       majority()),
           "Start the members that are down, or repair the network; nothing is lost then. Only if their data is gone "
-          "for "
-          "good, follow docs/lost-majority.md.");
+          "for good, or they lack entries, follow docs/lost-majority.md.");
     else if (!leaderless.empty())
       add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names_of(leaderless)),
           "Writes and linearizable reads through them fail.",

@@ -194,10 +194,16 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
 }
 
-void print_advice(const std::vector<recovery::Survivor>& survivors, const recovery::Salvage& salvage) {
+void print_advice(Console& console, const std::vector<recovery::Survivor>& survivors,
+                  const recovery::Salvage& salvage) {
   std::set<MemberId> intact;
-  for (const recovery::Survivor& survivor : survivors)
-    if (survivor.data.can_start() && survivor.damage == nullptr) intact.insert(survivor.data.identity.node_id);
+  for (const recovery::Survivor& survivor : survivors) {
+    if (value_of(startup::has_marker(console.files, survivor.paths, startup::Marker::lacks_entries)))
+      fmt::print("{} lacks entries that its member has acknowledged, so that member doesn't vote.\n",
+                 survivor.paths.data_dir);
+    else if (survivor.data.can_start() && survivor.damage == nullptr)
+      intact.insert(survivor.data.identity.node_id);
+  }
   const std::vector<MemberId> voters = salvage.cluster.voters();
   std::vector<std::string> missing;
   for (const MemberId id : voters)
@@ -254,7 +260,8 @@ void finish_recovery(Console& console, const startup::MemberConfig& config, Revi
       "\nThe cluster is created. Next:\n"
       "1. Make sure that no old member starts again. A majority of them would serve the old data to clients.\n"
       "2. Start {} with --data-dir={} and without --wal-dir. The files must belong to the server's user.\n"
-      "3. Add the other members, with empty data directories: `holdfastctl member add`.\n",
+      "3. Add the other members, with empty data directories: `holdfastctl member add`.\n"
+      "   With --initial-cluster-state=auto, just start them.\n",
       config.name, data_dir);
 }
 
@@ -292,7 +299,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   };
   const auto [plan, salvage] = salvage_best(console, survivors, config);
   print_kept_and_lost(plan, salvage);
-  print_advice(survivors, salvage);
+  print_advice(console, survivors, salvage);
   check_choice(options, survivors, plan);
   if (options.dry_run) return;
 

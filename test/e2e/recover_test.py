@@ -37,6 +37,12 @@ class Recover(unittest.TestCase):
         best.wait_ready().put("second", "2")
         self.assertIn("in use", recover(best.data_dir, f"--data-dir={behind.data_dir}").stderr)
         directories.append(self.wreck(best))
+        marker = directories[0] + "/member/lacks-entries"
+        open(marker, "w").close()
+        result = recover(*directories, f"--data-dir={best.data_dir}", "--dry-run")
+        self.assertIn("that member doesn't vote", result.stdout)
+        self.assertNotIn("That is a majority", result.stdout)
+        os.remove(marker)
         before = [digests(directory) for directory in directories]
         arguments = [*directories, f"--data-dir={best.data_dir}"]
 
