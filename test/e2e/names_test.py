@@ -112,14 +112,14 @@ class Names:
         RECORDS.update(dict.fromkeys(silent))
         self.assert_reaches(",".join(f"{host}:{port}" for host in [*silent, "good.test"]))
 
-    def assert_peers_meet(self, host):
-        RECORDS[host] = ["10.9.8.1"]
-        cluster = Cluster(self.server, self.server)
+    def assert_peers_meet(self, host, scheme="http", flags=()):
+        RECORDS.setdefault(host, ["10.9.8.1"])
+        cluster = Cluster(self.server, self.server, flags=list(flags))
         self.addCleanup(cluster.close)
-        urls = [f"http://{host}:{member.peer_port}" for member in cluster.members]
+        urls = [f"{scheme}://{host}:{member.peer_port}" for member in cluster.members]
         for member, url in zip(cluster.members, urls):
             member.bootstrap = ["--initial-cluster", f"m1={urls[0]},m2={urls[1]}"]
-            member.start(f"--listen-peer-urls=http://0.0.0.0:{member.peer_port}", f"--initial-advertise-peer-urls={url}")
+            member.start(f"--listen-peer-urls={scheme}://0.0.0.0:{member.peer_port}", f"--initial-advertise-peer-urls={url}")
         harness_wait(lambda: harness.serves(cluster.members[0]), 60, cluster.members[0].log)
 
     def test_peers_if_queries_for_ipv6_vanish(self):
@@ -145,14 +145,8 @@ class Names:
         authority = Authority()
         self.addCleanup(authority.folder.cleanup)
         certificate, key = authority.issue("peer", "DNS:*.cluster.test")
-        cluster = Cluster(self.server, self.server, flags=[
+        self.assert_peers_meet("m.cluster.test", "https", [
             "--peer-cert-file", certificate, "--peer-key-file", key, "--peer-trusted-ca-file", authority.certificate])
-        self.addCleanup(cluster.close)
-        urls = [f"https://m.cluster.test:{member.peer_port}" for member in cluster.members]
-        for member, url in zip(cluster.members, urls):
-            member.bootstrap = ["--initial-cluster", f"m1={urls[0]},m2={urls[1]}"]
-            member.start(f"--listen-peer-urls=https://0.0.0.0:{member.peer_port}", f"--initial-advertise-peer-urls={url}")
-        harness_wait(lambda: harness.serves(cluster.members[0]), 60, cluster.members[0].log)
 
 
 class OnHoldfast(Names, unittest.TestCase):
