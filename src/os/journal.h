@@ -1,4 +1,4 @@
-// Sends log lines to systemd's journal, for --log-outputs=systemd/journal (TLS-13).
+// log_to_journal() sends the server's log to systemd's journal, for --log-outputs=systemd/journal (TLS-13).
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
-// These functions keep the version of a data directory's format. It is in the name of the empty file member/format-N, which
-// needs no room on a full disk. A directory without that file is of etcd, or has format 1.
+// These functions write and check the format version of a data directory. It is in the name of the empty file
+// member/format-N, which needs no room on a full disk. A directory without that file is etcd's, or has format 1.
 //
 // A release that writes something which an earlier one would misread must raise the version first. The earlier one would
 // otherwise take it for damage, and replace it.

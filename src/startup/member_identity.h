@@ -1,6 +1,6 @@
-// These functions keep what a data directory says about its member's ID besides the log: that the ID must not vote or be
-// used any more, and the ID with which the directory will join a cluster (docs/decisions/0081, 0100). They block on the
-// disk, and their changes are durable when they return.
+// These functions read and write the files that say whether a data directory's member ID may still vote, and with which
+// ID the directory joins a cluster next (docs/decisions/0081, 0100). They also set unusable data aside. They block on
+// the disk, and their changes are durable when they return.
 #pragma once
 
 #include <string>
