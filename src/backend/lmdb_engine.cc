@@ -264,9 +264,11 @@ absl::StatusOr<bool> LmdbEngine::punch_step() {
     absl::Status settled = settle();
     note(settled);
     if (is_damage(settled)) return settled;
-    RETURN_IF_ERROR(lmdb::in_file(lmdb::check_page_count(own_env().state()), options_.path));
   }
-  RETURN_IF_ERROR(own_env().punch_free_pages(first, first + kStepPages));
+  if (absl::Status status = own_env().punch_free_pages(first, first + kStepPages); !status.ok()) {
+    if (is_damage(status)) damage().add_to_structure(status);
+    return status;
+  }
   if (first + kStepPages <= own_env().state().meta.last_page) punched_to_ = first + kStepPages;
   return punched_to_ == 0;
 }

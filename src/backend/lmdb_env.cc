@@ -198,10 +198,13 @@ absl::StatusOr<uint32_t> LmdbEnv::free_list_checksum() const {
   constexpr size_t kBytesMax = 256 << 10, kEntryBytes = 256;  // an entry counts as much as the time that it takes
   uint32_t checksum = 0;
   size_t bytes = 0;
-  RETURN_IF_ERROR(lmdb::visit_free_pages(state(), [&](uint64_t transaction, std::string_view pages) {
+  const auto add_entry = [&](uint64_t transaction, std::string_view pages) {
     checksum = crc32c_extend(checksum ^ static_cast<uint32_t>(transaction), pages);
     return (bytes += kEntryBytes + pages.size()) < kBytesMax;
-  }));
+  };
+  // LMDB frees the pages of an entry that it has taken.
+  const auto add_own_pages = [&](uint64_t, uint64_t count) { checksum += static_cast<uint32_t>(count); };
+  RETURN_IF_ERROR(lmdb::visit_free_pages(state(), add_entry, add_own_pages));
   // Each transaction adds an entry at the end.
   RETURN_IF_ERROR(
       lmdb::TreeCursor(state().pages, state().meta.free, lmdb::TreeCursor::Keys::numbers).previous().status());
@@ -349,6 +352,7 @@ EngineSizes LmdbEnv::sizes() {
 
 absl::Status LmdbEnv::punch_free_pages(uint64_t first, uint64_t end) {
   RETURN_IF_ERROR(restore_roots());
+  if (first <= lmdb::kMetaPages) RETURN_IF_ERROR(lmdb::in_file(lmdb::check_page_count(state()), options_.path));
   if (pin_->update()) pin_->give_up();  // the space is more important
   // The pages that the last transaction has freed belong to the state of the other meta page.
   const uint64_t needed = std::min(oldest_reader(env_), state().meta.transaction);

@@ -79,7 +79,8 @@ class LmdbEnv {
   EngineSizes sizes();
   // Size in bytes of all pages up to the last one that LMDB has allocated.
   uint64_t counted_bytes() const { return (state().meta.last_page + 1) * state().meta.page_bytes; }
-  // Punches holes for the free pages in [first, end) that no reader and no meta page can see.
+  // Punches holes for the free pages in [first, end) that no reader and no meta page can see. Checks the
+  // whole free list if `first` is the beginning of the file.
   absl::Status punch_free_pages(uint64_t first, uint64_t end);
   // See Engine::make_room().
   bool make_room();

@@ -285,8 +285,10 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
 }
 
 absl::Status visit_free_pages(const FileState& state,
-                              absl::FunctionRef<bool(uint64_t transaction, std::string_view pages)> visit) {
+                              absl::FunctionRef<bool(uint64_t transaction, std::string_view pages)> visit,
+                              std::function<void(uint64_t first, uint64_t count)> on_pages) {
   TreeCursor cursor(state.pages, state.meta.free, TreeCursor::Keys::numbers);
+  cursor.on_pages = std::move(on_pages);
   return visit_free_entries(state, cursor, visit);
 }
 

@@ -87,9 +87,10 @@ struct FileState {
 absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta);
 
 // Visits the entries of the free list: the transaction that has freed some pages, and their numbers as an array of
-// uint64_t, descending. Stops when `visit` returns false.
+// uint64_t, descending. Stops when `visit` returns false. `on_pages` gets the pages of the list itself, as in TreeCursor.
 absl::Status visit_free_pages(const FileState& state,
-                              absl::FunctionRef<bool(uint64_t transaction, std::string_view pages)> visit);
+                              absl::FunctionRef<bool(uint64_t transaction, std::string_view pages)> visit,
+                              std::function<void(uint64_t first, uint64_t count)> on_pages = {});
 // Checks that the free pages and the used ones are as many as the file has.
 absl::Status check_page_count(const FileState& state);
 

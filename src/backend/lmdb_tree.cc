@@ -295,6 +295,7 @@ absl::StatusOr<bool> TreeCursor::settle(int direction) {
       value_bytes_ = node.value_bytes();
       inline_value_ = node.data();
       is_tree_ = node.flags() == kDatabaseNode;
+      has_spare_pages_ = false;
       overflow_page_ = node.is_big() ? std::min(load<uint64_t>(inline_value_), kNoPage - 1) : kNoPage;
       return true;
     }
@@ -311,6 +312,7 @@ absl::StatusOr<std::string_view> TreeCursor::value() {
   if (load<uint64_t>(*run) != overflow_page_ || load<uint16_t>(run->data() + kTypeOffset) != kOverflowPage ||
       count * pages_.page_bytes < bytes || count > pages_.count - overflow_page_)
     return damaged_page(overflow_page_, "has a wrong header");
+  has_spare_pages_ = (count - 1) * pages_.page_bytes >= bytes;
   if (on_pages) on_pages(overflow_page_, count);
   return run->substr(kPageHeaderBytes, value_bytes_);
 }

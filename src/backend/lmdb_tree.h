@@ -126,6 +126,8 @@ class TreeCursor {
   // The value's place in the map, which may not be loaded. Empty if it lies outside.
   std::string_view value_in_map() const;
   bool has_own_pages() const { return overflow_page_ != kNoPage; }
+  // After value(): its header counts more pages than it needs.
+  bool has_spare_pages() const { return has_spare_pages_; }
   // Returns what value_in_map() would be if one bit of the number of its first page were different.
   std::vector<std::string_view> values_at_similar_pages() const;
   bool is_tree() const { return is_tree_; }  // the value is a Tree
@@ -156,6 +158,7 @@ class TreeCursor {
   std::vector<Frame> frames_;  // from the root down
   bool started_ = false;
   bool is_tree_ = false;
+  bool has_spare_pages_ = false;
   bool is_checked_for_write_ = false;
   uint64_t visited_ = 0;
   std::string_view key_, inline_value_;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstring>
 
+#include "base/errors.h"
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
@@ -35,6 +36,22 @@ absl::Status check_pages_are_own(const lmdb::TreeCursor& cursor, size_t tree, st
   return lmdb::damaged_page(cursor.page(), "points to the pages of another value");
 }
 
+// No checksum covers a large value's count of pages, and LMDB would free that many. A count is rightly too high if one
+// transaction has replaced a value by a shorter one, and the tree's total then shows that. Revisions are written once.
+absl::Status check_count_of_pages(const lmdb::TreeCursor& cursor, const lmdb::FileState& state, size_t tree,
+                                  std::string_view key) {
+  if (!cursor.has_spare_pages() || cursor.key() != key) return absl::OkStatus();
+  // If the value is damaged, it is its size that is wrong, and not the count.
+  if (std::string_view stored = cursor.value_in_map(); state.has_checksums && !lmdb::verify_record(tree, key, stored))
+    return absl::OkStatus();
+  uint64_t pages = 0;
+  lmdb::TreeCursor all(state.pages, state.trees[tree]);
+  all.on_pages = [&](uint64_t, uint64_t count) { pages += count; };
+  while (tree != lmdb::kKeyTree && all.next().value_or(false)) RETURN_IF_ERROR(all.value().status());
+  if (pages == state.trees[tree].pages) return absl::OkStatus();
+  return lmdb::damaged_page(cursor.page(), "has a value that counts too many pages");
+}
+
 }  // namespace
 
 LmdbWriter::OpenTree* LmdbWriter::open(size_t tree) {
@@ -55,6 +72,7 @@ std::optional<std::string_view> LmdbWriter::find(size_t tree, std::string_view k
   if (opened == nullptr) return std::nullopt;
   if (!mutant("backend.writer_trusts_its_pages")) damage_ = opened->committed.check_for_write(key);
   if (!failed() && env_.state().has_checksums) damage_ = check_pages_are_own(opened->committed, tree, key);
+  if (!failed()) damage_ = check_count_of_pages(opened->committed, env_.state(), tree, key);
   if (failed()) return std::nullopt;
   MDB_val at = to_val(key), stored;
   const int rc = mdb_cursor_get(opened->cursor, &at, &stored, MDB_SET);

@@ -178,6 +178,29 @@ TEST_F(LmdbDamageTest, PagesOfAnotherValueAreNotFreed) {
   EXPECT_TRUE(is_damage(status) && status.ToString().find("another value") != std::string::npos) << status;
 }
 
+TEST_F(LmdbDamageTest, PagesBehindAValueAreNotFreed) {
+  for (const Bucket bucket : {Bucket::key, Bucket::lease}) {
+    auto engine = *open();
+    const std::string value(3000, bucket == Bucket::key ? 'k' : 'l');
+    const auto erase = [&](int64_t revision) {
+      return engine->commit([&](Engine::Writer& writer) { writer.erase(bucket, key_of(revision)); });
+    };
+    const auto fill = [&](Engine::Writer& writer) {
+      writer.put(bucket, key_of(2), value);
+      if (bucket != Bucket::key) writer.put(bucket, key_of(3), std::string(20000, 'x'));  // leaves spare pages
+      for (int64_t revision = 3; revision < 10; ++revision)
+        writer.put(bucket, key_of(revision), std::string(3000, 'v'));
+    };
+    ASSERT_EQ(engine->commit(fill), absl::OkStatus());
+    EXPECT_EQ(erase(3), absl::OkStatus());
+    const size_t count = env::read_file(files, options.path, 1 << 30)->find(value) - 4;
+    write(count, "\3");
+    const absl::Status status = erase(2);
+    EXPECT_TRUE(is_damage(status) && status.ToString().find("too many pages") != std::string::npos) << status;
+    write(count, "\1");
+  }
+}
+
 // Each of its records is sound, but the newest ones are missing.
 TEST_F(LmdbDamageTest, ScrubberNoticesALostWrite) {
   const std::string old = create();
