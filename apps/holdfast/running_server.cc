@@ -449,7 +449,9 @@ absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& 
       startup::AutoFinder::Parts{
           w.bulk, w.peers->remote(), w.names, w.files, w.random, process_, log_,
           [&w](const std::string& reason) { w.probes.set_step("waiting for a cluster: " + reason); }},
-      w.settings, unusable);
+      w.settings, unusable,
+      unusable.ok() ? startup::DataOwner()
+                    : startup::read_data_owner({w.files, clock_, log_, w.metrics, w.faults}, w.settings));
   note_repair();  // a member that has got this far waits before its next restart
   w.peers->serve_while_waiting(*w.auto_finder);
   RETURN_IF_ERROR(wait_for(interrupted, "waiting for a cluster",

@@ -30,6 +30,7 @@
 #include "peer/remote_calls.h"
 #include "startup/auto_finder.h"
 #include "startup/data_check.h"
+#include "startup/database_fetcher.h"
 #include "startup/member_identity.h"
 #include "startup/takeover.h"
 
@@ -231,17 +232,22 @@ class StartCheck {
     else
       report_.good(fmt::format("no member has run in {} yet", settings_.data_dir));
     report_.begin("cluster");
-    return settings_.is_auto() ? check_auto_start(startup::MemberStatus::State::empty) : check_first_start();
+    return settings_.is_auto() ? check_auto_start(startup::MemberStatus::State::empty, {}) : check_first_start();
   }
 
   std::string check_replacement(const absl::Status& unusable) {
-    report_.warning(fmt::format("the data would be set aside: {}", message(unusable)));
+    report_.warning(
+        fmt::format("the data would be set aside when its cluster has added this member anew: {}", message(unusable)));
     report_.begin("cluster");
-    return check_auto_start(startup::MemberStatus::State::unusable);
+    env::NullMetrics metrics;
+    env::NoFaults faults;
+    NullLogger quiet;
+    return check_auto_start(startup::MemberStatus::State::unusable,
+                            startup::read_data_owner({files_, clock_, quiet, metrics, faults}, settings_));
   }
 
   // Asks the wanted members once, as a start would.
-  std::string check_auto_start(startup::MemberStatus::State state) {
+  std::string check_auto_start(startup::MemberStatus::State state, const startup::DataOwner& owner) {
     net::SystemNameResolver names;
     if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_founding(names, settings_))) return "";
     NullLogger quiet;
@@ -263,7 +269,9 @@ class StartCheck {
                                 .is_auto = true,
                                 .token = startup::token_digest(settings_.initial_cluster_token),
                                 .wanted = settings_.initial_cluster},
-                               statuses);
+                               owner, statuses);
+    for (const auto& [name, other] : statuses)
+      if (other.ok() && other->leads() && !owner.matches(*other)) report_.problem(owner.explain_mismatch(*other));
     if (prospect.origin) return fmt::format("found a cluster of {}", membership::to_string(settings_.initial_cluster));
     return fmt::format("wait for a cluster to found or to join. At present, {}", prospect.waits_for);
   }
@@ -280,15 +288,18 @@ class StartCheck {
       if (settings_.is_auto() && startup::needs_new_id(status) && !backend::is_damage(status)) unusable.Update(status);
     if (const auto own = std::ranges::find(data->members, data->identity.node_id, &membership::MemberRecord::id);
         settings_.is_auto() && own != data->members.end())
-      unusable.Update(startup::check_not_copied(settings_, data->identity.cluster_id, &*own));
+      unusable.Update(startup::check_not_copied(settings_, &*own));
     if (!unusable.ok() && !data->is_in_use && !settings_.force_new_cluster) {
       if (settings_.is_auto() && startup::needs_new_id(unusable)) return check_replacement(unusable);
       report_.warning(message(unusable));
     }
-    const bool has_others = data->members.size() > 1 || settings_.initial_cluster.size() > 1;
+    const auto has_others = [&] {
+      NullLogger quiet;
+      const auto sources = startup::find_repair_sources({files_, clock_, quiet, metrics, faults}, settings_);
+      return sources.ok() && !sources->urls.empty();
+    };
     const absl::Status& damage = data->database.ok() ? data->both : data->database;
-    if (data->log.ok() && backend::is_damage(damage) && has_others && !data->is_etcd && !data->is_in_use &&
-        !settings_.force_new_cluster) {
+    if (data->log.ok() && backend::is_damage(damage) && !data->is_etcd && !data->is_in_use && has_others()) {
       report_.warning(message(damage));
       return "repair its database from another member of Holdfast";
     }

@@ -34,6 +34,9 @@ bool mentions(const std::string& cause, std::initializer_list<std::string_view> 
 // `reason` is what a member waits for.
 std::string advice_to_proceed(const std::string& reason) {
   const std::pair<std::string_view, std::string_view> kAdvice[] = {
+      {"is left alone",
+       "Check the member's --data-dir and --wal-dir. If the cluster was recovered or restored since the member last "
+       "ran, stop the member, move its data away, and start it."},
       {"--wal-dir", "Check the member's --wal-dir, and that its disk is mounted."},
       {"--members-file", "Correct that file."},
       {"token", "Give all members the same --initial-cluster-token."},

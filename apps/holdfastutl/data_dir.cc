@@ -369,12 +369,12 @@ absl::Status check(Console& console, const DataDir& dir) {
   if (!found->other_state.ok())
     fmt::print("One of its two meta pages is unusable, which a start repairs from the log. {}\n",
                message(found->other_state));
+  if (!found->both.ok()) fmt::print("Log and database don't belong together: {}\n", message(found->both));
   const bool may_be_repaired =
       !found->is_etcd && found->log.ok() && (backend::is_damage(found->database) || backend::is_damage(found->both));
   if (may_be_repaired)
     fmt::print("A member repairs that by itself if another member of Holdfast runs. Otherwise: {}.\n",
                startup::advice_without_peers(dir.paths()));
-  if (!found->both.ok()) fmt::print("Log and database don't belong together: {}\n", message(found->both));
   if (!found->can_start())
     return failed_precondition(may_be_repaired ? "a start would fail or need a repair" : "a start would fail");
   if (found->is_etcd)

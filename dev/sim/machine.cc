@@ -272,9 +272,12 @@ void Machine::wait_for_cluster(absl::Status unusable) {
   if (!unusable.ok() && (!config_.is_auto() || !startup::needs_new_id(unusable) || auto_finder_ != nullptr))
     fail_start(unusable);
   id_ = {};
+  startup::DataOwner owner;
+  if (!unusable.ok())
+    owner = startup::read_data_owner({disk_, clock_, world_.log, metrics_, process_->faults()}, config_);
   auto_finder_ = std::make_unique<startup::AutoFinder>(
       startup::AutoFinder::Parts{*bulk_, *calls_, addresses, disk_, process_->random(), *process_, world_.log}, config_,
-      std::move(unusable));
+      std::move(unusable), std::move(owner));
   auto_finder_->find([this](absl::StatusOr<startup::ClusterOrigin> origin) {
     if (!origin.ok()) fail_start(origin.status());
     apply_->post([this, origin = *std::move(origin)]() mutable { open_member(std::move(origin)); });

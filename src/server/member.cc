@@ -55,8 +55,8 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const startup::MemberConfig
   auto parts = std::make_unique<Parts>(config, environment, executors, network, std::move(origins->log));
   RETURN_IF_ERROR(parts->state.open(std::move(origins->engine)));
   if (config.is_auto() && !config.force_new_cluster)
-    RETURN_IF_ERROR(startup::check_not_copied(config, parts->dependencies.log.cluster,
-                                              parts->state.machine->cluster()->find(parts->dependencies.log.member)));
+    RETURN_IF_ERROR(
+        startup::check_not_copied(config, parts->state.machine->cluster()->find(parts->dependencies.log.member)));
   RETURN_IF_ERROR(parts->consensus.open());
   parts->received_snapshots = std::make_unique<consensus::ReceivedSnapshots>(
       consensus::ReceivedSnapshots::Parts{*parts->consensus.raft, parts->shared.raft_state, executors.bulk,

@@ -4,6 +4,7 @@
 #include <set>
 #include <utility>
 
+#include "absl/strings/str_replace.h"
 #include "base/errors.h"
 #include "base/mark.h"
 #include "base/mutant.h"
@@ -60,11 +61,7 @@ std::string wait_for_leader(const MemberStatus& self, const MemberStatus& leader
                      leader.waits_for.empty() ? "" : " (" + leader.waits_for + ")");
 }
 
-Prospect find_among_running(const MemberStatus& self, std::vector<const MemberStatus*> running) {
-  // The member that knows most comes first.
-  std::ranges::stable_sort(running, std::greater(), [](const MemberStatus* other) {
-    return std::pair(static_cast<bool>(other->leader), other->applied);
-  });
+Prospect find_among_running(const MemberStatus& self, const std::vector<const MemberStatus*>& running) {
   const MemberStatus& first = *running.front();
   for (const MemberStatus* other : running) {
     if (first.leader && !other->leader && other->cluster != first.cluster) continue;  // it may never get one
@@ -83,8 +80,24 @@ Prospect find_among_running(const MemberStatus& self, std::vector<const MemberSt
         fmt::format("{} has data, but its cluster has no leader. A majority of the members must start with "
                     "their data; if that is lost, see `holdfastutl recover`",
                     first.name));
-  return waiting(first.is_auto ? fmt::format("the cluster of {} hasn't added this member yet", first.name)
+  return waiting(first.is_auto ? fmt::format("the cluster of {} hasn't added this member yet, and its leader isn't in "
+                                             "this member's list or doesn't answer",
+                                             first.name)
                                : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
+}
+
+Prospect find_in_own_cluster(const MemberStatus& self, const DataOwner& owner,
+                             std::vector<const MemberStatus*> running) {
+  // The member that knows most comes first.
+  std::ranges::stable_sort(running, std::greater(), [](const MemberStatus* other) {
+    return std::pair(static_cast<bool>(other->leader), other->applied);
+  });
+  if (!owner.matches(*running.front())) return waiting(owner.explain_mismatch(*running.front()));
+  Prospect prospect = find_among_running(self, running);
+  if (prospect.origin && prospect.origin->cluster != running.front()->cluster && self.state != State::empty)
+    return waiting(fmt::format("another cluster than that of {} has added this member", running.front()->name));
+  prospect.is_own_cluster = true;
+  return prospect;
 }
 
 // Returns why `other` can't be a founder together with this member, or an empty text.
@@ -118,11 +131,11 @@ void ask_by_name(const StatusSurvey& survey, membership::InitialCluster machines
              });
 }
 
-Prospect find_prospect(const MemberStatus& self, const NamedStatuses& others) {
+Prospect find_prospect(const MemberStatus& self, const DataOwner& owner, const NamedStatuses& others) {
   std::vector<const MemberStatus*> running;
   for (const auto& [name, other] : others)
     if (other.ok() && other->is_running()) running.push_back(&*other);
-  if (!running.empty()) return find_among_running(self, std::move(running));
+  if (!running.empty()) return find_in_own_cluster(self, owner, std::move(running));
 
   ClusterOrigin origin{.self = self.id};
   std::vector<std::string> objections;
@@ -144,11 +157,12 @@ Prospect find_prospect(const MemberStatus& self, const NamedStatuses& others) {
   return {.origin = std::move(origin), .is_first = true};
 }
 
-AutoFinder::AutoFinder(Parts parts, const MemberConfig& config, absl::Status unusable)
+AutoFinder::AutoFinder(Parts parts, const MemberConfig& config, absl::Status unusable, DataOwner owner)
     : parts_(std::move(parts)),
       config_(config),
       unusable_(std::move(unusable)),
-      may_be_foreign_(cluster_of_copy(unusable_)),
+      owner_(std::move(owner)),
+      may_be_foreign_(!unusable_.ok()),
       wanted_(config, parts_.log),
       status_{.state = State::starting,
               .name = config.name,
@@ -198,7 +212,10 @@ absl::Status AutoFinder::check_own_entry(const membership::InitialCluster& list)
   if (list == checked_) return absl::OkStatus();
   MemberConfig listed = config_;
   listed.initial_cluster = list;
-  RETURN_IF_ERROR(verify_founding(parts_.names, listed));
+  if (const absl::Status status = verify_founding(parts_.names, listed); !status.ok())
+    return config_.read_members_file
+               ? failed_precondition(absl::StrReplaceAll(status.message(), {{"--initial-cluster", "--members-file"}}))
+               : status;
   checked_ = list;
   return absl::OkStatus();
 }
@@ -232,17 +249,9 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   // A disk may fail for a moment, or be mounted late.
   if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && check_markers(parts_.files, config_).ok())
     parts_.process.restart(fmt::format("{}, unless its data can be used by now; starting again", kNeedsNewId));
-  // After a typo in --data-dir, the directory may be all that is left of another cluster.
-  if (const ClusterId cluster = cluster_of_copy(unusable_)) {
-    may_be_foreign_ = std::ranges::none_of(others, [&](const auto& each) {
-      return each.second.ok() && each.second->is_running() && each.second->cluster == cluster;
-    });
-    if (may_be_foreign_)
-      return wait(
-          fmt::format("no member of the data's cluster {:x} answers; check --data-dir and --wal-dir", cluster.value));
-  }
   const MemberStatus self = status();
-  Prospect prospect = find_prospect(self, others);
+  Prospect prospect = find_prospect(self, owner_, others);
+  may_be_foreign_ = !unusable_.ok() && !prospect.is_own_cluster;
   const std::optional<ClusterOrigin> before = std::exchange(candidate_, prospect.origin);
   if (prospect.needs_new_id) {
     mark<"startup.next_id_refused">();

@@ -16,6 +16,7 @@
 
 #include "base/mutex.h"
 #include "startup/cluster_finder.h"
+#include "startup/data_owner.h"
 #include "startup/member_status.h"
 #include "startup/wanted_members.h"
 
@@ -29,12 +30,13 @@ void ask_by_name(const StatusSurvey& survey, membership::InitialCluster machines
 // What a waiting member concludes from one round.
 struct Prospect {
   std::optional<ClusterOrigin> origin = {};
-  bool is_first = false;      // nobody has founded `origin` yet
-  bool needs_new_id = false;  // a cluster has removed the member's ID, or has seen it run
+  bool is_first = false;        // nobody has founded `origin` yet
+  bool needs_new_id = false;    // a cluster has removed the member's ID, or has seen it run
+  bool is_own_cluster = false;  // the cluster that answers is that of the member's data, if it has any
   std::string waits_for = {};
 };
-// `self` is the member's own status. Pure.
-Prospect find_prospect(const MemberStatus& self, const NamedStatuses& others);
+// `self` is the member's own status, and `owner` that of its unusable data. Pure.
+Prospect find_prospect(const MemberStatus& self, const DataOwner& owner, const NamedStatuses& others);
 
 class AutoFinder {
  public:
@@ -48,8 +50,9 @@ class AutoFinder {
     Logger& log;
     std::function<void(const std::string&)> on_wait = {};  // gets each new reason, on the executor
   };
-  // `unusable` is OK for an empty directory, and otherwise the error that needs_new_id().
-  AutoFinder(Parts parts, const MemberConfig& config, absl::Status unusable);
+  // `unusable` is OK for an empty directory, and otherwise the error that needs_new_id(). Such data is only set
+  // aside for a cluster that `owner` matches.
+  AutoFinder(Parts parts, const MemberConfig& config, absl::Status unusable, DataOwner owner);
 
   // Must be called once, on any thread. `done` runs on the executor, after unusable data has been set aside; the finder
   // must live until then. It gets an error if the disk fails, or if there is no other member that could ever help.
@@ -72,7 +75,8 @@ class AutoFinder {
   const Parts parts_;
   const MemberConfig& config_;
   const absl::Status unusable_;
-  bool may_be_foreign_;  // the data is another member's, and no member of its cluster has answered yet
+  const DataOwner owner_;
+  bool may_be_foreign_;  // it has data, and the last round hasn't shown whose
   WantedMembers wanted_;
   ClusterFinder::Done done_;
   std::string lost_data_;  // why the member isn't empty

@@ -40,45 +40,24 @@ std::string advice_without_peers(const MemberConfig& config) {
       config.data_dir);
 }
 
-void DatabaseFetcher::fetch(absl::Status damage, UniqueFunction<void(absl::Status)> done) {
-  parts_.executor.post([this, damage = std::move(damage), done = std::move(done)]() mutable {
-    damage_ = std::move(damage);
-    done_ = std::move(done);
-    const absl::Status found = find_peers();
-    if (!found.ok()) {
-      const absl::Status both = make_status(
-          damage_.code(), fmt::format("{}. The log can't be used either: {}", message(damage_), message(found)));
-      return done_(needs_new_id(found) ? make_needs_new_id(both) : both);
-    }
-    if (urls_.empty())
-      return done_(make_status(damage_.code(), fmt::format("{}. There is no other member to repair it from. {}",
-                                                           message(damage_), advice_without_peers(config_))));
-    parts_.environment.logger.warn("the database is damaged; fetching another member's",
-                                   {{"error", message(damage_)}, {"peer-urls", urls_}});
-    ask_next_peer();
-  });
-}
-
 // The log says who the members are. Their URLs come from wherever they can still be read.
-absl::Status DatabaseFetcher::find_peers() {
-  const wal::WalEnvironment& environment = parts_.environment;
-  const auto self = wal::read_metadata(environment, config_.wal_path());
-  const auto from = wal::newest_snapshot_entry(environment, config_.wal_path());
+absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  const auto self = wal::read_metadata(environment, config.wal_path());
+  const auto from = wal::newest_snapshot_entry(environment, config.wal_path());
   RETURN_IF_ERROR(self.status());
   RETURN_IF_ERROR(from.status());
-  const auto entries = wal::read_entries(environment, config_.wal_path(), *from);
+  const auto entries = wal::read_entries(environment, config.wal_path(), *from);
   RETURN_IF_ERROR(entries.status());
-  self_ = *self;
-  needed_ = std::max(from->index, Index(1));
+  RepairSources sources{.self = *self, .needed = std::max(from->index, Index(1))};
 
   std::vector<membership::MemberRecord> records =
-      read_stored_peers(environment, config_, config_.backend_path()).value_or(StoredPeers()).members;
+      read_stored_peers(environment, config, config.backend_path()).value_or(StoredPeers()).members;
   raft::ConfState conf_state = from->conf_state.value_or(raft::ConfState());
   const auto snapshot =
-      with_snap_file(environment.files, environment.logger, config_.snap_dir(), {conf_state, from->index, from->term});
+      with_snap_file(environment.files, environment.logger, config.snap_dir(), {conf_state, from->index, from->term});
   if (snapshot.ok()) {
     conf_state = snapshot->metadata.conf_state;
-    if (const auto cluster = membership::from_v2_store_json(snapshot->data.view(), self_.cluster_id))
+    if (const auto cluster = membership::from_v2_store_json(snapshot->data.view(), self->cluster_id))
       for (const auto& [id, member] : cluster->members()) records.push_back(member);
   }
   for (const raft::Entry& entry : *entries) {
@@ -90,21 +69,41 @@ absl::Status DatabaseFetcher::find_peers() {
   // A removal in the log may have been refused, or may not be committed. So a removed member is asked too, unless
   // nobody else is left.
   std::set<MemberId> others = members_of(conf_state, *entries);
-  const bool knows_itself = others.erase(self_.node_id) != 0;  // a member that has just joined doesn't
-  if (config_.force_new_cluster || (others.empty() && knows_itself)) return absl::OkStatus();
+  const bool knows_itself = others.erase(self->node_id) != 0;  // a member that has just joined doesn't
+  if (config.force_new_cluster || (others.empty() && knows_itself)) return sources;
   std::set<std::string> urls;
   for (const membership::MemberRecord& record : records)
-    if (record.id != self_.node_id) urls.insert(record.peer_urls.begin(), record.peer_urls.end());
-  for (const auto& [name, listed] : config_.initial_cluster)
-    if (name != config_.name) urls.insert(listed.begin(), listed.end());
-  for (const std::string& own : config_.advertise_peer_urls) urls.erase(own);
-  urls_.assign(urls.begin(), urls.end());
-  return absl::OkStatus();
+    if (record.id != self->node_id) urls.insert(record.peer_urls.begin(), record.peer_urls.end());
+  for (const auto& [name, listed] : config.initial_cluster)
+    if (name != config.name) urls.insert(listed.begin(), listed.end());
+  for (const std::string& own : config.advertise_peer_urls) urls.erase(own);
+  sources.urls.assign(urls.begin(), urls.end());
+  return sources;
+}
+
+void DatabaseFetcher::fetch(absl::Status damage, UniqueFunction<void(absl::Status)> done) {
+  parts_.executor.post([this, damage = std::move(damage), done = std::move(done)]() mutable {
+    damage_ = std::move(damage);
+    done_ = std::move(done);
+    absl::StatusOr<RepairSources> found = find_repair_sources(parts_.environment, config_);
+    if (!found.ok()) {
+      const absl::Status both = make_status(damage_.code(), fmt::format("{}. The log can't be used either: {}",
+                                                                        message(damage_), message(found.status())));
+      return done_(needs_new_id(found.status()) ? make_needs_new_id(both) : both);
+    }
+    sources_ = *std::move(found);
+    if (sources_.urls.empty())
+      return done_(make_status(damage_.code(), fmt::format("{}. There is no other member to repair it from. {}",
+                                                           message(damage_), advice_without_peers(config_))));
+    parts_.environment.logger.warn("the database is damaged; fetching another member's",
+                                   {{"error", message(damage_)}, {"peer-urls", sources_.urls}});
+    ask_next_peer();
+  });
 }
 
 void DatabaseFetcher::ask(RepairRequest request, absl::Status (DatabaseFetcher::*take)(const RepairAnswer&)) {
-  request.cluster = self_.cluster_id;
-  request.member = self_.node_id;
+  request.cluster = sources_.self.cluster_id;
+  request.member = sources_.self.node_id;
   parts_.remote.ask_for_repair(
       {url_, kTimeout, &parts_.executor}, encode(request), [this, take](const absl::StatusOr<std::string>& bytes) {
         if (!bytes.ok() && file_ != nullptr && retries_left_-- > 0) return ask_for_piece();
@@ -120,12 +119,12 @@ void DatabaseFetcher::ask(RepairRequest request, absl::Status (DatabaseFetcher::
 }
 
 void DatabaseFetcher::ask_next_peer() {
-  url_ = urls_[asked_++ % urls_.size()];
+  url_ = sources_.urls[asked_++ % sources_.urls.size()];
   parts_.remote.get_versions({url_, kGreetingTimeout, &parts_.executor}, [this](const auto& versions) {
     if (!versions.ok()) return on_failure(versions.status());
     if (!versions->is_holdfast)
       return on_failure(absl::UnimplementedError("it runs etcd, which can't send its database"));
-    ask({.kind = RepairRequest::Kind::open, .index = needed_}, &DatabaseFetcher::take_snapshot);
+    ask({.kind = RepairRequest::Kind::open, .index = sources_.needed}, &DatabaseFetcher::take_snapshot);
   });
 }
 
@@ -163,7 +162,7 @@ absl::Status DatabaseFetcher::make_room(uint64_t bytes, bool has_replacement) {
 absl::Status DatabaseFetcher::take_snapshot(const RepairAnswer& answer) {
   auto snapshot = raft::decode_snapshot(answer.snapshot);
   if (!snapshot.ok()) return snapshot.status();
-  if (snapshot->metadata.index < needed_) return absl::DataLossError("its database is too old");
+  if (snapshot->metadata.index < sources_.needed) return absl::DataLossError("its database is too old");
   snapshot_ = *std::move(snapshot);
   bytes_ = answer.bytes;
   written_ = 0;
@@ -189,7 +188,7 @@ void DatabaseFetcher::on_failure(const absl::Status& status) {
       !has_marker(parts_.environment.files, config_, Marker::wrongly_removed).value_or(false))
     return done_(make_needs_new_id(
         make_status(damage_.code(), fmt::format("{}. {} has removed this member", message(damage_), url_))));
-  if (const env::Instant now = parts_.executor.now(); asked_ <= urls_.size() || now >= next_warning_) {
+  if (const env::Instant now = parts_.executor.now(); asked_ <= sources_.urls.size() || now >= next_warning_) {
     next_warning_ = now + kWarningInterval;
     parts_.environment.logger.warn(
         "failed to fetch a database; trying again. If no member of Holdfast can send one, remove this member and add "

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "base/task.h"
 #include "env/executor.h"
 #include "raft/raftpb.h"
@@ -22,6 +22,15 @@ namespace holdfast::startup {
 
 // What an operator can do about damage that no other member can repair.
 std::string advice_without_peers(const MemberConfig& config);
+
+// What the log says about a repair.
+struct RepairSources {
+  wal::Metadata self;
+  Index needed;                        // the log's snapshot
+  std::vector<std::string> urls = {};  // of the other members
+};
+// Changes nothing. Fails if the log can't be read.
+absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment, const MemberConfig& config);
 
 // Runs on `executor`, which may block on the disk. Must be destroyed there, or after it has stopped.
 class DatabaseFetcher {
@@ -39,7 +48,6 @@ class DatabaseFetcher {
   void fetch(absl::Status damage, UniqueFunction<void(absl::Status)> done);
 
  private:
-  absl::Status find_peers();
   void ask(RepairRequest request, absl::Status (DatabaseFetcher::*take)(const RepairAnswer&));
   void ask_next_peer();
   void ask_for_piece();
@@ -55,9 +63,7 @@ class DatabaseFetcher {
   const MemberConfig config_;
   absl::Status damage_;
   UniqueFunction<void(absl::Status)> done_;
-  wal::Metadata self_;
-  Index needed_;  // the log's snapshot
-  std::vector<std::string> urls_;
+  RepairSources sources_;
   size_t asked_ = 0;  // attempts so far
   env::Instant next_warning_;
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "absl/strings/cord.h"
-#include "absl/strings/numbers.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "raft/raftpb.h"
@@ -17,7 +16,6 @@ namespace {
 
 constexpr std::string_view kSetAside = "set-aside-";
 constexpr char kNeedsNewIdPayload[] = "holdfast/needs-new-id";
-constexpr char kClusterPayload[] = "holdfast/cluster-of-copy";
 
 std::string next_id_path(const MemberConfig& config) { return config.data_dir + "/next-member-id"; }
 
@@ -95,21 +93,13 @@ absl::Status check_markers(env::FileSystem& files, const MemberConfig& config) {
   return absl::OkStatus();
 }
 
-absl::Status check_not_copied(const MemberConfig& config, ClusterId cluster, const membership::MemberRecord* stored) {
+absl::Status check_not_copied(const MemberConfig& config, const membership::MemberRecord* stored) {
   if (stored == nullptr || !stored->is_started() || stored->name == config.name ||
       overlap(stored->peer_urls, config.advertise_peer_urls))
     return absl::OkStatus();
-  absl::Status status = failed_precondition(
+  return make_needs_new_id(failed_precondition(
       fmt::format("it is a copy of the data of {} at {} (if that member has moved, start it with its former name)",
-                  stored->name, fmt::join(stored->peer_urls, ",")));
-  status.SetPayload(kClusterPayload, absl::Cord(std::to_string(cluster.value)));
-  return make_needs_new_id(std::move(status));
-}
-
-ClusterId cluster_of_copy(const absl::Status& status) {
-  uint64_t id = 0;
-  const std::string text(status.GetPayload(kClusterPayload).value_or(absl::Cord()));
-  return absl::SimpleAtoi(text, &id) ? ClusterId(id) : ClusterId();
+                  stored->name, fmt::join(stored->peer_urls, ","))));
 }
 
 bool needs_new_id(const absl::Status& status) {

@@ -32,9 +32,7 @@ inline constexpr std::string_view kNeedsNewId = "this member needs a new ID";
 absl::Status check_markers(env::FileSystem& files, const MemberConfig& config);
 // The same if the stored record of the directory's member, which may be null, has another name and other peer URLs. The
 // original may still run, and two members must not vote under one ID.
-absl::Status check_not_copied(const MemberConfig& config, ClusterId cluster, const membership::MemberRecord* stored);
-// Returns the data's cluster for an error of check_not_copied(), and otherwise 0.
-ClusterId cluster_of_copy(const absl::Status& status);
+absl::Status check_not_copied(const MemberConfig& config, const membership::MemberRecord* stored);
 // Returns true for an error of a start after which the member can only return under a new ID.
 bool needs_new_id(const absl::Status& status);
 absl::Status make_needs_new_id(absl::Status status);

@@ -170,9 +170,19 @@ class Auto(MonitorCase):
         owner.stop()
         before = voters_of(mistaken)
         mistaken.stop()
-        mistaken.start(f"--data-dir={owner.data_dir}")
-        harness_wait(lambda: mistaken.has_said("no member of the data's cluster"), PATIENCE, mistaken.log)
-        mistaken.stop()
+        member_dir = pathlib.Path(owner.data_dir, "member")
+        retired = member_dir / "retired"
+        for mistake, prepare, undo in (
+                (f"--data-dir={owner.data_dir}", lambda: None, lambda: None),
+                (f"--data-dir={owner.data_dir}", retired.touch, retired.unlink),
+                (f"--wal-dir={member_dir}/wal", lambda: None, lambda: None),
+                (f"--data-dir={owner.data_dir}", lambda: (member_dir / "wal").rename(member_dir / "elsewhere"),
+                 lambda: (member_dir / "elsewhere").rename(member_dir / "wal"))):
+            prepare()
+            mistaken.start(mistake)
+            self.expect_waiting(mistaken, "belongs to another cluster")
+            mistaken.stop()
+            undo()
         self.assertEqual(owner.start().wait_ready().get("key"), "value")
         self.assertEqual(voters_of(mistaken.start().wait_ready()), before)
 

@@ -22,9 +22,10 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
     config.advertise_peer_urls = {"http://a:1"};
     config.initial_cluster = {{"a", {"http://a:1"}}, {"b", {"http://b:1"}}, {"c", {"http://c:1"}}};
   }
-  void start(absl::Status unusable = absl::OkStatus()) {
+  void start(absl::Status unusable = absl::OkStatus(), DataOwner owner = {}) {
     origin.reset();
-    finder.emplace(AutoFinder::Parts{executor, remote, *this, disk, *this, process, log}, config, std::move(unusable));
+    finder.emplace(AutoFinder::Parts{executor, remote, *this, disk, *this, process, log}, config, std::move(unusable),
+                   std::move(owner));
     finder->find([this](absl::StatusOr<ClusterOrigin> found) { origin = *std::move(found); });
     executor.run();
   }
@@ -163,6 +164,26 @@ TEST_F(AutoFinderTest, DataIsSetAsideOnlyWhenAClusterHasAddedTheMember) {
   start();
   run_rounds();
   EXPECT_FALSE(origin) << "it has had data";
+}
+
+TEST_F(AutoFinderTest, DataIsSetAsideOnlyForItsOwnCluster) {
+  const std::pair<DataOwner, std::string> foreign[] = {{{ClusterId(8), {MemberId(2)}}, "log"},
+                                                       {{ClusterId(7), {MemberId(5)}}, "database"},
+                                                       {{{}, {MemberId(5)}}, "database"}};
+  create_file("/data/member/snap/db");
+  for (const auto& [owner, part] : foreign) {
+    start(absl::DataLossError("damaged"), owner);
+    make_running(finder->status().id);
+    run_rounds();
+    ASSERT_FALSE(origin);
+    EXPECT_TRUE(finder->status().wanted.empty()) << "the leader would remove the member's former self";
+    EXPECT_TRUE(finder->status().waits_for.starts_with("this member's " + part + " belongs to another cluster"));
+    executor.drop_all();
+  }
+  start(absl::DataLossError("damaged"), {ClusterId(7), {MemberId(5)}});
+  make_running(finder->status().id).removed = {MemberId(5)};
+  run_rounds(1);
+  EXPECT_TRUE(origin);
 }
 
 TEST_F(AutoFinderTest, UnusableDataIsTriedAgainWhileNobodyCanHelp) {
