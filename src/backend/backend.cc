@@ -142,7 +142,8 @@ void Backend::force_commit(Task done) {
 }
 
 void Backend::force_commit_twice(Task done) {
-  force_commit([core = core_, done = std::move(done)]() mutable {
+  // The task waits in the core's queue, so it must not own the core.
+  force_commit([core = core_.get(), done = std::move(done)]() mutable {
     core->settle(nullptr);
     done();
   });

@@ -302,11 +302,18 @@ bool LmdbEnv::reserve_space() {
   const uint64_t used = counted_bytes(), length = file_->size().value_or(used);
   const uint64_t reserve = std::clamp(used / kPart, options_.reserve_bytes, 8 * options_.reserve_bytes);
   if (mutant("backend.no_reserve")) return true;
-  if (used + reserve / 2 > length &&
-      absl::IsResourceExhausted(file_->allocate(length, (used + reserve) / page_bytes_ * page_bytes_ - length)))
-    return false;
+  if (used + reserve / 2 > length && !extend_reserve(length, used + reserve - length)) return false;
   reserve_for_tombstones(used + reserve / 2, length);
   return true;
+}
+
+// Leaves some room. On a disk without any, the caretaker suspects another program, and keeps the free pages.
+bool LmdbEnv::extend_reserve(uint64_t length, uint64_t bytes) {
+  const absl::StatusOr<env::DiskSpace> space = files_.disk_space(env::parent_of(options_.path));
+  if (space.ok() && space->available_bytes >= bytes)
+    bytes = std::min(bytes, std::max(space->available_bytes, space->low_bytes() / 2) - space->low_bytes() / 2);
+  bytes = bytes / page_bytes_ * page_bytes_;
+  return bytes == 0 || !absl::IsResourceExhausted(file_->allocate(length, bytes));
 }
 
 // One request can delete all keys, and their tombstones must fit before a compaction can free anything.

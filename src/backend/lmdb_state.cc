@@ -293,17 +293,19 @@ absl::Status visit_free_pages(const FileState& state,
 }
 
 absl::Status check_page_count(const FileState& state) {
-  uint64_t count = state.used_pages();
+  uint64_t count = state.used_pages(), own_pages = 0;
   bool is_sorted = true;
-  RETURN_IF_ERROR(visit_free_pages(state, [&](uint64_t, std::string_view pages) {
+  const auto count_entry = [&](uint64_t, std::string_view pages) {
     uint64_t before = state.meta.last_page + 1;
     for (size_t at = 0; at < pages.size(); at += 8, ++count) {
       const auto page = load<uint64_t>(&pages[at]);
       is_sorted = is_sorted && page >= kMetaPages && page < std::exchange(before, page);
     }
     return is_sorted;
-  }));
-  if (!is_sorted) return damaged_page(state.meta.free.root, "leads to a free list with impossible pages");
+  };
+  RETURN_IF_ERROR(visit_free_pages(state, count_entry, [&](uint64_t, uint64_t pages) { own_pages += pages; }));
+  if (!is_sorted || own_pages != state.meta.free.pages)
+    return damaged_page(state.meta.free.root, "leads to a free list with impossible pages");
   if (count == state.meta.last_page + 1) return absl::OkStatus();
   return damage_error(
       fmt::format("{} pages are used or free, but the meta page counts {}", count, state.meta.last_page + 1));

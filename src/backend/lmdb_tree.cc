@@ -184,6 +184,9 @@ absl::Status TreeCursor::read_frame(size_t level, Frame& frame) const {
   const size_t lower = load<uint16_t>(page->data() + kLowerOffset), upper = load<uint16_t>(page->data() + kUpperOffset);
   if (frame.count < 0 || lower % 2 != 0 || upper < lower) return damaged("has a wrong header");
   const uint16_t flags_max = keys_ == Keys::names ? kDatabaseNode : kBigNode;
+  const auto is_less = [this](std::string_view a, std::string_view b) {
+    return keys_ == Keys::numbers ? load<uint64_t>(a) < load<uint64_t>(b) : is_before(a, b);
+  };
   size_t filled = 0;
   std::string_view before;
   for (ptrdiff_t i = 0; i < frame.count; ++i) {
@@ -192,12 +195,13 @@ absl::Status TreeCursor::read_frame(size_t level, Frame& frame) const {
         (leaf && (node.flags() > flags_max || !has_data_inside(*page, node))))
       return damaged("has a malformed node");
     filled += (kNodeHeaderBytes + node.key.size() + (leaf ? node.data().size() : 0) + 1) & ~size_t{1};
-    if (keys_ == Keys::numbers || (!leaf && i == 0)) continue;
-    if (node.key.empty() || (before.empty() ? is_before(node.key, frame.low) : !is_before(before, node.key)))
+    if (!leaf && i == 0) continue;
+    if (node.key.empty() || (keys_ == Keys::numbers && node.key.size() != sizeof(uint64_t)) ||
+        (before.empty() ? !frame.low.empty() && is_less(node.key, frame.low) : !is_less(before, node.key)))
       return damaged("has keys out of order");
     before = node.key;
   }
-  if (!frame.high.empty() && !before.empty() && !is_before(before, frame.high)) return damaged("has keys out of order");
+  if (!frame.high.empty() && !before.empty() && !is_less(before, frame.high)) return damaged("has keys out of order");
   return upper + filled == page->size() ? absl::OkStatus() : damaged("has lost or overlapping nodes");
 }
 
