@@ -68,7 +68,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
       return;
     }
     if (options_.timeout) {
-      deadline_ = executor().now() + *options_.timeout;
+      deadline_ = executor().now() + std::min(*options_.timeout, kTimeoutMax);
       deadline_timer_ = executor().post_at(deadline_, [this] { on_deadline(); });
     }
     proceed();

@@ -83,19 +83,19 @@ void Candidate::replace_value() {
 void Candidate::wait() {
   wait_for_older_keys(steps_, watcher_, request_.name + "/", revision_, [this](const absl::Status& status) {
     if (!status.ok()) return withdraw(status);
-    if (request_.goal == Goal::lead) return finish(status);
     check_key();
   });
 }
 
-// The lease may have expired during the wait, which deletes the key.
+// The lease may have expired during the wait, which deletes the key. etcd checks that only for locks.
 void Candidate::check_key() {
   steps_.call(op::get(key_).request_range(), [this](const absl::Status& status, pb::RangeResponse& own) {
     if (!status.ok()) return withdraw(status);
-    header_ = own.header();
-    if (own.kvs_size() != 0) return finish(status);
+    if (request_.goal != Goal::lead) header_ = own.header();
+    if (own.kvs_size() != 0 && own.kvs(0).create_revision() == revision_) return finish(status);
     revision_ = 0;
-    finish(failed_precondition("mutex: session is expired"));
+    finish(request_.goal == Goal::lead ? error(EtcdError::election_not_leader)
+                                       : failed_precondition("mutex: session is expired"));
   });
 }
 

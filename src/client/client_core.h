@@ -5,6 +5,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -77,6 +78,9 @@ struct Client::Core {
   std::optional<Leasing> leasing;
   // By endpoint, require_leader and metadata.
   std::map<std::tuple<std::string, bool, decltype(CallOptions::metadata)>, Watcher> watchers;
+  // The names and leases with which a recipes::Mutex or Election of this client competes. Any thread.
+  Mutex claims_mutex;
+  std::set<std::pair<std::string, int64_t>> claims ABSL_GUARDED_BY(claims_mutex);
 };
 
 }  // namespace holdfast::client

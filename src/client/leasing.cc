@@ -189,7 +189,8 @@ class Leasing::Write final : public Operation {
       if (const auto own = leasing_.entries_.find(key); range_end.empty() && own != leasing_.entries_.end())
         checked = std::max(checked, own->second.claim_revision);
       const pb::RangeRequest claims = claims_of(key, range_end);
-      txn.when(mod_revision_of(claims.key()).up_to(claims.range_end()) < checked + 1).otherwise(op::get(claims));
+      txn.when(mod_revision_of(claims.key()).up_to(claims.range_end()) < revision_after(checked))
+          .otherwise(op::get(claims));
     }
     steps_.call(txn.then(operation_).request(), [this](const absl::Status& status, pb::TxnResponse& response) {
       if (!status.ok()) return finish(status);

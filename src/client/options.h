@@ -11,6 +11,9 @@
 
 namespace holdfast::client {
 
+// Longer timeouts count as this one, so that a deadline can't overflow.
+inline constexpr std::chrono::nanoseconds kTimeoutMax = std::chrono::years(100);
+
 // All files are PEM. They are read again for each new connection, so that renewed certificates take effect.
 struct TlsOptions {
   std::string ca_file;           // empty: the system's

@@ -1,6 +1,7 @@
 // A queue of responses between the transport's executor, which adds them, and the thread that reads a Stream.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <deque>
@@ -12,6 +13,7 @@
 #include "base/errors.h"
 #include "base/mutex.h"
 #include "base/task.h"
+#include "client/options.h"
 #include "client/stream.h"
 
 namespace holdfast::client {
@@ -57,7 +59,7 @@ class ResponseQueue final : public MessageSource {
     MutexLock lock(mutex_);
     const auto has_news = [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return ended_ || !responses_.empty(); };
     while (!timeout && !has_news()) readable_.wait(lock);
-    timed_out_ = timeout && !readable_.wait_for(lock, *timeout, has_news);
+    timed_out_ = timeout && !readable_.wait_for(lock, std::min(*timeout, kTimeoutMax), has_news);
     if (responses_.empty()) return false;
     static_cast<Response&>(message) = std::move(responses_.front().first);
     bytes_ -= responses_.front().second;

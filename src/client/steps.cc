@@ -50,7 +50,7 @@ Steps::Steps(AsyncClient& client, CallOptions options) : client_(client), option
 void Steps::set_timeout(std::optional<env::Duration> timeout) {
   options_.timeout = timeout;
   deadline_.reset();
-  if (timeout) deadline_ = client_.executor().now() + *timeout;
+  if (timeout) deadline_ = client_.executor().now() + std::min(*timeout, kTimeoutMax);
 }
 
 void Steps::unary(const char* path, Retry retry, const google::protobuf::MessageLite& request, AsyncClient::Done done) {

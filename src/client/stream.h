@@ -26,7 +26,7 @@ class MessageSource {
 
 // Reads the messages of one call:
 //
-//   auto stream = client.watch("greeting");  // returns at once
+//   auto stream = client.watch("greeting");  // waits until the watch exists
 //   for (pb::WatchResponse response; stream.next(response);) std::cout << response.DebugString();
 //   std::cerr << stream.status() << "\n";
 //

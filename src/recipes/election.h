@@ -25,10 +25,12 @@ namespace pb = etcdserverpb;
 
 class Election {
  public:
+  // A second election with the same session and name fails with FAILED_PRECONDITION while the first is a candidate.
   // `session` must outlive the election.
   Election(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
 
   // Waits until this session leads, and announces `value`. If that fails, the session is no candidate any more.
+  // Returns "election: not leader" if the session was lost during the wait.
   [[nodiscard]] absl::Status campaign(const std::string& value, const client::CallOptions& options = {});
   // Announces another value. Returns "election: not leader" if the session doesn't lead.
   [[nodiscard]] absl::Status proclaim(const std::string& value, const client::CallOptions& options = {});
@@ -47,6 +49,7 @@ class Election {
   const std::string name_;
   std::string key_;
   int64_t revision_ = 0;  // 0: no candidate
+  Claim claim_;
 };
 
 // Reads the leaders of an election: first the current one, then each new value and each new leader. Leaders that have

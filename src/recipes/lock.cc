@@ -1,7 +1,6 @@
 // Implements lock.h and election.h: they wait for the classes of candidate.h.
 #include "recipes/lock.h"
 
-#include <set>
 #include <utility>
 
 #include "base/errors.h"
@@ -36,17 +35,10 @@ absl::Status compete(Session& session, const std::string& name, client::Candidat
 
 // ---- Session
 
-// The names of the locks that a Mutex of this session holds or waits for.
-struct Session::Claims {
-  holdfast::Mutex mutex;
-  std::set<std::string> names ABSL_GUARDED_BY(mutex);
-};
-
 Session::Session(client::Client& client, int64_t lease)
     : client_(&client),
       lease_(lease),
-      renewals_(std::make_unique<client::Stream<pb::LeaseKeepAliveResponse>>(client.keep_alive(lease))),
-      claims_(std::make_shared<Claims>()) {}
+      renewals_(std::make_unique<client::Stream<pb::LeaseKeepAliveResponse>>(client.keep_alive(lease))) {}
 
 absl::StatusOr<Session> Session::open(client::Client& client, const SessionOptions& session,
                                       const client::CallOptions& options) {
@@ -79,30 +71,41 @@ absl::Status Session::close(const client::CallOptions& options) {
   return client_->call(request, options).status();
 }
 
+// ---- Claim
+
+bool Claim::take(const Session& session, const std::string& name) {
+  const std::pair wanted(name, session.lease());
+  if (client_ == &session.client() && name_and_lease_ == wanted) return true;
+  give_up();
+  client::Client::Core& core = session.client().core();
+  const MutexLock lock(core.claims_mutex);
+  if (!core.claims.insert(wanted).second) return false;
+  client_ = &session.client();
+  name_and_lease_ = wanted;
+  return true;
+}
+
+void Claim::give_up() {
+  if (client_ == nullptr) return;
+  client::Client::Core& core = std::exchange(client_, nullptr)->core();
+  const MutexLock lock(core.claims_mutex);
+  core.claims.erase(name_and_lease_);
+}
+
 // ---- Mutex
 
 absl::Status Mutex::acquire(const client::CallOptions& options) { return take(true, options); }
 
 absl::Status Mutex::try_acquire(const client::CallOptions& options) { return take(false, options); }
 
-// Two mutexes of one session would have the same key, and so both would get the lock.
 absl::Status Mutex::take(bool waits, const client::CallOptions& options) {
-  if (!has_claim_) {
-    const MutexLock lock(session_.claims_->mutex);
-    has_claim_ = session_.claims_->names.insert(name_).second;
-  }
-  if (!has_claim_) return failed_precondition("mutex: another mutex of this session has the lock, or waits for it");
+  if (!claim_.take(session_, name_))
+    return failed_precondition("mutex: another mutex of this session has the lock, or waits for it");
   using enum client::Candidate::Goal;
   absl::Status status = compete(session_, name_, {.goal = waits ? lock : try_lock}, options, key_, revision_);
   has_lock_ = status.ok();
-  if (revision_ == 0) give_up_claim();
+  if (revision_ == 0) claim_.give_up();
   return status;
-}
-
-void Mutex::give_up_claim() {
-  if (!std::exchange(has_claim_, false)) return;
-  const MutexLock lock(session_.claims_->mutex);
-  session_.claims_->names.erase(name_);
 }
 
 absl::Status Mutex::release(const client::CallOptions& options) {
@@ -110,7 +113,7 @@ absl::Status Mutex::release(const client::CallOptions& options) {
   if (absl::Status status = session_.client().erase(key_, options).status(); !status.ok()) return status;
   revision_ = 0;
   has_lock_ = false;
-  give_up_claim();
+  claim_.give_up();
   return absl::OkStatus();
 }
 
@@ -120,7 +123,12 @@ pb::Compare Mutex::is_owner() const { return client::create_revision_of(key_) ==
 // ---- Election
 
 absl::Status Election::campaign(const std::string& value, const client::CallOptions& options) {
-  return compete(session_, name_, {.goal = client::Candidate::Goal::lead, .value = value}, options, key_, revision_);
+  if (!claim_.take(session_, name_))
+    return failed_precondition("election: another election of this session leads, or campaigns");
+  absl::Status status =
+      compete(session_, name_, {.goal = client::Candidate::Goal::lead, .value = value}, options, key_, revision_);
+  if (revision_ == 0) claim_.give_up();
+  return status;
 }
 
 absl::Status Election::proclaim(const std::string& value, const client::CallOptions& options) {
@@ -128,13 +136,16 @@ absl::Status Election::proclaim(const std::string& value, const client::CallOpti
   const auto response = session_.client().call(client::proclamation(key_, revision_, session_.lease(), value), options);
   if (!response.ok() || response->succeeded()) return response.status();
   revision_ = 0;
+  claim_.give_up();
   return error(EtcdError::election_not_leader);
 }
 
 absl::Status Election::resign(const client::CallOptions& options) {
   if (revision_ == 0) return absl::OkStatus();
   absl::Status status = session_.client().call(client::resignation(key_, revision_), options).status();
-  if (status.ok()) revision_ = 0;
+  if (!status.ok()) return status;
+  revision_ = 0;
+  claim_.give_up();
   return status;
 }
 

@@ -45,14 +45,28 @@ class Session {
   [[nodiscard]] absl::Status close(const client::CallOptions& options = {});
 
  private:
-  friend class Mutex;
-  struct Claims;
   Session(client::Client& client, int64_t lease);
 
   client::Client* client_;
   int64_t lease_;
   std::unique_ptr<client::Stream<pb::LeaseKeepAliveResponse>> renewals_;
-  std::shared_ptr<Claims> claims_;  // shared only so that the type may be incomplete
+};
+
+// Keeps two locks or elections of one client from competing with the same name and lease. They would have the same key,
+// and so both would win. Internal.
+class Claim {
+ public:
+  Claim() = default;
+  Claim(const Claim&) = delete;
+  ~Claim() { give_up(); }
+
+  // Gives up an earlier claim. Returns false if another object has this one.
+  [[nodiscard]] bool take(const Session& session, const std::string& name);
+  void give_up();
+
+ private:
+  client::Client* client_ = nullptr;  // null: no claim
+  std::pair<std::string, int64_t> name_and_lease_;
 };
 
 // A lock that a session holds. Only one thread at a time may use it.
@@ -60,10 +74,10 @@ class Mutex {
  public:
   // Mutexes with the same name exclude each other. Within one session, the second doesn't wait, but fails with
   // FAILED_PRECONDITION: each thread needs its own session. `session` must outlive the mutex.
+  //
+  // As with etcd, the lock "a" also waits for "a/b", so no name should continue another with a slash. The destructor
+  // doesn't release the lock.
   Mutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
-  Mutex(const Mutex&) = delete;
-  // Doesn't release the lock.
-  ~Mutex() { give_up_claim(); }
 
   // Waits until this session has the lock. If that fails, it stops waiting for it.
   [[nodiscard]] absl::Status acquire(const client::CallOptions& options = {});
@@ -79,13 +93,13 @@ class Mutex {
 
  private:
   [[nodiscard]] absl::Status take(bool waits, const client::CallOptions& options);
-  void give_up_claim();
 
   Session& session_;
   const std::string name_;
   std::string key_;
   int64_t revision_ = 0;  // 0: it has no key. A failed acquire() may be unable to delete its key.
-  bool has_claim_ = false, has_lock_ = false;
+  bool has_lock_ = false;
+  Claim claim_;
 };
 
 }  // namespace holdfast::recipes

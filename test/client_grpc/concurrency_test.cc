@@ -130,6 +130,37 @@ TEST_P(Concurrency, ElectionHasOneLeader) {
   EXPECT_EQ(observer.next(kPatient)->kvs(0).value(), "b1");
 }
 
+TEST_P(Concurrency, ACandidateWhoseSessionIsLostDoesNotLead) {
+  recipes::Session first = session();
+  recipes::Session second = session();
+  recipes::Election a(first, "e");
+  recipes::Election b(second, "e");
+  ASSERT_EQ(a.campaign("a", kPatient), absl::OkStatus());
+  std::thread successor([&] { EXPECT_EQ(b.campaign("b", kPatient), error(EtcdError::election_not_leader)); });
+  while (client->get_prefix("e/", kPatient)->count() < 2) std::this_thread::yield();
+  EXPECT_EQ(second.close(kPatient), absl::OkStatus());
+  EXPECT_EQ(a.resign(kPatient), absl::OkStatus());
+  successor.join();
+}
+
+TEST_P(Concurrency, ALeaseCompetesOnlyOnceForAName) {
+  recipes::Session first = session();
+  recipes::Session twin = *recipes::Session::open(*client, {.lease = first.lease()});
+  recipes::Election a(first, "e");
+  recipes::Election b(twin, "e");
+  ASSERT_EQ(a.campaign("a", {.timeout = std::chrono::nanoseconds::max()}), absl::OkStatus());
+  EXPECT_TRUE(absl::IsFailedPrecondition(b.campaign("b", kPatient)));
+  ASSERT_EQ(a.resign(kPatient), absl::OkStatus());
+  EXPECT_EQ(b.campaign("b", kPatient), absl::OkStatus());
+
+  recipes::Mutex held(first, "lock");
+  ASSERT_EQ(held.acquire(kPatient), absl::OkStatus());
+  ASSERT_EQ(first.close(kPatient), absl::OkStatus());
+  first = session();
+  ASSERT_EQ(held.acquire(kPatient), absl::OkStatus());
+  EXPECT_TRUE(absl::IsFailedPrecondition(recipes::Mutex(first, "lock").acquire(kPatient)));
+}
+
 // CNC-06
 TEST_P(Concurrency, Barriers) {
   recipes::Barrier barrier(*client, "gate");
