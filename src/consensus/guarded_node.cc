@@ -81,7 +81,7 @@ std::string_view GuardedNode::objection_to(const raft::Message& m) const {
   if (unsaved_ticks_ > unsaved_ticks_max_) return "this member's disk hangs";
   if (log_state_ == LogState::recovering && (m.type == vote || m.type == pre_vote || m.type == timeout_now))
     return "this member doesn't vote until a leader has sent its lost entries again. If no leader can be elected "
-           "without it, and acknowledged writes may be lost, delete member/lacks-entries and restart it";
+           "without it, see `holdfastutl recover`";
   if (m.type == heartbeat && m.term >= term()) return m.commit > last ? kEntriesLost : "";
   return log_state_ == LogState::incomplete ? kEntriesLost : "";
 }

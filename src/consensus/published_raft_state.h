@@ -59,8 +59,9 @@ class PublishedRaftState {
   std::atomic<bool> is_learner_{false};
   std::atomic<bool> lacks_entries_{false};
   std::atomic<int64_t> ticked_{0};
-  // On their own cache line, because another thread writes them.
-  alignas(64) std::atomic<uint64_t> applied_{0};
+  // In another cache line, because another thread writes it. With alignas, g++ 12's ASan would misplace it on the stack.
+  [[maybe_unused]] char padding_[64] = {};
+  std::atomic<uint64_t> applied_{0};
 };
 
 // Checks that this member is still the leader (etcd ensureLeadership; LEA-07). While raft's ticks run on time, no check
