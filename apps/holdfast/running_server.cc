@@ -416,13 +416,16 @@ absl::Status RunningServer::open_member() {
     done();
   });
   opened.wait();
-  // Format 1 doesn't depend on the file, so a disk that is too full for it stops nothing.
-  if (status.ok()) startup::store_data_format(w.files, w.settings).IgnoreError();
+  RETURN_IF_ERROR(status);
+  // Format 1 doesn't depend on these files, so a disk that is too full for them stops nothing.
+  startup::store_data_format(w.files, w.settings).IgnoreError();
+  startup::store_cluster_of_database(w.files, w.settings, w.member->info().cluster_id()).IgnoreError();
   return status;
 }
 
 absl::Status RunningServer::open_or_repair_member(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
+  RETURN_IF_ERROR(startup::check_same_cluster({w.files, clock_, log_, w.metrics, w.faults}, w.settings));
   absl::Status status = open_member();
   const bool is_etcd = backend::format_of(w.files, w.settings.backend_path()).value_or(backend::FileFormat::unknown) ==
                        backend::FileFormat::bbolt;

@@ -223,7 +223,7 @@ class StartCheck {
     const auto directory = startup::look_at_data_directory(files_, settings_);
     if (!expect_access(directory.status(), settings_.data_dir)) return "";
     if (directory->has_log) return check_restart();
-    if (settings_.is_auto() && !directory->backend.empty())
+    if (settings_.is_auto() && (!directory->backend.empty() || directory->has_etcd_database))
       return check_replacement(
           absl::DataLossError(fmt::format("there is no log in {}; check --wal-dir", settings_.wal_path())));
     if (!directory->backend.empty() || directory->has_etcd_database)
@@ -270,8 +270,9 @@ class StartCheck {
                                 .token = startup::token_digest(settings_.initial_cluster_token),
                                 .wanted = settings_.initial_cluster},
                                owner, statuses);
-    for (const auto& [name, other] : statuses)
-      if (other.ok() && other->leads() && !owner.matches(*other)) report_.problem(owner.explain_mismatch(*other));
+    const bool is_running =
+        std::ranges::any_of(statuses, [](const auto& each) { return each.second.ok() && each.second->is_running(); });
+    if (is_running && !prospect.is_own_cluster) report_.problem(prospect.waits_for);
     if (prospect.origin) return fmt::format("found a cluster of {}", membership::to_string(settings_.initial_cluster));
     return fmt::format("wait for a cluster to found or to join. At present, {}", prospect.waits_for);
   }
@@ -298,7 +299,7 @@ class StartCheck {
       const auto sources = startup::find_repair_sources({files_, clock_, quiet, metrics, faults}, settings_);
       return sources.ok() && !sources->urls.empty();
     };
-    const absl::Status& damage = data->database.ok() ? data->both : data->database;
+    const absl::Status& damage = !data->both.ok() ? data->both : data->database;
     if (data->log.ok() && backend::is_damage(damage) && !data->is_etcd && !data->is_in_use && has_others()) {
       report_.warning(message(damage));
       return "repair its database from another member of Holdfast";

@@ -261,7 +261,7 @@ void finish_recovery(Console& console, const startup::MemberConfig& config, Revi
       "1. Make sure that no old member starts again. A majority of them would serve the old data to clients.\n"
       "2. Start {} with --data-dir={} and without --wal-dir. The files must belong to the server's user.\n"
       "3. Add the other members, with empty data directories: `holdfastctl member add`.\n"
-      "   With --initial-cluster-state=auto, just start them.\n",
+      "   With --initial-cluster-state=auto, just start them with empty directories.\n",
       config.name, data_dir);
 }
 

@@ -92,10 +92,10 @@ Prospect find_in_own_cluster(const MemberStatus& self, const DataOwner& owner,
   std::ranges::stable_sort(running, std::greater(), [](const MemberStatus* other) {
     return std::pair(static_cast<bool>(other->leader), other->applied);
   });
-  if (!owner.matches(*running.front())) return waiting(owner.explain_mismatch(*running.front()));
+  const MemberStatus& first = *running.front();
+  std::erase_if(running, [&](const MemberStatus* other) { return !owner.matches(*other); });
+  if (running.empty()) return waiting(owner.explain_mismatch(first));
   Prospect prospect = find_among_running(self, running);
-  if (prospect.origin && prospect.origin->cluster != running.front()->cluster && self.state != State::empty)
-    return waiting(fmt::format("another cluster than that of {} has added this member", running.front()->name));
   prospect.is_own_cluster = true;
   return prospect;
 }

@@ -48,6 +48,14 @@ absl::Status sync_names(env::FileSystem& files, const MemberConfig& config) {
 
 absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& path) { return files.exists(path); }
 
+absl::Status database_without_log(const MemberConfig& config) {
+  return make_needs_new_id(failed_precondition(
+      fmt::format("{} has a database, but there is no log in {}; check --wal-dir. If the log is lost, remove this "
+                  "member and add it "
+                  "anew with an empty directory, or make a new cluster with `holdfastutl recover`. Nothing was changed",
+                  config.data_dir, config.wal_path())));
+}
+
 // A crash during the first start may leave a database to which nothing was applied.
 absl::Status refuse_database_without_log(env::FileSystem& files, const MemberConfig& config, const std::string& path) {
   if (backend::format_of(files, path).value_or(backend::FileFormat::unknown) == backend::FileFormat::empty)
@@ -57,11 +65,7 @@ absl::Status refuse_database_without_log(env::FileSystem& files, const MemberCon
   if (applied.value_or(Index(1)) == Index(0)) return absl::OkStatus();
   if (!applied.ok() && !absl::IsDataLoss(applied.status()) && !absl::IsFailedPrecondition(applied.status()))
     return applied.status();
-  return make_needs_new_id(failed_precondition(
-      fmt::format("{} has a database, but there is no log in {}; check --wal-dir. If the log is lost, remove this "
-                  "member and add it "
-                  "anew with an empty directory, or make a new cluster with `holdfastutl recover`. Nothing was changed",
-                  config.data_dir, config.wal_path())));
+  return database_without_log(config);
 }
 
 }  // namespace
@@ -92,6 +96,9 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, con
   auto found = look_at_data_directory(files, config);
   if (found.ok() && !found->has_log && !found->backend.empty())
     RETURN_IF_ERROR(refuse_database_without_log(files, config, found->backend));
+  // Otherwise the takeover refuses it, but only after the member has given up its ID.
+  if (found.ok() && !found->has_log && found->has_etcd_database && config.is_auto())
+    return database_without_log(config);
   return found;
 }
 

@@ -9,6 +9,7 @@
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
 #include "startup/data_format.h"
+#include "startup/data_owner.h"
 #include "startup/snapshot_import.h"
 #include "startup/takeover.h"
 #include "wal/record.h"
@@ -197,6 +198,7 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
   check.identity = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{});
   check.database =
       directory.ok() ? read_database(environment, config, open_backend, *directory, check) : directory.status();
+  if (absl::Status status = check_same_cluster(environment, config); !status.ok()) check.both = std::move(status);
   auto log = read_log(environment, config);
   check.log = log.status();
   if (!log.ok()) return check;

@@ -1,5 +1,6 @@
-// DataOwner says which cluster a member's unusable data comes from. The data is set aside only for that cluster: after a
-// typo in --data-dir or --wal-dir, it may be all that is left of another one (docs/decisions/0100).
+// DataOwner says which cluster a member's data comes from. After a typo in --data-dir or --wal-dir, the log or the
+// database may be all that is left of another cluster. They are then neither used together, nor repaired, nor set aside
+// (docs/decisions/0100). The functions block on the disk.
 #pragma once
 
 #include <set>
@@ -14,8 +15,9 @@ namespace holdfast::startup {
 
 // The log and the database are compared separately, because they may be in different directories.
 struct DataOwner {
-  ClusterId cluster = {};           // according to the log; 0: unknown
-  std::set<MemberId> members = {};  // according to the database; empty: unknown
+  ClusterId cluster = {};              // according to the log; 0: unknown
+  std::set<MemberId> members = {};     // according to the database; empty: unknown
+  ClusterId cluster_of_database = {};  // according to store_cluster_of_database(); 0: unknown
 
   // Returns true if `other` runs, and nothing that is known about the data contradicts its cluster.
   bool matches(const MemberStatus& other) const;
@@ -24,7 +26,13 @@ struct DataOwner {
 };
 
 // Reads what damage has left readable, and changes nothing. A retired member that never had a key has no owner, because
-// its cluster may never have run. Blocks on the disk.
+// its cluster may never have run.
 DataOwner read_data_owner(const wal::WalEnvironment& environment, const MemberConfig& config);
+
+// A database doesn't contain its cluster's ID. So an empty file beside it has this name, followed by the ID.
+inline constexpr std::string_view kClusterFilePrefix = "cluster-";
+absl::Status store_cluster_of_database(env::FileSystem& files, const MemberConfig& config, ClusterId cluster);
+// Returns an error that needs_new_id() if that file names another cluster than the log does.
+absl::Status check_same_cluster(const wal::WalEnvironment& environment, const MemberConfig& config);
 
 }  // namespace holdfast::startup

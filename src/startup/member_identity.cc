@@ -7,6 +7,7 @@
 #include "fmt/format.h"
 #include "raft/raftpb.h"
 #include "startup/data_format.h"
+#include "startup/data_owner.h"
 #include "startup/wanted_members.h"
 #include "wal/record.h"
 
@@ -37,7 +38,8 @@ std::vector<std::string> names_in(env::FileSystem& files, const std::string& fol
 bool is_own_file(std::string_view name) {
   return name.ends_with(".wal") || name.ends_with(".snap") || name.ends_with(".snap.db") || name == "0.tmp" ||
          name == "1.tmp" || name == "db" || name == "db-lock" || name == "db.guard" || name == "db.damaged" ||
-         name == "tokens" || name.starts_with(kDataFormatPrefix) || std::ranges::count(kMarkerNames, name) != 0;
+         name == "tokens" || name.starts_with(kDataFormatPrefix) || name.starts_with(kClusterFilePrefix) ||
+         std::ranges::count(kMarkerNames, name) != 0;
 }
 
 // Keeps files of other programs, and the folders that have any. What can't be deleted only takes space.

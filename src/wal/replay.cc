@@ -327,9 +327,8 @@ absl::StatusOr<Metadata> read_metadata(const WalEnvironment& environment, const 
     const auto open = open_for_read(environment.files, directory, {name});
     if (!open.ok()) continue;
     Decoder decoder(open->sources);
-    Replay replay(SnapshotRecord{}, Replay::Entries::skipped);
-    replay.scan(decoder).IgnoreError();
-    if (!replay.metadata().empty()) return decode_metadata(replay.metadata());
+    for (Record record; decoder.next(record).value_or(false);)
+      if (record.type == RecordType::metadata) return decode_metadata(record.data);
   }
   return absl::DataLossError("no segment in " + directory + " has readable metadata");
 }

@@ -115,7 +115,12 @@ class Auto(MonitorCase):
         def remove():
             first.etcdctl_when_healthy("member", "remove", f"{before['m3']:x}")
 
-        for harm in (damage_log, lambda: shutil.rmtree(third.data_dir + "/member/wal"), restore_older_copy, remove,
+        def leave_etcds_database():
+            shutil.rmtree(third.data_dir + "/member/wal")
+            first.etcdctl("snapshot", "save", third.data_dir + "/member/snap/db")
+
+        for harm in (damage_log, leave_etcds_database,
+                     lambda: shutil.rmtree(third.data_dir + "/member/wal"), restore_older_copy, remove,
                      lambda: (remove(), pathlib.Path(third.data_dir, "member/snap/db").write_bytes(b"damage" * 9999))):
             before = voters_of(first)
             third.stop()
@@ -176,10 +181,12 @@ class Auto(MonitorCase):
                 (f"--data-dir={owner.data_dir}", lambda: None, lambda: None),
                 (f"--data-dir={owner.data_dir}", retired.touch, retired.unlink),
                 (f"--wal-dir={member_dir}/wal", lambda: None, lambda: None),
+                # This log is long enough to continue that database.
+                (f"--data-dir={owner.data_dir} --wal-dir={mistaken.data_dir}/member/wal", lambda: None, lambda: None),
                 (f"--data-dir={owner.data_dir}", lambda: (member_dir / "wal").rename(member_dir / "elsewhere"),
                  lambda: (member_dir / "elsewhere").rename(member_dir / "wal"))):
             prepare()
-            mistaken.start(mistake)
+            mistaken.start(*mistake.split())
             self.expect_waiting(mistaken, "belongs to another cluster")
             mistaken.stop()
             undo()
