@@ -302,16 +302,20 @@ bool LmdbEnv::reserve_space() {
   const uint64_t used = counted_bytes(), length = file_->size().value_or(used);
   const uint64_t reserve = std::clamp(used / kPart, options_.reserve_bytes, 8 * options_.reserve_bytes);
   if (mutant("backend.no_reserve")) return true;
-  if (used + reserve / 2 > length && !extend_reserve(length, used + reserve - length)) return false;
+  if (used + reserve / 2 > length && !extend_reserve(length, used + reserve / 4, used + reserve)) return false;
   reserve_for_tombstones(used + reserve / 2, length);
   return true;
 }
 
-// Leaves some room. On a disk without any, the caretaker suspects another program, and keeps the free pages.
-bool LmdbEnv::extend_reserve(uint64_t length, uint64_t bytes) {
+// Extends the file to `wanted`, or at least to `needed` if that leaves some room. On a disk without any, the caretaker suspects
+// another program, and keeps the free pages.
+bool LmdbEnv::extend_reserve(uint64_t length, uint64_t needed, uint64_t wanted) {
+  uint64_t bytes = wanted - length;
   const absl::StatusOr<env::DiskSpace> space = files_.disk_space(env::parent_of(options_.path));
-  if (space.ok() && space->available_bytes >= bytes)
-    bytes = std::min(bytes, std::max(space->available_bytes, space->low_bytes() / 2) - space->low_bytes() / 2);
+  if (space.ok() && space->available_bytes >= bytes) {
+    const uint64_t spare = space->available_bytes - std::min(space->available_bytes, space->low_bytes() / 2);
+    bytes = std::clamp(spare, needed - std::min(needed, length), bytes);
+  }
   bytes = bytes / page_bytes_ * page_bytes_;
   return bytes == 0 || !absl::IsResourceExhausted(file_->allocate(length, bytes));
 }

@@ -96,7 +96,7 @@ class LmdbEnv {
   absl::Status restore(uint64_t page, std::string_view bytes);
   absl::Status write_error(int rc, std::string_view operation);
   bool reserve_space();
-  bool extend_reserve(uint64_t length, uint64_t bytes);  // false: the disk is full
+  bool extend_reserve(uint64_t length, uint64_t needed, uint64_t wanted);  // false: the disk is full
   void reserve_for_tombstones(uint64_t from, uint64_t length);
 
   LmdbOptions options_;
