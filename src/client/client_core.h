@@ -37,6 +37,12 @@ class ClientTasks {
   env::Executor* executor_ ABSL_GUARDED_BY(mutex_);
 };
 
+// The names and leases with which the mutexes and elections of a client compete (recipes::Claim).
+struct Claims {
+  Mutex mutex;
+  std::set<std::pair<std::string, int64_t>> taken ABSL_GUARDED_BY(mutex);
+};
+
 struct Client::Core {
   Core(std::unique_ptr<Transport> connections, Options options);
   ~Core();
@@ -78,9 +84,7 @@ struct Client::Core {
   std::optional<Leasing> leasing;
   // By endpoint, require_leader and metadata.
   std::map<std::tuple<std::string, bool, decltype(CallOptions::metadata)>, Watcher> watchers;
-  // The names and leases with which a recipes::Mutex or Election of this client competes. Any thread.
-  Mutex claims_mutex;
-  std::set<std::pair<std::string, int64_t>> claims ABSL_GUARDED_BY(claims_mutex);
+  const std::shared_ptr<Claims> claims = std::make_shared<Claims>();  // shared with those that have one
 };
 
 }  // namespace holdfast::client

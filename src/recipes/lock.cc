@@ -75,21 +75,21 @@ absl::Status Session::close(const client::CallOptions& options) {
 
 bool Claim::take(const Session& session, const std::string& name) {
   const std::pair wanted(name, session.lease());
-  if (client_ == &session.client() && name_and_lease_ == wanted) return true;
+  const std::shared_ptr<client::Claims>& claims = session.client().core().claims;  // shared with the client
+  if (claims_ == claims && name_and_lease_ == wanted) return true;
   give_up();
-  client::Client::Core& core = session.client().core();
-  const MutexLock lock(core.claims_mutex);
-  if (!core.claims.insert(wanted).second) return false;
-  client_ = &session.client();
+  const MutexLock lock(claims->mutex);
+  if (!claims->taken.insert(wanted).second) return false;
+  claims_ = claims;
   name_and_lease_ = wanted;
   return true;
 }
 
 void Claim::give_up() {
-  if (client_ == nullptr) return;
-  client::Client::Core& core = std::exchange(client_, nullptr)->core();
-  const MutexLock lock(core.claims_mutex);
-  core.claims.erase(name_and_lease_);
+  const auto claims = std::exchange(claims_, nullptr);
+  if (claims == nullptr) return;
+  const MutexLock lock(claims->mutex);
+  claims->taken.erase(name_and_lease_);
 }
 
 // ---- Mutex

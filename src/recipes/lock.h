@@ -19,6 +19,10 @@
 #include "absl/status/statusor.h"
 #include "client/client.h"
 
+namespace holdfast::client {
+struct Claims;
+}
+
 namespace holdfast::recipes {
 
 namespace pb = etcdserverpb;
@@ -65,7 +69,7 @@ class Claim {
   void give_up();
 
  private:
-  client::Client* client_ = nullptr;  // null: no claim
+  std::shared_ptr<client::Claims> claims_;  // shared with the client, which may end first; null: no claim
   std::pair<std::string, int64_t> name_and_lease_;
 };
 
