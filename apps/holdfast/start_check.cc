@@ -221,6 +221,7 @@ class StartCheck {
       if (!status.ok()) report_.problem(fmt::format("--members-file can't be used: {}", message(status)));
     }
     const auto directory = startup::look_at_data_directory(files_, settings_);
+    if (backend::is_damage(directory.status())) return check_restart();  // the database is missing
     if (!expect_access(directory.status(), settings_.data_dir)) return "";
     if (directory->has_log) return check_restart();
     if (settings_.is_auto() && (!directory->backend.empty() || directory->has_etcd_database))
@@ -281,8 +282,8 @@ class StartCheck {
     env::NullMetrics metrics;
     env::NoFaults faults;
     const auto data =
-        startup::check_data_directory({files_, clock_, report_, metrics, faults}, settings_,
-                                      [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
+        startup::read_data_directory({files_, clock_, report_, metrics, faults}, settings_,
+                                     [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     absl::Status unusable = startup::check_markers(files_, settings_);
     for (const absl::Status& status : {data->log, data->both})

@@ -10,6 +10,7 @@
 #include "membership/initial_cluster.h"
 #include "raft/raftpb.h"
 #include "startup/data_check.h"
+#include "startup/data_owner.h"
 #include "startup/member_identity.h"
 #include "startup/member_records.h"
 #include "startup/snapshot_import.h"
@@ -132,6 +133,7 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
   RETURN_IF_ERROR(set_marker(environment.files, config, Marker::lacks_entries,
                              own != origin.remotes.end() && !own->client_urls.empty()));
   RETURN_IF_ERROR(set_marker(environment.files, config, Marker::retired, false));
+  RETURN_IF_ERROR(store_cluster_of_database(environment.files, config, {}));  // the file may outlast a deleted database
   auto wal = wal::Wal::create(environment, wal_options(config), config.wal_path(),
                               wal::encode(wal::Metadata{log.member, log.cluster}), log.contents.hard_state,
                               log.contents.entries);

@@ -185,6 +185,7 @@ absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& enviro
 
 absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
                                               const OpenBackendFile& open_backend) {
+  RETURN_IF_ERROR(check_same_cluster(environment, config));
   RETURN_IF_ERROR(check_data_format(environment.files, config));
   auto directory = look_for_databases(environment.files, config);
   if (directory.ok() && directory->backend.empty() && !directory->has_etcd_database) {
@@ -198,7 +199,6 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
   check.identity = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{});
   check.database =
       directory.ok() ? read_database(environment, config, open_backend, *directory, check) : directory.status();
-  if (absl::Status status = check_same_cluster(environment, config); !status.ok()) check.both = std::move(status);
   auto log = read_log(environment, config);
   check.log = log.status();
   if (!log.ok()) return check;

@@ -60,7 +60,7 @@ struct DataCheck {
 };
 
 // Reads the log and the whole database, also while a member runs. Only `data_dir` and `wal_dir` of the configuration
-// matter. NotFound if no member has run there.
+// matter. NotFound if no member has run there, FailedPrecondition if log and database belong to different clusters.
 absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
                                                const OpenBackendFile& open_backend);
 // The same, but a missing log or a missing database counts as damage. NotFound if both are missing.

@@ -12,6 +12,8 @@ namespace holdfast::startup {
 
 namespace {
 
+constexpr std::string_view kClusterFilePrefix = "cluster-";
+
 bool has_no_keys(backend::DatabaseFile& database) {
   return database.for_each(backend::Bucket::key, [](const auto&) { return absl::CancelledError(); }).ok();
 }
@@ -22,9 +24,7 @@ std::string cluster_path(const MemberConfig& config, ClusterId cluster) {
 
 ClusterId read_cluster_of_database(env::FileSystem& files, const MemberConfig& config) {
   for (const std::string& name : files.list(config.snap_dir()).value_or(std::vector<std::string>()))
-    if (name.starts_with(kClusterFilePrefix))
-      if (const auto id = membership::parse_member_key(name.substr(kClusterFilePrefix.size())))
-        return ClusterId(id->value);
+    if (const ClusterId cluster = cluster_of_file(name)) return cluster;
   return {};
 }
 
@@ -61,16 +61,21 @@ DataOwner read_data_owner(const wal::WalEnvironment& environment, const MemberCo
     return absl::OkStatus();
   };
   (*database)->for_each(backend::Bucket::members, note_member).IgnoreError();
-  const bool is_unused = owner.members.contains(log.node_id) && has_no_keys(**database) &&
+  const bool is_unused = (!log.node_id || owner.members.contains(log.node_id)) && has_no_keys(**database) &&
                          has_marker(environment.files, config, Marker::retired).value_or(false);
   return is_unused ? DataOwner() : owner;
+}
+
+ClusterId cluster_of_file(std::string_view name) {
+  if (!name.starts_with(kClusterFilePrefix)) return {};
+  return ClusterId(membership::parse_member_key(name.substr(kClusterFilePrefix.size())).value_or(MemberId()).value);
 }
 
 absl::Status store_cluster_of_database(env::FileSystem& files, const MemberConfig& config, ClusterId cluster) {
   const ClusterId stored = read_cluster_of_database(files, config);
   if (stored == cluster) return absl::OkStatus();
   if (stored) RETURN_IF_ERROR(files.remove(cluster_path(config, stored)));  // of a database that was deleted
-  RETURN_IF_ERROR(files.open(cluster_path(config, cluster), env::OpenMode::create_or_open).status());
+  if (cluster) RETURN_IF_ERROR(files.open(cluster_path(config, cluster), env::OpenMode::create_or_open).status());
   return files.sync_directory(config.snap_dir());
 }
 

@@ -29,9 +29,10 @@ struct DataOwner {
 // its cluster may never have run.
 DataOwner read_data_owner(const wal::WalEnvironment& environment, const MemberConfig& config);
 
-// A database doesn't contain its cluster's ID. So an empty file beside it has this name, followed by the ID.
-inline constexpr std::string_view kClusterFilePrefix = "cluster-";
+// A database doesn't contain its cluster's ID, so an empty file beside it has that in its name. 0 removes the file.
 absl::Status store_cluster_of_database(env::FileSystem& files, const MemberConfig& config, ClusterId cluster);
+// Returns the cluster if `name` is that of such a file, and otherwise 0.
+ClusterId cluster_of_file(std::string_view name);
 // Returns an error that needs_new_id() if that file names another cluster than the log does.
 absl::Status check_same_cluster(const wal::WalEnvironment& environment, const MemberConfig& config);
 

@@ -38,7 +38,7 @@ std::vector<std::string> names_in(env::FileSystem& files, const std::string& fol
 bool is_own_file(std::string_view name) {
   return name.ends_with(".wal") || name.ends_with(".snap") || name.ends_with(".snap.db") || name == "0.tmp" ||
          name == "1.tmp" || name == "db" || name == "db-lock" || name == "db.guard" || name == "db.damaged" ||
-         name == "tokens" || name.starts_with(kDataFormatPrefix) || name.starts_with(kClusterFilePrefix) ||
+         name == "tokens" || name.starts_with(kDataFormatPrefix) || cluster_of_file(name) ||
          std::ranges::count(kMarkerNames, name) != 0;
 }
 

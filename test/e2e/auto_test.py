@@ -190,6 +190,10 @@ class Auto(MonitorCase):
             self.expect_waiting(mistaken, "belongs to another cluster")
             mistaken.stop()
             undo()
+        mixed = subprocess.run([harness.UTL, "recover", owner.data_dir, f"--old-wal-dirs={mistaken.data_dir}/member/wal",
+                                "--data-dir", owner.data_dir + ".new", "--yes"], capture_output=True, text=True)
+        self.assertNotEqual(mixed.returncode, 0)
+        self.assertIn("the database is that of another one", mixed.stdout + mixed.stderr)
         self.assertEqual(owner.start().wait_ready().get("key"), "value")
         self.assertEqual(voters_of(mistaken.start().wait_ready()), before)
 
