@@ -38,6 +38,9 @@ std::string advice_to_proceed(const std::string& reason) {
        "Check the member's --data-dir and --wal-dir. If the cluster was recovered or restored since the member last "
        "ran, stop the member, move its data away, and start it."},
       {"--wal-dir", "Check the member's --wal-dir, and that its disk is mounted."},
+      {"--leader-priority",
+       "If this lasts, check that the leader is in the member's list and can be reached, and that a running member has "
+       "--initial-cluster-state=auto and a --leader-priority above 0."},
       {"--members-file", "Correct that file."},
       {"token", "Give all members the same --initial-cluster-token."},
       {"another cluster", kAdviceForTwoClusters},

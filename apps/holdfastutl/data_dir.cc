@@ -24,6 +24,7 @@
 #include "membership/version.h"
 #include "startup/data_check.h"
 #include "startup/data_format.h"
+#include "startup/data_owner.h"
 #include "startup/database_fetcher.h"
 #include "startup/takeover.h"
 #include "wal/record.h"
@@ -324,6 +325,7 @@ absl::Status defragment(Console& console, const DataDir& dir) {
 absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const MigrateOptions& options) {
   const auto target = parse_target_version(options);
   if (!target.ok()) return target.status();
+  RETURN_IF_ERROR(startup::check_same_cluster(console.wal_environment(), dir.paths()));
   const FileOwners owners(dir);
   auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
@@ -344,6 +346,7 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
   if (status.ok() && changes && is_etcd) status = replace_etcd_database(console, dir, *database->engine);
   if (status.ok() && !is_etcd) status = convert_to_etcd(console, dir, *std::move(database), stored.at.index);
   if (!status.ok()) return status;
+  RETURN_IF_ERROR(startup::store_cluster_of_database(console.files, dir.paths(), {}));  // etcd wouldn't keep it true
   const char* changed = options.force ? "forcefully set storage version" : "updated storage version";
   fmt::print(stderr, "{}\t{{\"storage-version\": \"{}\"}}\n", changes ? changed : "storage version up-to-date",
              version.major_minor());

@@ -307,7 +307,7 @@ bool LmdbEnv::reserve_space() {
   return true;
 }
 
-// Extends the file to `wanted`, or at least to `needed` if that leaves some room. On a disk without any, the caretaker suspects
+// Extends the file to `wanted` as far as that leaves some room, and at least to `needed`. On a disk without any, the caretaker suspects
 // another program, and keeps the free pages.
 bool LmdbEnv::extend_reserve(uint64_t length, uint64_t needed, uint64_t wanted) {
   uint64_t bytes = wanted - length;

@@ -55,8 +55,10 @@ std::string wait_for_leader(const MemberStatus& self, const MemberStatus& leader
   if (leader.is_auto && !leader.wanted.contains(self.name))
     return fmt::format("{} isn't in the list of wanted members of the leader {}", self.name, leader.name);
   if (!leader.is_auto)
-    return fmt::format("the leader {} runs without --initial-cluster-state=auto, and a member with it must take over",
-                       leader.name);
+    return fmt::format(
+        "the leader {} runs without --initial-cluster-state=auto, and a member with it and a --leader-priority above 0 "
+        "must take over",
+        leader.name);
   return fmt::format("the leader {} hasn't added this member yet{}", leader.name,
                      leader.waits_for.empty() ? "" : " (" + leader.waits_for + ")");
 }
@@ -80,10 +82,12 @@ Prospect find_among_running(const MemberStatus& self, const std::vector<const Me
         fmt::format("{} has data, but its cluster has no leader. A majority of the members must start with "
                     "their data; if that is lost, see `holdfastutl recover`",
                     first.name));
-  return waiting(first.is_auto ? fmt::format("the cluster of {} hasn't added this member yet, and its leader isn't in "
-                                             "this member's list or doesn't answer",
-                                             first.name)
-                               : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
+  return waiting(
+      first.is_auto
+          ? fmt::format("the cluster of {} hasn't added this member yet. Its leader doesn't answer, or runs etcd; a "
+                        "member with --initial-cluster-state=auto and a --leader-priority above 0 must lead",
+                        first.name)
+          : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
 }
 
 Prospect find_in_own_cluster(const MemberStatus& self, const DataOwner& owner,

@@ -83,10 +83,10 @@ absl::Status check_same_cluster(const wal::WalEnvironment& environment, const Me
   const ClusterId of_database = read_cluster_of_database(environment.files, config);
   const ClusterId of_log = of_database ? read_identity(environment, config).cluster_id : ClusterId();
   if (!of_log || of_log == of_database) return absl::OkStatus();
-  return make_needs_new_id(failed_precondition(fmt::format(
-      "the log in {} is that of cluster {:x}, but the database is that of another one ({}); check --data-dir and "
-      "--wal-dir. Nothing was changed",
-      config.wal_path(), of_log.value, cluster_path(config, of_database))));
+  return make_needs_new_id(failed_precondition(
+      fmt::format("the log in {} is that of cluster {:x}, but the database is that of another one ({}); check both "
+                  "directories. Nothing was changed",
+                  config.wal_path(), of_log.value, cluster_path(config, of_database))));
 }
 
 }  // namespace holdfast::startup

@@ -71,6 +71,10 @@ absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& env
   std::set<MemberId> others = members_of(conf_state, *entries);
   const bool knows_itself = others.erase(self->node_id) != 0;  // a member that has just joined doesn't
   if (config.force_new_cluster || (others.empty() && knows_itself)) return sources;
+  // If the data directory is empty, only the flags say which cluster is meant: --wal-dir may name another one's log.
+  if (config.is_auto() && !config.wal_dir.empty() &&
+      environment.files.list(config.snap_dir()).value_or(std::vector<std::string>()).empty())
+    records.clear();
   std::set<std::string> urls;
   for (const membership::MemberRecord& record : records)
     if (record.id != self->node_id) urls.insert(record.peer_urls.begin(), record.peer_urls.end());

@@ -13,6 +13,7 @@
 #include "membership/v2_store.h"
 #include "membership/version.h"
 #include "startup/data_check.h"
+#include "startup/member_identity.h"
 #include "startup/member_records.h"
 #include "startup/snapshot_import.h"
 #include "wal/replay.h"
@@ -88,6 +89,27 @@ absl::Status check_members(DatabaseFile& database, const MemberConfig& config, E
   return version.status();
 }
 
+// etcd's database doesn't name its cluster, but its members do. They count only if the directory lacks the log's .snap
+// file, because old restore tools leave another cluster's members in the database (VD-36).
+absl::Status check_log_knows_members(DatabaseFile& database, const MemberConfig& config, const EtcdData& data) {
+  std::set<MemberId> known = members_of(data.snapshot.metadata.conf_state, {});
+  if (!data.snapshot.data.empty() || (known.empty() && data.snapshot.metadata.index != Index(0)))
+    return absl::OkStatus();
+  for (const raft::Entry& entry : data.entries)
+    if (entry.type == raft::EntryType::conf_change)
+      if (const auto change = raft::decode_conf_change(entry.data); change.ok()) known.insert(change->node_id);
+  size_t stored = 0, common = 0;
+  RETURN_IF_ERROR(database.for_each(Bucket::members, [&](const DatabaseFile::Cursor& at) {
+    ++stored;
+    common += known.count(membership::parse_member_key(at.key()).value_or(MemberId()));
+    return absl::OkStatus();
+  }));
+  if (stored == 0 || known.empty() || common > 0) return absl::OkStatus();
+  return make_needs_new_id(
+      refused(config, fmt::format("the log in {} knows none of the database's members, and is that of another cluster",
+                                  config.wal_path())));
+}
+
 absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& environment, const MemberConfig& config,
                             const wal::SnapshotRecord& last, EtcdData& data) {
   RETURN_IF_ERROR(check_versions(database, config));
@@ -98,6 +120,7 @@ absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& e
   auto entries = wal::read_entries(environment, config.wal_path(), {.index = last.index, .term = last.term});
   if (!entries.ok()) return entries.status();
   data.entries = *std::move(entries);
+  RETURN_IF_ERROR(check_log_knows_members(database, config, data));
   RETURN_IF_ERROR(check_v2_keys(config, data));
   data.mismatch = check_log_reaches(data.entries.empty() ? last.index : data.entries.back().index, data.consistent);
   std::erase_if(data.entries, [&](const raft::Entry& entry) { return entry.index > data.consistent; });

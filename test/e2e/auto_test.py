@@ -194,6 +194,9 @@ class Auto(MonitorCase):
                                 "--data-dir", owner.data_dir + ".new", "--yes"], capture_output=True, text=True)
         self.assertNotEqual(mixed.returncode, 0)
         self.assertIn("the database is that of another one", mixed.stdout + mixed.stderr)
+        mixed = subprocess.run([harness.UTL, "migrate", "--data-dir", owner.data_dir, "--target-version=3.7",
+                                f"--wal-dir={mistaken.data_dir}/member/wal"], capture_output=True, text=True)
+        self.assertIn("the database is that of another one", mixed.stderr)
         self.assertEqual(owner.start().wait_ready().get("key"), "value")
         self.assertEqual(voters_of(mistaken.start().wait_ready()), before)
 

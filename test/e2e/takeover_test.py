@@ -48,6 +48,19 @@ class TakeOver(unittest.TestCase):
         self.addCleanup(server.close)
         return server.start()
 
+    def test_the_log_of_another_cluster_is_refused(self):
+        etcd, other = self.member(), self.member()
+        for i in range(5):
+            other.etcdctl("put", "key", str(i))
+        etcd.stop(), other.stop()
+        data = os.path.join(etcd.folder, "data")
+        before = files_under(data)
+        result = subprocess.run([HOLDFAST, f"--data-dir={data}", f"--wal-dir={other.folder}/data/member/wal",
+                                 f"--listen-client-urls={etcd.url}", f"--advertise-client-urls={etcd.url}",
+                                 "--listen-peer-urls=http://127.0.0.1:0"], capture_output=True, text=True, timeout=60)
+        self.assertIn("is that of another cluster", result.stderr)
+        self.assertEqual(files_under(data), before)
+
     def fill(self, etcd):
         for i in range(120):
             etcd.etcdctl("put", f"key{i % 40}", f"value {i}" * (1 + i % 50))
