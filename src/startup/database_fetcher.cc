@@ -73,8 +73,11 @@ absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& env
   if (config.force_new_cluster || (others.empty() && knows_itself)) return sources;
   // If the data directory is empty, only the flags say which cluster is meant: --wal-dir may name another one's log.
   if (config.is_auto() && !config.wal_dir.empty() &&
-      environment.files.list(config.snap_dir()).value_or(std::vector<std::string>()).empty())
+      environment.files.list(config.snap_dir()).value_or(std::vector<std::string>()).empty()) {
+    if (config.initial_cluster.size() <= 1)
+      return failed_precondition("it has other members, but the list has none; check --wal-dir, or list them");
     records.clear();
+  }
   std::set<std::string> urls;
   for (const membership::MemberRecord& record : records)
     if (record.id != self->node_id) urls.insert(record.peer_urls.begin(), record.peer_urls.end());

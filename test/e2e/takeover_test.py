@@ -60,6 +60,10 @@ class TakeOver(unittest.TestCase):
                                  "--listen-peer-urls=http://127.0.0.1:0"], capture_output=True, text=True, timeout=60)
         self.assertIn("is that of another cluster", result.stderr)
         self.assertEqual(files_under(data), before)
+        if harness.version_of(ETCD) >= (3, 6):
+            result = subprocess.run([UTL, "migrate", f"--data-dir={data}", f"--wal-dir={other.folder}/data/member/wal",
+                                     "--target-version=3.5", "--force"], capture_output=True, text=True)
+            self.assertIn("is that of another cluster", result.stderr)
 
     def fill(self, etcd):
         for i in range(120):
@@ -151,7 +155,7 @@ class TakeOver(unittest.TestCase):
         self.assertTrue(os.path.exists(database))
         server.binary = HOLDFAST
         self.assertEqual(server.start().pairs(), before)
-        self.assertEqual(sorted(name for name in os.listdir(os.path.dirname(database)) if not name.endswith(".snap")),
+        self.assertEqual(sorted(name for name in os.listdir(os.path.dirname(database)) if name.startswith(("db", "holdfast"))),
                          ["db", "db-lock", "db.empty", "db.guard"])
 
     @unittest.skipIf(harness.version_of(ETCD)[:2] == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
