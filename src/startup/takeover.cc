@@ -89,22 +89,23 @@ absl::Status check_members(DatabaseFile& database, const MemberConfig& config, E
   return version.status();
 }
 
-// etcd's database doesn't name its cluster, but its members do. They count only if the directory lacks the log's .snap
-// file, because old restore tools leave another cluster's members in the database (VD-36).
-absl::Status check_log_knows_members(DatabaseFile& database, const MemberConfig& config, const EtcdData& data) {
-  std::set<MemberId> known = members_of(data.snapshot.metadata.conf_state, {});
-  if (!data.snapshot.data.empty() || (known.empty() && data.snapshot.metadata.index != Index(0)))
-    return absl::OkStatus();
+// etcd's directory doesn't name its cluster, but its members do. Those of the .snap file count too, because old restore
+// tools leave another cluster's members in the database (VD-36).
+absl::Status check_log_knows_members(DatabaseFile& database, const MemberConfig& config,
+                                     const wal::SnapshotRecord& last, const EtcdData& data) {
+  std::set<MemberId> known = members_of(last.conf_state.value_or(raft::ConfState()), {});
+  if (known.empty() && last.index != Index(0)) return absl::OkStatus();  // a log of etcd 3.4
   for (const raft::Entry& entry : data.entries)
     if (entry.type == raft::EntryType::conf_change)
       if (const auto change = raft::decode_conf_change(entry.data); change.ok()) known.insert(change->node_id);
-  size_t stored = 0, common = 0;
+  std::set<MemberId> stored;
+  if (!data.snapshot.data.empty()) stored = members_of(data.snapshot.metadata.conf_state, {});
   RETURN_IF_ERROR(database.for_each(Bucket::members, [&](const DatabaseFile::Cursor& at) {
-    ++stored;
-    common += known.count(membership::parse_member_key(at.key()).value_or(MemberId()));
+    stored.insert(membership::parse_member_key(at.key()).value_or(MemberId()));
     return absl::OkStatus();
   }));
-  if (stored == 0 || known.empty() || common > 0) return absl::OkStatus();
+  if (stored.empty() || known.empty() || std::ranges::any_of(stored, [&](MemberId id) { return known.contains(id); }))
+    return absl::OkStatus();
   return make_needs_new_id(
       refused(config, fmt::format("the log in {} knows none of the database's members, and is that of another cluster",
                                   config.wal_path())));
@@ -120,7 +121,7 @@ absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& e
   auto entries = wal::read_entries(environment, config.wal_path(), {.index = last.index, .term = last.term});
   if (!entries.ok()) return entries.status();
   data.entries = *std::move(entries);
-  RETURN_IF_ERROR(check_log_knows_members(database, config, data));
+  RETURN_IF_ERROR(check_log_knows_members(database, config, last, data));
   RETURN_IF_ERROR(check_v2_keys(config, data));
   data.mismatch = check_log_reaches(data.entries.empty() ? last.index : data.entries.back().index, data.consistent);
   std::erase_if(data.entries, [&](const raft::Entry& entry) { return entry.index > data.consistent; });

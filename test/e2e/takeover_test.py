@@ -49,9 +49,16 @@ class TakeOver(unittest.TestCase):
         return server.start()
 
     def test_the_log_of_another_cluster_is_refused(self):
-        etcd, other = self.member(), self.member()
-        for i in range(5):
-            other.etcdctl("put", "key", str(i))
+        self.expect_other_log_refused()
+
+    @unittest.skipIf(harness.version_of(ETCD) < (3, 5), "not for this release of etcd: its snapshot records have no members")
+    def test_the_log_of_another_cluster_with_the_same_snapshots_is_refused(self):
+        self.expect_other_log_refused("--snapshot-count=10")
+
+    def expect_other_log_refused(self, *flags):
+        etcd, other = self.member(*flags), self.member(*flags)
+        for i in range(12):
+            etcd.etcdctl("put", "key", str(i)), other.etcdctl("put", "key", str(i))
         etcd.stop(), other.stop()
         data = os.path.join(etcd.folder, "data")
         before = files_under(data)

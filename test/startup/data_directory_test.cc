@@ -275,7 +275,7 @@ TEST(DataDirectory, WithoutASnapFileTheLogSaysWhoTheMembersAre) {
   directory.write_log();
   directory.write(kEtcdDatabase, backend::write_bbolt(database_at(5, 7)));
   ASSERT_TRUE(directory.disk.remove(kSnapFile).ok());
-  EXPECT_THAT(message(directory.start().status()), HasSubstr("has member 1 of Raft's configuration"));
+  EXPECT_THAT(message(directory.start().status()), HasSubstr("knows none of the database's members"));
 }
 
 // `holdfastutl recover` needs the database then.
