@@ -4,6 +4,7 @@
 
 #include "backend/database_file.h"
 #include "backend/lmdb_engine.h"
+#include "backend/lmdb_tree.h"
 #include "base/log.h"
 #include "base/random.h"
 #include "gtest/gtest.h"
@@ -199,6 +200,24 @@ TEST_F(LmdbDamageTest, PagesBehindAValueAreNotFreed) {
     EXPECT_TRUE(is_damage(status) && status.ToString().find("too many pages") != std::string::npos) << status;
     write(count, "\1");
   }
+}
+
+// LMDB would find an entry twice, and use its pages twice.
+TEST_F(LmdbDamageTest, ABranchOfTheFreeListIsChecked) {
+  auto engine = *open();
+  const auto reader = engine->make_reader();
+  reader->begin();  // keeps all entries of the list
+  for (int64_t revision = 2; revision < 200; ++revision) put(*engine, revision, 10);
+  reader->end();
+  // Only the free list has keys of eight bytes. Its earlier versions are changed too.
+  const std::string file = *env::read_file(files, options.path, 1 << 30);
+  for (size_t page = 2 * kPageBytes; page < file.size(); page += kPageBytes) {
+    const auto number_at = [&](size_t offset) { return lmdb::load<uint16_t>(&file[page + offset]); };
+    if (number_at(10) != 1) continue;  // not a branch
+    if (const size_t second = number_at(18); number_at(second + 6) == 8) write(page + second + 9, "\1");
+  }
+  const absl::Status status = engine->commit([&](Engine::Writer& writer) { writer.erase(Bucket::key, key_of(2)); });
+  EXPECT_TRUE(is_damage(status) && status.ToString().find("out of order") != std::string::npos) << status;
 }
 
 // Each of its records is sound, but the newest ones are missing.
