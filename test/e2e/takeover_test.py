@@ -162,8 +162,9 @@ class TakeOver(unittest.TestCase):
         self.assertTrue(os.path.exists(database))
         server.binary = HOLDFAST
         self.assertEqual(server.start().pairs(), before)
-        self.assertEqual(sorted(name for name in os.listdir(os.path.dirname(database)) if name.startswith(("db", "holdfast"))),
-                         ["db", "db-lock", "db.empty", "db.guard"])
+        cluster = server.json("endpoint", "status")[0]["Status"]["header"]["cluster_id"]
+        self.assertEqual(sorted(name for name in os.listdir(os.path.dirname(database)) if not name.endswith(".snap")),
+                         [f"cluster-{cluster:x}", "db", "db-lock", "db.empty", "db.guard"])
 
     @unittest.skipIf(harness.version_of(ETCD)[:2] == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
     def test_single_member_returns_to_its_release(self):
