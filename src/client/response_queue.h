@@ -1,4 +1,4 @@
-// A queue of responses between the transport's executor, which adds them, and the thread that reads a Stream.
+// ResponseQueue passes the server's responses from the client's network thread to the thread that reads a Stream.
 #pragma once
 
 #include <algorithm>

@@ -1,5 +1,5 @@
-// A stream of messages from the server: events of a watch, renewals of a lease, pieces of a snapshot or of a range. A
-// Stream reads them from a MessageSource.
+// Stream reads the messages that the server sends in one call: events of a watch, renewals of a lease, pieces of a
+// snapshot or of a range. It takes them from a MessageSource.
 #pragma once
 
 #include <chrono>

@@ -1,4 +1,4 @@
-// DataOwner says which cluster a member's data comes from. After a typo in --data-dir or --wal-dir, the log or the
+// DataOwner identifies the cluster that wrote a member's data. After a typo in --data-dir or --wal-dir, the log or the
 // database may be all that is left of another cluster. They are then neither used together, nor repaired, nor set aside
 // (docs/decisions/0100). The functions block on the disk.
 #pragma once
