@@ -15,7 +15,8 @@ constexpr size_t kUnreadMax = 32 * 1024 * 1024;
 // Repeated reads may give large answers at the same time, so only a few may run. If memory is scarce, one
 // that is known to be large runs alone.
 constexpr size_t kRepeatingMax = 8;
-// A stream's message is made on a reader thread, without a round trip.
+// A stream's message is made on a reader thread, without a round trip. Its size isn't known before, so only one is made
+// at a time unless memory is plentiful. Several could exhaust it together, and a client that pauses would be closed.
 constexpr size_t kProducingMax = 4;
 // The wait for room is limited, because small connections may fill the budget for ever.
 constexpr size_t kAnswerNeedsRoom = 256 * 1024;
@@ -65,8 +66,8 @@ void Http2DelayedCalls::repeated_call_ended() {
 
 // A stream that replaces a large message goes on longer, because the client may read it before the others.
 bool Http2DelayedCalls::may_produce(bool may_grow) const {
-  if (producing_ >= kProducingMax) return false;
   const limits::MemoryShare& memory = session_.memory();
+  if (producing_ >= (memory.plentiful() ? kProducingMax : 1)) return false;
   return session_.unread_bytes() <= kUnreadMin || !(may_grow ? memory.scarce() : memory.exhausted());
 }
 

@@ -317,7 +317,10 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
         for n in range(6):
             client.Put(key=b"k%d" % n, value=b"v" * 1_000_000)
         request = rpc.pb.RangeRequest(key=b"k", range_end=b"l")
-        for stream in [open_stream(client, "KV/RangeStream", request, rpc.pb.RangeStreamResponse) for _ in range(100)]:
+        streams = [open_stream(client, "KV/RangeStream", request, rpc.pb.RangeStreamResponse) for _ in range(100)]
+        for n, stream in enumerate(streams):
+            if n in (0, 10, 20):
+                time.sleep(2.5)  # longer than a connection may pause while memory is exhausted
             self.assertEqual(sum(len(chunk.range_response.kvs) for chunk in stream), 6)
 
     def test_large_lists_through_the_proxy(self):
