@@ -142,8 +142,9 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServ
 absl::Status TlsContext::fill_client(SSL_CTX* context, const TlsClientOptions& options) {
   RETURN_IF_ERROR(set_common_options(context, options.restrictions));
   if (!options.certificate_file.empty()) {
-    absl::Status pair = load_pair(context, options.certificate_file, options.key_file);
-    if (!pair.ok()) return pair;
+    if (options.key_file.empty())
+      return invalid_argument("the certificate " + options.certificate_file + " needs a key file");
+    RETURN_IF_ERROR(load_pair(context, options.certificate_file, options.key_file));
   }
   if (options.verify == TlsClientOptions::Verify::peer) {
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);

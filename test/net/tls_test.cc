@@ -221,6 +221,12 @@ TEST_F(Tls, UnusableFilesAreNamed) {
   EXPECT_EQ(error(bad), "");
 }
 
+TEST_F(Tls, CertificateOfAClientNeedsAKey) {
+  TlsClientOptions client;
+  client.certificate_file = options().certificate_file;
+  EXPECT_TRUE(TlsContext::for_client(client).status().message().ends_with("needs a key file"));
+}
+
 // Go trusts each certificate in a CA file, also if its own issuer is missing there.
 TEST_F(Tls, IntermediateAuthorityIsTrusted) {
   issue("middle", "ca", "basicConstraints=critical,CA:TRUE");
