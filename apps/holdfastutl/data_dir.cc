@@ -286,9 +286,7 @@ absl::Status repack(backend::Engine& engine) {
 
 // The log can't be opened while it is locked. The database is read again afterwards, because etcd may have run between.
 absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, LockedDatabase& database) {
-  // Of what would stop a takeover, only a log that doesn't belong to the database matters here.
-  absl::Status taken = startup::examine_etcd_data(console.wal_environment(), dir.paths()).status();
-  if (absl::IsFailedPrecondition(taken) && startup::needs_new_id(taken)) return taken;
+  RETURN_IF_ERROR(startup::check_log_of_etcd(console.wal_environment(), dir.paths()));
   database.etcd_log.reset();
   RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
   database.engine.reset();

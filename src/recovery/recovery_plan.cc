@@ -9,6 +9,7 @@
 #include "api/request_text.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "startup/takeover.h"
 
 namespace holdfast::recovery {
 
@@ -183,6 +184,12 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const s
   if (data->is_in_use) return absl::UnavailableError(paths.data_dir + " is in use by another process");
   for (const absl::Status& status : {data->database, data->log})
     if (absl::IsAborted(status) || absl::IsPermissionDenied(status)) return status;
+  // The log alone would give a copy of the other cluster.
+  if (startup::is_foreign_log(data->database))
+    return invalid_argument(fmt::format(
+        "the log in {} knows none of the members in {}. Check both directories; to use the database without "
+        "a log, run `holdfastutl snapshot restore --skip-hash-check` on it",
+        paths.wal_path(), paths.backend_path()));
   return Survivor{paths, *std::move(data), open_backend};
 }
 

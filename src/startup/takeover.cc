@@ -111,9 +111,18 @@ absl::Status check_log_knows_members(DatabaseFile& database, const MemberConfig&
                                   config.wal_path())));
 }
 
-absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& environment, const MemberConfig& config,
-                            const wal::SnapshotRecord& last, EtcdData& data) {
-  RETURN_IF_ERROR(check_versions(database, config));
+absl::StatusOr<wal::SnapshotRecord> last_snapshot(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  const auto snapshots = wal::valid_snapshot_entries(environment, config.wal_path());
+  if (!snapshots.ok()) return snapshots.status();
+  wal::SnapshotRecord last;
+  for (const wal::SnapshotRecord& snapshot : *snapshots)
+    if (snapshot.index > last.index) last = snapshot;
+  return last;
+}
+
+// Fills in `data.snapshot` and `data.entries`.
+absl::Status read_log_from(const wal::SnapshotRecord& last, const wal::WalEnvironment& environment,
+                           const MemberConfig& config, EtcdData& data) {
   auto snapshot = with_snap_file(environment.files, environment.logger, config.snap_dir(),
                                  {last.conf_state.value_or(raft::ConfState()), last.index, last.term});
   if (!snapshot.ok()) return snapshot.status();
@@ -121,6 +130,13 @@ absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& e
   auto entries = wal::read_entries(environment, config.wal_path(), {.index = last.index, .term = last.term});
   if (!entries.ok()) return entries.status();
   data.entries = *std::move(entries);
+  return absl::OkStatus();
+}
+
+absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& environment, const MemberConfig& config,
+                            const wal::SnapshotRecord& last, EtcdData& data) {
+  RETURN_IF_ERROR(check_versions(database, config));
+  RETURN_IF_ERROR(read_log_from(last, environment, config, data));
   RETURN_IF_ERROR(check_log_knows_members(database, config, last, data));
   RETURN_IF_ERROR(check_v2_keys(config, data));
   data.mismatch = check_log_reaches(data.entries.empty() ? last.index : data.entries.back().index, data.consistent);
@@ -186,12 +202,21 @@ absl::StatusOr<Index> interim_index(env::FileSystem& files, const MemberConfig& 
 
 }  // namespace
 
+absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  const auto last = last_snapshot(environment, config);
+  if (!last.ok()) return last.status();
+  EtcdData data;
+  RETURN_IF_ERROR(read_log_from(*last, environment, config, data));
+  const auto database = backend::open_database_file(environment.files, config.backend_path());
+  return database.ok() ? check_log_knows_members(**database, config, *last, data) : database.status();
+}
+
+bool is_foreign_log(const absl::Status& status) { return absl::IsFailedPrecondition(status) && needs_new_id(status); }
+
 absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config) {
-  const auto snapshots = wal::valid_snapshot_entries(environment, config.wal_path());
-  if (!snapshots.ok()) return snapshots.status();
-  wal::SnapshotRecord last;
-  for (const wal::SnapshotRecord& snapshot : *snapshots)
-    if (snapshot.index > last.index) last = snapshot;
+  const auto found = last_snapshot(environment, config);
+  if (!found.ok()) return found.status();
+  const wal::SnapshotRecord& last = *found;
   EtcdData data{.source = config.backend_path()};
   auto database = backend::open_database_file(environment.files, data.source);
   if (!database.ok()) return database.status();

@@ -39,6 +39,10 @@ struct EtcdData {
 // FailedPrecondition (newer than this server, or holds data of the v2 API), Aborted (etcd
 // wrote to the database meanwhile).
 absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config);
+// Makes only one of those checks: that the log knows a member of etcd's database. If it doesn't, both functions return an
+// error that is_foreign_log().
+absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const MemberConfig& config);
+bool is_foreign_log(const absl::Status& status);
 // Returns ResourceExhausted unless the disk has room for `bytes` more, and for a member to run afterwards.
 absl::Status check_room_for_takeover(env::FileSystem& files, const MemberConfig& config, uint64_t bytes);
 

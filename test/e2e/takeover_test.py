@@ -71,6 +71,11 @@ class TakeOver(unittest.TestCase):
             result = subprocess.run([UTL, "migrate", f"--data-dir={data}", f"--wal-dir={other.folder}/data/member/wal",
                                      "--target-version=3.5", "--force"], capture_output=True, text=True)
             self.assertIn("is that of another cluster", result.stderr)
+        result = subprocess.run([UTL, "recover", data, f"--old-wal-dirs={other.folder}/data/member/wal", f"--data-dir={data}.new",
+                                 "--yes"], capture_output=True, text=True)
+        self.assertIn("knows none of the members", result.stderr)
+        self.assertFalse(os.path.exists(data + ".new"))
+        subprocess.run([UTL, "snapshot", "restore", "--skip-hash-check", f"{data}/member/snap/db", f"--data-dir={data}.new"], check=True)
 
     def fill(self, etcd):
         for i in range(120):
