@@ -15,7 +15,7 @@ sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path
 import harness  # noqa: E402
 import rpc  # noqa: E402
 from cluster_harness import Cluster, harness_wait  # noqa: E402
-from proxy_harness import Proxy, WatchStream  # noqa: E402
+from proxy_harness import Proxy, WatchStream, metric  # noqa: E402
 from relay import Relay  # noqa: E402
 
 PATIENCE = 240  # seconds
@@ -313,15 +313,15 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
         self.wait_for([start(each, "Lease/LeaseTimeToLive", request) for each in clients])
 
     def test_streams_that_are_read_one_after_the_other(self):
-        client = self.connect(self.start_server(self.FLAG))
+        server = self.start_server(self.FLAG)
+        client = self.connect(server)
         for n in range(6):
             client.Put(key=b"k%d" % n, value=b"v" * 1_000_000)
         request = rpc.pb.RangeRequest(key=b"k", range_end=b"l")
-        streams = [open_stream(client, "KV/RangeStream", request, rpc.pb.RangeStreamResponse) for _ in range(100)]
-        for n, stream in enumerate(streams):
-            if n in (0, 10, 20):
-                time.sleep(2.5)  # longer than a connection may pause while memory is exhausted
+        for stream in [open_stream(client, "KV/RangeStream", request, rpc.pb.RangeStreamResponse) for _ in range(100)]:
             self.assertEqual(sum(len(chunk.range_response.kvs) for chunk in stream), 6)
+            # Half of the budget and two chunks. From three quarters on, a client that pauses for a second is closed.
+            self.assertLess(metric(server.url + "/metrics", 'holdfast_connections_memory_bytes{port="client"}'), 39 << 20)
 
     def test_large_lists_through_the_proxy(self):
         proxy = ThroughTheProxy.open_port(self, self.FLAG)
