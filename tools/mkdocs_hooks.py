@@ -13,11 +13,15 @@ def on_files(files, **_):
     return files
 
 
-def on_post_page(html, config, **_):
-    """The theme in Debian 12 asks for jQuery under a name that it doesn't have. The menu on a phone needs it."""
-    for script in pathlib.Path(config["site_dir"]).glob("js/jquery-*.min.js"):
-        html = re.sub(r"jquery-[\d.]+\.min\.js", script.name, html)
-    return html
+def on_post_build(config, **_):
+    """The theme in Debian 12 asks for scripts that it doesn't have, and for jQuery under another name. The menu on a phone
+    needs jQuery."""
+    site = pathlib.Path(config["site_dir"])
+    for page in site.glob("*.html"):
+        html = page.read_text()
+        for script in site.glob("js/jquery-*.min.js"):
+            html = re.sub(r"jquery-[\d.]+\.min\.js", script.name, html)
+        page.write_text(re.sub(r'<script src="\.?/?(js/.*?)".*?</script>', lambda tag: tag[0] if (site / tag[1]).exists() else "", html))
 
 
 def on_page_markdown(markdown, page, **_):

@@ -111,7 +111,10 @@ class Site(unittest.TestCase):
             self.assertEqual(result.returncode, 0, result.stderr)
             index = pathlib.Path(site, "index.html").read_text()
             self.assertNotIn('"decisions/', pathlib.Path(site, "search/search_index.json").read_text())
-            self.assertTrue(pathlib.Path(site, re.search(r'src="(js/jquery.*?)"', index)[1]).exists())
+            for page in pathlib.Path(site).glob("*.html"):
+                scripts = re.findall(r'<script src="\.?/?(.*?)"', page.read_text())
+                self.assertTrue(any("jquery" in script for script in scripts), page)
+                self.assertEqual([script for script in scripts if not pathlib.Path(site, script).exists()], [], page)
         self.assertNotRegex(index, r'<(script|link)[^>]*="(https?:)?//')
         for page in DOCS.glob("*.md"):
             self.assertIn(f'href="{page.stem}.html"', index)
