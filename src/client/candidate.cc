@@ -11,6 +11,8 @@
 
 namespace holdfast::client {
 
+std::string candidate_key(const std::string& name, int64_t lease) { return fmt::format("{}/{:x}", name, lease); }
+
 pb::TxnRequest proclamation(const std::string& key, int64_t revision, int64_t lease, const std::string& value) {
   return Txn().when(create_revision_of(key) == revision).then(op::put(key, value, lease)).request();
 }
@@ -41,7 +43,7 @@ Candidate::Candidate(AsyncClient& client, Watcher& watcher, Request request, con
                      Steps::Done done)
     : watcher_(watcher),
       request_(std::move(request)),
-      key_(fmt::format("{}/{:x}", request_.name, request_.lease)),
+      key_(candidate_key(request_.name, request_.lease)),
       done_(std::move(done)),
       steps_(client, options) {
   const pb::RequestOp oldest = op::get(first_created(request_.name + "/"));
@@ -58,6 +60,7 @@ Candidate::Candidate(AsyncClient& client, Watcher& watcher, Request request, con
 void Candidate::on_entered(const pb::TxnResponse& response) {
   if (response.responses_size() != 2 || (!response.succeeded() && response.responses(0).response_range().kvs().empty()))
     return finish(absl::InternalError("the response is incomplete"));
+  has_entered_ = true;
   header_ = response.header();
   revision_ = header_.revision();
   if (!response.succeeded()) {
@@ -94,9 +97,13 @@ void Candidate::check_key() {
     if (request_.goal != Goal::lead) header_ = own.header();
     if (own.kvs_size() != 0 && own.kvs(0).create_revision() == revision_) return finish(status);
     revision_ = 0;
-    finish(request_.goal == Goal::lead ? error(EtcdError::election_not_leader)
-                                       : failed_precondition("mutex: session is expired"));
+    finish(lost_error());
   });
+}
+
+absl::Status Candidate::lost_error() const {
+  return request_.goal == Goal::lead ? error(EtcdError::election_not_leader)
+                                     : failed_precondition("mutex: session is expired");
 }
 
 void Candidate::withdraw(const absl::Status& reason) {

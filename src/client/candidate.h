@@ -21,6 +21,7 @@ namespace holdfast::client {
 // remains until its lease ends.
 inline constexpr env::Duration kWithdrawTimeout = std::chrono::seconds(10);
 
+std::string candidate_key(const std::string& name, int64_t lease);
 // These transactions change or delete a candidate's key, if it still has the create revision.
 pb::TxnRequest proclamation(const std::string& key, int64_t revision, int64_t lease, const std::string& value);
 pb::TxnRequest resignation(const std::string& key, int64_t revision);
@@ -48,7 +49,11 @@ class Candidate {
   const std::string& key() const { return key_; }
   // The key's create revision; 0 if it isn't known to exist.
   int64_t revision() const { return revision_; }
+  // False once the key is known to be gone.
+  bool may_have_key() const { return revision_ != 0 || !has_entered_; }
   const pb::ResponseHeader& header() const { return header_; }
+  // The result if the lease ends before the candidate has won.
+  absl::Status lost_error() const;
 
  private:
   void on_entered(const pb::TxnResponse& response);
@@ -61,6 +66,7 @@ class Candidate {
   const Request request_;
   const std::string key_;
   int64_t revision_ = 0;
+  bool has_entered_ = false;
   pb::ResponseHeader header_;
   Steps::Done done_;  // null after the end
   Steps steps_;

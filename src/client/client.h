@@ -123,6 +123,6 @@ class Client {
 
 // Returns why no endpoint could be reached, if that made a call fail; otherwise "". A call without a connection ends
 // with DEADLINE_EXCEEDED, which alone doesn't explain much.
-std::string connection_error(const absl::Status& status);
+[[nodiscard]] std::string connection_error(const absl::Status& status);
 
 }  // namespace holdfast::client

@@ -37,10 +37,11 @@ class ClientTasks {
   env::Executor* executor_ ABSL_GUARDED_BY(mutex_);
 };
 
-// The names and leases with which the mutexes and elections of a client compete (recipes::Claim).
+// The keys with which the mutexes and elections of a client compete (recipes::Candidacy).
 struct Claims {
   Mutex mutex;
-  std::set<std::pair<std::string, int64_t>> taken ABSL_GUARDED_BY(mutex);
+  std::set<std::string> taken ABSL_GUARDED_BY(mutex);
+  std::set<std::string> in_doubt ABSL_GUARDED_BY(mutex);  // may exist, although their attempt or deletion has failed
 };
 
 struct Client::Core {

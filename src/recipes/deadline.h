@@ -13,7 +13,9 @@ class Deadline {
  public:
   // `client` must outlive the deadline.
   Deadline(const client::Client& client, const client::CallOptions& options)
-      : client_(client), options_(options), end_(client.now() + options.timeout.value_or(std::chrono::nanoseconds())) {}
+      : client_(client),
+        options_(options),
+        end_(client.now() + std::min(options.timeout.value_or(std::chrono::nanoseconds()), client::kTimeoutMax)) {}
 
   // The operation's options with the time that is left.
   client::CallOptions left() const {

@@ -27,29 +27,26 @@ class Election {
  public:
   // A second election with the same session and name fails with FAILED_PRECONDITION while the first is a candidate.
   // `session` must outlive the election.
-  Election(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
+  Election(Session& session, std::string name) : candidacy_(session, std::move(name)) {}
 
-  // Waits until this session leads, and announces `value`. If that fails, the session is no candidate any more.
-  // Returns "election: not leader" if the session was lost during the wait.
+  // Waits until this session leads, and announces `value`. Returns "election: not leader" if the session was lost during
+  // the wait. After any failure, the session doesn't lead, even if it did before. When the servers can't be reached, its
+  // key may remain and block others, until resign() succeeds or the session ends.
   [[nodiscard]] absl::Status campaign(const std::string& value, const client::CallOptions& options = {});
   // Announces another value. Returns "election: not leader" if the session doesn't lead.
   [[nodiscard]] absl::Status proclaim(const std::string& value, const client::CallOptions& options = {});
-  // Lets the next candidate lead.
+  // Lets the next candidate lead. If it fails, the session doesn't lead, but may block others until a further call succeeds.
   [[nodiscard]] absl::Status resign(const client::CallOptions& options = {});
 
   // Returns the leader's key and value, or "election: no leader".
   [[nodiscard]] absl::StatusOr<pb::RangeResponse> leader(const client::CallOptions& options = {});
 
-  // The key of this session's candidacy, and its create revision.
-  const std::string& key() const { return key_; }
-  int64_t revision() const { return revision_; }
+  // The key of this session's candidacy, and its create revision; 0 unless it leads.
+  const std::string& key() const { return candidacy_.key(); }
+  int64_t revision() const { return candidacy_.revision(); }
 
  private:
-  Session& session_;
-  const std::string name_;
-  std::string key_;
-  int64_t revision_ = 0;  // 0: no candidate
-  Claim claim_;
+  Candidacy candidacy_;
 };
 
 // Reads the leaders of an election: first the current one, then each new value and each new leader. Leaders that have

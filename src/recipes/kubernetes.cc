@@ -48,6 +48,7 @@ absl::StatusOr<Kubernetes::Written> Kubernetes::write(const std::string& key, in
                                          .request(),
                                      options);
   if (!response.ok()) return response.status();
+  if (response->responses().empty()) return absl::InternalError("the response is incomplete");
   Written written{.succeeded = response->succeeded(), .revision = response->header().revision(), .current = {}};
   if (!written.succeeded && response->responses(0).response_range().kvs_size() != 0)
     written.current = response->responses(0).response_range().kvs(0);

@@ -8,30 +8,10 @@
 #include "client/candidate.h"
 #include "client/client_core.h"
 #include "client/txn.h"
+#include "recipes/deadline.h"
 #include "recipes/election.h"
 
 namespace holdfast::recipes {
-namespace {
-
-// Runs a Candidate to its end. Sets its key, and that key's create revision or 0.
-absl::Status compete(Session& session, const std::string& name, client::Candidate::Request request,
-                     const client::CallOptions& options, std::string& key, int64_t& revision) {
-  client::Client::Core& core = session.client().core();
-  request.name = core.key_prefix + name;
-  request.lease = session.lease();
-  std::optional<client::Candidate> candidate;
-  absl::Status status = core.await([&](client::Steps::Done done) {
-    candidate.emplace(*core.async, core.watcher(options), std::move(request), options, std::move(done));
-  });
-  core.run([&] {
-    key = candidate->key().substr(core.key_prefix.size());
-    revision = candidate->revision();
-    candidate.reset();
-  });
-  return status;
-}
-
-}  // namespace
 
 // ---- Session
 
@@ -50,12 +30,7 @@ absl::StatusOr<Session> Session::open(client::Client& client, const SessionOptio
   return Session(client, lease->id());
 }
 
-absl::Status Session::check() {
-  pb::LeaseKeepAliveResponse renewal;
-  while (!renewals_->call_when_ready([] {}))
-    if (!renewals_->next(renewal)) return renewals_->status();
-  return absl::OkStatus();
-}
+absl::Status Session::check() { return renewals_->status(); }
 
 absl::Status Session::wait_for_loss() {
   pb::LeaseKeepAliveResponse renewal;
@@ -71,86 +46,139 @@ absl::Status Session::close(const client::CallOptions& options) {
   return client_->call(request, options).status();
 }
 
-// ---- Claim
+// ---- Candidacy
 
-bool Claim::take(const Session& session, const std::string& name) {
-  const std::pair wanted(name, session.lease());
-  const std::shared_ptr<client::Claims>& claims = session.client().core().claims;  // shared with the client
-  if (claims_ == claims && name_and_lease_ == wanted) return true;
-  give_up();
+bool Candidacy::take_claim() {
+  std::string key = client::candidate_key(name_, session_.lease());
+  const std::shared_ptr<client::Claims>& claims = session_.client().core().claims;  // shared with the client
+  if (claims_ == claims && key_ == key) return true;
+  forget();
+  key_ = std::move(key);
   const MutexLock lock(claims->mutex);
-  if (!claims->taken.insert(wanted).second) return false;
-  claims_ = claims;
-  name_and_lease_ = wanted;
-  return true;
+  if (claims->taken.insert(key_).second) claims_ = claims;
+  return claims_ != nullptr;
 }
 
-void Claim::give_up() {
+void Candidacy::give_up_claim() {
   const auto claims = std::exchange(claims_, nullptr);
   if (claims == nullptr) return;
   const MutexLock lock(claims->mutex);
-  claims->taken.erase(name_and_lease_);
+  claims->taken.erase(key_);
+}
+
+void Candidacy::forget() {
+  revision_ = 0;
+  give_up_claim();
+}
+
+bool Candidacy::is_in_doubt() const {
+  const MutexLock lock(claims_->mutex);
+  return claims_->in_doubt.contains(key_);
+}
+
+void Candidacy::set_in_doubt(bool in_doubt) {
+  const MutexLock lock(claims_->mutex);
+  if (in_doubt)
+    claims_->in_doubt.insert(key_);
+  else
+    claims_->in_doubt.erase(key_);
+}
+
+absl::Status Candidacy::delete_key(const client::CallOptions& options) {
+  client::Client& client = session_.client();
+  const Deadline deadline(client, options);
+  set_in_doubt(true);
+  int64_t revision = std::exchange(revision_, 0);
+  if (revision == 0) {
+    pb::RangeRequest request = client::op::get(key_).request_range();
+    request.set_range_end(key_ + '\0');  // a single key could be answered by leasing
+    const auto found = client.call(request, deadline.left());
+    if (!found.ok()) return found.status();
+    if (!found->kvs().empty()) revision = found->kvs(0).create_revision();
+  }
+  if (revision != 0) RETURN_IF_ERROR(client.call(client::resignation(key_, revision), deadline.left()).status());
+  set_in_doubt(false);
+  return absl::OkStatus();
+}
+
+absl::Status Candidacy::run_candidate(Goal goal, const std::string& value, const client::CallOptions& options) {
+  using Wanted = client::Candidate::Goal;
+  client::Client::Core& core = session_.client().core();
+  client::Candidate::Request request{goal == Goal::lead   ? Wanted::lead
+                                     : goal == Goal::lock ? Wanted::lock
+                                                          : Wanted::try_lock,
+                                     core.key_prefix + name_, session_.lease(), value};
+  std::optional<client::Candidate> candidate;
+  absl::Status status = core.await([&](client::Steps::Done done) {
+    candidate.emplace(*core.async, core.watcher(options), std::move(request), options, std::move(done));
+  });
+  // The last answer may have taken longer than the lease lives.
+  if (status.ok() && !session_.check().ok()) status = candidate->lost_error();
+  core.run([&] {
+    revision_ = candidate->revision();
+    set_in_doubt(!status.ok() && candidate->may_have_key());
+    candidate.reset();
+  });
+  return status;
+}
+
+absl::Status Candidacy::compete(Goal goal, const std::string& value, const client::CallOptions& options) {
+  if (!take_claim())
+    return failed_precondition(goal == Goal::lead
+                                   ? "election: another election of this session leads, or campaigns"
+                                   : "mutex: another mutex of this session has the lock, or waits for it");
+  const Deadline deadline(session_.client(), options);
+  absl::Status status = is_in_doubt() ? delete_key(deadline.left()) : absl::OkStatus();
+  if (status.ok()) status = run_candidate(goal, value, deadline.left());
+  if (!status.ok()) forget();
+  return status;
+}
+
+absl::StatusOr<bool> Candidacy::withdraw(const client::CallOptions& options) {
+  const bool has_key = take_claim() && (revision_ != 0 || is_in_doubt());
+  const absl::Status status = has_key ? delete_key(options) : absl::OkStatus();
+  forget();
+  if (!status.ok()) return status;
+  return has_key;
 }
 
 // ---- Mutex
 
-absl::Status Mutex::acquire(const client::CallOptions& options) { return take(true, options); }
+absl::Status Mutex::acquire(const client::CallOptions& options) {
+  return candidacy_.compete(Candidacy::Goal::lock, "", options);
+}
 
-absl::Status Mutex::try_acquire(const client::CallOptions& options) { return take(false, options); }
-
-absl::Status Mutex::take(bool waits, const client::CallOptions& options) {
-  if (!claim_.take(session_, name_))
-    return failed_precondition("mutex: another mutex of this session has the lock, or waits for it");
-  using enum client::Candidate::Goal;
-  absl::Status status = compete(session_, name_, {.goal = waits ? lock : try_lock}, options, key_, revision_);
-  has_lock_ = status.ok();
-  if (revision_ == 0) claim_.give_up();
-  return status;
+absl::Status Mutex::try_acquire(const client::CallOptions& options) {
+  return candidacy_.compete(Candidacy::Goal::try_lock, "", options);
 }
 
 absl::Status Mutex::release(const client::CallOptions& options) {
-  if (revision_ == 0) return failed_precondition("mutex: lock has already been released");
-  if (absl::Status status = session_.client().erase(key_, options).status(); !status.ok()) return status;
-  revision_ = 0;
-  has_lock_ = false;
-  claim_.give_up();
-  return absl::OkStatus();
+  const absl::StatusOr<bool> had_key = candidacy_.withdraw(options);
+  return had_key.value_or(true) ? had_key.status() : failed_precondition("mutex: lock has already been released");
 }
 
 // A key that doesn't exist has the create revision 0.
-pb::Compare Mutex::is_owner() const { return client::create_revision_of(key_) == (has_lock_ ? revision_ : -1); }
+pb::Compare Mutex::is_owner() const { return client::create_revision_of(key()) == (revision() != 0 ? revision() : -1); }
 
 // ---- Election
 
 absl::Status Election::campaign(const std::string& value, const client::CallOptions& options) {
-  if (!claim_.take(session_, name_))
-    return failed_precondition("election: another election of this session leads, or campaigns");
-  absl::Status status =
-      compete(session_, name_, {.goal = client::Candidate::Goal::lead, .value = value}, options, key_, revision_);
-  if (revision_ == 0) claim_.give_up();
-  return status;
+  return candidacy_.compete(Candidacy::Goal::lead, value, options);
 }
 
 absl::Status Election::proclaim(const std::string& value, const client::CallOptions& options) {
-  if (revision_ == 0) return error(EtcdError::election_not_leader);
-  const auto response = session_.client().call(client::proclamation(key_, revision_, session_.lease(), value), options);
+  if (revision() == 0) return error(EtcdError::election_not_leader);
+  const Session& session = candidacy_.session();
+  const auto response = session.client().call(client::proclamation(key(), revision(), session.lease(), value), options);
   if (!response.ok() || response->succeeded()) return response.status();
-  revision_ = 0;
-  claim_.give_up();
+  candidacy_.forget();
   return error(EtcdError::election_not_leader);
 }
 
-absl::Status Election::resign(const client::CallOptions& options) {
-  if (revision_ == 0) return absl::OkStatus();
-  absl::Status status = session_.client().call(client::resignation(key_, revision_), options).status();
-  if (!status.ok()) return status;
-  revision_ = 0;
-  claim_.give_up();
-  return status;
-}
+absl::Status Election::resign(const client::CallOptions& options) { return candidacy_.withdraw(options).status(); }
 
 absl::StatusOr<pb::RangeResponse> Election::leader(const client::CallOptions& options) {
-  auto response = session_.client().call(client::first_created(name_ + "/"), options);
+  auto response = candidacy_.session().client().call(client::first_created(candidacy_.name() + "/"), options);
   if (response.ok() && response->kvs_size() == 0) return error(EtcdError::election_no_leader);
   return response;
 }

@@ -29,13 +29,18 @@ namespace pb = etcdserverpb;
 
 struct SessionOptions {
   int64_t ttl_seconds = 60;  // of the lease. The locks of a process that has ended are released after this time.
-  int64_t lease = 0;         // an existing lease to use instead of a new one
+  // An existing lease to use instead of a new one, for example after a restart. As with etcd, a lock belongs to its lease:
+  // clients that use the same lease do not exclude each other.
+  int64_t lease = 0;
 };
 
 // A lease that is kept alive until the session is closed. Thread-safe, apart from close().
+//
+// A process always learns of a loss late: by up to a round trip and half a second, or by as long as it was paused. Another
+// one may have the lock by then. Protect writes with Mutex::is_owner(), or pass Mutex::revision() to other systems.
 class Session {
  public:
-  // `client` must outlive the session.
+  // `client` must outlive the session, and must not be moved. Assigning to a session abandons its locks.
   [[nodiscard]] static absl::StatusOr<Session> open(client::Client& client, const SessionOptions& session = {},
                                                     const client::CallOptions& options = {});
 
@@ -56,21 +61,44 @@ class Session {
   std::unique_ptr<client::Stream<pb::LeaseKeepAliveResponse>> renewals_;
 };
 
-// Keeps two locks or elections of one client from competing with the same name and lease. They would have the same key,
-// and so both would win. Internal.
-class Claim {
+// Owns the key with which a Mutex or an Election competes. Internal.
+//
+// The key's name depends only on the lease. So only one object of a client may use it at a time, or both would win. And a
+// request that has failed may still be executed later: deletions name the key's create revision, and after any failure
+// the key is deleted before it is used again.
+class Candidacy {
  public:
-  Claim() = default;
-  Claim(const Claim&) = delete;
-  ~Claim() { give_up(); }
+  enum class Goal : uint8_t { lock, try_lock, lead };
 
-  // Gives up an earlier claim. Returns false if another object has this one.
-  [[nodiscard]] bool take(const Session& session, const std::string& name);
-  void give_up();
+  Candidacy(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
+  Candidacy(const Candidacy&) = delete;
+  ~Candidacy() { give_up_claim(); }
+
+  [[nodiscard]] absl::Status compete(Goal goal, const std::string& value, const client::CallOptions& options);
+  // Deletes the key. Returns false if there was nothing to delete.
+  [[nodiscard]] absl::StatusOr<bool> withdraw(const client::CallOptions& options);
+  // Must be called when the key turns out to be gone.
+  void forget();
+
+  Session& session() const { return session_; }
+  const std::string& name() const { return name_; }
+  const std::string& key() const { return key_; }
+  int64_t revision() const { return revision_; }
 
  private:
-  std::shared_ptr<client::Claims> claims_;  // shared with the client, which may end first; null: no claim
-  std::pair<std::string, int64_t> name_and_lease_;
+  // Returns false if another object has the claim.
+  [[nodiscard]] bool take_claim();
+  void give_up_claim();
+  bool is_in_doubt() const;
+  void set_in_doubt(bool in_doubt);
+  [[nodiscard]] absl::Status delete_key(const client::CallOptions& options);
+  [[nodiscard]] absl::Status run_candidate(Goal goal, const std::string& value, const client::CallOptions& options);
+
+  Session& session_;
+  const std::string name_;
+  std::string key_;
+  int64_t revision_ = 0;                    // the key's create revision; 0 unless it has won
+  std::shared_ptr<client::Claims> claims_;  // shared with the client, which may end first; null: no claim on key_
 };
 
 // A lock that a session holds. Only one thread at a time may use it.
@@ -81,29 +109,24 @@ class Mutex {
   //
   // As with etcd, the lock "a" also waits for "a/b", so no name should continue another with a slash. The destructor
   // doesn't release the lock.
-  Mutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
+  Mutex(Session& session, std::string name) : candidacy_(session, std::move(name)) {}
 
-  // Waits until this session has the lock. If that fails, it stops waiting for it.
+  // Waits until this session has the lock. If that fails, the session doesn't have it, and stops waiting for it. When the
+  // servers can't be reached, its key may remain and block others, until release() succeeds or the session ends.
   [[nodiscard]] absl::Status acquire(const client::CallOptions& options = {});
   // Returns FAILED_PRECONDITION "mutex: Locked by another session" at once if that is so.
   [[nodiscard]] absl::Status try_acquire(const client::CallOptions& options = {});
+  // If it fails, the lock must count as released, but may block others until a further call succeeds.
   [[nodiscard]] absl::Status release(const client::CallOptions& options = {});
 
-  // The key that represents the lock, and its revision.
-  const std::string& key() const { return key_; }
-  int64_t revision() const { return revision_; }
+  // The key that represents the lock, and its create revision; 0 without the lock.
+  const std::string& key() const { return candidacy_.key(); }
+  int64_t revision() const { return candidacy_.revision(); }
   // A transaction with this condition is executed only while the session has the lock.
-  pb::Compare is_owner() const;
+  [[nodiscard]] pb::Compare is_owner() const;
 
  private:
-  [[nodiscard]] absl::Status take(bool waits, const client::CallOptions& options);
-
-  Session& session_;
-  const std::string name_;
-  std::string key_;
-  int64_t revision_ = 0;  // 0: it has no key. A failed acquire() may be unable to delete its key.
-  bool has_lock_ = false;
-  Claim claim_;
+  Candidacy candidacy_;
 };
 
 }  // namespace holdfast::recipes

@@ -192,7 +192,8 @@ absl::Status SharedMutex::wait_for_turn(const char* own, const char* conflicting
   if (status.ok()) status = wait_for_older(client, name_ + conflicting, *revision, deadline.left());
   if (status.ok()) {
     const auto found = client.get(key_, deadline.left());
-    status = found.ok() && found->kvs().empty() ? failed_precondition("mutex: session is expired") : found.status();
+    const bool is_lost = found.ok() && (found->kvs().empty() || !session_.check().ok());
+    status = is_lost ? failed_precondition("mutex: session is expired") : found.status();
   }
   if (!status.ok()) release({.timeout = client::kWithdrawTimeout}).IgnoreError();
   return status;

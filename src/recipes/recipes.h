@@ -35,6 +35,7 @@ class DoubleBarrier {
  public:
   DoubleBarrier(Session& session, std::string name, int count)
       : session_(session), name_(std::move(name)), count_(count) {}
+  DoubleBarrier(const DoubleBarrier&) = delete;
   // Waits until all have entered. Further ones get RESOURCE_EXHAUSTED.
   [[nodiscard]] absl::Status enter(const client::CallOptions& options = {});
   // Waits until all have called leave(), or lost their session.
@@ -78,6 +79,7 @@ class PriorityQueue {
 class SharedMutex {
  public:
   SharedMutex(Session& session, std::string name) : session_(session), name_(std::move(name)) {}
+  SharedMutex(const SharedMutex&) = delete;
   [[nodiscard]] absl::Status acquire(const client::CallOptions& options = {}) {
     return wait_for_turn("/write", "/", options);
   }

@@ -62,6 +62,7 @@ absl::StatusOr<std::optional<pb::TxnResponse>> Stm::commit() {
   auto response = client_.call(txn.request(), deadline_.left());
   if (!response.ok()) return response.status();
   if (response->succeeded()) return std::optional(*std::move(response));
+  if (response->responses_size() != std::ssize(reads_)) return absl::InternalError("the response is incomplete");
   current_.clear();
   int next = 0;
   for (const auto& [key, read] : reads_) {

@@ -12,10 +12,14 @@
 #include "base/errors.h"
 #include "client/coroutine.h"
 #include "client/txn.h"
+#include "net/io_thread.h"
+#include "os/system.h"
 #include "recipes/election.h"
+#include "recipes/kubernetes.h"
 #include "recipes/lock.h"
 #include "recipes/recipes.h"
 #include "recipes/stm.h"
+#include "test/client/fake_transport.h"
 #include "test/client_grpc/server_process.h"
 
 namespace holdfast::client {
@@ -161,6 +165,33 @@ TEST_P(Concurrency, ALeaseCompetesOnlyOnceForAName) {
   EXPECT_TRUE(absl::IsFailedPrecondition(recipes::Mutex(first, "lock").acquire(kPatient)));
 }
 
+// A deletion that has failed may be executed later. It must not delete the key of the next attempt.
+TEST_P(Concurrency, AKeyIsNotUsedAgainAfterAFailure) {
+  const CallOptions unreachable{.timeout = milliseconds(50), .endpoint = "127.0.0.1:1"};
+  recipes::Session own = session();
+  int64_t before = 0;
+  {
+    recipes::Mutex mutex(own, "lock");
+    ASSERT_EQ(mutex.acquire(kPatient), absl::OkStatus());
+    before = mutex.revision();
+    ASSERT_FALSE(mutex.release(unreachable).ok());
+    EXPECT_FALSE(client->call(Txn().when(mutex.is_owner()).request(), kPatient)->succeeded());
+  }
+  recipes::Mutex next(own, "lock");
+  ASSERT_EQ(next.acquire(kPatient), absl::OkStatus());
+  EXPECT_GT(next.revision(), before);
+
+  recipes::Election election(own, "e");
+  ASSERT_EQ(election.campaign("a", kPatient), absl::OkStatus());
+  before = election.revision();
+  ASSERT_FALSE(election.resign(unreachable).ok());
+  ASSERT_EQ(election.campaign("a", kPatient), absl::OkStatus());
+  EXPECT_GT(election.revision(), before);
+  ASSERT_FALSE(election.campaign("b", unreachable).ok());
+  EXPECT_EQ(election.resign(kPatient), absl::OkStatus());
+  EXPECT_EQ(client->get_prefix("e/", kPatient)->count(), 0);
+}
+
 // CNC-06
 TEST_P(Concurrency, Barriers) {
   recipes::Barrier barrier(*client, "gate");
@@ -260,6 +291,42 @@ TEST_P(Concurrency, StmIsAtomic) {
     EXPECT_EQ(client->get("a", kPatient)->kvs(0).value(), "100");
     EXPECT_EQ(client->get("b", kPatient)->kvs(0).value(), "100");
   }
+}
+
+// Answers each call with an empty message.
+class EmptyAnswers final : public Transport {
+ public:
+  EmptyAnswers() { pool_.start(); }
+  env::Executor& executor() override { return pool_.at(0); }
+  absl::StatusOr<std::unique_ptr<Channel>> open(const std::string&) override {
+    return std::make_unique<Answering>(executor());
+  }
+
+ private:
+  struct Answering final : Channel {
+    explicit Answering(env::Executor& thread) : executor(thread) {}
+    void connect(UniqueFunction<void(const absl::Status&)> done) override {
+      executor.post([done = std::move(done)]() mutable { done(absl::OkStatus()); });
+    }
+    bool connected() const override { return true; }
+    std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) override {
+      const auto call = std::make_shared<FakeCall>(executor, std::move(head), std::move(events));
+      call->answer(pb::TxnResponse());
+      call->end(absl::OkStatus());
+      return call;
+    }
+    env::Executor& executor;
+  };
+  os::SystemClock clock_;
+  net::IoPool pool_{clock_, 1, "test"};
+};
+
+TEST(Recipes, AnIncompleteResponseIsAnError) {
+  Client client(std::make_unique<EmptyAnswers>(), {});
+  EXPECT_TRUE(absl::IsInternal(recipes::Kubernetes(client).put("k", "v", 1).status()));
+  EXPECT_TRUE(absl::IsInternal(recipes::run_stm(client, [](auto& stm) { return stm.get("k").status(); }).status()));
+  recipes::Session session = *recipes::Session::open(client, {.lease = 1});
+  EXPECT_TRUE(absl::IsInternal(recipes::Mutex(session, "lock").acquire()));
 }
 
 Coroutine<absl::Status> put_and_get(Client& client, std::string key) {
