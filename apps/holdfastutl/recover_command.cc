@@ -194,7 +194,7 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
 }
 
-void print_advice(Console& console, const std::vector<recovery::Survivor>& survivors,
+void print_advice(Console& console, const std::vector<recovery::Survivor>& survivors, const recovery::Plan& plan,
                   const recovery::Salvage& salvage) {
   std::set<MemberId> intact;
   for (const recovery::Survivor& survivor : survivors) {
@@ -208,7 +208,13 @@ void print_advice(Console& console, const std::vector<recovery::Survivor>& survi
   std::vector<std::string> missing;
   for (const MemberId id : voters)
     if (!intact.contains(id)) missing.push_back(fmt::format("{} ({:x})", salvage.cluster.find(id)->name, id.value));
-  if (2 * missing.size() < voters.size())
+  if (2 * std::ranges::count_if(voters, [&](MemberId id) { return plan.behind.contains(id); }) > std::ssize(voters))
+    fmt::print(
+        "Most voters lack the committed entry {}, so some directories are older copies. Don't start these members: "
+        "they "
+        "could elect a leader without it.\n",
+        plan.committed.value);
+  else if (2 * missing.size() < voters.size())
     fmt::print("{} of the {} voters can start. That is a majority: start them instead, and nothing is lost.\n",
                voters.size() - missing.size(), voters.size());
   else
@@ -299,7 +305,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   };
   const auto [plan, salvage] = salvage_best(console, survivors, config);
   print_kept_and_lost(plan, salvage);
-  print_advice(console, survivors, salvage);
+  print_advice(console, survivors, plan, salvage);
   check_choice(options, survivors, plan);
   if (options.dry_run) return;
 

@@ -258,6 +258,9 @@ absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
   if (chosen.log != nullptr)
     for (const raft::Entry& entry : chosen.log->data.entries)
       if (entry.index > applied) plan.entries.push_back(entry);
+  for (const Survivor& each : survivors)
+    if (each.data.log.ok() && std::max(each.data.applied, confirmed_in(each.data, survivors)) < plan.committed)
+      plan.behind.insert(each.data.identity.node_id);
   return plan;
 }
 

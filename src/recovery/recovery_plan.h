@@ -4,6 +4,7 @@
 #pragma once
 
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -57,6 +58,8 @@ struct Plan {
   Index committed;
   // Entries that only other logs have: a later leader replaced them, or those before them are missing.
   std::vector<DroppedEntry> dropped;
+  // The members whose directories lack the entry `committed`. Raft lets only a minority do so.
+  std::set<MemberId> behind = {};
 };
 
 // Errors: InvalidArgument unless all survivors are known to be of one cluster and one history, DataLoss if none can be used.

@@ -68,6 +68,19 @@ class Recover(unittest.TestCase):
         best.stop()
         self.assertIn("different clusters", recover(*directories, best.data_dir, f"--data-dir={behind.data_dir}").stderr)
 
+    def test_a_majority_of_older_copies_must_not_start(self):
+        cluster = self.cluster(*[harness.HOLDFAST] * 3)
+        leader, copies = cluster.leader(), []
+        for member in cluster.followers():
+            member.kill()
+            copies.append(shutil.copytree(member.data_dir, member.data_dir + ".copy"))
+            member.start().wait_ready()
+        leader.put("acknowledged", "1")
+        leader.stop()
+        result = recover(leader.data_dir, *copies, f"--data-dir={leader.data_dir}.new", "--dry-run")
+        self.assertIn("Don't start these members", result.stdout)
+        self.assertNotIn("nothing is lost", result.stdout)
+
     def test_copies_are_compared(self):
         cluster = self.cluster(*[harness.HOLDFAST] * 3)
         first, second, third = cluster.members
