@@ -251,7 +251,7 @@ MemberReport reach(CommandContext& session, const client::Options& options, cons
 }
 
 // Lets each member ask its peers. So one member that answers tells about all that it reaches.
-void collect_views(CommandContext& session, ClusterReport& report) {
+void collect_views(CommandContext& session, ClusterId cluster, ClusterReport& report) {
   std::vector<MemberReport>& members = report.members;
   constexpr env::Duration kTimeoutMin = std::chrono::seconds(5);  // the member waits for its peers
   std::vector<holdfastpb::PeersResponse> answers(members.size());
@@ -275,9 +275,11 @@ void collect_views(CommandContext& session, ClusterReport& report) {
       if (!peer.error().empty()) members[i].dial_errors[other->id()] = peer.error();
       if (!other->view) other->view = status;
     }
-  for (MemberReport& member : members)
-    if (member.view && member.view->is_running() && member.view->id == member.id())
-      member.connected = member.view->connected;
+  for (MemberReport& member : members) {
+    if (!member.view || !member.view->is_running()) continue;
+    member.is_own_view = member.view->id == member.id() && member.view->cluster == cluster;
+    if (member.is_own_view) member.connected = member.view->connected;
+  }
 }
 
 // Members that were started alone with the same name and peer URL have the same IDs.
@@ -356,7 +358,7 @@ ClusterReport collect_report(CommandContext& session) {
   });
   for (const MemberReport& each : given)
     if (is_stranger(each, report.members, cluster)) report.strangers.push_back(each);
-  collect_views(session, report);
+  collect_views(session, ClusterId(cluster), report);
   compare_data(session, report);
   const auto voter = std::ranges::find_if(report.members, [](const MemberReport& each) {
     return each.answers() && each.status.leader() != 0 && !each.member.islearner();

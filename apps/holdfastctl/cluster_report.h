@@ -48,6 +48,8 @@ struct MemberReport {
   std::string starting;  // what /readyz says that it waits for; empty once it serves
   // What the process at its peer URL says, to this machine or to another member. Only Holdfast does.
   std::optional<startup::MemberStatus> view;
+  bool is_own_view =
+      false;  // that process is this member. One that was started alone may have its ID in another cluster.
   std::optional<std::set<MemberId>> connected;  // its peers; unknown if neither it nor its metrics tell
   std::map<MemberId, std::string> dial_errors;  // of its calls to its peers
 

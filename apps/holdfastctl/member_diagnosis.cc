@@ -76,7 +76,7 @@ std::string advice_to_connect(const std::string& cause) {
          "a member's machine.";
 }
 
-bool tells(const MemberReport& m) { return m.view && m.view->is_running() && m.view->id == m.id(); }
+bool tells(const MemberReport& m) { return m.is_own_view; }
 const startup::MemberStatus& view_of(const MemberReport& m) {
   CHECK(m.view.has_value());
   return *m.view;

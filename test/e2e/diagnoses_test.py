@@ -85,6 +85,14 @@ class Diagnoses(MonitorCase):
         second.start("--initial-cluster-state=existing")
         self.expect(first, {"lost-entries": second.name}, SHORT)
 
+    def test_a_member_that_was_started_alone(self):
+        cluster = self.new_cluster(3).start()
+        first, second = cluster.leader(), cluster.followers()[0]
+        second.kill()
+        shutil.rmtree(second.data_dir)
+        second.start(f"--initial-cluster={second.name}={second.peer_url}").wait_ready()  # it gets the same member ID
+        self.expect(first, {"separate-clusters": f"peer URL of {second.name}"}, SHORT)
+
     @unittest.skipUnless(harness.have("gcc", BENCH), "gcc or holdfast-bench is missing")
     def test_sick_machines(self):
         cluster = self.new_cluster(3)
