@@ -20,6 +20,13 @@ uint64_t priority_of(const absl::StatusOr<startup::MemberStatus>& status) {
   return status.ok() && status->is_running() ? status->leader_priority : 0;
 }
 
+// A member that only the leader reaches would be cut off by a takeover.
+bool reaches_as_many(const startup::MemberStatus& self, const startup::MemberStatus& leader) {
+  return std::ranges::all_of(self.members, [&](const membership::MemberRecord& member) {
+    return member.id == self.id || self.connected.contains(member.id) || !leader.connected.contains(member.id);
+  });
+}
+
 }  // namespace
 
 LeaderPreference::LeaderPreference(Parts parts, Options options)
@@ -88,7 +95,8 @@ void LeaderPreference::take_over(const startup::MemberStatus& self) {
     const absl::StatusOr<startup::MemberStatus>& leader = answers.front();
     const startup::MemberStatus self = parts_.own_status();
     const bool is_preferred =
-        leader.ok() ? self.applied + kEntriesBehindMax >= leader->applied : absl::IsUnimplemented(leader.status());
+        leader.ok() ? self.applied + kEntriesBehindMax >= leader->applied && reaches_as_many(self, *leader)
+                    : absl::IsUnimplemented(leader.status());
     if (!is_preferred || priority_of(leader) >= self.leader_priority || self.term != term || stopped())
       return pause(patience_);
     const env::Instant now = parts_.executor.now();

@@ -1,6 +1,7 @@
 """Tests network partitions of three members, each with its own network namespace (network.py). Skipped without the
 right to create these. RAFT-12..15 RAFT-22 RAL-04 RAL-05 TRP-44"""
 import threading
+import time
 import unittest
 
 import harness
@@ -59,6 +60,19 @@ class Partition(unittest.TestCase):
         self.assertTrue(self.leader.leads())
         self.settled()
         self.assertEqual(deaf.get("k"), "19")
+
+    def test_preferred_member_waits_until_it_reaches_all(self):
+        preferred, other = self.followers
+        preferred.kill()
+        self.router.cut(preferred, [other])
+        preferred.start("--leader-priority=2").wait_ready()
+        time.sleep(6)  # twice its patience
+        self.assertFalse(preferred.has_said("asking for leadership"))
+        self.router.heal()
+        harness_wait(preferred.leads, 60, preferred.log)
+        preferred.stop()
+        preferred.start()
+        self.settled()
 
     # RAFT-15: the queue for a peer that doesn't read is bounded, and other members don't wait for it.
     def test_dead_peer_costs_little(self):
