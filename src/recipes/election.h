@@ -30,8 +30,8 @@ class Election {
   Election(Session& session, std::string name) : candidacy_(session, std::move(name)) {}
 
   // Waits until this session leads, and announces `value`. Returns "election: not leader" if the session was lost during
-  // the wait. After any failure, the session doesn't lead, even if it did before. When the servers can't be reached, its
-  // key may remain and block others, until resign() succeeds or the session ends.
+  // the wait. After any failure, the session doesn't lead, even if it did before. Its key may remain, as after a failure
+  // of Mutex::acquire().
   [[nodiscard]] absl::Status campaign(const std::string& value, const client::CallOptions& options = {});
   // Announces another value. Returns "election: not leader" if the session doesn't lead.
   [[nodiscard]] absl::Status proclaim(const std::string& value, const client::CallOptions& options = {});

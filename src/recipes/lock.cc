@@ -54,6 +54,7 @@ bool Candidacy::take_claim() {
   if (claims_ == claims && key_ == key) return true;
   forget();
   key_ = std::move(key);
+  lease_ = session_.lease();
   const MutexLock lock(claims->mutex);
   if (claims->taken.insert(key_).second) claims_ = claims;
   return claims_ != nullptr;
@@ -116,7 +117,7 @@ absl::Status Candidacy::run_candidate(Goal goal, const std::string& value, const
   if (status.ok() && !session_.check().ok()) status = candidate->lost_error();
   core.run([&] {
     revision_ = candidate->revision();
-    set_in_doubt(!status.ok() && candidate->may_have_key());
+    set_in_doubt(!status.ok() && !is(status, EtcdError::lease_not_found) && candidate->may_have_key());
     candidate.reset();
   });
   return status;
@@ -135,7 +136,7 @@ absl::Status Candidacy::compete(Goal goal, const std::string& value, const clien
 }
 
 absl::StatusOr<bool> Candidacy::withdraw(const client::CallOptions& options) {
-  const bool has_key = take_claim() && (revision_ != 0 || is_in_doubt());
+  const bool has_key = revision_ != 0 || (take_claim() && is_in_doubt());
   const absl::Status status = has_key ? delete_key(options) : absl::OkStatus();
   forget();
   if (!status.ok()) return status;
@@ -154,7 +155,8 @@ absl::Status Mutex::try_acquire(const client::CallOptions& options) {
 
 absl::Status Mutex::release(const client::CallOptions& options) {
   const absl::StatusOr<bool> had_key = candidacy_.withdraw(options);
-  return had_key.value_or(true) ? had_key.status() : failed_precondition("mutex: lock has already been released");
+  if (!had_key.ok()) return had_key.status();
+  return *had_key ? absl::OkStatus() : failed_precondition("mutex: lock has already been released");
 }
 
 // A key that doesn't exist has the create revision 0.
@@ -168,8 +170,8 @@ absl::Status Election::campaign(const std::string& value, const client::CallOpti
 
 absl::Status Election::proclaim(const std::string& value, const client::CallOptions& options) {
   if (revision() == 0) return error(EtcdError::election_not_leader);
-  const Session& session = candidacy_.session();
-  const auto response = session.client().call(client::proclamation(key(), revision(), session.lease(), value), options);
+  const auto response =
+      candidacy_.session().client().call(client::proclamation(key(), revision(), candidacy_.lease(), value), options);
   if (!response.ok() || response->succeeded()) return response.status();
   candidacy_.forget();
   return error(EtcdError::election_not_leader);

@@ -30,14 +30,15 @@ namespace pb = etcdserverpb;
 struct SessionOptions {
   int64_t ttl_seconds = 60;  // of the lease. The locks of a process that has ended are released after this time.
   // An existing lease to use instead of a new one, for example after a restart. As with etcd, a lock belongs to its lease:
-  // clients that use the same lease do not exclude each other.
+  // clients that use the same lease do not exclude each other, and a late release() of one ends the lock of the other.
   int64_t lease = 0;
 };
 
 // A lease that is kept alive until the session is closed. Thread-safe, apart from close().
 //
-// A process always learns of a loss late: by up to a round trip and half a second, or by as long as it was paused. Another
-// one may have the lock by then. Protect writes with Mutex::is_owner(), or pass Mutex::revision() to other systems.
+// A process always learns of a loss late: of an expiry by up to a round trip and half a second, and of a revocation by up to
+// a third of the TTL. A pause of the process adds to that. Another one may have the lock by then. Protect writes with
+// Mutex::is_owner(), or pass Mutex::revision() to other systems.
 class Session {
  public:
   // `client` must outlive the session, and must not be moved. Assigning to a session abandons its locks.
@@ -83,6 +84,7 @@ class Candidacy {
   Session& session() const { return session_; }
   const std::string& name() const { return name_; }
   const std::string& key() const { return key_; }
+  int64_t lease() const { return lease_; }
   int64_t revision() const { return revision_; }
 
  private:
@@ -97,6 +99,7 @@ class Candidacy {
   Session& session_;
   const std::string name_;
   std::string key_;
+  int64_t lease_ = 0;                       // of key_; the session may have been assigned another one since
   int64_t revision_ = 0;                    // the key's create revision; 0 unless it has won
   std::shared_ptr<client::Claims> claims_;  // shared with the client, which may end first; null: no claim on key_
 };
@@ -112,7 +115,8 @@ class Mutex {
   Mutex(Session& session, std::string name) : candidacy_(session, std::move(name)) {}
 
   // Waits until this session has the lock. If that fails, the session doesn't have it, and stops waiting for it. When the
-  // servers can't be reached, its key may remain and block others, until release() succeeds or the session ends.
+  // servers can't be reached, its key may remain, or appear later, and block others. release() deletes a key that is
+  // there; only the end of the session is certain to.
   [[nodiscard]] absl::Status acquire(const client::CallOptions& options = {});
   // Returns FAILED_PRECONDITION "mutex: Locked by another session" at once if that is so.
   [[nodiscard]] absl::Status try_acquire(const client::CallOptions& options = {});

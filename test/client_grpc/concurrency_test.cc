@@ -192,6 +192,18 @@ TEST_P(Concurrency, AKeyIsNotUsedAgainAfterAFailure) {
   EXPECT_EQ(client->get_prefix("e/", kPatient)->count(), 0);
 }
 
+TEST_P(Concurrency, AKeyStaysWithItsLeaseWhenTheSessionIsReplaced) {
+  recipes::Session own = session();
+  const int64_t lease = own.lease();
+  recipes::Election election(own, "e");
+  ASSERT_EQ(election.campaign("a", kPatient), absl::OkStatus());
+  const recipes::Session former = std::exchange(own, session());
+  ASSERT_EQ(election.proclaim("b", kPatient), absl::OkStatus());
+  EXPECT_EQ(election.leader(kPatient)->kvs(0).lease(), lease);
+  EXPECT_EQ(election.resign(kPatient), absl::OkStatus());
+  EXPECT_EQ(election.leader(kPatient).status(), error(EtcdError::election_no_leader));
+}
+
 // CNC-06
 TEST_P(Concurrency, Barriers) {
   recipes::Barrier barrier(*client, "gate");
