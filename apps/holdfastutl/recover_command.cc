@@ -194,7 +194,7 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
 }
 
-void print_advice(Console& console, const std::vector<recovery::Survivor>& survivors, const recovery::Plan& plan,
+void print_advice(Console& console, const std::vector<recovery::Survivor>& survivors,
                   const recovery::Salvage& salvage) {
   std::set<MemberId> intact;
   for (const recovery::Survivor& survivor : survivors) {
@@ -208,16 +208,18 @@ void print_advice(Console& console, const std::vector<recovery::Survivor>& survi
   std::vector<std::string> missing;
   for (const MemberId id : voters)
     if (!intact.contains(id)) missing.push_back(fmt::format("{} ({:x})", salvage.cluster.find(id)->name, id.value));
-  if (2 * std::ranges::count_if(voters, [&](MemberId id) { return plan.behind.contains(id); }) > std::ssize(voters))
+  std::vector<std::string> outdated;
+  for (const recovery::Survivor* each : recovery::find_outdated_majority(survivors))
+    outdated.push_back(each->paths.data_dir);
+  if (!outdated.empty())
     fmt::print(
-        "Most voters lack the committed entry {}, so some directories are older copies. Don't start these members: "
-        "they "
-        "could elect a leader without it.\n",
-        plan.committed.value);
-  else if (2 * missing.size() < voters.size())
+        "{} lack committed entries, so some of them are older copies. Don't start these members: they could elect a "
+        "leader without those entries.\n",
+        fmt::join(outdated, ", "));
+  if (outdated.empty() && 2 * missing.size() < voters.size())
     fmt::print("{} of the {} voters can start. That is a majority: start them instead, and nothing is lost.\n",
                voters.size() - missing.size(), voters.size());
-  else
+  else if (!missing.empty())
     fmt::print("These voters are missing or damaged, and may have had later writes: {}.\n", fmt::join(missing, ", "));
   if (std::ranges::any_of(survivors, [](const auto& each) { return each.damage && !each.damage->borrowed.empty(); }))
     fmt::print("Members with damaged values can usually start, and repair each other. Try that first.\n");
@@ -305,7 +307,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   };
   const auto [plan, salvage] = salvage_best(console, survivors, config);
   print_kept_and_lost(plan, salvage);
-  print_advice(console, survivors, plan, salvage);
+  print_advice(console, survivors, salvage);
   check_choice(options, survivors, plan);
   if (options.dry_run) return;
 

@@ -1,6 +1,7 @@
 #include "recovery/recovery_plan.h"
 
 #include <algorithm>
+#include <map>
 #include <optional>
 #include <set>
 #include <tuple>
@@ -240,6 +241,32 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
   }
 }
 
+std::vector<const Survivor*> find_outdated_majority(const std::vector<Survivor>& survivors) {
+  const auto known_commit = [&](const Survivor& each) {
+    return std::max(each.data.applied, each.data.log.ok() ? confirmed_in(each.data, survivors) : Index(0));
+  };
+  std::map<MemberId, const Survivor*> behind;
+  Index highest;
+  for (const Survivor& each : survivors) highest = std::max(highest, known_commit(each));
+  for (const Survivor& each : survivors)
+    if (each.data.log.ok() && known_commit(each) < highest) behind[each.data.identity.node_id] = &each;
+  // A member may have been given twice, with a backup of its directory.
+  for (const Survivor& each : survivors)
+    if (known_commit(each) == highest) behind.erase(each.data.identity.node_id);
+  // A copy counts the votes of the members that it knows, which may be fewer than today's.
+  for (const auto& [id, candidate] : behind) {
+    std::vector<const Survivor*> majority;
+    size_t voters = 0;
+    for (const membership::MemberRecord& member : candidate->data.members) {
+      if (member.is_learner) continue;
+      ++voters;
+      if (behind.contains(member.id)) majority.push_back(behind.at(member.id));
+    }
+    if (2 * majority.size() > voters) return majority;
+  }
+  return {};
+}
+
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
   RETURN_IF_ERROR(check_one_cluster(survivors));
   RETURN_IF_ERROR(check_one_history(survivors));
@@ -258,9 +285,6 @@ absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
   if (chosen.log != nullptr)
     for (const raft::Entry& entry : chosen.log->data.entries)
       if (entry.index > applied) plan.entries.push_back(entry);
-  for (const Survivor& each : survivors)
-    if (each.data.log.ok() && std::max(each.data.applied, confirmed_in(each.data, survivors)) < plan.committed)
-      plan.behind.insert(each.data.identity.node_id);
   return plan;
 }
 

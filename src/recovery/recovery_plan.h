@@ -4,7 +4,6 @@
 #pragma once
 
 #include <memory>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -41,6 +40,10 @@ absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment,
 // number of records that were compared.
 uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors);
 
+// Returns directories whose members could elect a leader among themselves, although they lack an entry that another
+// directory knows to be committed. Raft never lets that happen, so some of them are older copies. Usually empty.
+std::vector<const Survivor*> find_outdated_majority(const std::vector<Survivor>& survivors);
+
 struct DroppedEntry {
   const Survivor* found_in;
   raft::Entry entry;
@@ -58,8 +61,6 @@ struct Plan {
   Index committed;
   // Entries that only other logs have: a later leader replaced them, or those before them are missing.
   std::vector<DroppedEntry> dropped;
-  // The members whose directories lack the entry `committed`. Raft lets only a minority do so.
-  std::set<MemberId> behind = {};
 };
 
 // Errors: InvalidArgument unless all survivors are known to be of one cluster and one history, DataLoss if none can be used.

@@ -77,9 +77,17 @@ class Recover(unittest.TestCase):
             member.start().wait_ready()
         leader.put("acknowledged", "1")
         leader.stop()
-        result = recover(leader.data_dir, *copies, f"--data-dir={leader.data_dir}.new", "--dry-run")
-        self.assertIn("Don't start these members", result.stdout)
-        self.assertNotIn("nothing is lost", result.stdout)
+        for member in cluster.members:
+            member.kill()
+
+        def advice(*directories):
+            return recover(*directories, f"--data-dir={leader.data_dir}.new", "--dry-run").stdout
+        self.assertIn("nothing is lost", advice(*(member.data_dir for member in cluster.members), *copies[:1]))
+        for has_database in True, False:
+            if not has_database:
+                os.remove(leader.data_dir + "/member/snap/db")
+            self.assertRegex(text := advice(leader.data_dir, *copies), r"\.copy, .*\.copy lack committed entries")
+            self.assertNotIn("nothing is lost", text)
 
     def test_copies_are_compared(self):
         cluster = self.cluster(*[harness.HOLDFAST] * 3)
