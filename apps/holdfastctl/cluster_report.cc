@@ -200,6 +200,8 @@ absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std
     failure.Update(each.error);
     if (!each.answers()) continue;
     auto list = session.client().call(pb::MemberListRequest(), session.short_call(each.endpoint));
+    if (list.ok() && list->header().cluster_id() == 0)  // it lists proxies (PRX-09)
+      list = absl::FailedPreconditionError("it is a gRPC proxy, and the doctor needs the endpoint of a member");
     if (list.ok()) return list;
     failure.Update(with_cause(list.status()));
     const auto peers = session.client().call(holdfastpb::PeersRequest(), session.short_call(each.endpoint));

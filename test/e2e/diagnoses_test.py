@@ -16,6 +16,7 @@ from bench_case import BENCH
 from cluster_harness import Member, harness_wait
 from corruption_test import WRITTEN, alter
 from monitor_case import PATIENCE, MonitorCase, ctl, enable_auth, post, put
+from proxy_harness import Proxy
 
 HERE = pathlib.Path(__file__).resolve().parent
 SHORT = "--command-timeout=1s"  # where a call is expected to hang
@@ -84,6 +85,11 @@ class Diagnoses(MonitorCase):
         second.kill()
         second.start("--initial-cluster-state=existing")
         self.expect(first, {"lost-entries": second.name}, SHORT)
+
+    def test_a_proxy_is_no_separate_cluster(self):
+        proxy = Proxy(self.single().url)
+        self.addCleanup(proxy.stop)
+        self.expect(proxy, {"no-answer": "is a gRPC proxy"}, SHORT)
 
     def test_a_member_that_was_started_alone(self):
         cluster = self.new_cluster(3).start()
