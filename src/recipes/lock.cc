@@ -22,24 +22,33 @@ Session::Session(client::Client& client, int64_t lease)
 
 absl::StatusOr<Session> Session::open(client::Client& client, const SessionOptions& session,
                                       const client::CallOptions& options) {
-  if (session.lease != 0) return Session(client, session.lease);
-  pb::LeaseGrantRequest request;
-  request.set_ttl(session.ttl_seconds);
-  const auto lease = client.call(request, options);
-  if (!lease.ok()) return lease.status();
-  return Session(client, lease->id());
+  const Deadline deadline(client, options);
+  int64_t lease = session.lease;
+  if (lease == 0) {
+    pb::LeaseGrantRequest request;
+    request.set_ttl(session.ttl_seconds);
+    const auto granted = client.call(request, options);
+    if (!granted.ok()) return granted.status();
+    lease = granted->id();
+  }
+  // Until a renewal is answered, the client doesn't know when the lease expires, and couldn't report that in time.
+  Session opened(client, lease);
+  if (pb::LeaseKeepAliveResponse renewal; !opened.renewals_->next(renewal, deadline.left().timeout))
+    return opened.renewals_->status();
+  return opened;
 }
 
-absl::Status Session::check() { return renewals_->status(); }
+absl::Status Session::check() { return renewals_ ? renewals_->status() : failed_precondition("the session was moved"); }
 
 absl::Status Session::wait_for_loss() {
   pb::LeaseKeepAliveResponse renewal;
-  while (renewals_->next(renewal)) {
+  while (renewals_ && renewals_->next(renewal)) {
   }
-  return renewals_->status();
+  return check();
 }
 
 absl::Status Session::close(const client::CallOptions& options) {
+  if (!renewals_) return check();
   renewals_->cancel();
   pb::LeaseRevokeRequest request;
   request.set_id(lease_);
@@ -129,7 +138,8 @@ absl::Status Candidacy::compete(Goal goal, const std::string& value, const clien
                                    ? "election: another election of this session leads, or campaigns"
                                    : "mutex: another mutex of this session has the lock, or waits for it");
   const Deadline deadline(session_.client(), options);
-  absl::Status status = is_in_doubt() ? delete_key(deadline.left()) : absl::OkStatus();
+  absl::Status status = session_.check();
+  if (status.ok() && is_in_doubt()) status = delete_key(deadline.left());
   if (status.ok()) status = run_candidate(goal, value, deadline.left());
   if (!status.ok()) forget();
   return status;

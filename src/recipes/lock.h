@@ -41,7 +41,8 @@ struct SessionOptions {
 // Mutex::is_owner(), or pass Mutex::revision() to other systems.
 class Session {
  public:
-  // `client` must outlive the session, and must not be moved. Assigning to a session abandons its locks.
+  // Returns after the first renewal. `client` must outlive the session, and must not be moved. Assigning to a session
+  // leaves its locks to expire. After a move, the former session and the locks that refer to it return errors.
   [[nodiscard]] static absl::StatusOr<Session> open(client::Client& client, const SessionOptions& session = {},
                                                     const client::CallOptions& options = {});
 

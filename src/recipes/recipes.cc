@@ -185,6 +185,7 @@ absl::StatusOr<std::string> PriorityQueue::pop(const client::CallOptions& option
 
 absl::Status SharedMutex::wait_for_turn(const char* own, const char* conflicting, const client::CallOptions& options) {
   if (!key_.empty()) return failed_precondition("mutex: release() must be called first");
+  RETURN_IF_ERROR(session_.check());
   client::Client& client = session_.client();
   const Deadline deadline(client, options);
   const auto revision = create_unique_key(client, name_ + own, "", session_.lease(), deadline, key_);

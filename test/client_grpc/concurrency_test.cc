@@ -204,6 +204,17 @@ TEST_P(Concurrency, AKeyStaysWithItsLeaseWhenTheSessionIsReplaced) {
   EXPECT_EQ(election.leader(kPatient).status(), error(EtcdError::election_no_leader));
 }
 
+TEST_P(Concurrency, ASessionHasALease) {
+  EXPECT_EQ(recipes::Session::open(*client, {.lease = 77}, kPatient).status(), error(EtcdError::lease_not_found));
+  recipes::Session own = session();
+  recipes::Mutex mutex(own, "lock");
+  recipes::SharedMutex shared(own, "shared");
+  const recipes::Session moved = std::move(own);
+  EXPECT_TRUE(absl::IsFailedPrecondition(mutex.acquire(kPatient)));
+  EXPECT_TRUE(absl::IsFailedPrecondition(shared.acquire(kPatient)));
+  EXPECT_EQ(client->get_prefix("", kPatient)->count(), 0);
+}
+
 // CNC-06
 TEST_P(Concurrency, Barriers) {
   recipes::Barrier barrier(*client, "gate");
@@ -337,8 +348,6 @@ TEST(Recipes, AnIncompleteResponseIsAnError) {
   Client client(std::make_unique<EmptyAnswers>(), {});
   EXPECT_TRUE(absl::IsInternal(recipes::Kubernetes(client).put("k", "v", 1).status()));
   EXPECT_TRUE(absl::IsInternal(recipes::run_stm(client, [](auto& stm) { return stm.get("k").status(); }).status()));
-  recipes::Session session = *recipes::Session::open(client, {.lease = 1});
-  EXPECT_TRUE(absl::IsInternal(recipes::Mutex(session, "lock").acquire()));
 }
 
 Coroutine<absl::Status> put_and_get(Client& client, std::string key) {
