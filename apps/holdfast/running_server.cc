@@ -457,8 +457,10 @@ absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& 
                     : startup::read_data_owner({w.files, clock_, log_, w.metrics, w.faults}, w.settings));
   note_repair();  // a member that has got this far waits before its next restart
   w.peers->serve_while_waiting(*w.auto_finder);
+  w.probes.set_refuses_clients(true);  // a removed member may wait for ever
   RETURN_IF_ERROR(wait_for(interrupted, "waiting for a cluster",
                            [&](auto done) { w.auto_finder->find(take_origin(w.origin, std::move(done))); }));
+  w.probes.set_refuses_clients(false);
   return open_member();
 }
 
@@ -637,16 +639,11 @@ std::string RunningServer::metrics_page(MetricsPort port) {
   return w.metrics.render() + traffic.render();
 }
 
-// MEM-15. Continues for a second, so that the others can still learn from this member that the removal was committed.
 void RunningServer::on_removed() {
-  Parts& w = *parts_;
-  if (w.removed.exchange(true)) return;
-  constexpr auto kDelay = std::chrono::seconds(1);
-  w.timers.post_after(kDelay, [this] {
-    log_.warn("server error", {{"error", "the member has been permanently removed from the cluster"}});
-    log_.warn("data-dir used by this member must be removed");
-    request_stop_();
-  });
+  if (parts_->removed.exchange(true)) return;
+  log_.warn("server error", {{"error", "the member has been permanently removed from the cluster"}});
+  log_.warn("data-dir used by this member must be removed");
+  request_stop_();
 }
 
 void RunningServer::on_ready() {
@@ -686,14 +683,21 @@ void RunningServer::stop() {
     MutexLock lock(w.serving);
     w.stopping = true;
   }
-  // A watch that requires a leader, as Kubernetes' do, ends for good if it moves to another member during the election.
-  if (const auto& info = w.member->info(); info.leader() == info.member_id()) {
+  const auto hand_over = [&w] {
+    if (const auto& info = w.member->info(); info.leader() != info.member_id()) return;
     Latch handed_over;
     w.member->hand_over(handed_over.opener());
     handed_over.wait();
-  }
+  };
+  // MEM-15. A removed member continues for a second, so that the others can still learn from it that the removal was
+  // committed. It can't serve clients any more, so they must go elsewhere at once.
+  constexpr std::chrono::milliseconds kRemovedDelay{1000};
+  const bool removed = w.removed;
+  // A watch that requires a leader, as Kubernetes' do, ends for good if it moves to another member during the election.
+  if (!removed) hand_over();
   log_.info("closing the client ports");
-  const env::Duration patience = std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
+  const env::Duration patience =
+      removed ? kRemovedDelay : std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
   // Enough for the last line of the gateway's streams.
   constexpr env::Duration kLastLine = std::chrono::milliseconds(200);
   if (w.gateway) {
@@ -706,6 +710,10 @@ void RunningServer::stop() {
   std::deque<Latch> closed;
   for (auto* listeners : {&w.listeners, &w.metrics_listeners})
     for (auto& listener : *listeners) listener->stop(patience, closed.emplace_back().opener());
+  if (removed) {
+    Latch().wait_for(kRemovedDelay);
+    hand_over();
+  }
   for (Latch& latch : closed) latch.wait();
   for (const Port& port : w.client_ports) remove_socket_file(w.files, port.options).IgnoreError();
   for (const auto& reader : w.readers) reader->stop();  // before the store, which they read

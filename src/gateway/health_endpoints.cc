@@ -223,8 +223,13 @@ void HealthEndpoints::finish(const Run& run) {
 
 net::ChooseProtocol StartupProbes::choose_protocol() {
   return [this](net::Connection& connection, std::string_view begin) -> std::optional<std::unique_ptr<net::Protocol>> {
-    if (!begin.starts_with("GET /livez") && !begin.starts_with("GET /readyz")) return std::nullopt;
-    return std::make_unique<http::Http1Session>(connection, *this, options_);
+    bool may_be_probe = false;
+    for (const std::string_view probe : {"GET /livez", "GET /readyz"}) {
+      if (begin.starts_with(probe)) return std::make_unique<http::Http1Session>(connection, *this, options_);
+      may_be_probe = may_be_probe || probe.starts_with(begin);
+    }
+    if (refuses_clients_ && !may_be_probe) return nullptr;
+    return std::nullopt;
   };
 }
 

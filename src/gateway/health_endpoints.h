@@ -3,6 +3,7 @@
 // still starting.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -28,13 +29,16 @@ class StartupProbes final : public http::HttpHandler {
     const MutexLock lock(mutex_);
     step_ = std::move(step);
   }
-  // For Listener::start_early(): serves HTTP/1 requests for these two paths, and lets all other connections wait.
+  // Closes other connections than probes, so that clients behind a TCP balancer try another member.
+  void set_refuses_clients(bool refuses) { refuses_clients_ = refuses; }
+  // For Listener::start_early(): serves HTTP/1 requests for these two paths. Other connections wait, or are refused.
   net::ChooseProtocol choose_protocol();
 
  private:
   void handle(http::HttpExchangeRef exchange) override;
 
   const http::HttpOptions options_{.keep_alive = false};  // the next request may be no probe
+  std::atomic<bool> refuses_clients_ = false;
   Mutex mutex_;
   std::string step_ ABSL_GUARDED_BY(mutex_) = "opening the ports";
 };

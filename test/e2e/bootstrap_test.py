@@ -154,6 +154,17 @@ class Refusals(unittest.TestCase):
                      20, stranger.log, stranger)
         self.assertNotEqual(stranger.etcdctl("get", "k", check=False, timeout="1s").returncode, 0)
 
+    # MEM-15
+    def test_clients_leave_a_removed_member(self):
+        cluster = self.start(3)
+        leader, gone = cluster.leader(), cluster.followers()[0]
+        leader.etcdctl_when_healthy("member", "remove", gone.hex_id())
+        # A call that stays at the removed member fails: etcdctl gives up before the member's usual patience ends.
+        readers = [subprocess.Popen(["etcdctl", f"--endpoints={gone.url},{leader.url}", "--command-timeout=6s", "get", "k"],
+                                    env={**os.environ, "ETCDCTL_API": "3"}) for _ in range(12)]
+        self.assertEqual([reader.wait() for reader in readers], [0] * 12)
+        self.assertEqual(gone.process.wait(30), 0)
+
     # MEM-15 TRP-43
     def test_a_removed_member_cannot_rejoin(self):
         cluster = self.start(3)
