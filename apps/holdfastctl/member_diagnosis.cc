@@ -261,10 +261,14 @@ class MemberExamination {
                  consequence(member), "If that lasts, check its peer certificate, and the firewall on its peer port.");
     }
     if (member.member.name().empty())
-      return add(severity, "member-down", fmt::format("Member {} was added, but never started.", member.name()),
-                 consequence(member),
-                 fmt::format("Start it at {}, or run {}.", absl::StrJoin(member.member.peerurls(), ","),
-                             command_("member remove " + member.name())));
+      return add(
+          severity, "member-down", fmt::format("Member {} was added, but never started.", member.name()),
+          consequence(member),
+          fmt::format(
+              "Start it at {}{}.", absl::StrJoin(member.member.peerurls(), ","),
+              can_replace
+                  ? ", or run " + command_("member remove " + member.name())
+                  : ". Without a majority it can't be removed; if that URL is wrong, follow docs/lost-majority.md"));
     std::string seen;
     for (const MemberReport* other : having([&](const MemberReport& m) { return m.connected.has_value(); })) {
       const auto error = other->dial_errors.find(member.id());

@@ -162,7 +162,12 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
   for (size_t i = 0; i < directories.size(); ++i) {
     const startup::MemberConfig paths{.data_dir = directories[i],
                                       .wal_dir = options.old_wal_dirs.empty() ? "" : options.old_wal_dirs[i]};
-    survivors.push_back(value_of(recovery::examine(console.wal_environment(), paths, backend_reader(console))));
+    auto survivor = recovery::examine(console.wal_environment(), paths, backend_reader(console));
+    // It isn't skipped: after a typo, or without its volume, the best copy would be missing.
+    if (directories.size() > 1 && (absl::IsNotFound(survivor.status()) || absl::IsPermissionDenied(survivor.status())))
+      survivor = failed_precondition(
+          fmt::format("{}. If its data is gone, leave out {}", message(survivor.status()), directories[i]));
+    survivors.push_back(value_of(std::move(survivor)));
     print_survivor(survivors.back());
     if (backend::is_damage(survivors.back().data.database))
       examine_damaged(console, options, directories, survivors.back());

@@ -96,8 +96,9 @@ absl::Status check_one_cluster(const std::vector<Survivor>& survivors) {
   for (const Survivor& survivor : survivors) {
     const ClusterId cluster = survivor.data.identity.cluster_id;
     if (!cluster && survivors.size() > 1)
-      return invalid_argument(fmt::format("{} has no log that names its cluster, so it can only be recovered by itself",
-                                          survivor.paths.data_dir));
+      return invalid_argument(fmt::format(
+          "{} has no log that names its cluster, so it can only be recovered by itself; leave it out to use the others",
+          survivor.paths.data_dir));
     if (cluster != survivors.front().data.identity.cluster_id)
       return invalid_argument(fmt::format("{} and {} belong to different clusters", survivors.front().paths.data_dir,
                                           survivor.paths.data_dir));
