@@ -640,10 +640,7 @@ std::string RunningServer::metrics_page(MetricsPort port) {
 }
 
 void RunningServer::on_removed() {
-  if (parts_->removed.exchange(true)) return;
-  log_.warn("server error", {{"error", "the member has been permanently removed from the cluster"}});
-  log_.warn("data-dir used by this member must be removed");
-  request_stop_();
+  if (!parts_->removed.exchange(true)) request_stop_();
 }
 
 void RunningServer::on_ready() {
@@ -713,6 +710,8 @@ void RunningServer::stop() {
   if (removed) {
     Latch().wait_for(kRemovedDelay);
     hand_over();
+    log_.warn("server error", {{"error", "the member has been permanently removed from the cluster"}});
+    log_.warn("data-dir used by this member must be removed");
   }
   for (Latch& latch : closed) latch.wait();
   for (const Port& port : w.client_ports) remove_socket_file(w.files, port.options).IgnoreError();
