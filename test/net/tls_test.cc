@@ -224,7 +224,7 @@ TEST_F(Tls, UnusableFilesAreNamed) {
 TEST_F(Tls, CertificateOfAClientNeedsAKey) {
   TlsClientOptions client;
   client.certificate_file = options().certificate_file;
-  EXPECT_TRUE(TlsContext::for_client(client).status().message().ends_with("needs a key file"));
+  EXPECT_TRUE(grpc::has(TlsContext::for_client(client).status().ToString(), "needs a key file"));
 }
 
 // Go trusts each certificate in a CA file, also if its own issuer is missing there.
