@@ -122,9 +122,9 @@ absl::Status Candidacy::run_candidate(Goal goal, const std::string& value, const
   absl::Status status = core.await([&](client::Steps::Done done) {
     candidate.emplace(*core.async, core.watcher(options), std::move(request), options, std::move(done));
   });
-  // The last answer may have taken longer than the lease lives.
-  if (status.ok() && !session_.check().ok()) status = candidate->lost_error();
   core.run([&] {
+    // The last answer may have taken longer than the lease lives.
+    if (status.ok() && !session_.check().ok()) status = candidate->lost_error();
     revision_ = candidate->revision();
     set_in_doubt(!status.ok() && !is(status, EtcdError::lease_not_found) && candidate->may_have_key());
     candidate.reset();
@@ -147,7 +147,7 @@ absl::Status Candidacy::compete(Goal goal, const std::string& value, const clien
 
 absl::StatusOr<bool> Candidacy::withdraw(const client::CallOptions& options) {
   const bool has_key = revision_ != 0 || (take_claim() && is_in_doubt());
-  const absl::Status status = has_key ? delete_key(options) : absl::OkStatus();
+  absl::Status status = has_key ? delete_key(options) : absl::OkStatus();
   forget();
   if (!status.ok()) return status;
   return has_key;
