@@ -243,17 +243,19 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
 }
 
 std::vector<const Survivor*> find_outdated_majority(const std::vector<Survivor>& survivors) {
-  const auto known_commit = [&](const Survivor& each) {
-    return std::max(each.data.applied, each.data.log.ok() ? confirmed_in(each.data, survivors) : Index(0));
-  };
-  std::map<MemberId, const Survivor*> behind;
+  std::vector<Index> commits;  // the last entry of each survivor that is known to be committed
+  commits.reserve(survivors.size());
   Index highest;
-  for (const Survivor& each : survivors) highest = std::max(highest, known_commit(each));
-  for (const Survivor& each : survivors)
-    if (each.data.log.ok() && known_commit(each) < highest) behind[each.data.identity.node_id] = &each;
+  for (const Survivor& each : survivors) {
+    commits.push_back(std::max(each.data.applied, each.data.log.ok() ? confirmed_in(each.data, survivors) : Index(0)));
+    highest = std::max(highest, commits.back());
+  }
+  std::map<MemberId, const Survivor*> behind;
+  for (size_t i = 0; i < survivors.size(); ++i)
+    if (survivors[i].data.log.ok() && commits[i] < highest) behind[survivors[i].data.identity.node_id] = &survivors[i];
   // A member may have been given twice, with a backup of its directory.
-  for (const Survivor& each : survivors)
-    if (known_commit(each) == highest) behind.erase(each.data.identity.node_id);
+  for (size_t i = 0; i < survivors.size(); ++i)
+    if (commits[i] == highest) behind.erase(survivors[i].data.identity.node_id);
   // A copy counts the votes of the members that it knows, which may be fewer than today's.
   for (const auto& [id, candidate] : behind) {
     std::vector<const Survivor*> majority;
