@@ -1,4 +1,4 @@
-// Collects what the members of a cluster say about themselves, for `doctor`. It changes no data.
+// Collects what the members of a cluster say about themselves, for `holdfastctl doctor`. It changes no data.
 #pragma once
 
 #include <map>
@@ -48,8 +48,8 @@ struct MemberReport {
   std::string starting;  // what /readyz says that it waits for; empty once it serves
   // What the process at its peer URL says, to this machine or to another member. Only Holdfast does.
   std::optional<startup::MemberStatus> view;
-  bool is_own_view =
-      false;  // that process is this member. One that was started alone may have its ID in another cluster.
+  // True if that process runs as this member. One that was started alone may have the same ID in another cluster.
+  bool is_own_view = false;
   std::optional<std::set<MemberId>> connected;  // its peers; unknown if neither it nor its metrics tell
   std::map<MemberId, std::string> dial_errors;  // of its calls to its peers
 

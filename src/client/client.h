@@ -1,5 +1,5 @@
-// A client for etcd and Holdfast. It repeats calls that are safe to repeat on other endpoints, logs in again when its
-// token has expired, and resumes watches after a lost connection.
+// Client sends requests to a cluster of etcd or Holdfast. It repeats calls that are safe to repeat on other endpoints,
+// logs in again when its token has expired, and resumes watches after a lost connection.
 //
 //   holdfast::client::Client client({.endpoints = {"10.0.0.1:2379", "10.0.0.2:2379"}});
 //   auto put = client.put("greeting", "hello");           // absl::StatusOr<etcdserverpb::PutResponse>

@@ -1,5 +1,6 @@
-// Client::Core holds the parts of a Client that work on the transport's executor, and lets other threads wait for them. ClientTasks
-// posts tasks to that executor until the client is destroyed. For the library's own classes; it isn't installed.
+// Client::Core holds a Client's connections, watches and leases, which run on the client's I/O thread, and lets other
+// threads wait for their results. ClientTasks posts tasks to that executor until the client is destroyed. For the
+// library's own classes; it isn't installed.
 #pragma once
 
 #include <map>

@@ -1,5 +1,5 @@
-// Sessions and locks between processes, with the keys that etcd's clients use (CNC-01..03). Programs with other etcd
-// clients can take part. A Session keeps a lease alive, and a Mutex is a lock that a session holds.
+// Session and Mutex provide distributed locks, with the keys that etcd's clients use (CNC-01..03). Programs with other
+// etcd clients can take part. A Session keeps a lease alive, and a Mutex is a lock that a session holds.
 //
 //   auto session = Session::open(client);
 //   if (!session.ok()) return session.status();

@@ -1,4 +1,4 @@
-// Coordinates processes with barriers, queues and read-write locks, with the keys of clientv3's recipes (CNC-06).
+// Coordinates processes with barriers, queues and read-write locks, with the keys that etcd's Go client uses (CNC-06).
 //
 // The client or session must outlive these objects. A timeout is for the whole operation. Barriers and queues are
 // thread-safe; a DoubleBarrier or a SharedMutex is one participant.

@@ -1,6 +1,6 @@
-// Examines the data directories that are left of a cluster without a majority, and chooses the database and the log
-// that together keep the most (docs/decisions/0079). Changes nothing. Blocks on the disk. describe() summarises a log
-// entry in one line.
+// Examines the data directories of a cluster that has lost its majority, and chooses the database and the log that
+// together lose the fewest writes (docs/decisions/0079). Changes nothing. Blocks on the disk. describe() summarises a
+// log entry in one line.
 #pragma once
 
 #include <memory>
