@@ -4,7 +4,6 @@
 
 #include <ctime>
 #include <filesystem>
-#include <set>
 
 #include "absl/cleanup/cleanup.h"
 #include "apps/holdfastutl/console.h"
@@ -164,7 +163,7 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
                                       .wal_dir = options.old_wal_dirs.empty() ? "" : options.old_wal_dirs[i]};
     auto survivor = recovery::examine(console.wal_environment(), paths, backend_reader(console));
     // It isn't skipped: after a typo, or without its volume, the best copy would be missing.
-    if (directories.size() > 1 && (absl::IsNotFound(survivor.status()) || absl::IsPermissionDenied(survivor.status())))
+    if (directories.size() > 1 && absl::IsNotFound(survivor.status()))
       survivor = failed_precondition(
           fmt::format("{}. If its data is gone, leave out {}", message(survivor.status()), directories[i]));
     survivors.push_back(value_of(std::move(survivor)));
@@ -199,31 +198,32 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
 }
 
-void print_advice(Console& console, const std::vector<recovery::Survivor>& survivors,
-                  const recovery::Salvage& salvage) {
-  std::set<MemberId> intact;
-  for (const recovery::Survivor& survivor : survivors) {
-    if (value_of(startup::has_marker(console.files, survivor.paths, startup::Marker::lacks_entries)))
+void print_advice(const std::vector<recovery::Survivor>& survivors, const recovery::Salvage& salvage) {
+  for (const recovery::Survivor& survivor : survivors)
+    if (survivor.lacks_entries)
       fmt::print("{} lacks entries that its member has acknowledged, so that member doesn't vote.\n",
                  survivor.paths.data_dir);
-    else if (survivor.data.can_start() && survivor.damage == nullptr)
-      intact.insert(survivor.data.identity.node_id);
-  }
+  const recovery::Restart restart = recovery::judge_restart(survivors);
   const std::vector<MemberId> voters = salvage.cluster.voters();
-  std::vector<std::string> missing;
-  for (const MemberId id : voters)
-    if (!intact.contains(id)) missing.push_back(fmt::format("{} ({:x})", salvage.cluster.find(id)->name, id.value));
-  std::vector<std::string> outdated;
-  for (const recovery::Survivor* each : recovery::find_outdated_majority(survivors))
-    outdated.push_back(each->paths.data_dir);
+  std::vector<std::string> usable, missing, outdated;
+  for (const MemberId id : voters) {
+    if (restart.usable.contains(id))
+      usable.push_back(restart.usable.at(id)->paths.data_dir);
+    else
+      missing.push_back(fmt::format("{} ({:x})", salvage.cluster.find(id)->name, id.value));
+  }
+  outdated.reserve(restart.outdated_majority.size());
+  for (const recovery::Survivor* each : restart.outdated_majority) outdated.push_back(each->paths.data_dir);
   if (!outdated.empty())
     fmt::print(
         "{} lack committed entries, so some of them are older copies. Don't start these members: they could elect a "
         "leader without those entries.\n",
         fmt::join(outdated, ", "));
-  if (outdated.empty() && 2 * missing.size() < voters.size())
-    fmt::print("{} of the {} voters can start. That is a majority: start them instead, and nothing is lost.\n",
-               voters.size() - missing.size(), voters.size());
+  if (outdated.empty() && usable.size() > missing.size())
+    fmt::print(
+        "{} of the {} voters can start, in {}. That is a majority. Unless one of these is an older copy, start them "
+        "instead, and nothing is lost.\n",
+        usable.size(), voters.size(), fmt::join(usable, ", "));
   else if (!missing.empty())
     fmt::print("These voters are missing or damaged, and may have had later writes: {}.\n", fmt::join(missing, ", "));
   if (std::ranges::any_of(survivors, [](const auto& each) { return each.damage && !each.damage->borrowed.empty(); }))
@@ -312,7 +312,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   };
   const auto [plan, salvage] = salvage_best(console, survivors, config);
   print_kept_and_lost(plan, salvage);
-  print_advice(console, survivors, salvage);
+  print_advice(survivors, salvage);
   check_choice(options, survivors, plan);
   if (options.dry_run) return;
 

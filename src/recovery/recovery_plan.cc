@@ -10,6 +10,7 @@
 #include "api/request_text.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "startup/member_identity.h"
 #include "startup/takeover.h"
 
 namespace holdfast::recovery {
@@ -97,7 +98,9 @@ absl::Status check_one_cluster(const std::vector<Survivor>& survivors) {
     const ClusterId cluster = survivor.data.identity.cluster_id;
     if (!cluster && survivors.size() > 1)
       return invalid_argument(fmt::format(
-          "{} has no log that names its cluster, so it can only be recovered by itself; leave it out to use the others",
+          "{} has no log that names its cluster, so it can only be recovered by itself. If its log is "
+          "elsewhere, give --old-wal-dirs. Otherwise try --dry-run with it alone and with the others, and compare the "
+          "revisions",
           survivor.paths.data_dir));
     if (cluster != survivors.front().data.identity.cluster_id)
       return invalid_argument(fmt::format("{} and {} belong to different clusters", survivors.front().paths.data_dir,
@@ -177,6 +180,21 @@ std::vector<DroppedEntry> dropped_by(const Candidate& chosen, const std::vector<
   return dropped;
 }
 
+// A copy counts the votes of the members that it knows, which may be fewer than today's.
+std::vector<const Survivor*> find_majority(const std::map<MemberId, const Survivor*>& copies) {
+  for (const auto& [id, candidate] : copies) {
+    std::vector<const Survivor*> majority;
+    size_t voters = 0;
+    for (const membership::MemberRecord& member : candidate->data.members) {
+      if (member.is_learner) continue;
+      ++voters;
+      if (copies.contains(member.id)) majority.push_back(copies.at(member.id));
+    }
+    if (2 * majority.size() > voters) return majority;
+  }
+  return {};
+}
+
 }  // namespace
 
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
@@ -192,7 +210,9 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const s
         "the log in {} knows none of the members in {}. Check both directories; to use the database without "
         "a log, run `holdfastutl snapshot restore --skip-hash-check` on it",
         paths.wal_path(), paths.backend_path()));
-  return Survivor{paths, *std::move(data), open_backend};
+  const auto lacks_entries = startup::has_marker(environment.files, paths, startup::Marker::lacks_entries);
+  if (!lacks_entries.ok()) return lacks_entries.status();
+  return Survivor{paths, *std::move(data), open_backend, *lacks_entries};
 }
 
 absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
@@ -242,32 +262,33 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
   }
 }
 
-std::vector<const Survivor*> find_outdated_majority(const std::vector<Survivor>& survivors) {
-  std::vector<Index> commits;  // the last entry of each survivor that is known to be committed
-  commits.reserve(survivors.size());
+Restart judge_restart(const std::vector<Survivor>& survivors) {
+  std::map<const Survivor*, Index> commits;  // the last entry of each that is known to be committed
   Index highest;
   for (const Survivor& each : survivors) {
-    commits.push_back(std::max(each.data.applied, each.data.log.ok() ? confirmed_in(each.data, survivors) : Index(0)));
-    highest = std::max(highest, commits.back());
+    commits[&each] = std::max(each.data.applied, each.data.log.ok() ? confirmed_in(each.data, survivors) : Index(0));
+    highest = std::max(highest, commits[&each]);
   }
-  std::map<MemberId, const Survivor*> behind;
-  for (size_t i = 0; i < survivors.size(); ++i)
-    if (survivors[i].data.log.ok() && commits[i] < highest) behind[survivors[i].data.identity.node_id] = &survivors[i];
+  const auto progress = [&](const Survivor* each) {
+    return std::tuple(commits.at(each), each->data.state.term, term_in(each->data, each->data.last), each->data.last);
+  };
   // A member may have been given twice, with a backup of its directory.
-  for (size_t i = 0; i < survivors.size(); ++i)
-    if (commits[i] == highest) behind.erase(survivors[i].data.identity.node_id);
-  // A copy counts the votes of the members that it knows, which may be fewer than today's.
-  for (const auto& [id, candidate] : behind) {
-    std::vector<const Survivor*> majority;
-    size_t voters = 0;
-    for (const membership::MemberRecord& member : candidate->data.members) {
-      if (member.is_learner) continue;
-      ++voters;
-      if (behind.contains(member.id)) majority.push_back(behind.at(member.id));
-    }
-    if (2 * majority.size() > voters) return majority;
+  Restart restart;
+  std::map<MemberId, const Survivor*> behind;
+  for (const Survivor& each : survivors) {
+    const MemberId id = each.data.identity.node_id;
+    if (each.data.log.ok() && commits[&each] < highest) behind[id] = &each;
+    const auto is_newer = [&](const Survivor& other) {
+      return other.data.identity.node_id == id && progress(&other) > progress(&each);
+    };
+    if (each.data.can_start() && each.damage == nullptr && !each.lacks_entries &&
+        std::ranges::none_of(survivors, is_newer))
+      restart.usable[id] = &each;
   }
-  return {};
+  for (const auto& [id, each] : restart.usable)
+    if (commits[each] == highest) behind.erase(id);
+  restart.outdated_majority = find_majority(behind);
+  return restart;
 }
 
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {

@@ -3,6 +3,7 @@
 // log entry in one line.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -18,6 +19,7 @@ struct Survivor {
   startup::MemberConfig paths;  // only data_dir and wal_dir
   startup::DataCheck data;
   startup::OpenBackendFile open_backend;  // reads the database as `data` describes it
+  bool lacks_entries = false;             // it has that marker, so its member doesn't vote
   // Null unless the database can only be read with examine_damaged(). Shared with `open_backend`.
   std::shared_ptr<DamageHandling> damage = nullptr;
   // Set by compare_copies(): records of keys that differ from another copy's. They are outvoted if more copies, or as many
@@ -40,9 +42,15 @@ absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment,
 // number of records that were compared.
 uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors);
 
-// Returns directories whose members could elect a leader among themselves, although they lack an entry that another
-// directory knows to be committed. Raft never lets that happen, so some of them are older copies. Usually empty.
-std::vector<const Survivor*> find_outdated_majority(const std::vector<Survivor>& survivors);
+// Says what would happen if the old members were started again. Points to the survivors that it was made from.
+struct Restart {
+  // The newest directory of each member, if it can start and vote there.
+  std::map<MemberId, const Survivor*> usable;
+  // Directories whose members could elect a leader among themselves, although they lack an entry that another directory
+  // knows to be committed. Raft never lets that happen, so some of them are older copies. Usually empty.
+  std::vector<const Survivor*> outdated_majority;
+};
+Restart judge_restart(const std::vector<Survivor>& survivors);
 
 struct DroppedEntry {
   const Survivor* found_in;

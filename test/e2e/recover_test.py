@@ -70,11 +70,12 @@ class Recover(unittest.TestCase):
 
     def test_a_majority_of_older_copies_must_not_start(self):
         cluster = self.cluster(*[harness.HOLDFAST] * 3)
-        leader, copies = cluster.leader(), []
-        for member in cluster.followers():
+        for member in cluster.members:
             member.kill()
-            copies.append(shutil.copytree(member.data_dir, member.data_dir + ".copy"))
+            shutil.copytree(member.data_dir, member.data_dir + ".copy")
             member.start().wait_ready()
+        leader = cluster.leader()
+        copies = [member.data_dir + ".copy" for member in cluster.followers()]
         leader.put("acknowledged", "1")
         leader.stop()
         for member in cluster.members:
@@ -82,12 +83,16 @@ class Recover(unittest.TestCase):
 
         def advice(*directories):
             return recover(*directories, f"--data-dir={leader.data_dir}.new", "--dry-run").stdout
-        self.assertIn("nothing is lost", advice(*(member.data_dir for member in cluster.members), *copies[:1]))
+        text = advice(*(member.data_dir for member in cluster.members), leader.data_dir + ".copy")
+        self.assertIn("nothing is lost", text)
+        self.assertNotRegex(text, r"can start, in .*\.copy")
         for has_database in True, False:
             if not has_database:
                 os.remove(leader.data_dir + "/member/snap/db")
             self.assertRegex(text := advice(leader.data_dir, *copies), r"\.copy, .*\.copy lack committed entries")
             self.assertNotIn("nothing is lost", text)
+        # A backup doesn't stand in for the newer directory of its member.
+        self.assertNotIn("nothing is lost", advice(leader.data_dir, leader.data_dir + ".copy", copies[0]))
 
     def test_copies_are_compared(self):
         cluster = self.cluster(*[harness.HOLDFAST] * 3)
