@@ -71,6 +71,7 @@ std::string advice_to_connect(const std::string& cause) {
     return "Give the CA that signed the member's certificate with --cacert, and use a name that the certificate has.";
   if (mentions(cause, {"tls", "TLS", "preface"}))
     return "Check whether the endpoint needs http:// or https://, and --cert.";
+  if (mentions(cause, {"gRPC proxy"})) return "Give the client URLs of the members with --endpoints.";
   if (mentions(cause, {"answers there"})) return "Give each member its own --advertise-client-urls.";
   return "Check the port, and http:// or https://. Give --endpoints that this machine can reach, or run the doctor on "
          "a member's machine.";
@@ -268,7 +269,8 @@ class MemberExamination {
               "Start it at {}{}.", absl::StrJoin(member.member.peerurls(), ","),
               can_replace
                   ? ", or run " + command_("member remove " + member.name())
-                  : ". Without a majority it can't be removed; if that URL is wrong, follow docs/lost-majority.md"));
+                  : ". Only a majority can remove it, so start the other members. If all of them together are no "
+                    "majority and that URL is wrong, follow docs/lost-majority.md"));
     std::string seen;
     for (const MemberReport* other : having([&](const MemberReport& m) { return m.connected.has_value(); })) {
       const auto error = other->dial_errors.find(member.id());
