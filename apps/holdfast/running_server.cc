@@ -458,6 +458,7 @@ absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& 
   note_repair();  // a member that has got this far waits before its next restart
   w.peers->serve_while_waiting(*w.auto_finder);
   w.probes.set_refuses_clients(true);  // a removed member may wait for ever
+  for (const auto& listener : w.listeners) listener->choose_again();
   RETURN_IF_ERROR(wait_for(interrupted, "waiting for a cluster",
                            [&](auto done) { w.auto_finder->find(take_origin(w.origin, std::move(done))); }));
   w.probes.set_refuses_clients(false);
@@ -504,7 +505,7 @@ absl::Status RunningServer::bind_client_ports() {
     RETURN_IF_ERROR(remove_socket_file(w.files, port.options));
     w.listeners.push_back(std::make_unique<net::Listener>(w.io, port.options, log_));
     RETURN_IF_ERROR(w.listeners.back()->bind());
-    if (port.http) w.listeners.back()->start_early(w.probes.choose_protocol());
+    w.listeners.back()->start_early(w.probes.choose_protocol());
   }
   return absl::OkStatus();
 }
@@ -680,18 +681,16 @@ void RunningServer::stop() {
     MutexLock lock(w.serving);
     w.stopping = true;
   }
-  const auto hand_over = [&w] {
-    if (const auto& info = w.member->info(); info.leader() != info.member_id()) return;
-    Latch handed_over;
-    w.member->hand_over(handed_over.opener());
-    handed_over.wait();
-  };
   // MEM-15. A removed member continues for a second, so that the others can still learn from it that the removal was
   // committed. It can't serve clients any more, so they must go elsewhere at once.
   constexpr std::chrono::milliseconds kRemovedDelay{1000};
   const bool removed = w.removed;
   // A watch that requires a leader, as Kubernetes' do, ends for good if it moves to another member during the election.
-  if (!removed) hand_over();
+  if (const auto& info = w.member->info(); !removed && info.leader() == info.member_id()) {
+    Latch handed_over;
+    w.member->hand_over(handed_over.opener());
+    handed_over.wait();
+  }
   log_.info("closing the client ports");
   const env::Duration patience =
       removed ? kRemovedDelay : std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
@@ -709,7 +708,6 @@ void RunningServer::stop() {
     for (auto& listener : *listeners) listener->stop(patience, closed.emplace_back().opener());
   if (removed) {
     Latch().wait_for(kRemovedDelay);
-    hand_over();
     log_.warn("server error", {{"error", "the member has been permanently removed from the cluster"}});
     log_.warn("data-dir used by this member must be removed");
   }

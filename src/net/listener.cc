@@ -82,6 +82,7 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
     choose_early_ = std::move(choose);
     accept_soon();
   }
+  void choose_again();
   uint16_t port() const { return port_; }
   void drain(env::Duration patience, Task done);
   void close_all(Task done);
@@ -208,12 +209,18 @@ absl::Status Listener::Core::start(ChooseProtocol choose) {
   RETURN_IF_ERROR(prepare());
   choose_ = std::move(choose);
   started_ = true;
-  const auto resume = [](Shard& shard) {
-    while (!shard.waiting.empty()) shard.waiting.extract(shard.waiting.begin()).value()->resume_protocol();
-  };
-  on_every_thread(resume, nullptr);
+  choose_again();
   accept_soon();
   return absl::OkStatus();
+}
+
+void Listener::Core::choose_again() {
+  const auto resume = [](Shard& shard) {
+    // One connection may close another, or begin to wait again.
+    for (Connection* connection : std::set(shard.waiting))
+      if (shard.waiting.erase(connection) != 0) connection->resume_protocol();
+  };
+  on_every_thread(resume, nullptr);
 }
 
 absl::Status Listener::Core::bind() {
@@ -490,6 +497,7 @@ Listener::~Listener() {
 }
 
 void Listener::start_early(ChooseProtocol choose) { core_->start_early(std::move(choose)); }
+void Listener::choose_again() { core_->choose_again(); }
 absl::Status Listener::bind() { return core_->prepare(); }
 absl::Status Listener::start(ChooseProtocol choose) { return core_->start(std::move(choose)); }
 uint16_t Listener::port() const { return core_->port(); }

@@ -87,6 +87,8 @@ class Listener {
   // Begins to accept before start(), for example to answer probes. Connections for which `choose` returns nothing wait
   // until start(). Must be called after bind().
   void start_early(ChooseProtocol choose);
+  // Calls that function again for the connections that wait, because its answer has changed.
+  void choose_again();
   // Binds the port, unless bind() did, and starts to accept. INVALID_ARGUMENT for a bad address or TLS file;
   // UNAVAILABLE "listen tcp ADDRESS: bind: ..." if the system refuses.
   absl::Status start(ChooseProtocol choose);

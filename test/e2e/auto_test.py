@@ -131,6 +131,11 @@ class Auto(MonitorCase):
             self.wait_for_new_id(third, first, before)
             self.assertEqual(len(glob.glob(third.data_dir + "/set-aside-*/member/snap/db")), 1)
 
+    def test_a_waiting_member_sends_clients_away_from_a_port_for_grpc_alone(self):
+        first = self.auto_cluster(3).members[0]
+        first.start(f"--listen-client-http-urls=unix://{first.data_dir}.socket")
+        self.expect_waiting(first, "m2 doesn't answer")
+
     def test_empty_members_wait_for_the_one_with_data(self):
         cluster = self.auto_cluster(3)
         first, second, third = cluster.members
