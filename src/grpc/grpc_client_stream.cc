@@ -148,9 +148,11 @@ void GrpcClient::Stream::on_data(std::string_view bytes) {
 }
 
 absl::Status GrpcClient::Stream::final_status(uint32_t error) const {
+  if (!read_error_.ok()) return read_error_;
   if (auto code = fields_.find("grpc-status")) {
     StatusCode c = grpc_code(*code);
-    if (c == StatusCode::kOk) return absl::OkStatus();
+    if (c == StatusCode::kOk)
+      return reader_.inside_message() ? make_status(StatusCode::kInternal, "unexpected EOF") : absl::OkStatus();
     return make_status(c, percent_decode(fields_.find("grpc-message").value_or("")));
   }
   if (error == NGHTTP2_REFUSED_STREAM)

@@ -28,9 +28,10 @@ struct Answer {
 class BlockingGrpc {
  public:
   explicit BlockingGrpc(uint16_t port, std::optional<net::TlsClientOptions> tls = std::nullopt)
-      : pool_(clock_, 1, "client") {
+      : BlockingGrpc(GrpcClientOptions{.port = port, .tls = std::move(tls)}) {}
+  explicit BlockingGrpc(GrpcClientOptions options) : pool_(clock_, 1, "client") {
     pool_.start();
-    client_ = std::make_unique<GrpcClient>(pool_.at(0), GrpcClientOptions{.port = port, .tls = std::move(tls)});
+    client_ = std::make_unique<GrpcClient>(pool_.at(0), std::move(options));
   }
   ~BlockingGrpc() {
     run([this] { client_.reset(); });

@@ -79,6 +79,12 @@ TEST_F(GrpcServerTest, MessagesOverTheLimit) {
   EXPECT_TRUE(client.unary("/test.Echo/Unary", std::string(2 * 1024 * 1024, 'x')).status.ok());
 }
 
+TEST_F(GrpcServerTest, AnUnreadableResponseIsAnErrorDespiteTheServersOk) {
+  BlockingGrpc small({.port = server.listener->port(), .max_receive_message_bytes = 2});
+  expect_error(small.stream("/test.Echo/Unary", {"abc"}, nullptr, nullptr), StatusCode::kResourceExhausted,
+               "grpc: received message larger than max (3 vs. 2)");
+}
+
 // GEN-12
 TEST_F(GrpcServerTest, DeadlineEndsTheCallOnTheServerToo) {
   std::string got;
