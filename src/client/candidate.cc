@@ -58,7 +58,8 @@ Candidate::Candidate(AsyncClient& client, Watcher& watcher, Request request, con
 }
 
 void Candidate::on_entered(const pb::TxnResponse& response) {
-  if (response.responses_size() != 2 || (!response.succeeded() && response.responses(0).response_range().kvs().empty()))
+  const auto has_key = [&](int index) { return !response.responses(index).response_range().kvs().empty(); };
+  if (response.responses_size() != 2 || !has_key(1) || (!response.succeeded() && !has_key(0)))
     return finish(absl::InternalError("the response is incomplete"));
   has_entered_ = true;
   header_ = response.header();
@@ -68,8 +69,8 @@ void Candidate::on_entered(const pb::TxnResponse& response) {
     revision_ = own.create_revision();
     if (request_.goal == Goal::lead && own.value() != request_.value) return replace_value();
   }
-  const auto& oldest = response.responses(1).response_range().kvs();
-  if (oldest.empty() || oldest[0].create_revision() == revision_) return finish(absl::OkStatus());
+  const mvccpb::KeyValue& oldest = response.responses(1).response_range().kvs(0);
+  if (oldest.create_revision() == revision_) return finish(absl::OkStatus());
   if (request_.goal == Goal::try_lock) return withdraw(failed_precondition("mutex: Locked by another session"));
   wait();
 }
@@ -125,7 +126,8 @@ void AsyncObserver::next(pb::RangeResponse& leader, std::optional<env::Duration>
   result_ = &leader;
   done_ = std::move(done);
   if (!unread_.empty()) return timer_.pause({}, [this] { deliver(); });
-  if (timeout) timer_.pause(*timeout, [this] { fail(error(EtcdError::deadline_exceeded)); });
+  if (!unread_error_.ok()) return timer_.pause({}, [this] { fail(std::exchange(unread_error_, {})); });
+  if (timeout) timer_.pause(*timeout, [this] { std::exchange(done_, nullptr)(error(EtcdError::deadline_exceeded)); });
   if (std::exchange(running_, true)) return;
   if (next_revision_ == 0) return find_leader();
   watch();
@@ -198,7 +200,8 @@ void AsyncObserver::fail(const absl::Status& status) {
   timer_.cancel();
   steps_.cancel();
   running_ = false;
-  if (done_) std::exchange(done_, nullptr)(status);
+  if (done_) return std::exchange(done_, nullptr)(status);
+  unread_error_ = status;
 }
 
 }  // namespace holdfast::client

@@ -79,7 +79,7 @@ class AsyncObserver {
   AsyncObserver(AsyncClient& client, Watcher& watcher, const std::string& name);
 
   // Sets `leader` to the next one, and calls `done` in a later task. One call at a time. `done` mustn't destroy the
-  // observer.
+  // observer. The read or the watch continues after a timeout.
   void next(pb::RangeResponse& leader, std::optional<env::Duration> timeout, Steps::Done done);
 
  private:
@@ -97,6 +97,7 @@ class AsyncObserver {
   int64_t last_added_ = 0;     // mod revision
   bool running_ = false;       // steps_ has a call or a watch
   std::deque<pb::RangeResponse> unread_;
+  absl::Status unread_error_;  // came while nobody waited
   pb::RangeResponse* result_ = nullptr;
   Steps::Done done_;  // null: nobody waits
   Steps steps_;

@@ -1,5 +1,6 @@
 #include "client/client.h"
 
+#include <algorithm>
 #include <chrono>
 #include <cstdio>
 #include <future>
@@ -91,7 +92,7 @@ class RenewalReader final : public LeaseKeeper::Listener {
 
 Client::Core::Core(std::unique_ptr<Transport> connections, Options options)
     : key_prefix(options.key_prefix),
-      first_renewal_timeout(options.dial_timeout + std::chrono::seconds(1)),
+      first_renewal_timeout(std::max(options.dial_timeout, Options().dial_timeout) + std::chrono::seconds(1)),
       connect_timeout(options.connect_timeout),
       transport(std::move(connections)),
       tasks(std::make_shared<ClientTasks>(transport->executor())) {
@@ -337,8 +338,8 @@ Stream<pb::WatchResponse> Client::watch(const pb::WatchCreateRequest& request, c
   });
   if (!options.timeout && core_->connect_timeout.count() <= 0) created.wait();
   absl::Status failure;
-  while (failure.ok() &&
-         created.wait_for(options.timeout.value_or(core_->connect_timeout)) != std::future_status::ready) {
+  const env::Duration timeout = std::min(options.timeout.value_or(core_->connect_timeout), kTimeoutMax);
+  while (failure.ok() && created.wait_for(timeout) != std::future_status::ready) {
     core_->run([&] { failure = core_->async->connection_failure(options.endpoint); });
     if (options.timeout) failure = with_connection_error(error(EtcdError::deadline_exceeded), failure);
   }

@@ -45,7 +45,7 @@ uint64_t LeaseKeeper::add(int64_t lease, std::shared_ptr<Listener> listener) {
   lease_of_[number] = lease;
   if (is_new && timer_ == 0) {
     renew_due();
-  } else if (is_new) {
+  } else if (!entry->second.awaited) {
     renew(lease, entry->second);  // without a look at all the others
   }
   return number;

@@ -29,7 +29,8 @@ class LeaseKeeper {
   LeaseKeeper(const LeaseKeeper&) = delete;
   LeaseKeeper& operator=(const LeaseKeeper&) = delete;
 
-  // Renews the lease from now on. The listener is shared with the caller until its end. Returns a number for remove().
+  // Renews the lease at once, and from then on. The listener is shared with the caller until its end. Returns a number
+  // for remove().
   uint64_t add(int64_t lease, std::shared_ptr<Listener> listener);
   // Removes a listener without further events. A lease without listeners isn't renewed any more.
   void remove(uint64_t number);

@@ -194,8 +194,8 @@ class Leasing::Write final : public Operation {
     }
     steps_.call(txn.then(operation_).request(), [this](const absl::Status& status, pb::TxnResponse& response) {
       if (!status.ok()) return finish(status);
+      if (response.responses().empty()) return finish(absl::InternalError("the response is incomplete"));
       if (!response.succeeded()) return on_conflict(response);
-      if (response.responses_size() != 1) return finish(absl::InternalError("the response is incomplete"));
       pb::ResponseOp& result = *response.mutable_responses(0);
       if (result.has_response_put()) return answer(*result.mutable_response_put(), response.header());
       if (result.has_response_txn()) return answer(*result.mutable_response_txn(), response.header());

@@ -77,7 +77,7 @@ absl::StatusOr<ServiceEndpoints> Naming::next(const CallOptions& options) {
   core.run([&] {
     changes_->unread = false;
     for (const auto& [key, endpoint] : changes_->resolver.endpoints())
-      endpoints.emplace(key.substr(core.key_prefix.size()), endpoint);
+      if (key.starts_with(core.key_prefix)) endpoints.emplace(key.substr(core.key_prefix.size()), endpoint);
   });
   return endpoints;
 }

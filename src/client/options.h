@@ -12,7 +12,7 @@
 namespace holdfast::client {
 
 // Longer timeouts count as this one, so that a deadline can't overflow.
-inline constexpr std::chrono::nanoseconds kTimeoutMax = std::chrono::years(100);
+inline constexpr std::chrono::nanoseconds kTimeoutMax = std::chrono::years(30);
 
 // All files are PEM. They are read again for each new connection, so that renewed certificates take effect.
 struct TlsOptions {
@@ -63,7 +63,7 @@ struct Options {
 
   // Makes a Client answer repeated reads of single keys from memory (CNC-10). They stay linearizable only if ALL
   // writers of these keys have the same prefix here, or in clientv3's package leasing. No other keys may have the
-  // prefix.
+  // prefix. Such an answer has the header of the first read: for a revision to watch from, use uncached_get() of txn.h.
   std::string leasing_prefix;
   int64_t leasing_ttl_seconds = 60;  // writers wait this long for a client that has crashed
 };

@@ -88,7 +88,7 @@ void Steps::wait_for_delete(Watcher& watcher, const std::string& key, int64_t re
 
 void Steps::pause(env::Duration time, Task next) {
   cancel();
-  timer_ = client_.executor().post_after(time, [this, next = std::move(next)]() mutable {
+  timer_ = client_.executor().post_after(std::min(time, kTimeoutMax), [this, next = std::move(next)]() mutable {
     timer_ = 0;
     next();
   });
@@ -119,6 +119,7 @@ void PrefixFollower::read_page() {
     if (!status.ok()) return restart(status);
     if (!pages_.has_header()) *pages_.mutable_header() = page.header();
     for (mvccpb::KeyValue& kv : *page.mutable_kvs()) *pages_.add_kvs() = std::move(kv);
+    if (page.more() && page.kvs().empty()) return restart(absl::InternalError("the response is incomplete"));
     if (page.more()) return read_page();
     follow();
   });

@@ -102,6 +102,13 @@ pb::WatchCreateRequest watch_prefix(const std::string& prefix, int64_t start_rev
   return request;
 }
 
+pb::RangeRequest uncached_get(const std::string& key) {
+  pb::RangeRequest request;
+  request.set_key(key);
+  if (!key.empty()) request.set_range_end(key + '\0');  // a single zero would mean all keys
+  return request;
+}
+
 pb::RangeRequest first_created(const std::string& prefix) {
   pb::RangeRequest request;
   request.set_key(prefix);

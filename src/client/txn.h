@@ -97,6 +97,8 @@ class Txn {
 pb::WatchCreateRequest watch_prefix(const std::string& prefix, int64_t start_revision = 0);
 // Returns a request for the key with the lowest create revision among all with the prefix.
 pb::RangeRequest first_created(const std::string& prefix);
+// Returns a request for one key that leasing doesn't answer from memory, so that the response has the current revision.
+pb::RangeRequest uncached_get(const std::string& key);
 
 // Returns key and range end of everything that the operation may change.
 using KeyRanges = std::set<std::pair<std::string, std::string>>;

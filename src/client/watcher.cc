@@ -171,6 +171,7 @@ void Watcher::on_message(std::string_view bytes) {
 void Watcher::on_created(pb::WatchResponse response) {
   const uint64_t number = std::exchange(creating_, 0);
   const auto found = watches_.find(number);
+  if (response.watch_id() < 0) response.set_canceled(true);
   if (response.canceled()) {
     const absl::Status status = cancel_status(response);
     if (renew_token(status)) {

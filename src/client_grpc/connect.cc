@@ -1,4 +1,5 @@
 // Makes clients that have an I/O thread of their own.
+#include <algorithm>
 #include <memory>
 #include <utility>
 
@@ -26,8 +27,17 @@ class ThreadedTransport final : public Transport {
   NetworkTransport network_;
 };
 
+// nanoseconds::max() is a usual way to say "never".
+Options with_bounded_times(Options options) {
+  for (auto* time : {&options.dial_timeout, &options.connect_timeout, &options.keep_alive_time,
+                     &options.keep_alive_timeout, &options.health_check_interval, &options.auto_sync_interval})
+    *time = std::min(*time, kTimeoutMax);
+  return options;
+}
+
 }  // namespace
 
-Client::Client(Options options) : Client(std::make_unique<ThreadedTransport>(options), options) {}
+Client::Client(Options options)
+    : Client(std::make_unique<ThreadedTransport>(with_bounded_times(options)), with_bounded_times(options)) {}
 
 }  // namespace holdfast::client

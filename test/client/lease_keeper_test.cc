@@ -89,6 +89,15 @@ TEST_F(Leases, EndIfNoServerAnswers) {
   EXPECT_EQ(renewals->end->code(), absl::StatusCode::kDeadlineExceeded);
 }
 
+TEST_F(Leases, AreRenewedAtOnceForANewListener) {
+  keeper.add(1, std::make_shared<Renewals>());
+  transport.run();
+  answer(3600);
+  keeper.add(1, renewals);
+  answer(3600);
+  EXPECT_EQ(renewals->count, 1);
+}
+
 TEST_F(Leases, LeaveASilentServer) {
   keeper.add(1, renewals);
   transport.run();

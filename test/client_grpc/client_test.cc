@@ -327,6 +327,18 @@ TEST_P(WithServer, AWatchGoesOnAfterATimeout) {
   EXPECT_EQ(response.events(0).kv().value(), "v");
 }
 
+TEST_P(WithServer, TheLongestTimesMeanNever) {
+  constexpr auto kNever = std::chrono::nanoseconds::max();
+  Client client = connect({.dial_timeout = kNever,
+                           .connect_timeout = kNever,
+                           .keep_alive_time = kNever,
+                           .keep_alive_timeout = kNever,
+                           .health_check_interval = kNever,
+                           .auto_sync_interval = kNever});
+  ASSERT_EQ(client.put("k", "v", kPatient).status(), absl::OkStatus());
+  EXPECT_EQ(client.watch("k", {.timeout = kNever}).status(), absl::OkStatus());
+}
+
 TEST(Client, RefusesUnusableOptions) {
   EXPECT_EQ(Client({.endpoints = {"no-port"}}).status().code(), absl::StatusCode::kInvalidArgument);
   const absl::Status status = Client({.tls = TlsOptions{.ca_file = "/missing.pem"}}).get("k").status();
