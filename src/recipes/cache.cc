@@ -12,6 +12,7 @@
 #include "client/client_core.h"
 #include "client/encoding.h"
 #include "client/response_queue.h"
+#include "client/txn.h"
 
 namespace holdfast::recipes {
 namespace {
@@ -166,7 +167,7 @@ class Cache::State : public std::enable_shared_from_this<State> {
 
   void wait_for(int64_t revision, std::optional<env::Duration> timeout, client::Steps::Done done) {
     waiters_.push_back({revision, std::nullopt, std::move(done)});
-    if (timeout) waiters_.back().deadline = core_.async->executor().now() + *timeout;
+    if (timeout) waiters_.back().deadline = core_.async->executor().now() + std::min(*timeout, client::kTimeoutMax);
     poll();
   }
 
@@ -324,9 +325,7 @@ absl::StatusOr<pb::RangeResponse> Cache::get(const pb::RangeRequest& request, co
   if (request.serializable() || (request.revision() > 0 && request.revision() <= keys.revision()))
     return keys.read(request);
   if (!reliable_progress_) return client_.call(request, options);
-  pb::RangeRequest probe;
-  probe.set_key(request.key());
-  probe.set_range_end(request.key() + '\0');  // a single key could be answered by leasing, with an old revision
+  pb::RangeRequest probe = client::uncached_get(request.key());
   probe.set_count_only(true);
   auto current = client_.call(probe, options);
   if (!current.ok()) return current;

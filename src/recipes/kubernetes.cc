@@ -8,10 +8,8 @@ namespace holdfast::recipes {
 
 absl::StatusOr<Kubernetes::Object> Kubernetes::get(const std::string& key, int64_t revision,
                                                    const client::CallOptions& options) {
-  pb::RangeRequest request;
-  request.set_key(key);
+  pb::RangeRequest request = client::uncached_get(key);
   request.set_revision(revision);
-  request.set_limit(1);
   const auto response = client_.call(request, options);
   if (!response.ok()) return response.status();
   Object object{.kv = {}, .revision = response->header().revision()};

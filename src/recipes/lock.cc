@@ -100,9 +100,7 @@ absl::Status Candidacy::delete_key(const client::CallOptions& options) {
   set_in_doubt(true);
   int64_t revision = std::exchange(revision_, 0);
   if (revision == 0) {
-    pb::RangeRequest request = client::op::get(key_).request_range();
-    request.set_range_end(key_ + '\0');  // a single key could be answered by leasing
-    const auto found = client.call(request, deadline.left());
+    const auto found = client.call(client::uncached_get(key_), deadline.left());
     if (!found.ok()) return found.status();
     if (!found->kvs().empty()) revision = found->kvs(0).create_revision();
   }

@@ -1,5 +1,6 @@
 #include "recipes/recipes.h"
 
+#include <algorithm>
 #include <charconv>
 #include <optional>
 
@@ -13,6 +14,21 @@
 
 namespace holdfast::recipes {
 namespace {
+
+// Returns the options for a deletion that must be tried even if the operation has no time left.
+client::CallOptions for_deletion(client::CallOptions options) {
+  options.timeout = client::kWithdrawTimeout;
+  return options;
+}
+
+// Fails if the session, and with it the key, was lost during a wait.
+absl::Status check_still_present(Session& session, const std::string& key, std::string_view recipe,
+                                 const client::CallOptions& options) {
+  const auto found = session.client().call(client::uncached_get(key), options);
+  if (found.ok() && (found->kvs().empty() || !session.check().ok()))
+    return failed_precondition(fmt::format("{}: session is expired", recipe));
+  return found.status();
+}
 
 // Returns the new key's revision, or ALREADY_EXISTS.
 absl::StatusOr<int64_t> create_key(client::Client& client, const pb::RequestOp& put,
@@ -34,9 +50,9 @@ absl::StatusOr<int64_t> create_unique_key(client::Client& client, const std::str
   }
 }
 
-// Waits for an event of this type in the range, after `revision`.
-absl::Status wait_for_event(client::Client& client, const pb::RangeRequest& range, int64_t revision,
-                            mvccpb::Event::EventType type, const Deadline& deadline) {
+// Waits for a put in the range, after `revision`. Returns its revision.
+absl::StatusOr<int64_t> wait_for_put(client::Client& client, const pb::RangeRequest& range, int64_t revision,
+                                     const Deadline& deadline) {
   pb::WatchCreateRequest request;
   request.set_key(range.key());
   request.set_range_end(range.range_end());
@@ -44,20 +60,27 @@ absl::Status wait_for_event(client::Client& client, const pb::RangeRequest& rang
   auto watch = client.watch(request, deadline.left());
   for (pb::WatchResponse response; watch.next(response, deadline.left().timeout);)
     for (const mvccpb::Event& event : response.events())
-      if (event.type() == type) return absl::OkStatus();
+      if (event.type() == mvccpb::Event::PUT) return event.kv().mod_revision();
   return watch.status();
+}
+
+// Calls `start` on the client's thread with a Steps, a Watcher and a callback, and waits for the callback.
+template <class Start>
+absl::Status run_steps(client::Client& client, const client::CallOptions& options, const Start& start) {
+  client::Client::Core& core = client.core();
+  std::optional<client::Steps> steps;
+  absl::Status status = core.await([&](client::Steps::Done done) {
+    start(steps.emplace(*core.async, options), core.watcher(options), std::move(done));
+  });
+  core.run([&] { steps.reset(); });
+  return status;
 }
 
 absl::Status wait_for_older(client::Client& client, const std::string& prefix, int64_t revision,
                             const client::CallOptions& options) {
-  client::Client::Core& core = client.core();
-  std::optional<client::Steps> steps;
-  absl::Status status = core.await([&](client::Steps::Done done) {
-    steps.emplace(*core.async, options);
-    client::wait_for_older_keys(*steps, core.watcher(options), core.key_prefix + prefix, revision, std::move(done));
+  return run_steps(client, options, [&](auto& steps, auto& watcher, auto done) {
+    client::wait_for_older_keys(steps, watcher, client.core().key_prefix + prefix, revision, std::move(done));
   });
-  core.run([&] { steps.reset(); });
-  return status;
 }
 
 // Deletes the first key that the request finds, and returns its value.
@@ -68,14 +91,14 @@ absl::StatusOr<std::string> take_first(client::Client& client, const pb::RangeRe
     const auto found = client.call(first, deadline.left());
     if (!found.ok()) return found.status();
     if (found->kvs().empty()) {
-      const absl::Status put = wait_for_event(client, first, found->header().revision(), mvccpb::Event::PUT, deadline);
+      const absl::Status put = wait_for_put(client, first, found->header().revision(), deadline).status();
       if (!put.ok() && !is(put, EtcdError::compacted)) return put;
       continue;
     }
     const mvccpb::KeyValue& kv = found->kvs(0);
-    // Not with the rest of the time: a deletion that times out may lose the value.
-    const auto taken =
-        client.call(client::resignation(kv.key(), kv.create_revision()), {.timeout = client::kWithdrawTimeout});
+    const auto taken = client.call(client::resignation(kv.key(), kv.create_revision()), for_deletion(options));
+    if (absl::IsDeadlineExceeded(taken.status()))  // which would pass for an empty queue
+      return absl::UnavailableError("queue: the removal of a value wasn't answered, so it may be lost");
     if (!taken.ok()) return taken.status();
     if (taken->succeeded()) return kv.value();
   }
@@ -91,12 +114,13 @@ absl::Status Barrier::hold(const client::CallOptions& options) {
 
 absl::Status Barrier::wait(const client::CallOptions& options) {
   const Deadline deadline(client_, options);
-  pb::RangeRequest request = client::op::get(key_).request_range();
-  request.set_range_end(key_ + '\0');  // a single key could be answered by leasing, with an old revision
+  const pb::RangeRequest request = client::uncached_get(key_);
   while (true) {
     const auto found = client_.call(request, deadline.left());
     if (!found.ok() || found->kvs().empty()) return found.status();
-    absl::Status status = wait_for_event(client_, request, found->header().revision(), mvccpb::Event::DELETE, deadline);
+    absl::Status status = run_steps(client_, deadline.left(), [&](auto& steps, auto& watcher, auto done) {
+      steps.wait_for_delete(watcher, client_.core().key_prefix + key_, found->header().revision(), std::move(done));
+    });
     if (!is(status, EtcdError::compacted)) return status;
   }
 }
@@ -106,12 +130,14 @@ absl::Status DoubleBarrier::enter(const client::CallOptions& options) {
   client::Client& client = session_.client();
   const Deadline deadline(client, options);
   const auto revision = create_unique_key(client, name_ + "/waiters", "", session_.lease(), deadline, key_);
-  absl::Status status = revision.ok() ? wait_until_ready(*revision, deadline.left()) : revision.status();
-  if (!status.ok()) client.erase(std::exchange(key_, ""), {.timeout = client::kWithdrawTimeout}).IgnoreError();
+  const auto ready = revision.ok() ? wait_until_ready(*revision, deadline.left()) : revision;
+  ready_revision_ = ready.value_or(0);
+  absl::Status status = ready.ok() ? check_still_present(session_, key_, "barrier", deadline.left()) : ready.status();
+  if (!status.ok()) client.erase(std::exchange(key_, ""), for_deletion(options)).IgnoreError();
   return status;
 }
 
-absl::Status DoubleBarrier::wait_until_ready(int64_t revision, const client::CallOptions& options) {
+absl::StatusOr<int64_t> DoubleBarrier::wait_until_ready(int64_t revision, const client::CallOptions& options) {
   client::Client& client = session_.client();
   const Deadline deadline(client, options);
   pb::RangeRequest waiters = client::op::get_prefix(name_ + "/waiters/").request_range();
@@ -120,9 +146,11 @@ absl::Status DoubleBarrier::wait_until_ready(int64_t revision, const client::Cal
   const auto entered = client.call(waiters, options);
   if (!entered.ok()) return entered.status();
   if (entered->count() > count_) return absl::ResourceExhaustedError("too many clients");
-  if (entered->count() == count_) return client.put(name_ + "/ready", "", deadline.left()).status();
-  return wait_for_event(client, client::op::get(name_ + "/ready").request_range(), revision, mvccpb::Event::PUT,
-                        deadline);
+  if (entered->count() < count_)
+    return wait_for_put(client, client::op::get(name_ + "/ready").request_range(), revision, deadline);
+  const auto ready = client.put(name_ + "/ready", "", deadline.left());
+  if (!ready.ok()) return ready.status();
+  return ready->header().revision();
 }
 
 absl::Status DoubleBarrier::leave(const client::CallOptions& options) {
@@ -133,7 +161,7 @@ absl::Status DoubleBarrier::leave(const client::CallOptions& options) {
   const auto left =
       client.call(client::Txn().then(client::op::erase(key_), client::op::erase(name_ + "/ready")).request(), options);
   if (!left.ok()) return left.status();
-  absl::Status status = wait_for_older(client, name_ + "/waiters/", left->header().revision(), deadline.left());
+  absl::Status status = wait_for_older(client, name_ + "/waiters/", ready_revision_, deadline.left());
   if (status.ok()) key_.clear();
   return status;
 }
@@ -161,9 +189,10 @@ absl::Status PriorityQueue::push(const std::string& value, uint16_t priority, co
     if (!found.ok()) return found.status();
     uint64_t number = 0;
     if (!found->kvs().empty()) {
-      const std::string digits = found->kvs(0).key().substr(level.size() + 1);
+      const std::string& key = found->kvs(0).key();
+      const std::string digits = key.substr(std::min(level.size() + 1, key.size()));
       if (std::from_chars(digits.data(), digits.data() + digits.size(), number).ec != std::errc())
-        return failed_precondition(fmt::format("the key \"{}\" doesn't belong to the queue", found->kvs(0).key()));
+        return failed_precondition(fmt::format("the key \"{}\" doesn't belong to the queue", key));
       ++number;
     }
     const client::Txn txn =
@@ -191,12 +220,8 @@ absl::Status SharedMutex::wait_for_turn(const char* own, const char* conflicting
   const auto revision = create_unique_key(client, name_ + own, "", session_.lease(), deadline, key_);
   absl::Status status = revision.status();
   if (status.ok()) status = wait_for_older(client, name_ + conflicting, *revision, deadline.left());
-  if (status.ok()) {
-    const auto found = client.get(key_, deadline.left());
-    const bool is_lost = found.ok() && (found->kvs().empty() || !session_.check().ok());
-    status = is_lost ? failed_precondition("mutex: session is expired") : found.status();
-  }
-  if (!status.ok()) release({.timeout = client::kWithdrawTimeout}).IgnoreError();
+  if (status.ok()) status = check_still_present(session_, key_, "mutex", deadline.left());
+  if (!status.ok()) release(for_deletion(options)).IgnoreError();
   return status;
 }
 

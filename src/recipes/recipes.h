@@ -2,6 +2,9 @@
 //
 // The client or session must outlive these objects. A timeout is for the whole operation. Barriers and queues are
 // thread-safe; a DoubleBarrier or a SharedMutex is one participant.
+//
+// Deleting a key after a failure, or a value from a queue, may take 10 s beyond the timeout. When the servers can't be
+// reached, a participant's key may remain, or appear later, and counts until its session ends.
 #pragma once
 
 #include <cstdint>
@@ -38,16 +41,18 @@ class DoubleBarrier {
   DoubleBarrier(const DoubleBarrier&) = delete;
   // Waits until all have entered. Further ones get RESOURCE_EXHAUSTED.
   [[nodiscard]] absl::Status enter(const client::CallOptions& options = {});
-  // Waits until all have called leave(), or lost their session.
+  // Waits until all have called leave(), or lost their session. After a failure, it must be called again.
   [[nodiscard]] absl::Status leave(const client::CallOptions& options = {});
 
  private:
-  [[nodiscard]] absl::Status wait_until_ready(int64_t revision, const client::CallOptions& options);
+  // Returns the revision at which the last one announced that all have entered.
+  [[nodiscard]] absl::StatusOr<int64_t> wait_until_ready(int64_t revision, const client::CallOptions& options);
 
   Session& session_;
   const std::string name_;
   const int count_;
   std::string key_;
+  int64_t ready_revision_ = 0;  // later keys belong to the next round
 };
 
 // Passes values from any number of writers to any number of readers, oldest first.
@@ -86,7 +91,7 @@ class SharedMutex {
   [[nodiscard]] absl::Status acquire_shared(const client::CallOptions& options = {}) {
     return wait_for_turn("/read", "/write", options);
   }
-  // Releases either kind.
+  // Releases either kind. It is also needed after a failed attempt that couldn't delete its key.
   [[nodiscard]] absl::Status release(const client::CallOptions& options = {});
 
  private:

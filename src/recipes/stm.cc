@@ -31,11 +31,11 @@ absl::StatusOr<Stm::Read> Stm::read(const std::string& key) {
   const auto current = current_.find(key);
   if (current != current_.end() && (base == 0 || base == current->second.header_revision))
     return reads_[key] = current->second;
-  pb::RangeRequest request;
-  request.set_key(key);
+  pb::RangeRequest request = client::uncached_get(key);
   request.set_revision(base);
   request.set_serializable(!one_revision());
   const auto response = client_.call(request, deadline_.left());
+  read_error_.Update(response.status());
   if (!response.ok()) return response.status();
   Read read{.value = {}, .mod_revision = 0, .header_revision = response->header().revision()};
   if (base != 0) read.header_revision = base;
@@ -83,6 +83,7 @@ absl::StatusOr<pb::TxnResponse> run_stm(client::Client& client, const std::funct
     stm.reads_.clear();
     stm.writes_.clear();
     RETURN_IF_ERROR(function(stm));
+    RETURN_IF_ERROR(stm.read_error_);
     auto committed = stm.commit();
     if (!committed.ok()) return committed.status();
     if (*committed) return **std::move(committed);

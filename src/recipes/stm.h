@@ -38,7 +38,7 @@ struct StmOptions {
 // One attempt of the function. Used on its thread only.
 class Stm {
  public:
-  // Returns the value, or "" if the key doesn't exist. After an error, the function must return it.
+  // Returns the value, or "" if the key doesn't exist. After an error, nothing is committed.
   [[nodiscard]] absl::StatusOr<std::string> get(const std::string& key);
   // Returns the revision of the key's last change, or 0.
   [[nodiscard]] absl::StatusOr<int64_t> revision(const std::string& key);
@@ -65,6 +65,7 @@ class Stm {
   client::Client& client_;
   const Isolation isolation_;
   const Deadline deadline_;
+  absl::Status read_error_;
   std::map<std::string, Read> reads_;
   std::map<std::string, std::optional<std::string>> writes_;  // nullopt: erased
   std::map<std::string, Read> current_;  // what the last commit found, which saves the next attempt a read

@@ -11,7 +11,9 @@
 #include "client/txn.h"
 #include "recipes/cache.h"
 #include "recipes/deadline.h"
+#include "recipes/kubernetes.h"
 #include "recipes/lock.h"
+#include "recipes/stm.h"
 #include "test/client_grpc/server_process.h"
 
 namespace holdfast::client {
@@ -70,6 +72,19 @@ TEST_P(WithServer, LeasingReadsWithoutTheServerUntilSomebodyWrites) {
   const recipes::Deadline deadline(plain, kPatient);  // shorter than the TTL
   while (plain.get_prefix("app/claims/", deadline.left()).value().count() != 0) {
   }
+}
+
+TEST_P(WithServer, RecipesGetTheCurrentRevisionDespiteLeasing) {
+  Client client = connect({.leasing_prefix = "claims/"});
+  read_until_claimed(client, "a");
+  const int64_t revision = client.put("b", "new", kPatient)->header().revision();
+  EXPECT_GE(recipes::Kubernetes(client).get("a", 0, kPatient)->revision, revision);
+  const auto read_both = [](recipes::Stm& stm) {
+    EXPECT_EQ(stm.get("a").value_or("?"), "");
+    EXPECT_EQ(stm.get("b").value_or("?"), "new");
+    return absl::OkStatus();
+  };
+  EXPECT_TRUE(recipes::run_stm(client, read_both, {.call = kPatient}).ok());
 }
 
 // CNC-10: claims race with the writes of the same client and of another one.

@@ -134,6 +134,20 @@ TEST_P(Concurrency, ElectionHasOneLeader) {
   EXPECT_EQ(observer.next(kPatient)->kvs(0).value(), "b1");
 }
 
+TEST_P(Concurrency, AnObserverCanBePolled) {
+  recipes::Session own = session();
+  recipes::Election election(own, "e");
+  recipes::LeaderObserver observer(*client, "e");
+  for (const char* value : {"first", "second"}) {
+    ASSERT_TRUE(election.campaign(value, kPatient).ok());
+    const recipes::Deadline deadline(*client, kPatient);
+    auto leader = observer.next({.timeout = seconds(0)});
+    while (!leader.ok() && client->get("e", deadline.left()).ok()) leader = observer.next({.timeout = seconds(0)});
+    ASSERT_TRUE(leader.ok()) << leader.status();
+    EXPECT_EQ(leader->kvs(0).value(), value);
+  }
+}
+
 TEST_P(Concurrency, ACandidateWhoseSessionIsLostDoesNotLead) {
   recipes::Session first = session();
   recipes::Session second = session();
@@ -243,6 +257,24 @@ TEST_P(Concurrency, Barriers) {
   EXPECT_TRUE(absl::IsResourceExhausted(recipes::DoubleBarrier(own, "alone", 1).enter(kPatient)));
 }
 
+TEST_P(Concurrency, ARepeatedLeaveDoesNotWaitForTheNextRound) {
+  recipes::Session own = session();
+  recipes::DoubleBarrier first(own, "work", 2), second(own, "work", 2);
+  const auto waiters = [&] { return client->get_prefix("work/waiters/", kPatient).value().count(); };
+  const auto enter_second = [&] { EXPECT_EQ(second.enter(kPatient), absl::OkStatus()); };
+  std::jthread entering(enter_second);
+  ASSERT_TRUE(first.enter(kPatient).ok());
+  entering.join();
+  while (waiters() == 2) EXPECT_FALSE(first.leave({.timeout = milliseconds(50)}).ok());
+  ASSERT_TRUE(second.leave(kPatient).ok());
+  entering = std::jthread(enter_second);
+  while (waiters() == 0) {
+  }
+  ASSERT_TRUE(client->put("other", "", kPatient).ok());
+  EXPECT_EQ(first.leave(kPatient), absl::OkStatus());
+  EXPECT_EQ(first.enter(kPatient), absl::OkStatus());
+}
+
 // CNC-06
 TEST_P(Concurrency, Queues) {
   recipes::Queue queue(*client, "q");
@@ -314,6 +346,15 @@ TEST_P(Concurrency, StmIsAtomic) {
     EXPECT_EQ(client->get("a", kPatient)->kvs(0).value(), "100");
     EXPECT_EQ(client->get("b", kPatient)->kvs(0).value(), "100");
   }
+}
+
+TEST_P(Concurrency, StmCommitsNothingAfterAFailedRead) {
+  const auto careless = [](recipes::Stm& stm) {
+    stm.put("a", stm.get(std::string(3'000'000, 'k')).value_or("default"));
+    return absl::OkStatus();
+  };
+  EXPECT_FALSE(recipes::run_stm(*client, careless, {.call = kPatient}).ok());
+  EXPECT_EQ(client->get("a", kPatient)->count(), 0);
 }
 
 // Answers each call with an empty message.
