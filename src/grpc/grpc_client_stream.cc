@@ -130,6 +130,7 @@ void GrpcClient::Stream::on_header(std::string_view name, std::string_view value
 }
 
 void GrpcClient::Stream::on_data(std::string_view bytes) {
+  if (fields_.find(":status").value_or("200") != "200") return;  // a proxy's error page; final_status() reports it
   auto keep = shared_from_this();
   while (!bytes.empty() && core_ && read_error_.ok()) {
     switch (reader_.consume(bytes)) {
@@ -149,19 +150,18 @@ void GrpcClient::Stream::on_data(std::string_view bytes) {
 
 absl::Status GrpcClient::Stream::final_status(uint32_t error) const {
   if (!read_error_.ok()) return read_error_;
+  const std::string_view http = fields_.find(":status").value_or("200");
   if (auto code = fields_.find("grpc-status")) {
     StatusCode c = grpc_code(*code);
-    if (c == StatusCode::kOk)
-      return reader_.inside_message() ? make_status(StatusCode::kInternal, "unexpected EOF") : absl::OkStatus();
-    return make_status(c, percent_decode(fields_.find("grpc-message").value_or("")));
+    if (c != StatusCode::kOk) return make_status(c, percent_decode(fields_.find("grpc-message").value_or("")));
+    if (reader_.inside_message()) return make_status(StatusCode::kInternal, "unexpected EOF");
+    if (http == "200") return absl::OkStatus();
   }
   if (error == NGHTTP2_REFUSED_STREAM)
     return unsent(make_status(StatusCode::kUnavailable, "stream refused by the server"));
   if (error == NGHTTP2_CANCEL) return make_status(StatusCode::kCancelled, "stream cancelled by the server");
-  auto http = fields_.find(":status");
-  if (error == NGHTTP2_NO_ERROR && http && *http != "200")
-    return make_status(code_for_http(*http),
-                       fmt::format("unexpected HTTP status code received from server: {}", *http));
+  if (error == NGHTTP2_NO_ERROR && http != "200")
+    return make_status(code_for_http(http), fmt::format("unexpected HTTP status code received from server: {}", http));
   return make_status(StatusCode::kInternal,
                      fmt::format("stream terminated by RST_STREAM with error code: {}", nghttp2_http2_strerror(error)));
 }

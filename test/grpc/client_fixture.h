@@ -101,6 +101,10 @@ class RawSocket {
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     connected_ = ::connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof address) == 0;
   }
+  struct Accepted {
+    int fd;
+  };
+  explicit RawSocket(Accepted accepted) : fd_(accepted.fd), connected_(fd_ >= 0) {}
   ~RawSocket() { close(); }
   RawSocket(const RawSocket&) = delete;
   bool connected() const { return connected_; }

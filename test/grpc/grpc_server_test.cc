@@ -85,6 +85,34 @@ TEST_F(GrpcServerTest, AnUnreadableResponseIsAnErrorDespiteTheServersOk) {
                "grpc: received message larger than max (3 vs. 2)");
 }
 
+// Makes a call to a server that answers it with these frames.
+Answer call_answered_with(const std::string& frames) {
+  const int listener = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  sockaddr_in address{.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+  socklen_t size = sizeof address;
+  auto* generic = reinterpret_cast<sockaddr*>(&address);
+  CHECK(::bind(listener, generic, size) == 0 && ::listen(listener, 1) == 0 &&
+        ::getsockname(listener, generic, &size) == 0);
+  const auto served = std::async(std::launch::async, [&] {
+    RawSocket socket(RawSocket::Accepted{::accept4(listener, nullptr, nullptr, SOCK_CLOEXEC)});
+    ::close(listener);
+    socket.send(h2_settings());
+    socket.read_until("the request");
+    socket.send(frames);
+    socket.read_all();
+  });
+  return BlockingGrpc(ntohs(address.sin_port)).unary("/test.Echo/Unary", "the request");
+}
+
+TEST_F(GrpcServerTest, TheClientReportsBodiesThatAreNoMessages) {
+  const auto head = [](const char* status) { return h2_frame(1, 4, 1, h2_literal(":status", status)); };
+  expect_error(call_answered_with(head("503") + h2_frame(0, 1, 1, "<html>busy</html>")), StatusCode::kUnavailable,
+               "unexpected HTTP status code received from server: 503");
+  const std::string ok = h2_frame(1, 5, 1, h2_literal("grpc-status", "0"));
+  expect_error(call_answered_with(head("200") + h2_frame(0, 0, 1, std::string(7, '\0')) + ok), StatusCode::kInternal,
+               "unexpected EOF");
+}
+
 // GEN-12
 TEST_F(GrpcServerTest, DeadlineEndsTheCallOnTheServerToo) {
   std::string got;
