@@ -278,11 +278,11 @@ Restart judge_restart(const std::vector<Survivor>& survivors) {
   for (const Survivor& each : survivors) {
     const MemberId id = each.data.identity.node_id;
     if (each.data.log.ok() && commits[&each] < highest) behind[id] = &each;
-    const auto is_newer = [&](const Survivor& other) {
-      return other.data.identity.node_id == id && progress(&other) > progress(&each);
+    const auto may_be_newer = [&](const Survivor& other) {
+      return other.data.identity.node_id == id && (!other.data.log.ok() || progress(&other) > progress(&each));
     };
     if (each.data.can_start() && each.damage == nullptr && !each.lacks_entries &&
-        std::ranges::none_of(survivors, is_newer))
+        std::ranges::none_of(survivors, may_be_newer))
       restart.usable[id] = &each;
   }
   for (const auto& [id, each] : restart.usable)
