@@ -131,7 +131,7 @@ absl::Status DoubleBarrier::enter(const client::CallOptions& options) {
   const Deadline deadline(client, options);
   const auto revision = create_unique_key(client, name_ + "/waiters", "", session_.lease(), deadline, key_);
   const auto ready = revision.ok() ? wait_until_ready(*revision, deadline.left()) : revision;
-  ready_revision_ = ready.value_or(0);
+  round_revision_ = ready.value_or(0);
   absl::Status status = ready.ok() ? check_still_present(session_, key_, "barrier", deadline.left()) : ready.status();
   if (!status.ok()) client.erase(std::exchange(key_, ""), for_deletion(options)).IgnoreError();
   return status;
@@ -158,10 +158,17 @@ absl::Status DoubleBarrier::leave(const client::CallOptions& options) {
   client::Client& client = session_.client();
   const Deadline deadline(client, options);
   // All have entered, so their watches have the event of "ready" even if the key is gone.
-  const auto left =
-      client.call(client::Txn().then(client::op::erase(key_), client::op::erase(name_ + "/ready")).request(), options);
+  const pb::RequestOp erase_ready = client::op::erase(name_ + "/ready");
+  const auto left = client.call(client::Txn()
+                                    .when(client::version_of(key_) > 0)
+                                    .then(client::op::erase(key_), erase_ready)
+                                    .otherwise(erase_ready)
+                                    .request(),
+                                options);
   if (!left.ok()) return left.status();
-  absl::Status status = wait_for_older(client, name_ + "/waiters/", ready_revision_, deadline.left());
+  // No round can begin while this key exists, but a participant may have entered this one again after a failure.
+  if (left->succeeded()) round_revision_ = left->header().revision();
+  absl::Status status = wait_for_older(client, name_ + "/waiters/", round_revision_, deadline.left());
   if (status.ok()) key_.clear();
   return status;
 }

@@ -52,7 +52,7 @@ class DoubleBarrier {
   const std::string name_;
   const int count_;
   std::string key_;
-  int64_t ready_revision_ = 0;  // later keys belong to the next round
+  int64_t round_revision_ = 0;  // the keys before it belong to this round
 };
 
 // Passes values from any number of writers to any number of readers, oldest first.

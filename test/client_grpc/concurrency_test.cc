@@ -257,10 +257,22 @@ TEST_P(Concurrency, Barriers) {
   EXPECT_TRUE(absl::IsResourceExhausted(recipes::DoubleBarrier(own, "alone", 1).enter(kPatient)));
 }
 
+TEST_P(Concurrency, LeaveWaitsForAParticipantThatEnteredAgain) {
+  recipes::Session own = session(), lost = session();
+  recipes::DoubleBarrier first(own, "work", 2), second(lost, "work", 2), restarted(own, "work", 2);
+  std::jthread entering([&] { EXPECT_EQ(second.enter(kPatient), absl::OkStatus()); });
+  ASSERT_TRUE(first.enter(kPatient).ok());
+  entering.join();
+  ASSERT_TRUE(lost.close(kPatient).ok());
+  ASSERT_TRUE(restarted.enter(kPatient).ok());
+  EXPECT_TRUE(absl::IsDeadlineExceeded(first.leave({.timeout = milliseconds(200)})));
+}
+
 TEST_P(Concurrency, ARepeatedLeaveDoesNotWaitForTheNextRound) {
   recipes::Session own = session();
   recipes::DoubleBarrier first(own, "work", 2), second(own, "work", 2);
-  const auto waiters = [&] { return client->get_prefix("work/waiters/", kPatient).value().count(); };
+  const recipes::Deadline deadline(*client, kPatient);
+  const auto waiters = [&] { return client->get_prefix("work/waiters/", deadline.left()).value().count(); };
   const auto enter_second = [&] { EXPECT_EQ(second.enter(kPatient), absl::OkStatus()); };
   std::jthread entering(enter_second);
   ASSERT_TRUE(first.enter(kPatient).ok());
