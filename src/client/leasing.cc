@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <chrono>
 #include <string_view>
-#include <vector>
 
 #include "base/errors.h"
 #include "client/encoding.h"
@@ -19,7 +18,8 @@ namespace {
 constexpr const char* kRevoke = "REVOKE";
 constexpr env::Duration kClaimDelay = std::chrono::seconds(2);  // so that readers don't starve a writer (CNC-10)
 constexpr env::Duration kReleaseTimeout = std::chrono::seconds(10);
-constexpr size_t kBytesPerEntry = 400;  // map node and messages
+constexpr size_t kClaimsPerRevocation = 32;  // well below the default of --max-txn-ops
+constexpr size_t kBytesPerEntry = 400;       // map node and messages
 
 bool is_cacheable(const pb::RangeRequest& request) {
   return !request.key().empty() && request.range_end().empty() && request.revision() <= 0 &&
@@ -208,7 +208,7 @@ class Leasing::Write final : public Operation {
     for (const pb::ResponseOp& found : response.responses()) {
       for (const mvccpb::KeyValue& claim : found.response_range().kvs()) {
         leasing_.delay_claim(leasing_.key_of(claim.key()));
-        if (claim.lease() != leasing_.session_.lease()) foreign_.push_back(claim);
+        if (claim.lease() != leasing_.session_.lease()) foreign_[claim.key()] = claim.create_revision();
       }
     }
     revoke_next();
@@ -216,21 +216,39 @@ class Leasing::Write final : public Operation {
 
   void revoke_next() {
     if (foreign_.empty()) return attempt();
-    const mvccpb::KeyValue& claim = foreign_.back();
-    pb::RequestOp revoke = op::put(claim.key(), kRevoke);
-    revoke.mutable_request_put()->set_ignore_lease(true);
-    const Txn txn = Txn().when(create_revision_of(claim.key()) == claim.create_revision()).then(std::move(revoke));
-    steps_.call(txn.request(), [this](const absl::Status& status, pb::TxnResponse& response) {
-      if (!status.ok() || !response.succeeded()) return on_revoked(status);
-      steps_.wait_for_delete(leasing_.watcher_, foreign_.back().key(), response.header().revision(),
-                             [this](const absl::Status& deleted) { on_revoked(deleted); });
+    Txn batch;
+    revoked_.clear();
+    for (auto at = foreign_.begin(); at != foreign_.end() && revoked_.size() < kClaimsPerRevocation; ++at) {
+      const auto& [claim, revision] = *at;
+      pb::RequestOp revoke = op::put(claim, kRevoke);
+      revoke.mutable_request_put()->set_ignore_lease(true);
+      batch.then(op::txn(Txn().when(create_revision_of(claim) == revision).then(std::move(revoke))));
+      revoked_.insert(claim);
+    }
+    steps_.call(batch.request(), [this](const absl::Status& status, pb::TxnResponse& response) {
+      if (!status.ok()) return finish(status);
+      if (response.responses_size() != std::ssize(revoked_))
+        return finish(absl::InternalError("the response is incomplete"));
+      int index = 0;
+      for (const std::string& claim : std::set(revoked_))
+        if (!response.responses(index++).response_txn().succeeded()) on_released(claim);
+      revoked_.empty() ? revoke_next() : wait_for_releases(response.header().revision());
     });
   }
 
-  void on_revoked(const absl::Status& status) {
-    if (!status.ok() && !is(status, EtcdError::compacted)) return finish(status);
-    if (status.ok()) foreign_.pop_back();
-    revoke_next();
+  void wait_for_releases(int64_t revision) {
+    auto on_response = [this](pb::WatchResponse& response) {
+      for (const mvccpb::Event& event : response.events())
+        if (event.type() == mvccpb::Event::DELETE) on_released(event.kv().key());
+      if (revoked_.empty()) revoke_next();
+    };
+    steps_.watch(
+        leasing_.watcher_, watch_prefix(leasing_.claims_, revision), on_response,
+        [this](const absl::Status& status) { is(status, EtcdError::compacted) ? revoke_next() : finish(status); });
+  }
+
+  void on_released(const std::string& claim) {
+    if (revoked_.erase(claim) != 0) foreign_.erase(claim);
   }
 
   template <class Response>
@@ -241,8 +259,9 @@ class Leasing::Write final : public Operation {
 
   pb::RequestOp operation_;
   KeyRanges written_;
-  int64_t checked_revision_ = 0;           // the claims that others had at this revision are deleted or in foreign_
-  std::vector<mvccpb::KeyValue> foreign_;  // claims that remain to be revoked
+  int64_t checked_revision_ = 0;            // the claims that others had at this revision are deleted or in foreign_
+  std::map<std::string, int64_t> foreign_;  // claims that remain, with their create revisions
+  std::set<std::string> revoked_;           // those of the current batch
 };
 
 // Deletes a claim that a writer has revoked.
@@ -314,6 +333,10 @@ std::string Leasing::key_of(const std::string& claim) const {
 void Leasing::watch_claims(int64_t revision) {
   auto on_response = [this](pb::WatchResponse& response) {
     for (const mvccpb::Event& event : response.events()) on_claim(event);
+    // A writer of many keys needs longer than the delay of its first ones, and would never find all of them free.
+    const size_t revoked =
+        std::ranges::count(response.events(), kRevoke, [](auto& event) { return event.kv().value(); });
+    if (revoked >= kClaimsPerRevocation / 2) all_delayed_until_ = client_.executor().now() + kClaimDelay;
   };
   claim_watch_.watch(watcher_, watch_prefix(claims_, revision_after(revision)), on_response,
                      [this](const absl::Status& status) { session_.replace(status); });
@@ -339,6 +362,7 @@ void Leasing::expire_delays() {
 
 bool Leasing::may_claim(const std::string& key) {
   expire_delays();
+  if (client_.executor().now() < all_delayed_until_) return false;
   // Claims themselves change without a Write.
   if (bytes_ >= options_.max_bytes || delayed_.contains(key) || key.starts_with(claims_)) return false;
   const auto found = entries_.find(key);

@@ -78,6 +78,7 @@ class Leasing {
   size_t bytes_ = 0;               // of entries_ and delayed_
   std::set<std::string> delayed_;  // keys that aren't claimed for a while
   std::deque<std::pair<env::Instant, std::set<std::string>::iterator>> delay_ends_;  // oldest first
+  env::Instant all_delayed_until_{};
   Watcher watcher_;
   Steps claim_watch_;
   AsyncSession session_;

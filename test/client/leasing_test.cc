@@ -97,6 +97,21 @@ TEST_F(Claims, CanBeRevokedBeforeTheirResponseArrives) {
   EXPECT_FALSE(is_cached());
 }
 
+TEST_F(Claims, WaitWhileAWriterRevokesMany) {
+  pb::WatchResponse revoked;
+  for (int i = 0; i < 32; ++i) {
+    mvccpb::KeyValue& claim = *revoked.add_events()->mutable_kv();
+    claim.set_key("claims/" + std::to_string(i));
+    claim.set_value("REVOKE");
+  }
+  answer("/Watch", revoked, 6);
+  EXPECT_FALSE(is_cached());
+  EXPECT_EQ(pending("/Txn"), nullptr);
+  transport.pass(seconds(3));
+  EXPECT_FALSE(is_cached());
+  EXPECT_NE(pending("/Txn"), nullptr);
+}
+
 TEST_F(Claims, StopAWriteThatArrivesAfterItsTimeout) {
   EXPECT_FALSE(is_cached());
   grant_claim(5);

@@ -74,6 +74,18 @@ TEST_P(WithServer, LeasingReadsWithoutTheServerUntilSomebodyWrites) {
   }
 }
 
+TEST_P(WithServer, LeasingRevokesTheClaimsOfManyKeys) {
+  Client reader = connect({.leasing_prefix = "claims/"}), writer = connect({.leasing_prefix = "claims/"});
+  const auto key = [](int number) { return "k/" + std::to_string(100 + number); };
+  for (int i = 0; i < 150; ++i) {
+    ASSERT_TRUE(writer.put(key(i), "old", kPatient).ok());
+    read_until_claimed(reader, key(i));
+  }
+  const Txn overlapping = Txn().then(op::erase_prefix("k/"), op::erase(key(0)));
+  ASSERT_EQ(writer.call(overlapping.request(), kPatient).status(), absl::OkStatus());
+  for (int i = 0; i < 150; ++i) EXPECT_EQ(read_value(reader, key(i)), "none");
+}
+
 TEST_P(WithServer, RecipesGetTheCurrentRevisionDespiteLeasing) {
   Client client = connect({.leasing_prefix = "claims/"});
   read_until_claimed(client, "a");
