@@ -104,11 +104,14 @@ Client::Core::Core(std::unique_ptr<Transport> connections, Options options)
 }
 
 Client::Core::~Core() {
+  CHECK(!transport->executor().running_here(), "a callback or a coroutine has destroyed its own client");
   const auto give_up_claims = [this](Steps::Done done) {
     leasing->close([done = std::move(done)]() mutable { done(absl::OkStatus()); });
   };
   if (leasing) await(give_up_claims).IgnoreError();
   run([&] {
+    while (!to_destroy.empty()) std::exchange(to_destroy, {});
+    is_closing = true;
     leasing.reset();
     watchers.clear();
     leases.reset();
@@ -118,7 +121,24 @@ Client::Core::~Core() {
   run([] {});  // waits for tasks that the first one has posted
 }
 
+void Client::Core::check_may_block() const {
+  CHECK(!transport->executor().running_here(), "a callback or a coroutine waits for a server; see coroutine.h");
+}
+
+void Client::Core::destroy(std::shared_ptr<void> object) {
+  const bool is_callback = transport->executor().running_here();
+  run([&] {
+    if (!is_callback) return object.reset();
+    to_destroy.push_back(std::move(object));
+    tasks->post([this] { std::exchange(to_destroy, {}); });
+  });
+}
+
 void Client::Core::run(Task work) {
+  if (transport->executor().running_here()) {
+    CHECK(!is_closing, "a callback or a coroutine uses a client that is being destroyed");
+    return work();
+  }
   await([&work](Steps::Done done) {
     work();
     done(absl::OkStatus());
@@ -126,7 +146,7 @@ void Client::Core::run(Task work) {
 }
 
 absl::Status Client::Core::await(UniqueFunction<void(Steps::Done)> start) {
-  CHECK(!transport->executor().running_here(), "a blocking call on the client's own thread");
+  check_may_block();
   std::promise<absl::Status> promise;
   auto result = promise.get_future();
   transport->executor().post([start = std::move(start), promise = std::move(promise)]() mutable {
@@ -221,7 +241,7 @@ void Client::Core::start(const char* path, Retry retry, std::string message, con
 
 absl::Status Client::call(const char* path, Retry retry, const google::protobuf::MessageLite& request,
                           google::protobuf::MessageLite& response, const CallOptions& options) {
-  CHECK(!core_->transport->executor().running_here(), "a blocking call on the client's own thread");
+  core_->check_may_block();
   auto message = core_->encode(request);
   if (!message.ok()) return message.status();
   using Result = std::pair<absl::Status, std::string>;
@@ -322,6 +342,7 @@ Stream<pb::RangeStreamResponse> Client::range_stream(const pb::RangeRequest& req
 }
 
 Stream<pb::WatchResponse> Client::watch(const pb::WatchCreateRequest& request, const CallOptions& options) {
+  core_->check_may_block();
   using Queue = ResponseQueue<pb::WatchResponse>;
   const auto reader = std::make_shared<WatchReader>(core_->key_prefix);
   const auto queue = std::make_shared<Queue>(

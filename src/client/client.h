@@ -38,7 +38,7 @@ class Client {
   // Defined in the library client_grpc.
   explicit Client(Options options);
   Client(std::unique_ptr<Transport> transport, Options options);
-  // Ends all streams with CANCELLED. No thread may be in a method of the client.
+  // Ends all streams with CANCELLED. No thread may be in a method of the client. Must not run in its own callback.
   ~Client();
   Client(Client&&) noexcept;
   Client& operator=(Client&&) noexcept;

@@ -9,6 +9,7 @@
 #include <set>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "base/mutex.h"
 #include "client/async_client.h"
@@ -49,8 +50,11 @@ struct Client::Core {
   Core(std::unique_ptr<Transport> connections, Options options);
   ~Core();
 
-  // Runs `work` on the executor and waits for its end.
+  // Runs `work` on the executor and waits for its end. The caller may be a callback on the executor.
   void run(Task work);
+  // Destroys an object that lives on the executor. For a callback, that happens later, because the object may have called it.
+  void destroy(std::shared_ptr<void> object);
+  void check_may_block() const;
   // Runs `start` on the executor and waits until its argument is called.
   absl::Status await(UniqueFunction<void(Steps::Done)> start);
 
@@ -81,6 +85,8 @@ struct Client::Core {
   const std::unique_ptr<Transport> transport;
   const std::shared_ptr<ClientTasks> tasks;  // shared with the streams
   // Used on the executor only.
+  bool is_closing = false;
+  std::vector<std::shared_ptr<void>> to_destroy;  // the only owners
   std::optional<AsyncClient> async;
   std::optional<LeaseKeeper> leases;
   std::optional<Leasing> leasing;

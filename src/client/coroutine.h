@@ -6,9 +6,13 @@
 //   };
 //   std::cout << count(client, op::get_prefix("jobs/").request_range()).wait();
 //
-// async() and next() can be awaited in any coroutine type. They resume it on the client's thread, which must never be
-// blocked: no blocking calls of the client there. They return a CallAwaiter for a unary call and a MessageAwaiter for a
-// stream's next message. Coroutine is a coroutine type whose result a thread or another coroutine can wait for.
+// async() and next() can be awaited in any coroutine type. They return a CallAwaiter for a unary call and a
+// MessageAwaiter for a stream's next message. Coroutine is a coroutine type whose result a thread or another coroutine
+// can wait for.
+//
+// A coroutine resumes on the client's thread, which must never be blocked. A method that waits for a server ends the
+// process there, such as call(), get(), watch() and the operations of the recipes. So does the Client's destructor, and
+// Stream::next() would wait for ever. All else is allowed, such as keep_alive(), endpoints() and the other destructors.
 #pragma once
 
 #include <condition_variable>

@@ -38,7 +38,7 @@ struct Naming::Changes {
 Naming::Naming(Client& client, std::string target) : client_(client), target_(std::move(target)) {}
 
 Naming::~Naming() {
-  if (changes_) client_.core().run([this] { changes_.reset(); });
+  if (changes_) client_.core().destroy(std::move(changes_));
 }
 
 absl::Status Naming::check(const std::string& key) const {

@@ -60,13 +60,13 @@ class Txn;
 
 // Operations in a transaction.
 namespace op {
-pb::RequestOp put(const std::string& key, const std::string& value, int64_t lease = 0);
-pb::RequestOp get(const std::string& key);
-pb::RequestOp get_prefix(const std::string& prefix);
-pb::RequestOp get(pb::RangeRequest request);
-pb::RequestOp erase(const std::string& key);
-pb::RequestOp erase_prefix(const std::string& prefix);
-pb::RequestOp txn(const Txn& txn);
+[[nodiscard]] pb::RequestOp put(const std::string& key, const std::string& value, int64_t lease = 0);
+[[nodiscard]] pb::RequestOp get(const std::string& key);
+[[nodiscard]] pb::RequestOp get_prefix(const std::string& prefix);
+[[nodiscard]] pb::RequestOp get(pb::RangeRequest request);
+[[nodiscard]] pb::RequestOp erase(const std::string& key);
+[[nodiscard]] pb::RequestOp erase_prefix(const std::string& prefix);
+[[nodiscard]] pb::RequestOp txn(const Txn& txn);
 }  // namespace op
 
 class Txn {
@@ -94,11 +94,11 @@ class Txn {
 };
 
 // Returns a request to watch all keys with the prefix. Revision 0 is the next one.
-pb::WatchCreateRequest watch_prefix(const std::string& prefix, int64_t start_revision = 0);
+[[nodiscard]] pb::WatchCreateRequest watch_prefix(const std::string& prefix, int64_t start_revision = 0);
 // Returns a request for the key with the lowest create revision among all with the prefix.
-pb::RangeRequest first_created(const std::string& prefix);
+[[nodiscard]] pb::RangeRequest first_created(const std::string& prefix);
 // Returns a request for one key that leasing doesn't answer from memory, so that the response has the current revision.
-pb::RangeRequest uncached_get(const std::string& key);
+[[nodiscard]] pb::RangeRequest uncached_get(const std::string& key);
 
 // Returns key and range end of everything that the operation may change.
 using KeyRanges = std::set<std::pair<std::string, std::string>>;

@@ -300,7 +300,7 @@ Cache::Cache(client::Client& client) : client_(client) {}
 Cache::Cache(Cache&&) noexcept = default;
 
 Cache::~Cache() {
-  if (state_) client_.core().run([this] { state_.reset(); });
+  if (state_) client_.core().destroy(std::move(state_));
 }
 
 absl::StatusOr<Cache> Cache::open(client::Client& client, const std::string& prefix, const CacheOptions& cache,

@@ -200,9 +200,7 @@ LeaderObserver::LeaderObserver(client::Client& client, const std::string& name) 
   });
 }
 
-LeaderObserver::~LeaderObserver() {
-  client_.core().run([this] { observer_.reset(); });
-}
+LeaderObserver::~LeaderObserver() { client_.core().destroy(std::move(observer_)); }
 
 absl::StatusOr<pb::RangeResponse> LeaderObserver::next(const client::CallOptions& options) {
   pb::RangeResponse leader;

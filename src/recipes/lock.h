@@ -112,7 +112,7 @@ class Mutex {
   // FAILED_PRECONDITION: each thread needs its own session. `session` must outlive the mutex.
   //
   // As with etcd, the lock "a" also waits for "a/b", so no name should continue another with a slash. The destructor
-  // doesn't release the lock.
+  // doesn't release the lock; another mutex of the session can acquire() it at once, and then release it.
   Mutex(Session& session, std::string name) : candidacy_(session, std::move(name)) {}
 
   // Waits until this session has the lock. If that fails, the session doesn't have it, and stops waiting for it. When the

@@ -1,7 +1,8 @@
 // Coordinates processes with barriers, queues and read-write locks, with the keys that etcd's Go client uses (CNC-06).
 //
 // The client or session must outlive these objects. A timeout is for the whole operation. Barriers and queues are
-// thread-safe; a DoubleBarrier or a SharedMutex is one participant.
+// thread-safe; a DoubleBarrier or a SharedMutex is one participant. As with Mutex, no name should continue another
+// with a slash: the queue "a" would take the values of "a/b".
 //
 // Deleting a key after a failure, or a value from a queue, may take 10 s beyond the timeout. When the servers can't be
 // reached, a participant's key may remain, or appear later, and counts until its session ends.
@@ -39,7 +40,8 @@ class DoubleBarrier {
   DoubleBarrier(Session& session, std::string name, int count)
       : session_(session), name_(std::move(name)), count_(count) {}
   DoubleBarrier(const DoubleBarrier&) = delete;
-  // Waits until all have entered. Further ones get RESOURCE_EXHAUSTED.
+  // Waits until all have entered. Further ones get RESOURCE_EXHAUSTED. OUT_OF_RANGE means that the history was
+  // compacted while the connection was down, so the others may have begun.
   [[nodiscard]] absl::Status enter(const client::CallOptions& options = {});
   // Waits until all have called leave(), or lost their session. After a failure, it must be called again.
   [[nodiscard]] absl::Status leave(const client::CallOptions& options = {});
@@ -68,7 +70,7 @@ class Queue {
   const std::string name_;
 };
 
-// A Queue in which values with a lower number come first.
+// A Queue in which values with a lower number come first. Writers also need permission for the prefix "__NAME/".
 class PriorityQueue {
  public:
   PriorityQueue(client::Client& client, std::string name) : client_(client), name_(std::move(name)) {}

@@ -82,8 +82,14 @@ absl::StatusOr<pb::TxnResponse> run_stm(client::Client& client, const std::funct
   while (true) {
     stm.reads_.clear();
     stm.writes_.clear();
-    RETURN_IF_ERROR(function(stm));
-    RETURN_IF_ERROR(stm.read_error_);
+    absl::Status status = function(stm);
+    if (is(stm.read_error_, EtcdError::compacted)) {  // the revision of its first read is gone
+      stm.read_error_ = {};
+      stm.current_.clear();
+      continue;
+    }
+    status.Update(stm.read_error_);
+    RETURN_IF_ERROR(status);
     auto committed = stm.commit();
     if (!committed.ok()) return committed.status();
     if (*committed) return **std::move(committed);

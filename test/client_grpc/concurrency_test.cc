@@ -14,6 +14,7 @@
 #include "client/txn.h"
 #include "net/io_thread.h"
 #include "os/system.h"
+#include "recipes/cache.h"
 #include "recipes/election.h"
 #include "recipes/kubernetes.h"
 #include "recipes/lock.h"
@@ -360,6 +361,21 @@ TEST_P(Concurrency, StmIsAtomic) {
   }
 }
 
+TEST_P(Concurrency, StmBeginsAgainAfterACompaction) {
+  int attempts = 0;
+  const auto read_two = [&](recipes::Stm& stm) {
+    EXPECT_TRUE(stm.get("a").ok());
+    if (++attempts == 1) {
+      pb::CompactionRequest compaction;
+      compaction.set_revision(client->put("c", "", kPatient)->header().revision());
+      EXPECT_TRUE(client->call(compaction, kPatient).ok());
+    }
+    return stm.get("b").status();
+  };
+  EXPECT_EQ(recipes::run_stm(*client, read_two, {.call = kPatient}).status(), absl::OkStatus());
+  EXPECT_EQ(attempts, 2);
+}
+
 TEST_P(Concurrency, StmCommitsNothingAfterAFailedRead) {
   const auto careless = [](recipes::Stm& stm) {
     stm.put("a", stm.get(std::string(3'000'000, 'k')).value_or("default"));
@@ -437,6 +453,25 @@ Coroutine<absl::Status> put_two(Client& client) {
   absl::Status status = co_await std::move(first);
   status.Update(co_await std::move(second));
   co_return status;
+}
+
+// The cache resumes it, and is destroyed from within that call.
+Coroutine<absl::Status> own_recipes(Client& client, int64_t lease) {
+  auto cache = recipes::Cache::open(client, "co/", {}, kPatient);
+  const recipes::LeaderObserver observer(client, "e");
+  auto watch = cache.value().watch(watch_prefix("co/"));
+  pb::WatchResponse response;
+  const bool more = co_await next(watch, response);
+  EXPECT_TRUE(more);
+  EXPECT_EQ(client.endpoints().size(), 1);
+  co_return client.keep_alive(lease).status();
+}
+
+TEST_P(Concurrency, CoroutinesMayDoAllThatNeedsNoServer) {
+  const recipes::Session own = session();
+  auto running = own_recipes(*client, own.lease());
+  EXPECT_TRUE(client->put("co/1", "", kPatient).ok());
+  EXPECT_EQ(running.wait(), absl::OkStatus());
 }
 
 TEST_P(Concurrency, CoroutinesNeedNoThreads) {
