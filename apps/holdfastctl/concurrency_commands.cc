@@ -5,6 +5,7 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
+#include "client/txn.h"
 #include "fmt/format.h"
 #include "recipes/election.h"
 #include "recipes/lock.h"
@@ -62,15 +63,20 @@ class InterruptibleSession {
 class KeyGuard {
  public:
   KeyGuard(recipes::Session& session, const pb::RangeResponse& own, const client::CallOptions& options)
-      : session_(session), deletions_(session.client().watch(deletions_of(own), options)) {}
+      : session_(session),
+        own_(own.kvs(0)),
+        options_{.timeout = options.timeout, .require_leader = true},
+        deletions_(session.client().watch(deletions_of(own), options_)) {}
 
   // Returns why the key is lost, or an empty text. Doesn't block.
   const std::string& loss() {
     pb::WatchResponse response;
-    while (loss_.empty() && is_watching_ && !deletions_.call_when_ready([] {})) {
+    while (is_watching_ && !deletions_.call_when_ready([] {})) {
       is_watching_ = deletions_.next(response);
-      if (is_watching_ && !response.events().empty()) loss_ = "its key was deleted, or its lease has ended";
+      if (is_watching_ && !response.events().empty()) *is_deleted_ = true;
     }
+    if (!is_watching_) poll();
+    if (*is_deleted_) loss_ = "its key was deleted, or its lease has ended";
     if (const absl::Status lease = session_.check(); loss_.empty() && !lease.ok()) loss_ = message(lease);
     return loss_;
   }
@@ -87,9 +93,27 @@ class KeyGuard {
     return request;
   }
 
+  // A read doesn't wait for the one before it, which may hang at another member.
+  void poll() {
+    constexpr std::chrono::milliseconds kInterval{500};
+    client::Client& client = session_.client();
+    if (client.now() < next_poll_) return;
+    next_poll_ = client.now() + kInterval;
+    client.start(client::uncached_get(own_.key()), options_,
+                 [is_deleted = is_deleted_, created = own_.create_revision()](const auto& found) {
+                   if (found.ok() && (found->kvs().empty() || found->kvs(0).create_revision() != created))
+                     *is_deleted = true;
+                 });
+  }
+
   recipes::Session& session_;
+  const mvccpb::KeyValue own_;
+  const client::CallOptions options_;  // requires a leader, because a member that is cut off would stay silent
   client::Stream<pb::WatchResponse> deletions_;
-  bool is_watching_ = true;  // a compaction or an outage can end the watch; then only the lease counts
+  bool is_watching_ = true;  // a compaction or an outage can end the watch; then the key is polled
+  env::Duration next_poll_{};
+  const std::shared_ptr<std::atomic<bool>> is_deleted_ =
+      std::make_shared<std::atomic<bool>>();  // shared with the reads
   std::string loss_;
 };
 

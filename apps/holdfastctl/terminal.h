@@ -31,7 +31,7 @@ struct Job {
 // started get SIGTERM, and SIGKILL two seconds later.
 Ended run_program(const Job& job);
 
-// Lets a command finish its work when the user interrupts it (SIGINT or SIGTERM), instead of ending at once.
+// Lets a command finish its work when the user interrupts it (SIGINT, SIGTERM, or SIGHUP without nohup).
 class Interruption {
  public:
   // Must be created before other threads, because they inherit the blocked signals. `act` is called once, on a thread

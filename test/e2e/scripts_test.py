@@ -1,6 +1,7 @@
 """Uses holdfastctl as scripts do: with pipes, closed descriptors, ignored signals, and members that come and go."""
 import os
 import pathlib
+import signal
 import subprocess
 
 import harness
@@ -48,9 +49,20 @@ class Scripts(MonitorCase):
             harness_wait((self.folder / "child").exists, PATIENCE, self.member.log)
             for _ in range(3):
                 holder.terminate()
+                holder.send_signal(signal.SIGHUP)
             self.sh(f"holdfastctl {loss}") if loss else self.member.kill()
             self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
             self.assertEqual(holder.returncode, 1)
+
+    def test_a_job_ends_with_its_lock_after_its_watch_has_ended(self):
+        holder = self.start("exec holdfastctl lock --ttl=600 l -- sh -c 'echo locked; exec sleep 600'")
+        self.assertEqual(holder.stdout.readline(), "locked\n")
+        put(self.member, "key")
+        self.sh(f"holdfastctl compaction {put(self.member, 'key')}")
+        self.member.kill()
+        self.member.start().wait_ready()
+        self.sh("holdfastctl del l/ --prefix")
+        self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
 
     def test_snapshots_go_to_pipes_and_need_no_standard_descriptors(self):
         put(self.member, "key")
