@@ -8,6 +8,7 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <chrono>
 #include <ctime>
+#include <latch>
 #include <memory>
 #include <thread>
 
@@ -15,6 +16,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "apps/holdfastctl/http_page.h"
+#include "base/errors.h"
 #include "config/url.h"
 #include "fmt/format.h"
 #include "net/resolver.h"
@@ -80,9 +82,7 @@ std::optional<int> certificate_days(const config::Url& url, env::Duration timeou
   return seconds < 0 ? days - 1 : days;
 }
 
-std::string id_metric(const MemberReport& report) {
-  return fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", report.status.header().member_id());
-}
+std::string id_metric(uint64_t member) { return fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", member); }
 
 // A peer of etcd has a series only once it has been connected.
 std::optional<std::set<MemberId>> connected_by_metrics(const std::map<std::string, double>& metrics) {
@@ -125,7 +125,7 @@ void read_pages(const client::Options& options, env::Duration timeout, MemberRep
   if (!page.ok() || page->status != 200) return;
   // A load balancer may have led this connection to another member.
   if (report.answers() && page->body.find("etcd_server_id{") != std::string::npos &&
-      page->body.find(id_metric(report)) == std::string::npos)
+      page->body.find(id_metric(report.status.header().member_id())) == std::string::npos)
     return;
   report.metrics_page = std::move(page->body);
   report.metrics = parse_metrics(report.metrics_page);
@@ -168,14 +168,47 @@ void for_all(std::vector<MemberReport>& reports, const std::function<void(Member
   for (std::thread& thread : threads) thread.join();
 }
 
+// Makes the client log in at an endpoint that can do it. One that is cut off, or whose disk hangs, would delay all calls.
+void choose_endpoint_for_login(CommandContext& session, client::Options options) {
+  if (options.password.empty() || options.endpoints.size() < 2) return;
+  pb::AuthenticateRequest login;
+  login.set_name(std::exchange(options.user, {}));
+  login.set_password(std::exchange(options.password, {}));
+  std::vector<std::string> chosen = options.endpoints;
+  size_t awaited = chosen.size();
+  std::latch done(1);
+  client::Client anonymous(options);
+  for (const std::string& endpoint : options.endpoints)
+    anonymous.start(login, session.short_call(endpoint), [&, endpoint](const auto& answer) {
+      if (awaited == 0) return;
+      const bool works = answer.ok() || is(answer.status(), EtcdError::auth_not_enabled);
+      if (works || is(answer.status(), EtcdError::auth_failed)) chosen = {endpoint};
+      awaited = works ? 0 : awaited - 1;
+      if (awaited == 0) done.count_down();
+    });
+  done.wait();
+  session.client().set_endpoints(std::move(chosen));
+}
+
 // Asks whoever is at the URL.
 MemberReport probe(CommandContext& session, const client::Options& options, const std::string& url) {
   MemberReport report{.endpoint = url};
   report.member.set_name(url);
-  auto status = session.client().call(pb::StatusRequest(), session.short_call(url));
-  report.error = with_cause(status.status());
-  if (status.ok()) report.status = *std::move(status);
+  const auto ask = [&](client::Client& client) {
+    auto status = client.call(pb::StatusRequest(), session.short_call(url));
+    report.error = with_cause(status.status());
+    if (status.ok()) report.status = *std::move(status);
+  };
+  ask(session.client());
   read_pages(options, session.options().command_timeout, report);
+  // A member of another cluster refuses the token, or waits for the entry that made it.
+  if (!report.answers() && !options.password.empty() && !is(report.error, EtcdError::auth_failed) &&
+      report.metrics_show_leader().value_or(false)) {
+    client::Options there = options;
+    there.endpoints = {url};
+    client::Client own_login(std::move(there));
+    ask(own_login);
+  }
   return report;
 }
 
@@ -331,6 +364,13 @@ std::string MemberReport::name() const {
   return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name();
 }
 
+bool MemberReport::has_own_metrics() const { return metrics.contains(id_metric(member.id())); }
+
+std::optional<bool> MemberReport::metrics_show_leader() const {
+  const auto found = metrics.find("etcd_server_has_leader");
+  return found == metrics.end() ? std::nullopt : std::optional(found->second != 0);
+}
+
 std::map<std::string, double> parse_metrics(std::string_view page) {
   std::map<std::string, double> metrics;
   for (const absl::string_view line : absl::StrSplit(absl::string_view(page.data(), page.size()), '\n')) {
@@ -345,6 +385,7 @@ std::map<std::string, double> parse_metrics(std::string_view page) {
 ClusterReport collect_report(CommandContext& session) {
   session.client();
   const client::Options options = session.client_options();
+  choose_endpoint_for_login(session, options);
   const std::vector<MemberReport> given = probe_endpoints(session, options);
   const auto list = list_members(session, given);
   if (!list.ok()) return {.error = list.status(), .members = given};

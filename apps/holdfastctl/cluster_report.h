@@ -56,6 +56,9 @@ struct MemberReport {
   MemberId id() const { return MemberId(member.id()); }
   std::string name() const;
   bool answers() const { return error.ok(); }
+  // The metrics need no login, so they also tell about a member that can't check one.
+  bool has_own_metrics() const;
+  std::optional<bool> metrics_show_leader() const;
 };
 
 struct ClusterReport {

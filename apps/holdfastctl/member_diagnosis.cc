@@ -50,7 +50,9 @@ std::string advice_to_proceed(const std::string& reason) {
       {"still stored for",
        "Two members can't exchange their peer URLs at once. If this lasts, move one of them to a free URL first."},
       {"member update", "If it has moved, store its new URL with `member update`. Otherwise correct the list."},
-      {"client port", "Check that the list has peer URLs. If that member does run etcd, use `member add`."},
+      {"client port",
+       "Check that the list has peer URLs. If all others do run etcd, add this member with `member add` or `member "
+       "replace`, and start it once with --initial-cluster-state=existing."},
       {"has the URL of", "Give each member of the list its own peer URL."},
       {"no other member has data",
        "The data of all members is lost or damaged. Follow docs/lost-majority.md, or restore a backup "
@@ -87,12 +89,13 @@ bool lacks_entries(const MemberReport& m) { return tells(m) && view_of(m).lacks_
 // Returns nothing if the member doesn't say.
 std::optional<uint64_t> leader_of(const MemberReport& m) {
   if (tells(m)) return view_of(m).leader.value;
-  return m.answers() ? std::optional(m.status.leader()) : std::nullopt;
+  if (m.answers()) return m.status.leader();
+  return m.has_own_metrics() && m.metrics_show_leader() == false ? std::optional<uint64_t>(0) : std::nullopt;
 }
 
 // A connection outlives a machine without power for some seconds, so a failed call counts more.
 bool runs(const ClusterReport& cluster, const MemberReport& m) {
-  if (m.answers() || tells(m)) return true;
+  if (m.answers() || tells(m) || (!m.view && m.has_own_metrics())) return true;
   return !m.view && std::ranges::any_of(cluster.members, [&](const MemberReport& other) {
     return other.connected && other.connected->contains(m.id()) && !other.dial_errors.contains(m.id());
   });
@@ -156,13 +159,11 @@ class MemberExamination {
       add(Severity::critical, "member-waits",
           fmt::format("The member at {} is starting: {}.", each->endpoint, each->starting),
           "It serves no clients yet, and nothing else was examined.", advice_to_proceed(each->starting));
-    const Reports leaderless = having([](const MemberReport& m) {
-      const auto metric = m.metrics.find("etcd_server_has_leader");
-      return metric != m.metrics.end() && metric->second == 0;
-    });
+    const Reports leaderless = having([](const MemberReport& m) { return m.metrics_show_leader() == false; });
     if (!leaderless.empty())
       add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names_of(leaderless)),
-          "They reach no majority. Writes, linearizable reads and logins fail, so nothing else was examined.",
+          "They reach no majority. Writes, linearizable reads and logins fail there, so nothing else was examined. "
+          "Other members may still serve: give their endpoints too.",
           "Start the members that are down, and check the network on the port of their peer URLs. Only if their data "
           "is gone for good, follow docs/lost-majority.md.");
     if (!findings_.empty()) return;
@@ -233,6 +234,11 @@ class MemberExamination {
                  "Its data directory was emptied, or replaced by an older copy. " + consequence(member),
                  can_replace ? advice_to_replace(cluster_, member, command_)
                              : "Start the other members. If a majority lacks entries, follow docs/lost-majority.md.");
+    if (runs(member) && !member.answers() && member.has_own_metrics())
+      return add(severity, "member-unreachable",
+                 fmt::format("{}{} runs, but doesn't answer calls: {}.", member.name(), at, cause_of(member.error)),
+                 "Its data, disk and clients weren't checked. A member that is cut off or behind can't check a login.",
+                 "Check its network to the other members and its disk, and read its log.");
     if (runs(member) && !member.answers() && member.starting.empty())
       return add(Severity::warning, "member-unreachable",
                  fmt::format("This machine can't reach {}{}: {}.", member.name(), at, cause_of(member.error)),

@@ -9,7 +9,7 @@ import subprocess
 
 import harness
 import network
-from monitor_case import PATIENCE, MonitorCase, put
+from monitor_case import PATIENCE, MonitorCase, enable_auth, put
 
 SEED = int(os.environ.get("HOLDFAST_E2E_SEED", 1))
 ROUNDS = 6
@@ -22,9 +22,12 @@ def setUpModule():
 
 
 class RandomFaults(MonitorCase):
+    login = []
+
     def doctor(self, members):
         result = subprocess.run([harness.CTL, "--endpoints=" + ",".join(member.url for member in members), "doctor", "-w", "json",
-                                 "--command-timeout=1s", "--dial-timeout=500ms"], capture_output=True, text=True)
+                                 "--command-timeout=1s", "--dial-timeout=500ms", *self.login],
+                                capture_output=True, text=True)
         return json.loads(result.stdout)["findings"]
 
     def expect(self, members, wanted):
@@ -61,9 +64,23 @@ class RandomFaults(MonitorCase):
                 member.start()
             self.expect([asked], set())
 
+    def test_members_that_cannot_check_the_login(self):
+        cluster = self.new_cluster(3)
+        router = network.Router(cluster.members)
+        self.addCleanup(router.close)
+        first, *others = cluster.start().members
+        stranger = self.single()
+        for member in first, stranger:
+            enable_auth(member)
+        self.login = ["--user=root:pw"]
+        self.eventually(lambda: [each["id"] for each in self.doctor([first, stranger])], lambda ids: "separate-clusters" in ids)
+        router.cut(first, others)
+        for asked in cluster.members, others:
+            self.expect(asked, {("member-unreachable", "m1"), ("broken-link", "m1", "m2"), ("broken-link", "m1", "m3")})
+
 
 class Advice(MonitorCase):
-    doctor, expect = RandomFaults.doctor, RandomFaults.expect
+    login, doctor, expect = [], RandomFaults.doctor, RandomFaults.expect
 
     def follow(self, finding, meanwhile=lambda process: None):
         for command in re.findall(r"`(.*?)`", finding["advice"]):
