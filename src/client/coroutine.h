@@ -13,6 +13,7 @@
 // A coroutine resumes on the client's thread, which must never be blocked. A method that waits for a server ends the
 // process there, such as call(), get(), watch() and the operations of the recipes. So does the Client's destructor, and
 // Stream::next() would wait for ever. All else is allowed, such as keep_alive(), endpoints() and the other destructors.
+// Destroy the client only after its coroutines and callbacks have ended, unless they stop using it at CANCELLED.
 #pragma once
 
 #include <condition_variable>

@@ -198,22 +198,29 @@ class Cache::State : public std::enable_shared_from_this<State> {
     client::Steps::Done done;
   };
 
+  // Leaves out the watches that a coroutine adds when `work` resumes it.
+  template <class Work>
+  void for_each_watch(const Work& work) {
+    const uint64_t last = last_watch_;
+    for (auto at = watches_.begin(); at != watches_.end() && at->first <= last; ++at) work(at->second);
+  }
+
   void on_load(pb::RangeResponse& all) {
     client::remove_prefix(core_.key_prefix, all);
     const bool restored = all.header().revision() < keys_.revision();
     keys_.load(all);
-    for (auto& [number, watch] : watches_) restored ? end_compacted(watch) : feed(watch);
+    for_each_watch([&](Watch& watch) { restored ? end_compacted(watch) : feed(watch); });
     wake_waiters();
   }
 
   void on_change(pb::WatchResponse& response) {
     client::remove_prefix(core_.key_prefix, response);
     if (!keys_.apply(response)) return follower_.restart(absl::UnavailableError("cache: events are out of order"));
-    for (auto& [number, watch] : watches_) {
+    for_each_watch([&](Watch& watch) {
       feed(watch);
       if (response.events().empty() && watch.request.progress_notify() && !watch.paused)
         watch.paused = !watch.queue->push(response_at(keys_.revision()));
-    }
+    });
     keys_.trim(options_.history_revisions);
     wake_waiters();
   }

@@ -22,6 +22,7 @@ Session::Session(client::Client& client, int64_t lease)
 
 absl::StatusOr<Session> Session::open(client::Client& client, const SessionOptions& session,
                                       const client::CallOptions& options) {
+  client.core().check_may_block();
   const Deadline deadline(client, options);
   int64_t lease = session.lease;
   if (lease == 0) {
@@ -41,6 +42,7 @@ absl::StatusOr<Session> Session::open(client::Client& client, const SessionOptio
 absl::Status Session::check() { return renewals_ ? renewals_->status() : failed_precondition("the session was moved"); }
 
 absl::Status Session::wait_for_loss() {
+  client_->core().check_may_block();
   pb::LeaseKeepAliveResponse renewal;
   while (renewals_ && renewals_->next(renewal)) {
   }

@@ -157,20 +157,20 @@ absl::Status DoubleBarrier::leave(const client::CallOptions& options) {
   if (key_.empty()) return failed_precondition("the barrier hasn't been entered");
   client::Client& client = session_.client();
   const Deadline deadline(client, options);
-  // All have entered, so their watches have the event of "ready" even if the key is gone.
-  const pb::RequestOp erase_ready = client::op::erase(name_ + "/ready");
-  const auto left = client.call(client::Txn()
-                                    .when(client::version_of(key_) > 0)
-                                    .then(client::op::erase(key_), erase_ready)
-                                    .otherwise(erase_ready)
-                                    .request(),
-                                options);
+  const std::string ready = name_ + "/ready";
+  const auto left = client.call(
+      client::Txn().when(client::version_of(key_) > 0).then(client::op::erase(key_), client::op::get(ready)).request(),
+      options);
   if (!left.ok()) return left.status();
-  // No round can begin while this key exists, but a participant may have entered this one again after a failure.
-  if (left->succeeded()) round_revision_ = left->header().revision();
-  absl::Status status = wait_for_older(client, name_ + "/waiters/", round_revision_, deadline.left());
-  if (status.ok()) key_.clear();
-  return status;
+  // No round can begin while this key exists, but a participant may have been let into this one again after a failure.
+  for (const pb::ResponseOp& response : left->responses())
+    for (const mvccpb::KeyValue& found : response.response_range().kvs()) round_revision_ = found.mod_revision();
+  RETURN_IF_ERROR(wait_for_older(client, name_ + "/waiters/", round_revision_, deadline.left()));
+  const client::Txn clean_up =
+      client::Txn().when(client::mod_revision_of(ready) == round_revision_).then(client::op::erase(ready));
+  RETURN_IF_ERROR(client.call(clean_up.request(), deadline.left()).status());
+  key_.clear();
+  return absl::OkStatus();
 }
 
 // ---- Queues

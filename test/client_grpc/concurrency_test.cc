@@ -267,6 +267,16 @@ TEST_P(Concurrency, LeaveWaitsForAParticipantThatEnteredAgain) {
   ASSERT_TRUE(lost.close(kPatient).ok());
   ASSERT_TRUE(restarted.enter(kPatient).ok());
   EXPECT_TRUE(absl::IsDeadlineExceeded(first.leave({.timeout = milliseconds(200)})));
+  const std::jthread leaving([&] { EXPECT_EQ(restarted.leave(kPatient), absl::OkStatus()); });
+  EXPECT_EQ(first.leave(kPatient), absl::OkStatus());
+}
+
+TEST_P(Concurrency, LeaveDoesNotWaitForAParticipantThatWasNotLetIn) {
+  recipes::Session own = session();
+  recipes::DoubleBarrier barrier(own, "work", 1);
+  ASSERT_TRUE(barrier.enter(kPatient).ok());
+  ASSERT_TRUE(client->put("work/waiters/late", "", kPatient).ok());
+  EXPECT_EQ(barrier.leave(kPatient), absl::OkStatus());
 }
 
 TEST_P(Concurrency, ARepeatedLeaveDoesNotWaitForTheNextRound) {
