@@ -80,6 +80,11 @@ class KeyGuard {
     if (const absl::Status lease = session_.check(); loss_.empty() && !lease.ok()) loss_ = message(lease);
     return loss_;
   }
+  // Makes loss() current, if a server answers.
+  void refresh() {
+    if (loss().empty() && !is_watching_ && lacks(session_.client().get(own_.key(), options_), own_))
+      *is_deleted_ = true;
+  }
   void wait_for_loss() {
     while (loss().empty()) wait_for(std::chrono::milliseconds(100));
   }
@@ -99,11 +104,12 @@ class KeyGuard {
     client::Client& client = session_.client();
     if (client.now() < next_poll_) return;
     next_poll_ = client.now() + kInterval;
-    client.start(client::uncached_get(own_.key()), options_,
-                 [is_deleted = is_deleted_, created = own_.create_revision()](const auto& found) {
-                   if (found.ok() && (found->kvs().empty() || found->kvs(0).create_revision() != created))
-                     *is_deleted = true;
-                 });
+    client.start(client::uncached_get(own_.key()), options_, [is_deleted = is_deleted_, own = own_](const auto& found) {
+      if (lacks(found, own)) *is_deleted = true;
+    });
+  }
+  static bool lacks(const absl::StatusOr<pb::RangeResponse>& found, const mvccpb::KeyValue& own) {
+    return found.ok() && (found->kvs().empty() || found->kvs(0).create_revision() != own.create_revision());
   }
 
   recipes::Session& session_;
@@ -149,6 +155,7 @@ void lock(CommandContext& session, int64_t ttl, const cli::Arguments& arguments)
          {fmt::format("ETCD_LOCK_KEY={}", own.kvs(0).key()), fmt::format("ETCD_LOCK_REV={}", own.header().revision())},
          session.descriptors(),
          [&] { return guard.loss().empty(); }});
+    guard.refresh();
     check();
     if (!ended.error.empty()) throw cli::Exit{ended.code, ended.error, ""};
     return;

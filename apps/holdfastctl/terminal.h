@@ -40,6 +40,7 @@ class Interruption {
   ~Interruption();
   Interruption(const Interruption&) = delete;
 
+  // For the time in which a child process runs. SIGHUP is passed on to it.
   void ignore_signals(bool ignore) { is_ignoring_ = ignore; }
   bool requested() const { return requested_; }
 

@@ -49,7 +49,6 @@ class Scripts(MonitorCase):
             harness_wait((self.folder / "child").exists, PATIENCE, self.member.log)
             for _ in range(3):
                 holder.terminate()
-                holder.send_signal(signal.SIGHUP)
             self.sh(f"holdfastctl {loss}") if loss else self.member.kill()
             self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
             self.assertEqual(holder.returncode, 1)
@@ -63,6 +62,13 @@ class Scripts(MonitorCase):
         self.member.start().wait_ready()
         self.sh("holdfastctl del l/ --prefix")
         self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
+
+    def test_a_hangup_reaches_the_job(self):
+        holder = self.start("exec env --default-signal=HUP holdfastctl lock --ttl=600 l -- sh -c 'echo locked; exec sleep 600'")
+        self.assertEqual(holder.stdout.readline(), "locked\n")
+        holder.send_signal(signal.SIGHUP)
+        self.assertIn("signal: Hangup", holder.communicate(timeout=PATIENCE)[0])
+        self.sh("holdfastctl lock l true")
 
     def test_snapshots_go_to_pipes_and_need_no_standard_descriptors(self):
         put(self.member, "key")
