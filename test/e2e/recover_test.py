@@ -1,4 +1,5 @@
 """Runs `holdfastutl recover` on what is left of real clusters. test/sim/recovery_test.cc tries random wrecks."""
+import glob
 import os
 import pathlib
 import shutil
@@ -93,6 +94,10 @@ class Recover(unittest.TestCase):
             self.assertNotIn("nothing is lost", text)
         # A backup doesn't stand in for the newer directory of its member.
         self.assertNotIn("nothing is lost", advice(leader.data_dir, leader.data_dir + ".copy", copies[0]))
+        with open(glob.glob(leader.data_dir + "/member/wal/*.wal")[0], "r+b") as log:
+            log.seek(200)
+            log.write(b"damage")
+        self.assertIn("missing or damaged", advice(leader.data_dir, leader.data_dir + ".copy", copies[0]))
 
     def test_copies_are_compared(self):
         cluster = self.cluster(*[harness.HOLDFAST] * 3)
