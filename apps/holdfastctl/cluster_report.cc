@@ -181,9 +181,10 @@ void choose_endpoint_for_login(CommandContext& session, client::Options options)
   for (const std::string& endpoint : options.endpoints)
     anonymous.start(login, session.short_call(endpoint), [&, endpoint](const auto& answer) {
       if (awaited == 0) return;
-      const bool works = answer.ok() || is(answer.status(), EtcdError::auth_not_enabled);
-      if (works || is(answer.status(), EtcdError::auth_failed)) chosen = {endpoint};
-      awaited = works ? 0 : awaited - 1;
+      const absl::Status& status = answer.status();
+      if (status.ok() || is(status, EtcdError::auth_not_enabled) || is(status, EtcdError::auth_failed))
+        chosen = {endpoint};
+      awaited = status.ok() ? 0 : awaited - 1;
       if (awaited == 0) done.count_down();
     });
   done.wait();

@@ -101,6 +101,11 @@ bool runs(const ClusterReport& cluster, const MemberReport& m) {
   });
 }
 
+// True if a leader can count on the member. One that knows no leader may be cut off.
+bool takes_part(const ClusterReport& cluster, const MemberReport& m) {
+  return runs(cluster, m) && !lacks_entries(m) && leader_of(m) != 0;
+}
+
 class MemberExamination {
  public:
   MemberExamination(const ClusterReport& cluster, const AdviceCommand& command)
@@ -111,12 +116,12 @@ class MemberExamination {
       explain_failure();
       return std::move(findings_);
     }
+    has_leader_ = !having([&](const MemberReport& m) { return knows_leader(m); }).empty();
     for (const MemberReport& member : cluster_.members) {
       if (member.member.islearner()) continue;
       ++voters_;
-      voters_up_ += runs(member) && !lacks_entries(member) ? 1 : 0;
+      voters_up_ += (has_leader_ ? takes_part(cluster_, member) : runs(member) && !lacks_entries(member)) ? 1 : 0;
     }
-    has_leader_ = !having([&](const MemberReport& m) { return knows_leader(m); }).empty();
     check_strangers();
     for (const MemberReport& member : cluster_.members) check_member(member);
     check_majority();
@@ -382,11 +387,11 @@ std::string advice_to_replace(const ClusterReport& report, const MemberReport& m
   for (const MemberReport& each : report.members) {
     if (each.member.islearner()) continue;
     ++voters;
-    others += &each != &member && runs(report, each) && !lacks_entries(each) ? 1 : 0;
+    others += &each != &member && takes_part(report, each) ? 1 : 0;
   }
   if (others <= voters / 2)
     return fmt::format(
-        "Don't stop {} or change its data while the quorum needs it. First start or add other members; "
+        "Don't stop {} or change its data while the quorum needs it. First start, reconnect or add other members; "
         "if there are none, follow docs/lost-majority.md.",
         member.name());
   const std::string first = fmt::format("Stop {}, and move its data directory aside.", member.name());

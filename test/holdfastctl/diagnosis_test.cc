@@ -103,6 +103,8 @@ TEST(Diagnosis, AlarmsAndDifferentData) {
 TEST(Diagnosis, NoAdviceGivesUpTheQuorum) {
   ClusterReport cluster = healthy();
   EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Stop m2"));
+  cluster.members[2].status.set_leader(0);  // it is cut off
+  EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Don't stop m2"));
   stop(cluster.members[2]);
   EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Don't stop m2"));
 }
