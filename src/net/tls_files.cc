@@ -145,8 +145,16 @@ absl::Status load_pair(SSL_CTX* context, const std::string& certificate_file, co
   if (leaf) allow_signing(leaf.get());
   if (!leaf || SSL_CTX_use_certificate(context, leaf.get()) != 1)
     return unusable("cannot use certificate", certificate_file);
-  if (SSL_CTX_use_PrivateKey_file(context, key_file.c_str(), SSL_FILETYPE_PEM) != 1)
-    return unusable("cannot use key", key_file);
+  // OpenSSL would ask for the password on the terminal, and block this thread.
+  bool is_encrypted = false;
+  SSL_CTX_set_default_passwd_cb_userdata(context, &is_encrypted);
+  SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void* flag) {
+    if (flag != nullptr) *static_cast<bool*>(flag) = true;
+    return -1;
+  });
+  const bool has_key = SSL_CTX_use_PrivateKey_file(context, key_file.c_str(), SSL_FILETYPE_PEM) == 1;
+  SSL_CTX_set_default_passwd_cb_userdata(context, nullptr);
+  if (!has_key) return unusable(is_encrypted ? "cannot use encrypted key" : "cannot use key", key_file);
   if (SSL_CTX_check_private_key(context) != 1) return unusable("key does not fit", certificate_file);
   return absl::OkStatus();
 }

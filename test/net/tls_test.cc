@@ -219,6 +219,9 @@ TEST_F(Tls, UnusableFilesAreNamed) {
     *file = good;
   }
   EXPECT_EQ(error(bad), "");
+  bad.key_file =
+      folder.write("locked", grpc::output_of("openssl pkey -aes128 -passout pass:secret -in " + bad.key_file));
+  EXPECT_TRUE(grpc::has(error(bad), "cannot use encrypted key")) << error(bad);
 }
 
 TEST_F(Tls, CertificateOfAClientNeedsAKey) {
