@@ -82,8 +82,6 @@ std::optional<int> certificate_days(const config::Url& url, env::Duration timeou
   return seconds < 0 ? days - 1 : days;
 }
 
-std::string id_metric(uint64_t member) { return fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", member); }
-
 // A peer of etcd has a series only once it has been connected.
 std::optional<std::set<MemberId>> connected_by_metrics(const std::map<std::string, double>& metrics) {
   if (!metrics.contains("etcd_server_has_leader")) return std::nullopt;
@@ -360,17 +358,6 @@ void compare_data(CommandContext& session, ClusterReport& report) {
 }
 
 }  // namespace
-
-std::string MemberReport::name() const {
-  return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name();
-}
-
-bool MemberReport::has_own_metrics() const { return metrics.contains(id_metric(member.id())); }
-
-std::optional<bool> MemberReport::metrics_show_leader() const {
-  const auto found = metrics.find("etcd_server_has_leader");
-  return found == metrics.end() ? std::nullopt : std::optional(found->second != 0);
-}
 
 std::map<std::string, double> parse_metrics(std::string_view page) {
   std::map<std::string, double> metrics;

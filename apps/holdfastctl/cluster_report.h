@@ -9,6 +9,7 @@
 #include "absl/status/status.h"
 #include "apps/holdfastctl/session.h"
 #include "apps/holdfastctl/state_comparison.h"
+#include "fmt/format.h"
 #include "monitor.pb.h"
 #include "startup/member_status.h"
 
@@ -27,6 +28,8 @@ constexpr holdfast::client::Method<HashStateResponse> method_of(const HashStateR
 }  // namespace holdfastpb
 
 namespace holdfast::ctl {
+
+inline std::string id_metric(uint64_t member) { return fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", member); }
 
 struct MemberReport {
   pb::Member member;
@@ -54,11 +57,14 @@ struct MemberReport {
   std::map<MemberId, std::string> dial_errors;  // of its calls to its peers
 
   MemberId id() const { return MemberId(member.id()); }
-  std::string name() const;
+  std::string name() const { return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name(); }
   bool answers() const { return error.ok(); }
   // The metrics need no login, so they also tell about a member that can't check one.
-  bool has_own_metrics() const;
-  std::optional<bool> metrics_show_leader() const;
+  bool has_own_metrics() const { return metrics.contains(id_metric(member.id())); }
+  std::optional<bool> metrics_show_leader() const {
+    const auto found = metrics.find("etcd_server_has_leader");
+    return found == metrics.end() ? std::nullopt : std::optional(found->second != 0);
+  }
 };
 
 struct ClusterReport {

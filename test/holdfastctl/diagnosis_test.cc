@@ -4,9 +4,6 @@
 
 namespace holdfast::ctl {
 
-// Of cluster_report.h, which needs a network.
-std::string MemberReport::name() const { return member.name(); }
-
 namespace {
 
 // A healthy cluster of three members. The tests break it.
