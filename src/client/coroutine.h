@@ -10,10 +10,12 @@
 // MessageAwaiter for a stream's next message. Coroutine is a coroutine type whose result a thread or another coroutine
 // can wait for.
 //
-// A coroutine resumes on the client's thread, which must never be blocked. A method that waits for a server ends the
-// process there, such as call(), get(), watch() and the operations of the recipes. So does the Client's destructor, and
-// Stream::next() would wait for ever. All else is allowed, such as keep_alive(), endpoints() and the other destructors.
-// Destroy the client only after its coroutines and callbacks have ended, unless they stop using it at CANCELLED.
+// A coroutine resumes on the client's thread, which must never be blocked:
+// - A method that waits for a server ends the process there, such as call(), get(), watch() and the operations of the
+//   recipes. So does the Client's destructor. Stream::next() and Coroutine::wait() would wait for ever.
+// - All else of that client is allowed, such as keep_alive(), endpoints() and the destructors of its recipes.
+// - Of another client, use only async(), start() and next(). The rest waits for its thread, which may wait for this one.
+// - Destroy the client only after its coroutines and callbacks have ended, unless they stop using it at CANCELLED.
 #pragma once
 
 #include <condition_variable>

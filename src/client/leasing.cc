@@ -174,7 +174,7 @@ class Leasing::Write final : public Operation {
  private:
   pb::RangeRequest claims_of(const std::string& key, const std::string& range_end) const {
     pb::RangeRequest claims;
-    claims.set_key(leasing_.claim_of(key));
+    claims.set_key(std::max(leasing_.claim_of(key), leasing_.claims_ + '\0'));  // without the signal to pause
     if (range_end.empty()) return claims;
     const bool open = range_end == std::string(1, '\0') || !range_end.starts_with(leasing_.options_.key_prefix);
     claims.set_range_end(open ? prefix_end(leasing_.claims_) : leasing_.claim_of(range_end));
@@ -204,6 +204,7 @@ class Leasing::Write final : public Operation {
   }
 
   void on_conflict(const pb::TxnResponse& response) {
+    ++conflicts_;
     checked_revision_ = response.header().revision();
     for (const pb::ResponseOp& found : response.responses()) {
       for (const mvccpb::KeyValue& claim : found.response_range().kvs()) {
@@ -215,6 +216,8 @@ class Leasing::Write final : public Operation {
   }
 
   void revoke_next() {
+    const bool has_many_keys = written_.size() > 1 || !written_.begin()->second.empty();
+    if (has_many_keys && (conflicts_ > 1 || foreign_.size() > kClaimsPerRevocation)) leasing_.ask_readers_to_pause();
     if (foreign_.empty()) return attempt();
     Txn batch;
     revoked_.clear();
@@ -259,6 +262,7 @@ class Leasing::Write final : public Operation {
 
   pb::RequestOp operation_;
   KeyRanges written_;
+  int conflicts_ = 0;
   int64_t checked_revision_ = 0;            // the claims that others had at this revision are deleted or in foreign_
   std::map<std::string, int64_t> foreign_;  // claims that remain, with their create revisions
   std::set<std::string> revoked_;           // those of the current batch
@@ -333,10 +337,6 @@ std::string Leasing::key_of(const std::string& claim) const {
 void Leasing::watch_claims(int64_t revision) {
   auto on_response = [this](pb::WatchResponse& response) {
     for (const mvccpb::Event& event : response.events()) on_claim(event);
-    // A writer of many keys needs longer than the delay of its first ones, and would never find all of them free.
-    const size_t revoked =
-        std::ranges::count(response.events(), kRevoke, [](auto& event) { return event.kv().value(); });
-    if (revoked >= kClaimsPerRevocation / 2) all_delayed_until_ = client_.executor().now() + kClaimDelay;
   };
   claim_watch_.watch(watcher_, watch_prefix(claims_, revision_after(revision)), on_response,
                      [this](const absl::Status& status) { session_.replace(status); });
@@ -346,11 +346,22 @@ void Leasing::on_claim(const mvccpb::Event& event) {
   const mvccpb::KeyValue& claim = event.kv();
   const std::string key = key_of(claim.key());
   if (event.type() == mvccpb::Event::DELETE) return evict(key);
+  if (claim.key() == claims_) all_delayed_until_ = client_.executor().now() + kClaimDelay;
   if (claim.value() != kRevoke) return;
   delay_claim(key);
   if (claim.lease() != session_.lease()) return;
   evict(key);
   begin<Release>({.timeout = kReleaseTimeout}, nullptr)->start(claim);
+}
+
+// Otherwise a writer of many keys might never find all of them free. The signal is the claim of the empty key, which
+// can't exist. If it fails, the writer's next round repeats it.
+void Leasing::ask_readers_to_pause() {
+  const bool were_just_asked = client_.executor().now() + kClaimDelay / 2 < all_delayed_until_;
+  if (were_just_asked || !session_.alive()) return;
+  client_.unary({path_of<pb::PutRequest>, Retry::if_not_sent,
+                 serialize_small(op::put(claims_, "PAUSE", session_.lease()).request_put())},
+                {.timeout = kReleaseTimeout}, [](const absl::Status&, std::string_view) {});
 }
 
 void Leasing::expire_delays() {

@@ -97,14 +97,20 @@ TEST_F(Claims, CanBeRevokedBeforeTheirResponseArrives) {
   EXPECT_FALSE(is_cached());
 }
 
-TEST_F(Claims, WaitWhileAWriterRevokesMany) {
-  pb::WatchResponse revoked;
-  for (int i = 0; i < 32; ++i) {
-    mvccpb::KeyValue& claim = *revoked.add_events()->mutable_kv();
-    claim.set_key("claims/" + std::to_string(i));
-    claim.set_value("REVOKE");
-  }
-  answer("/Watch", revoked, 6);
+TEST_F(Claims, PauseForAWriterThatKeepsFindingNewOnes) {
+  const auto erase = op::erase_prefix("m/").request_delete_range();
+  const auto write =
+      leasing.unary({path_of<pb::DeleteRangeRequest>, Retry::if_not_sent, serialize_small(erase)}, {}, nullptr);
+  pb::TxnResponse conflict;
+  conflict.add_responses();
+  answer("/Txn", conflict, 4);
+  EXPECT_EQ(pending("/Put"), nullptr);
+  answer("/Txn", conflict, 5);
+  write->cancel();
+  ASSERT_NE(pending("/Put"), nullptr);
+  pb::WatchResponse signal;
+  signal.add_events()->mutable_kv()->set_key(pending("/Put")->request<pb::PutRequest>().key());
+  answer("/Watch", signal, 6);
   EXPECT_FALSE(is_cached());
   EXPECT_EQ(pending("/Txn"), nullptr);
   transport.pass(seconds(3));

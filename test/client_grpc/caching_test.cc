@@ -82,11 +82,11 @@ TEST_P(WithServer, LeasingRevokesTheClaimsOfManyKeys) {
     read_until_claimed(reader, key(i));
   }
   const Txn overlapping = Txn().then(op::erase_prefix("k/"), op::erase(key(0)));
-  auto claims = writer.watch(watch_prefix("claims/"), kPatient);
+  auto claims = writer.watch(watch_prefix("claims/k"), kPatient);
   ASSERT_EQ(writer.call(overlapping.request(), kPatient).status(), absl::OkStatus());
   pb::WatchResponse revoked;
   ASSERT_TRUE(claims.next(revoked, kPatient.timeout));
-  EXPECT_GE(revoked.events_size(), 32);  // which makes readers wait
+  EXPECT_GE(revoked.events_size(), 32);
   for (int i = 0; i < 150; ++i) EXPECT_EQ(read_value(reader, key(i)), "none");
 }
 
