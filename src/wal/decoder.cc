@@ -175,10 +175,10 @@ absl::Status Decoder::check_order(const Record& record) {
 // Decides whether the invalid record at offset_ was torn by an interrupted write or is corrupt.
 absl::Status Decoder::failed_record(uint64_t field, std::string_view reason) {
   if (!in_last()) return corrupt(reason);
-  const absl::StatusOr<bool> flipped = flipped_length(field);
-  if (!flipped.ok()) return flipped.status();
-  if (*flipped) return corrupt("damaged record length");
   const Frame frame = *decode_frame(field);
+  const absl::StatusOr<bool> misframed = has_other_length(frame.record_bytes);
+  if (!misframed.ok()) return misframed.status();
+  if (*misframed || frame.record_bytes > UINT32_MAX) return corrupt("damaged record length");
   const uint64_t payload = frame.record_bytes + frame.pad_bytes;
   if (payload > size_ - offset_ - kFrameBytes) return torn(reason);
   const absl::StatusOr<std::string_view> body = bytes_at(offset_ + kFrameBytes, payload);
@@ -188,17 +188,19 @@ absl::Status Decoder::failed_record(uint64_t field, std::string_view reason) {
   return torn(reason);
 }
 
-// Returns true if flipping one bit of the length gives a valid record.
-absl::StatusOr<bool> Decoder::flipped_length(uint64_t field) {
-  for (int bit = 0; bit < 56; ++bit) {
-    const std::optional<Frame> frame = decode_frame(field ^ uint64_t{1} << bit);
-    if (!frame || frame->record_bytes == 0 || frame->record_bytes + frame->pad_bytes > size_ - offset_ - kFrameBytes)
-      continue;
-    const absl::StatusOr<std::string_view> body = bytes_at(offset_ + kFrameBytes, frame->record_bytes);
-    if (!body.ok()) return body.status();
-    if (is_valid(parse_record(*body), crc_)) return true;
-  }
-  return false;
+// Returns true if the record is valid with the length that its own fields give, which isn't the frame's.
+absl::StatusOr<bool> Decoder::has_other_length(uint64_t frame_length) {
+  const absl::StatusOr<std::string_view> head = bytes_at(offset_ + kFrameBytes, kRecordHeadBytes);
+  if (!head.ok()) return head.status();
+  std::string_view rest = *head;
+  uint64_t data_bytes = 0;  // the last of three tags and three numbers
+  for (int i = 0; i < 6; ++i)
+    if (!wire::consume_varint(rest, data_bytes)) return false;
+  const uint64_t length = head->size() - rest.size() + data_bytes;
+  if (data_bytes == 0 || data_bytes > size_ || length == frame_length) return false;
+  const absl::StatusOr<std::string_view> body = bytes_at(offset_ + kFrameBytes, length);
+  if (!body.ok()) return body.status();
+  return is_valid(parse_record(*body), crc_);
 }
 
 // Returns true if flipping one bit makes the record valid, and that bit is in a sector that was written.

@@ -6,7 +6,7 @@
 // interrupted write didn't reach that one. The decoder reports three cases as corruption that etcd accepts as a torn
 // tail or as the end of the log. No interrupted write produces them, and truncating the log there would lose
 // acknowledged entries:
-//  - a length field with one flipped bit; flipping it back gives a valid record;
+//  - a wrong length field before a valid record, or one above 4 GiB, which no Protobuf message has;
 //  - a zero length followed by other bytes in the same sector;
 //  - a record with one flipped bit, found by the difference of the checksums.
 //
@@ -56,7 +56,7 @@ class Decoder {
   absl::StatusOr<bool> end_of_source();
   absl::Status check_order(const Record& record);
   absl::Status failed_record(uint64_t field, std::string_view reason);
-  absl::StatusOr<bool> flipped_length(uint64_t field);
+  absl::StatusOr<bool> has_other_length(uint64_t frame_length);
   bool flipped_bit(std::string_view record) const;
   bool has_zero_sector(std::string_view data) const;
   absl::Status corrupt(std::string_view reason) const;

@@ -50,6 +50,21 @@ class WalDamageTest : public ::testing::Test {
   Contents pristine_;
 };
 
+TEST_F(WalDamageTest, DamagedBytesAreNoTornTail) {
+  const std::string path = std::string(kDir) + "/" + tail_;
+  for (const uint64_t bytes : {1, 3, 6})
+    for (uint64_t offset = 0; offset + bytes <= tail_end_; ++offset) {
+      const auto damage = [&] {
+        for (uint64_t at = offset; at < offset + bytes; ++at)
+          for (const int bit : {4, 6}) disk_.flip_bit(path, at, bit);
+      };
+      damage();
+      const absl::Status status = Wal::open(test_.world, options_, kDir, {}).status();
+      ASSERT_EQ(fault_of(status), Fault::corrupt) << bytes << " at " << offset << ": " << status;
+      damage();
+    }
+}
+
 TEST_F(WalDamageTest, EveryFlippedBitIsFound) {
   for (const std::string& path : disk_.files_under(kDir)) {
     const bool tail = path.ends_with(tail_);
