@@ -109,6 +109,11 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
     if (last_write(other.paths) > last_write(plan.best->paths) + kAgeMax && other.data.last < plan.last)
       doubts.push_back(fmt::format("{} is more than a day older than {}, and may be from an earlier cluster",
                                    plan.best->paths.data_dir, other.paths.data_dir));
+  for (const recovery::Survivor& other : survivors)
+    if (const Index committed = std::max(other.data.state.commit, other.data.snapshot);
+        other.data.log.ok() && committed > plan.last)
+      doubts.push_back(fmt::format("the log of {} shows that {} committed entries would be lost", other.paths.data_dir,
+                                   committed.value - plan.last.value));
   if (std::error_code ignored;
       std::filesystem::exists(startup::marker_path(plan.best->paths, startup::Marker::retired), ignored))
     doubts.push_back(
@@ -164,8 +169,8 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
     auto survivor = recovery::examine(console.wal_environment(), paths, backend_reader(console));
     // It isn't skipped: after a typo, or without its volume, the best copy would be missing.
     if (directories.size() > 1 && absl::IsNotFound(survivor.status()))
-      survivor = failed_precondition(
-          fmt::format("{}. If its data is gone, leave out {}", message(survivor.status()), directories[i]));
+      survivor = failed_precondition(fmt::format("{}. Check the path. Only if its data is gone, leave out {}",
+                                                 message(survivor.status()), directories[i]));
     survivors.push_back(value_of(std::move(survivor)));
     print_survivor(survivors.back());
     if (backend::is_damage(survivors.back().data.database))
@@ -198,7 +203,8 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
 }
 
-void print_advice(const std::vector<recovery::Survivor>& survivors, const recovery::Salvage& salvage) {
+void print_advice(const RecoverOptions& options, const std::vector<recovery::Survivor>& survivors,
+                  const recovery::Salvage& salvage) {
   for (const recovery::Survivor& survivor : survivors)
     if (survivor.lacks_entries)
       fmt::print("{} lacks entries that its member has acknowledged, so that member doesn't vote.\n",
@@ -226,8 +232,17 @@ void print_advice(const std::vector<recovery::Survivor>& survivors, const recove
         usable.size(), voters.size(), fmt::join(usable, ", "));
   else if (!missing.empty())
     fmt::print("These voters are missing or damaged, and may have had later writes: {}.\n", fmt::join(missing, ", "));
-  if (std::ranges::any_of(survivors, [](const auto& each) { return each.damage && !each.damage->borrowed.empty(); }))
-    fmt::print("Members with damaged values can usually start, and repair each other. Try that first.\n");
+  const auto has_damaged_file = [](const recovery::Survivor& each) {
+    std::error_code ignored;
+    return backend::is_damage(each.data.database) && std::filesystem::exists(each.paths.backend_path(), ignored);
+  };
+  if (std::ranges::any_of(survivors, [&](const auto& each) { return each.damage || has_damaged_file(each); }))
+    fmt::print(
+        "A member with damaged values can usually start, and a majority may repair them. Unless there are older copies "
+        "among them, try that first, and keep a copy of each directory.\n");
+  for (const recovery::Survivor& each : survivors)
+    if (has_damaged_file(each) && !options.drop_damaged)
+      fmt::print("With --drop-damaged, the database of {} may be usable, and keep more.\n", each.paths.data_dir);
   for (const apply::Alarm& alarm : salvage.alarms) {
     fmt::print("The alarm of member {:x} is kept; `holdfastctl alarm disarm` clears it.\n", alarm.member.value);
     if (alarm.type == apply::AlarmType::corrupt)
@@ -312,7 +327,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   };
   const auto [plan, salvage] = salvage_best(console, survivors, config);
   print_kept_and_lost(plan, salvage);
-  print_advice(survivors, salvage);
+  print_advice(options, survivors, salvage);
   check_choice(options, survivors, plan);
   if (options.dry_run) return;
 

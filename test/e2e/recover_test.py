@@ -99,6 +99,22 @@ class Recover(unittest.TestCase):
             log.write(b"damage")
         self.assertIn("missing or damaged", advice(leader.data_dir, leader.data_dir + ".copy", copies[0]))
 
+    def test_a_script_does_not_give_up_committed_entries(self):
+        member, = self.cluster(harness.HOLDFAST, flags=["--snapshot-count=5"]).members
+        member.stop()
+        behind = shutil.copytree(member.data_dir, member.data_dir + ".copy")
+        member.start().wait_ready().put("damaged", WRITTEN.decode())
+        for number in range(20):
+            member.put(f"key{number}", "value")
+        member.stop()
+        database = pathlib.Path(member.data_dir, "member/snap/db")
+        database.write_bytes(database.read_bytes().replace(WRITTEN, WRITTEN[::-1]))
+        arguments = member.data_dir, behind, f"--data-dir={member.data_dir}.new", "--yes"
+        refused = recover(*arguments)
+        self.assertIn("committed entries would be lost", refused.stderr, refused.stdout)
+        self.assertIn("With --drop-damaged", refused.stdout)
+        self.assertRegex(recover(*arguments, "--drop-damaged").stdout, "(?s)- 20 keys.*The cluster is created")
+
     def test_copies_are_compared(self):
         cluster = self.cluster(*[harness.HOLDFAST] * 3)
         first, second, third = cluster.members
