@@ -59,6 +59,7 @@ struct MemberReport {
   MemberId id() const { return MemberId(member.id()); }
   std::string name() const { return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name(); }
   bool answers() const { return error.ok(); }
+  bool is_etcd() const { return metrics.contains("go_memstats_next_gc_bytes"); }
   // The metrics need no login, so they also tell about a member that can't check one.
   bool has_own_metrics() const { return metrics.contains(id_metric(member.id())); }
   std::optional<bool> metrics_show_leader() const {

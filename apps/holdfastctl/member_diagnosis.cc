@@ -73,6 +73,9 @@ std::string advice_to_connect(const std::string& cause) {
     return "Give the CA that signed the member's certificate with --cacert, and use a name that the certificate has.";
   if (mentions(cause, {"tls", "TLS", "preface"}))
     return "Check whether the endpoint needs http:// or https://, and --cert.";
+  if (mentions(cause, {"user name is empty", "auth", "permission denied"}))
+    return "It has other users than the members that answer, so it may be another cluster. Run the doctor on it alone, "
+           "with --user=root.";
   if (mentions(cause, {"gRPC proxy"})) return "Give the client URLs of the members with --endpoints.";
   if (mentions(cause, {"answers there"})) return "Give each member its own --advertise-client-urls.";
   return "Check the port, and http:// or https://. Give --endpoints that this machine can reach, or run the doctor on "
@@ -93,11 +96,17 @@ std::optional<uint64_t> leader_of(const MemberReport& m) {
   return m.has_own_metrics() && m.metrics_show_leader() == false ? std::optional<uint64_t>(0) : std::nullopt;
 }
 
+// Returns nothing if `from` can't tell. etcd counts a peer as connected for minutes after it has fallen silent.
+std::optional<bool> reaches(const MemberReport& from, const MemberReport& to) {
+  if (!from.connected || (from.is_etcd() && from.connected->contains(to.id()))) return std::nullopt;
+  return from.connected->contains(to.id());
+}
+
 // A connection outlives a machine without power for some seconds, so a failed call counts more.
 bool runs(const ClusterReport& cluster, const MemberReport& m) {
   if (m.answers() || tells(m) || (!m.view && m.has_own_metrics())) return true;
   return !m.view && std::ranges::any_of(cluster.members, [&](const MemberReport& other) {
-    return other.connected && other.connected->contains(m.id()) && !other.dial_errors.contains(m.id());
+    return reaches(other, m) == true && !other.dial_errors.contains(m.id());
   });
 }
 
@@ -159,7 +168,8 @@ class MemberExamination {
     if (is_refusal(cluster_.error))
       return add(Severity::critical, "not-permitted",
                  fmt::format("The cluster refuses to answer: {}.", cause_of(cluster_.error)),
-                 "Authentication is on, and nothing was examined.", "Run the doctor again with --user=root.");
+                 "Authentication is on, and nothing was examined.",
+                 "Run the doctor again with --user=root, and check the password.");
     for (const MemberReport* each : having([](const MemberReport& m) { return !m.starting.empty(); }))
       add(Severity::critical, "member-waits",
           fmt::format("The member at {} is starting: {}.", each->endpoint, each->starting),
@@ -171,7 +181,14 @@ class MemberExamination {
           "Other members may still serve: give their endpoints too.",
           "Start the members that are down, and check the network on the port of their peer URLs. Only if their data "
           "is gone for good, follow docs/lost-majority.md.");
-    if (!findings_.empty()) return;
+    if (!findings_.empty()) {
+      for (const MemberReport* each :
+           having([](const MemberReport& m) { return m.starting.empty() && m.metrics.empty(); }))
+        add(Severity::warning, "endpoint-down",
+            fmt::format("The endpoint {} doesn't answer: {}.", each->endpoint, cause_of(each->error)),
+            "Its member may be down, or only out of this machine's reach.", "Start it, or repair its network.");
+      return;
+    }
     std::vector<std::string> causes;
     causes.reserve(cluster_.members.size());
     for (const MemberReport& each : cluster_.members)
@@ -283,7 +300,7 @@ class MemberExamination {
                   : ". Only a majority can remove it, so start the other members. If all of them together are no "
                     "majority and that URL is wrong, follow docs/lost-majority.md"));
     std::string seen;
-    for (const MemberReport* other : having([&](const MemberReport& m) { return m.connected.has_value(); })) {
+    for (const MemberReport* other : having([&](const MemberReport& m) { return reaches(m, member).has_value(); })) {
       const auto error = other->dial_errors.find(member.id());
       if (seen.empty() || error != other->dial_errors.end())
         seen = fmt::format(" {} doesn't reach it either{}.", other->name(),
@@ -318,6 +335,12 @@ class MemberExamination {
     const Reports running = having([&](const MemberReport& m) { return runs(m); });
     for (size_t i = 0; i < running.size(); ++i)
       for (size_t j = i + 1; j < running.size(); ++j) check_link(*running[i], *running[j]);
+    const Reports unsure = having([&](const MemberReport& m) { return runs(m) && (m.is_etcd() || !m.connected); });
+    if (unsure.size() > 1)
+      add(Severity::note, "not-examined",
+          fmt::format("The links between {} weren't checked completely.", names_of(unsure)),
+          "Only a member of Holdfast reports a peer that has fallen silent.",
+          "Request /version at each peer URL from each of these machines.");
   }
 
   void check_link(const MemberReport& a, const MemberReport& b) {
@@ -327,8 +350,8 @@ class MemberExamination {
       if (const auto error = from->dial_errors.find(to->id()); error != from->dial_errors.end())
         causes.push_back(
             fmt::format(" {} to {}: {}.", from->name(), absl::StrJoin(to->member.peerurls(), ","), error->second));
-      is_known = is_known || from->connected;
-      is_connected = is_connected || (from->connected && from->connected->contains(to->id()));
+      is_known = is_known || reaches(*from, *to).has_value();
+      is_connected = is_connected || reaches(*from, *to) == true;
     }
     if (causes.empty() && (is_connected || !is_known)) return;
     const bool is_cut = !is_connected || causes.size() == 2;

@@ -22,6 +22,7 @@ ClusterReport healthy() {
     report.status.set_dbsizeinuse(900'000);
     report.status.set_dbsizequota(100'000'000);
     report.hash.emplace().set_hash(7);
+    report.connected = {MemberId(1), MemberId(2), MemberId(3)};
     report.clock_ahead = 0.5;
     report.certificate_days = 200;
     report.metrics = {{"process_open_fds", 20},
@@ -49,7 +50,10 @@ std::string summary(const ClusterReport& cluster) {
   return text;
 }
 
-void stop(MemberReport& member) {
+void stop(ClusterReport& cluster, size_t index) {
+  MemberReport& member = cluster.members[index];
+  for (MemberReport& other : cluster.members)
+    if (other.connected) other.connected->erase(member.id());
   member = {
       .member = member.member, .endpoint = member.endpoint, .error = absl::UnavailableError("connection refused")};
 }
@@ -58,12 +62,12 @@ TEST(Diagnosis, HealthyClusterHasNoFindings) { EXPECT_EQ(summary(healthy()), "")
 
 TEST(Diagnosis, MembersThatDoNotAnswer) {
   ClusterReport cluster = healthy();
-  stop(cluster.members[2]);
+  stop(cluster, 2);
   EXPECT_EQ(summary(cluster), "critical member-down");
-  stop(cluster.members[1]);
+  stop(cluster, 1);
   EXPECT_EQ(summary(cluster), "critical member-down, critical member-down") << "it still has a leader";
   cluster.members[0].connected = {MemberId(2), MemberId(3)};
-  EXPECT_EQ(summary(cluster), "warning member-unreachable, warning member-unreachable");
+  EXPECT_EQ(summary(cluster), "warning member-unreachable, warning member-unreachable, note not-examined");
   cluster.members[0].connected.emplace();
   cluster.members[0].status.set_leader(0);
   EXPECT_EQ(summary(cluster), "critical member-down, critical member-down, critical no-majority");
@@ -71,11 +75,20 @@ TEST(Diagnosis, MembersThatDoNotAnswer) {
   EXPECT_EQ(summary(cluster), "critical no-answer");
 }
 
+TEST(Diagnosis, EtcdsConnectionsProveNothing) {
+  ClusterReport cluster = healthy();
+  for (MemberReport& member : cluster.members) member.metrics["go_memstats_next_gc_bytes"] = 100;
+  EXPECT_EQ(summary(cluster), "note not-examined");
+  stop(cluster, 2);
+  cluster.members[0].connected = cluster.members[1].connected = healthy().members[0].connected;
+  EXPECT_EQ(summary(cluster), "critical member-down, note not-examined");
+}
+
 TEST(Diagnosis, OneOfFiveMembersMayBeDown) {
   ClusterReport cluster = healthy();
   cluster.members.push_back(cluster.members[1]);
   cluster.members.push_back(cluster.members[1]);
-  stop(cluster.members[2]);
+  stop(cluster, 2);
   EXPECT_EQ(summary(cluster), "warning member-down");
 }
 
@@ -102,7 +115,7 @@ TEST(Diagnosis, NoAdviceGivesUpTheQuorum) {
   EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Stop m2"));
   cluster.members[2].status.set_leader(0);  // it is cut off
   EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Don't stop m2"));
-  stop(cluster.members[2]);
+  stop(cluster, 2);
   EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Don't stop m2"));
 }
 
