@@ -1,4 +1,4 @@
-// Shows queues, barriers and a shared lock. The two sides would usually be different processes.
+// Shows queues, a barrier and a shared lock. The two sides would usually be different processes.
 #include <holdfast/recipes.h>
 
 #include "example.h"
@@ -19,15 +19,12 @@ int main(int count, char** arguments) {
   check(jobs.push("repair", 1));
   check(loading.release());
 
-  // A team of one worker begins and ends together. A writer of the settings would wait for it.
-  recipes::DoubleBarrier team(session, "jobs/team", 1);
+  // A writer of the settings would wait for the worker.
   recipes::SharedMutex settings(session, "jobs/settings");
   check(loading.wait());
-  check(team.enter());
   check(settings.acquire_shared());
   check(results.push(check(jobs.pop()) + " is done"));
   check(settings.release());
-  check(team.leave());
 
   std::cout << check(results.pop()) << "\n";
   check(session.close());

@@ -21,15 +21,6 @@ client::CallOptions for_deletion(client::CallOptions options) {
   return options;
 }
 
-// Fails if the session, and with it the key, was lost during a wait.
-absl::Status check_still_present(Session& session, const std::string& key, std::string_view recipe,
-                                 const client::CallOptions& options) {
-  const auto found = session.client().call(client::uncached_get(key), options);
-  if (found.ok() && (found->kvs().empty() || !session.check().ok()))
-    return failed_precondition(fmt::format("{}: session is expired", recipe));
-  return found.status();
-}
-
 // Returns the new key's revision, or ALREADY_EXISTS.
 absl::StatusOr<int64_t> create_key(client::Client& client, const pb::RequestOp& put,
                                    const client::CallOptions& options) {
@@ -50,9 +41,9 @@ absl::StatusOr<int64_t> create_unique_key(client::Client& client, const std::str
   }
 }
 
-// Waits for a put in the range, after `revision`. Returns its revision.
-absl::StatusOr<int64_t> wait_for_put(client::Client& client, const pb::RangeRequest& range, int64_t revision,
-                                     const Deadline& deadline) {
+// Waits for a put in the range, after `revision`.
+absl::Status wait_for_put(client::Client& client, const pb::RangeRequest& range, int64_t revision,
+                          const Deadline& deadline) {
   pb::WatchCreateRequest request;
   request.set_key(range.key());
   request.set_range_end(range.range_end());
@@ -60,7 +51,7 @@ absl::StatusOr<int64_t> wait_for_put(client::Client& client, const pb::RangeRequ
   auto watch = client.watch(request, deadline.left());
   for (pb::WatchResponse response; watch.next(response, deadline.left().timeout);)
     for (const mvccpb::Event& event : response.events())
-      if (event.type() == mvccpb::Event::PUT) return event.kv().mod_revision();
+      if (event.type() == mvccpb::Event::PUT) return absl::OkStatus();
   return watch.status();
 }
 
@@ -76,13 +67,6 @@ absl::Status run_steps(client::Client& client, const client::CallOptions& option
   return status;
 }
 
-absl::Status wait_for_older(client::Client& client, const std::string& prefix, int64_t revision,
-                            const client::CallOptions& options) {
-  return run_steps(client, options, [&](auto& steps, auto& watcher, auto done) {
-    client::wait_for_older_keys(steps, watcher, client.core().key_prefix + prefix, revision, std::move(done));
-  });
-}
-
 // Deletes the first key that the request finds, and returns its value.
 absl::StatusOr<std::string> take_first(client::Client& client, const pb::RangeRequest& first,
                                        const client::CallOptions& options) {
@@ -91,7 +75,7 @@ absl::StatusOr<std::string> take_first(client::Client& client, const pb::RangeRe
     const auto found = client.call(first, deadline.left());
     if (!found.ok()) return found.status();
     if (found->kvs().empty()) {
-      const absl::Status put = wait_for_put(client, first, found->header().revision(), deadline).status();
+      const absl::Status put = wait_for_put(client, first, found->header().revision(), deadline);
       if (!put.ok() && !is(put, EtcdError::compacted)) return put;
       continue;
     }
@@ -106,7 +90,7 @@ absl::StatusOr<std::string> take_first(client::Client& client, const pb::RangeRe
 
 }  // namespace
 
-// ---- Barriers
+// ---- Barrier
 
 absl::Status Barrier::hold(const client::CallOptions& options) {
   return create_key(client_, client::op::put(key_, ""), options).status();
@@ -123,54 +107,6 @@ absl::Status Barrier::wait(const client::CallOptions& options) {
     });
     if (!is(status, EtcdError::compacted)) return status;
   }
-}
-
-absl::Status DoubleBarrier::enter(const client::CallOptions& options) {
-  if (!key_.empty()) return failed_precondition("the barrier has already been entered");
-  client::Client& client = session_.client();
-  const Deadline deadline(client, options);
-  const auto revision = create_unique_key(client, name_ + "/waiters", "", session_.lease(), deadline, key_);
-  const auto ready = revision.ok() ? wait_until_ready(*revision, deadline.left()) : revision;
-  round_revision_ = ready.value_or(0);
-  absl::Status status = ready.ok() ? check_still_present(session_, key_, "barrier", deadline.left()) : ready.status();
-  if (!status.ok()) client.erase(std::exchange(key_, ""), for_deletion(options)).IgnoreError();
-  return status;
-}
-
-absl::StatusOr<int64_t> DoubleBarrier::wait_until_ready(int64_t revision, const client::CallOptions& options) {
-  client::Client& client = session_.client();
-  const Deadline deadline(client, options);
-  pb::RangeRequest waiters = client::op::get_prefix(name_ + "/waiters/").request_range();
-  waiters.set_revision(revision);
-  waiters.set_count_only(true);
-  const auto entered = client.call(waiters, options);
-  if (!entered.ok()) return entered.status();
-  if (entered->count() > count_) return absl::ResourceExhaustedError("too many clients");
-  if (entered->count() < count_)
-    return wait_for_put(client, client::op::get(name_ + "/ready").request_range(), revision, deadline);
-  const auto ready = client.put(name_ + "/ready", "", deadline.left());
-  if (!ready.ok()) return ready.status();
-  return ready->header().revision();
-}
-
-absl::Status DoubleBarrier::leave(const client::CallOptions& options) {
-  if (key_.empty()) return failed_precondition("the barrier hasn't been entered");
-  client::Client& client = session_.client();
-  const Deadline deadline(client, options);
-  const std::string ready = name_ + "/ready";
-  const auto left = client.call(
-      client::Txn().when(client::version_of(key_) > 0).then(client::op::erase(key_), client::op::get(ready)).request(),
-      options);
-  if (!left.ok()) return left.status();
-  // No round can begin while this key exists, but a participant may have been let into this one again after a failure.
-  for (const pb::ResponseOp& response : left->responses())
-    for (const mvccpb::KeyValue& found : response.response_range().kvs()) round_revision_ = found.mod_revision();
-  RETURN_IF_ERROR(wait_for_older(client, name_ + "/waiters/", round_revision_, deadline.left()));
-  const client::Txn clean_up =
-      client::Txn().when(client::mod_revision_of(ready) == round_revision_).then(client::op::erase(ready));
-  RETURN_IF_ERROR(client.call(clean_up.request(), deadline.left()).status());
-  key_.clear();
-  return absl::OkStatus();
 }
 
 // ---- Queues
@@ -226,8 +162,16 @@ absl::Status SharedMutex::wait_for_turn(const char* own, const char* conflicting
   const Deadline deadline(client, options);
   const auto revision = create_unique_key(client, name_ + own, "", session_.lease(), deadline, key_);
   absl::Status status = revision.status();
-  if (status.ok()) status = wait_for_older(client, name_ + conflicting, *revision, deadline.left());
-  if (status.ok()) status = check_still_present(session_, key_, "mutex", deadline.left());
+  if (status.ok())
+    status = run_steps(client, deadline.left(), [&](auto& steps, auto& watcher, auto done) {
+      client::wait_for_older_keys(steps, watcher, client.core().key_prefix + name_ + conflicting, *revision,
+                                  std::move(done));
+    });
+  if (status.ok()) {
+    const auto found = client.call(client::uncached_get(key_), deadline.left());
+    const bool is_lost = found.ok() && (found->kvs().empty() || !session_.check().ok());
+    status = is_lost ? failed_precondition("mutex: session is expired") : found.status();
+  }
   if (!status.ok()) release(for_deletion(options)).IgnoreError();
   return status;
 }

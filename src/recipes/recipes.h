@@ -1,11 +1,11 @@
 // Coordinates processes with barriers, queues and read-write locks, with the keys that etcd's Go client uses (CNC-06).
 //
 // The client or session must outlive these objects. A timeout is for the whole operation. Barriers and queues are
-// thread-safe; a DoubleBarrier or a SharedMutex is one participant. As with Mutex, no name should continue another
+// thread-safe; a SharedMutex is one participant. As with Mutex, no name should continue another
 // with a slash: the queue "a" would take the values of "a/b".
 //
 // Deleting a key after a failure, or a value from a queue, may take 10 s beyond the timeout. When the servers can't be
-// reached, a participant's key may remain, or appear later, and counts until its session ends.
+// reached, the key of a SharedMutex may remain, or appear later, and blocks others until its session ends.
 #pragma once
 
 #include <cstdint>
@@ -32,29 +32,6 @@ class Barrier {
  private:
   client::Client& client_;
   const std::string key_;
-};
-
-// Lets `count` processes begin together and end together.
-class DoubleBarrier {
- public:
-  DoubleBarrier(Session& session, std::string name, int count)
-      : session_(session), name_(std::move(name)), count_(count) {}
-  DoubleBarrier(const DoubleBarrier&) = delete;
-  // Waits until all have entered. Further ones get RESOURCE_EXHAUSTED. OUT_OF_RANGE means that the history was
-  // compacted while the connection was down, so the others may have begun.
-  [[nodiscard]] absl::Status enter(const client::CallOptions& options = {});
-  // Waits until all have called leave(), or lost their session. After a failure, it must be called again.
-  [[nodiscard]] absl::Status leave(const client::CallOptions& options = {});
-
- private:
-  // Returns the revision at which the last one announced that all have entered.
-  [[nodiscard]] absl::StatusOr<int64_t> wait_until_ready(int64_t revision, const client::CallOptions& options);
-
-  Session& session_;
-  const std::string name_;
-  const int count_;
-  std::string key_;
-  int64_t round_revision_ = 0;  // the keys before it belong to this round
 };
 
 // Passes values from any number of writers to any number of readers, oldest first.

@@ -236,66 +236,12 @@ TEST_P(Concurrency, Barriers) {
   ASSERT_TRUE(barrier.hold(kPatient).ok());
   EXPECT_TRUE(absl::IsAlreadyExists(barrier.hold(kPatient)));
   EXPECT_TRUE(absl::IsDeadlineExceeded(barrier.wait({.timeout = milliseconds(50)})));
-  std::atomic<int> entering = 0, leaving = 0;
-  std::vector<std::jthread> workers;
-  for (int i = 0; i < 3; ++i)
-    workers.emplace_back([&] {
-      EXPECT_EQ(barrier.wait(kPatient), absl::OkStatus());
-      recipes::Session own = session();
-      recipes::DoubleBarrier together(own, "work", 3);
-      ++entering;
-      EXPECT_EQ(together.enter(kPatient), absl::OkStatus());
-      EXPECT_EQ(entering, 3);
-      ++leaving;
-      EXPECT_EQ(together.leave(kPatient), absl::OkStatus());
-      EXPECT_EQ(leaving, 3);
-    });
+  std::vector<std::jthread> workers(3);
+  for (std::jthread& worker : workers)
+    worker = std::jthread([&] { EXPECT_EQ(barrier.wait(kPatient), absl::OkStatus()); });
   EXPECT_TRUE(barrier.release(kPatient).ok());
   workers.clear();
   EXPECT_EQ(client->get_prefix("", kPatient)->count(), 0);
-  recipes::Session own = session();
-  EXPECT_TRUE(recipes::DoubleBarrier(own, "alone", 1).enter(kPatient).ok());
-  EXPECT_TRUE(absl::IsResourceExhausted(recipes::DoubleBarrier(own, "alone", 1).enter(kPatient)));
-}
-
-TEST_P(Concurrency, LeaveWaitsForAParticipantThatEnteredAgain) {
-  recipes::Session own = session(), lost = session();
-  recipes::DoubleBarrier first(own, "work", 2), second(lost, "work", 2), restarted(own, "work", 2);
-  std::jthread entering([&] { EXPECT_EQ(second.enter(kPatient), absl::OkStatus()); });
-  ASSERT_TRUE(first.enter(kPatient).ok());
-  entering.join();
-  ASSERT_TRUE(lost.close(kPatient).ok());
-  ASSERT_TRUE(restarted.enter(kPatient).ok());
-  EXPECT_TRUE(absl::IsDeadlineExceeded(first.leave({.timeout = milliseconds(200)})));
-  const std::jthread leaving([&] { EXPECT_EQ(restarted.leave(kPatient), absl::OkStatus()); });
-  EXPECT_EQ(first.leave(kPatient), absl::OkStatus());
-}
-
-TEST_P(Concurrency, LeaveDoesNotWaitForAParticipantThatWasNotLetIn) {
-  recipes::Session own = session();
-  recipes::DoubleBarrier barrier(own, "work", 1);
-  ASSERT_TRUE(barrier.enter(kPatient).ok());
-  ASSERT_TRUE(client->put("work/waiters/late", "", kPatient).ok());
-  EXPECT_EQ(barrier.leave(kPatient), absl::OkStatus());
-}
-
-TEST_P(Concurrency, ARepeatedLeaveDoesNotWaitForTheNextRound) {
-  recipes::Session own = session();
-  recipes::DoubleBarrier first(own, "work", 2), second(own, "work", 2);
-  const recipes::Deadline deadline(*client, kPatient);
-  const auto waiters = [&] { return client->get_prefix("work/waiters/", deadline.left()).value().count(); };
-  const auto enter_second = [&] { EXPECT_EQ(second.enter(kPatient), absl::OkStatus()); };
-  std::jthread entering(enter_second);
-  ASSERT_TRUE(first.enter(kPatient).ok());
-  entering.join();
-  while (waiters() == 2) EXPECT_FALSE(first.leave({.timeout = milliseconds(50)}).ok());
-  ASSERT_TRUE(second.leave(kPatient).ok());
-  entering = std::jthread(enter_second);
-  while (waiters() == 0) {
-  }
-  ASSERT_TRUE(client->put("other", "", kPatient).ok());
-  EXPECT_EQ(first.leave(kPatient), absl::OkStatus());
-  EXPECT_EQ(first.enter(kPatient), absl::OkStatus());
 }
 
 // CNC-06
