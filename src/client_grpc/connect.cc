@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "client/client.h"
+#include "client/client_core.h"
 #include "client_grpc/network_transport.h"
 #include "net/io_thread.h"
 #include "os/system.h"
@@ -37,7 +38,9 @@ Options with_bounded_times(Options options) {
 
 }  // namespace
 
-Client::Client(Options options)
-    : Client(std::make_unique<ThreadedTransport>(with_bounded_times(options)), with_bounded_times(options)) {}
+Client::Client(Options options) {
+  options = with_bounded_times(std::move(options));
+  core_ = std::make_unique<Core>(std::make_unique<ThreadedTransport>(options), options);
+}
 
 }  // namespace holdfast::client

@@ -167,7 +167,7 @@ class Cache::State : public std::enable_shared_from_this<State> {
 
   void wait_for(int64_t revision, std::optional<env::Duration> timeout, client::Steps::Done done) {
     waiters_.push_back({revision, std::nullopt, std::move(done)});
-    if (timeout) waiters_.back().deadline = core_.async->executor().now() + std::min(*timeout, client::kTimeoutMax);
+    if (timeout) waiters_.back().deadline = core_.transport->executor().now() + std::min(*timeout, client::kTimeoutMax);
     poll();
   }
 

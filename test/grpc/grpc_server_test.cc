@@ -1,6 +1,8 @@
 // Tests the gRPC server with our own client and with raw frames.
 #include <gtest/gtest.h>
 
+#include <thread>
+
 #include "base/errors.h"
 #include "grpc/grpc_wire.h"
 #include "test/grpc/client_fixture.h"
@@ -93,7 +95,7 @@ Answer call_answered_with(const std::string& frames) {
   auto* generic = reinterpret_cast<sockaddr*>(&address);
   CHECK(::bind(listener, generic, size) == 0 && ::listen(listener, 1) == 0 &&
         ::getsockname(listener, generic, &size) == 0);
-  const auto served = std::async(std::launch::async, [&] {
+  const std::jthread serving([&] {
     RawSocket socket(RawSocket::Accepted{::accept4(listener, nullptr, nullptr, SOCK_CLOEXEC)});
     ::close(listener);
     socket.send(h2_settings());
