@@ -1,5 +1,5 @@
-// Process and terminal helpers for commands. run_program() runs a child process, Interruption lets a command finish its
-// work after SIGINT or SIGTERM, and ProgressLine shows a progress line on the terminal.
+// run_program() runs a child process, Interruption lets a command finish its work after a signal, and ProgressLine
+// shows its progress on the terminal.
 #pragma once
 
 #include <atomic>

@@ -1,4 +1,4 @@
-// Calls for C++20 coroutines. Thousands of them can be in progress without a thread each:
+// Lets C++20 coroutines await calls and streams. Thousands of calls can be in progress without a thread each:
 //
 //   const auto count = [](Client& client, pb::RangeRequest request) -> Coroutine<int64_t> {
 //     const auto found = co_await async(client, request);    // absl::StatusOr<pb::RangeResponse>

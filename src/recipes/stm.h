@@ -1,4 +1,5 @@
-// Software transactional memory: repeats a function until all its reads and writes can be committed together (CNC-05).
+// run_stm() repeats a function until all its reads and writes can be committed together. That is known as software
+// transactional memory (CNC-05).
 //
 //   const auto committed = run_stm(client, [](Stm& stm) {
 //     const auto balance = stm.get("alice");
