@@ -37,6 +37,12 @@ class Certificate:
             subprocess.run(["openssl", *words], check=True, capture_output=True)
 
 
+def in_the_past():
+    """Returns the options for an expired certificate. OpenSSL has dates since 3.4, and then refuses negative days."""
+    has_dates = "-not_after" in subprocess.run(["openssl", "x509", "-help"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+    return ["-not_before", "20200101000000Z", "-not_after", "20200102000000Z"] if has_dates else ["-days", "-1"]
+
+
 def joined(certificates):
     """Returns the name of a file with all of them."""
     with tempfile.NamedTemporaryFile("w", dir=".", delete=False) as out:
@@ -97,7 +103,7 @@ def cases():
     yield "required policy", True, *chain(CA, demanding, NAME + policy)
     yield "missing policy", False, *chain(CA, demanding, NAME)
     yield "SHA-1", False, *chain(CA, NAME, options=["-sha1"])
-    yield "expired", False, *chain(CA, NAME, options=["-days", "-1"])
+    yield "expired", False, *chain(CA, NAME, options=in_the_past())
     yield "RSA with 1024 bits", True, *chain(CA, NAME, kind=["rsa:1024"])
     yield "Ed25519", True, *chain(CA, NAME, kind=["ed25519"])
     yield "Ed448", False, *chain(CA, NAME, kind=["ed448"])
@@ -117,9 +123,9 @@ def cases():
     yield "two CAs of one name", True, [Certificate(CA, subject=roots[0].subject), *roots], sent
     _, new, sent = renewed_ca()
     yield "renewed CA", True, [new], sent
-    old, new, sent = renewed_ca(options=["-days", "-1"])
+    old, new, sent = renewed_ca(options=in_the_past())
     yield "expired and renewed CA", True, [old, new], sent
-    old, _, sent = renewed_ca(options=["-days", "-1"])
+    old, _, sent = renewed_ca(options=in_the_past())
     yield "expired CA", False, [old], sent
     root = Certificate(CA, options=["-sha1"])
     yield "root with SHA-1", True, [root], [Certificate(NAME, root), root]
