@@ -44,14 +44,16 @@ std::vector<std::string> merge_environment(const std::vector<std::string>& added
   return all;
 }
 
-// Returns the processes that descend from this one, without those that have ended.
-std::vector<pid_t> descendants() {
+// Returns the processes that descend from this one, without those that have ended, and without `spared` and theirs.
+std::vector<pid_t> descendants(const std::vector<pid_t>& spared = {}) {
   std::multimap<pid_t, pid_t> children;
   std::error_code ignored;
   for (std::filesystem::directory_iterator at("/proc", ignored), end; at != end; at.increment(ignored)) {
     const pid_t process = std::atoi(at->path().filename().c_str());
     std::string line;  // "12 (name) S 11 ..."
-    if (process == 0 || !std::getline(std::ifstream(at->path() / "stat"), line)) continue;
+    if (process == 0 || std::ranges::count(spared, process) > 0 ||
+        !std::getline(std::ifstream(at->path() / "stat"), line))
+      continue;
     const size_t state = line.rfind(')') + 2;
     if (state + 2 < line.size() && line[state] != 'Z') children.emplace(std::atoi(&line[state + 2]), process);
   }
@@ -64,27 +66,29 @@ std::vector<pid_t> descendants() {
 
 constexpr int kPauseMillisecondsMax = 20;
 
-void end_descendants(pid_t child) {
+void end_descendants(pid_t child, const std::vector<pid_t>& spared) {
   constexpr auto kGrace = std::chrono::seconds(2);
   std::set<pid_t> all = {child};  // also without /proc
-  for (const pid_t process : descendants()) all.insert(process);
+  for (const pid_t process : descendants(spared)) all.insert(process);
   for (const pid_t process : all) kill(process, SIGTERM);
   const auto deadline = std::chrono::steady_clock::now() + kGrace;
-  while (!descendants().empty() && std::chrono::steady_clock::now() < deadline) poll(nullptr, 0, kPauseMillisecondsMax);
-  for (const pid_t process : descendants()) kill(process, SIGKILL);
+  while (!descendants(spared).empty() && std::chrono::steady_clock::now() < deadline)
+    poll(nullptr, 0, kPauseMillisecondsMax);
+  for (const pid_t process : descendants(spared)) kill(process, SIGKILL);
   kill(child, SIGKILL);
 }
 
 // Returns the child's status. Also collects the orphans that this process has adopted.
-int wait_for_child(pid_t child, const std::function<bool()>& may_run) {
+int wait_for_child(pid_t child, std::vector<pid_t> spared, const std::function<bool()>& may_run) {
   bool is_ended = false;
   for (int pause = 1;; pause = std::min(2 * pause, kPauseMillisecondsMax)) {
     int status = 0;
     for (pid_t ended = 0; (ended = waitpid(-1, &status, WNOHANG)) != 0;)
       if (ended == child || ended < 0) return status;
+    std::erase_if(spared, [](pid_t process) { return getsid(process) < 0; });  // the job may get its number
     if (!is_ended && !may_run()) {
       is_ended = true;
-      end_descendants(child);
+      end_descendants(child, spared);
     }
     poll(nullptr, 0, pause);
   }
@@ -130,6 +134,8 @@ Ended run_program(const Job& job) {
   for (int descriptor = STDERR_FILENO + 1; descriptor < last; ++descriptor)
     if (!job.descriptors.contains(descriptor)) posix_spawn_file_actions_addclose(&files, descriptor);
   posix_spawn_file_actions_addclosefrom_np(&files, last + 1);
+  // A shell that has run `exec` leaves its children to this process, for example a tee of the output.
+  const std::vector<pid_t> inherited = job.may_run ? descendants() : std::vector<pid_t>();
   pid_t child = 0;
   const int error = posix_spawnp(&child, command[0].c_str(), &files, &attributes, pointers(command).data(),
                                  pointers(variables).data());
@@ -137,7 +143,7 @@ Ended run_program(const Job& job) {
   posix_spawnattr_destroy(&attributes);
   if (error != 0) return {1, spawn_error(command[0], error)};
 
-  int status = job.may_run ? wait_for_child(child, job.may_run) : 0;
+  int status = job.may_run ? wait_for_child(child, inherited, job.may_run) : 0;
   while (!job.may_run && waitpid(child, &status, 0) < 0 && errno == EINTR) {
   }
   if (WIFSIGNALED(status)) return {128 + WTERMSIG(status), fmt::format("signal: {}", strsignal(WTERMSIG(status)))};
@@ -177,7 +183,8 @@ void Interruption::run() {
   while (sigwait(&signals, &signal) == 0 && !stopped_) {
     // A terminal sends its hangup only to the leader of the session, which may be this process.
     if (is_ignoring_ && signal == SIGHUP)
-      for (const pid_t process : descendants()) kill(process, SIGHUP);
+      for (const pid_t process : descendants())
+        if (getsid(process) == getsid(0)) kill(process, SIGHUP);
     if (is_ignoring_) continue;
     if (requested_.exchange(true)) std::_Exit(128 + signal);
     act_();

@@ -63,6 +63,12 @@ class Scripts(MonitorCase):
         self.sh("holdfastctl del l/ --prefix")
         self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
 
+    def test_a_lost_lock_spares_the_children_of_the_script(self):
+        holder = self.start("mkfifo log; cat log & exec holdfastctl lock l -- sh -c 'echo locked; exec sleep 600' >log 2>&1")
+        self.assertEqual(holder.stdout.readline(), "locked\n")
+        self.sh("holdfastctl del l/ --prefix")
+        self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
+
     def test_a_hangup_reaches_the_job(self):
         holder = self.start("exec env --default-signal=HUP holdfastctl lock --ttl=600 l -- sh -c 'echo locked; exec sleep 600'")
         self.assertEqual(holder.stdout.readline(), "locked\n")
