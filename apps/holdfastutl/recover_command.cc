@@ -110,10 +110,10 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
       doubts.push_back(fmt::format("{} is more than a day older than {}, and may be from an earlier cluster",
                                    plan.best->paths.data_dir, other.paths.data_dir));
   for (const recovery::Survivor& other : survivors)
-    if (const Index committed = std::max(other.data.state.commit, other.data.snapshot);
-        other.data.log.ok() && committed > plan.last)
-      doubts.push_back(fmt::format("the log of {} shows that {} committed entries would be lost", other.paths.data_dir,
-                                   committed.value - plan.last.value));
+    if (other.data.log.ok() && recovery::committed_in(other.data) > plan.committed)
+      doubts.push_back(fmt::format("the log of {} shows that up to {} committed entries would be lost",
+                                   other.paths.data_dir,
+                                   recovery::committed_in(other.data).value - plan.committed.value));
   if (std::error_code ignored;
       std::filesystem::exists(startup::marker_path(plan.best->paths, startup::Marker::retired), ignored))
     doubts.push_back(
@@ -236,7 +236,14 @@ void print_advice(const RecoverOptions& options, const std::vector<recovery::Sur
     std::error_code ignored;
     return backend::is_damage(each.data.database) && std::filesystem::exists(each.paths.backend_path(), ignored);
   };
-  if (std::ranges::any_of(survivors, [&](const auto& each) { return each.damage || has_damaged_file(each); }))
+  const auto may_start = [&](MemberId id) {
+    return restart.usable.contains(id) || std::ranges::any_of(survivors, [&](const recovery::Survivor& each) {
+             return each.data.identity.node_id == id && each.data.log.ok() && !each.lacks_entries &&
+                    (each.damage || has_damaged_file(each));
+           });
+  };
+  if (outdated.empty() && usable.size() <= missing.size() && voters.size() > 1 &&
+      2 * std::ranges::count_if(voters, may_start) > std::ssize(voters))
     fmt::print(
         "A member with damaged values can usually start, and a majority may repair them. Unless there are older copies "
         "among them, try that first, and keep a copy of each directory.\n");
@@ -267,6 +274,10 @@ void check_arguments(Console& console, const RecoverOptions& options, const cli:
   if (directories.empty()) expect(invalid_argument("recover needs the data directories that are left"));
   if (!options.old_wal_dirs.empty() && options.old_wal_dirs.size() != directories.size())
     expect(invalid_argument("--old-wal-dirs needs one directory for each data directory"));
+  for (size_t i = 0; i < directories.size(); ++i)
+    for (size_t j = 0; j < i; ++j)
+      if (std::error_code ignored; std::filesystem::equivalent(directories[i], directories[j], ignored))
+        expect(invalid_argument(fmt::format("{} and {} are the same directory", directories[j], directories[i])));
   if (options.bump_revision == 0 || options.bump_revision > uint64_t{INT64_MAX} / 4)
     expect(invalid_argument("--bump-revision must be between 1 and 2^61"));
   if (options.disable_auth && !options.drop_damaged) expect(invalid_argument("--disable-auth needs --drop-damaged"));

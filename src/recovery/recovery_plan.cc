@@ -35,9 +35,6 @@ Position applied_position(const startup::DataCheck& data) {
   return {data.applied, data.applied_term == Term(0) ? in_log : data.applied_term};
 }
 
-// Returns the last entry of the log that the member knew to be committed.
-Index committed_in(const startup::DataCheck& data) { return std::clamp(data.state.commit, data.snapshot, data.last); }
-
 // Returns whether the log is known to contain this committed entry.
 bool log_contains(const startup::DataCheck& data, Position committed) {
   return data.log.ok() && (committed.index <= committed_in(data) ||
@@ -52,6 +49,7 @@ Index confirmed_in(const startup::DataCheck& log, const std::vector<Survivor>& s
   };
   for (const Survivor& other : survivors) {
     if (other.data.database.ok()) confirm(applied_position(other.data));
+    if (other.data.log.ok()) confirm({other.data.snapshot, other.data.snapshot_term});
     for (const raft::Entry& entry : other.data.entries)
       if (entry.index <= committed_in(other.data)) confirm({entry.index, entry.term});
   }
@@ -290,6 +288,8 @@ Restart judge_restart(const std::vector<Survivor>& survivors) {
   restart.outdated_majority = find_majority(behind);
   return restart;
 }
+
+Index committed_in(const startup::DataCheck& data) { return std::clamp(data.state.commit, data.snapshot, data.last); }
 
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
   RETURN_IF_ERROR(check_one_cluster(survivors));

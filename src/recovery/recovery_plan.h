@@ -77,4 +77,7 @@ absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors);
 // Describes a log entry in one line, without values and passwords.
 std::string describe(const raft::Entry& entry);
 
+// Returns the last entry of a readable log that its member knew to be committed.
+Index committed_in(const startup::DataCheck& data);
+
 }  // namespace holdfast::recovery

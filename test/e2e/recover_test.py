@@ -113,6 +113,8 @@ class Recover(unittest.TestCase):
         refused = recover(*arguments)
         self.assertIn("committed entries would be lost", refused.stderr, refused.stdout)
         self.assertIn("With --drop-damaged", refused.stdout)
+        self.assertNotIn("try that first", refused.stdout)
+        self.assertIn("are the same directory", recover(behind + "/", *arguments).stderr)
         self.assertRegex(recover(*arguments, "--drop-damaged").stdout, "(?s)- 20 keys.*The cluster is created")
 
     def test_copies_are_compared(self):
