@@ -15,6 +15,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
+#include "apps/holdfastctl/diagnosis.h"
 #include "apps/holdfastctl/http_page.h"
 #include "base/errors.h"
 #include "config/url.h"
@@ -180,8 +181,8 @@ void choose_endpoint_for_login(CommandContext& session, client::Options options)
     anonymous.start(login, session.short_call(endpoint), [&, endpoint](const auto& answer) {
       if (awaited == 0) return;
       const absl::Status& status = answer.status();
-      if (status.ok() || is(status, EtcdError::auth_not_enabled) || is(status, EtcdError::auth_failed))
-        chosen = {endpoint};
+      const bool is_verdict = is(status, EtcdError::auth_not_enabled) || is(status, EtcdError::auth_failed);
+      if (status.ok() || (is_verdict && chosen.size() > 1)) chosen = {endpoint};
       awaited = status.ok() ? 0 : awaited - 1;
       if (awaited == 0) done.count_down();
     });
@@ -281,7 +282,7 @@ MemberReport reach(CommandContext& session, const client::Options& options, cons
                                                       header.cluster_id() == cluster ? "this" : "another"))};
     if (!first) first = std::move(report);
   }
-  return first.value_or(MemberReport{.error = absl::UnavailableError("it was never started")});
+  return first.value_or(MemberReport{.error = absl::UnavailableError("it has published no client URL")});
 }
 
 // Lets each member ask its peers. So one member that answers tells about all that it reaches.
@@ -330,6 +331,51 @@ bool is_stranger(const MemberReport& given, const std::vector<MemberReport>& mem
   });
 }
 
+// Heartbeats can get through while entries don't, so to know a leader proves little. Listing the alarms needs an entry in
+// the log, as a write does, but changes nothing. The read is for users who may not list them.
+void probe_voter(CommandContext& session, MemberReport& voter) {
+  const auto call = [&](const auto& request, std::string_view name) {
+    auto answer = session.client().call(request, session.short_call(voter.endpoint));
+    if (absl::IsUnavailable(answer.status()))  // the leader may just have changed
+      answer = session.client().call(request, session.short_call(voter.endpoint));
+    const absl::Status& status = answer.status();
+    if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) || is(status, EtcdError::too_many_requests))
+      voter.stall = fmt::format("{} through it fails: {}", name, cause_of(with_cause(status)));
+    return answer;
+  };
+  voter.alarms = call(pb::AlarmRequest(), "a proposal");
+  if (voter.stall.empty()) call(health_read(), "a linearizable read").IgnoreError();
+}
+
+// A learner serves neither call, but it must apply entries while it is behind.
+void probe_learner(CommandContext& session, uint64_t committed, MemberReport& learner) {
+  const uint64_t applied = learner.status.raftappliedindex();
+  if (applied >= committed) return;
+  for (const auto began = session.client().now(); session.client().now() - began < session.options().command_timeout;) {
+    const auto status = session.client().call(pb::StatusRequest(), session.short_call(learner.endpoint));
+    if (status.ok() && status->raftappliedindex() > applied) return;
+    wait_for(std::chrono::milliseconds(100));
+  }
+  learner.stall = fmt::format("it stays at entry {} of {}", applied, committed);
+}
+
+void probe_replication(CommandContext& session, std::vector<MemberReport>& members) {
+  uint64_t committed = 0;
+  for (const MemberReport& each : members) committed = std::max(committed, each.status.raftindex());
+  for_all(members, [&](MemberReport& each) {
+    if (each.status.leader() == 0) return;
+    if (each.member.islearner() || each.status.islearner())
+      probe_learner(session, committed, each);
+    else
+      probe_voter(session, each);
+    // The member or its leader may have stopped meanwhile.
+    const auto status = session.client().call(pb::StatusRequest(), session.short_call(each.endpoint));
+    if (status.ok()) each.status.set_leader(status->leader());
+    if (!client::connection_error(status.status()).empty())
+      each = {.member = each.member, .endpoint = each.endpoint, .error = with_cause(status.status())};
+  });
+}
+
 // The revision may be compacted soon, so a failure isn't an error.
 void compare_data(CommandContext& session, ClusterReport& report) {
   std::vector<MemberReport>& members = report.members;
@@ -337,10 +383,10 @@ void compare_data(CommandContext& session, ClusterReport& report) {
   pb::HashKVRequest request;
   for (const MemberReport& member : members) {
     if (!member.answers()) continue;
-    // Without a leader, members can't catch up.
+    // Members without a leader, and stalled ones, can't catch up.
     const int64_t revision = member.status.header().revision();
     if (request.revision() == 0 || revision < request.revision()) request.set_revision(revision);
-    if (member.status.leader() == 0) continue;
+    if (member.status.leader() == 0 || !member.stall.empty()) continue;
     with_leader.push_back(member.endpoint);
     if (!member.inspection.version().empty()) of_holdfast.push_back(member.endpoint);
   }
@@ -389,16 +435,9 @@ ClusterReport collect_report(CommandContext& session) {
   });
   for (const MemberReport& each : given)
     if (is_stranger(each, report.members, cluster)) report.strangers.push_back(each);
+  probe_replication(session, report.members);
   collect_views(session, ClusterId(cluster), report);
   compare_data(session, report);
-  const auto voter = std::ranges::find_if(report.members, [](const MemberReport& each) {
-    return each.answers() && each.status.leader() != 0 && !each.member.islearner();
-  });
-  const auto alarms = voter == report.members.end()
-                          ? absl::UnavailableError("no voting member with a leader answers")
-                          : session.client().call(pb::AlarmRequest(), session.short_call(voter->endpoint));
-  report.alarms_error = with_cause(alarms.status());
-  if (alarms.ok()) report.alarms.assign(alarms->alarms().begin(), alarms->alarms().end());
   return report;
 }
 

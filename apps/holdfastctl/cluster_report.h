@@ -36,6 +36,8 @@ struct MemberReport {
   std::string endpoint;       // the client URL that answered, or the first one; empty if the member was never started
   absl::Status error;         // why the member doesn't answer this machine, with the cause
   pb::StatusResponse status;  // empty if it doesn't answer
+  std::string stall;          // what it fails to do although it knows a leader; empty if it makes progress
+  std::optional<absl::StatusOr<pb::AlarmResponse>> alarms;  // only voters with a leader are asked
   std::optional<pb::HashKVResponse> hash;
   absl::Status hash_error;
   std::string metrics_page;               // empty if the member doesn't serve /metrics on its client port
@@ -59,6 +61,7 @@ struct MemberReport {
   MemberId id() const { return MemberId(member.id()); }
   std::string name() const { return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name(); }
   bool answers() const { return error.ok(); }
+  bool serves() const { return status.leader() != 0 && stall.empty() && !member.islearner(); }
   bool is_etcd() const { return metrics.contains("go_memstats_next_gc_bytes"); }
   // The metrics need no login, so they also tell about a member that can't check one.
   bool has_own_metrics() const { return metrics.contains(id_metric(member.id())); }
@@ -73,8 +76,6 @@ struct ClusterReport {
   std::vector<MemberReport> members;    // after `error`: the given endpoints, with what they tell without gRPC
   std::vector<MemberReport> strangers;  // given endpoints that are silent or in another cluster, and no member's
   std::map<std::string, startup::MemberStatus> outsiders;  // wanted machines that are no members, by name
-  std::vector<pb::AlarmMember> alarms;
-  absl::Status alarms_error;
   CommonRevision common;
   StateComparison state;
 };

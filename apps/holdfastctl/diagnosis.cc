@@ -84,12 +84,15 @@ class Examination {
   }
 
   void check_alarms() {
+    absl::StatusOr<pb::AlarmResponse> listed = absl::UnavailableError("no voting member with a leader answers");
+    for (const MemberReport& member : cluster_.members)
+      if (member.alarms && !listed.ok()) listed = *member.alarms;
     const bool has_leader = !members([](const MemberReport& m) { return m.status.leader() != 0; }).empty();
-    if (!cluster_.alarms_error.ok() && has_leader)
-      add(Severity::note, "not-examined",
-          fmt::format("The alarms weren't checked: {}.", cause_of(cluster_.alarms_error)),
+    if (!listed.ok() && has_leader)
+      add(Severity::note, "not-examined", fmt::format("The alarms weren't checked: {}.", cause_of(listed.status())),
           "A full or corrupt database may have gone unnoticed.", fmt::format("Run {}.", command_("alarm list")));
-    for (const pb::AlarmMember& alarm : cluster_.alarms) {
+    if (!listed.ok()) return;
+    for (const pb::AlarmMember& alarm : listed->alarms()) {
       const auto found = members([&](const MemberReport& m) { return m.member.id() == alarm.memberid(); });
       const std::string disarm = fmt::format(" Last, run {}.", command_("alarm disarm"));
       if (alarm.alarm() == pb::NOSPACE)

@@ -142,9 +142,11 @@ void write_bundle(const std::string& path, const ClusterReport& report, const st
 }
 
 AdviceCommand advice_command_of(CommandContext& session, const ClusterReport& report) {
+  const bool has_service = std::ranges::any_of(report.members, &MemberReport::serves);
   std::vector<std::string> endpoints;
   for (const MemberReport& member : report.members)
-    if (member.answers() && !member.member.islearner()) endpoints.push_back(member.endpoint);
+    if (member.answers() && !member.member.islearner() && (member.serves() || !has_service))
+      endpoints.push_back(member.endpoint);
   const char* variable = std::getenv("ETCDCTL_ENDPOINTS");
   return {session.program(), session.connection_flags(), fmt::format("{}", fmt::join(endpoints, ",")),
           variable != nullptr && *variable != '\0'};

@@ -270,7 +270,8 @@ absl::Status hash_at_common_revision(CommandContext& session, std::vector<std::s
       for (size_t i = 0; i < hashes.size(); ++i) add(endpoints[i], hashes[i]);
       return absl::OkStatus();
     }
-    if (attempt == kAttempts) return ask_each(session, endpoints, request, "hash", add);
+    request.set_revision(common.revision);
+    if (attempt == kAttempts || common.has_timed_out) return ask_each(session, endpoints, request, "hash", add);
   }
 }
 

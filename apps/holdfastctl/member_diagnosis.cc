@@ -16,8 +16,12 @@ using Reports = std::vector<const MemberReport*>;
 
 constexpr std::string_view kAdviceForTwoClusters =
     "If an endpoint or a listed URL is wrong, correct it. Otherwise save a snapshot of each cluster, choose the one "
-    "whose "
-    "data shall stay, and add the other machines to it with empty data directories.";
+    "whose data shall stay, and add the other machines to it with empty data directories.";
+
+constexpr std::string_view kAdviceForStall =
+    "Keep all data directories. A member that is catching up only needs time. Otherwise check that large packets pass "
+    "between the members (the MTU), check their disks and load, and read their logs. If a majority was started with "
+    "empty or older directories, follow docs/lost-majority.md.";
 
 std::string names_of(const Reports& members) {
   return absl::StrJoin(members, ", ", [](std::string* out, const MemberReport* m) { out->append(m->name()); });
@@ -66,16 +70,17 @@ std::string advice_to_proceed(const std::string& reason) {
          "directory and peer URL, and read their logs.";
 }
 
-std::string advice_to_connect(const std::string& cause) {
+std::string advice_to_connect(const absl::Status& error) {
+  if (is_refusal(error))
+    return "It has other users than the members that answer, so it may be another cluster. Run the doctor on it alone, "
+           "with --user=root.";
+  const std::string cause = cause_of(error);
   if (mentions(cause, {"remote error", "alert", "certificate required"}))
     return "Give a valid client certificate that the member accepts, with --cert and --key.";
   if (mentions(cause, {"x509", "certificate"}))
     return "Give the CA that signed the member's certificate with --cacert, and use a name that the certificate has.";
   if (mentions(cause, {"tls", "TLS", "preface"}))
     return "Check whether the endpoint needs http:// or https://, and --cert.";
-  if (mentions(cause, {"user name is empty", "auth", "permission denied"}))
-    return "It has other users than the members that answer, so it may be another cluster. Run the doctor on it alone, "
-           "with --user=root.";
   if (mentions(cause, {"gRPC proxy"})) return "Give the client URLs of the members with --endpoints.";
   if (mentions(cause, {"answers there"})) return "Give each member its own --advertise-client-urls.";
   return "Check the port, and http:// or https://. Give --endpoints that this machine can reach, or run the doctor on "
@@ -106,13 +111,15 @@ std::optional<bool> reaches(const MemberReport& from, const MemberReport& to) {
 bool runs(const ClusterReport& cluster, const MemberReport& m) {
   if (m.answers() || tells(m) || (!m.view && m.has_own_metrics())) return true;
   return !m.view && std::ranges::any_of(cluster.members, [&](const MemberReport& other) {
-    return reaches(other, m) == true && !other.dial_errors.contains(m.id());
+    const bool follows = other.serves() && other.is_etcd() && other.status.leader() == m.member.id();
+    return follows || (reaches(other, m) == true && !other.dial_errors.contains(m.id()));
   });
 }
 
-// True if a leader can count on the member. One that knows no leader may be cut off.
+// True if a leader can count on the member. One that knows no leader may be cut off, and one that serves only its metrics may lack the entry of the login.
 bool takes_part(const ClusterReport& cluster, const MemberReport& m) {
-  return runs(cluster, m) && !lacks_entries(m) && leader_of(m) != 0;
+  if (!m.answers() && m.has_own_metrics()) return false;
+  return runs(cluster, m) && !lacks_entries(m) && leader_of(m) != 0 && m.stall.empty();
 }
 
 class MemberExamination {
@@ -181,12 +188,19 @@ class MemberExamination {
           "Other members may still serve: give their endpoints too.",
           "Start the members that are down, and check the network on the port of their peer URLs. Only if their data "
           "is gone for good, follow docs/lost-majority.md.");
+    for (const MemberReport* each : having([](const MemberReport& m) {
+           return m.metrics_show_leader() == true && absl::IsDeadlineExceeded(m.error);
+         }))
+      add(Severity::critical, "member-stalled",
+          fmt::format("The member at {} knows a leader, but answers no call in time.", each->endpoint),
+          "Its clients wait. Nothing else was examined.", std::string(kAdviceForStall));
     if (!findings_.empty()) {
       for (const MemberReport* each :
-           having([](const MemberReport& m) { return m.starting.empty() && m.metrics.empty(); }))
+           having([](const MemberReport& m) { return !m.answers() && m.starting.empty() && m.metrics.empty(); }))
         add(Severity::warning, "endpoint-down",
             fmt::format("The endpoint {} doesn't answer: {}.", each->endpoint, cause_of(each->error)),
-            "Its member may be down, or only out of this machine's reach.", "Start it, or repair its network.");
+            "Its member may be down, or only out of this machine's reach.",
+            "Start it. If it runs: " + advice_to_connect(each->error));
       return;
     }
     std::vector<std::string> causes;
@@ -195,7 +209,7 @@ class MemberExamination {
       causes.push_back(fmt::format("{} ({})", each.endpoint, cause_of(each.answers() ? cluster_.error : each.error)));
     add(Severity::critical, "no-answer", fmt::format("No endpoint answers: {}.", absl::StrJoin(causes, ", ")),
         "Nothing was examined. The members may be down, or only out of this machine's reach.",
-        advice_to_connect(cause_of(cluster_.error)));
+        advice_to_connect(cluster_.error));
   }
 
   void add_other_cluster(std::string problem) {
@@ -228,7 +242,7 @@ class MemberExamination {
       else
         add(Severity::warning, "endpoint-down",
             fmt::format("The endpoint {} doesn't answer: {}.", each.endpoint, cause_of(each.error)),
-            "No member advertises it. Clients that use it are slower.", advice_to_connect(cause_of(each.error)));
+            "No member advertises it. Clients that use it are slower.", advice_to_connect(each.error));
     }
     for (const MemberReport* leader : having([](const MemberReport& m) { return tells(m) && view_of(m).leads(); }))
       for (const MemberReport* other : having([&](const MemberReport& m) { return leader_of(m) == m.member.id(); }))
@@ -256,16 +270,20 @@ class MemberExamination {
                  "Its data directory was emptied, or replaced by an older copy. " + consequence(member),
                  can_replace ? advice_to_replace(cluster_, member, command_)
                              : "Start the other members. If a majority lacks entries, follow docs/lost-majority.md.");
+    if (!member.stall.empty() && knows_leader(member))
+      return add(member.member.islearner() ? Severity::warning : Severity::critical, "member-stalled",
+                 fmt::format("{} knows a leader, but {}.", member.name(), member.stall),
+                 "Its clients wait, or see old data. " + consequence(member), std::string(kAdviceForStall));
     if (runs(member) && !member.answers() && member.has_own_metrics())
       return add(severity, "member-unreachable",
                  fmt::format("{}{} runs, but doesn't answer calls: {}.", member.name(), at, cause_of(member.error)),
                  "Its data, disk and clients weren't checked. A member that is cut off or behind can't check a login.",
-                 "Check its network to the other members and its disk, and read its log.");
+                 "Check its network to the other members, including the MTU, and its disk, and read its log.");
     if (runs(member) && !member.answers() && member.starting.empty())
       return add(Severity::warning, "member-unreachable",
                  fmt::format("This machine can't reach {}{}: {}.", member.name(), at, cause_of(member.error)),
                  "It runs, and other members reach it. Its data, disk and clients weren't checked.",
-                 advice_to_connect(cause_of(member.error)));
+                 advice_to_connect(member.error));
     if (member.answers()) return;
     const auto is_in_same_cluster = [&](const MemberReport& m) {
       return tells(m) && m.view->cluster == member.view->cluster;
@@ -296,7 +314,8 @@ class MemberExamination {
           fmt::format(
               "Start it at {}{}.", absl::StrJoin(member.member.peerurls(), ","),
               can_replace
-                  ? ", or run " + command_("member remove " + member.name())
+                  ? ". If that URL is wrong, or the member isn't wanted, run " +
+                        command_("member remove " + member.name())
                   : ". Only a majority can remove it, so start the other members. If all of them together are no "
                     "majority and that URL is wrong, follow docs/lost-majority.md"));
     std::string seen;
@@ -310,9 +329,9 @@ class MemberExamination {
         fmt::format("Member {}{} doesn't answer: {}.{}", member.name(), at, cause_of(member.error), seen),
         seen.empty() ? "Whether the other members reach it couldn't be checked." : consequence(member),
         fmt::format("Start it, or repair its network.{}",
-                    can_replace && !seen.empty()
-                        ? " Only if its data is lost: " + advice_to_replace(cluster_, member, command_)
-                        : ""));
+                    seen.empty()  ? " If it runs: " + advice_to_connect(member.error)
+                    : can_replace ? " Only if its data is lost: " + advice_to_replace(cluster_, member, command_)
+                                  : ""));
   }
 
   void check_majority() {
@@ -419,9 +438,8 @@ std::string advice_to_replace(const ClusterReport& report, const MemberReport& m
         member.name());
   const std::string first = fmt::format("Stop {}, and move its data directory aside.", member.name());
   if (is_auto(report)) return first + " Then start it with --initial-cluster-state=auto: it joins again by itself.";
-  const auto other = std::ranges::find_if(report.members, [&](const MemberReport& each) {
-    return &each != &member && each.answers() && each.status.leader() != 0 && !each.member.islearner();
-  });
+  const auto other =
+      std::ranges::find_if(report.members, [&](const MemberReport& each) { return &each != &member && each.serves(); });
   return fmt::format(
       "{} Then run {}.", first,
       command(fmt::format("member replace {:x} {} --peer-urls={}", member.member.id(), shell_word(member.name()),

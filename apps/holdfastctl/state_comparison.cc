@@ -81,18 +81,23 @@ StateComparison compare_state(CommandContext& session, const std::vector<std::st
   return result;
 }
 
+pb::RangeRequest health_read() {
+  pb::RangeRequest read;
+  read.set_key("health");
+  read.set_count_only(true);
+  return read;
+}
+
 CommonRevision find_common_revision(CommandContext& session, const std::vector<std::string>& endpoints) {
   CommonRevision common;
   for (const std::string& endpoint : endpoints)
     if (const auto status = session.client().call(pb::StatusRequest(), session.short_call(endpoint)); status.ok())
       common.revision = std::max(common.revision, status->header().revision());
-  pb::RangeRequest read;
-  read.set_key("health");
-  read.set_count_only(true);
-  for (const std::string& endpoint : endpoints)
-    if (const auto answer = session.client().call(read, session.short_call(endpoint));
-        answer.ok() && answer->header().revision() < common.revision)
-      common.lacking.push_back(endpoint);
+  for (const std::string& endpoint : endpoints) {
+    const auto answer = session.client().call(health_read(), session.short_call(endpoint));
+    if (answer.ok() && answer->header().revision() < common.revision) common.lacking.push_back(endpoint);
+    if (absl::IsDeadlineExceeded(answer.status())) common.has_timed_out = true;
+  }
   return common;
 }
 

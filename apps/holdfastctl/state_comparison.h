@@ -27,10 +27,14 @@ struct StateComparison {
 // same on each member during three rounds of linearizable calls.
 StateComparison compare_state(CommandContext& session, const std::vector<std::string>& endpoints);
 
+// Returns a linearizable read that costs little.
+pb::RangeRequest health_read();
+
 // The revision at which to compare the keys: the highest that an endpoint has.
 struct CommonRevision {
   int64_t revision = 0;
   std::vector<std::string> lacking;  // endpoints that don't have it after a linearizable read, so they differ
+  bool has_timed_out = false;        // one of these reads
 };
 CommonRevision find_common_revision(CommandContext& session, const std::vector<std::string>& endpoints);
 

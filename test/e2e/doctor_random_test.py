@@ -9,7 +9,7 @@ import subprocess
 
 import harness
 import network
-from monitor_case import PATIENCE, MonitorCase, enable_auth, put
+from monitor_case import PATIENCE, MonitorCase, ctl, enable_auth, put
 
 SEED = int(os.environ.get("HOLDFAST_E2E_SEED", 1))
 ROUNDS = 6
@@ -30,11 +30,11 @@ class RandomFaults(MonitorCase):
                                 capture_output=True, text=True)
         return json.loads(result.stdout)["findings"]
 
-    def expect(self, members, wanted):
+    def expect(self, members, wanted, among=ABOUT_MEMBERS):
         """Waits until the findings about members are exactly `wanted`: an ID, and the names before the cause."""
         def summary(findings):
             return {(each["id"], *sorted(set(re.findall(r"\bm\d\b", re.split(r": |\. ", each["problem"])[0]))))
-                    for each in findings if each["id"] in ABOUT_MEMBERS}
+                    for each in findings if each["id"] in among}
         return self.eventually(lambda: (wanted, self.doctor(members)), lambda seen: summary(seen[1]) == wanted)[1]
 
     def test_diagnosis_is_what_was_broken(self):
@@ -62,7 +62,17 @@ class RandomFaults(MonitorCase):
             router.heal()
             for member in dead:
                 member.start()
-            self.expect([asked], set())
+            self.expect([asked], set(), among={*ABOUT_MEMBERS, "member-stalled"})
+
+    def test_heartbeats_pass_but_entries_do_not(self):
+        cluster = self.new_cluster(3)
+        router = network.Router(cluster.members)
+        self.addCleanup(router.close)
+        leader, (first, second) = cluster.start().leader(), cluster.followers()
+        for victim, stalled in (first, [first]), (second, cluster.members):
+            router.drop_large_packets(victim)
+            ctl(leader, "put", "key", "x" * 5000, "--command-timeout=1s")
+            self.expect(cluster.members, {("member-stalled", each.name) for each in stalled}, among={"member-stalled"})
 
     def test_members_that_cannot_check_the_login(self):
         cluster = self.new_cluster(3)

@@ -58,6 +58,10 @@ class Router:
                 return how
         return None
 
+    def drop_large_packets(self, member):
+        """Makes the way to the member a black hole for full packets, as a wrong MTU does. fast() ends that."""
+        sh(f"tc qdisc replace dev r{member.host.split('.')[2]} root tbf rate 10mbit burst 1450 latency 1s")
+
     def fast(self, member):
         number, ns = member.host.split(".")[2], member.prefix[-1]
         sh(f"tc qdisc del dev r{number} root; tc -n {ns} qdisc del dev eth0 root", check=False)

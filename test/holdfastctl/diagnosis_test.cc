@@ -21,6 +21,7 @@ ClusterReport healthy() {
     report.status.set_dbsize(1'000'000);
     report.status.set_dbsizeinuse(900'000);
     report.status.set_dbsizequota(100'000'000);
+    report.alarms = pb::AlarmResponse();
     report.hash.emplace().set_hash(7);
     report.connected = {MemberId(1), MemberId(2), MemberId(3)};
     report.clock_ahead = 0.5;
@@ -84,6 +85,27 @@ TEST(Diagnosis, EtcdsConnectionsProveNothing) {
   EXPECT_EQ(summary(cluster), "critical member-down, note not-examined");
 }
 
+TEST(Diagnosis, AnEtcdRunsIfItsFollowersServe) {
+  ClusterReport cluster = healthy();
+  for (MemberReport& member : cluster.members) member.metrics["go_memstats_next_gc_bytes"] = 100;
+  stop(cluster, 0);
+  cluster.members[1].connected = cluster.members[2].connected = healthy().members[0].connected;
+  EXPECT_EQ(summary(cluster), "warning member-unreachable, note not-examined");
+}
+
+TEST(Diagnosis, AStalledMemberDoesNotCountForTheQuorum) {
+  ClusterReport cluster = healthy();
+  cluster.members[2].stall = "a proposal through it fails";
+  EXPECT_EQ(summary(cluster), "critical member-stalled");
+  EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Don't stop m2"));
+  // With auth, it answers no call at all.
+  cluster = healthy();
+  cluster.members[2].error = absl::DeadlineExceededError("");
+  cluster.members[2].metrics[id_metric(3)] = 1;
+  EXPECT_EQ(summary(cluster), "critical member-unreachable");
+  EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Don't stop m2"));
+}
+
 TEST(Diagnosis, OneOfFiveMembersMayBeDown) {
   ClusterReport cluster = healthy();
   cluster.members.push_back(cluster.members[1]);
@@ -100,8 +122,11 @@ TEST(Diagnosis, NoLeader) {
 
 TEST(Diagnosis, AlarmsAndDifferentData) {
   ClusterReport cluster = healthy();
-  cluster.alarms.emplace_back().set_alarm(pb::NOSPACE);
-  cluster.alarms.emplace_back().set_alarm(pb::CORRUPT);
+  pb::AlarmResponse listed;
+  listed.add_alarms()->set_alarm(pb::NOSPACE);
+  listed.add_alarms()->set_alarm(pb::CORRUPT);
+  cluster.members[0].alarms = absl::DeadlineExceededError("");
+  cluster.members[1].alarms = listed;
   cluster.members[1].hash->set_hash(8);
   EXPECT_EQ(summary(cluster), "critical no-space, critical corrupt, critical different-data");
   cluster = healthy();
