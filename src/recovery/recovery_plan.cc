@@ -279,7 +279,7 @@ Restart judge_restart(const std::vector<Survivor>& survivors) {
     const auto may_be_newer = [&](const Survivor& other) {
       return other.data.identity.node_id == id && (!other.data.log.ok() || progress(&other) > progress(&each));
     };
-    if (each.data.can_start() && each.damage == nullptr && !each.lacks_entries &&
+    if (each.data.can_start() && each.damage == nullptr && each.outvoted + each.disputed == 0 && !each.lacks_entries &&
         std::ranges::none_of(survivors, may_be_newer))
       restart.usable[id] = &each;
   }

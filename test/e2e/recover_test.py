@@ -129,6 +129,7 @@ class Recover(unittest.TestCase):
         new = f"--data-dir={cluster.folder}/new"
         undecided = recover(first.data_dir, second.data_dir, new, "--yes")
         self.assertIn("may have wrong values", undecided.stderr)
+        self.assertNotIn("nothing is lost", undecided.stdout)
         alter(third, WRITTEN, WRITTEN)
         result = recover(first.data_dir, second.data_dir, third.data_dir, new, "--yes", "--name=m1",
                          f"--initial-advertise-peer-urls={first.peer_url}")
