@@ -101,6 +101,9 @@ pb::MemberAddResponse add_learner(CommandContext& session, const pb::MemberAddRe
   for (int attempt = 1;; ++attempt) {
     auto added = session.client().call(request, session.short_call());
     if (added.ok()) return *std::move(added);
+    if (is(added.status(), EtcdError::too_many_learners))
+      throw cli::Exit{cli::kExitError, std::string(message(added.status())),
+                      "Promote or remove another learner, or raise --max-learners. Then run this command again."};
     if (!is(added.status(), EtcdError::unhealthy) || attempt == kChangeAttempts) session.fail(added.status());
     make_room();
     progress.show("waiting until all members are connected");
@@ -234,6 +237,11 @@ std::string plan_text(const Replacement& plan) {
                                    : " This comes first if the cluster accepts no learner otherwise."));
   std::string text = fmt::format("Plan for cluster {:x}:\n", plan.members.header().cluster_id());
   for (size_t i = 0; i < steps.size(); ++i) text += fmt::format("{}. {}\n", i + 1, steps[i]);
+  for (const pb::Member& other : plan.members.members())
+    if (other.islearner() && !plan.added && plan.old && !plan.old->islearner())
+      text +=
+          fmt::format("WARNING: {} is a learner already. Unless --max-learners allows another, {} can't be added.\n",
+                      describe(other), plan.name);
   return text;
 }
 

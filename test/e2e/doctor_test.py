@@ -79,6 +79,14 @@ class DoctorTest(unittest.TestCase):
         self.assertEqual(old.process.wait(60), 0)
         self.assertEqual(new.wait_ready().get("key"), "value")
 
+    def test_replace_beside_a_learner(self):
+        cluster = self.cluster()
+        harness_wait(lambda: self.run_program(cluster, "member", "add", "m4", "--learner", "--peer-urls=http://127.0.0.1:1").returncode == 0,
+                     60, cluster.members[0].log)
+        result = self.run_program(cluster, "member", "replace", "m3", "new", "--peer-urls=http://127.0.0.1:2", "--yes")
+        self.assertIn("is a learner already", result.stdout)
+        self.assertIn("Promote or remove another learner", result.stderr)
+
     def test_replace(self):
         cluster = self.cluster()
         cluster.members[0].put("key", "value")
