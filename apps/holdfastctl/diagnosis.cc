@@ -45,6 +45,7 @@ class Examination {
     }
     for (const MemberReport& member : cluster_.members) {
       check_certificates(member);  // may be why it doesn't answer
+      check_hanging_disk(member);
       if (!member.answers() || !cluster_.error.ok()) continue;
       check_database(member);
       check_damage(member);
@@ -157,7 +158,10 @@ class Examination {
             fmt::format("The keys of {} weren't compared: {}.", member->name(),
                         member->hash ? "no other hash is for the same compaction" : cause_of(member->hash_error)),
             "A difference between members may have gone unnoticed.",
-            fmt::format("Run {}.", command_("endpoint hashkv --cluster --compare --command-timeout=10m")));
+            member->member.islearner() ? "Run the doctor again when it votes."
+            : is_refusal(member->hash_error)
+                ? "Run the doctor again with --user=root."
+                : fmt::format("Run {}.", command_("endpoint hashkv --cluster --compare --command-timeout=10m")));
     }
     if (!cluster_.common.lacking.empty())
       add_difference(fmt::format("The members' data differ: revision {} is missing at {}.", cluster_.common.revision,
@@ -303,6 +307,15 @@ class Examination {
     add(Severity::warning, "slow-disk", std::move(problem),
         "Each write of a client waits for the disk, and the leader may change.",
         "Look for other programs that use the disk (`pidstat -d 1`), or give the data directory an SSD of its own.");
+  }
+
+  // The member watches both of its disks, while an inspection measures only that of the log.
+  void check_hanging_disk(const MemberReport& member) {
+    if (member.is_own_view && member.view && member.view->has_slow_disk)
+      add_slow_disk(
+          fmt::format("A disk of {} hangs, or has just done so: its log or its database has waited for more than an "
+                      "election timeout.",
+                      member.name()));
   }
 
   void check_disk(const MemberReport& member) {

@@ -81,6 +81,7 @@ std::string advice_to_connect(const absl::Status& error) {
     return "Give the CA that signed the member's certificate with --cacert, and use a name that the certificate has.";
   if (mentions(cause, {"tls", "TLS", "preface"}))
     return "Check whether the endpoint needs http:// or https://, and --cert.";
+  if (mentions(cause, {"for learner"})) return "A learner accepts no login. Give a voting member with --endpoints.";
   if (mentions(cause, {"gRPC proxy"})) return "Give the client URLs of the members with --endpoints.";
   if (mentions(cause, {"answers there"})) return "Give each member its own --advertise-client-urls.";
   return "Check the port, and http:// or https://. Give --endpoints that this machine can reach, or run the doctor on "

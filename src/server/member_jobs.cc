@@ -150,7 +150,8 @@ startup::MemberStatus MemberJobs::status() const {
                                .cluster = view.cluster_id(),
                                .leader = view.leader(),
                                .applied = view.applied(),
-                               .lacks_entries = shared_.raft_state.lacks_entries()};
+                               .lacks_entries = shared_.raft_state.lacks_entries(),
+                               .has_slow_disk = view.has_slow_disk()};
   const auto cluster = view.cluster();
   status.term = view.term();  // after the members: with term 1, they must be the founders
   for (const auto& [id, member] : cluster->members()) {
@@ -160,7 +161,7 @@ startup::MemberStatus MemberJobs::status() const {
   status.removed = cluster->removed();
   if (const auto& version = cluster->version()) status.cluster_version = version->to_string();
   status.is_downgrading = cluster->downgrade().enabled;
-  const bool is_unfit = is_stopping_ || status.lacks_entries || view.has_slow_disk() || view.has_low_disk() ||
+  const bool is_unfit = is_stopping_ || status.lacks_entries || status.has_slow_disk || view.has_low_disk() ||
                         !view.backend()->damage().empty();
   status.leader_priority = is_unfit ? 0 : dependencies_.config.leader_priority;
   if (auto_membership_ != nullptr) auto_membership_->describe(status);

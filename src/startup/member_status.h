@@ -51,6 +51,7 @@ struct MemberStatus {
   bool is_downgrading = false;
   uint64_t leader_priority = kDefaultLeaderPriority;  // 0 while it stops, isn't wanted, or can't rely on its disk
   bool lacks_entries = false;                         // see consensus::GuardedNode
+  bool has_slow_disk = false;                         // see server::StallMonitor
 };
 
 // Stands for --initial-cluster-token, which some operators keep secret.
