@@ -183,8 +183,7 @@ void Interruption::run() {
   while (sigwait(&signals, &signal) == 0 && !stopped_) {
     // A terminal sends its hangup only to the leader of the session, which may be this process.
     if (is_ignoring_ && signal == SIGHUP)
-      for (const pid_t process : descendants())
-        if (getsid(process) == getsid(0)) kill(process, SIGHUP);
+      for (const pid_t process : descendants()) kill(process, SIGHUP);
     if (is_ignoring_) continue;
     if (requested_.exchange(true)) std::_Exit(128 + signal);
     act_();
