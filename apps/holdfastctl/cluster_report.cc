@@ -332,7 +332,7 @@ bool is_stranger(const MemberReport& given, const std::vector<MemberReport>& mem
 }
 
 // Heartbeats can get through while entries don't, so to know a leader proves little. Listing the alarms needs an entry in
-// the log, as a write does, but changes nothing. The read is for users who may not list them.
+// the log, as a write does, but changes nothing. Reads take another path, and need no role.
 void probe_voter(CommandContext& session, MemberReport& voter) {
   const auto call = [&](const auto& request, std::string_view name) {
     auto answer = session.client().call(request, session.short_call(voter.endpoint));
@@ -371,6 +371,10 @@ void probe_replication(CommandContext& session, std::vector<MemberReport>& membe
     // The member or its leader may have stopped meanwhile.
     const auto status = session.client().call(pb::StatusRequest(), session.short_call(each.endpoint));
     if (status.ok()) each.status.set_leader(status->leader());
+    if (status.ok() && status->raftterm() != each.status.raftterm() && each.alarms && !each.stall.empty()) {
+      each.stall.clear();  // a member of etcd doesn't repeat what a former leader has lost
+      probe_voter(session, each);
+    }
     if (!client::connection_error(status.status()).empty())
       each = {.member = each.member, .endpoint = each.endpoint, .error = with_cause(status.status())};
   });
