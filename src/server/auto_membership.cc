@@ -19,15 +19,17 @@ constexpr env::Duration kAnswerTimeoutMin = std::chrono::seconds(2);
 // A learner that is silent for so long gives its place to a machine that waits.
 constexpr env::Duration kLearnerSilenceMax = std::chrono::seconds(15);
 constexpr env::Duration kTakeoverPause = std::chrono::seconds(10);
+constexpr int kRoundsOfAProbe = 5;  // for which it counts, if each round waits for a silent machine
 
 raft::ConfChange conf_change_for(const MembershipStep& step) {
   using enum MembershipStep::Action;
   const MemberId id = step.member.id;
   if (step.action == remove) return {.type = raft::ConfChangeType::remove_node, .node_id = id};
-  if (step.action == add_learner || step.action == update)
-    return {.type = step.action == update ? raft::ConfChangeType::update_node : raft::ConfChangeType::add_learner_node,
-            .node_id = id,
-            .context = SharedBytes(membership::to_json(step.member))};
+  if (step.action == add_learner || step.action == update || step.action == probe)
+    return {
+        .type = step.action == add_learner ? raft::ConfChangeType::add_learner_node : raft::ConfChangeType::update_node,
+        .node_id = id,
+        .context = SharedBytes(membership::to_json(step.member))};
   return {.type = raft::ConfChangeType::add_node,
           .node_id = id,
           .context = SharedBytes(membership::to_json(membership::ConfChangeContext{{.id = id}, /*is_promote=*/true}))};
@@ -39,6 +41,7 @@ std::string_view log_text(MembershipStep::Action action) {
          : action == promote   ? "promoting a learner"
          : action == remove    ? "removing a member"
          : action == update    ? "updating a member"
+         : action == probe     ? "checking that the voters can write"
                                : "handing leadership over";
 }
 
@@ -178,6 +181,7 @@ void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
     return take_over_if_needed(std::move(input));
   }
   if (!is_current_leader) return;
+  input.probed = parts_.executor.now() < probe_expires_ ? std::optional(probed_) : std::nullopt;
   measure_learners(input);
   const MembershipStep step = plan_next_step(std::move(input));
   publish(step.action == MembershipStep::Action::none ? step.reason : "");
@@ -230,8 +234,14 @@ void AutoMembership::take(const MembershipStep& step) {
   parts_.environment.log.info(
       log_text(step.action),
       {{"member-id", step.member.id}, {"peer-urls", step.member.peer_urls}, {"reason", step.reason}});
-  const auto done = [this](const absl::Status& status) {
+  const auto done = [this, action = step.action](const absl::Status& status) {
     is_busy_ = false;
+    if (status.ok() && action == MembershipStep::Action::probe) {
+      probed_ = parts_.member.committed();
+      probe_expires_ =
+          parts_.executor.now() + kRoundsOfAProbe * std::max(kAnswerTimeoutMin, parts_.config.election_timeout());
+      return;  // the others have until the next round
+    }
     if (status.ok()) return run_now();
     if (!stopped()) parts_.environment.log.warn("failed to change the members", {{"error", message(status)}});
   };

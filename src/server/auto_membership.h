@@ -71,6 +71,8 @@ class AutoMembership final : public PeriodicJob {
   bool is_wrongly_removed_;  // as the marker
   bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;
   std::map<MemberId, Learner> learners_;
+  Index probed_;  // see PlanInput
+  env::Instant probe_expires_;
   env::Instant next_takeover_, next_warning_;
   uint64_t doubts_ = 0;  // counts the reads that have tested a removal
   bool is_in_doubt_ = false;

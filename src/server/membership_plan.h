@@ -35,10 +35,14 @@ struct PlanInput {
   std::vector<std::string> advertised = {};  // this member's peer URLs
   std::set<MemberId> caught_up = {};         // learners
   std::set<MemberId> abandoned = {};         // learners that have been silent for long
+  // The entry of a recent `probe`, or nothing if one is needed. 0: the voters' disks are trusted without one.
+  std::optional<Index> probed = Index(0);
 };
 
 struct MembershipStep {
-  enum class Action : uint8_t { none, add_learner, promote, remove, hand_over, update };
+  // `probe` updates a member without changing it. Members apply that only once it is on their own disk, so it shows which
+  // disks of an idle cluster still work.
+  enum class Action : uint8_t { none, add_learner, promote, remove, hand_over, update, probe };
   Action action = Action::none;
   membership::MemberRecord member = {};
   // For none: what is missing, or empty if the cluster is as wanted.

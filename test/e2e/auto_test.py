@@ -271,6 +271,24 @@ class Auto(MonitorCase):
                 self.wait_for_voters(wanted)
         self.expect_waiting(members[0], "the cluster has removed this member")
 
+    @unittest.skipUnless(harness.have("gcc"), "gcc is missing")
+    def test_an_idle_cluster_does_not_shrink_onto_a_disk_that_hangs(self):
+        cluster = self.auto_cluster(3)
+        first, second, third = cluster.members
+        library = os.path.join(cluster.folder, "sick_machine.so")
+        subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, pathlib.Path(__file__).with_name("sick_machine.c")], check=True)
+        second.binary, second.prefix = harness.PRELOADABLE, ["env", f"LD_PRELOAD={library}", f"MACHINE={second.data_dir}"]
+        self.use_file(cluster, cluster.members)
+        ctl(cluster.start().leader(), "move-leader", first.hex_id())
+        second.get("key")
+        stuck = pathlib.Path(second.data_dir + ".stuck")
+        stuck.touch()
+        self.use_file(cluster, [first, second])
+        harness_wait(lambda: any(each.has_said("the quorum needs it") for each in (first, third)), PATIENCE, first.log)
+        put(first, "key")
+        stuck.unlink()
+        self.wait_for_voters([first, second])
+
     def test_a_wrong_list_changes_nothing(self):
         cluster = self.auto_cluster(3)
         self.use_file(cluster, cluster.members)
