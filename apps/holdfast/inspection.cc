@@ -14,6 +14,7 @@
 #include "config/settings_report.h"
 #include "fmt/format.h"
 #include "monitor.pb.h"
+#include "wal/wal.h"
 
 namespace holdfast::app {
 
@@ -79,6 +80,8 @@ void Inspection::describe(holdfastpb::InspectResponse& response) {
   response.set_settings(settings_without_secrets(config_));
   response.set_log(log_without_secrets(log_.tail(), config_));
   add_certificates(response);
+  if (!wal::exists(files_, wal_directory_).value_or(true)) response.add_missing_files(wal_directory_ + "/*.wal");
+  if (!files_.exists(database_).value_or(true)) response.add_missing_files(database_);
   if (!measured_at_ || clock_.now() - *measured_at_ > kMeasurementAgeMax) {
     const std::string path = wal_directory_ + "/doctor.tmp";
     files_.remove(path).IgnoreError();  // a crash may have left it

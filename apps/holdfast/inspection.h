@@ -1,5 +1,5 @@
 // Inspection describes the server's process and machine for `holdfastctl doctor`: settings and log without secrets, the
-// expiry of certificates, and the speed of the disk. Not thread-safe. Its arguments must outlive it.
+// expiry of certificates, missing files, and the speed of the disk. Not thread-safe. Its arguments must outlive it.
 #pragma once
 
 #include <optional>
@@ -25,9 +25,14 @@ absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files,
 
 class Inspection {
  public:
-  Inspection(const config::ServerConfig& config, std::string wal_directory, os::ZapLogger& log, env::FileSystem& files,
-             const env::Clock& clock)
-      : config_(config), wal_directory_(std::move(wal_directory)), log_(log), files_(files), clock_(clock) {}
+  Inspection(const config::ServerConfig& config, std::string wal_directory, std::string database, os::ZapLogger& log,
+             env::FileSystem& files, const env::Clock& clock)
+      : config_(config),
+        wal_directory_(std::move(wal_directory)),
+        database_(std::move(database)),
+        log_(log),
+        files_(files),
+        clock_(clock) {}
 
   // Blocks while it measures the disk: half a second and one sync at most.
   void describe(holdfastpb::InspectResponse& response);
@@ -36,7 +41,7 @@ class Inspection {
   void add_certificates(holdfastpb::InspectResponse& response) const;
 
   const config::ServerConfig& config_;
-  const std::string wal_directory_;
+  const std::string wal_directory_, database_;
   os::ZapLogger& log_;
   env::FileSystem& files_;
   const env::Clock& clock_;

@@ -617,8 +617,9 @@ void RunningServer::open_services() {
 
 void RunningServer::open_monitor() {
   Parts& w = *parts_;
-  auto inspect = [inspection = Inspection(config_, w.settings.wal_path(), log_, w.files, clock_), &w,
-                  this](holdfastpb::InspectResponse& response) mutable {
+  auto inspect = [inspection =
+                      Inspection(config_, w.settings.wal_path(), w.settings.backend_path(), log_, w.files, clock_),
+                  &w, this](holdfastpb::InspectResponse& response) mutable {
     inspection.describe(response);
     response.set_protection(describe_protection(config_, users_and_roles(w.member->authenticator()), w.files).text);
   };

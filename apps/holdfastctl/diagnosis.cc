@@ -319,6 +319,15 @@ class Examination {
   }
 
   void check_disk(const MemberReport& member) {
+    if (!member.inspection.missing_files().empty())
+      add(Severity::critical, "missing-files",
+          fmt::format("{} runs, but its files are gone: {}.", member.name(),
+                      absl::StrJoin(member.inspection.missing_files(), ", ")),
+          "It still uses them, but can't find them after a restart.",
+          fmt::format("First run {}. If the files were only renamed, rename them back. Otherwise replace one member at "
+                      "a time. {}",
+                      command_(fmt::format("snapshot save {:x}.db", member.member.id()), member.endpoint),
+                      advice_to_replace(cluster_, member, command_)));
     if (!member.inspection.sync_error().empty())
       add(Severity::critical, "disk-fails",
           fmt::format("{} can't write to its disk: {}.", member.name(), member.inspection.sync_error()),

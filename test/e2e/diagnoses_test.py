@@ -131,6 +131,13 @@ class Diagnoses(MonitorCase):
         self.expect(first, {"corrupt": victim.hex_id()}, load=lambda: post(
             first, "maintenance/alarm", action="ACTIVATE", alarm="CORRUPT", memberID=victim.id()))
 
+    def test_files_that_are_deleted_while_the_member_runs(self):
+        member = self.single()
+        for path in *pathlib.Path(member.data_dir).glob("member/wal/*.wal"), f"{member.data_dir}/member/snap/db":
+            os.remove(path)
+        self.expect(member, {"missing-files": r"\*\.wal, .*snap/db"})
+        self.assertEqual(ctl(member, "snapshot", "save", member.data_dir + ".db").returncode, 0)  # as advised
+
     def test_full_database(self):
         member = self.single("--quota-backend-bytes=4000000")
         self.expect(member, {"nearly-full": "m1", "no-space": member.hex_id()},
