@@ -97,8 +97,10 @@ class Examination {
       const auto found = members([&](const MemberReport& m) { return m.member.id() == alarm.memberid(); });
       const std::string disarm = fmt::format(" Last, run {}.", command_("alarm disarm"));
       if (alarm.alarm() == pb::NOSPACE)
-        add(Severity::critical, "no-space", fmt::format("The database of member {:x} is full.", alarm.memberid()),
-            "The cluster rejects all writes that need space.", advice_to_make_room() + disarm);
+        add(Severity::critical, "no-space",
+            fmt::format("The database or the disk of member {:x} is full.", alarm.memberid()),
+            "The cluster rejects all writes that need space.",
+            "If its disk is full, free some of it. Otherwise: " + advice_to_make_room() + disarm);
       if (alarm.alarm() == pb::CORRUPT)
         add(Severity::critical, "corrupt", fmt::format("Member {:x} has other data than the others.", alarm.memberid()),
             "The cluster rejects all writes.",
@@ -323,7 +325,7 @@ class Examination {
       add(Severity::critical, "missing-files",
           fmt::format("{} runs, but its files are gone: {}.", member.name(),
                       absl::StrJoin(member.inspection.missing_files(), ", ")),
-          "It still uses them, but can't find them after a restart.",
+          "It still uses them, but can't find them after a restart. Without other members, only a snapshot helps then.",
           fmt::format("First run {}. If the files were only renamed, rename them back. Otherwise replace one member at "
                       "a time. {}",
                       command_(fmt::format("snapshot save {:x}.db", member.member.id()), member.endpoint),

@@ -115,10 +115,20 @@ void AutoMembership::run() {
   }
   is_busy_ = true;
   if (!self.leads()) return ask(false);
+  follow_probe(self);
   // A new leader may not have applied all changes yet.
   parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, term = self.term](const absl::Status& status) {
     ask(status.ok() && parts_.member.term() == term);
   });
+}
+
+void AutoMembership::follow_probe(const startup::MemberStatus& self) {
+  if (probe_ && parts_.executor.now() > probe_->expires) probe_.reset();
+  if (!probe_) return;
+  for (const membership::MemberRecord& member : self.members)
+    parts_.raft.ask_match(member.id, parts_.executor, [this, id = member.id](const auto& match) {
+      if (probe_ && match.ok() && match->member >= probe_->entry) probe_->acknowledged.insert(id);
+    });
 }
 
 void AutoMembership::ask(bool is_current_leader) {
@@ -181,7 +191,7 @@ void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
     return take_over_if_needed(std::move(input));
   }
   if (!is_current_leader) return;
-  input.probed = parts_.executor.now() < probe_expires_ ? std::optional(probed_) : std::nullopt;
+  if (probe_) input.has_probe = probe_->acknowledged;
   measure_learners(input);
   const MembershipStep step = plan_next_step(std::move(input));
   publish(step.action == MembershipStep::Action::none ? step.reason : "");
@@ -231,16 +241,16 @@ void AutoMembership::take_over_if_needed(PlanInput input) {
 
 void AutoMembership::take(const MembershipStep& step) {
   is_busy_ = true;
+  probe_.reset();
   parts_.environment.log.info(
       log_text(step.action),
       {{"member-id", step.member.id}, {"peer-urls", step.member.peer_urls}, {"reason", step.reason}});
   const auto done = [this, action = step.action](const absl::Status& status) {
     is_busy_ = false;
     if (status.ok() && action == MembershipStep::Action::probe) {
-      probed_ = parts_.member.committed();
-      probe_expires_ =
-          parts_.executor.now() + kRoundsOfAProbe * std::max(kAnswerTimeoutMin, parts_.config.election_timeout());
-      return;  // the others have until the next round
+      const env::Duration round = std::max(kAnswerTimeoutMin, parts_.config.election_timeout());
+      probe_ = Probe{parts_.member.committed(), parts_.executor.now() + kRoundsOfAProbe * round};
+      return run_after(kRoundInterval);  // so that all voters can save it
     }
     if (status.ok()) return run_now();
     if (!stopped()) parts_.environment.log.warn("failed to change the members", {{"error", message(status)}});

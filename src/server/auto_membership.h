@@ -34,6 +34,7 @@ class AutoMembership final : public PeriodicJob {
     startup::RemoteCluster& remote;
     consensus::ConfChangeProposer& proposer;
     consensus::LinearizableReader& reader;
+    consensus::RaftControl& raft;
     LeaderTransfer& transfer;
     std::function<void()> ask_for_leadership;
   };
@@ -49,9 +50,15 @@ class AutoMembership final : public PeriodicJob {
     Index goal;  // the leader's commit index at `since`
     env::Instant since, heard;
   };
+  struct Probe {
+    Index entry;
+    env::Instant expires;
+    std::set<MemberId> acknowledged = {};
+  };
   void run() override;
   void reload();
   bool is_as_wanted(const startup::MemberStatus& self) const;
+  void follow_probe(const startup::MemberStatus& self);
   void ask(bool is_current_leader);
   void conclude(PlanInput input, bool is_current_leader);
   bool is_obsolete(const PlanInput& input) const;
@@ -71,8 +78,7 @@ class AutoMembership final : public PeriodicJob {
   bool is_wrongly_removed_;  // as the marker
   bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;
   std::map<MemberId, Learner> learners_;
-  Index probed_;  // see PlanInput
-  env::Instant probe_expires_;
+  std::optional<Probe> probe_;
   env::Instant next_takeover_, next_warning_;
   uint64_t doubts_ = 0;  // counts the reads that have tested a removal
   bool is_in_doubt_ = false;

@@ -130,10 +130,10 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                    services.proposer, network.remote, dependencies.environment.log},
           dependencies.config.corruption_checks, dependencies.config.request_timeout()))) {
   if (!dependencies.config.is_auto() || remote_ == nullptr) return;
-  auto_membership_ = &add(std::make_unique<AutoMembership>(
-      AutoMembership::Parts{dependencies.executors.timers, dependencies.executors.bulk, dependencies.config,
-                            dependencies.environment, shared.view, [this] { return status(); }, *remote_,
-                            services.proposer, services.proposer, services.transfer, leadership_request()}));
+  auto_membership_ = &add(std::make_unique<AutoMembership>(AutoMembership::Parts{
+      dependencies.executors.timers, dependencies.executors.bulk, dependencies.config, dependencies.environment,
+      shared.view, [this] { return status(); }, *remote_, services.proposer, services.proposer, *consensus_.raft,
+      services.transfer, leadership_request()}));
 }
 
 // A follower forwards the request to its leader, also to one of etcd (RAL-10).

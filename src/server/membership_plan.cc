@@ -176,13 +176,12 @@ class Planner {
     return nullptr;
   }
 
-  // Counts only the voters that have applied `entry`. Those of etcd don't tell.
-  bool keeps_quorum_without(const Participant& victim, Index entry = Index(0)) const {
+  bool keeps_quorum_without(const Participant& victim) const {
     size_t voters = 0, healthy = 0;
     for (const Participant& each : input_.participants) {
       if (&each == &victim || !votes(each)) continue;
       ++voters;
-      healthy += is_healthy(each) && (!each.status.ok() || each.status->applied >= entry) ? 1 : 0;
+      healthy += is_healthy(each) && (!input_.has_probe || input_.has_probe->contains(each.member)) ? 1 : 0;
     }
     return healthy > voters / 2 || mutant("server.removal_ignores_quorum");
   }
@@ -217,11 +216,11 @@ class Planner {
         blocked(*each, fmt::format("isn't wanted, but is still in the list of {}", advocate->name));
       } else if (votes(*each) && !is_complete) {
         blocked(*each, "isn't wanted, but stays until all wanted members vote");
-      } else if (votes(*each) && !keeps_quorum_without(*each, input_.probed.value_or(Index(0)))) {
+      } else if (votes(*each) && !keeps_quorum_without(*each)) {
         blocked(*each, "isn't wanted, but the quorum needs it");
       } else if (each->member == self_.id) {
         return hand_over(*each);
-      } else if (votes(*each) && !input_.probed && record(self_.id) != nullptr) {
+      } else if (votes(*each) && !input_.has_probe && record(self_.id) != nullptr) {
         return MembershipStep{Action::probe,
                               {.id = self_.id, .peer_urls = record(self_.id)->peer_urls},
                               fmt::format("{} isn't wanted", each->name)};

@@ -5,6 +5,7 @@
 // and last remove what isn't wanted. No step lowers the running voters below a majority.
 #pragma once
 
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -35,13 +36,12 @@ struct PlanInput {
   std::vector<std::string> advertised = {};  // this member's peer URLs
   std::set<MemberId> caught_up = {};         // learners
   std::set<MemberId> abandoned = {};         // learners that have been silent for long
-  // The entry of a recent `probe`, or nothing if one is needed. 0: the voters' disks are trusted without one.
-  std::optional<Index> probed = Index(0);
+  // The members that have acknowledged the entry of a recent `probe`; nothing if there was none.
+  std::optional<std::set<MemberId>> has_probe = {};
 };
 
 struct MembershipStep {
-  // `probe` updates a member without changing it. Members apply that only once it is on their own disk, so it shows which
-  // disks of an idle cluster still work.
+  // `probe` updates a member without changing it. The acknowledgements show which disks of an idle cluster still work.
   enum class Action : uint8_t { none, add_learner, promote, remove, hand_over, update, probe };
   Action action = Action::none;
   membership::MemberRecord member = {};

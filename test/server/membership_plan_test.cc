@@ -29,6 +29,7 @@ class MembershipPlanTest : public testing::Test {
       statuses[name] = {
           .id = MemberId(name), .name = {name}, .is_auto = true, .wanted = list_of(wanted), .leader = MemberId('a')};
     }
+    input.has_probe = input.self.connected;
   }
   void stop(char name) {
     input.self.connected.erase(MemberId(name));
@@ -43,7 +44,7 @@ class MembershipPlanTest : public testing::Test {
     for (Participant& each : input.participants)
       if (statuses.contains(each.name[0]) && each.name != "a") each.status = statuses[each.name[0]];
     const MembershipStep next = plan_next_step(input);
-    constexpr const char* kActions[] = {"", "add ", "promote ", "remove ", "hand over to ", "move to "};
+    constexpr const char* kActions[] = {"", "add ", "promote ", "remove ", "hand over to ", "move to ", "probe with "};
     if (next.action == MembershipStep::Action::none) return next.reason;
     return kActions[static_cast<int>(next.action)] + next.member.peer_urls.front().substr(7, 1);
   }
@@ -125,6 +126,16 @@ TEST_F(MembershipPlanTest, RemovesTheDeadFirstAndTheLeaderNever) {
   EXPECT_EQ(step(), "hand over to c");
   input.removes_unwanted = false;
   EXPECT_EQ(step(), "");
+}
+
+TEST_F(MembershipPlanTest, TheRemainingVotersMustHaveSavedAProbe) {
+  set_up("abc", "ab");
+  input.has_probe.reset();
+  EXPECT_EQ(step(), "probe with a");
+  input.has_probe = {MemberId('a'), MemberId('c')};
+  EXPECT_EQ(step(), "c isn't wanted, but the quorum needs it");
+  input.has_probe = {MemberId('a'), MemberId('b')};
+  EXPECT_EQ(step(), "remove c");
 }
 
 TEST_F(MembershipPlanTest, ARemovalWaits) {
