@@ -366,8 +366,11 @@ void Http1Session::drain() {
 
 void Http1Session::arm_timer(env::Duration delay) {
   connection_.thread().cancel(timer_);
-  timer_ = connection_.thread().post_after(delay, [this] {
+  timer_ = connection_.thread().post_after(delay, [this, delay] {
     timer_ = 0;
+    // A client that still reads its answer isn't idle. The write timeout ends one that has stopped.
+    if (options_.idle_timeout.count() > 0 && (unsent_bytes() > 0 || connection_.is_socket_full()))
+      return arm_timer(delay);
     connection_.count_refused();
     connection_.close_now();
   });

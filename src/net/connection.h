@@ -124,6 +124,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   // Why TLS failed; empty if it didn't.
   const std::string& tls_error() const { return tls_error_; }
   bool closed() const { return closed_; }
+  bool is_socket_full() const { return !unsent_.empty(); }
   size_t index_in_owner = 0;  // for the owner's list
 
  private:

@@ -159,12 +159,18 @@ TEST_F(HttpClientTest, PausedAnswerWaitsAtTheServer) {
     void on_piece(std::string_view piece) override { on_bytes(piece.size()); }
     std::function<void(size_t)> on_bytes;
   };
-  size_t bytes = 0;
+  size_t bytes = 0, next_rest = 56 << 20;
   bool paused = false, told = false;
   std::promise<void> is_paused, done;
   run([&] {
     client_->send({.target = "/flood"}, std::make_unique<Counter>([&](size_t size) {
                     bytes += size;
+                    // Reads the end slowly: the server has ended its answer by then, but isn't idle.
+                    if (bytes > next_rest && bytes < (63 << 20)) {
+                      next_rest = bytes + (64 << 10);
+                      client_->pause();
+                      pool_.at(0).post_after(std::chrono::milliseconds(60), [&] { client_->resume(); });
+                    }
                     if (bytes > (1 << 20) && !std::exchange(paused, true)) {
                       client_->pause();
                       if (!std::exchange(told, true)) is_paused.set_value();
