@@ -144,7 +144,8 @@ class Lines : public Logger {
 
 // One member's transport and port.
 struct Node {
-  explicit Node(uint64_t member, env::Duration write_timeout = kPatience)
+  explicit Node(uint64_t member, env::Duration write_timeout = kPatience,
+                env::Duration read_timeout = TransportSettings().read_timeout)
       : id(member),
         folder(std::filesystem::temp_directory_path() /
                ("holdfast-peer-" + std::to_string(getpid()) + "-" + std::to_string(member))),
@@ -155,6 +156,7 @@ struct Node {
     settings.snap_dir = folder;
     settings.redial_interval = std::chrono::milliseconds(20);
     settings.write_timeout = write_timeout;
+    settings.read_timeout = read_timeout;
     transport = std::make_unique<RaftTransport>(RaftTransport::Parts{io.at(0), transfers, files, metrics, log},
                                                 std::move(settings));
     endpoints = std::make_unique<PeerEndpoints>(*transport, log, kPostedBytesMax);
@@ -592,7 +594,7 @@ TEST(Transport, StalledPeerHasBoundedQueueAndDoesNotBlockOthers) {
 
 // Raft that is far behind slows its peers down; nothing is lost.
 TEST(Transport, SlowHostSlowsTheSender) {
-  Node a(1), b(2);
+  Node a(1, kPatience, kPatience), b(2, kPatience, kPatience);  // under TSan, the sender may be silent for seconds
   a.serve();
   b.serve();
   a.add(b);
