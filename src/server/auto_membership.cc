@@ -110,6 +110,7 @@ void AutoMembership::run() {
   if (is_busy_ || is_retiring_) return;
   const startup::MemberStatus self = parts_.own_status();
   if (is_as_wanted(self)) {
+    probe_.reset();
     set_wrongly_removed(false);
     return publish("");
   }
@@ -122,6 +123,7 @@ void AutoMembership::run() {
   });
 }
 
+// An answer that comes after this round counts in the next one.
 void AutoMembership::follow_probe(const startup::MemberStatus& self) {
   if (probe_ && parts_.executor.now() > probe_->expires) probe_.reset();
   if (!probe_) return;
@@ -191,10 +193,11 @@ void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
     return take_over_if_needed(std::move(input));
   }
   if (!is_current_leader) return;
-  if (probe_) input.has_probe = probe_->acknowledged;
+  if (probe_) input.probe_acks = probe_->acknowledged;
   measure_learners(input);
   const MembershipStep step = plan_next_step(std::move(input));
-  publish(step.action == MembershipStep::Action::none ? step.reason : "");
+  if (step.action != MembershipStep::Action::probe)
+    publish(step.action == MembershipStep::Action::none ? step.reason : "");
   if (step.action != MembershipStep::Action::none) take(step);
 }
 

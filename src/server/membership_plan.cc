@@ -176,12 +176,15 @@ class Planner {
     return nullptr;
   }
 
+  bool has_saved(const Participant& each) const {
+    return !input_.probe_acks || input_.probe_acks->contains(each.member);
+  }
   bool keeps_quorum_without(const Participant& victim) const {
     size_t voters = 0, healthy = 0;
     for (const Participant& each : input_.participants) {
       if (&each == &victim || !votes(each)) continue;
       ++voters;
-      healthy += is_healthy(each) && (!input_.has_probe || input_.has_probe->contains(each.member)) ? 1 : 0;
+      healthy += is_healthy(each) && has_saved(each) ? 1 : 0;
     }
     return healthy > voters / 2 || mutant("server.removal_ignores_quorum");
   }
@@ -218,9 +221,11 @@ class Planner {
         blocked(*each, "isn't wanted, but stays until all wanted members vote");
       } else if (votes(*each) && !keeps_quorum_without(*each)) {
         blocked(*each, "isn't wanted, but the quorum needs it");
+        for (const Participant& other : input_.participants)
+          if (votes(other) && !has_saved(other)) blocked(other, "hasn't saved the last entry");
       } else if (each->member == self_.id) {
         return hand_over(*each);
-      } else if (votes(*each) && !input_.has_probe && record(self_.id) != nullptr) {
+      } else if (votes(*each) && !input_.probe_acks && record(self_.id) != nullptr) {
         return MembershipStep{Action::probe,
                               {.id = self_.id, .peer_urls = record(self_.id)->peer_urls},
                               fmt::format("{} isn't wanted", each->name)};

@@ -37,7 +37,7 @@ struct PlanInput {
   std::set<MemberId> caught_up = {};         // learners
   std::set<MemberId> abandoned = {};         // learners that have been silent for long
   // The members that have acknowledged the entry of a recent `probe`; nothing if there was none.
-  std::optional<std::set<MemberId>> has_probe = {};
+  std::optional<std::set<MemberId>> probe_acks = {};
 };
 
 struct MembershipStep {

@@ -27,7 +27,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   self.leader = self.id;
   self.members = {{.id = self.id, .peer_urls = {"http://a:1"}}, {.id = MemberId(3), .peer_urls = {"http://c:1"}}};
   server::PlanInput input{self, server::list_participants(self.wanted, self.members), true};
-  input.has_probe = {self.id, MemberId(3)};
+  input.probe_acks = {self.id, MemberId(3)};
   for (server::Participant& each : input.participants)
     if (each.member != self.id) each.status = *status;
   const server::MembershipStep step = server::plan_next_step(std::move(input));

@@ -29,7 +29,7 @@ class MembershipPlanTest : public testing::Test {
       statuses[name] = {
           .id = MemberId(name), .name = {name}, .is_auto = true, .wanted = list_of(wanted), .leader = MemberId('a')};
     }
-    input.has_probe = input.self.connected;
+    input.probe_acks = input.self.connected;
   }
   void stop(char name) {
     input.self.connected.erase(MemberId(name));
@@ -130,11 +130,11 @@ TEST_F(MembershipPlanTest, RemovesTheDeadFirstAndTheLeaderNever) {
 
 TEST_F(MembershipPlanTest, TheRemainingVotersMustHaveSavedAProbe) {
   set_up("abc", "ab");
-  input.has_probe.reset();
+  input.probe_acks.reset();
   EXPECT_EQ(step(), "probe with a");
-  input.has_probe = {MemberId('a'), MemberId('c')};
-  EXPECT_EQ(step(), "c isn't wanted, but the quorum needs it");
-  input.has_probe = {MemberId('a'), MemberId('b')};
+  input.probe_acks = {MemberId('a'), MemberId('c')};
+  EXPECT_EQ(step(), "c isn't wanted, but the quorum needs it; b hasn't saved the last entry");
+  input.probe_acks = {MemberId('a'), MemberId('b')};
   EXPECT_EQ(step(), "remove c");
 }
 
