@@ -420,10 +420,9 @@ std::map<std::string, double> parse_metrics(std::string_view page) {
   return metrics;
 }
 
-ClusterReport collect_report(CommandContext& session) {
+ClusterReport survey_members(CommandContext& session) {
   session.client();
   const client::Options options = session.client_options();
-  choose_endpoint_for_login(session, options);
   const std::vector<MemberReport> given = probe_endpoints(session, options);
   const auto list = list_members(session, given);
   if (!list.ok()) return {.error = list.status(), .members = given};
@@ -435,12 +434,22 @@ ClusterReport collect_report(CommandContext& session) {
     const pb::Member member = each.member;
     each = reach(session, options, member, cluster, given);
     each.member = member;
-    if (each.answers()) each.inspection_error = with_cause(inspect_member(session, each));
   });
   for (const MemberReport& each : given)
     if (is_stranger(each, report.members, cluster)) report.strangers.push_back(each);
   probe_replication(session, report.members);
   collect_views(session, ClusterId(cluster), report);
+  return report;
+}
+
+ClusterReport collect_report(CommandContext& session) {
+  session.client();
+  choose_endpoint_for_login(session, session.client_options());
+  ClusterReport report = survey_members(session);
+  if (!report.error.ok()) return report;
+  for_all(report.members, [&](MemberReport& each) {
+    if (each.answers()) each.inspection_error = with_cause(inspect_member(session, each));
+  });
   compare_data(session, report);
   return report;
 }

@@ -49,4 +49,7 @@ std::string cause_of(const absl::Status& status);
 // Returns true for the errors of a missing or wrong login, or of missing rights.
 bool is_refusal(const absl::Status& status);
 
+// Returns why the learner mustn't take the place of `old` yet, or an empty text. `old` may have been removed already.
+std::string objection_to_successor(const ClusterReport& report, MemberId old, MemberId learner);
+
 }  // namespace holdfast::ctl

@@ -8,6 +8,7 @@
 #include "absl/strings/str_split.h"
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
+#include "apps/holdfastctl/diagnosis.h"
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -26,12 +27,27 @@ bool is_temporary(const absl::Status& status) {
          is(status, EtcdError::member_not_enough_started);
 }
 
+// Waits until the learner runs, and can form a quorum with the members that remain. The leader checks only its own link.
+void wait_until_connected(CommandContext& session, MemberId old, MemberId learner) {
+  for (std::string reported;; wait_for(std::chrono::seconds(1))) {
+    const auto list = session.client().call(pb::MemberListRequest(), session.short_call());
+    if (!list.ok() && !is_temporary(list.status())) session.fail(list.status());
+    if (!list.ok()) continue;
+    const auto found = std::ranges::find(list->members(), learner.value, &pb::Member::id);
+    if (found == list->members().end() || !found->islearner()) return;  // the promotion reports that
+    if (found->name().empty()) continue;
+    const std::string objection = objection_to_successor(survey_members(session), old, learner);
+    if (objection.empty()) return;
+    if (std::exchange(reported, objection) != objection) write(fmt::format("Waiting, because {}.\n", objection));
+  }
+}
+
 // Waits until the learner has received the data, and lets it vote.
-void promote_when_ready(CommandContext& session, const pb::Member& learner, const std::string& name) {
+void promote_when_ready(CommandContext& session, MemberId old, const pb::Member& learner, const std::string& name) {
   pb::MemberPromoteRequest request;
   request.set_id(learner.id());
-  ProgressLine progress;
   for (bool may_have_succeeded = false;;) {
+    wait_until_connected(session, old, MemberId(learner.id()));
     const absl::Status status = session.client().call(request, session.short_call()).status();
     if (status.ok() || (may_have_succeeded && is(status, EtcdError::member_not_learner))) return;
     // Two runs with the same new member would remove two old ones.
@@ -41,7 +57,6 @@ void promote_when_ready(CommandContext& session, const pb::Member& learner, cons
     may_have_succeeded = absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status);
     const bool temporary = is(status, EtcdError::learner_not_ready) || is_temporary(status);
     if (!temporary) session.fail(status);
-    progress.show(fmt::format("waiting until {} has started and received the data", name));
     wait_for(std::chrono::seconds(1));
   }
 }
@@ -316,7 +331,8 @@ void replace_member(CommandContext& session, const cli::Arguments& arguments, co
   }
   if (member.name().empty())
     write(variables_for(members, member.id(), plan.name, peer_urls) + "\nStart the new member with these variables.\n");
-  promote_when_ready(session, member, plan.name);
+  write(fmt::format("Waiting until {} has started and received the data.\n", plan.name));
+  promote_when_ready(session, MemberId(plan.old ? plan.old->id() : 0), member, plan.name);
   write(change_text(member.id(), "promoted in", header));
   const std::string url = client_url_of(session, member.id());
   if (has_old) {

@@ -448,6 +448,28 @@ std::string advice_to_replace(const ClusterReport& report, const MemberReport& m
               other != report.members.end() ? other->endpoint : ""));
 }
 
+std::string objection_to_successor(const ClusterReport& report, MemberId old, MemberId learner) {
+  if (!report.error.ok()) return fmt::format("the members can't be examined: {}", cause_of(report.error));
+  const auto successor = std::ranges::find(report.members, learner, &MemberReport::id);
+  if (successor == report.members.end()) return "the new member isn't listed";
+  size_t voters = 1;
+  Reports absent;
+  for (const MemberReport& each : report.members) {
+    if (each.member.islearner() || each.id() == old || each.id() == learner) continue;
+    ++voters;
+    const auto to = reaches(*successor, each), from = reaches(each, *successor);
+    // Members of etcd that this machine can't reach may be well.
+    const auto knows_it = [&](const MemberReport& other) { return reaches(other, each).has_value(); };
+    if (!runs(report, each) && std::ranges::none_of(report.members, knows_it)) continue;
+    if (!takes_part(report, each))
+      absent.push_back(&each);
+    else if (to == false || from == false ||
+             (successor->dial_errors.contains(each.id()) && each.dial_errors.contains(learner)))
+      return fmt::format("{} and {} don't reach each other", successor->name(), each.name());
+  }
+  return 2 * absent.size() < voters ? "" : fmt::format("there would be no quorum without {}", names_of(absent));
+}
+
 std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceCommand& command) {
   return MemberExamination(report, command).run();
 }

@@ -74,6 +74,25 @@ class RandomFaults(MonitorCase):
             ctl(leader, "put", "key", "x" * 5000, "--command-timeout=1s")
             self.expect(cluster.members, {("member-stalled", each.name) for each in stalled}, among={"member-stalled"})
 
+    def test_a_replacement_waits_for_its_links(self):
+        cluster = self.new_cluster(3)
+        router = network.Router(cluster.members)
+        self.addCleanup(router.close)
+        new = cluster.members.pop()
+        old, other = cluster.start().members
+        ctl(cluster.leader(), "move-leader", old.hex_id())
+        router.cut(new, [other])
+        process = subprocess.Popen(["timeout", "120", harness.CTL, f"--endpoints={old.url}", "member", "replace", "m1", "m3",
+                                    f"--peer-urls={new.peer_url}", "--yes"], stdout=subprocess.PIPE, text=True)
+        self.addCleanup(process.terminate)
+        self.assertTrue(any("Start the new member" in line for line in process.stdout))
+        cluster.members.append(new)
+        new.start(state="existing")
+        self.assertTrue(any("m3 and m2 don't reach each other" in line for line in process.stdout))
+        router.heal()
+        self.assertIn("removed from cluster", process.communicate()[0])
+        new.put("key", "v")
+
     def test_members_that_cannot_check_the_login(self):
         cluster = self.new_cluster(3)
         router = network.Router(cluster.members)

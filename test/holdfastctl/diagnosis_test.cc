@@ -144,6 +144,17 @@ TEST(Diagnosis, NoAdviceGivesUpTheQuorum) {
   EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Don't stop m2"));
 }
 
+TEST(Diagnosis, ASuccessorNeedsAQuorumWithThoseThatRemain) {
+  ClusterReport cluster = healthy();
+  cluster.members[2].member.set_islearner(true);
+  const auto objection = [&] { return objection_to_successor(cluster, MemberId(1), MemberId(3)); };
+  EXPECT_EQ(objection(), "");
+  cluster.members[2].connected = {MemberId(1)};
+  EXPECT_EQ(objection(), "m3 and m2 don't reach each other");
+  stop(cluster, 1);
+  EXPECT_EQ(objection(), "there would be no quorum without m2");
+}
+
 TEST(Diagnosis, DatabaseSize) {
   ClusterReport cluster = healthy();
   cluster.members[0].status.set_dbsize(85'000'000);
