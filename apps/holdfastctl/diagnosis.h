@@ -49,7 +49,8 @@ std::string cause_of(const absl::Status& status);
 // Returns true for the errors of a missing or wrong login, or of missing rights.
 bool is_refusal(const absl::Status& status);
 
-// Returns why the learner mustn't take the place of `old` yet, or an empty text. `old` may have been removed already.
-std::string objection_to_successor(const ClusterReport& report, MemberId old, MemberId learner);
+// Returns an empty text if a quorum is known to remain without `old`, and otherwise why not. `successor` is the learner
+// that is promoted first, or 0. `old` may have been removed already.
+std::string objection_to_removal(const ClusterReport& report, MemberId old, MemberId successor = {});
 
 }  // namespace holdfast::ctl

@@ -29,16 +29,24 @@ bool is_temporary(const absl::Status& status) {
 
 // Waits until the learner runs, and can form a quorum with the members that remain. The leader checks only its own link.
 void wait_until_connected(CommandContext& session, MemberId old, MemberId learner) {
-  for (std::string reported;; wait_for(std::chrono::seconds(1))) {
-    const auto list = session.client().call(pb::MemberListRequest(), session.short_call());
+  auto report = [last = std::string()](const std::string& reason) mutable {
+    if (std::exchange(last, reason) != reason) write(fmt::format("Waiting, because {}.\n", reason));
+  };
+  pb::MemberListRequest request;
+  request.set_linearizable(true);
+  for (;; wait_for(std::chrono::seconds(1))) {
+    const auto list = session.client().call(request, session.short_call());
     if (!list.ok() && !is_temporary(list.status())) session.fail(list.status());
-    if (!list.ok()) continue;
+    if (!list.ok()) {
+      report("the members can't be listed: " + cause_of(list.status()));
+      continue;
+    }
     const auto found = std::ranges::find(list->members(), learner.value, &pb::Member::id);
     if (found == list->members().end() || !found->islearner()) return;  // the promotion reports that
     if (found->name().empty()) continue;
-    const std::string objection = objection_to_successor(survey_members(session), old, learner);
+    const std::string objection = objection_to_removal(survey_members(session), old, learner);
     if (objection.empty()) return;
-    if (std::exchange(reported, objection) != objection) write(fmt::format("Waiting, because {}.\n", objection));
+    report(objection);
   }
 }
 
@@ -217,8 +225,11 @@ Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, 
         cli::kExitError, "this cluster has --initial-cluster-state=auto, and replaces members by itself",
         "Start the member with an empty data directory. For another address, change the list of wanted members."};
   find_members(session, view, plan);
+  const uint64_t leader =
+      session.client().call(pb::StatusRequest(), session.short_call()).value_or(pb::StatusResponse()).leader();
   const auto runs = [&](const pb::Member& member) {
     const MemberId id(member.id());
+    if (member.id() == plan.members.header().member_id() || member.id() == leader) return true;
     return (view && (view->id == id || view->connected.contains(id))) || answers(session, member);
   };
   plan.old_runs = plan.old && runs(*plan.old);
@@ -258,6 +269,13 @@ std::string plan_text(const Replacement& plan) {
           fmt::format("WARNING: {} is a learner already. Unless --max-learners allows another, {} can't be added.\n",
                       describe(other), plan.name);
   return text;
+}
+
+void require_quorum_without(CommandContext& session, const pb::Member& old) {
+  const std::string objection = objection_to_removal(survey_members(session), MemberId(old.id()));
+  if (!objection.empty())
+    throw cli::Exit{cli::kExitError, fmt::format("{} wasn't removed, because {}", describe(old), objection),
+                    "Nothing was changed. Run the doctor, and give --endpoints for all members that run."};
 }
 
 void check_outcome(CommandContext& session, const Replacement& plan, const pb::Member& added, const std::string& url) {
@@ -315,7 +333,9 @@ void replace_member(CommandContext& session, const cli::Arguments& arguments, co
   const pb::ResponseHeader& header = plan.members.header();
   bool has_old = plan.old.has_value();
   const auto remove_first = [&] {
-    if (std::exchange(has_old, false)) remove_old(session, plan.old->id(), header);
+    if (!std::exchange(has_old, false)) return;
+    if (!plan.old->islearner()) require_quorum_without(session, *plan.old);
+    remove_old(session, plan.old->id(), header);
   };
   if (plan.keeps_address) remove_first();
 

@@ -448,26 +448,27 @@ std::string advice_to_replace(const ClusterReport& report, const MemberReport& m
               other != report.members.end() ? other->endpoint : ""));
 }
 
-std::string objection_to_successor(const ClusterReport& report, MemberId old, MemberId learner) {
+std::string objection_to_removal(const ClusterReport& report, MemberId old, MemberId successor) {
   if (!report.error.ok()) return fmt::format("the members can't be examined: {}", cause_of(report.error));
-  const auto successor = std::ranges::find(report.members, learner, &MemberReport::id);
-  if (successor == report.members.end()) return "the new member isn't listed";
-  size_t voters = 1;
-  Reports absent;
-  for (const MemberReport& each : report.members) {
-    if (each.member.islearner() || each.id() == old || each.id() == learner) continue;
-    ++voters;
-    const auto to = reaches(*successor, each), from = reaches(each, *successor);
-    // Members of etcd that this machine can't reach may be well.
-    const auto knows_it = [&](const MemberReport& other) { return reaches(other, each).has_value(); };
-    if (!runs(report, each) && std::ranges::none_of(report.members, knows_it)) continue;
-    if (!takes_part(report, each))
-      absent.push_back(&each);
-    else if (to == false || from == false ||
-             (successor->dial_errors.contains(each.id()) && each.dial_errors.contains(learner)))
-      return fmt::format("{} and {} don't reach each other", successor->name(), each.name());
+  Reports present, absent;
+  for (const MemberReport& each : report.members)
+    if (!each.member.islearner() && each.id() != old && each.id() != successor)
+      (takes_part(report, each) ? present : absent).push_back(&each);
+  if (successor) {
+    const auto learner = std::ranges::find(report.members, successor, &MemberReport::id);
+    if (learner == report.members.end() || !runs(report, *learner))
+      return "the new member is down, or out of this machine's reach";
+    if (!learner->stall.empty() || leader_of(*learner) == 0) return fmt::format("{} gets no entries", learner->name());
+    for (const MemberReport* voter : present)
+      if (reaches(*learner, *voter) == false || reaches(*voter, *learner) == false ||
+          (learner->dial_errors.contains(voter->id()) && voter->dial_errors.contains(successor)))
+        return fmt::format("{} and {} don't reach each other", learner->name(), voter->name());
+    present.push_back(&*learner);
   }
-  return 2 * absent.size() < voters ? "" : fmt::format("there would be no quorum without {}", names_of(absent));
+  if (present.size() > absent.size()) return "";
+  if (absent.empty()) return "no other voter would remain";
+  return fmt::format("the quorum needs members that are down, stalled or out of this machine's reach: {}",
+                     names_of(absent));
 }
 
 std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceCommand& command) {

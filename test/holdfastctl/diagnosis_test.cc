@@ -83,6 +83,8 @@ TEST(Diagnosis, EtcdsConnectionsProveNothing) {
   stop(cluster, 2);
   cluster.members[0].connected = cluster.members[1].connected = healthy().members[0].connected;
   EXPECT_EQ(summary(cluster), "critical member-down, note not-examined");
+  EXPECT_EQ(objection_to_removal(cluster, MemberId(3)), "");
+  EXPECT_NE(objection_to_removal(cluster, MemberId(2)), "");
 }
 
 TEST(Diagnosis, AnEtcdRunsIfItsFollowersServe) {
@@ -147,12 +149,16 @@ TEST(Diagnosis, NoAdviceGivesUpTheQuorum) {
 TEST(Diagnosis, ASuccessorNeedsAQuorumWithThoseThatRemain) {
   ClusterReport cluster = healthy();
   cluster.members[2].member.set_islearner(true);
-  const auto objection = [&] { return objection_to_successor(cluster, MemberId(1), MemberId(3)); };
+  const auto objection = [&] { return objection_to_removal(cluster, MemberId(1), MemberId(3)); };
   EXPECT_EQ(objection(), "");
   cluster.members[2].connected = {MemberId(1)};
   EXPECT_EQ(objection(), "m3 and m2 don't reach each other");
   stop(cluster, 1);
-  EXPECT_EQ(objection(), "there would be no quorum without m2");
+  EXPECT_EQ(objection(), "the quorum needs members that are down, stalled or out of this machine's reach: m2");
+  cluster.members[2].stall = "it stays at entry 1 of 2";
+  EXPECT_EQ(objection(), "m3 gets no entries");
+  stop(cluster, 2);
+  EXPECT_EQ(objection(), "the new member is down, or out of this machine's reach");
 }
 
 TEST(Diagnosis, DatabaseSize) {
