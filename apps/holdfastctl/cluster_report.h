@@ -82,7 +82,7 @@ struct ClusterReport {
 
 // Asks all members at the same time. Takes at most a few times --command-timeout.
 ClusterReport collect_report(CommandContext& session);
-// Finds out only which members run, make progress and reach each other. That costs them little.
+// Finds out only which members run, make progress and reach each other. It reads none of their data.
 ClusterReport survey_members(CommandContext& session);
 
 // Parses the text format of Prometheus. Leaves out lines that it doesn't understand.

@@ -27,6 +27,18 @@ bool is_temporary(const absl::Status& status) {
          is(status, EtcdError::member_not_enough_started);
 }
 
+// A call to a member that is down takes the whole timeout, so a long --command-timeout doesn't apply.
+env::Duration probe_timeout(CommandContext& session) {
+  return std::min<env::Duration>(session.options().command_timeout, std::chrono::seconds(5));
+}
+
+ClusterReport survey(CommandContext& session) {
+  const env::Duration timeout = session.exchange_command_timeout(probe_timeout(session));
+  ClusterReport report = survey_members(session);
+  session.exchange_command_timeout(timeout);
+  return report;
+}
+
 // Waits until the learner runs, and can form a quorum with the members that remain. The leader checks only its own link.
 void wait_until_connected(CommandContext& session, MemberId old, MemberId learner) {
   auto report = [last = std::string()](const std::string& reason) mutable {
@@ -44,7 +56,7 @@ void wait_until_connected(CommandContext& session, MemberId old, MemberId learne
     const auto found = std::ranges::find(list->members(), learner.value, &pb::Member::id);
     if (found == list->members().end() || !found->islearner()) return;  // the promotion reports that
     if (found->name().empty()) continue;
-    const std::string objection = objection_to_removal(survey_members(session), old, learner);
+    const std::string objection = objection_to_removal(survey(session), old, learner);
     if (objection.empty()) return;
     report(objection);
   }
@@ -69,10 +81,8 @@ void promote_when_ready(CommandContext& session, MemberId old, const pb::Member&
   }
 }
 
-// A call to a member that is down takes the whole timeout, so a long --command-timeout doesn't apply.
 client::CallOptions call_to_old_member(CommandContext& session, const std::string& url) {
-  return {.timeout = std::min<env::Duration>(session.options().command_timeout, std::chrono::seconds(5)),
-          .endpoint = url};
+  return {.timeout = probe_timeout(session), .endpoint = url};
 }
 
 bool answers(CommandContext& session, const pb::Member& member) {
@@ -91,17 +101,35 @@ std::string client_url_of(CommandContext& session, uint64_t id) {
   return {};
 }
 
+// If it `may_be_removed`, nobody needs to answer, because it may have been the only endpoint.
+void require_quorum_without(CommandContext& session, const pb::Member& old, bool may_be_removed) {
+  constexpr int kSurveys = 3;  // one may meet an election
+  for (int attempt = 1;; ++attempt) {
+    const ClusterReport report = survey(session);
+    const std::string objection = objection_to_removal(report, MemberId(old.id()));
+    if (objection.empty() || (may_be_removed && !report.error.ok())) return;
+    if (attempt == kSurveys)
+      throw cli::Exit{cli::kExitError, fmt::format("member {:x} can't be removed, because {}", old.id(), objection),
+                      "Run the doctor. Then run this command again, with --endpoints for all members that run."};
+    wait_for(std::chrono::seconds(1));
+  }
+}
+
 // The old member may be the only endpoint, and end before it has answered. So each second attempt goes to `other_url`,
 // unless that is empty.
-void remove_old(CommandContext& session, uint64_t id, const pb::ResponseHeader& header,
+void remove_old(CommandContext& session, const pb::Member& old, const pb::ResponseHeader& header,
                 const std::string& other_url = {}) {
   pb::MemberRemoveRequest request;
-  request.set_id(id);
+  request.set_id(old.id());
+  bool may_be_removed = false;
   for (int attempt = 1;; ++attempt) {
+    if (!old.islearner()) require_quorum_without(session, old, may_be_removed);
     client::CallOptions options = session.short_call();
     if (attempt % 2 == 0 && !other_url.empty()) options.endpoint = other_url;
     const absl::Status status = session.client().call(request, options).status();
-    if (status.ok() || is(status, EtcdError::member_not_found)) return write(change_text(id, "removed from", header));
+    if (status.ok() || is(status, EtcdError::member_not_found))
+      return write(change_text(old.id(), "removed from", header));
+    may_be_removed = may_be_removed || !is(status, EtcdError::unhealthy);
     if (!is_temporary(status) || attempt == kChangeAttempts) session.fail(status);
     wait_for(std::chrono::seconds(1));
   }
@@ -271,13 +299,6 @@ std::string plan_text(const Replacement& plan) {
   return text;
 }
 
-void require_quorum_without(CommandContext& session, const pb::Member& old) {
-  const std::string objection = objection_to_removal(survey_members(session), MemberId(old.id()));
-  if (!objection.empty())
-    throw cli::Exit{cli::kExitError, fmt::format("{} wasn't removed, because {}", describe(old), objection),
-                    "Nothing was changed. Run the doctor, and give --endpoints for all members that run."};
-}
-
 void check_outcome(CommandContext& session, const Replacement& plan, const pb::Member& added, const std::string& url) {
   pb::MemberListRequest list;
   list.set_linearizable(true);
@@ -333,9 +354,7 @@ void replace_member(CommandContext& session, const cli::Arguments& arguments, co
   const pb::ResponseHeader& header = plan.members.header();
   bool has_old = plan.old.has_value();
   const auto remove_first = [&] {
-    if (!std::exchange(has_old, false)) return;
-    if (!plan.old->islearner()) require_quorum_without(session, *plan.old);
-    remove_old(session, plan.old->id(), header);
+    if (std::exchange(has_old, false)) remove_old(session, *plan.old, header);
   };
   if (plan.keeps_address) remove_first();
 
@@ -357,7 +376,7 @@ void replace_member(CommandContext& session, const cli::Arguments& arguments, co
   const std::string url = client_url_of(session, member.id());
   if (has_old) {
     hand_over_leadership(session, *plan.old, member.id());
-    remove_old(session, plan.old->id(), header, url);
+    remove_old(session, *plan.old, header, url);
   }
   check_outcome(session, plan, member, url);
 }

@@ -458,7 +458,7 @@ std::string objection_to_removal(const ClusterReport& report, MemberId old, Memb
     const auto learner = std::ranges::find(report.members, successor, &MemberReport::id);
     if (learner == report.members.end() || !runs(report, *learner))
       return "the new member is down, or out of this machine's reach";
-    if (!learner->stall.empty() || leader_of(*learner) == 0) return fmt::format("{} gets no entries", learner->name());
+    if (!learner->stall.empty() || leader_of(*learner) == 0) return fmt::format("{} hasn't caught up", learner->name());
     for (const MemberReport* voter : present)
       if (reaches(*learner, *voter) == false || reaches(*voter, *learner) == false ||
           (learner->dial_errors.contains(voter->id()) && voter->dial_errors.contains(successor)))

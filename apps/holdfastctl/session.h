@@ -61,6 +61,12 @@ class CommandContext {
   const cli::Flags& flags() const { return flags_; }
 
   const GlobalOptions& options();
+  // Replaces --command-timeout, and returns its former value.
+  env::Duration exchange_command_timeout(env::Duration timeout) {
+    const env::Duration former = options().command_timeout;
+    options_.command_timeout = timeout;
+    return former;
+  }
   bool is_set(std::string_view flag);
   client::Options client_options();
   client::Client& client();

@@ -156,7 +156,7 @@ TEST(Diagnosis, ASuccessorNeedsAQuorumWithThoseThatRemain) {
   stop(cluster, 1);
   EXPECT_EQ(objection(), "the quorum needs members that are down, stalled or out of this machine's reach: m2");
   cluster.members[2].stall = "it stays at entry 1 of 2";
-  EXPECT_EQ(objection(), "m3 gets no entries");
+  EXPECT_EQ(objection(), "m3 hasn't caught up");
   stop(cluster, 2);
   EXPECT_EQ(objection(), "the new member is down, or out of this machine's reach");
 }
