@@ -107,7 +107,8 @@ void require_quorum_without(CommandContext& session, const pb::Member& old, bool
   for (int attempt = 1;; ++attempt) {
     const ClusterReport report = survey(session);
     const std::string objection = objection_to_removal(report, MemberId(old.id()));
-    if (objection.empty() || (may_be_removed && !report.error.ok())) return;
+    const bool is_listed = std::ranges::count(report.members, MemberId(old.id()), &MemberReport::id) > 0;
+    if (objection.empty() || (may_be_removed && !is_listed)) return;
     if (attempt == kSurveys)
       throw cli::Exit{cli::kExitError, fmt::format("member {:x} can't be removed, because {}", old.id(), objection),
                       "Run the doctor. Then run this command again, with --endpoints for all members that run."};
@@ -129,7 +130,8 @@ void remove_old(CommandContext& session, const pb::Member& old, const pb::Respon
     const absl::Status status = session.client().call(request, options).status();
     if (status.ok() || is(status, EtcdError::member_not_found))
       return write(change_text(old.id(), "removed from", header));
-    may_be_removed = may_be_removed || !is(status, EtcdError::unhealthy);
+    may_be_removed =
+        may_be_removed || !(is(status, EtcdError::unhealthy) || is(status, EtcdError::member_not_enough_started));
     if (!is_temporary(status) || attempt == kChangeAttempts) session.fail(status);
     wait_for(std::chrono::seconds(1));
   }
@@ -192,6 +194,17 @@ pb::MemberListResponse current_members(CommandContext& session) {
   return session.call(list);
 }
 
+// `member remove` has only the server's check, and etcd takes a silent machine for connected.
+std::string advice_to_finish(CommandContext& session, const pb::Member& old) {
+  const std::string objection = objection_to_removal(survey(session), MemberId(old.id()));
+  if (!objection.empty())
+    return fmt::format("Check the names. Don't remove {} now, because {}.", describe(old), objection);
+  return fmt::format(
+      "Check the names. Only if an interrupted run has added it, finish with `{} member remove {:x}`, which removes {} "
+      "for good.",
+      session.program(), old.id(), describe(old));
+}
+
 // Finds the old member, and what an earlier run has done. Refuses what a mistake could produce as well.
 void find_members(CommandContext& session, const std::optional<startup::MemberStatus>& view, Replacement& plan) {
   const std::string& old_text = plan.old_text;
@@ -220,9 +233,7 @@ void find_members(CommandContext& session, const std::optional<startup::MemberSt
     if (!at_url->islearner())
       throw cli::Exit{
           cli::kExitError, fmt::format("{} is a voting member already; nothing was changed", describe(*at_url)),
-          plan.old ? fmt::format("Check the names. Only if an interrupted run has added it, finish with `{} member "
-                                 "remove {:x}`, which removes {} for good.",
-                                 session.program(), plan.old->id(), describe(*plan.old))
+          plan.old ? advice_to_finish(session, *plan.old)
                    : fmt::format("There is no member {}. If an earlier run has removed it, all is done.", old_text)};
     plan.added = at_url;
   }
