@@ -144,8 +144,7 @@ class Lines : public Logger {
 
 // One member's transport and port.
 struct Node {
-  explicit Node(uint64_t member, env::Duration write_timeout = kPatience,
-                env::Duration read_timeout = TransportSettings().read_timeout)
+  explicit Node(uint64_t member, env::Duration write_timeout = kPatience)
       : id(member),
         folder(std::filesystem::temp_directory_path() /
                ("holdfast-peer-" + std::to_string(getpid()) + "-" + std::to_string(member))),
@@ -156,7 +155,6 @@ struct Node {
     settings.snap_dir = folder;
     settings.redial_interval = std::chrono::milliseconds(20);
     settings.write_timeout = write_timeout;
-    settings.read_timeout = read_timeout;
     transport = std::make_unique<RaftTransport>(RaftTransport::Parts{io.at(0), transfers, files, metrics, log},
                                                 std::move(settings));
     endpoints = std::make_unique<PeerEndpoints>(*transport, log, kPostedBytesMax);
@@ -594,7 +592,7 @@ TEST(Transport, StalledPeerHasBoundedQueueAndDoesNotBlockOthers) {
 
 // Raft that is far behind slows its peers down; nothing is lost.
 TEST(Transport, SlowHostSlowsTheSender) {
-  Node a(1, kPatience, kPatience), b(2, kPatience, kPatience);  // under TSan, the sender may be silent for seconds
+  Node a(1), b(2);
   a.serve();
   b.serve();
   a.add(b);
@@ -603,10 +601,17 @@ TEST(Transport, SlowHostSlowsTheSender) {
   b.host.hold(true);
   constexpr uint64_t kMessages = 150;
   for (uint64_t i = 1; i <= kMessages; ++i) a.send(b.id, MessageType::app, i, 1 << 20);
-  ASSERT_TRUE(b.host.wait([](const Notes& n) { return n.messages_.size() >= 64; }));
+  // Under TSan, all of them together may take longer than one wait.
+  const auto wait_for_each = [&](size_t count) {
+    for (size_t i = 1; i <= count; ++i)
+      if (!b.host.wait([i](const Notes& n) { return n.messages_.size() >= i; })) return false;
+    return true;
+  };
+  ASSERT_TRUE(wait_for_each(64));
   // More than the bound comes only when raft takes something.
   EXPECT_TRUE(b.host.wait([](const Notes& n) { return n.messages_.size() < 80; }));
   b.host.hold(false);
+  ASSERT_TRUE(wait_for_each(kMessages));
   EXPECT_TRUE(b.host.wait([](const Notes& n) { return indexes(n, MessageType::app) == counted(1, kMessages); }));
   EXPECT_TRUE(a.host.wait([](const Notes& n) { return n.unreachable_.empty(); }));
 }
