@@ -107,7 +107,8 @@ void require_quorum_without(CommandContext& session, const pb::Member& old, bool
   for (int attempt = 1;; ++attempt) {
     const ClusterReport report = survey(session);
     const std::string objection = objection_to_removal(report, MemberId(old.id()));
-    const bool is_listed = std::ranges::count(report.members, MemberId(old.id()), &MemberReport::id) > 0;
+    const bool is_listed =
+        report.error.ok() && std::ranges::count(report.members, MemberId(old.id()), &MemberReport::id) > 0;
     if (objection.empty() || (may_be_removed && !is_listed)) return;
     if (attempt == kSurveys)
       throw cli::Exit{cli::kExitError, fmt::format("member {:x} can't be removed, because {}", old.id(), objection),
@@ -195,10 +196,10 @@ pb::MemberListResponse current_members(CommandContext& session) {
 }
 
 // `member remove` has only the server's check, and etcd takes a silent machine for connected.
-std::string advice_to_finish(CommandContext& session, const pb::Member& old) {
-  const std::string objection = objection_to_removal(survey(session), MemberId(old.id()));
+std::string advice_to_finish(CommandContext& session, const pb::Member& old, MemberId successor) {
+  const std::string objection = objection_to_removal(survey(session), MemberId(old.id()), successor);
   if (!objection.empty())
-    return fmt::format("Check the names. Don't remove {} now, because {}.", describe(old), objection);
+    return fmt::format("Check the names. Don't remove {} now, because {}. Run the doctor.", describe(old), objection);
   return fmt::format(
       "Check the names. Only if an interrupted run has added it, finish with `{} member remove {:x}`, which removes {} "
       "for good.",
@@ -233,7 +234,7 @@ void find_members(CommandContext& session, const std::optional<startup::MemberSt
     if (!at_url->islearner())
       throw cli::Exit{
           cli::kExitError, fmt::format("{} is a voting member already; nothing was changed", describe(*at_url)),
-          plan.old ? advice_to_finish(session, *plan.old)
+          plan.old ? advice_to_finish(session, *plan.old, MemberId(at_url->id()))
                    : fmt::format("There is no member {}. If an earlier run has removed it, all is done.", old_text)};
     plan.added = at_url;
   }

@@ -106,6 +106,7 @@ class DoctorTest(unittest.TestCase):
             self.assertEqual(len(old.json("member", "list")["members"]), 3)
         self.assertIn(f"Remove m3, {old_id} at {old.peer_url}, which is running", result.stdout)
         old.kill()
+        cluster.members[0].wait_ready().get("key")  # there is a leader again
         self.assertIn("Don't remove m2", self.run_program(cluster, "member", "replace", "m2", "m3", f"--peer-urls={old.peer_url}",
                                                           "--command-timeout=5s").stderr)
         new = Member(cluster, "new", harness.HOLDFAST)
