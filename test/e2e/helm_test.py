@@ -94,7 +94,7 @@ class Cluster(unittest.TestCase):
         return {uid for uid, pod in list(self.node.pods.items()) if pod.is_ready()}
 
     def wait(self, condition):
-        harness_wait(lambda: self.node.failure or condition(), PATIENCE, self.node.logs)
+        harness_wait(lambda: self.node.failure or condition(), PATIENCE, lambda: self.node.logs() + self.ctl("doctor").stdout)
         self.assertIsNone(self.node.failure)
 
     def wait_for_members(self, count):

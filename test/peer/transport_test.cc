@@ -223,6 +223,22 @@ std::vector<uint64_t> counted(uint64_t from, uint64_t to) {
 }
 
 // RAFT-06, RAFT-14
+TEST(Transport, APeerThatIsHeardBecomesActiveAgain) {
+  Node a(1), b(2);
+  a.serve();
+  b.serve();
+  a.add(b);
+  b.add(a);
+  ASSERT_TRUE(a.wait_streams());
+  ASSERT_TRUE(b.wait_streams());
+  a.transport->update(b.id, {"http://127.0.0.1:1"});
+  a.send(b.id, MessageType::snap, 1);  // is posted, and fails beside the open streams
+  ASSERT_TRUE(a.host.wait([&](const Notes& n) { return n.unreachable_.contains(b.id); }));
+  b.send(a.id, MessageType::heartbeat, 1);
+  ASSERT_TRUE(a.host.wait([](const Notes& n) { return !n.messages_.empty(); }));
+  EXPECT_NE(a.transport->active_since(b.id), env::Instant{});
+}
+
 TEST(Transport, EachStreamKeepsItsOrder) {
   Node a(1), b(2);
   a.serve();
