@@ -1,4 +1,5 @@
-// Collects what the members of a cluster say about themselves, for `holdfastctl doctor`. It changes no data.
+// collect_report() and survey_members() ask the members of a cluster for their state, for `holdfastctl doctor` and
+// `member replace`. That changes no data.
 #pragma once
 
 #include <map>

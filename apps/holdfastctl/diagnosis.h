@@ -1,4 +1,4 @@
-// Finds out what is wrong with a cluster, and says in plain sentences what it means and what helps. Pure functions.
+// diagnose() finds out what is wrong with a cluster, and says what it means and what helps. Pure functions.
 #pragma once
 
 #include <string>

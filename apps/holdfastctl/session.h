@@ -1,4 +1,4 @@
-// What the commands of holdfastctl share: the global flags with their environment variables, the connection to the
+// CommandContext holds what the commands of holdfastctl share: the global flags with their environment variables, the connection to the
 // cluster, and the output. Functions end the program with cli::Exit if something fails. Not
 // thread-safe, except client() and print() after the first call of client().
 #pragma once

@@ -1,4 +1,4 @@
-// Runs one TCP or unix socket connection on its I/O thread: reads, writes, TLS, timeouts and closing. A Protocol
+// Connection runs one TCP or unix socket connection on its I/O thread: reads, writes, TLS, timeouts and closing. A Protocol
 // interprets the bytes. TrafficCounters counts the bytes, connections and calls of a listener or client. TlsRefusal
 // describes a failed handshake or certificate check.
 #pragma once

@@ -1,6 +1,6 @@
-// Examines the data directories of a cluster that has lost its majority, and chooses the database and the log that
-// together lose the fewest writes (docs/decisions/0079). Changes nothing. Blocks on the disk. describe() summarises a
-// log entry in one line.
+// examine() reads the data directories of a cluster that has lost its majority, and make_plan() chooses the database
+// and the log that together lose the fewest writes (docs/decisions/0079). They change nothing, and block on the disk.
+// describe() summarises a log entry in one line.
 #pragma once
 
 #include <map>
