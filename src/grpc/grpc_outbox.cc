@@ -108,7 +108,7 @@ size_t GrpcOutbox::bytes_before_piece(size_t enough) const {
   return bytes;
 }
 
-size_t GrpcOutbox::sent_bytes_kept() const {
+size_t GrpcOutbox::overhead_of_first() const {
   const Outgoing& first = messages_[first_];
   const std::string& head = first.message.head;
   const size_t own = head.size() + (first.charge ? 0 : first.message.tail.size());

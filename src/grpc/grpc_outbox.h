@@ -27,7 +27,7 @@ class GrpcOutbox {
   size_t memory_bytes(size_t piece_bytes = kPieceBytesCounted) const {
     size_t own = charged_ == 0 ? bytes_ : bytes_ - charged_ + messages() * sizeof(Outgoing);
     if (unread_ != 0) own = std::min(own, own - unread_ + pieces_memory_ + piece_bytes);
-    return first_offset_ == 0 ? own : own + sent_bytes_kept();
+    return messages() == 0 ? own : own + overhead_of_first();
   }
   // The memory of the queue itself, which stays when it is empty.
   size_t slot_bytes() const { return messages_.capacity() * sizeof(Outgoing); }
@@ -77,8 +77,8 @@ class GrpcOutbox {
   };
 
   size_t bytes_before_piece(size_t enough) const;
-  // A message keeps its memory until its last byte is sent.
-  size_t sent_bytes_kept() const;
+  // The first message's unused capacity, and its sent bytes: it keeps its memory until its last byte is sent.
+  size_t overhead_of_first() const;
   absl::Status compress_piece();
 
   std::vector<Outgoing> messages_;

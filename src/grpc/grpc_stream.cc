@@ -21,7 +21,8 @@ void GrpcStream::begin(int32_t id) {
   single_request_.clear();
   has_single_request_ = input_done_ = half_closed_ = end_delivered_ = paused_ = false;
   answer_ = Answer::none;
-  output_deferred_ = finishing_ = above_low_water_ = message_dropped_ = wrote_large_message_ = false;
+  output_deferred_ = finishing_ = above_low_water_ = message_dropped_ = false;
+  large_message_bytes_ = 0;
   attempt_ = Attempt::first;
   trailers_behind_data_ = false;
   status_ = absl::OkStatus();

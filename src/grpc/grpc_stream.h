@@ -125,10 +125,10 @@ class GrpcStream final : public CallCarrier {
   bool compressing_ = false;      // like the client
   bool above_low_water_ = false;
   Attempt attempt_ = Attempt::first;
-  bool message_dropped_ = false;      // the call will be cancelled
-  Task producer_;                     // waits for its turn
-  bool producing_ = false;            // it has run, and its message is missing
-  bool wrote_large_message_ = false;  // in its last turn
+  bool message_dropped_ = false;    // the call will be cancelled
+  Task producer_;                   // waits for its turn
+  bool producing_ = false;          // it has run, and its message is missing
+  size_t large_message_bytes_ = 0;  // memory of the message from its last turn; 0 if that was small
   // A unary answer in pieces takes little memory until its first piece is read.
   enum class PiecesTurn : uint8_t { none, needed, awaited, taken };
   PiecesTurn pieces_turn_ = PiecesTurn::none;

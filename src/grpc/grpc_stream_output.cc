@@ -96,7 +96,7 @@ void GrpcStream::drop_message(absl::Status reason) {
 
 void GrpcStream::produce_in_turn(Task produce) {
   producer_ = std::move(produce);
-  session_.delayed().produce_in_turn(id_, !wrote_large_message_);
+  session_.delayed().produce_in_turn(id_, large_message_bytes_);
 }
 
 void GrpcStream::start_producing() {
@@ -120,7 +120,7 @@ void GrpcStream::start_pieces() {
 
 void GrpcStream::write_message(OutMessage&& message) {
   if (producing_) {
-    wrote_large_message_ = message.size() > kOutboxFullBytes;
+    large_message_bytes_ = message.size() > kOutboxFullBytes ? std::max(message.size(), message.head.capacity()) : 0;
     end_production();
   }
   if (message_dropped_ || session_.refuses_answer(message.head.size() > Http2DelayedCalls::kSmallAnswer))

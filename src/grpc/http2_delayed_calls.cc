@@ -68,17 +68,24 @@ void Http2DelayedCalls::repeated_call_ended() {
 bool Http2DelayedCalls::may_produce(bool may_grow) const {
   const limits::MemoryShare& memory = session_.memory();
   if (producing_ >= (memory.plentiful() ? kProducingMax : 1)) return false;
-  return session_.unread_bytes() <= kUnreadMin || !(may_grow ? memory.scarce() : memory.exhausted());
+  if (may_grow) return session_.unread_bytes() + promised_ <= kUnreadMin || !memory.scarce(promised_);
+  return session_.unread_bytes() <= kUnreadMin || !memory.exhausted();
 }
 
 bool Http2DelayedCalls::may_send_pieces() const {
   return sending_pieces_ < (session_.memory().scarce() ? 2 : unread_max() / kPieceBytesCounted);
 }
 
-void Http2DelayedCalls::produce_in_turn(int32_t stream, bool may_grow) {
-  std::deque<int32_t>& queue = may_grow ? growing_producers_ : producers_;
-  if (queue.empty() && may_produce(may_grow)) return session_.stream(stream)->grpc().start_producing();
-  queue.push_back(stream);
+void Http2DelayedCalls::produce_in_turn(int32_t stream, size_t replaced_bytes) {
+  const bool may_grow = replaced_bytes == 0;
+  if ((may_grow ? growing_producers_.empty() : producers_.empty()) && may_produce(may_grow))
+    return session_.stream(stream)->grpc().start_producing();
+  if (may_grow) {
+    growing_producers_.push_back(stream);
+  } else {
+    producers_.emplace_back(stream, replaced_bytes);
+    promised_ += replaced_bytes;
+  }
   wake_waiting_streams();
 }
 
@@ -166,7 +173,13 @@ bool Http2DelayedCalls::run_one() {
     return true;
   const auto produce = [](Http2Stream& stream) { stream.grpc().start_producing(); };
   if (may_produce(true) && start_first(growing_producers_, produce)) return true;
-  if (may_produce(false) && start_first(producers_, produce)) return true;
+  if (!producers_.empty() && may_produce(false)) {
+    const auto [id, bytes] = producers_.front();
+    producers_.pop_front();
+    promised_ -= bytes;
+    if (Http2Stream* stream = session_.stream(id)) produce(*stream);
+    return true;
+  }
   if (start_first(starts_, start) || (requests_running_ < kRequestsMax && start_first(requests_, start))) return true;
   if (repeating_ >= kRepeatingMax) return false;
   if (repeat_first(reads_)) return true;

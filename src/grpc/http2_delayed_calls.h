@@ -16,6 +16,7 @@
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <utility>
 
 #include "grpc/grpc_call.h"
 
@@ -56,8 +57,9 @@ class Http2DelayedCalls {
   }
   void repeated_call_ended();
 
-  // Calls the stream's start_producing() in its turn, which may be now. `may_grow`: it hasn't just sent a large message.
-  void produce_in_turn(int32_t stream, bool may_grow);
+  // Calls the stream's start_producing() in its turn, which may be now. If it has just sent a large message,
+  // `replaced_bytes` is the memory that this had. The connection's other streams leave it free for the next one.
+  void produce_in_turn(int32_t stream, size_t replaced_bytes);
   void production_started() { ++producing_; }
   void production_ended();
   // The same for start_pieces().
@@ -93,7 +95,9 @@ class Http2DelayedCalls {
   bool run_one();
 
   Http2Session& session_;
-  std::deque<int32_t> starts_, requests_, growing_producers_, producers_, senders_of_pieces_;
+  std::deque<int32_t> starts_, requests_, growing_producers_, senders_of_pieces_;
+  std::deque<std::pair<int32_t, size_t>> producers_;  // streams and their `replaced_bytes`
+  size_t promised_ = 0;                               // the sum of those bytes
   Reads reads_, large_reads_;
   uint32_t started_ = 0;
   size_t requests_running_ = 0;  // without an answer

@@ -136,8 +136,11 @@ class MemoryShare {
   bool is_large() const { return holds_much() || (held_ + shared_ > kStep && above_budget()); }
   bool plentiful() const { return budget_ == nullptr || budget_->plentiful(); }
   // True if all connections together hold half of the total. They should then begin no further work whose result the
-  // client may not read.
-  bool scarce() const { return budget_ != nullptr && budget_->held() > static_cast<int64_t>(limits().total.value / 2); }
+  // client may not read. `promised` bytes count as if they were held.
+  bool scarce(size_t promised = 0) const {
+    return budget_ != nullptr &&
+           budget_->held() + static_cast<int64_t>(promised) > static_cast<int64_t>(limits().total.value / 2);
+  }
   // True if memory must be taken back, and this connection is among those that hold most.
   bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
   // True if memory is nearly exhausted for this connection's host. Large answers should then wait.

@@ -64,7 +64,7 @@ std::string wrap(std::string body) {
   wire::Writer writer(prefix);
   writer.begin_bytes(1, body.size());
   body.insert(0, prefix);
-  if (body.size() < body.capacity() / 4) body.shrink_to_fit();  // the limit for unread answers counts only the size
+  if (body.size() < body.capacity() / 4) body.shrink_to_fit();
   return body;
 }
 

@@ -55,6 +55,19 @@ class Letters final : public Pieces {
   int calls_ = 0;
 };
 
+// Messages are admitted by the memory that is counted. If it grew afterwards, honest clients would exceed the budget.
+TEST(GrpcOutbox, CountsUnusedCapacityBeforeTheFirstByteIsSent) {
+  std::string message(1000, 'm'), out;
+  message.reserve(5000);
+  GrpcOutbox outbox;
+  outbox.push({.head = std::move(message)});
+  const size_t counted = outbox.memory_bytes();
+  EXPECT_GE(counted, 5000u);
+  outbox.announce(100);
+  outbox.take(100, out);
+  EXPECT_EQ(outbox.memory_bytes(), counted);
+}
+
 TEST(GrpcOutbox, CompressesInPiecesAndKeepsTheOrder) {
   const std::string head(70'000, 'h'), tail(200'000, 't'), letters(300'000, 'p');
   GrpcOutbox outbox;

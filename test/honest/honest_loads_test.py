@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import resource
+import signal
 import socket
 import sys
 import time
@@ -49,8 +50,8 @@ class Case:
         self.addCleanup(server.close)
         return server.start()
 
-    def connect(self, to):
-        client = rpc.Client(f"127.0.0.1:{to.client_port}", **OPTIONS)
+    def connect(self, to, **options):
+        client = rpc.Client(f"127.0.0.1:{to.client_port}", **OPTIONS, **options)
         self.addCleanup(client.close)
         return client
 
@@ -312,13 +313,20 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
         request = rpc.pb.LeaseTimeToLiveRequest(ID=7, keys=True)
         self.wait_for([start(each, "Lease/LeaseTimeToLive", request) for each in clients])
 
-    def test_streams_that_are_read_one_after_the_other(self):
+    def test_streams_with_large_windows_that_are_read_one_after_the_other(self):
+        self.test_streams_that_are_read_one_after_the_other(window=3 << 20)
+
+    def test_streams_that_are_read_one_after_the_other(self, window=65535):
         server = self.start_server(self.FLAG)
-        client = self.connect(server)
+        client = self.connect(server, **{"grpc.http2.lookahead_bytes": window})
         for n in range(6):
             client.Put(key=b"k%d" % n, value=b"v" * 1_000_000)
         request = rpc.pb.RangeRequest(key=b"k", range_end=b"l")
-        for stream in [open_stream(client, "KV/RangeStream", request, rpc.pb.RangeStreamResponse) for _ in range(100)]:
+        self.addCleanup(server.process.send_signal, signal.SIGCONT)
+        server.process.send_signal(signal.SIGSTOP)  # so that they arrive together
+        streams = [open_stream(client, "KV/RangeStream", request, rpc.pb.RangeStreamResponse) for _ in range(100)]
+        server.process.send_signal(signal.SIGCONT)
+        for stream in streams:
             self.assertEqual(sum(len(chunk.range_response.kvs) for chunk in stream), 6)
             # Half of the budget and two chunks. From three quarters on, a client that pauses for a second is closed.
             self.assertLess(metric(server.url + "/metrics", 'holdfast_connections_memory_bytes{port="client"}'), 39 << 20)
