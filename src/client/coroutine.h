@@ -11,8 +11,8 @@
 // can wait for.
 //
 // A coroutine resumes on the client's thread, which must never be blocked:
-// - A method that waits for a server ends the process there, such as call(), get(), watch() and the operations of the
-//   recipes. So does the Client's destructor. Stream::next() and Coroutine::wait() would wait for ever.
+// - A method that waits for a server ends the process there: call(), get(), watch(), the recipes, ~Client().
+// - Stream::next() and Coroutine::wait() would wait for ever.
 // - All else of that client is allowed, such as keep_alive(), endpoints() and the destructors of its recipes.
 // - Of another client, use only async(), start() and next(). The rest waits for its thread, which may wait for this one.
 // - Destroy the client only after its coroutines and callbacks have ended, unless they stop using it at CANCELLED.
