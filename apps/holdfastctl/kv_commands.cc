@@ -65,6 +65,7 @@ A value that begins with '-' would be taken for a flag. Put '--' before it:
   command.group = kKeyValueGroup;
   command.flags = put_flags(*options);
   command.run = [&session, options](const cli::Arguments& arguments) {
+    if (arguments.size() == 1) session.client();  // reads the password before the value
     session.show(put_request(*options, arguments, Input::standard_input),
                  [&](const pb::PutResponse& response) { return simple_text(response, session.options().hex); });
   };
@@ -162,7 +163,7 @@ For example, this creates a key that doesn't exist yet, and otherwise shows it:
   command.flags = {{"interactive", interactive.get(), "say what to type next", 'i'}};
   command.run = [&session, interactive](const cli::Arguments& arguments) {
     if (!arguments.empty()) refuse_arguments("txn command does not accept argument");
-    session.format();  // a wrong one must be found before the input is read
+    session.client();  // checks the options, and reads the password before the input
     session.show(read_txn(*interactive),
                  [&](const pb::TxnResponse& response) { return simple_text(response, session.options().hex); });
   };

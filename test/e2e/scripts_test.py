@@ -31,6 +31,8 @@ class Scripts(MonitorCase):
     def test_passwords_from_a_pipe(self):
         self.sh(r"printf 'pw\npw\n' | holdfastctl user add root; holdfastctl auth enable")
         self.assertEqual(self.sh("echo pw | holdfastctl --user root put a b 2>/dev/null"), "OK\n")
+        self.sh(r"printf 'pw\nvalue' | holdfastctl --user root put a")
+        self.assertIn("\na\nvalue\n", self.sh(r"printf 'pw\n\nget a\n\n\n' | holdfastctl --user root txn"))
         self.assertIn("standard input has ended", self.sh("holdfastctl --user root get a", 1))
 
     def test_a_job_inherits_what_the_caller_gave_and_nothing_else(self):
