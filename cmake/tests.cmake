@@ -60,7 +60,8 @@ function(holdfast_command_test name)
   if(NOT ARG_TIMEOUT)
     set(ARG_TIMEOUT 600)
   endif()
-  if(HOLDFAST_SANITIZE)  # a test may then need three minutes of CPU time, and gets a third of a core
+  # An instrumented test may need three minutes of CPU time, and gets a third of a core.
+  if(HOLDFAST_SANITIZE OR CMAKE_CXX_FLAGS MATCHES "--coverage")
     math(EXPR ARG_TIMEOUT "3 * ${ARG_TIMEOUT}")
   endif()
   add_test(NAME ${name} COMMAND ${ARG_COMMAND} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
