@@ -72,8 +72,13 @@ void PeerStatus::activate() {
   series_.active.add(1);
 }
 
+void PeerStatus::on_heard() {
+  if (!is_active() && clock_.now() - failed_at_ >= std::chrono::seconds(1)) activate();
+}
+
 void PeerStatus::deactivate(std::string_view source, std::string_view action, std::string_view reason) {
   const std::string error = fmt::format("failed to {} {} on {} ({})", action, hex_id(id_.value), source, reason);
+  failed_at_ = clock_.now();
   if (!is_active()) {
     log_.debug("peer deactivated again", {{"peer-id", id_}, {"error", error}});
     return;

@@ -72,8 +72,10 @@ class PeerStatus {
   PeerStatus(const env::Clock& clock, Logger& log, PeerSeries& series, MemberId id)
       : clock_(clock), log_(log), series_(series), id_(id) {}
 
-  // The next three methods run on the transport's thread.
+  // The next four methods run on the transport's thread.
   void activate();
+  // Activates the peer unless something failed in the last second, as it does all the time in a one-way partition.
+  void on_heard();
   // Logs "failed to <action> <peer> on <source> (<reason>)".
   void deactivate(std::string_view source, std::string_view action, std::string_view reason);
   // The peer was removed: marks it inactive without counting a lost connection.
@@ -89,6 +91,7 @@ class PeerStatus {
   PeerSeries& series_;
   const MemberId id_;
   std::atomic<int64_t> since_{0};
+  env::Instant failed_at_{};
 };
 
 // Returns the answer to GET /raft/probing: {"OK":true,"Now":"2026-01-02T15:04:05.999999999Z"}.

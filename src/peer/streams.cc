@@ -298,7 +298,7 @@ void StreamReader::on_head(const http::HttpResponse& head) {
 
 void StreamReader::on_piece(std::string_view bytes) {
   heard_at_ = environment_.thread.now();
-  parts_.status.activate();  // a request to the peer's former process may have failed after this stream began
+  parts_.status.on_heard();  // a request to the peer's former process may have failed after this stream began
   parts_.series.received_bytes.add(static_cast<double>(bytes.size()));
   std::vector<raft::Message> messages;
   const absl::Status fed = decoder_->feed(bytes, messages);

@@ -13,6 +13,7 @@
 #include <future>
 #include <map>
 #include <mutex>
+#include <thread>
 
 #include "grpc/protocol_choice.h"
 #include "http/http_client.h"
@@ -21,9 +22,11 @@
 #include "os/thread_executor.h"
 #include "peer/headers.h"
 #include "peer/peer_endpoints.h"
+#include "peer/peer_status.h"
 #include "peer/raft_transport.h"
 #include "test/base/reserved_port.h"
 #include "test/grpc/fixture.h"
+#include "test/manual_executor.h"
 
 namespace holdfast::peer {
 namespace {
@@ -222,7 +225,20 @@ std::vector<uint64_t> counted(uint64_t from, uint64_t to) {
   return numbers;
 }
 
-// RAFT-06, RAFT-14
+TEST(PeerStatus, StaysInactiveInAOneWayPartition) {
+  ManualClock clock;
+  NullLogger log;
+  env::NullMetrics metrics;
+  PeerSeries series(metrics, MemberId(1), MemberId(2));
+  PeerStatus status(clock, log, series, MemberId(2));
+  for (int heartbeat = 0; heartbeat < 30; ++heartbeat) {
+    status.deactivate("pipeline", "write", "connection refused");
+    clock.advance(std::chrono::milliseconds(100));
+    status.on_heard();
+    ASSERT_FALSE(status.is_active());
+  }
+}
+
 TEST(Transport, APeerThatIsHeardBecomesActiveAgain) {
   Node a(1), b(2);
   a.serve();
@@ -234,11 +250,13 @@ TEST(Transport, APeerThatIsHeardBecomesActiveAgain) {
   a.transport->update(b.id, {"http://127.0.0.1:1"});
   a.send(b.id, MessageType::snap, 1);  // is posted, and fails beside the open streams
   ASSERT_TRUE(a.host.wait([&](const Notes& n) { return n.unreachable_.contains(b.id); }));
+  std::this_thread::sleep_for(std::chrono::seconds(1));  // see PeerStatus::on_heard()
   b.send(a.id, MessageType::heartbeat, 1);
   ASSERT_TRUE(a.host.wait([](const Notes& n) { return !n.messages_.empty(); }));
   EXPECT_NE(a.transport->active_since(b.id), env::Instant{});
 }
 
+// RAFT-06, RAFT-14
 TEST(Transport, EachStreamKeepsItsOrder) {
   Node a(1), b(2);
   a.serve();
