@@ -13,7 +13,6 @@
 #include <future>
 #include <map>
 #include <mutex>
-#include <thread>
 
 #include "grpc/protocol_choice.h"
 #include "http/http_client.h"
@@ -250,9 +249,12 @@ TEST(Transport, APeerThatIsHeardBecomesActiveAgain) {
   a.transport->update(b.id, {"http://127.0.0.1:1"});
   a.send(b.id, MessageType::snap, 1);  // is posted, and fails beside the open streams
   ASSERT_TRUE(a.host.wait([&](const Notes& n) { return n.unreachable_.contains(b.id); }));
-  std::this_thread::sleep_for(std::chrono::seconds(1));  // see PeerStatus::on_heard()
-  b.send(a.id, MessageType::heartbeat, 1);
-  ASSERT_TRUE(a.host.wait([](const Notes& n) { return !n.messages_.empty(); }));
+  const auto deadline = std::chrono::steady_clock::now() + kPatience;
+  for (size_t sent = 1;
+       a.transport->active_since(b.id) == env::Instant{} && std::chrono::steady_clock::now() < deadline; ++sent) {
+    b.send(a.id, MessageType::heartbeat, sent);
+    ASSERT_TRUE(a.host.wait([&](const Notes& n) { return n.messages_.size() == sent; }));
+  }
   EXPECT_NE(a.transport->active_since(b.id), env::Instant{});
 }
 
