@@ -415,7 +415,9 @@ class Snapshots(unittest.TestCase):
         cluster.assert_equal_hashes(self)
 
 
-@unittest.skipUnless(harness.have("etcd", "etcdctl") and harness.version_of(shutil.which("etcd"))[:2] == (3, 4), "needs Debian 12's etcd 3.4")
+@unittest.skipUnless(harness.have("etcd", "etcdctl"), "needs Debian's etcd")
+@unittest.skipIf(harness.have("etcd") and harness.version_of(shutil.which("etcd"))[:2] != (3, 4),
+                 "not for this release of etcd: it needs 3.4, which Debian 12 has")
 class FromEtcd34(unittest.TestCase):
     def test_only_all_members_together(self):
         cluster = Cluster("etcd", "etcd", "etcd", flags=["--snapshot-count=5"])
