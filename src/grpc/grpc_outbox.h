@@ -1,5 +1,5 @@
-// Queues the messages of one call until they are sent in HTTP/2 DATA frames. Each message, including its shared tail,
-// is copied only once: into the connection's output buffer.
+// GrpcOutbox queues the messages of one call until they are sent in HTTP/2 DATA frames. Each message, including its
+// shared tail, is copied only once: into the connection's output buffer.
 //
 // Used on the connection's I/O thread.
 #pragma once

@@ -1,4 +1,4 @@
-// Delays calls of one HTTP/2 connection, for three reasons.
+// Http2DelayedCalls postpones the calls of one HTTP/2 connection, to bound the time and memory that they take.
 //
 // A client can send thousands of calls at once. When they have used up their time in this turn of the I/O thread, the
 // next ones start in later turns.
