@@ -38,7 +38,7 @@ class ImageTest(unittest.TestCase):
         return json.loads(subprocess.run(command, check=True, capture_output=True, text=True).stdout)
 
     def test_read_as_both_formats(self):
-        found = self.inspect("oci-archive", "0.1.0")
+        found = self.inspect("oci-archive", "0.2.0")
         self.assertEqual(self.inspect("oci-archive", container.KUBEADM_TAG), found)
         # Read by `docker load` of older engines. skopeo omits fields that Docker doesn't have.
         as_docker = self.inspect("docker-archive", f"etcd:{container.KUBEADM_TAG}")
