@@ -22,7 +22,12 @@ PeerSide::PeerSide(const config::ServerConfig& config, const startup::MemberConf
       remote_(io_.at(0), settings_),
       transport_({io_.at(0), transfers_, parts.files, parts.metrics, parts.log}, settings_),
       endpoints_(transport_, parts.log),
-      lease_forwarder_(io_.at(0), settings_, parts.lease_connections, parts.descriptors) {}
+      lease_forwarder_(io_.at(0), settings_, parts.lease_connections, parts.descriptors) {
+  std::vector<env::Executor*> helpers;
+  for (size_t i = 0; i < parts.tls_helpers; ++i)
+    helpers.push_back(&tls_helpers_.emplace_back("peer-tls-" + std::to_string(i), parts.clock));
+  io_.at(0).set_tls_helpers(std::move(helpers));
+}
 
 absl::Status PeerSide::bind() {
   for (const config::Url& url : config_.listen_peer_urls) {
@@ -79,6 +84,7 @@ void PeerSide::stop() {
   listeners_.clear();
   for (const net::ListenerOptions& port : ports_) remove_socket_file(parts_.files, port).IgnoreError();
   io_.stop();
+  for (os::ThreadExecutor& helper : tls_helpers_) helper.stop();
   transfers_.stop();
 }
 

@@ -1,6 +1,7 @@
 // Runs the communication with other members: the transport on its own thread, and the peer ports.
 #pragma once
 
+#include <deque>
 #include <memory>
 #include <vector>
 
@@ -32,6 +33,7 @@ class PeerSide {
     limits::ClientQuota& connections;  // to the peer ports
     limits::ClientQuota& descriptors;  // lends them for connections to the leader
     limits::Limit lease_connections;
+    size_t tls_helpers = 0;  // threads that encrypt large messages
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.
   PeerSide(const config::ServerConfig& config, const startup::MemberConfig& member, config::TlsFiles tls,
@@ -56,7 +58,8 @@ class PeerSide {
   const startup::MemberConfig& member_config_;
   const config::TlsFiles tls_;
   const Parts parts_;
-  net::IoPool io_;                // one separate thread, so that bursts of client requests don't delay heartbeats
+  net::IoPool io_;  // one separate thread, so that bursts of client requests don't delay heartbeats
+  std::deque<os::ThreadExecutor> tls_helpers_;
   os::ThreadExecutor transfers_;  // reads and writes snapshots, which may take minutes
   const peer::TransportSettings settings_;
   peer::RemoteCalls remote_;

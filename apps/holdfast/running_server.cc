@@ -315,7 +315,7 @@ absl::Status RunningServer::open_peer_side() {
   w.peers =
       std::make_unique<PeerSide>(config_, w.settings, *std::move(tls), w.dialling,
                                  PeerSide::Parts{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections,
-                                                 w.client_connections, w.limits.lease_connections});
+                                                 w.client_connections, w.limits.lease_connections, w.io.size() / 2});
   log_.info("configuring peer listeners", {{"listen-peer-urls", config::url_texts(config_.listen_peer_urls)}});
   absl::Status bound = w.peers->bind();
   if (!bound.ok()) log_.error("creating peer listener failed", {{"error", message(bound)}});

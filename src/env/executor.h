@@ -26,6 +26,9 @@ class Executor {
   // Like post(), but if the executor is idle, it may run `task` and a few later tasks inside the call. That saves a
   // thread switch. The caller must hold no lock, and the executor's tasks must be short.
   virtual void dispatch(Task task) { post(std::move(task)); }
+  // Hands `task` to `target`. If an event loop calls this on itself, it first handles the input that is ready, and then
+  // uses dispatch(). So one task can serve many requests, without a thread switch.
+  virtual void relay(Executor& target, Task task) { target.post(std::move(task)); }
 
   // Runs `task` on this executor at `when` or later. Thread-safe. Returns an id for cancel(). If cancel() is called on
   // this executor, the task is certain not to run. If it is called on another thread, the task may have begun already.
@@ -35,7 +38,17 @@ class Executor {
   virtual const Clock& clock() const = 0;
   Instant now() const { return clock().now(); }
   TimerId post_after(Duration delay, Task task) { return post_at(now() + delay, std::move(task)); }
+  // For work that repeats. It may run up to half an interval early or late, so that several jobs share a wake-up.
+  TimerId post_periodic(Duration interval, Task task) {
+    return post_at(aligned(now() + interval, interval), std::move(task));
+  }
+  // Returns the time near `when` at which this executor prefers to run work that repeats every `interval`.
+  virtual Instant aligned(Instant when, Duration interval) const { return when; }
 
+  // A long task in the background calls this every few microseconds. Threads that wait for its CPU may then run first.
+  virtual void yield() {}
+  // Thread-safe. True only if it is known that no task runs or is queued.
+  virtual bool is_idle() { return false; }
   // Returns true when called from a task of this executor.
   virtual bool running_here() const = 0;
 };

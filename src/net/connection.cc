@@ -32,6 +32,8 @@ constexpr size_t kTlsOutputMax = 64 * 1024;
 constexpr env::Duration kMemoryRetryInterval = std::chrono::milliseconds(100);
 // A flush takes about this much output from a protocol. The rest follows in the next turn.
 constexpr size_t kFlushBytes = 256 * 1024;
+// Encrypting less takes no longer than passing it to a helper thread.
+constexpr size_t kHelperBytesMin = 64 * 1024;
 // After closing its output, a connection continues to read for this long and this many bytes. If a socket is closed
 // with unread input, the kernel sends RST, which can overtake the last bytes written: a GOAWAY or an error page.
 // grpc-go also waits for a second.
@@ -333,7 +335,7 @@ void Connection::receive_plain(std::string_view bytes) {
 }
 
 void Connection::flush() {
-  if (closed_) return;
+  if (closed_ || encrypting_) return;
   auto self = shared_from_this();
   bool more = false;
   if (!lingering_ && unsent_.empty() && !write_out(more)) return;
@@ -350,7 +352,7 @@ void Connection::flush() {
   if (more) flush_soon();
   if (!unsent_.empty()) protocol_->publish_memory();
   account_memory();
-  if (!closed_ && !reading_ && !input_ended_ && !checking_address_ && may_read()) start_reading();
+  if (!reading_ && can_start_reading()) start_reading();
 }
 
 void Connection::report_memory() {
@@ -400,12 +402,38 @@ bool Connection::write_out(bool& more) {
   more = false;
   if (!tls_ || tls_->established()) more = protocol_->produce(scratch.write, kFlushBytes);
   std::string_view bytes = scratch.write;
+  if (env::Executor* helper =
+          tls_ && !failed_ && bytes.size() >= kHelperBytesMin ? thread_.next_tls_helper() : nullptr) {
+    encrypt_on(*helper, std::exchange(scratch.write, {}));
+    return false;
+  }
   if (tls_) {
     scratch.encrypted.clear();
     if (tls_->encrypt(scratch.write, scratch.encrypted) != TlsFilter::Outcome::open) failed_ = true;
     bytes = scratch.encrypted;
   }
   return bytes.empty() || send_now(bytes);
+}
+
+void Connection::encrypt_on(env::Executor& helper, std::string plain) {
+  encrypting_ = true;
+  reading_ = false;
+  helper.post([weak = weak_from_this(), &thread = thread_, tls = tls_, plain = std::move(plain)] {
+    std::string cipher;
+    const bool failed = tls->encrypt(plain, cipher) != TlsFilter::Outcome::open;
+    thread.post([weak, failed, cipher = std::move(cipher)] {
+      const auto self = weak.lock();
+      if (!self || self->closed_) return;
+      self->encrypting_ = false;
+      self->failed_ = self->failed_ || failed;
+      if (!self->send_now(cipher)) return;
+      self->flush_soon();
+      // The next flush may go to a helper again, and input must not starve.
+      self->account_memory();
+      self->reading_ = self->can_start_reading();
+      self->on_ready({});
+    });
+  });
 }
 
 bool Connection::send_now(std::string_view bytes) {

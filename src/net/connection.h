@@ -132,6 +132,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
 
   void start_reading();
   bool may_read() const;
+  bool can_start_reading() const { return !closed_ && !failed_ && !input_ended_ && !checking_address_ && may_read(); }
   void on_readable();
   // Processes input until the time of this turn is over, and keeps the rest for the next one.
   void process(std::string_view bytes, size_t piece_bytes);
@@ -148,8 +149,9 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   void address_checked(bool fits);
   void receive_plain(std::string_view bytes);
   void input_ended();
-  // Returns false if the connection was closed.
+  // Returns false if the connection was closed, or if a helper thread has the output.
   bool write_out(bool& more);
+  void encrypt_on(env::Executor& helper, std::string plain);
   bool send_now(std::string_view bytes);
   void arm_write_timer();
   void begin_linger();
@@ -168,7 +170,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   std::unique_ptr<Protocol> protocol_;
   std::unique_ptr<Protocol> replaced_;
   std::shared_ptr<TlsContext> tls_context_;  // shared with the listener's other connections
-  std::unique_ptr<TlsFilter> tls_;
+  std::shared_ptr<TlsFilter> tls_;           // shared with a helper thread while that encrypts
   std::string tls_error_;
   TlsChoice tls_choice_ = TlsChoice::plain;
   env::Duration handshake_timeout_{};
@@ -183,7 +185,8 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   limits::MemoryShare memory_;
   size_t written_ = 0;  // since the last check_memory()
   size_t linger_budget_ = 0;
-  std::string held_input_;  // decrypted input that waits for the address check; at most one read
+  std::string held_input_;   // decrypted input that waits for the address check; at most one read
+  bool encrypting_ = false;  // a helper thread uses tls_; the connection neither reads nor writes
   bool checking_address_ = false;
   bool reading_ = false;     // input is wanted
   bool readable_ = false;    // the socket may have input: the kernel hasn't reported an empty buffer

@@ -1,15 +1,13 @@
 #include "net/io_thread.h"
 
 #include <pthread.h>
-#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <sys/timerfd.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/posix/stream_descriptor.hpp>
-#include <boost/asio/post.hpp>
-#include <boost/asio/steady_timer.hpp>
 #include <optional>
 #include <thread>
 #include <unordered_map>
@@ -20,64 +18,6 @@
 #include "base/mutex.h"
 
 namespace holdfast::net {
-
-SocketPoller::SocketPoller() : descriptor_(::epoll_create1(EPOLL_CLOEXEC)) {
-  CHECK(descriptor_ >= 0, "no file descriptor left for an I/O thread");
-}
-
-SocketPoller::~SocketPoller() { ::close(descriptor_); }
-
-bool SocketPoller::add(int socket, Pollable& who, limits::HostId host) {
-  constexpr uint64_t kGoldenRatio = 0x9e3779b97f4a7c15;  // spreads neighbouring addresses (Fibonacci hashing)
-  who.queue_ = (host.number() * kGoldenRatio >> 57) % queues_.size();
-  epoll_event event{};
-  event.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
-  event.data.ptr = &who;
-  return ::epoll_ctl(descriptor_, EPOLL_CTL_ADD, socket, &event) == 0;
-}
-
-void SocketPoller::remove(int socket, Pollable& who) {
-  ::epoll_ctl(descriptor_, EPOLL_CTL_DEL, socket, nullptr);
-  if (std::exchange(who.pending_, std::nullopt)) *std::ranges::find(queues_[who.queue_], &who) = nullptr;
-}
-
-void SocketPoller::enqueue(Pollable& who, SocketEvents events) {
-  if (!who.pending_) {
-    who.pending_ = SocketEvents();
-    if (queues_[who.queue_].empty()) turns_.push_back(who.queue_);
-    queues_[who.queue_].push_back(&who);
-  }
-  who.pending_->readable |= events.readable;
-  who.pending_->writable |= events.writable;
-  who.pending_->ended |= events.ended;
-}
-
-void SocketPoller::read_events() {
-  constexpr int kEventsMax = 256;
-  epoll_event events[kEventsMax];
-  const int count = ::epoll_wait(descriptor_, events, kEventsMax, 0);
-  more_ = count == kEventsMax;
-  for (int i = 0; i < count; ++i) {
-    const uint32_t e = events[i].events;
-    const bool ended = (e & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
-    enqueue(*static_cast<Pollable*>(events[i].data.ptr),
-            {.readable = ended || (e & EPOLLIN) != 0, .writable = ended || (e & EPOLLOUT) != 0, .ended = ended});
-  }
-}
-
-void SocketPoller::poll(limits::TurnDeadline& turn) {
-  // Few, so that busy sockets don't delay answers, and so that other threads get work while this one continues to read.
-  constexpr int kSocketsMax = 16;
-  read_events();
-  for (int i = 0; i < kSocketsMax && !turns_.empty() && !turn.has_passed(); ++i) {
-    const size_t queue = turns_.front();
-    turns_.pop_front();
-    Pollable* const who = queues_[queue].front();
-    queues_[queue].pop_front();
-    if (!queues_[queue].empty()) turns_.push_back(queue);
-    if (who != nullptr) who->on_ready(*std::exchange(who->pending_, std::nullopt));
-  }
-}
 
 namespace {
 
@@ -102,17 +42,34 @@ class IoThread::Inbox {
     MutexLock lock(mutex_);
     if (closed_) return Wake::no;
     tasks_.push_back(std::move(task));
-    return std::exchange(sleeping_, false) ? Wake::yes : Wake::no;
+    return !lent_ && std::exchange(sleeping_, false) ? Wake::yes : Wake::no;
   }
-  // Returns false if there are tasks: the loop must not sleep then.
-  bool try_sleep() {
+  // Returns false if there are tasks: the loop must not sleep then. `lends`: it touches none of its state until awake().
+  bool try_sleep(bool lends) {
     MutexLock lock(mutex_);
+    lends_ = lends;
     sleeping_ = tasks_.empty() && !closed_;
     return sleeping_;
   }
   void awake() {
     MutexLock lock(mutex_);
     sleeping_ = false;
+    while (lent_) returned_.wait(lock);
+  }
+  bool try_borrow() {
+    MutexLock lock(mutex_);
+    return sleeping_ && lends_ && !std::exchange(lent_, true);
+  }
+  Wake give_back(bool has_work) {
+    MutexLock lock(mutex_);
+    lent_ = false;
+    if (sleeping_) {
+      sleeping_ = !has_work && tasks_.empty();
+      return sleeping_ ? Wake::no : Wake::yes;
+    }
+    lock.unlock();
+    returned_.notify_one();
+    return Wake::no;
   }
   void take(std::vector<Task>& batch) {
     MutexLock lock(mutex_);
@@ -127,7 +84,10 @@ class IoThread::Inbox {
  private:
   Mutex mutex_;
   std::vector<Task> tasks_ ABSL_GUARDED_BY(mutex_);
-  bool sleeping_ ABSL_GUARDED_BY(mutex_) = false;
+  CondVar returned_;
+  bool sleeping_ ABSL_GUARDED_BY(mutex_) = false;  // and nobody has woken it
+  bool lends_ ABSL_GUARDED_BY(mutex_) = false;
+  bool lent_ ABSL_GUARDED_BY(mutex_) = false;  // another thread uses the loop's state
   bool closed_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
@@ -135,8 +95,6 @@ class IoThread::Inbox {
 // immediately.
 class IoThread::Timers {
  public:
-  explicit Timers(boost::asio::io_context& context) : asio_timer(context) {}
-
   env::TimerId add(env::Instant when, Task task) {
     uint32_t slot;
     if (free_.empty()) {
@@ -187,7 +145,6 @@ class IoThread::Timers {
     std::erase_if(cancelled_early_, [&](const auto& e) { return e.second + 1 < batch; });
   }
 
-  boost::asio::steady_timer asio_timer;
   std::optional<env::Instant> armed_for;
   std::atomic<uint64_t> remote_ids{0};
 
@@ -224,7 +181,7 @@ class IoThread::Timers {
   std::unordered_map<env::TimerId, uint64_t> cancelled_early_;
 };
 
-// Wakes the loop when a socket has events. Only armed before the loop sleeps: a busy loop polls the sockets anyway.
+// Wakes a loop that sleeps in Boost.Asio when the poller has events. Only armed before the loop sleeps: a busy loop polls the sockets anyway.
 class IoThread::SocketsAwaited {
  public:
   SocketsAwaited(boost::asio::io_context& context, const SocketPoller& sockets)
@@ -245,10 +202,16 @@ class IoThread::SocketsAwaited {
 IoThread::IoThread(const env::Clock& clock, std::string name)
     : clock_(clock),
       name_(std::move(name)),
+      wake_descriptor_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
+      timer_descriptor_(::timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK)),
       context_(std::make_unique<boost::asio::io_context>(1)),
-      sockets_awaited_(std::make_unique<SocketsAwaited>(*context_, sockets_)),
       inbox_(std::make_unique<Inbox>()),
-      timers_(std::make_unique<Timers>(*context_)) {}
+      timers_(std::make_unique<Timers>()) {
+  // Boost.Asio opens its descriptors at the first use, when none may be left.
+  const boost::asio::posix::stream_descriptor first_use(*context_);
+  sockets_.add_alarm(Alarm::wake, wake_descriptor_);
+  sockets_.add_alarm(Alarm::timer, timer_descriptor_);
+}
 
 IoThread::~IoThread() {
   // Destroying tasks and handlers destroys calls and connections, which may still cancel timers and post tasks here.
@@ -257,13 +220,14 @@ IoThread::~IoThread() {
   timers_.reset();
   sockets_awaited_.reset();
   context_.reset();
+  ::close(wake_descriptor_);
+  ::close(timer_descriptor_);
 }
 
 void IoThread::run() {
   CHECK(current_thread == nullptr, "an I/O thread's loop started inside another");
   current_thread = this;
   pthread_setname_np(pthread_self(), name_.substr(0, 15).c_str());
-  auto guard = boost::asio::make_work_guard(*context_);
   while (!stopped_.load(std::memory_order_acquire)) run_round();
   // A closed connection releases its calls in a chain of tasks, and calls in process would leak if it were cut off. The
   // limit is for tasks that post themselves again.
@@ -278,25 +242,45 @@ void IoThread::stop() {
   wake();
 }
 
-void IoThread::wake() {
-  boost::asio::post(*context_, [] {});
+void IoThread::wake() { ::eventfd_write(wake_descriptor_, 1); }
+
+boost::asio::io_context& IoThread::context() {
+  asio_has_work_ = true;
+  return *context_;
 }
 
 void IoThread::run_round() {
-  bool more = !flushes_.empty() || sockets_.has_work();
-  if (!more && inbox_->try_sleep()) {
-    sockets_awaited_->arm();
-    turn_.reset();
-    context_->run_one();
-    inbox_->awake();
-  }
+  if (!has_work()) wait_for_events();
   turn_.reset();
   sockets_.poll(turn_);
-  turn_.reset();
-  for (int i = 0; i < kHandlersPerRound && context_->poll_one() != 0; ++i) {
-  }
+  if (asio_has_work_) run_asio_handlers();
+  run_timers();
   run_posted();
   run_flushes();
+}
+
+void IoThread::wait_for_events() {
+  const bool in_asio = asio_has_work_;
+  if (!inbox_->try_sleep(!in_asio)) return;
+  if (in_asio) {
+    if (!sockets_awaited_) sockets_awaited_ = std::make_unique<SocketsAwaited>(*context_, sockets_);
+    sockets_awaited_->arm();
+    turn_.reset();
+    context_->restart();
+    context_->run_one();
+  } else {
+    sockets_.wait();
+  }
+  inbox_->awake();
+}
+
+void IoThread::run_asio_handlers() {
+  turn_.reset();
+  context_->restart();
+  for (int i = 0; i < kHandlersPerRound && context_->poll_one() != 0; ++i) {
+  }
+  asio_has_work_ = !context_->stopped();  // it stops when no operation is left
+  if (!asio_has_work_) sockets_awaited_.reset();
 }
 
 void IoThread::run_posted() {
@@ -343,6 +327,21 @@ void IoThread::post(Task task) {
   if (inbox_->put(std::move(task)) == Inbox::Wake::yes) wake();
 }
 
+void IoThread::dispatch(Task task) {
+  if (!inbox_->try_borrow()) return post(std::move(task));
+  const IoThread* const caller = std::exchange(current_thread, this);
+  turn_.reset();
+  std::exchange(task, {})();
+  run_flushes();
+  current_thread = caller;
+  if (inbox_->give_back(has_work() || asio_has_work_) == Inbox::Wake::yes) wake();
+}
+
+void IoThread::relay(env::Executor& target, Task task) {
+  if (!running_here()) return target.post(std::move(task));
+  post([&target, task = std::move(task)]() mutable { target.dispatch(std::move(task)); });
+}
+
 bool IoThread::running_here() const { return current_thread == this; }
 
 env::TimerId IoThread::post_at(env::Instant when, Task task) {
@@ -379,14 +378,18 @@ void IoThread::arm_timer() {
   env::Instant earliest = timers_->earliest();
   if (timers_->armed_for && *timers_->armed_for <= earliest) return;
   timers_->armed_for = earliest;
-  timers_->asio_timer.expires_after(std::max(earliest - clock_.now(), env::Duration(0)));
-  timers_->asio_timer.async_wait([this](const boost::system::error_code& error) {
-    if (error) return;
-    timers_->armed_for.reset();
-    env::Instant now = clock_.now();
-    while (!timers_->empty() && timers_->earliest() <= now) timers_->pop()();
-    arm_timer();
-  });
+  const int64_t left = std::max<int64_t>(std::chrono::nanoseconds(earliest - clock_.now()).count(), 1);
+  const itimerspec once{.it_value = {.tv_sec = left / 1'000'000'000, .tv_nsec = left % 1'000'000'000}};
+  ::timerfd_settime(timer_descriptor_, 0, &once, nullptr);
+}
+
+void IoThread::run_timers() {
+  if (!sockets_.take_alarm(Alarm::timer)) return;
+  turn_.reset();
+  const env::Instant now = clock_.now();
+  while (!timers_->empty() && timers_->earliest() <= now) timers_->pop()();
+  timers_->armed_for.reset();
+  arm_timer();
 }
 
 struct IoPool::Runner {

@@ -6,15 +6,14 @@
 // connection. The ready sockets share one turn (limits::TurnDeadline), as do the timers. Each task and each flush has
 // its own.
 //
-// SocketPoller uses epoll to tell a thread which of its sockets are ready. IoPool owns a fixed number of I/O threads. A
-// Pollable receives a socket's events, and a Flushable has output to write at the end of a round.
+// The loop sleeps in the SocketPoller. Boost.Asio takes part only while it has work, such as opening a connection.
+//
+// IoPool owns a fixed number of I/O threads. A Flushable has output to write at the end of a round.
 #pragma once
 
-#include <array>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
-#include <deque>
 #include <memory>
 #include <optional>
 #include <string>
@@ -24,72 +23,14 @@
 #include "base/task.h"
 #include "env/clock.h"
 #include "env/executor.h"
-#include "limits/client_id.h"
 #include "limits/turn_deadline.h"
+#include "net/socket_poller.h"
 
 namespace boost::asio {
 class io_context;
 }
 
 namespace holdfast::net {
-
-// The kernel's latest events for a socket. `ended`: the peer sends no more, or the socket failed.
-struct SocketEvents {
-  bool readable = false;
-  bool writable = false;
-  bool ended = false;
-};
-
-class Pollable {
- public:
-  virtual ~Pollable() = default;
-  // Called for changes only. A handler that stops reading before the socket is empty must therefore call
-  // SocketPoller::again(). The socket is empty after EAGAIN, or after a read that returned fewer bytes than requested,
-  // unless `ended` was reported.
-  virtual void on_ready(SocketEvents events) = 0;
-
- private:
-  friend class SocketPoller;
-  size_t queue_ = 0;
-  std::optional<SocketEvents> pending_;  // set while it is in its queue
-};
-
-// Reports which sockets of an I/O thread are readable or writable, with edge-triggered epoll. Each socket is registered
-// once, for both directions. Waiting for the next request then needs no system call. Boost.Asio needs one for each
-// request, which is a tenth of the cost of a small request.
-//
-// The peers' hosts take turns, so that one with hundreds of busy connections delays the others no more than one does.
-//
-// Used on the I/O thread, or before it runs.
-class SocketPoller {
- public:
-  SocketPoller();
-  ~SocketPoller();
-  SocketPoller(const SocketPoller&) = delete;
-  SocketPoller& operator=(const SocketPoller&) = delete;
-
-  // `socket` must be non-blocking and stay open until remove(). Returns false and sets errno if the kernel refuses.
-  bool add(int socket, Pollable& who, limits::HostId host = {});
-  void remove(int socket, Pollable& who);
-  // Calls on_ready({.readable}) at the socket's next turn, even without new input.
-  void again(Pollable& who) { enqueue(who, {.readable = true}); }
-
-  // Calls on_ready() for some sockets, until the turn is over. Never blocks.
-  void poll(limits::TurnDeadline& turn);
-  bool has_work() const { return more_ || !turns_.empty(); }
-  // A descriptor that is readable when poll() has events, for the loop to wait on.
-  int descriptor() const { return descriptor_; }
-
- private:
-  void read_events();
-  void enqueue(Pollable& who, SocketEvents events);
-
-  const int descriptor_;
-  bool more_ = false;  // the kernel may have further events
-  // Ready sockets, by the hash of their host (stochastic fair queuing). Null for one that was removed meanwhile.
-  std::array<std::deque<Pollable*>, 128> queues_;
-  std::deque<size_t> turns_;  // the queues that aren't empty, the next one first
-};
 
 // An object (a connection) whose output is written at the end of the loop's round.
 class Flushable {
@@ -117,14 +58,26 @@ class IoThread final : public env::Executor {
 
   // env::Executor. post() wakes the loop at most once per round.
   void post(Task task) override;
+  // If the loop sleeps, runs `task` and writes its output on the caller's thread. All other work stays with the loop.
+  void dispatch(Task task) override;
+  void relay(env::Executor& target, Task task) override;
   env::TimerId post_at(env::Instant when, Task task) override;
   void cancel(env::TimerId id) override;
   const env::Clock& clock() const override { return clock_; }
   bool running_here() const override;
 
+  // Lets this thread's connections encrypt large output on `helpers`. Call it before run(). They must be stopped after
+  // the loop, and before this object is destroyed.
+  void set_tls_helpers(std::vector<env::Executor*> helpers) { tls_helpers_ = std::move(helpers); }
+
   // For use inside net/, on this thread only (or before run()).
-  boost::asio::io_context& context() { return *context_; }  // for rare work: accepting, connecting, names
+  // For rare work: connecting, names. Start operations in the same task, or in the handler of an earlier one.
+  boost::asio::io_context& context();
   SocketPoller& sockets() { return sockets_; }
+  // Returns each in turn, or null if there is none.
+  env::Executor* next_tls_helper() {
+    return tls_helpers_.empty() ? nullptr : tls_helpers_[tls_turn_++ % tls_helpers_.size()];
+  }
   limits::TurnDeadline& turn() { return turn_; }
   // Calls flush() once before the loop waits again. If called from within flush(), this happens in the next round.
   void flush_later(Flushable& connection);
@@ -140,6 +93,8 @@ class IoThread final : public env::Executor {
   };
   Scratch& scratch() { return scratch_; }
 
+  // Thread-safe. For sockets that start no asynchronous operation.
+  boost::asio::io_context& passive_context() { return *context_; }
   // Thread-safe. Number of connections assigned to this thread.
   size_t connections() const { return connections_.load(std::memory_order_relaxed); }
   void count_connection(int delta) { connections_.fetch_add(delta, std::memory_order_relaxed); }
@@ -150,6 +105,10 @@ class IoThread final : public env::Executor {
   class SocketsAwaited;
 
   void run_round();
+  bool has_work() const { return !flushes_.empty() || sockets_.has_work(); }
+  void wait_for_events();
+  void run_asio_handlers();
+  void run_timers();
   void run_posted();
   void run_flushes();
   void arm_timer();
@@ -159,11 +118,15 @@ class IoThread final : public env::Executor {
   const std::string name_;
   limits::TurnDeadline turn_{clock_};
   SocketPoller sockets_;
+  const int wake_descriptor_, timer_descriptor_;
+  bool asio_has_work_ = false;
   std::unique_ptr<boost::asio::io_context> context_;
   std::unique_ptr<SocketsAwaited> sockets_awaited_;
   std::unique_ptr<Inbox> inbox_;
   std::unique_ptr<Timers> timers_;
   Scratch scratch_;
+  std::vector<env::Executor*> tls_helpers_;
+  size_t tls_turn_ = 0;
   std::vector<Flushable*> flushes_;
   std::vector<Flushable*> flushing_;
   std::vector<Task> batch_;

@@ -71,10 +71,14 @@ std::string address_of(const StreamProtocol::endpoint& client) {
 
 // The listener's state, shared with its connections. Each I/O thread has its own list of connections and uses only
 // that.
-class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
+class Listener::Core final : public Pollable, public std::enable_shared_from_this<Listener::Core> {
  public:
   Core(IoPool& pool, ListenerOptions options, Logger& log)
-      : pool_(pool), options_(std::move(options)), log_(log), shards_(pool.size()), acceptor_(pool.at(0).context()) {}
+      : pool_(pool),
+        options_(std::move(options)),
+        log_(log),
+        shards_(pool.size()),
+        acceptor_(pool.at(0).passive_context()) {}
 
   absl::Status prepare();
   absl::Status start(ChooseProtocol choose);
@@ -104,6 +108,7 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   uint16_t bound_port() const;
   void accept_soon();
   void accept();
+  void on_ready(SocketEvents) override { accept(); }
   // Serves or closes the connection. Returns false if it waits for a ticket; accept() is called afterwards.
   bool admit(size_t thread_index, StreamSocket socket, const std::string& address, env::Duration waited);
   bool may_wait(env::Duration waited);
@@ -131,7 +136,7 @@ class Listener::Core : public std::enable_shared_from_this<Listener::Core> {
   std::atomic<State> state_{State::open};
   // Used on thread 0 only:
   Acceptor acceptor_;
-  bool accepting_ = false;
+  bool is_polled_ = false;
   bool warned_of_limit_ = false;
   env::Instant minute_end_{};
   env::Duration wait_left_{};  // for tickets, until minute_end_
@@ -278,16 +283,19 @@ void Listener::Core::accept_soon() {
 }
 
 void Listener::Core::accept() {
-  if (accepting_ || pause_timer_ != 0 || state_ != State::open) return;
+  if (pause_timer_ != 0 || state_ != State::open) return;
+  SocketPoller& poller = pool_.at(0).sockets();
+  is_polled_ = is_polled_ || poller.add(acceptor_.native_handle(), *this);
+  if (!is_polled_) return pause_accepting({errno, boost::system::system_category()});
   for (int i = 0; i < kAcceptsPerEvent; ++i) {
     if (counters_.open.load(std::memory_order_relaxed) >= max_connections_) return;  // remove() resumes
     const size_t index = pool_.least_loaded();
     IoThread& thread = pool_.at(index);
-    StreamSocket socket(thread.context());
+    StreamSocket socket(thread.passive_context());
     error_code error;
     StreamProtocol::endpoint client;
     acceptor_.accept(socket, client, error);
-    if (error == boost::asio::error::would_block || error == boost::asio::error::try_again) break;
+    if (error == boost::asio::error::would_block || error == boost::asio::error::try_again) return;
     if (error == boost::asio::error::connection_aborted || error == boost::asio::error::interrupted) continue;
     if (error) {
       pause_accepting(error);
@@ -296,11 +304,7 @@ void Listener::Core::accept() {
     counters_.accepted.fetch_add(1, std::memory_order_relaxed);
     if (!admit(index, std::move(socket), address_of(client), {})) return;
   }
-  accepting_ = true;
-  acceptor_.async_wait(Acceptor::wait_read, [self = shared_from_this()](const error_code& e) {
-    self->accepting_ = false;
-    if (!e) self->accept();
-  });
+  poller.again(*this);
 }
 
 bool Listener::Core::admit(size_t thread_index, StreamSocket socket, const std::string& address, env::Duration waited) {
@@ -416,6 +420,7 @@ void Listener::Core::remove(size_t thread_index, Connection& connection) {
 }
 
 void Listener::Core::close_acceptor() {
+  if (std::exchange(is_polled_, false)) pool_.at(0).sockets().remove(acceptor_.native_handle(), *this);
   error_code ignored;
   acceptor_.close(ignored);
   pool_.at(0).cancel(std::exchange(pause_timer_, 0));

@@ -250,6 +250,13 @@ absl::Status TlsContext::check_revocation(SSL* ssl) const {
   return absl::OkStatus();
 }
 
+namespace {
+// SSL_get_error() needs an empty queue. Looking costs much less than clearing.
+void forget_errors() {
+  if (ERR_peek_error() != 0) ERR_clear_error();
+}
+}  // namespace
+
 TlsFilter::TlsFilter(std::shared_ptr<TlsContext> context)
     : context_(std::move(context)), ssl_(SSL_new(context_->context_)) {
   CHECK(ssl_ != nullptr, "out of memory for TLS");
@@ -296,7 +303,7 @@ bool TlsFilter::flooded() const {
 
 TlsFilter::Outcome TlsFilter::feed(std::string_view cipher, char* buffer, size_t buffer_size,
                                    const std::function<void(std::string_view)>& plain) {
-  ERR_clear_error();
+  forget_errors();
   if (!cipher.empty()) {
     int written = BIO_write(SSL_get_rbio(ssl_), cipher.data(), static_cast<int>(cipher.size()));
     CHECK(written == static_cast<int>(cipher.size()), "out of memory for TLS");
@@ -319,11 +326,12 @@ TlsFilter::Outcome TlsFilter::feed(std::string_view cipher, char* buffer, size_t
     if (size <= 0) return fail(size);
     useless_records_ = 0;
     plain(std::string_view(buffer, static_cast<size_t>(size)));
+    if (SSL_has_pending(ssl_) == 0 && BIO_ctrl_pending(SSL_get_rbio(ssl_)) == 0) return Outcome::open;
   }
 }
 
 TlsFilter::Outcome TlsFilter::encrypt(std::string_view plain, std::string& cipher) {
-  ERR_clear_error();
+  if (!plain.empty()) forget_errors();
   while (!plain.empty()) {
     int size = SSL_write(ssl_, plain.data(), static_cast<int>(plain.size()));
     if (size <= 0) {

@@ -106,6 +106,28 @@ void ThreadExecutor::forget_cancelled_deadlines() {
   std::make_heap(deadlines_.begin(), deadlines_.end());
 }
 
+env::Instant ThreadExecutor::aligned(env::Instant when, env::Duration interval) const {
+  // Rare work gains nothing.
+  if (interval <= env::Duration::zero() || interval > std::chrono::seconds(5)) return when;
+  return origin_ + (when - origin_ + interval / 2) / interval * interval;
+}
+
+// Linux often lets a woken thread wait for the end of the running one's time slice, which takes milliseconds. On a busy
+// machine, the task gives away at most half of its time.
+void ThreadExecutor::yield() {
+  constexpr env::Duration kInterval = std::chrono::microseconds(100);
+  const env::Instant began = clock_.now();
+  if (began < next_yield_) return;
+  std::this_thread::yield();
+  const env::Instant now = clock_.now();
+  next_yield_ = now + std::max(kInterval, now - began);
+}
+
+bool ThreadExecutor::is_idle() {
+  MutexLock lock(mutex_);
+  return asleep_ && !dispatching_;
+}
+
 bool ThreadExecutor::running_here() const { return current_executor == this; }
 
 void ThreadExecutor::run() {

@@ -41,6 +41,9 @@ class ThreadExecutor final : public env::Executor {
   env::TimerId post_at(env::Instant when, Task task) override;
   void cancel(env::TimerId id) override;
   const env::Clock& clock() const override { return clock_; }
+  env::Instant aligned(env::Instant when, env::Duration interval) const override;
+  void yield() override;
+  bool is_idle() override;
   bool running_here() const override;
   // CPU time that the thread has used. Any thread, but not after stop().
   env::Duration cpu_time();
@@ -62,6 +65,9 @@ class ThreadExecutor final : public env::Executor {
 
   const env::Clock& clock_;
   const std::string name_;
+  const env::Instant origin_ = clock_.now();  // of aligned(); members on one machine must not tick together
+
+  env::Instant next_yield_;  // used by tasks
 
   Mutex mutex_;
   CondVar wake_;

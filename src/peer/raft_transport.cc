@@ -11,6 +11,8 @@ namespace {
 // Limit for members that have contacted this one without being peers. Clusters are small, and a hostile client must not
 // fill the memory.
 constexpr size_t kRemotesMax = 64;
+// The caller encrypts and sends this much itself. That takes about as long as waking the I/O thread.
+constexpr size_t kDispatchedBytesMax = 32 << 10;
 }  // namespace
 
 struct RaftTransport::Standing {
@@ -43,7 +45,10 @@ void RaftTransport::stop(Task stopped) {
 }
 
 void RaftTransport::send(std::vector<raft::Message> messages) {
-  parts_.thread.post([this, messages = std::move(messages)]() mutable { send_now(std::move(messages)); });
+  size_t bytes = 0;
+  for (const raft::Message& message : messages) bytes += footprint(message);
+  Task task = [this, messages = std::move(messages)]() mutable { send_now(std::move(messages)); };
+  bytes <= kDispatchedBytesMax ? parts_.thread.dispatch(std::move(task)) : parts_.thread.post(std::move(task));
 }
 
 void RaftTransport::send_now(std::vector<raft::Message> messages) {

@@ -5,6 +5,7 @@ import shutil
 import socket
 import ssl
 import struct
+import subprocess
 import unittest
 import urllib.request
 
@@ -52,6 +53,17 @@ class PeerTls(unittest.TestCase):
         rest[0].etcdctl("put", "k", "after")
         leader.start().wait_ready()
         self.assertEqual(leader.get("k"), "after")
+
+    def test_helper_threads_encrypt_large_appends_and_snapshots(self):
+        cluster = self.start(*[harness.HOLDFAST] * 3,
+                             flags=[*self.flags, "--io-threads=4", "--snapshot-count=50", "--snapshot-catchup-entries=10"])
+        forwarding, absent = cluster.followers()
+        absent.kill()
+        subprocess.run([harness.BENCH, "put", f"--endpoint={forwarding.url}", "--requests=300", "--connections=2",
+                        "--streams=4", "--value-size=10", "--value-size-max=200000", "--timeout=60s"], check=True)
+        absent.start().wait_ready()
+        cluster.assert_equal_hashes(self)
+        self.assertTrue(absent.has_said("received and saved database snapshot"))
 
     def calls(self, certificate, *flags, version=ssl.TLSVersion.TLSv1_3, ciphers="DEFAULT"):
         """Returns whether a member with these flags sends a request to a peer with this certificate."""

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include <boost/asio/io_context.hpp>
+#include <boost/asio/post.hpp>
 #include <future>
 #include <thread>
 
@@ -117,6 +119,46 @@ TEST(IoThread, TasksPostedAfterStopAreDiscarded) {
   p.io().post_after(std::chrono::hours(1), [token, &ran] { ran = true; });
   EXPECT_EQ(token.use_count(), 1);
   EXPECT_FALSE(ran);
+}
+
+TEST(IoThread, DispatchedTasksKeepTheirOrderAndNeverOverlap) {
+  Pool p;
+  constexpr int kTasks = 3000;
+  int total = 0;
+  std::array<int, 3> counts = {};
+  {
+    std::vector<std::jthread> callers;
+    for (int& count : counts)
+      callers.emplace_back([&] {
+        for (int i = 0; i < kTasks; ++i) {
+          p.io().dispatch([&, i] {
+            EXPECT_TRUE(p.io().running_here());
+            EXPECT_EQ(count++, i);
+            ++total;
+          });
+          if (i % 10 == 0) p.run([] {});
+        }
+      });
+  }
+  p.run([&] { EXPECT_EQ(total, 3 * kTasks); });
+}
+
+TEST(IoThread, TheLoopWakesForWorkThatADispatchedTaskLeaves) {
+  Pool p;
+  const std::function<void(Task)> ways[] = {
+      [&](Task task) { p.io().post(std::move(task)); },
+      [&](Task task) { p.io().post_after(std::chrono::microseconds(1), std::move(task)); },
+      [&](Task task) { boost::asio::post(p.io().context(), std::move(task)); }};
+  for (const auto& leave : ways)
+    for (std::thread::id ran_on; ran_on != std::this_thread::get_id(); std::this_thread::yield()) {
+      std::promise<void> done;
+      const std::future<void> finished = done.get_future();
+      p.io().dispatch([&] {
+        ran_on = std::this_thread::get_id();
+        leave([done = std::move(done)]() mutable { done.set_value(); });
+      });
+      finished.wait();
+    }
 }
 
 }  // namespace

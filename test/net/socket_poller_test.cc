@@ -193,5 +193,19 @@ TEST_F(SocketPollerTest, HostsTakeTurns) {
   EXPECT_EQ(other.told.size(), 1u);
 }
 
+TEST_F(SocketPollerTest, EventsOfARemovedSocketDoNotReachItsSuccessor) {
+  Watched first(poller);
+  first.send("x");
+  poller.wait();
+  first.leave();
+  Watched second(poller);
+  ASSERT_EQ(second.here, first.here);
+  poll();
+  poll();
+  EXPECT_TRUE(first.told.empty());
+  ASSERT_EQ(second.told.size(), 1u);
+  EXPECT_FALSE(second.told[0].readable);
+}
+
 }  // namespace
 }  // namespace holdfast::net
