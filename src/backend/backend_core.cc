@@ -129,8 +129,11 @@ size_t thread_spread() {
   return static_cast<size_t>((reinterpret_cast<uintptr_t>(&anchor) * 0x9E3779B97F4A7C15u) >> 40);
 }
 
-void write_side(const SideBatch& side, Engine::Writer& writer) {
-  for (const RevisionKey& key : side.erased) writer.erase(Bucket::key, RevisionKeyBytes(key));
+void write_side(const SideBatch& side, Engine::Writer& writer, env::Executor& committer) {
+  for (const RevisionKey& key : side.erased) {
+    writer.erase(Bucket::key, RevisionKeyBytes(key));
+    committer.yield();
+  }
   for (const std::string& key : side.erased_chunks) writer.erase(Bucket::index, key);
   for (const SideBatch::Put& put : side.puts) writer.put(put.bucket, put.key, put.value);
   for (const SideBatch::Put& put : side.repairs) writer.repair(put.bucket, put.key, put.value);
@@ -225,7 +228,7 @@ bool BackendCore::execute(Work& work) {
     drop_batch(work.batch);
   }
   if (work.side) {
-    if (!write([&](Engine::Writer& writer) { write_side(*work.side, writer); })) return false;
+    if (!write([&](Engine::Writer& writer) { write_side(*work.side, writer, environment_.committer); })) return false;
     for (const SideBatch::Put& put : work.side->repairs) engine_->damage().remove_record(put.key);
   }
   if (work.defragmented) {
@@ -324,7 +327,8 @@ void BackendCore::settle(Backend::LastChanges last_changes) {
   if (last_changes != nullptr && !disk_full.load(std::memory_order_relaxed))
     last_changes(committed_view().reader(), side);
   absl::Status status;
-  if (!side.puts.empty()) status = engine_->commit([&](Engine::Writer& writer) { write_side(side, writer); });
+  if (!side.puts.empty())
+    status = engine_->commit([&](Engine::Writer& writer) { write_side(side, writer, environment_.committer); });
   if (status.ok() || absl::IsResourceExhausted(status)) status = engine_->settle();
   if (!absl::IsResourceExhausted(status) && !is_damage(status)) require(status);
 }

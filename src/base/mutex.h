@@ -77,6 +77,7 @@ class ABSL_LOCKABLE FairSharedMutex {
  private:
   friend class ReadLock;
   friend class WriteLock;
+  friend class TryWriteLock;
   pthread_rwlock_t lock_;
 };
 
@@ -101,6 +102,22 @@ class ABSL_SCOPED_LOCKABLE WriteLock {
   WriteLock(const WriteLock&) = delete;
   WriteLock& operator=(const WriteLock&) = delete;
   ~WriteLock() ABSL_UNLOCK_FUNCTION() { pthread_rwlock_unlock(lock_); }
+
+ private:
+  pthread_rwlock_t* const lock_;
+};
+
+// Takes the lock for writing only if that needs no wait. The compiler doesn't check its use.
+class TryWriteLock {
+ public:
+  explicit TryWriteLock(FairSharedMutex& mutex)
+      : lock_(pthread_rwlock_trywrlock(&mutex.lock_) == 0 ? &mutex.lock_ : nullptr) {}
+  TryWriteLock(const TryWriteLock&) = delete;
+  TryWriteLock& operator=(const TryWriteLock&) = delete;
+  ~TryWriteLock() {
+    if (lock_ != nullptr) pthread_rwlock_unlock(lock_);
+  }
+  explicit operator bool() const { return lock_ != nullptr; }
 
  private:
   pthread_rwlock_t* const lock_;

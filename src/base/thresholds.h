@@ -112,7 +112,7 @@ struct Thresholds {
   size_t catchup_entry_bytes = 32 << 10;
   // Entries from the log's files that may be on their way to one follower.
   size_t catchup_window_bytes = 8 << 20;
-  // Committed entries that may wait to be applied. Above that, new requests are rejected (PUT-02).
+  // Committed entries that may wait to be applied. Above that, consensus::ApplyLag may reject new requests.
   size_t apply_gap_entries = 5000;
   // Results are sent in groups, because a task and a wake-up for each would cost more than they do. The limit keeps the
   // first result from waiting for more than about 100 us of applying.

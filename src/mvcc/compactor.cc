@@ -22,6 +22,8 @@ constexpr env::Duration kDamagePoll = std::chrono::seconds(5);
 constexpr env::Duration kLongWait = std::chrono::seconds(1);
 // Number of index steps in one task, so that the executor can run other tasks in between.
 constexpr int kIndexStepsPerTask = 8;
+// A step doesn't grow beyond this size of records. The pages that it copies must fit into the reserve of a full disk.
+constexpr size_t kGrownStepBytesMax = 2 << 20, kRecordHeaderBytes = 32;
 
 double milliseconds(env::Duration d) { return std::chrono::duration<double, std::milli>(d).count(); }
 
@@ -125,6 +127,7 @@ void Compactor::compact_index() {
     const env::Instant begin = core_.environment.background.now();
     const KeyIndex::Step step = core_.index.compact(index_position_, at, kept_list_);
     longest_pause_ = std::max(longest_pause_, core_.environment.background.now() - begin);
+    core_.environment.background.yield();
     if (step == KeyIndex::Step::end) {
       core_.metrics.index_compaction_pause_ms.observe(milliseconds(longest_pause_));
       return begin_walk();
@@ -138,13 +141,19 @@ void Compactor::begin_walk() {
   kept_.emplace(kept_list_);
   hash_.emplace(jobs_.front()->previous, jobs_.front()->at);
   position_ = {0, 0};
+  step_began_ = core_.environment.background.now();
   core_.post_step(&Compactor::walk);
 }
 
 void Compactor::walk() {
   const env::Instant begin = core_.environment.background.now();
   const int64_t at = jobs_.front()->at;
-  const int limit = std::max(core_.options.compaction_batch_limit, 1);
+  const int least = std::max(core_.options.compaction_batch_limit, 1);
+  const env::Duration step_time = begin - std::exchange(step_began_, begin);
+  const int limit =
+      core_.options.paces_compaction && !core_.backend.disk_full() ? core_.pace.step_records(least, step_time) : least;
+  size_t bytes = 0;
+  bool is_full = false;
   backend::SideBatch side;
   int records = 0;
   const RevisionPair from = position_;
@@ -161,10 +170,14 @@ void Compactor::walk() {
       if (key.revision.main == at ? mutant_deletes(key, stays) : !stays) side.erased.push_back(key);
       hash_->add(key, value, stays, kept_->empty());
       position_ = {key.revision.main, key.revision.sub + 1};
-      return ++records < limit;
+      bytes += kRecordHeaderBytes + value.size();
+      ++records;
+      core_.environment.background.yield();
+      is_full = records >= limit || (records >= least && bytes >= kGrownStepBytesMax);
+      return !is_full;
     });
     status = view.status();
-    if (status.ok() && (records < limit ? !kept.has_found_all() : kept.has_skipped())) {
+    if (status.ok() && (is_full ? kept.has_skipped() : !kept.has_found_all())) {
       const absl::Status missing = view.report_damage("the record of a key is missing");
       if (view.has_skipped_values()) status = missing;  // it may be one of those, with a damaged key
     }
@@ -178,7 +191,7 @@ void Compactor::walk() {
     return core_.post_step_after(kDamagePoll, &Compactor::walk);
   }
   deleted_ += static_cast<int64_t>(side.erased.size());
-  const bool last = records < limit;
+  const bool last = !is_full;
   if (last) {
     side.puts.push_back({backend::Bucket::meta, std::string(backend::kFinishedCompactKey),
                          std::string(backend::RevisionKeyBytes(RevisionPair{at, 0}).view())});
@@ -215,6 +228,7 @@ void Compactor::finish() {
     mark<"mvcc.compactions_overlap">();
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");
   }
+  core_.pace.on_finished();
   kept_.reset();
   kept_list_.clear();
   kept_list_.shrink_to_fit();

@@ -78,7 +78,7 @@ class Compactor {
   bool has_many_uncovered_ = false;  // reading them maps much of the file
 
   // State of the running job.
-  env::Instant began_;
+  env::Instant began_, step_began_;
   bool wait_reported_ = false;
   env::Duration longest_pause_{};
   std::string index_position_;

@@ -163,8 +163,10 @@ absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::Sid
   if (side.erased.empty()) return absl::OkStatus();
   const backend::RevisionKeyBytes first_erased(side.erased.front()), last_erased(side.erased.back());
   ChunkWriter writer(side);
+  auto erased = side.erased.begin();
   const auto keep_others = [&](const RecordSummary& record) {
-    if (!std::binary_search(side.erased.begin(), side.erased.end(), record.id)) writer.add(record);
+    while (erased != side.erased.end() && *erased < record.id) ++erased;
+    if (erased == side.erased.end() || record.id < *erased) writer.add(record);
   };
   state.scan(Bucket::index, first_erased, {}, [&](std::string_view last, std::string_view chunk) {
     if (visit_chunk(chunk, keep_others)) {

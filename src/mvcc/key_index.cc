@@ -7,6 +7,17 @@ namespace holdfast::mvcc {
 
 bool KeyIndex::get(std::string_view key, int64_t at, KeyVersions::State& state) const {
   ReadLock lock(mutex_);
+  return find(key, at, state);
+}
+
+bool KeyIndex::find(std::string_view key, int64_t at, KeyVersions::State& state) const {
+  const auto deferred = deferred_.empty() ? deferred_.end() : deferred_.find(absl::string_view(key.data(), key.size()));
+  if (deferred != deferred_.end())
+    for (auto change = deferred->second.rbegin(); change != deferred->second.rend(); ++change)
+      if (change->modified.main <= at) {
+        state = *change;
+        return state.version != 0;
+      }
   const KeyVersions* entry = tree_.find(key);
   return entry != nullptr && entry->get(at, state);
 }
@@ -18,22 +29,59 @@ void KeyIndex::prefetch(const std::string_view* keys, size_t count) const {
 
 KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision) {
   WriteLock lock(mutex_);
-  KeyVersions& entry = *tree_.find_or_insert(key);
   Before before;
-  KeyVersions::State state;
-  // The newest state, which may be from the same transaction.
-  if (entry.newest().main != 0 && entry.get(INT64_MAX, state)) before = {true, state.created, state.version};
-  entry.put(revision);
+  KeyVersions::State state;  // the newest one, which may be from the same transaction
+  if (const TryWriteLock no_scan(scan_mutex_); no_scan) {
+    merge_deferred();
+    KeyVersions& entry = *tree_.find_or_insert(key);
+    if (entry.newest().main != 0 && entry.get(INT64_MAX, state)) before = {true, state.created, state.version};
+    entry.put(revision);
+  } else {
+    if (find(key, INT64_MAX, state)) before = {true, state.created, state.version};
+    defer(key, {revision, before.existed ? before.created : revision.main, before.version + 1});
+  }
   if (!before.existed) alive_.fetch_add(1, std::memory_order_relaxed);
   return before;
 }
 
 bool KeyIndex::tombstone(std::string_view key, RevisionPair revision) {
   WriteLock lock(mutex_);
-  KeyVersions* entry = tree_.find(key);
-  if (entry == nullptr || !entry->tombstone(revision)) return false;
+  if (const TryWriteLock no_scan(scan_mutex_); no_scan) {
+    merge_deferred();
+    KeyVersions* entry = tree_.find(key);
+    if (entry == nullptr || !entry->tombstone(revision)) return false;
+  } else {
+    if (KeyVersions::State state; !find(key, INT64_MAX, state)) return false;
+    defer(key, {revision});
+  }
   alive_.fetch_sub(1, std::memory_order_relaxed);
   return true;
+}
+
+void KeyIndex::defer(std::string_view key, const KeyVersions::State& state) {
+  if (deferred_.empty()) complete_to_ = state.modified.main - 1;
+  deferred_[std::string(key)].push_back(state);
+  // Overlapping scans of old revisions could keep the tree for ever.
+  if (++deferred_changes_ >= step_keys_) complete_to_ = INT64_MIN;
+}
+
+void KeyIndex::merge_deferred() const {
+  if (deferred_.empty()) return;
+  for (const auto& [key, changes] : deferred_) {
+    KeyVersions& entry = *tree_.find_or_insert(key);
+    for (const KeyVersions::State& change : changes)
+      change.version == 0 ? void(entry.tombstone(change.modified)) : entry.put(change.modified);
+  }
+  deferred_.clear();
+  deferred_changes_ = 0;
+  complete_to_ = INT64_MAX;
+}
+
+void KeyIndex::prepare_scan(int64_t at) const {
+  if (at <= complete_to_) return;
+  WriteLock no_scan(scan_mutex_);
+  WriteLock lock(mutex_);
+  merge_deferred();
 }
 
 namespace {
@@ -49,7 +97,8 @@ void continue_behind(std::string& from, std::string_view key) {
 KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t at, Found found) const {
   Step step = Step::end;
   size_t visited = 0;
-  ReadLock lock(mutex_);
+  prepare_scan(at);
+  ReadLock lock(scan_mutex_);
   tree_.visit(from, [&](KeyVersions& entry) {
     if (!before_end(entry.key(), end)) return false;
     KeyVersions::State state;
@@ -64,7 +113,8 @@ KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t 
 
 KeyIndex::Step KeyIndex::count(std::string& from, std::string_view end, uint64_t& count) const {
   const uint64_t last = count + step_keys_;
-  ReadLock lock(mutex_);
+  prepare_scan(INT64_MAX);
+  ReadLock lock(scan_mutex_);
   tree_.visit(from, [&](KeyVersions& entry) {
     if (!before_end(entry.key(), end)) return false;
     if (++count < last) return true;
@@ -78,7 +128,9 @@ KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<Revi
   Step step = Step::end;
   size_t visited = 0;
   std::vector<std::string> dead;
+  WriteLock no_scan(scan_mutex_);
   WriteLock lock(mutex_);
+  merge_deferred();
   tree_.visit(from, [&](KeyVersions& entry) {
     std::optional<RevisionPair> stays;
     if (entry.compact(at, stays) == KeyVersions::Left::nothing) dead.emplace_back(entry.key());
@@ -95,7 +147,8 @@ KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<Revi
 KeyIndex::Step KeyIndex::keep(std::string& from, int64_t at, std::vector<RevisionPair>& kept) const {
   Step step = Step::end;
   size_t visited = 0;
-  ReadLock lock(mutex_);
+  prepare_scan(at);
+  ReadLock lock(scan_mutex_);
   tree_.visit(from, [&](KeyVersions& entry) {
     if (auto stays = entry.keep(at)) kept.push_back(*stays);
     if (++visited < step_keys_) return true;
@@ -108,6 +161,7 @@ KeyIndex::Step KeyIndex::keep(std::string& from, int64_t at, std::vector<Revisio
 
 void KeyIndex::restore(const std::string_view* keys, const Record* records, size_t count,
                        absl::FunctionRef<void(const Record&)> ignored) {
+  WriteLock no_scan(scan_mutex_);
   WriteLock lock(mutex_);
   tree_.prefetch(keys, count);
   for (size_t i = 0; i < count; ++i)
@@ -137,6 +191,7 @@ bool KeyIndex::restore_one(std::string_view key, const Record& record) {
 }
 
 size_t KeyIndex::size() const {
+  prepare_scan(INT64_MAX);
   ReadLock lock(mutex_);
   return tree_.size();
 }
@@ -147,6 +202,7 @@ void KeyIndex::check() const {
 }
 
 void KeyIndex::visit_entries(absl::FunctionRef<bool(KeyVersions&)> visit) const {
+  prepare_scan(INT64_MAX);
   ReadLock lock(mutex_);
   tree_.visit({}, visit);
 }

@@ -1,10 +1,13 @@
-// The index of all keys: it maps each key to its revisions, behind a reader-writer lock (etcd
-// server/storage/mvcc/index.go).
+// KeyIndex maps each key to its revisions (etcd server/storage/mvcc/index.go).
 //
 // Any thread reads, the apply owner writes, and compaction runs on a third thread. Every method holds the lock for at
 // most one step of keys. Longer scans release it after each step and continue after the last key. A reader at a
 // fixed revision still sees a consistent snapshot: later changes have higher revisions, and the store compacts the
 // index only when no reader of older revisions is left.
+//
+// put() and tombstone() don't wait for a scan. While one holds the tree, changes are deferred to a small table,
+// in which get() finds them. The next write that finds the tree free merges them, or else a scan that needs them
+// (docs/decisions/0106).
 #pragma once
 
 #include <atomic>
@@ -14,6 +17,7 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/container/flat_hash_map.h"
 #include "absl/functional/function_ref.h"
 #include "base/mutex.h"
 #include "base/thresholds.h"
@@ -79,12 +83,26 @@ class KeyIndex {
   void visit_entries(absl::FunctionRef<bool(KeyVersions&)> visit) const;
 
  private:
+  // The deferred changes of one key, in order. A tombstone has version 0.
+  using Deferred = absl::InlinedVector<KeyVersions::State, 1>;
+
+  bool find(std::string_view key, int64_t at, KeyVersions::State& state) const ABSL_SHARED_LOCKS_REQUIRED(mutex_);
+  void defer(std::string_view key, const KeyVersions::State& state) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // The caller must also hold scan_mutex_ for writing.
+  void merge_deferred() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Makes sure that the tree has all changes up to `at`.
+  void prepare_scan(int64_t at) const;
   bool restore_one(std::string_view key, const Record& record) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const size_t step_keys_;
   const size_t prefetch_keys_;
+  // Either lock allows reading the tree, and a change needs both. Nobody waits for the first while holding the second.
+  mutable FairSharedMutex scan_mutex_;
   mutable FairSharedMutex mutex_;
-  KeyTree tree_ ABSL_GUARDED_BY(mutex_);
+  mutable KeyTree tree_;
+  mutable absl::flat_hash_map<std::string, Deferred> deferred_ ABSL_GUARDED_BY(mutex_);
+  mutable size_t deferred_changes_ ABSL_GUARDED_BY(mutex_) = 0;
+  mutable std::atomic<int64_t> complete_to_ = INT64_MAX;  // a scan at a higher revision must merge first
   std::atomic<int64_t> alive_ = 0;
 };
 

@@ -133,6 +133,7 @@ void WriteTxn::end() {
     core_.current.store(begin_revision_.value + 1, std::memory_order_seq_cst);
     metrics.current_revision.set(static_cast<double>(begin_revision_.value + 1));
     metrics.keys.set(static_cast<double>(core_.index.alive()));
+    core_.pace.on_written(changes_.size(), core_.environment.background.clock());
   }
   if (ranges_ + puts_ + deletes_ > 1) metrics.txns.increment();
   if (ranges_ > 0) metrics.ranges.add(ranges_);

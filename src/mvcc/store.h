@@ -246,6 +246,7 @@ struct StoreOptions {
   // How often new records are added to the index snapshot. A start can't do without the value of a record that isn't in
   // it. 0: only when they are many.
   env::Duration index_snapshot_interval = env::Duration(0);
+  bool paces_compaction = false;  // steps grow beyond compaction_batch_limit with the rate of writes
 };
 
 struct StoreEnvironment {

@@ -12,6 +12,7 @@
 
 #include "base/mutex.h"
 #include "env/metrics.h"
+#include "mvcc/compaction_pace.h"
 #include "mvcc/compactor.h"
 #include "mvcc/key_index.h"
 #include "mvcc/pin.h"
@@ -138,6 +139,7 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   KeyIndex index;
   ReaderGate gate;
   Pins pins;
+  CompactionPace pace;
 
   // Written by the apply owner. A reader must enter the gate before it loads these two.
   std::atomic<int64_t> current = 1;

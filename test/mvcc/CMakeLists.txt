@@ -1,6 +1,7 @@
 holdfast_test(mvcc_key_value_test SOURCES key_value_test.cc DEPENDS mvcc)
 holdfast_test(mvcc_key_versions_test SOURCES key_versions_test.cc DEPENDS mvcc)
 holdfast_test(mvcc_key_tree_test SOURCES key_tree_test.cc DEPENDS mvcc)
+holdfast_test(mvcc_key_index_test SOURCES key_index_test.cc DEPENDS mvcc)
 holdfast_test(mvcc_store_test SOURCES store_test.cc DEPENDS mvcc os)
 holdfast_test(mvcc_store_model_test SOURCES store_model_test.cc DEPENDS mvcc os)
 holdfast_test(mvcc_store_threads_test SOURCES store_threads_test.cc DEPENDS mvcc os)
