@@ -20,6 +20,11 @@ struct Backend::Pending {
   bool asked = false;        // commit_at_boundary() was called; seals even if congested
   bool overdue = false;      // the batch is older than batch_interval
   bool awaits_room = false;  // in the committer's queue
+  // For BackendOptions::small_batch_bytes.
+  int intervals = 0;           // the batch's age when the timer fires
+  size_t operations_seen = 0;  // when it fired last
+  bool is_delayed = false;
+  bool has_settings = false;  // changes of members, users, alarms and the like
   bool in_hook = false;
   bool closed = false;
   // Tasks on the owner's executor hold a weak reference to this. It expires with the Backend.
@@ -29,7 +34,10 @@ struct Backend::Pending {
     return batch->operations() >= options.batch_limit || batch->record_bytes() >= options.thresholds.batch_bytes;
   }
   void seal(Backend& backend);
+  bool is_small() const { return !has_settings && batch->record_bytes() < options.small_batch_bytes; }
   void watch_age(Backend& backend);
+  void check_after(Backend& backend, int more_intervals);
+  void check_age(Backend& backend);
 };
 
 Backend::Backend(std::unique_ptr<Engine> engine, const BackendOptions& options, const BackendEnvironment& environment)
@@ -61,12 +69,14 @@ void Backend::set_commit_barrier(CommitBarrier barrier) { pending_->barrier = st
 void Backend::put(Bucket bucket, std::string_view key, std::string_view value) {
   CHECK(bucket != Bucket::key && !key.empty() && !pending_->closed);
   pending_->batch->put(bucket, key, value);
+  pending_->has_settings |= bucket != Bucket::lease;
   pending_->watch_age(*this);
 }
 
 void Backend::erase(Bucket bucket, std::string_view key) {
   CHECK(bucket != Bucket::key && !key.empty() && !pending_->closed);
   pending_->batch->put(bucket, key, std::nullopt);
+  pending_->has_settings |= bucket != Bucket::lease;
   pending_->watch_age(*this);
 }
 
@@ -78,15 +88,34 @@ char* Backend::append(const RevisionKey& key, size_t value_bytes) {
 }
 
 void Backend::Pending::watch_age(Backend& backend) {
-  if (timer != 0 || in_hook) return;
-  timer = backend.core_->environment().owner.post_after(options.batch_interval, [weak = std::weak_ptr<Backend*>(self)] {
-    auto alive = weak.lock();
-    if (!alive) return;
-    Pending& pending = *(*alive)->pending_;
-    pending.timer = 0;
-    pending.overdue = true;
-    (*alive)->entry_boundary();
-  });
+  if (in_hook) return;
+  if (timer == 0) {
+    intervals = 0;
+    operations_seen = 0;
+    check_after(backend, 1);
+  } else if (is_delayed && !is_small()) {
+    overdue = true;
+  }
+}
+
+void Backend::Pending::check_after(Backend& backend, int more_intervals) {
+  intervals += more_intervals;
+  timer = backend.core_->environment().owner.post_after(more_intervals * options.batch_interval,
+                                                        [weak = std::weak_ptr<Backend*>(self)] {
+                                                          if (const auto alive = weak.lock())
+                                                            (*alive)->pending_->check_age(**alive);
+                                                        });
+}
+
+// A commit writes some 30 KB and syncs twice, however little has changed. So a small batch waits as long as it grows.
+void Backend::Pending::check_age(Backend& backend) {
+  constexpr int kQuietIntervals = 9, kIntervalsMax = 100;
+  timer = 0;
+  const bool has_grown = std::exchange(operations_seen, batch->operations()) != batch->operations();
+  is_delayed = has_grown && is_small() && intervals < kIntervalsMax && !overdue;
+  if (is_delayed) return check_after(backend, kQuietIntervals);
+  overdue = true;
+  backend.entry_boundary();
 }
 
 void Backend::entry_boundary() {
@@ -116,6 +145,7 @@ void Backend::Pending::seal(Backend& backend) {
     hook(backend);
     in_hook = false;
   }
+  is_delayed = has_settings = false;
   BackendCore::Work work;
   work.done = std::move(done);
   done.clear();

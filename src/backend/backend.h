@@ -49,6 +49,8 @@ struct BackendOptions {
   QuotaSize quota_size = QuotaSize::in_use;
   Thresholds thresholds = {};
   bool maintains_itself = false;  // it scrubs the database, and defragments it when that is due
+  // A smaller batch of keys and leases waits while it grows, for up to 100 intervals (docs/decisions/0105).
+  size_t small_batch_bytes = 0;
 };
 
 struct BackendEnvironment {

@@ -31,7 +31,7 @@ struct LmdbOptions {
   // grow beyond it, so it is far above any quota. If the kernel refuses the size, it is halved, down to 1 GiB.
   uint64_t map_bytes = uint64_t{256} << 30;
   // Disk space that is reserved behind the last page. A large file has up to eight times as much, and one with many
-  // records has room for their tombstones too.
+  // records has room for their tombstones too. A nearly empty one on a roomy disk has 3/8 of it.
   uint64_t reserve_bytes = 8 << 20;
   // A file whose used pages are at most this large is verified completely when it is opened.
   uint64_t verified_bytes = 64 << 20;

@@ -300,7 +300,10 @@ void LmdbEnv::release_pages() const {
 bool LmdbEnv::reserve_space() {
   constexpr uint64_t kPart = 32;  // of the database
   const uint64_t used = counted_bytes(), length = file_->size().value_or(used);
-  const uint64_t reserve = std::clamp(used / kPart, options_.reserve_bytes, 8 * options_.reserve_bytes);
+  const bool is_small = used < options_.reserve_bytes / 16 &&
+                        files_.disk_space(env::parent_of(options_.path)).value_or(env::DiskSpace()).is_roomy();
+  const uint64_t reserve = is_small ? options_.reserve_bytes * 3 / 8
+                                    : std::clamp(used / kPart, options_.reserve_bytes, 8 * options_.reserve_bytes);
   if (mutant("backend.no_reserve")) return true;
   if (used + reserve / 2 > length && !extend_reserve(length, used + reserve / 4, used + reserve)) return false;
   reserve_for_tombstones(used + reserve / 2, length);

@@ -199,7 +199,13 @@ absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfS
   raft::HardState& state = log.contents.hard_state;
   std::vector<raft::Entry>& entries = log.contents.entries;
   const Index commit_by_log = state.commit;
-  const Index commit = std::max(state.commit, consistent_index);
+  Index commit = std::max(state.commit, consistent_index);
+  // The only voter has committed all that it has saved, but it stores the commit index later.
+  if (conf_state.voters == std::vector{log.member})
+    for (const raft::Entry& entry : entries) {
+      if (entry.index > consistent_index && entry.type != raft::EntryType::normal) break;
+      commit = std::max(commit, entry.index);
+    }
   if (commit > last_index(log))
     return make_status(absl::StatusCode::kDataLoss,
                        fmt::format("adjusted commit index {} exceeds the last WAL entry index {}", commit.value,

@@ -61,6 +61,7 @@ struct MemberConfig {
   bool strict_reconfig_check = true;
   bool force_new_cluster = false;
   int max_learners = 1;
+  bool learner_serves_clients = false;
   std::string max_cluster_version;                               // "X.Y.0"; empty: no limit
   env::Duration downgrade_check_time = std::chrono::seconds(5);  // 0: never
 
@@ -91,9 +92,11 @@ struct MemberConfig {
   env::Duration space_check_interval{};           // of server::SpaceMonitor; 0: never
   bool maintains_database = false;                // scrub, defragment and repair it without being asked
   env::Duration backend_batch_interval = std::chrono::milliseconds(100);
+  size_t backend_small_batch_bytes = 0;  // see backend::BackendOptions
   size_t backend_batch_limit = 10'000;
   // Defragment at startup if that frees at least this many bytes; 0: never.
   uint64_t bootstrap_defragment_threshold_bytes = 0;
+  bool paces_compaction = false;  // see mvcc::StoreOptions
   int compaction_batch_limit = 1000;
   env::Duration compaction_sleep_interval = std::chrono::milliseconds(10);
   AutoCompaction auto_compaction;

@@ -1,6 +1,7 @@
 #include "wal/wal.h"
 
 #include <algorithm>
+#include <bit>
 
 #include "base/check.h"
 #include "base/errors.h"
@@ -15,6 +16,8 @@ namespace holdfast::wal {
 namespace {
 
 constexpr env::Duration kSlowSync = std::chrono::seconds(1);
+// Up to kSmallLogBytes, a log reserves kSmallTailBytes instead of two segments, if its disk is roomy.
+constexpr uint64_t kSmallLogBytes = 1 << 20, kSmallTailBytes = 4 << 20;
 
 std::string without_trailing_slashes(std::string path) {
   while (path.size() > 1 && path.back() == '/') path.pop_back();
@@ -93,9 +96,9 @@ absl::Status Wal::create_in(const std::string& temporary, const raft::HardState&
   if (!file.ok()) return file.status();
   RETURN_IF_ERROR(lock_segment(**file, temporary));
   RETURN_IF_ERROR((*file)->truncate(0));
-  RETURN_IF_ERROR((*file)->preallocate(options_.segment_bytes));
   segments_.push_back({SegmentName{}, *std::move(file)});
-  reserved_ = options_.segment_bytes;
+  reserved_ = choose_tail_bytes(0);
+  RETURN_IF_ERROR(segments_.back().file->preallocate(reserved_));
 
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
@@ -104,6 +107,14 @@ absl::Status Wal::create_in(const std::string& temporary, const raft::HardState&
   RETURN_IF_ERROR(flush_and_sync());
   RETURN_IF_ERROR(files.rename(temporary, directory_ + "/" + SegmentName{}.text()));
   return sync_directory_timed(directory_);
+}
+
+// Returns how much space the tail gets, and sets is_small_.
+uint64_t Wal::choose_tail_bytes(uint64_t used) {
+  const env::DiskSpace space = environment_.files.disk_space(directory_).value_or(env::DiskSpace());
+  is_small_ = segments_.back().name.sequence == 0 && used <= kSmallLogBytes &&
+              options_.segment_bytes > kSmallTailBytes && space.is_roomy();
+  return is_small_ ? kSmallTailBytes : options_.segment_bytes;
 }
 
 // This process may not be allowed to read the parent. Then it hasn't created the directory either.
@@ -222,9 +233,10 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   const absl::Status zeroed = keeps_space ? zero_from(tail, offset) : absl::OkStatus();
   RETURN_IF_ERROR(!keeps_space || absl::IsResourceExhausted(zeroed) ? tail.truncate(offset) : zeroed);
   // On a full disk, a member must still start and serve reads.
-  const absl::Status reserved = tail.preallocate(std::max(*size, options_.segment_bytes));
+  const uint64_t wanted = choose_tail_bytes(offset);
+  const absl::Status reserved = tail.preallocate(std::max(*size, wanted));
   if (!absl::IsResourceExhausted(reserved)) RETURN_IF_ERROR(reserved);
-  reserved_ = reserved.ok() ? options_.segment_bytes : offset;
+  reserved_ = reserved.ok() ? wanted : offset;
   if (options_.fsync == Fsync::yes) {
     RETURN_IF_ERROR(tail.sync());
   }
@@ -250,6 +262,10 @@ absl::Status Wal::make_room_for(std::span<const raft::Entry> entries) {
   constexpr uint64_t kEntryHeaderBytesMax = 64, kOtherRecordsBytesMax = 512;  // a hard state and a snapshot
   uint64_t end = tail_offset() + kOtherRecordsBytesMax;
   for (const raft::Entry& entry : entries) end += kEntryHeaderBytesMax + entry.data.size();
+  if (is_small_) {
+    const uint64_t wanted = choose_tail_bytes(end);
+    if (wanted > reserved_ && segments_.back().file->preallocate(wanted).ok()) reserved_ = wanted;
+  }
   if (end <= reserved_) return absl::OkStatus();
   const absl::Status status = segments_.back().file->preallocate(end);
   if (absl::IsResourceExhausted(status)) return cut();
@@ -319,18 +335,24 @@ absl::Status Wal::flush() {
   instruments_->write_bytes.add(static_cast<double>(bytes.size()));
   written_ += bytes.size();
   writer_.clear();
-  return zero_ahead();
+  return zero_ahead(bytes.size());
 }
 
 // Writes zeros ahead of the records, which makes later syncs cheaper. It doesn't change the contents of the file, not
 // even after a crash.
-absl::Status Wal::zero_ahead() {
+absl::Status Wal::zero_ahead(size_t last_write_bytes) {
   if (written_ <= zeroed_ || options_.zero_ahead_bytes == 0 || options_.fsync == Fsync::unsafe_no)
     return absl::OkStatus();
   const uint64_t end = std::min(written_ + options_.zero_ahead_bytes, options_.segment_bytes);
   zeroed_ = std::max(written_, end);
   if (written_ >= end) return absl::OkStatus();
-  const absl::Status status = segments_.back().file->write_at(written_, std::string(end - written_, '\0'));
+  // Linux caches a large write in large folios, and each later sync of a few bytes would handle a whole one.
+  const std::string zeros(std::clamp<size_t>(std::bit_floor(last_write_bytes), 4 << 10, 256 << 10), '\0');
+  absl::Status status;
+  for (uint64_t at = written_, next = 0; at < end && status.ok(); at = next) {
+    next = std::min((at / zeros.size() + 1) * zeros.size(), end);
+    status = segments_.back().file->write_at(at, {zeros.data(), next - at});
+  }
   // If no space could be reserved, the disk may be too full for the zeros but not for records.
   if (status.ok() || absl::IsResourceExhausted(status)) return absl::OkStatus();
   return poison(status);

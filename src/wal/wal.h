@@ -3,7 +3,8 @@
 //
 // Files: the log consists of segments named {sequence:016x}-{first index:016x}.wal. New records go to the last one, the
 // tail. It has its full length from the start, filled with zeros, and is truncated to its records when the next segment
-// begins. A Wal locks its segments against other processes, so that a purge doesn't delete them.
+// begins. Only a nearly empty log on a large disk is shorter. A Wal locks its segments against other processes,
+// so that a purge doesn't delete them.
 //
 // Durability: when save() returns OK, the given entries, term and vote are on disk. After a failed write or sync the
 // state of the file is unknown. Every later call then returns the same error, and the caller must end the process
@@ -111,6 +112,8 @@ class Wal {
   absl::Status save_received(const SnapshotRecord& snapshot, const raft::HardState& state,
                              std::span<const raft::Entry> entries);
   absl::Status sync();
+  // Writes the buffered records without a sync. They then survive the process, but not a power failure.
+  absl::Status write_buffered() { return health_.ok() ? flush() : health_; }
   // Unlocks the segments that only contain entries before `index`, except the last of them, so that they can be purged.
   void release_lock_to(Index index);
   // Writes and syncs all buffered records and removes the prepared segment. Afterwards the Wal accepts no records, but
@@ -120,7 +123,7 @@ class Wal {
   // Shared with the executor that runs SegmentPreparer::prepare(). Post that call whenever wants_segment() is true, so
   // that the log's thread needn't create files. Without it, save() creates the next segment itself.
   const std::shared_ptr<SegmentPreparer>& preparer() const { return preparer_; }
-  bool wants_segment() const { return !preparer_->ready(); }
+  bool wants_segment() const { return !is_small_ && !preparer_->ready(); }
 
   Index last_index() const { return last_index_; }  // index of the last written entry or snapshot
   uint64_t tail_offset() const { return written_ + writer_.buffered().size(); }
@@ -143,9 +146,10 @@ class Wal {
                                             std::vector<raft::Entry> entries);
   absl::Status begin_append(uint64_t offset, uint32_t crc);
   absl::Status make_room_for(std::span<const raft::Entry> entries);
+  uint64_t choose_tail_bytes(uint64_t used);
   absl::Status cut();
   absl::Status flush();
-  absl::Status zero_ahead();
+  absl::Status zero_ahead(size_t last_write_bytes);
   absl::Status flush_and_sync();
   absl::Status sync_directory_timed(const std::string& path);
   absl::Status sync_parent();
@@ -165,6 +169,7 @@ class Wal {
   uint64_t written_ = 0;                 // offset in the tail where the buffered records will be written
   uint64_t zeroed_ = 0;                  // offset in the tail up to which this Wal has written records or zeros
   uint64_t reserved_ = 0;                // offset in the tail up to which it certainly has disk space
+  bool is_small_ = false;                // it has only reserved a part of its first segment
   absl::Status health_;
 };
 

@@ -102,6 +102,31 @@ TEST_P(BackendTest, CommitsWhenTheIntervalIsOver) {  // PUT-20
   EXPECT_EQ(backend->commits(), 1u);  // nothing new: nothing written
 }
 
+TEST_P(BackendTest, ASmallBatchWaitsWhileItGrows) {
+  open({.small_batch_bytes = 1000});
+  for (int i = 0; i < 60; ++i) {
+    EXPECT_EQ(backend->commits(), i < 50 ? 0u : 1u) << i;
+    append(2 + i, "v");
+    backend->entry_boundary();
+    world.pass(milliseconds(200));
+  }
+  world.pass(milliseconds(1600));
+  EXPECT_EQ(backend->commits(), 2u);
+}
+
+TEST_P(BackendTest, ABatchStopsWaitingWhenItIsLargeOrChangesSettings) {
+  open({.small_batch_bytes = 1000});
+  for (const int commits : {0, 1}) {
+    append(2 + 2 * commits, "v");
+    world.pass(milliseconds(200));
+    EXPECT_EQ(backend->commits(), commits);
+    commits == 0 ? append(3, std::string(1000, 'v')) : backend->put(Bucket::auth, "k", "v");
+    backend->entry_boundary();
+    world.run_ready();
+    EXPECT_EQ(backend->commits(), commits + 1);
+  }
+}
+
 TEST_P(BackendTest, CommitsWhenTheBatchIsFull) {  // PUT-20
   open({.batch_limit = 3});
   append(2, "a");
