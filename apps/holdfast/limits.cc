@@ -32,7 +32,7 @@ namespace {
 
 constexpr env::Duration kDescriptorsInterval = std::chrono::minutes(10);
 constexpr env::Duration kClosedConnectionsInterval = std::chrono::seconds(5);
-constexpr env::Duration kFreedMemoryInterval = std::chrono::milliseconds(500);
+constexpr env::Duration kFreedMemoryInterval = std::chrono::milliseconds(400);
 // More than a few of the largest requests. Returning pages takes about 0.1 ms a megabyte.
 constexpr int64_t kFreedMemoryMin = 4 * 1024 * 1024;
 constexpr std::string_view kQuotaName = "v3-applier";
@@ -99,15 +99,15 @@ void watch_descriptors(env::Executor& executor, Logger& log) {
 void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers) {
   if (clients.take_released() + peers.take_released() > kFreedMemoryMin) os::release_free_pages();
   os::release_old_free_pages();
-  executor.post_after(kFreedMemoryInterval, [&] { return_freed_memory(executor, clients, peers); });
+  executor.post_periodic(kFreedMemoryInterval, [&] { return_freed_memory(executor, clients, peers); });
 }
 
 void report_closed_connections(env::Executor& executor, limits::MemoryBudget& budget, std::string_view flag,
                                Logger& log) {
   if (const uint64_t closed = budget.take_closed(); closed != 0)
     log.warn("closed connections because memory was short", {{"connections", closed}, {"flag", flag}});
-  executor.post_after(kClosedConnectionsInterval,
-                      [&, flag] { report_closed_connections(executor, budget, flag, log); });
+  executor.post_periodic(kClosedConnectionsInterval,
+                         [&, flag] { report_closed_connections(executor, budget, flag, log); });
 }
 
 }  // namespace holdfast::app

@@ -41,7 +41,7 @@ absl::Status lock_memory();
 void watch_descriptors(env::Executor& executor, Logger& log);
 
 // Returns the heap's free pages to the system: at once after connections have released much memory, else gradually.
-// Must be called on `executor`, and continues there every half a second. The budgets must outlive it.
+// Must be called on `executor`, and continues there every 400 ms. The budgets must outlive it.
 void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers);
 
 // Logs a warning every few seconds if connections were closed for lack of the memory that the literal `flag` sets.

@@ -76,6 +76,7 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   member.advertise_client_urls = config::url_texts(config.advertise_client_urls);
   member.strict_reconfig_check = config.strict_reconfig_check;
   member.max_learners = static_cast<int>(config.max_learners);
+  member.learner_serves_clients = config.learner_serves_clients;
   if (!config.max_cluster_version.empty()) {
     const auto version = membership::parse_version_or_major_minor(config.max_cluster_version);
     if (!version || membership::is_too_old_for_a_peer(*version) || version->without_patch() > membership::own_version())
@@ -103,8 +104,16 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   member.catches_up_from_files = member.snapshot_catchup_entries >= startup::MemberConfig().snapshot_catchup_entries;
   member.space_check_interval = std::chrono::milliseconds(200);
   member.backend_batch_interval = or_default(config.backend_batch_interval, member.backend_batch_interval);
+  if (config.backend_batch_interval <= env::Duration::zero()) {
+    // The quota doesn't count a batch before its commit.
+    constexpr int64_t kSmallBatchBytes = 512 << 10, kPartOfQuota = 1024;
+    const int64_t quota = config.quota_backend_bytes > 0 ? config.quota_backend_bytes : INT64_MAX;
+    member.backend_small_batch_bytes = static_cast<size_t>(std::min(kSmallBatchBytes, quota / kPartOfQuota));
+  }
   if (config.backend_batch_limit > 0) member.backend_batch_limit = static_cast<size_t>(config.backend_batch_limit);
   member.bootstrap_defragment_threshold_bytes = config.bootstrap_defrag_threshold_megabytes << 20;
+  member.paces_compaction =
+      config.compaction_batch_limit <= 0 && config.compaction_sleep_interval <= env::Duration::zero();
   if (config.compaction_batch_limit > 0)
     member.compaction_batch_limit = static_cast<int>(config.compaction_batch_limit);
   member.compaction_sleep_interval = or_default(config.compaction_sleep_interval, member.compaction_sleep_interval);

@@ -43,6 +43,10 @@ void draw_settings(Random& random, Knobs& knobs) {
   c.priority_requests = random.chance(1, 2);
   c.catches_up_from_files = random.chance(1, 2);
   c.maintains_database = true;
+  c.learner_serves_clients = c.max_wals == 1;
+  c.paces_compaction = c.compaction_sleep_interval == milliseconds(10);
+  c.backend_small_batch_bytes =
+      c.backend_batch_limit >= 100 && c.backend_batch_interval <= milliseconds(100) ? 4096 : 0;
   knobs.database.reserve_bytes = pick<uint64_t>(random, {16 << 10, 64 << 10, 1 << 20});
   knobs.database.verified_bytes = pick<uint64_t>(random, {0, knobs.database.verified_bytes});
   knobs.database.with_checksums = !random.chance(1, 10);

@@ -250,7 +250,7 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
   // The checks of rpc::CallGate.
   absl::Status admit() const {
     const consensus::MemberInfo& member = machine().member().info();
-    if (member.is_learner() &&
+    if (member.is_restricted_learner() &&
         !(method_name(head_.path) == "Range" && api::parse_range(requests_.front())->serializable))
       return error(EtcdError::not_supported_for_learner);
     return metadata("hasleader") && !member.leader() ? error(EtcdError::no_leader) : absl::OkStatus();

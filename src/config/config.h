@@ -103,7 +103,7 @@ struct ServerConfig {
   int64_t quota_backend_bytes = 0;  // 0: 2 GiB; negative: no quota
   bool quota_like_etcd = false;
   std::string backend_bbolt_freelist_type;  // no effect: LMDB has no choice of free lists
-  env::Duration backend_batch_interval{};   // 0: 100 ms
+  env::Duration backend_batch_interval{};   // 0: 100 ms, longer for small batches
   int64_t backend_batch_limit = 0;          // operations; 0: 10,000
   uint64_t max_txn_ops = 0;
   uint64_t max_request_bytes = 0;
@@ -132,6 +132,7 @@ struct ServerConfig {
   bool strict_reconfig_check = false;
   bool pre_vote = false;
   int64_t max_learners = 0;
+  bool learner_serves_clients = false;
   std::string max_cluster_version;
   std::string auto_compaction_mode;
   std::string auto_compaction_retention;

@@ -73,7 +73,7 @@ const ServerFlag kFlags[] = {
     {"backend-bbolt-freelist-type", at<&C::backend_bbolt_freelist_type>, "", "", no_effect, member, "",
      "Type of bbolt's free list. Holdfast stores its data in LMDB."},
     {"backend-batch-interval", at<&C::backend_batch_interval>, "0s", "", built, member, "",
-     "Longest time between two database commits (0: 100ms)."},
+     "Longest time between two database commits (0: 100ms, but up to 10s while a few small writes keep coming)."},
     {"backend-batch-limit", at<&C::backend_batch_limit>, "0", "operations", built, member, "",
      "Number of changes after which the database commits (0: 10000)."},
     {"max-txn-ops", at<&C::max_txn_ops>, "128", "operations", built, member, "",
@@ -160,6 +160,9 @@ const ServerFlag kFlags[] = {
     {"pre-vote", at<&C::pre_vote>, "true", "", built, clustering, "",
      "Ask other members before starting an election, so that a returning member doesn't disturb the leader."},
     {"max-learners", at<&C::max_learners>, "1", "members", built, clustering, "", "Learners allowed in the cluster."},
+    {"learner-serves-clients", at<&C::learner_serves_clients>, "false", "", built, clustering, "",
+     "While this member is a learner, it serves watches and linearizable reads and forwards writes, like a follower. "
+     "etcd has no such flag."},
     {"max-cluster-version", at<&C::max_cluster_version>, "", "", built, clustering, "",
      "Keeps the cluster's version from rising above X.Y, so that each member can return to that release of etcd. "
      "etcd has no such flag."},
@@ -294,7 +297,8 @@ const ServerFlag kFlags[] = {
     {"compact-hash-check-time", at<&C::compact_hash_check_time>, "1m0s", "", built, features, "",
      "Time between comparisons of the members' compaction hashes."},
     {"compaction-batch-limit", at<&C::compaction_batch_limit>, "0", "revisions", built, features, "",
-     "Revisions removed in one step of a compaction (0: 1000)."},
+     "Revisions removed in one step of a compaction (0: 1000, and more after many writes unless "
+     "--compaction-sleep-interval is set)."},
     {"compaction-sleep-interval", at<&C::compaction_sleep_interval>, "0s", "", built, features, "",
      "Pause between two steps of a compaction (0: 10ms)."},
     {"watch-progress-notify-interval", at<&C::watch_progress_notify_interval>, "0s", "", built, features, "",

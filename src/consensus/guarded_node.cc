@@ -50,12 +50,25 @@ void ask_for_votes_when_saved(std::vector<raft::Message>& messages) {
   std::erase_if(messages, is_request);
 }
 
+// Drops an empty append if the next one for its follower begins at the same place, and so says the same and more.
+void drop_superseded_commits(std::vector<raft::Message>& messages) {
+  for (auto m = messages.begin(); m != messages.end(); ++m) {
+    if (m->type != raft::MessageType::app || !m->entries.empty()) continue;
+    const auto next =
+        std::find_if(m + 1, messages.end(), [&](const raft::Message& later) { return later.to == m->to; });
+    if (next != messages.end() && next->type == m->type && next->term == m->term && next->index == m->index)
+      m->to = raft::kNone;
+  }
+  std::erase_if(messages, [](const raft::Message& m) { return m.to == raft::kNone; });
+}
+
 }  // namespace
 
 GuardedNode::GuardedNode(const raft::Config& config, bool lacks_entries)
     : RawNode(config),
       logger_(*config.logger),
       unsaved_ticks_max_(kUnsavedTimeoutsMax * config.election_tick),
+      silent_ticks_max_(config.election_tick),
       log_state_(lacks_entries ? LogState::recovering : LogState::unknown),
       conf_state_(config.storage->initial_state().conf_state) {}
 
@@ -65,6 +78,8 @@ void GuardedNode::tick() {
   const bool has_saved = std::exchange(first_unsaved_, unsaved.offset()) != unsaved.offset();
   unsaved_ticks_ = has_saved || (unsaved.empty() && unsaved.snapshot() == nullptr) ? 0 : unsaved_ticks_ + 1;
   if (log_state_ == LogState::unknown || log_state_ == LogState::confirmed) RawNode::tick();
+  // A voter notices the loss of its leader by campaigning. Clients that require a leader must leave a learner too.
+  if (raft().election_elapsed() > silent_ticks_max_ && is_learner() && has_leader()) (void)forget_leader();
 }
 
 // Returns why raft must not process the message, or an empty text.
@@ -122,6 +137,12 @@ void GuardedNode::step_from_peer(raft::Message message) {
   const bool only_voter = conf_state_.voters.size() <= 1 && conf_state_.voters_outgoing.empty();
   const bool too_early = only_voter && !knows_commit_index() && !mutant("server.only_voter_tells_learners_too_early");
   if (message.type == raft::MessageType::read_index && (too_early || is_only_voter_another())) return;
+  // An only voter that runs etcd does answer them, with the commit index that it had saved before a crash.
+  if (message.type == raft::MessageType::read_index_resp && only_voter &&
+      !mutant("server.only_voter_tells_learners_too_early")) {
+    if (raft().log().term_or_zero(committed()) != message.term) return;
+    message.index = std::max(message.index, committed());
+  }
   // A proposal with a term is meant for that term's leader alone (docs/decisions/0101).
   if (message.type == raft::MessageType::prop && message.term != Term(0) && state() != raft::StateType::leader) return;
   // The sender may have applied the previous change, and answered its client, before this member has.
@@ -130,7 +151,11 @@ void GuardedNode::step_from_peer(raft::Message message) {
     if (delayed_changes_.size() < kDelayedChangesMax) delayed_changes_.push_back(std::move(message));
     return;
   }
+  const bool is_empty_append = message.type == raft::MessageType::app && message.entries.empty();
+  const bool is_append = message.type == raft::MessageType::app || message.type == raft::MessageType::snap;
+  const Index committed_before = committed();
   (void)step(std::move(message));
+  if (is_append && !(is_empty_append && committed() > committed_before)) owes_acknowledgement_ = true;
 }
 
 void GuardedNode::step_from_storage(raft::Message response) {
@@ -150,7 +175,20 @@ bool GuardedNode::read_index(SharedBytes context) {
 raft::Ready GuardedNode::ready() {
   raft::Ready ready = RawNode::ready();
   if (!mutant("server.asks_for_votes_before_saved")) ask_for_votes_when_saved(ready.messages);
+  drop_superseded_commits(ready.messages);
+  for (raft::Message& message : ready.messages)
+    if (message.to == raft::kLocalAppendThread) drop_repeated_acknowledgements(message.responses);
   return ready;
+}
+
+// If the first acknowledgement was lost, the leader asks again after each heartbeat, until its append commits nothing new.
+void GuardedNode::drop_repeated_acknowledgements(std::vector<raft::Message>& responses) {
+  const bool is_owed = std::exchange(owes_acknowledgement_, false);
+  std::erase_if(responses, [&](const raft::Message& m) {
+    if (m.type != raft::MessageType::app_resp || m.reject || m.to == id()) return false;
+    const std::pair position(m.term, m.index);
+    return std::exchange(acknowledged_, position) == position && !is_owed;
+  });
 }
 
 bool GuardedNode::accepts_conf_change() const { return raft().pending_conf_index() <= applied(); }

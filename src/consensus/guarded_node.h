@@ -7,6 +7,8 @@
 //  - Nor does a removed leader that leaves one voter behind. Raft would take itself for that voter.
 //  - A candidate asks for votes only when its own vote is on disk.
 //  - A forwarded conf change waits until the previous one is applied.
+//  - A learner forgets a leader that has been silent for an election timeout.
+//  - A new commit index rides on the next append if that is ready too, and gets no answer of its own.
 // LogRetention decides how many applied entries stay in memory. Both classes are pure and not thread-safe.
 #pragma once
 
@@ -68,9 +70,11 @@ class GuardedNode : private raft::RawNode {
   std::string_view objection_to(const raft::Message& message) const;
   void compare_log_with(const raft::Message& heartbeat);
   bool admit(const raft::Message& message);
+  void drop_repeated_acknowledgements(std::vector<raft::Message>& responses);
 
   raft::TextLogger& logger_;
   const int64_t unsaved_ticks_max_;
+  const int64_t silent_ticks_max_;
   int64_t unsaved_ticks_ = 0;  // for which first_unsaved_ has waited for the disk
   Index first_unsaved_;
   bool missed_entries_ = false;
@@ -78,6 +82,8 @@ class GuardedNode : private raft::RawNode {
   int quiet_ticks_ = 0;  // until a dropped message is logged again
   raft::ConfState conf_state_;
   std::deque<raft::Message> delayed_changes_;
+  std::pair<Term, Index> acknowledged_;  // last, to a leader
+  bool owes_acknowledgement_ = false;    // since the last Ready, an append has done something else than commit
 };
 
 // LogRetention compacts raft's log in memory, and keeps the entries that slow followers need; LogCatchUp serves slower

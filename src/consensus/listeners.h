@@ -36,6 +36,8 @@ class AppendSink {
  public:
   virtual ~AppendSink() = default;
   virtual void append(raft::Message request) = 0;
+  // Called at each tick. Writes a commit index that still waits for the next entries, without a sync.
+  virtual void write_commit_index() {}
 };
 class ApplySink {
  public:

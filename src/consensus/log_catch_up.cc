@@ -180,8 +180,10 @@ void LogCatchUp::on_tick() {
     if (follower.is_reading) continue;
     if (++follower.idle_ticks > options_.patience_ticks) {
       silent.push_back(id);
-    } else if (follower.idle_ticks >= kReminderTicks && follower.has_matched && !follower.in_flight.empty()) {
+    } else if (follower.idle_ticks >= kReminderTicks && (follower.has_matched || follower.reader == nullptr) &&
+               !follower.in_flight.empty()) {
       // A follower drops appends while its backlog is long. An empty append after them makes it say what it lacks.
+      // Nor does it answer the first question if that only raises its commit index (GuardedNode).
       parts_.peers.send({empty_append(follower.snapshot, follower.position, follower.position_term)});
     }
   }

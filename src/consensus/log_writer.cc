@@ -10,18 +10,32 @@ namespace holdfast::consensus {
 LogWriter::LogWriter(Parts parts, MemberId self) : parts_(parts), self_(self) {}
 
 void LogWriter::append(raft::Message request) {
-  parts_.executor.post([this, request = std::move(request)]() mutable {
-    if (stopped_) return;
-    bytes_since_snapshot_.fetch_add(raft::payload_size(request.entries), std::memory_order_relaxed);
+  bytes_since_snapshot_.fetch_add(raft::payload_size(request.entries), std::memory_order_relaxed);
+  {
+    MutexLock lock(mutex_);
+    const bool is_awaited = !request.entries.empty() || !request.responses.empty() || request.has_snapshot() ||
+                            (request.term != Term(0) && request.term != term_);
+    has_new_state_ = request.entries.empty() && (has_new_state_ || request.term != Term(0));
+    term_ = std::max(term_, request.term);
     requests_.push_back(std::move(request));
-    if (scheduled_) return;
-    scheduled_ = true;
-    // Flushes in a separate task, so that requests that are already queued join the same write.
-    parts_.executor.post([this] {
-      scheduled_ = false;
-      flush();
-    });
+    if (!is_awaited || std::exchange(scheduled_, true)) return;
+  }
+  parts_.executor.post([this] { flush(); });
+}
+
+// --force-new-cluster keeps the entries up to the commit index in the log or in the database, whose commit may be late.
+void LogWriter::write_commit_index() {
+  if (MutexLock lock(mutex_); !std::exchange(has_new_state_, false)) return;
+  parts_.executor.post([this] {
+    flush();
+    if (!stopped_) require(parts_.wal.write_buffered());
   });
+}
+
+std::vector<raft::Message> LogWriter::take_requests() {
+  MutexLock lock(mutex_);
+  scheduled_ = false;
+  return std::exchange(requests_, {});
 }
 
 void LogWriter::after_appends(Task done) {
@@ -42,7 +56,7 @@ void LogWriter::require(const absl::Status& status) {
 }
 
 void LogWriter::flush() {
-  std::vector<raft::Message> requests = std::exchange(requests_, {});
+  std::vector<raft::Message> requests = take_requests();
   if (requests.empty() || stopped_) return;
   size_t begin = 0;
   while (begin < requests.size()) {

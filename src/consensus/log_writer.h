@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/mutex.h"
 #include "consensus/peers.h"
 #include "consensus/raft_owner.h"
 #include "env/executor.h"
@@ -34,8 +35,10 @@ class LogWriter : public AppendSink {
   };
   LogWriter(Parts parts, MemberId self);
 
-  // Thread-safe. Requests are written in call order.
+  // Thread-safe. Requests are written in call order. One that only changes the commit index waits for the next
+  // write, or for write_commit_index().
   void append(raft::Message request) override;
+  void write_commit_index() override;
   // Thread-safe. Runs `done` on the executor when the entries of all earlier requests are durable, also after stop().
   void after_appends(Task done);
 
@@ -45,7 +48,7 @@ class LogWriter : public AppendSink {
   // everything up to the snapshot's index (DIR-06).
   void save_snapshot(raft::Snapshot snapshot, Task done);
 
-  // Thread-safe. Returns the payload that was written since the last save_snapshot().
+  // Thread-safe. Returns the payload that was appended since the last save_snapshot().
   uint64_t bytes_since_snapshot() const { return bytes_since_snapshot_.load(std::memory_order_relaxed); }
 
   // Thread-safe. Deletes the received database files with a smaller index than `index` (SNP-03).
@@ -55,6 +58,7 @@ class LogWriter : public AppendSink {
   void stop();
 
  private:
+  std::vector<raft::Message> take_requests();
   void flush();
   void write(std::span<const raft::Message> requests);
   void install(const raft::Message& request);
@@ -63,10 +67,13 @@ class LogWriter : public AppendSink {
 
   Parts parts_;
   const MemberId self_;
-  std::vector<raft::Message> requests_;
-  Index received_;  // index of the last received snapshot
+  Mutex mutex_;
+  std::vector<raft::Message> requests_ ABSL_GUARDED_BY(mutex_);
+  Term term_ ABSL_GUARDED_BY(mutex_);  // the latest one in a request
+  bool scheduled_ ABSL_GUARDED_BY(mutex_) = false;
+  bool has_new_state_ ABSL_GUARDED_BY(mutex_) = false;  // which no write of entries includes
+  Index received_;                                      // index of the last received snapshot
   std::atomic<uint64_t> bytes_since_snapshot_ = 0;
-  bool scheduled_ = false;
   bool stopped_ = false;
 };
 

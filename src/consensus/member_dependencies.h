@@ -65,7 +65,7 @@ struct MemberShared {
         waits(dependencies.environment.clock, request_metrics),
         ids(dependencies.log.member, dependencies.environment.clock.unix_nanoseconds()),
         raft_log(dependencies.environment.log),
-        view(dependencies.log.member, dependencies.log.cluster, raft_state),
+        view(dependencies.log.member, dependencies.log.cluster, raft_state, dependencies.config.learner_serves_clients),
         backend_snapshots(dependencies.executors.bulk, dependencies.environment.metrics),
         operations(dependencies.executors.apply, dependencies.executors.bulk, view, backend_snapshots) {}
 

@@ -21,8 +21,8 @@ namespace holdfast::consensus {
 // MemberView implements MemberInfo with the values that raft, apply and the backend publish. Thread-safe.
 class MemberView : public MemberInfo {
  public:
-  MemberView(MemberId member, ClusterId cluster, const PublishedRaftState& raft_state)
-      : member_(member), cluster_(cluster), raft_state_(raft_state) {}
+  MemberView(MemberId member, ClusterId cluster, const PublishedRaftState& raft_state, bool learner_serves_clients)
+      : member_(member), cluster_(cluster), raft_state_(raft_state), learner_serves_clients_(learner_serves_clients) {}
 
   // Sets the state to read from. Call it on the apply executor, at startup and after a snapshot was installed.
   void use_backend(const apply::StateMachine& machine, std::shared_ptr<backend::Backend> backend);
@@ -41,6 +41,7 @@ class MemberView : public MemberInfo {
   Index committed() const override { return raft_state_.committed(); }
   Index applied() const override { return raft_state_.applied(); }
   bool is_learner() const override { return raft_state_.is_learner(); }
+  bool is_restricted_learner() const override { return !learner_serves_clients_ && is_learner(); }
   std::shared_ptr<mvcc::Store> store() const override { return store_.load(); }
 
   int64_t db_size() const override { return backend()->size(); }
@@ -61,6 +62,7 @@ class MemberView : public MemberInfo {
   const MemberId member_;
   const ClusterId cluster_;
   const PublishedRaftState& raft_state_;
+  const bool learner_serves_clients_;
   const apply::StateMachine* machine_ = nullptr;  // set before the first read
   Published<mvcc::Store> store_;
   Published<backend::Backend> backend_;

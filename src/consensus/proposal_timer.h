@@ -44,6 +44,7 @@ class ProposalTimer final : public AppendSink, public ApplySink, public ApplyLis
   void on_proposed(const env::Executor& reply_on, uint64_t id);
 
   void append(raft::Message request) override;
+  void write_commit_index() override { append_.write_commit_index(); }
   void apply(raft::Message request) override;
   void install(std::shared_ptr<const raft::Snapshot> snapshot) override { apply_.install(std::move(snapshot)); }
   void before_answers() override;

@@ -17,6 +17,9 @@
 
 namespace holdfast::consensus {
 
+// A leader without peers ticks only once in this many heartbeat intervals.
+inline constexpr int kLoneTickIntervals = 5;
+
 class PublishedRaftState {
  public:
   // Called by the raft owner.
@@ -76,7 +79,9 @@ class Leadership {
 
   bool is_leader() const { return raft_state_.is_leader(); }
   static constexpr int kLateTicks = 3;
-  bool ticks_on_time(env::Instant now) const { return now - raft_state_.ticked() <= kLateTicks * heartbeat_; }
+  bool ticks_on_time(env::Instant now) const {
+    return raft_state_.has_applied_all_answered() || now - raft_state_.ticked() <= kLateTicks * heartbeat_;
+  }
   // Calls `done` on `reply_on`, with true if this member is still the leader. Doesn't check is_leader(): while the
   // ticks run on time, it calls `done(true)` at once, inside the call.
   template <class Done>

@@ -57,11 +57,16 @@ void RaftOwner::connect(AppendSink& append, ApplySink& apply, SnapshotSink& snap
 
 void RaftOwner::start() {
   started_ = true;
+  restart_ticks();
+  schedule_ready();
+}
+
+void RaftOwner::restart_ticks() {
+  executor_.cancel(tick_timer_);
   next_tick_ = executor_.now();
   last_tick_ = next_tick_;
   raft_state_.set_ticked(last_tick_);
   arm_tick();
-  schedule_ready();
 }
 
 void RaftOwner::advance_ticks(int ticks) {
@@ -77,7 +82,8 @@ void RaftOwner::stop() {
 
 void RaftOwner::arm_tick() {
   // Ticks keep their schedule. Those missed while the executor was busy are dropped, as by Go's ticker.
-  next_tick_ = std::max(next_tick_ + options_.heartbeat_interval, executor_.now());
+  const env::Duration interval = (alone_since_ != Index(0) ? kLoneTickIntervals : 1) * options_.heartbeat_interval;
+  next_tick_ = executor_.aligned(std::max(next_tick_ + interval, executor_.now()), interval);
   tick_timer_ = executor_.post_at(next_tick_, [this] { tick(); });
 }
 
@@ -92,13 +98,15 @@ void RaftOwner::tick() {
                {"took", env::in_seconds(now - last_tick_)}});
   }
   // A leader may have been replaced during a pause. It notices that at the second check of its quorum at the latest.
-  if (now - last_tick_ > Leadership::kLateTicks * options_.heartbeat_interval && raft_state_.is_leader())
+  if (now - last_tick_ > Leadership::kLateTicks * options_.heartbeat_interval && raft_state_.is_leader() &&
+      alone_since_ == Index(0))
     doubtful_ticks_ = 2 * options_.config.election_tick;
   doubtful_ticks_ = raft_state_.is_leader() ? std::max(doubtful_ticks_ - 1, 0) : 0;
   if (doubtful_ticks_ == 0) raft_state_.set_ticked(now);
   last_tick_ = now;
   node_.tick();
   snapshots_->on_tick();
+  append_->write_commit_index();
   const auto is_awaited = [this](const Proposal& p) { return waits_.contains(p.id); };
   std::erase_if(submitted_, [&](const Submitted& each) { return std::ranges::none_of(each.proposals, is_awaited); });
   take_arrived();
@@ -109,18 +117,19 @@ void RaftOwner::tick() {
 
 // Proposals wait until the log writer is idle, at most until the next tick. All that arrive during one sync therefore
 // share the next one, and one message to each follower.
-void RaftOwner::post(Proposal proposal) {
+void RaftOwner::post(Proposal proposal, env::Executor* caller) {
   {
     MutexLock lock(mutex_);
     arrived_.push_back(std::move(proposal));
     if (arrived_.size() > 1) return;
   }
-  log_executor_.post([this] {
-    executor_.dispatch([this] {
-      take_arrived();
-      schedule_ready();
-    });
-  });
+  const auto take = [this] {
+    take_arrived();
+    schedule_ready();
+  };
+  // A leader needs the log's thread next anyway.
+  if (caller != nullptr && is_idle_follower_.load(std::memory_order_relaxed)) return caller->relay(executor_, take);
+  log_executor_.post([this, take] { executor_.dispatch(take); });
 }
 
 void RaftOwner::take_arrived() {
@@ -130,8 +139,8 @@ void RaftOwner::take_arrived() {
   arrived_.clear();
 }
 
-void RaftOwner::post_proposal(uint64_t id, SharedBytes data, bool only_as_leader) {
-  post({id, raft::EntryType::normal, std::move(data), only_as_leader});
+void RaftOwner::post_proposal(uint64_t id, SharedBytes data, bool only_as_leader, env::Executor* caller) {
+  post({id, raft::EntryType::normal, std::move(data), only_as_leader}, caller);
 }
 
 void RaftOwner::post_conf_change(const raft::ConfChange& change, bool only_as_leader) {
@@ -260,7 +269,7 @@ void RaftOwner::apply_conf_change(const raft::ConfChange& change, Index entry) {
 
 void RaftOwner::publish_alone_since() {
   if (!node_.leads_alone()) {
-    alone_since_ = Index(0);
+    if (std::exchange(alone_since_, Index(0)) != Index(0) && !stopped_) restart_ticks();
   } else if (alone_since_ == Index(0) && node_.knows_commit_index()) {
     alone_since_ = node_.committed();
   }
@@ -352,6 +361,7 @@ void RaftOwner::run_ready() {
     if (!ready.read_states.empty()) reads_->on_read_states(ready.read_states);
     submit_proposals();
   }
+  is_idle_follower_.store(!raft_state_.is_leader() && !node().raft().log().has_unstable(), std::memory_order_relaxed);
 }
 
 void RaftOwner::dispatch(std::vector<raft::Message> messages) {

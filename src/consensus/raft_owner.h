@@ -3,6 +3,7 @@
 // disk, so other threads may run them (docs/decisions/0080).
 #pragma once
 
+#include <atomic>
 #include <deque>
 #include <functional>
 #include <memory>
@@ -62,8 +63,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void stop();
 
   // If `only_as_leader` is set, the proposal fails with not_leader unless this member leads when the proposal is
-  // submitted.
-  void post_proposal(uint64_t id, SharedBytes data, bool only_as_leader = false);
+  // submitted. `caller` is the executor on which the call probably runs.
+  void post_proposal(uint64_t id, SharedBytes data, bool only_as_leader = false, env::Executor* caller = nullptr);
   void post_message(raft::Message message, Task stepped = {});
   // `taken` runs on the raft executor after raft has processed all messages, possibly inside the call.
   void post_messages(std::vector<raft::Message> messages, Task taken);
@@ -107,9 +108,10 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void publish_lacks_entries();
   void step_committed_entries(raft::Message message);
   void arm_tick();
+  void restart_ticks();
   void schedule_ready();
   void run_ready();
-  void post(Proposal proposal);
+  void post(Proposal proposal, env::Executor* caller = nullptr);
   void take_arrived();
   absl::StatusOr<Match> match_of(MemberId id) const;
   std::vector<Proposal> take_early_changes();
@@ -143,7 +145,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   Mutex mutex_;
   std::vector<Proposal> arrived_ ABSL_GUARDED_BY(mutex_);  // not yet moved to proposals_
   std::vector<Proposal> proposals_;
-  std::deque<Submitted> submitted_;  // until a tick finds that no client waits for them
+  std::deque<Submitted> submitted_;             // until a tick finds that no client waits for them
+  std::atomic<bool> is_idle_follower_ = false;  // its log writer has nothing to do
   bool ready_scheduled_ = false;
   bool started_ = false;
   bool stopped_ = false;

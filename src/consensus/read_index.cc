@@ -11,6 +11,15 @@
 
 namespace holdfast::consensus {
 
+namespace {
+// Shorter rounds don't overlap: their messages would cost more than the readers gain.
+constexpr env::Duration kOverlapFrom = std::chrono::microseconds(800);
+// Longer ones begin at this fraction of their duration, but not more often than kRoundSpacingMin allows.
+constexpr int kRoundsPerRoundTime = 16;
+constexpr env::Duration kRoundSpacingMin = std::chrono::microseconds(200);
+constexpr size_t kRoundsMax = 2 * kRoundsPerRoundTime;
+}  // namespace
+
 ReadIndex::ReadIndex(env::Executor& executor, RequestIdGenerator& ids, const PublishedRaftState& raft_state,
                      ReadIndexRequester& raft, Logger& log, env::Metrics& metrics, Options options)
     : executor_(executor),
@@ -23,17 +32,23 @@ ReadIndex::ReadIndex(env::Executor& executor, RequestIdGenerator& ids, const Pub
       failed_(metrics.counter("etcd_server_read_indexes_failed_total", "Failed read indexes.")),
       options_(options) {}
 
-ReadIndex::~ReadIndex() { executor_.cancel(retry_timer_); }
+ReadIndex::~ReadIndex() { cancel_timers(); }
+
+void ReadIndex::cancel_timers() {
+  executor_.cancel(std::exchange(retry_timer_, 0));
+  executor_.cancel(std::exchange(round_timer_, 0));
+}
 
 void ReadIndex::add(Reader reader) {
+  env::Executor& caller = *reader.reply_on;
   bool first = false;
   {
     MutexLock lock(mutex_);
-    first = arrived_.empty();
+    first = arrived_.empty() || arrived_.back().reply_on != &caller;
     arrived_.push_back(std::move(reader));
   }
-  // One task for all readers that arrive before it runs.
-  if (first) executor_.post([this] { take_arrived(); });
+  // One task for all readers that arrive before it runs. Those of other threads mustn't wait for this one's turn to end.
+  if (first) caller.relay(executor_, [this] { take_arrived(); });
 }
 
 void ReadIndex::take_arrived() {
@@ -51,11 +66,24 @@ void ReadIndex::take_arrived() {
 }
 
 void ReadIndex::begin_round() {
-  if (in_round_ || next_.empty() || !closed_.ok()) return;
-  in_round_ = true;
-  round_.readers.swap(next_);
-  round_.ids.clear();
-  round_.deadline = executor_.now() + options_.request_timeout;
+  if (next_.empty() || !closed_.ok()) return;
+  const env::Instant now = executor_.now();
+  if (!rounds_.empty()) {
+    const env::Duration round_time = round_time_.value().value_or(env::Duration());
+    if (round_time < kOverlapFrom || rounds_.size() >= kRoundsMax || round_timer_ != 0) return;
+    const env::Instant due = rounds_.back().began + std::max(round_time / kRoundsPerRoundTime, kRoundSpacingMin);
+    if (now < due) {
+      round_timer_ = executor_.post_at(due, [this] {
+        round_timer_ = 0;
+        begin_round();
+      });
+      return;
+    }
+    mark<"consensus.read_rounds_overlap">();
+  }
+  if (round_timer_ != 0) executor_.cancel(std::exchange(round_timer_, 0));
+  rounds_.push_back({.readers = std::exchange(next_, {}), .began = now});
+  if (rounds_.size() == 1) restart_retry_timer();
   request();
 }
 
@@ -63,49 +91,59 @@ void ReadIndex::request() {
   // Every request gets a new id. Otherwise, an answer to a request from before a pause of this process could be taken
   // for the answer to one sent after it (RD-03).
   const uint64_t id = mutant("server.read_index_id_reused") ? 1 : ids_.next();
-  round_.ids.insert(id);
-  executor_.cancel(retry_timer_);
-  retry_timer_ = executor_.post_after(options_.retry, [this] { on_retry_timer(); });
+  rounds_.back().ids.insert(id);
   raft_.request_read_index(id);
 }
 
+void ReadIndex::restart_retry_timer() {
+  executor_.cancel(std::exchange(retry_timer_, 0));
+  if (!rounds_.empty()) retry_timer_ = executor_.post_after(options_.retry, [this] { on_retry_timer(); });
+}
+
 void ReadIndex::on_retry_timer() {
-  retry_timer_ = 0;
-  if (!in_round_) return;
-  if (executor_.now() >= round_.deadline) {
+  while (!rounds_.empty() && executor_.now() >= rounds_.front().began + options_.request_timeout) {
     mark<"consensus.read_index_timed_out">();
     log_.warn("timed out waiting for read index response (local node might have slow network)");
     slow_.increment();
-    failed_.increment();
-    finish_round(error(EtcdError::timeout));
-    return;
+    fail_oldest_round(error(EtcdError::timeout));
   }
-  log_.warn("waiting for ReadIndex response took too long, retrying");
-  request();
+  restart_retry_timer();
+  if (!rounds_.empty()) {
+    log_.warn("waiting for ReadIndex response took too long, retrying");
+    request();
+  }
+  begin_round();
 }
 
 void ReadIndex::on_read_states(const std::vector<raft::ReadState>& states) {
   for (const raft::ReadState& state : states) {
     const std::string_view context = state.request_context;
     const uint64_t id = context.size() == 8 ? wire::read_be64(context.data()) : 0;
-    if (!in_round_ || !round_.ids.contains(id)) {
+    const auto round = std::ranges::find_if(rounds_, [id](const Round& each) { return each.ids.contains(id); });
+    if (round == rounds_.end()) {
       // A late answer to a round that is over.
       slow_.increment();
       continue;
     }
-    confirm(state.index);
+    round_time_.add(round->began, executor_.now());
+    for (auto count = round - rounds_.begin() + 1; count > 0; --count) confirm_oldest_round(state.index);
+    restart_retry_timer();
+    begin_round();
   }
 }
 
-void ReadIndex::confirm(Index index) {
-  if (raft_state_.applied() >= index) {
-    finish_round(absl::OkStatus());
-    return;
-  }
+void ReadIndex::confirm_oldest_round(Index index) {
+  std::vector<Reader> readers = std::move(rounds_.front().readers);
+  rounds_.pop_front();
+  if (raft_state_.applied() >= index) return answer(readers, absl::OkStatus());
   if (!confirmed_.empty() && confirmed_.back().index > index) index = confirmed_.back().index;
-  confirmed_.push_back({index, std::move(round_.readers)});
-  round_.readers.clear();
-  finish_round(absl::OkStatus());
+  confirmed_.push_back({index, std::move(readers)});
+}
+
+void ReadIndex::fail_oldest_round(const absl::Status& status) {
+  failed_.increment();
+  answer(rounds_.front().readers, status);
+  rounds_.pop_front();
 }
 
 void ReadIndex::on_applied() {
@@ -118,22 +156,21 @@ void ReadIndex::on_applied() {
 
 void ReadIndex::on_leader_change() {
   // RD-04: the round fails even if its answer is already on the way, because that answer may come from the old leader.
-  if (in_round_) {
+  // Later rounds begin again: without overlap, their readers would still be waiting.
+  for (; rounds_.size() > 1; rounds_.pop_back()) std::ranges::move(rounds_.back().readers, std::back_inserter(next_));
+  if (!rounds_.empty()) {
     mark<"consensus.read_fails_at_leader_change">();
-    failed_.increment();
-    finish_round(error(EtcdError::leader_changed));
+    fail_oldest_round(error(EtcdError::leader_changed));
   }
+  cancel_timers();
+  round_time_ = {};
+  begin_round();
 }
 
 void ReadIndex::on_first_commit_in_term() {
-  if (in_round_) request();
-}
-
-void ReadIndex::finish_round(absl::Status status) {
-  in_round_ = false;
-  executor_.cancel(std::exchange(retry_timer_, 0));
-  answer(round_.readers, status);
-  begin_round();
+  if (rounds_.empty()) return;
+  restart_retry_timer();
+  request();
 }
 
 void ReadIndex::answer(std::vector<Reader>& readers, const absl::Status& status) {
@@ -145,9 +182,8 @@ void ReadIndex::answer(std::vector<Reader>& readers, const absl::Status& status)
 
 void ReadIndex::close(const absl::Status& status) {
   closed_ = status;
-  executor_.cancel(std::exchange(retry_timer_, 0));
-  in_round_ = false;
-  answer(round_.readers, status);
+  cancel_timers();
+  for (Round& round : std::exchange(rounds_, {})) answer(round.readers, status);
   answer(next_, status);
   for (Confirmed& confirmed : confirmed_) answer(confirmed.readers, status);
   confirmed_.clear();

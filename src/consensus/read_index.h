@@ -1,11 +1,11 @@
 // ReadIndex confirms linearizable reads in batches, called rounds (etcd server/etcdserver/read; RD-01..07). It runs on
 // the raft executor, except for add(). It sends its requests to raft through a ReadIndexRequester.
 //
-// One round runs at a time. Readers that arrive before it starts share its read index; later ones share the next
-// round's. A round asks raft for the commit index with a new request id. It repeats the request, with another new id,
-// every 500 ms and when the leader has committed the first entry of its term. An answer to any id of the round is
-// valid. When a round is confirmed, its readers are answered as soon as its index is applied; the next round doesn't
-// wait for that.
+// Readers that arrive before a round starts share its read index. On a fast network, one round runs at a time. On a
+// slower one, rounds overlap, so that a reader doesn't wait for the round before its own. A round asks raft for the
+// commit index with a new request id. The request is repeated, with another new id, every 500 ms and when the leader has
+// committed the first entry of its term. An answer confirms all rounds that had begun when its request was sent. Their
+// readers are answered as soon as its index is applied; the next round doesn't wait for that.
 //
 // AppliedWaits queues callers until this member has applied every entry that was committed when they began to wait.
 #pragma once
@@ -20,6 +20,7 @@
 #include "base/task.h"
 #include "consensus/listeners.h"
 #include "consensus/published_raft_state.h"
+#include "consensus/recent_minimum.h"
 #include "consensus/request_path.h"
 #include "consensus/wait_table.h"
 #include "env/executor.h"
@@ -63,7 +64,7 @@ class ReadIndex {
   struct Round {
     std::vector<Reader> readers;
     absl::flat_hash_set<uint64_t> ids;
-    env::Instant deadline;
+    env::Instant began;
   };
   struct Confirmed {
     Index index;
@@ -73,8 +74,10 @@ class ReadIndex {
   void begin_round();
   void request();
   void on_retry_timer();
-  void finish_round(absl::Status status);
-  void confirm(Index index);
+  void fail_oldest_round(const absl::Status& status);
+  void confirm_oldest_round(Index index);
+  void restart_retry_timer();
+  void cancel_timers();
   static void answer(std::vector<Reader>& readers, const absl::Status& status);
 
   env::Executor& executor_;
@@ -89,8 +92,9 @@ class ReadIndex {
   Mutex mutex_;
   std::vector<Reader> arrived_ ABSL_GUARDED_BY(mutex_);  // not yet moved to next_
   std::vector<Reader> next_;                             // wait for the next round
-  bool in_round_ = false;
-  Round round_;
+  std::deque<Round> rounds_;                             // the oldest first
+  RecentMinimum round_time_;
+  env::TimerId round_timer_ = 0;     // begins the next round
   std::deque<Confirmed> confirmed_;  // rising by index; wait for apply
   env::TimerId retry_timer_ = 0;
   absl::Status closed_;

@@ -23,8 +23,13 @@ apply::StateMachine::Options machine_options(const startup::MemberConfig& config
   options.lease.expired_retry_interval = config.request_timeout();
   options.lease.checkpoints = config.lease_checkpoints;
   options.lease_checkpoint_persist = config.lease_checkpoint_persist;
-  options.store = {config.compaction_batch_limit, config.compaction_sleep_interval,  config.thresholds,
-                   config.client_memory,          config.limits.compaction_delay_ms, std::chrono::seconds(5)};
+  options.store = {.compaction_batch_limit = config.compaction_batch_limit,
+                   .compaction_sleep_interval = config.compaction_sleep_interval,
+                   .thresholds = config.thresholds,
+                   .answer_memory = config.client_memory,
+                   .compaction_delay_ms = config.limits.compaction_delay_ms,
+                   .index_snapshot_interval = std::chrono::seconds(5),
+                   .paces_compaction = config.paces_compaction};
   return options;
 }
 
@@ -51,7 +56,8 @@ std::shared_ptr<backend::Backend> ReplicatedState::make_backend(std::unique_ptr<
       backend::BackendOptions{
           dependencies_.config.backend_batch_interval, dependencies_.config.backend_batch_limit,
           dependencies_.config.quota_like_etcd ? backend::QuotaSize::allocated : backend::QuotaSize::in_use,
-          dependencies_.config.thresholds, dependencies_.config.maintains_database},
+          dependencies_.config.thresholds, dependencies_.config.maintains_database,
+          dependencies_.config.backend_small_batch_bytes},
       backend::BackendEnvironment{dependencies_.executors.apply, dependencies_.executors.backend,
                                   dependencies_.environment.process, dependencies_.environment.metrics,
                                   dependencies_.environment.log, &dependencies_.executors.bulk});

@@ -20,11 +20,11 @@ RequestProposer::RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& w
       options_(options) {}
 
 // With the gate PriorityRequest, lease revokes have twice the limit (PUT-03).
-bool RequestProposer::too_far_behind(api::Command command) const {
+bool RequestProposer::too_far_behind(api::Command command, env::Instant now) {
   const Index applied = raft_state_.applied();
   const Index committed = raft_state_.committed();
   const bool priority = options_.priority_requests && command == api::Command::lease_revoke;
-  return committed > applied + (priority ? 2 : 1) * options_.apply_gap_max;
+  return lag_.is_overload(committed, applied, (priority ? 2 : 1) * options_.apply_gap_max, now);
 }
 
 // Inlined, so that a proposal without tracing needs no further call.
@@ -35,7 +35,7 @@ template <class Announce>
   const env::Instant now = clock_.now();
   WaitTable::Waiter waiter{context.reply_on, now, std::min(context.deadline, now + options_.request_timeout), command,
                            std::move(done)};
-  if (too_far_behind(command)) {
+  if (too_far_behind(command, now)) {
     mark<"consensus.apply_too_far_behind">();
     WaitTable::answer(std::move(waiter), error(EtcdError::too_many_requests));
     return;
@@ -50,7 +50,7 @@ template <class Announce>
   if (options_.auditor != nullptr && api::is_audited_change(command)) options_.auditor->on_proposed(id, context);
   waits_.add(id, std::move(waiter));
   announce(id);
-  raft_.post_proposal(id, std::move(data), context.only_as_leader);
+  raft_.post_proposal(id, std::move(data), context.only_as_leader, context.reply_on);
 }
 
 template <class Announce>
@@ -95,6 +95,8 @@ void RequestProposer::propose_conf_change(const CallContext& context, raft::Conf
 namespace {
 // How late a timeout may be detected. This is short compared with any sensible deadline.
 constexpr env::Duration kCheckInterval = std::chrono::milliseconds(50);
+// The same after a check that found no waiter. A client's call has a timer of its own.
+constexpr env::Duration kIdleCheckInterval = std::chrono::milliseconds(500);
 }  // namespace
 
 ProposalTimeouts::ProposalTimeouts(RaftOwner& raft, WaitTable& waits, const PublishedRaftState& raft_state,
@@ -104,7 +106,7 @@ ProposalTimeouts::ProposalTimeouts(RaftOwner& raft, WaitTable& waits, const Publ
 ProposalTimeouts::~ProposalTimeouts() { raft_.executor().cancel(timer_); }
 
 void ProposalTimeouts::start() {
-  timer_ = raft_.executor().post_after(kCheckInterval, [this] { check(); });
+  timer_ = raft_.executor().post_periodic(waits_.size() > 0 ? kCheckInterval : kIdleCheckInterval, [this] { check(); });
 }
 
 void ProposalTimeouts::stop() {

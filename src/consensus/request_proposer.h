@@ -13,6 +13,7 @@
 
 #include "api/auditor.h"
 #include "base/thresholds.h"
+#include "consensus/apply_lag.h"
 #include "consensus/peers.h"
 #include "consensus/proposal_timer.h"
 #include "consensus/published_raft_state.h"
@@ -54,7 +55,7 @@ class RequestProposer : public Proposer, public ConfChangeProposer, public Linea
   template <class Announce>
   void submit_canonical(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
                         Announce announce);
-  bool too_far_behind(api::Command command) const;
+  bool too_far_behind(api::Command command, env::Instant now);
 
   RaftOwner& raft_;
   ReadIndex& reads_;
@@ -64,6 +65,7 @@ class RequestProposer : public Proposer, public ConfChangeProposer, public Linea
   const env::Clock& clock_;
   RequestMetrics& metrics_;
   const Options options_;
+  ApplyLag lag_;
 };
 
 // TimedProposer proposes like a RequestProposer, and announces each proposal to a ProposalTimer. Thread-safe.

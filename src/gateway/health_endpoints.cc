@@ -189,7 +189,8 @@ void HealthEndpoints::run_check(const Run& run, Check check, consensus::ReadDone
     case Check::linearizable_read:
       return v3_.health_read(context, Consistency::linearizable, std::move(done));
     case Check::non_learner:
-      return done(v3_.member().is_learner() ? absl::UnknownError("not supported for learner") : absl::OkStatus());
+      return done(v3_.member().is_restricted_learner() ? absl::UnknownError("not supported for learner")
+                                                       : absl::OkStatus());
   }
 }
 

@@ -71,7 +71,8 @@ CallGate::CallGate(const consensus::MemberInfo& member, env::Metrics& metrics,
 bool CallGate::requires_leader(const grpc::Call& call) { return call.metadata("hasleader") == "true"; }
 
 absl::Status CallGate::admit(const grpc::Call& call, OnLearner on_learner, ClientVersions& versions) {
-  if (on_learner == OnLearner::refused && member_.is_learner()) return error(EtcdError::not_supported_for_learner);
+  if (on_learner == OnLearner::refused && member_.is_restricted_learner())
+    return error(EtcdError::not_supported_for_learner);
   const std::string_view version = call.metadata("client-api-version").value_or("unknown");
   if (!is_valid_utf8(version)) return error(EtcdError::invalid_client_api_version);
   versions.count(version);

@@ -17,7 +17,7 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
       : member_(member), executor_(executor), interval_(interval) {}
 
   void arm() {
-    executor_.post_after(interval_, [weak = weak_from_this()] {
+    executor_.post_periodic(interval_, [weak = weak_from_this()] {
       if (auto core = weak.lock()) core->look();
     });
   }

@@ -40,16 +40,19 @@ class PeriodicJob : public BackgroundJob {
   virtual void run() = 0;
   virtual void on_stop() {}
 
-  // Both replace the run that was planned next. The interval counts from the new one.
+  // These replace the run that was planned next. The interval counts from the new one.
   void run_now() {
     if (stopped_) return;
-    run_after(interval_);
+    run_in_about(interval_);
     run();
   }
-  void run_after(env::Duration delay) {
+  void run_after(env::Duration delay) { run_at(executor_.now() + delay); }
+  // See env::Executor::post_periodic().
+  void run_in_about(env::Duration delay) { run_at(executor_.aligned(executor_.now() + delay, delay)); }
+  void run_at(env::Instant when) {
     executor_.cancel(std::exchange(timer_, 0));
     if (stopped_) return;
-    timer_ = executor_.post_after(delay, [this] {
+    timer_ = executor_.post_at(when, [this] {
       timer_ = 0;
       run_now();
     });

@@ -2,6 +2,7 @@
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "consensus/published_raft_state.h"
 #include "membership/cluster.h"
 
 namespace holdfast::server {
@@ -47,12 +48,18 @@ env::Duration StallMonitor::probe_disks() {
   if (unanswered_ > 0) return now - probed_;
   probed_ = now;
   unanswered_ = parts_.disk_writers.size();
-  for (env::Executor* writer : parts_.disk_writers) writer->post([this] { --unanswered_; });
+  for (env::Executor* writer : parts_.disk_writers)
+    if (writer->is_idle())
+      --unanswered_;
+    else
+      writer->post([this] { --unanswered_; });
   return {};
 }
 
 void StallMonitor::run() {
   const env::Instant now = parts_.executor.now();
+  // A member without peers can't hand over, so it needn't wake as often.
+  if (parts_.member.cluster()->members().size() == 1) run_in_about(consensus::kLoneTickIntervals * options_.interval);
   const env::Duration disk_wait = probe_disks();
   // Half the leader's patience, so that a follower on the same slow storage knows it by the time it is asked.
   if (disk_wait >= options_.patience / 2) slow_until_ = now + kPatiencesRemembered * options_.patience;

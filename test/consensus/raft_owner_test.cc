@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/random.h"
+#include "consensus/apply_lag.h"
 #include "consensus/member_dependencies.h"
 #include "gtest/gtest.h"
 #include "raft/raftpb.h"
@@ -91,6 +92,7 @@ class RaftOwnerTest : public OwnerTest {
 
 // LEA-07. The first tick after a pause says nothing about what the others have done meanwhile.
 TEST_F(RaftOwnerTest, ALeaderDoubtsItsLeadershipAfterAPause) {
+  owner_->apply_conf_change({.type = raft::ConfChangeType::add_learner_node, .node_id = MemberId(2)}, kFounded + 1);
   const auto tick_after = [&](env::Duration time) {
     clock_.advance(time);
     executor_.run();
@@ -181,6 +183,58 @@ TEST_F(GuardedNodeTest, ARemovedLeaderIsNotTheOnlyVoter) {
                        .from = MemberId(2),
                        .entries = raft::Entries(std::vector<raft::Entry>(1))});
   EXPECT_EQ(std::ranges::count(node.ready().messages, raft::MessageType::read_index_resp, &raft::Message::type), 0);
+}
+
+TEST_F(GuardedNodeTest, ACommitIndexGetsNoAnswerButAProbeDoes) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  const auto is_answered = [&](Index index, Index commit, raft::Entries entries = {}) {
+    node.step_from_peer({.type = raft::MessageType::app,
+                         .to = MemberId(1),
+                         .from = MemberId(2),
+                         .term = Term(1),
+                         .log_term = Term(1),
+                         .index = index,
+                         .commit = commit,
+                         .entries = std::move(entries)});
+    return std::ranges::any_of(node.ready().messages, [](const raft::Message& m) {
+      return std::ranges::count(m.responses, raft::MessageType::app_resp, &raft::Message::type) > 0;
+    });
+  };
+  const Index last = kFounded + 1;
+  EXPECT_TRUE(is_answered(kFounded, kFounded, {raft::Entry{.term = Term(1), .index = last}}));
+  EXPECT_FALSE(is_answered(last, last));
+  EXPECT_TRUE(is_answered(last, last));
+  EXPECT_TRUE(is_answered(last + 1, last + 1)) << "with a rejection";
+}
+
+TEST_F(GuardedNodeTest, DistrustsTheReadIndexOfAnOnlyVoterBeforeItsFirstCommit) {
+  GuardedNode node = make_node({MemberId(2)});
+  const auto is_confirmed_in = [&](Term term) {
+    node.step_from_peer({.type = raft::MessageType::read_index_resp,
+                         .to = MemberId(1),
+                         .from = MemberId(2),
+                         .term = term,
+                         .index = kFounded,
+                         .entries = {raft::Entry()}});
+    return !node.ready().read_states.empty();
+  };
+  EXPECT_TRUE(is_confirmed_in(Term(1)));
+  EXPECT_FALSE(is_confirmed_in(Term(2)));
+}
+
+// PUT-02
+TEST(ApplyLag, IsOverloadOnlyIfItLastsOrIsHuge) {
+  ApplyLag lag;
+  const auto is_overload = [&](uint64_t committed, uint64_t applied, int milliseconds) {
+    return lag.is_overload(Index(committed), Index(applied), 100,
+                           env::Instant() + std::chrono::milliseconds(milliseconds));
+  };
+  EXPECT_FALSE(is_overload(500, 0, 0));
+  EXPECT_FALSE(is_overload(1000, 500, 900));
+  EXPECT_FALSE(is_overload(1500, 900, 1800));
+  EXPECT_TRUE(is_overload(1500, 950, 1900));
+  EXPECT_FALSE(is_overload(1500, 1400, 5000));
+  EXPECT_TRUE(is_overload(9000, 1500, 5000));
 }
 
 TEST_F(GuardedNodeTest, AppliesUnsavedEntriesExceptForConfChanges) {

@@ -168,5 +168,47 @@ TEST_F(ReadIndexTest, CloseFailsAllReaders) {
   EXPECT_TRUE(is(last_, EtcdError::stopped));
 }
 
+// Three rounds with one reader each are under way, on a network where a round takes 16 ms.
+class OverlappingRoundsTest : public ReadIndexTest {
+ protected:
+  void SetUp() override {
+    int first = 0;
+    read(&first);
+    executor_.run();
+    clock_.advance(std::chrono::milliseconds(16));
+    confirm(0);
+    raft_.ids.clear();
+    for (int& answered : answered_) {
+      read(&answered);
+      executor_.run();
+      if (&answered != &answered_[0]) clock_.advance(std::chrono::milliseconds(1));
+      executor_.run();
+    }
+    ASSERT_EQ(raft_.ids.size(), 3u);
+  }
+  void confirm(size_t request) {
+    reads_.on_read_states({state(raft_.ids.at(request), 0)});
+    executor_.run();
+  }
+  std::vector<int> answered_ = {0, 0, 0};
+};
+
+TEST_F(OverlappingRoundsTest, AnAnswerConfirmsEarlierRoundsButNoLaterOne) {
+  confirm(1);
+  confirm(0);
+  EXPECT_EQ(answered_, (std::vector{1, 1, 0}));
+}
+
+// RD-04
+TEST_F(OverlappingRoundsTest, LaterRoundsAskTheNewLeader) {
+  reads_.on_leader_change();
+  confirm(2);
+  EXPECT_EQ(answered_, (std::vector{1, 0, 0}));
+  EXPECT_TRUE(is(last_, EtcdError::leader_changed));
+  confirm(3);
+  EXPECT_EQ(answered_, (std::vector{1, 1, 1}));
+  EXPECT_TRUE(last_.ok());
+}
+
 }  // namespace
 }  // namespace holdfast::consensus

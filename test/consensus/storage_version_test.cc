@@ -10,7 +10,7 @@ namespace {
 class StorageVersionTest : public apply::ApplyTest {
  protected:
   void observe() {
-    view.emplace(MemberId(0x11), ClusterId(0x22), raft_state);
+    view.emplace(MemberId(0x11), ClusterId(0x22), raft_state, false);
     version.emplace(*machine, *view, lines, [this] { ++lowered; });
     machine->set_observer(&*version);
   }

@@ -7,12 +7,12 @@ function(holdfast_e2e_tests)
 endfunction()
 
 # `make test`. The part `threads` runs once more with a server under TSan.
-holdfast_e2e_tests(cluster hanging_disk snapshot stop watch OPTIONS PARTS core threads)
+holdfast_e2e_tests(cluster hanging_disk peer_tls snapshot stop watch OPTIONS PARTS core threads)
 holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
-                   lease limits membership metrics mixed not_grpc peer_refusals peer_tls ports restore takeover tls
+                   lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
 holdfast_e2e_tests(auto OPTIONS PARTS core threads)
-holdfast_e2e_tests(scripts OPTIONS PARTS core)
+holdfast_e2e_tests(footprint learner scripts OPTIONS PARTS core)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
 holdfast_e2e_tests(damage OPTIONS PARTS core threads SELECT "not endurance")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
