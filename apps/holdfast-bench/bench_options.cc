@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "absl/strings/str_split.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/flags.h"
@@ -16,6 +17,7 @@ constexpr std::pair<std::string_view, Operation> kOperations[] = {
     {"range", Operation::range},
     {"list", Operation::list},
     {"kubernetes", Operation::kubernetes},
+    {"cluster", Operation::cluster},
     {"txn-put", Operation::txn_put},
     {"health", Operation::health},
     {"status", Operation::status},
@@ -60,7 +62,7 @@ struct GivenFlags {
 std::vector<cli::Flag> flags(BenchOptions& o, GivenFlags& g) {
   constexpr uint64_t kKeyBytesMin = 16;  // room for the digits of any key space
   constexpr uint64_t kValueBytesMax = 16 << 20;
-  return {{"endpoint", &g.endpoint, "`ADDRESS:PORT` on which the server listens"},
+  return {{"endpoint", &g.endpoint, "`ADDRESS:PORT` on which the server listens; cluster: several, with commas"},
           {"connections", &g.connections, 1, 10'000, "`N` connections"},
           {"streams", &g.streams, 1, 10'000, "`N` calls under way on each connection"},
           {"threads", &g.threads, 1, 256, "`N` threads of this program"},
@@ -73,6 +75,8 @@ std::vector<cli::Flag> flags(BenchOptions& o, GivenFlags& g) {
           {"hold", &g.hold, "watch: keep the watchers for this `TIME`, without puts"},
           {"listen", &o.listen, "watch: no puts either; end when every watched key is deleted"},
           {"check", &o.check, "watch: fail if a watcher doesn't get every event once and in order"},
+          {"nodes", &o.nodes, 1, 10'000'000, "cluster: `N` nodes; the database takes about 25 KB for each"},
+          {"compaction-interval", &o.compaction_interval, "cluster: `TIME` between compactions of all keys' history"},
           {"attach", &o.attach, "put: key N belongs to lease N + 1, as lease-grant --sequential made them"},
           {"key-space", &o.key_space, 1, 10'000'000'000, "`N` different keys"},
           {"key-size", &g.key_bytes, kKeyBytesMin, 64 << 10, "length of a key in `BYTES`"},
@@ -134,7 +138,14 @@ absl::StatusOr<CommandLine> parse(const std::vector<std::string>& arguments) {
   if (named == std::end(kOperations)) return invalid_argument(fmt::format("no operation \"{}\"", words->front()));
   const Operation operation = line.options.operation = named->second;
   take_over(given, cli::pointers_to(declared), line.options);
-  RETURN_IF_ERROR(set_endpoint(given.endpoint, line.options));
+  line.options.endpoints = absl::StrSplit(given.endpoint, ',');
+  for (const std::string& endpoint : line.options.endpoints) RETURN_IF_ERROR(set_endpoint(endpoint, line.options));
+  if (operation != Operation::cluster && line.options.endpoints.size() > 1)
+    return invalid_argument(fmt::format("{} takes one endpoint", name_of(operation)));
+  if (operation == Operation::cluster && (line.options.requests || line.options.rate > 0))
+    return invalid_argument("cluster has neither --rate nor --requests; use --nodes and --duration");
+  if (line.options.compaction_interval < std::chrono::seconds(1))
+    return invalid_argument("--compaction-interval must be at least 1s");
   if (line.options.tls && line.options.tls->certificate.empty() != line.options.tls->key.empty())
     return invalid_argument("--cert and --key go together");
   const bool has_own_loop =
@@ -151,6 +162,7 @@ std::string usage() {
       "  range     read one key\n"
       "  list      read 500 keys\n"
       "  kubernetes        the calls and watches of a kube-apiserver; try --connections=200 --streams=1\n"
+      "  cluster   a Kubernetes of --nodes nodes; it compacts, and leaves its keys in bench/cluster/\n"
       "  txn-put   write keys, each in a transaction\n"
       "  health    ask for the health: a call that does nothing\n"
       "  status    ask for the member's status\n"

@@ -17,6 +17,7 @@ enum class Operation : uint8_t {
   range,             // KV.Range of one key
   list,              // KV.Range of 500 keys
   kubernetes,        // see KubernetesLoad
+  cluster,           // see run_cluster()
   txn_put,           // KV.Txn of one put, without conditions
   health,            // grpc.health.v1.Health.Check: a call without work
   status,            // Maintenance.Status
@@ -39,6 +40,7 @@ struct BenchOptions {
   Operation operation = Operation::put;
   std::string address = "127.0.0.1";
   uint16_t port = 2379;
+  std::vector<std::string> endpoints;  // as given; only Operation::cluster takes more than one
   std::optional<BenchTls> tls;
   uint32_t connections = 10;
   uint32_t streams = 50;  // concurrent calls per connection
@@ -58,6 +60,8 @@ struct BenchOptions {
   bool listen = false;                // Operation::watch: no puts; waits until every watched key is deleted
   bool check = false;                 // Operation::watch: fails unless every event arrives once and in order
   bool attach = false;                // Operation::put: attaches key n to lease n + 1
+  uint64_t nodes = 5000;              // Operation::cluster
+  env::Duration compaction_interval = std::chrono::minutes(1);  // Operation::cluster
   uint64_t key_space = 10'000;
   uint32_t key_bytes = 32;
   uint32_t value_bytes = 128;

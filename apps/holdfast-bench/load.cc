@@ -49,6 +49,7 @@ std::string_view method_of(Operation operation) {
     case Operation::status:
       return "/etcdserverpb.Maintenance/Status";
     case Operation::watch:
+    case Operation::cluster:
     case Operation::kubernetes:  // its other calls name their own methods
       return "/etcdserverpb.Watch/Watch";
     case Operation::lease_grant:
@@ -123,6 +124,7 @@ std::string Requests::make(uint64_t n) {
     case Operation::health:
     case Operation::status:
     case Operation::watch:
+    case Operation::cluster:
     case Operation::kubernetes:
     case Operation::sync:
       break;
@@ -358,6 +360,11 @@ class Worker {
 };
 
 }  // namespace
+
+void LoadResult::add_failure(const std::string& error) {
+  ++failures;
+  count_error(*this, error, 1);
+}
 
 void LoadResult::add_to_timeline(size_t position, const Interval& more) {
   if (position >= timeline.size()) timeline.resize(position + 1);

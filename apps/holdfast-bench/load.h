@@ -80,8 +80,10 @@ struct LoadResult {
   std::vector<Interval> timeline;
   std::map<std::string, uint64_t> errors;  // number of errors by text; at most kErrorsKept different texts
   static constexpr size_t kErrorsKept = 10;
+  std::map<std::string, std::vector<double>> figures;  // that only some operations have; add() ignores them
 
   void add(const LoadResult& other);
+  void add_failure(const std::string& error);
   void add_to_timeline(size_t position, const Interval& more);
   double rate() const {
     return took.count() == 0 ? 0 : static_cast<double>(calls) * 1e9 / static_cast<double>(took.count());

@@ -3,6 +3,7 @@
 #include <cstdio>
 #include <fstream>
 
+#include "apps/holdfast-bench/cluster_load.h"
 #include "apps/holdfast-bench/load.h"
 #include "apps/holdfast-bench/watch.h"
 #include "base/errors.h"
@@ -24,6 +25,7 @@ absl::StatusOr<LoadResult> run(const BenchOptions& options) {
     interrupted = true;
     std::signal(SIGINT, SIG_DFL);
   });
+  if (options.operation == Operation::cluster) return run_cluster(options, clock, interrupted);
   return run_load(options, clock, interrupted);
 }
 

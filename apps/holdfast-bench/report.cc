@@ -70,6 +70,7 @@ std::string to_text(const BenchOptions& options, const LoadResult& outcome) {
   for (const auto& [name, share] : kQuantiles)
     text += fmt::format(", {} {:.1f}", name, microseconds(outcome.latencies.quantile(share)));
   text += fmt::format(", max {:.1f}\n", microseconds(outcome.latencies.max()));
+  for (const auto& [name, values] : outcome.figures) text += fmt::format("{}: {:.1f}\n", name, fmt::join(values, " "));
   for (const auto& [error, times] : outcome.errors) text += fmt::format("{} x {}\n", times, error);
   return text;
 }
@@ -91,7 +92,10 @@ std::string to_json(const BenchOptions& options, const LoadResult& outcome) {
     json += fmt::format(":{}", times);
     comma = ",";
   }
-  return json + "}}\n";
+  json += '}';
+  for (const auto& [name, values] : outcome.figures)
+    json += fmt::format(R"(,"{}":[{:.1f}])", name, fmt::join(values, ","));
+  return json + "}\n";
 }
 
 std::string to_svg(const BenchOptions& options, const LoadResult& outcome) {

@@ -1,5 +1,6 @@
 holdfast_app(client-bench SOURCES client_bench.cc DEPENDS client_grpc)
 holdfast_app(mvcc-bench SOURCES mvcc_bench.cc DEPENDS mvcc backend os)
+holdfast_app(replication-model SOURCES replication_model.cc DEPENDS base PACKAGES OpenSSL::SSL)
 if(HOLDFAST_BUILD_MICROBENCHMARKS)
   find_package(benchmark REQUIRED)
   holdfast_app(raft-bench SOURCES raft_bench.cc DEPENDS raft PACKAGES benchmark::benchmark)

@@ -32,6 +32,13 @@ class LoadGenerator(BenchCase):
         with open("/proc/net/tcp") as table:
             return any(row.split()[2:4] == [f"0100007F:{self.server.client_port:04X}", "01"] for row in table)
 
+    def test_cluster_load_counts_its_writes_and_compacts(self):
+        result = self.bench("cluster", "--nodes=500", "--duration=3s", "--compaction-interval=1s", "--timeout=60s")
+        found = self.server.json("get", "bench/cluster/", "--prefix", "--limit=1")
+        self.assertEqual(found["count"], 1100)
+        self.assertEqual(found["header"]["revision"], 1 + 1100 + result["calls"])
+        self.assertIn("compacted", self.server.etcdctl("get", "x", "--rev=2", check=False).stderr)
+
     def test_kubernetes_load_continues_with_existing_objects(self):
         for _ in range(2):
             before = self.server.json("get", "x")["header"]["revision"]

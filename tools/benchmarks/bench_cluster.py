@@ -94,12 +94,15 @@ class ClusterMeasurements:
         return self.cluster_of([label] * count)
 
     @contextlib.contextmanager
-    def cluster_of(self, labels, flags=(), environment=()):
+    def cluster_of(self, labels, flags=(), environment=(), configure=lambda server: None):
         servers = [self.new_server(label, f"m{n}") for n, label in enumerate(labels, 1)]
+        for server in servers:
+            server.flags = list(flags)
+            configure(server)
         together = ",".join(f"{s.name}={s.peer_url}" for s in servers)
         try:
             for server in servers:
-                server.initial_cluster, server.flags, server.environment = together, list(flags), dict(environment)
+                server.initial_cluster, server.environment = together, dict(environment)
                 if "LD_PRELOAD" in server.environment:
                     server.binary += "-dynamic"
                 server.launch()

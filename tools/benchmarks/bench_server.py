@@ -48,9 +48,9 @@ class Server:
         self.label, self.binary, self.name = label, binary, name
         self.folder = tempfile.mkdtemp(prefix=f"bench-{label}-", dir=base)
         self.port, self.peer_port = free_ports(2)
-        self.peer_url = f"http://127.0.0.1:{self.peer_port}"
+        self.peer_url = self.listen_peer_url = f"http://127.0.0.1:{self.peer_port}"
         self.initial_cluster, self.state, self.flags = f"{name}={self.peer_url}", "new", []
-        self.tls, self.environment = False, {}
+        self.tls, self.client_certificate, self.environment = False, None, {}
         self.process = None
 
     def url(self):
@@ -60,9 +60,10 @@ class Server:
         client = self.url()
         return [self.binary, "--name", self.name, "--data-dir", os.path.join(self.folder, "data"),
                 "--listen-client-urls", client, "--advertise-client-urls", client,
-                "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
+                "--listen-peer-urls", self.listen_peer_url, "--initial-advertise-peer-urls", self.peer_url,
                 "--initial-cluster", self.initial_cluster, "--initial-cluster-state", self.state,
-                "--quota-backend-bytes", str(QUOTA_BYTES), *(["--auto-tls"] if self.tls else []), *self.flags]
+                "--quota-backend-bytes", str(QUOTA_BYTES),
+                *(["--auto-tls"] if self.tls and not self.client_certificate else []), *self.flags]
 
     def start(self, seconds_max=START_SECONDS_MAX):
         """Returns the seconds until the server was healthy."""
@@ -98,6 +99,8 @@ class Server:
         if self.tls:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # the certificate is self-signed
+            if self.client_certificate:
+                context.load_cert_chain(*self.client_certificate)
             connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=10, context=context)
         else:
             connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
