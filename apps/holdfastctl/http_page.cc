@@ -31,8 +31,10 @@ absl::StatusOr<http::HttpResponse> get_page(const std::string& endpoint, const s
   net::IoPool threads(clock, 1);
   threads.start();
   http::HttpClient client(threads.at(0), *address);
-  client.send({.target = target, .timeout = timeout}, [&](const absl::Status& status, http::HttpResponse response) {
-    promise.set_value(status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status);
+  threads.at(0).post([&] {
+    client.send({.target = target, .timeout = timeout}, [&](const absl::Status& status, http::HttpResponse response) {
+      promise.set_value(status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status);
+    });
   });
   return future.get();
 }

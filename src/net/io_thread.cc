@@ -245,6 +245,7 @@ void IoThread::stop() {
 void IoThread::wake() { ::eventfd_write(wake_descriptor_, 1); }
 
 boost::asio::io_context& IoThread::context() {
+  CHECK(running_here(), "the loop of {} wouldn't notice work that another thread starts", name_);
   asio_has_work_ = true;
   return *context_;
 }
