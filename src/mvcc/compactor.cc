@@ -90,7 +90,7 @@ void Compactor::extend_snapshot() {
 void Compactor::on_snapshot_extended() {
   if (snapshot_requested_) mark<"mvcc.index_snapshot_in_several_steps">();
   running_ = false;
-  if (!snapshot_requested_ && std::exchange(has_many_uncovered_, false)) core_.backend.release_pages();
+  if (!snapshot_requested_ && std::exchange(has_many_uncovered_, false)) core_.release_unused_pages();
   start_next();
 }
 
@@ -232,7 +232,7 @@ void Compactor::finish() {
   kept_.reset();
   kept_list_.clear();
   kept_list_.shrink_to_fit();
-  core_.backend.release_pages();
+  core_.release_unused_pages();
   if (job->done) job->done();
   start_next();
 }

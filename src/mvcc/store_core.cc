@@ -91,6 +91,10 @@ absl::Status StoreCore::compact(Revision revision, Task physically_done) {
   return absl::OkStatus();
 }
 
+void StoreCore::release_unused_pages() {
+  if (recent_reads_.exchange(0, std::memory_order_relaxed) < kManyReads) backend.release_pages();
+}
+
 void StoreCore::add_uncovered_bytes(uint64_t bytes) {
   uncovered_bytes_ += bytes;
   if (uncovered_bytes_ < options.thresholds.index_snapshot_bytes) return;
@@ -143,6 +147,7 @@ absl::StatusOr<RangeSummary> StoreCore::visit_one(std::string_view key, const Ra
 
 absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_view end, const RangeOptions& range,
                                               int64_t now, int64_t oldest, PairVisitor visit) {
+  if (recent_reads_.load(std::memory_order_relaxed) < kManyReads) recent_reads_.fetch_add(1, std::memory_order_relaxed);
   int64_t at = range.revision.value;
   if (at > now) return error(EtcdError::future_rev);
   if (at <= 0) at = now;

@@ -116,6 +116,8 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   std::vector<CompactionHash> hashes();
   // Counts bytes that the index snapshot doesn't cover, and has it extended if they are many. Apply owner only.
   void add_uncovered_bytes(uint64_t bytes);
+  // Unmaps the database after a background scan, unless there were many reads since the last call: they would all fault.
+  void release_unused_pages();
 
   // Run a compactor step on the bulk executor. No step runs after stop() has returned.
   void post_step(void (Compactor::*step)());
@@ -158,6 +160,8 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   absl::StatusOr<RangeSummary> visit_one(std::string_view key, const RangeOptions& range, int64_t at, int64_t now,
                                          PairVisitor visit);
 
+  static constexpr int kManyReads = 1000;
+  std::atomic<int> recent_reads_ = 0;  // stops at about kManyReads
   uint64_t uncovered_bytes_ = 0;
   int64_t complete_after_ = 1;  // no record of a later revision was missing when the store was opened
   Mutex step_mutex_;            // held by every background step
