@@ -104,6 +104,7 @@ class ClusterLoad {
         clients_.emplace_back(transport_, options);
         std::ranges::rotate(options.endpoints, options.endpoints.begin() + 1);
       }
+      for (const std::string& endpoint : options.endpoints) check_reachable(endpoint);
       create_objects();
     });
     return result;
@@ -124,8 +125,18 @@ class ClusterLoad {
                                           });
   }
 
+  void check_reachable(const std::string& endpoint) {
+    ++in_flight_;
+    clients_[0].call(pb::StatusRequest(), {options_.timeout, endpoint},
+                     [this, endpoint](const absl::Status& status, const auto&) {
+                       --in_flight_;
+                       if (!status.ok()) result_.add_failure(fmt::format("{}: {}", endpoint, message(status)));
+                     });
+  }
+
   void create_objects() {
-    if (result_.failures > 0 || interrupted_) return drain(thread_.now() + options_.timeout);
+    if (interrupted_) result_.add_failure("interrupted before the load began");
+    if (result_.failures > 0) return drain(thread_.now() + options_.timeout);
     for (Resource& resource : resources_)
       while (resource.created < resource.revisions.size() && in_flight_ < kCreationsInFlight) {
         pb::PutRequest put;

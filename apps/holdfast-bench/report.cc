@@ -93,6 +93,7 @@ std::string to_json(const BenchOptions& options, const LoadResult& outcome) {
     comma = ",";
   }
   json += '}';
+  if (options.operation == Operation::cluster) json += fmt::format(R"(,"nodes":{})", options.nodes);
   for (const auto& [name, values] : outcome.figures)
     json += fmt::format(R"(,"{}":[{:.1f}])", name, fmt::join(values, ","));
   return json + "}\n";

@@ -360,6 +360,11 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   absl::Cleanup undo = [&] { undo_restore(console.files, *config, created); };
   RETURN_IF_ERROR(write_member(console, *config, options));
   std::move(undo).Cancel();
+  if (backend::format_of(console.files, options.file).value_or(backend::FileFormat::unknown) ==
+      backend::FileFormat::lmdb)
+    console.log.warn(
+        "Unless its member had stopped normally, this file may lack the writes of the last 10 s. "
+        "`holdfastutl recover` takes them from the log of the data directory.");
   if (options.bump_revision == 0)
     console.log.warn(
         "The revision is that of the snapshot. If clients such as Kubernetes have cached later ones, restore with "
