@@ -129,7 +129,12 @@ void RaftOwner::post(Proposal proposal, env::Executor* caller) {
   };
   // A leader needs the log's thread next anyway.
   if (caller != nullptr && is_idle_follower_.load(std::memory_order_relaxed)) return caller->relay(executor_, take);
-  log_executor_.post([this, take] { executor_.dispatch(take); });
+  log_executor_.post([this, take] {
+    executor_.dispatch([this, take, room = options_.scarce_log_room ? options_.scarce_log_room() : std::nullopt] {
+      log_room_ = room;
+      take();
+    });
+  });
 }
 
 void RaftOwner::take_arrived() {
@@ -295,11 +300,33 @@ void RaftOwner::drop_proposals_of_a_leader() {
   });
 }
 
+// A burst could use up a small reserve before the alarm NOSPACE is raised. The rest is kept for the alarm, and for
+// deletes, which may be short transactions.
+void RaftOwner::refuse_writes_beyond_log_room() {
+  constexpr uint64_t kKeptBytes = 2 << 20, kKeptFromShortTxnsBytes = 512 << 10, kShortTxnBytes = 1024;
+  if (!log_room_ || node_.state() != raft::StateType::leader) return;
+  uint64_t& room = *log_room_;
+  std::erase_if(proposals_, [&](const Proposal& p) {
+    wire::Field first;
+    if (p.type != raft::EntryType::normal || !wire::Reader(p.data.view()).next(first)) return false;
+    const bool is_txn = first.number == static_cast<uint32_t>(api::Command::txn);
+    if (!is_txn && first.number != static_cast<uint32_t>(api::Command::put)) return false;
+    const uint64_t bytes = sizeof(raft::Entry) + p.data.size();
+    const bool fits = bytes + (is_txn && bytes <= kShortTxnBytes ? kKeptFromShortTxnsBytes : kKeptBytes) <= room;
+    if (fits)
+      room -= bytes;
+    else
+      waits_.fail(p.id, error(EtcdError::no_space));
+    return !fits;
+  });
+}
+
 // Without a leader, and while this one hands over, proposals stay in this queue until there is a new one, or until
 // their clients have stopped waiting; etcd keeps them in a channel. The queue is bounded by the deadlines in the wait
 // table and by the limit on concurrent requests.
 void RaftOwner::submit_proposals() {
   drop_proposals_of_a_leader();
+  refuse_writes_beyond_log_room();
   if (proposals_.empty()) return;
   if (!node_.has_leader() || node_.raw().raft().lead_transferee() != raft::kNone) {
     std::erase_if(proposals_, [this](const Proposal& p) { return !waits_.contains(p.id); });

@@ -7,6 +7,7 @@
 #include <deque>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <vector>
 
 #include "base/log.h"
@@ -33,6 +34,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     size_t backlog_bytes_max = SIZE_MAX;                 // of entries that arrived committed and aren't applied yet
     bool lacks_entries = false;                          // see GuardedNode
     std::function<void(bool)> store_lacks_entries = {};  // gets each change of it; must not block
+    std::function<std::optional<uint64_t>()> scarce_log_room = {};  // wal::Wal::scarce_room(); runs on log_executor
   };
   struct Parts {
     env::Executor& executor;
@@ -117,6 +119,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::vector<Proposal> take_early_changes();
   void submit_proposals();
   void drop_proposals_of_a_leader();
+  void refuse_writes_beyond_log_room();
   void publish_alone_since();
   void publish(const raft::SoftState& state);
   void dispatch(std::vector<raft::Message> messages);
@@ -147,6 +150,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::vector<Proposal> proposals_;
   std::deque<Submitted> submitted_;             // until a tick finds that no client waits for them
   std::atomic<bool> is_idle_follower_ = false;  // its log writer has nothing to do
+  std::optional<uint64_t> log_room_;            // see Options::scarce_log_room
   bool ready_scheduled_ = false;
   bool started_ = false;
   bool stopped_ = false;

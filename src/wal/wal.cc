@@ -97,7 +97,8 @@ absl::Status Wal::create_in(const std::string& temporary, const raft::HardState&
   RETURN_IF_ERROR(lock_segment(**file, temporary));
   RETURN_IF_ERROR((*file)->truncate(0));
   segments_.push_back({SegmentName{}, *std::move(file)});
-  reserved_ = choose_tail_bytes(0);
+  is_small_ = may_be_small(0);
+  reserved_ = is_small_ ? kSmallTailBytes : options_.segment_bytes;
   RETURN_IF_ERROR(segments_.back().file->preallocate(reserved_));
 
   writer_.put_crc();
@@ -109,12 +110,22 @@ absl::Status Wal::create_in(const std::string& temporary, const raft::HardState&
   return sync_directory_timed(directory_);
 }
 
-// Returns how much space the tail gets, and sets is_small_.
-uint64_t Wal::choose_tail_bytes(uint64_t used) {
-  const env::DiskSpace space = environment_.files.disk_space(directory_).value_or(env::DiskSpace());
-  is_small_ = segments_.back().name.sequence == 0 && used <= kSmallLogBytes &&
-              options_.segment_bytes > kSmallTailBytes && space.is_roomy();
-  return is_small_ ? kSmallTailBytes : options_.segment_bytes;
+bool Wal::may_be_small(uint64_t used) const {
+  return segments_.back().name.sequence == 0 && used <= kSmallLogBytes && options_.segment_bytes > kSmallTailBytes &&
+         environment_.files.disk_space(directory_).value_or(env::DiskSpace()).is_roomy();
+}
+
+// Returns false if a small log needs its full reserve now, and can't get it.
+bool Wal::grow_reserve(uint64_t used) {
+  if (!is_small_ || may_be_small(used)) return true;
+  is_small_ = !segments_.back().file->preallocate(options_.segment_bytes).ok();
+  if (!is_small_) reserved_ = options_.segment_bytes;
+  return !is_small_;
+}
+
+std::optional<uint64_t> Wal::scarce_room() {
+  if (!health_.ok() || grow_reserve(tail_offset())) return std::nullopt;
+  return reserved_ - std::min(reserved_, tail_offset());
 }
 
 // This process may not be allowed to read the parent. Then it hasn't created the directory either.
@@ -233,7 +244,8 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   const absl::Status zeroed = keeps_space ? zero_from(tail, offset) : absl::OkStatus();
   RETURN_IF_ERROR(!keeps_space || absl::IsResourceExhausted(zeroed) ? tail.truncate(offset) : zeroed);
   // On a full disk, a member must still start and serve reads.
-  const uint64_t wanted = choose_tail_bytes(offset);
+  is_small_ = may_be_small(offset);
+  const uint64_t wanted = is_small_ ? kSmallTailBytes : options_.segment_bytes;
   const absl::Status reserved = tail.preallocate(std::max(*size, wanted));
   if (!absl::IsResourceExhausted(reserved)) RETURN_IF_ERROR(reserved);
   reserved_ = reserved.ok() ? wanted : offset;
@@ -262,10 +274,7 @@ absl::Status Wal::make_room_for(std::span<const raft::Entry> entries) {
   constexpr uint64_t kEntryHeaderBytesMax = 64, kOtherRecordsBytesMax = 512;  // a hard state and a snapshot
   uint64_t end = tail_offset() + kOtherRecordsBytesMax;
   for (const raft::Entry& entry : entries) end += kEntryHeaderBytesMax + entry.data.size();
-  if (is_small_) {
-    const uint64_t wanted = choose_tail_bytes(end);
-    if (wanted > reserved_ && segments_.back().file->preallocate(wanted).ok()) reserved_ = wanted;
-  }
+  grow_reserve(end);
   if (end <= reserved_) return absl::OkStatus();
   const absl::Status status = segments_.back().file->preallocate(end);
   if (absl::IsResourceExhausted(status)) return cut();

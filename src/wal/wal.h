@@ -124,6 +124,8 @@ class Wal {
   // that the log's thread needn't create files. Without it, save() creates the next segment itself.
   const std::shared_ptr<SegmentPreparer>& preparer() const { return preparer_; }
   bool wants_segment() const { return !is_small_ && !preparer_->ready(); }
+  // Returns the bytes that are left if the disk has filled before the log had its full reserve; otherwise nothing.
+  std::optional<uint64_t> scarce_room();
 
   Index last_index() const { return last_index_; }  // index of the last written entry or snapshot
   uint64_t tail_offset() const { return written_ + writer_.buffered().size(); }
@@ -146,7 +148,8 @@ class Wal {
                                             std::vector<raft::Entry> entries);
   absl::Status begin_append(uint64_t offset, uint32_t crc);
   absl::Status make_room_for(std::span<const raft::Entry> entries);
-  uint64_t choose_tail_bytes(uint64_t used);
+  bool may_be_small(uint64_t used) const;
+  bool grow_reserve(uint64_t used);
   absl::Status cut();
   absl::Status flush();
   absl::Status zero_ahead(size_t last_write_bytes);

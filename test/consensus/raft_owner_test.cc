@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "api/raft_request.h"
 #include "base/random.h"
 #include "consensus/apply_lag.h"
 #include "consensus/member_dependencies.h"
@@ -36,6 +37,7 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
                                .retention = {Index(kCatchUp), kEvery, kCatchUpBytes}};
     options.config.id = MemberId(1);
     options.config.applied = kFounded;
+    options.scarce_log_room = [this] { return log_room_; };
     owner_ = std::make_unique<RaftOwner>(
         RaftOwner::Parts{executor_, executor_, storage_, raft_log_, log_, metrics_, raft_state_, waits_, ids_, *this},
         options);
@@ -66,6 +68,7 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
   PublishedRaftState raft_state_;
   WaitTable waits_{clock_, request_metrics_};
   RequestIdGenerator ids_{MemberId(1), 0};
+  std::optional<uint64_t> log_room_;
   std::vector<raft::Message> sent_;  // to other members
   std::unique_ptr<RaftOwner> owner_;
   std::unique_ptr<ReadIndex> reads_;
@@ -89,6 +92,24 @@ class RaftOwnerTest : public OwnerTest {
     ASSERT_EQ(owner_->node().applied(), Index(index));
   }
 };
+
+TEST_F(RaftOwnerTest, AScarceLogKeepsRoomForDeletes) {
+  const auto accepted_of_ten = [&](api::Command command, size_t bytes) {
+    const Index before = owner_->node().applied();
+    for (int i = 0; i < 10; ++i)
+      owner_->post_proposal(ids_.next(), api::internal_raft_request(1, {}, command, std::string(bytes, 'x')));
+    executor_.run();
+    return owner_->node().applied() - before;
+  };
+  log_room_ = 3 << 20;
+  EXPECT_EQ(accepted_of_ten(api::Command::txn, 300'000), 3u);
+  log_room_ = 1 << 20;
+  EXPECT_EQ(accepted_of_ten(api::Command::put, 100), 0u);
+  EXPECT_EQ(accepted_of_ten(api::Command::txn, 100), 10u);
+  EXPECT_EQ(accepted_of_ten(api::Command::delete_range, 5000), 10u);
+  log_room_.reset();
+  EXPECT_EQ(accepted_of_ten(api::Command::put, 300'000), 10u);
+}
 
 // LEA-07. The first tick after a pause says nothing about what the others have done meanwhile.
 TEST_F(RaftOwnerTest, ALeaderDoubtsItsLeadershipAfterAPause) {

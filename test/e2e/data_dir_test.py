@@ -228,7 +228,7 @@ class DataDir(unittest.TestCase):
     def test_flipped_bit_in_the_log(self):
         server, log = self.filled()
         with open(log, "r+b") as f:
-            f.seek(self.records_end(log) // 2)
+            f.seek(f.read().index(b"k10") + 20)  # in a value
             byte = f.read(1)
             f.seek(-1, os.SEEK_CUR)
             f.write(bytes([byte[0] ^ 0x10]))

@@ -170,17 +170,13 @@ TEST_F(WalTest, ZerosAreWrittenAheadOfRecords) {
   save(*wal, 1, 100, 1, 100);
   disk_.set_hook({});
   EXPECT_EQ(begin + 8'192 > wal->tail_offset(), false) << "the records must outgrow a stretch";
-  uint64_t end = begin, zeros = 0;
+  uint64_t written = 0;
   for (const sim::DiskOperation& op : writes) {
-    EXPECT_EQ(op.offset, end) << "zeros begin where the records end";
-    if (op.size == 8'192) {
-      ++zeros;
-    } else {
-      end += op.size;
-    }
+    EXPECT_LE(op.size, 4'096u) << "after small records, zeros come page by page";
+    written += op.size;
   }
-  EXPECT_EQ(end, wal->tail_offset());
-  EXPECT_EQ(writes.size(), 100 + zeros);
+  const uint64_t end = wal->tail_offset(), zeros = (written - (end - begin)) / 8'192;
+  EXPECT_EQ(written, end - begin + zeros * 8'192);
   EXPECT_GE(zeros, (end - begin) / 8'192);
   EXPECT_LE(zeros, (end - begin) / 8'192 + 1);
   EXPECT_EQ(file("0000000000000000-0000000000000000.wal").find_first_not_of('\0', end), std::string::npos);

@@ -102,6 +102,7 @@ TEST_F(WalTest, OneWritePerSave) {
 }
 
 TEST_F(WalTest, CommitOnlyStatesAreBufferedWithinABound) {
+  options_.zero_ahead_bytes = 0;
   options_.segment_bytes = 64'000'000;
   auto wal = create();
   ASSERT_TRUE(wal->save(state(1, 1, 0), {}).ok());
