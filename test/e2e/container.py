@@ -14,7 +14,7 @@ import harness
 
 NATIVE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine())
 EMULATORS = {"arm64": "/usr/bin/qemu-aarch64-static", "amd64": "/usr/bin/qemu-x86_64-static"}
-KUBEADM_TAG = "3.7.4-holdfast.1"
+KUBEADM_TAG = "3.7.4-holdfast.2"
 CLONE_NEWPID = 0x20000000
 PR_SET_PDEATHSIG, PR_CAPBSET_DROP, PR_SET_NO_NEW_PRIVS = 1, 24, 38
 
