@@ -63,10 +63,13 @@ bool has_valid_certificate(const net::ProxyEndpoint& endpoint, const SrvDiscover
                                         .server_name = discovery.domain,
                                         .protocols = net::TlsClientOptions::Protocols::http1};
     http::HttpClient client(io, std::move(options));
-    client.send(
-        {.target = "/version", .timeout = std::chrono::seconds(5)},
-        [&answered](const absl::Status& status, const http::HttpResponse&) { answered.set_value(status.ok()); });
-    valid = answered.get_future().get();
+    std::future<bool> answer = answered.get_future();
+    io.post([&] {
+      client.send(
+          {.target = "/version", .timeout = std::chrono::seconds(5)},
+          [&answered](const absl::Status& status, const http::HttpResponse&) { answered.set_value(status.ok()); });
+    });
+    valid = answer.get();
   }
   io.stop();
   thread.join();

@@ -94,6 +94,13 @@ class Dns(unittest.TestCase):
         urls = {u for m in first.json("member", "list")["members"] for u in m["peerURLs"]}
         self.assertEqual(urls, {f"http://{m.name}.example:{m.peer_port}" for m in cluster.members})
 
+    def test_the_gateway_checks_the_endpoints_that_it_finds(self):
+        member = self.start_cluster("_etcd-client-ssl._tcp.example").members[0]
+        member.command = lambda **_: [member.binary, "gateway", "start", "--discovery-srv=example",
+                                      f"--listen-addr=127.0.0.1:{member.client_port}"]
+        member.start()
+        harness_wait(lambda: member.times_said("failed to validate discovered endpoints") == 2, 30, member.log)
+
     def test_with_a_name_and_without_records(self):
         cluster = self.start_cluster("_etcd-server-west._tcp.example", ["--discovery-srv-name", "west"])
         cluster.members[1].bootstrap[-1] = "east"
