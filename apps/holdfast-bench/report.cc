@@ -6,6 +6,7 @@
 #include "apps/holdfast-bench/load.h"
 #include "base/text.h"
 #include "fmt/format.h"
+#include "fmt/ranges.h"
 
 namespace holdfast::bench {
 

@@ -160,8 +160,9 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   absl::StatusOr<RangeSummary> visit_one(std::string_view key, const RangeOptions& range, int64_t at, int64_t now,
                                          PairVisitor visit);
 
-  static constexpr int kManyReads = 1000;
-  std::atomic<int> recent_reads_ = 0;  // stops at about kManyReads
+  static constexpr int kManyReads = 100'000;
+  env::Instant reads_since_ = environment.background.now();  // used by the compactor
+  std::atomic<int> recent_reads_ = 0;                        // stops at about kManyReads
   uint64_t uncovered_bytes_ = 0;
   int64_t complete_after_ = 1;  // no record of a later revision was missing when the store was opened
   Mutex step_mutex_;            // held by every background step

@@ -18,6 +18,8 @@ namespace {
 constexpr env::Duration kSlowSync = std::chrono::seconds(1);
 // Up to kSmallLogBytes, a log reserves kSmallTailBytes instead of two segments, if its disk is roomy.
 constexpr uint64_t kSmallLogBytes = 1 << 20, kSmallTailBytes = 4 << 20;
+// For this long, it doesn't look at the disk again.
+constexpr env::Duration kRoomyTime = std::chrono::milliseconds(5);
 
 std::string without_trailing_slashes(std::string path) {
   while (path.size() > 1 && path.back() == '/') path.pop_back();
@@ -117,7 +119,15 @@ bool Wal::may_be_small(uint64_t used) const {
 
 // Returns false if a small log needs its full reserve now, and can't get it.
 bool Wal::grow_reserve(uint64_t used) {
-  if (!is_small_ || may_be_small(used)) return true;
+  const env::Instant now = environment_.clock.now();
+  if (!is_small_ || (used <= kSmallLogBytes && now < roomy_until_)) return true;
+  if (may_be_small(used)) {
+    roomy_until_ = now + kRoomyTime;
+    return true;
+  }
+  // A reservation that fails would keep the space that it got.
+  const absl::StatusOr<env::DiskSpace> space = environment_.files.disk_space(directory_);
+  if (space.ok() && space->available_bytes < options_.segment_bytes) return false;
   is_small_ = !segments_.back().file->preallocate(options_.segment_bytes).ok();
   if (!is_small_) reserved_ = options_.segment_bytes;
   return !is_small_;
@@ -244,7 +254,8 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   const absl::Status zeroed = keeps_space ? zero_from(tail, offset) : absl::OkStatus();
   RETURN_IF_ERROR(!keeps_space || absl::IsResourceExhausted(zeroed) ? tail.truncate(offset) : zeroed);
   // On a full disk, a member must still start and serve reads.
-  is_small_ = may_be_small(offset);
+  const bool was_small = *size == kSmallTailBytes && options_.segment_bytes > kSmallTailBytes;
+  is_small_ = may_be_small(offset) || (was_small && keeps_space);
   const uint64_t wanted = is_small_ ? kSmallTailBytes : options_.segment_bytes;
   const absl::Status reserved = tail.preallocate(std::max(*size, wanted));
   if (!absl::IsResourceExhausted(reserved)) RETURN_IF_ERROR(reserved);
@@ -410,6 +421,7 @@ absl::Status Wal::cut() {
   segments_.push_back({name, std::move(next->file)});
   written_ = zeroed_ = 0;
   reserved_ = next->reserved_bytes;
+  is_small_ = false;
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
   if (!state_.empty()) writer_.put(RecordType::state, encode(state_));

@@ -173,6 +173,7 @@ class Wal {
   uint64_t zeroed_ = 0;                  // offset in the tail up to which this Wal has written records or zeros
   uint64_t reserved_ = 0;                // offset in the tail up to which it certainly has disk space
   bool is_small_ = false;                // it has only reserved a part of its first segment
+  env::Instant roomy_until_;
   absl::Status health_;
 };
 

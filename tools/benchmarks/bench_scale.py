@@ -178,6 +178,10 @@ class ScaleMeasurements:
                         server.start()
                 outcome = json.loads(load.communicate()[0])
             self.say(json.dumps(outcome))
+            if outcome["seconds"] < seconds:
+                return self.say(f"{label} doesn't hold {self.args.nodes:,} nodes")
+            if sizes := outcome.get("dbMegabytes", [])[2:]:  # the history is complete after two compactions
+                self.add("nodes", "growth", label, sizes[-1] / sizes[0] - 1)
             self.add("nodes", "p99", label, outcome["latency"]["p99"] / 1000)
             self.add("nodes", "events", label, outcome["eventP99Milliseconds"][0])
             self.add("nodes", "failures", label, outcome["failures"])
@@ -205,9 +209,10 @@ class ScaleMeasurements:
         row("  against the highest rate of puts", "compaction", "lead", "{:.1f} x", least=3)
         row("  p99 of 2,000 puts a second before", "compaction", "quiet", "{:,.0f} us")
         row("  and meanwhile", "compaction", "busy", "{:,.0f} us", 2 * (self.median("compaction", "quiet", "holdfast") or 0))
-        row("Put, 10 x 50, while two clients list", "lists", "rate", "{:,.0f}/s")
+        row("Put, 10 x 50, while two clients count all keys", "lists", "rate", "{:,.0f}/s")
         row("Many nodes, with a rolling restart: p99 of writes", "nodes", "p99", "{:,.1f} ms", 50)
         row("  p99 of events", "nodes", "events", "{:,.1f} ms")
         row("  errors", "nodes", "failures", "{:,.0f}", 0)
+        row("  growth of the database from the third minute on", "nodes", "growth", "{:.0%}", 0.1)
         row("  cores of the leader", "nodes", "cores", "{:.2f}")
         row("  its anonymous memory", "nodes", "memory", "{:,.0f} MiB")
