@@ -8,6 +8,7 @@
 
 #include "base/errors.h"
 #include "client/async_client.h"
+#include "client/client.h"
 #include "client/watcher.h"
 #include "client_grpc/network_transport.h"
 #include "fmt/format.h"
@@ -127,11 +128,12 @@ class ClusterLoad {
 
   void check_reachable(const std::string& endpoint) {
     ++in_flight_;
-    clients_[0].call(pb::StatusRequest(), {options_.timeout, endpoint},
-                     [this, endpoint](const absl::Status& status, const auto&) {
-                       --in_flight_;
-                       if (!status.ok()) result_.add_failure(fmt::format("{}: {}", endpoint, message(status)));
-                     });
+    clients_[0].call(
+        pb::StatusRequest(), {options_.timeout, endpoint}, [this, endpoint](const absl::Status& status, const auto&) {
+          --in_flight_;
+          if (!status.ok())
+            result_.add_failure(fmt::format("{}: {} {}", endpoint, message(status), client::connection_error(status)));
+        });
   }
 
   void create_objects() {

@@ -24,6 +24,7 @@ PeerSide::PeerSide(const config::ServerConfig& config, const startup::MemberConf
       endpoints_(transport_, parts.log),
       lease_forwarder_(io_.at(0), settings_, parts.lease_connections, parts.descriptors) {
   std::vector<env::Executor*> helpers;
+  helpers.reserve(parts.tls_helpers);
   for (size_t i = 0; i < parts.tls_helpers; ++i)
     helpers.push_back(&tls_helpers_.emplace_back("peer-tls-" + std::to_string(i), parts.clock));
   io_.at(0).set_tls_helpers(std::move(helpers));

@@ -96,7 +96,7 @@ absl::Status Consensus::open_raft() {
   options.store_lacks_entries = [this](bool lacks) {
     writer_->after_appends([this, lacks] { store_lacks_entries(lacks); });
   };
-  options.scarce_log_room = [this] { return dependencies_.log.wal->scarce_room(); };
+  options.scarce_log_room = [this] { return writer_->scarce_room(); };
   raft = std::make_unique<RaftOwner>(
       RaftOwner::Parts{executors.raft, executors.log, *storage_, shared_.raft_log, environment.log, environment.metrics,
                        shared_.raft_state, shared_.waits, shared_.ids, peers},

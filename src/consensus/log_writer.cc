@@ -45,6 +45,12 @@ void LogWriter::after_appends(Task done) {
   });
 }
 
+std::optional<uint64_t> LogWriter::scarce_room() {
+  if (!parts_.wal.scarce_room()) return std::nullopt;
+  flush();
+  return parts_.wal.scarce_room();
+}
+
 void LogWriter::stop() {
   flush();
   stopped_ = true;

@@ -76,7 +76,7 @@ void SocketPoller::poll(limits::TurnDeadline& turn) {
     Pollable* const who = queues_[queue].front();
     queues_[queue].pop_front();
     if (!queues_[queue].empty()) turns_.push_back(queue);
-    if (who != nullptr) who->on_ready(*std::exchange(who->pending_, std::nullopt));
+    if (who != nullptr) who->on_ready(std::exchange(who->pending_, std::nullopt).value_or(SocketEvents()));
   }
 }
 

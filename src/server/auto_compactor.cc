@@ -33,6 +33,7 @@ void AutoCompactor::on_start() {
 }
 
 void AutoCompactor::run() {
+  run_after(interval_of(options_));  // never early, or a period would take one sample more
   if (options_.mode == startup::AutoCompaction::Mode::periodic) {
     step_periodic();
     sample();

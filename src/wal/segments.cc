@@ -143,6 +143,12 @@ bool SegmentPreparer::ready() const {
   return prepared_.has_value() || closed_;
 }
 
+bool SegmentPreparer::has_file() const {
+  if (!mutex_.try_lock()) return false;
+  MutexLock lock(mutex_, std::adopt_lock);
+  return prepared_.has_value();
+}
+
 absl::StatusOr<SegmentPreparer::Prepared> SegmentPreparer::take() {
   MutexLock lock(mutex_);
   if (!prepared_) {

@@ -66,6 +66,8 @@ class SegmentPreparer {
   // Creates the file unless it exists already. After an error the next call tries again.
   absl::Status prepare();
   bool ready() const;
+  // Unlike ready(), false while prepare() runs.
+  bool has_file() const;
 
   struct Prepared {
     std::unique_ptr<env::File> file;

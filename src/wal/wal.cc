@@ -134,8 +134,12 @@ bool Wal::grow_reserve(uint64_t used) {
 }
 
 std::optional<uint64_t> Wal::scarce_room() {
-  if (!health_.ok() || grow_reserve(tail_offset())) return std::nullopt;
-  return reserved_ - std::min(reserved_, tail_offset());
+  if (!health_.ok() || options_.segment_bytes <= kSmallTailBytes) return std::nullopt;
+  if (grow_reserve(tail_offset()) && (is_small_ || preparer_->has_file())) return std::nullopt;
+  const absl::StatusOr<env::DiskSpace> space = environment_.files.disk_space(directory_);
+  if (!space.ok() || space->is_roomy()) return std::nullopt;
+  // The database takes its share of the free space.
+  return reserved_ - std::min(reserved_, tail_offset()) + space->available_bytes / 2;
 }
 
 // This process may not be allowed to read the parent. Then it hasn't created the directory either.

@@ -124,7 +124,7 @@ class Wal {
   // that the log's thread needn't create files. Without it, save() creates the next segment itself.
   const std::shared_ptr<SegmentPreparer>& preparer() const { return preparer_; }
   bool wants_segment() const { return !is_small_ && !preparer_->ready(); }
-  // Returns the bytes that are left if the disk has filled before the log had its full reserve; otherwise nothing.
+  // Returns the bytes that are left if the log has no spare segment, and its disk little space; otherwise nothing.
   std::optional<uint64_t> scarce_room();
 
   Index last_index() const { return last_index_; }  // index of the last written entry or snapshot

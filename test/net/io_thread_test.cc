@@ -128,6 +128,7 @@ TEST(IoThread, DispatchedTasksKeepTheirOrderAndNeverOverlap) {
   std::array<int, 3> counts = {};
   {
     std::vector<std::jthread> callers;
+    callers.reserve(counts.size());
     for (int& count : counts)
       callers.emplace_back([&] {
         for (int i = 0; i < kTasks; ++i) {
