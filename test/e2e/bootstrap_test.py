@@ -20,7 +20,9 @@ class NameServer:
         self.answers = answers
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.socket.bind((address, 53))
-        threading.Thread(target=self.run, daemon=True).start()
+        self.closing = False
+        self.thread = threading.Thread(target=self.run, daemon=True)
+        self.thread.start()
 
     @staticmethod
     def encode(name):
@@ -31,11 +33,10 @@ class NameServer:
 
     def run(self):
         while True:
-            try:
-                question, client = self.socket.recvfrom(2048)
-                self.socket.sendto(self.answer(question), client)
-            except OSError:  # closed
+            question, client = self.socket.recvfrom(2048)
+            if self.closing:
                 return
+            self.socket.sendto(self.answer(question), client)
 
     def answer(self, question):
         labels, at = [], 12
@@ -51,6 +52,10 @@ class NameServer:
         return head + question[12:at + 5] + body
 
     def close(self):
+        """Ends the thread first: while it waits in recvfrom(), the port stays in use."""
+        self.closing = True
+        self.socket.sendto(b"", self.socket.getsockname())
+        self.thread.join()
         self.socket.close()
 
 
@@ -62,7 +67,7 @@ def may_mount():
 
 @unittest.skipUnless(harness.have("etcdctl") and may_mount(), "etcdctl, or the right to mount, is missing")
 class Dns(unittest.TestCase):
-    ADDRESS = "127.0.0.253"
+    ADDRESS = socket.inet_ntoa(struct.pack(">I", 0x7f80_0000 + os.getpid()))  # cases may run side by side
 
     def start_cluster(self, names, flags=()):
         cluster = Cluster(*[harness.HOLDFAST] * 2)
