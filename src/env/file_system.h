@@ -36,7 +36,8 @@ class File {
   virtual absl::Status write_at(uint64_t offset, std::string_view data) = 0;
   virtual absl::StatusOr<uint64_t> size() = 0;
   virtual absl::Status truncate(uint64_t size) = 0;
-  // Reserves space up to `size` and extends the file to this length. New bytes read as zero.
+  // Reserves space up to `size` and extends the file to this length. New bytes read as zero. After
+  // ResourceExhausted, the file has its former length and no space beyond it.
   virtual absl::Status preallocate(uint64_t size) = 0;
   // Reserves space for this range, and extends the file if needed. Unimplemented if the file system can't.
   virtual absl::Status allocate(uint64_t offset, uint64_t bytes) { return absl::UnimplementedError("fallocate"); }

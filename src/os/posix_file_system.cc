@@ -105,9 +105,14 @@ class PosixFile final : public env::File {
     const absl::StatusOr<uint64_t> now = this->size();
     if (!now.ok()) return now.status();
     // XFS wants free space for the whole range, even for what is allocated already.
-    const uint64_t from = allocated_bytes().value_or(0) >= *now ? *now : 0;
+    const uint64_t allocated = std::min(allocated_bytes().value_or(0), *now);
+    const uint64_t from = allocated == *now ? *now : 0;
     if (from >= size) return absl::OkStatus();
-    if (absl::Status status = allocate(from, size - from); !absl::IsUnimplemented(status)) return status;
+    // On ext4, a call that fails takes all free space and keeps it.
+    if (size > allocated && !may_fit(size - allocated)) return errno_status(ENOSPC, "fallocate", path_);
+    const absl::Status status = allocate(from, size - from);
+    if (absl::IsResourceExhausted(status)) truncate(*now).IgnoreError();
+    if (!absl::IsUnimplemented(status)) return status;
     // The file system can't reserve space: set the length at least.
     return *now >= size ? absl::OkStatus() : truncate(size);
   }
@@ -161,6 +166,12 @@ class PosixFile final : public env::File {
   }
 
  private:
+  bool may_fit(uint64_t bytes) const {
+    struct statvfs disk;
+    if (::fstatvfs(fd_, &disk) != 0 || disk.f_blocks == 0) return true;
+    return bytes <= (::geteuid() == 0 ? disk.f_bfree : disk.f_bavail) * disk.f_frsize;
+  }
+
   absl::Status fallocate(int mode, uint64_t offset, uint64_t bytes) {
     const int result = repeat_interrupted(
         [&] { return ::fallocate(fd_, mode, static_cast<off_t>(offset), static_cast<off_t>(bytes)); });

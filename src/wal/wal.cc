@@ -119,15 +119,13 @@ bool Wal::may_be_small(uint64_t used) const {
 
 // Returns false if a small log needs its full reserve now, and can't get it.
 bool Wal::grow_reserve(uint64_t used) {
+  if (!is_small_) return true;
   const env::Instant now = environment_.clock.now();
-  if (!is_small_ || (used <= kSmallLogBytes && now < roomy_until_)) return true;
+  if (used <= kSmallLogBytes && now < roomy_until_) return true;
   if (may_be_small(used)) {
     roomy_until_ = now + kRoomyTime;
     return true;
   }
-  // A reservation that fails would keep the space that it got.
-  const absl::StatusOr<env::DiskSpace> space = environment_.files.disk_space(directory_);
-  if (space.ok() && space->available_bytes < options_.segment_bytes) return false;
   is_small_ = !segments_.back().file->preallocate(options_.segment_bytes).ok();
   if (!is_small_) reserved_ = options_.segment_bytes;
   return !is_small_;
@@ -263,7 +261,8 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   const uint64_t wanted = is_small_ ? kSmallTailBytes : options_.segment_bytes;
   const absl::Status reserved = tail.preallocate(std::max(*size, wanted));
   if (!absl::IsResourceExhausted(reserved)) RETURN_IF_ERROR(reserved);
-  reserved_ = reserved.ok() ? wanted : offset;
+  reserved_ = wanted;
+  if (!reserved.ok()) reserved_ = tail.preallocate(*size).ok() ? *size : offset;
   if (options_.fsync == Fsync::yes) {
     RETURN_IF_ERROR(tail.sync());
   }

@@ -111,6 +111,25 @@ TEST_F(WalTest, ThePreparedSegmentIsAReserveAlsoAfterARestart) {
   EXPECT_EQ(open()->contents.entries.size(), 5u);
 }
 
+TEST_F(WalTest, RoomIsScarceOnlyOnAFullDiskWithoutASpareSegment) {
+  options_.segment_bytes = 16 << 20;
+  disk_.set_faults({.capacity_bytes = uint64_t{2} << 30});
+  auto wal = create();
+  EXPECT_EQ(disk_.used_bytes(), 4u << 20);
+  EXPECT_EQ(wal->scarce_room(), std::nullopt);
+
+  disk_.set_faults({.capacity_bytes = 10 << 20});
+  save(*wal, 1, 6, 1, 1 << 20);
+  EXPECT_NEAR(wal->scarce_room().value_or(0), 2 << 20, 4096);  // half of the free space
+  wal.reset();
+  wal = std::move(open()->wal);
+  EXPECT_NEAR(wal->scarce_room().value_or(0), 2 << 20, 4096);
+
+  disk_.set_faults({.capacity_bytes = 40 << 20});
+  ASSERT_TRUE(wal->preparer()->prepare().ok());
+  EXPECT_EQ(wal->scarce_room(), std::nullopt);
+}
+
 TEST_F(WalTest, UsesSpaceThatIsTooSmallForASegment) {
   auto wal = create();
   disk_.set_faults({.capacity_bytes = disk_.used_bytes() + 3000});
