@@ -177,6 +177,16 @@ raft::Entry conf_change_entry(const raft::HardState& state, Index index, raft::C
           .data = SharedBytes(raft::encoded(change))};
 }
 
+// `conf_state` is the configuration at `applied`.
+bool is_learner_at(Index index, const StoredLog& log, const raft::ConfState& conf_state, Index applied) {
+  if (std::ranges::count(conf_state.learners, log.member) == 0) return false;
+  return std::ranges::none_of(log.contents.entries, [&](const raft::Entry& entry) {
+    if (entry.type != raft::EntryType::conf_change || entry.index <= applied || entry.index > index) return false;
+    const auto change = raft::decode_conf_change(entry.data);
+    return change.ok() && change->node_id == log.member && change->type == raft::ConfChangeType::add_node;
+  });
+}
+
 }  // namespace
 
 std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vector<raft::Entry>& entries) {
@@ -210,6 +220,9 @@ absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfS
     return make_status(absl::StatusCode::kDataLoss,
                        fmt::format("adjusted commit index {} exceeds the last WAL entry index {}", commit.value,
                                    last_index(log).value));
+  if (is_learner_at(commit, log, conf_state, consistent_index))
+    return absl::FailedPreconditionError(
+        "--force-new-cluster needs a voter, but this member is a learner; use `holdfastutl recover`");
   state.commit = commit;
   const auto uncommitted = std::find_if(entries.begin(), entries.end(),
                                         [&](const raft::Entry& entry) { return entry.index > state.commit; });

@@ -66,7 +66,8 @@ std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vect
 
 // For --force-new-cluster, before step 3: drops the uncommitted entries, appends entries that remove all other members,
 // and marks these as committed (MEM-14, TRP-59). `conf_state` and `consistent_index` are the backend's. DataLoss, with
-// nothing changed, if the log ends before the commit index or before `consistent_index`.
+// nothing changed, if the log ends before the commit index or before `consistent_index`. FailedPrecondition for a
+// learner, whose new cluster would have no voter.
 absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfState& conf_state,
                                Index consistent_index);
 

@@ -153,6 +153,15 @@ TEST_F(LogStartTest, ForceNewCluster) {
   EXPECT_EQ(log.contents.entries[4].type, raft::EntryType::conf_change);
 }
 
+TEST_F(LogStartTest, ForceNewClusterRefusesALearner) {
+  write(3);
+  NullLogger quiet;
+  EXPECT_TRUE(absl::IsFailedPrecondition(
+      force_new_cluster(log, quiet, {.voters = others, .learners = {log.member}}, Index(3))));
+  reopen();
+  EXPECT_EQ(log.contents.entries.back().type, raft::EntryType::normal);
+}
+
 // TRP-59: the backend may know of more than the log noted as committed.
 TEST_F(LogStartTest, AppliedEntriesAreTreatedAsCommitted) {
   write(3);
