@@ -94,9 +94,9 @@ absl::Status StoreCore::compact(Revision revision, Task physically_done) {
 void StoreCore::release_unused_pages() {
   constexpr double kReadsPerSecond = 100;
   const env::Instant now = environment.background.now();
-  const double many =
-      std::min<double>(kReadsPerSecond * env::in_seconds(now - std::exchange(reads_since_, now)), kManyReads);
-  if (recent_reads_.exchange(0, std::memory_order_relaxed) < std::max(many, kReadsPerSecond)) backend.release_pages();
+  const double seconds = env::in_seconds(now - std::exchange(reads_since_, now));
+  const double many = std::clamp<double>(kReadsPerSecond * seconds, kReadsPerSecond, kManyReads);
+  if (recent_reads_.exchange(0, std::memory_order_relaxed) < many) backend.release_pages();
 }
 
 void StoreCore::add_uncovered_bytes(uint64_t bytes) {

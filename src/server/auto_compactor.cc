@@ -82,7 +82,7 @@ void AutoCompactor::on_compacted(Revision revision, const absl::Status& status, 
   compacting_ = false;
   if (status.ok() || is(status, EtcdError::compacted)) {
     last_ = revision;
-    last_success_ = parts_.executor.now();
+    last_success_ = began;
     parts_.log.info("completed auto compaction",
                     {{"revision", revision}, {"took", env::in_seconds(parts_.executor.now() - began)}});
   } else {

@@ -178,13 +178,13 @@ class ScaleMeasurements:
                         server.start()
                 outcome = json.loads(load.communicate()[0])
             self.say(json.dumps(outcome))
+            self.add("nodes", "failures", label, outcome["failures"])
             if outcome["seconds"] < seconds:
                 return self.say(f"{label} doesn't hold {self.args.nodes:,} nodes")
-            if sizes := outcome.get("dbMegabytes", [])[2:]:  # the history is complete after two compactions
+            if len(sizes := outcome.get("dbMegabytes", [])[2:]) > 1:  # the history is complete after two compactions
                 self.add("nodes", "growth", label, sizes[-1] / sizes[0] - 1)
             self.add("nodes", "p99", label, outcome["latency"]["p99"] / 1000)
             self.add("nodes", "events", label, outcome["eventP99Milliseconds"][0])
-            self.add("nodes", "failures", label, outcome["failures"])
 
     def scale_rows(self, rows):
         def row(what, measurement, figure, form, most=None, least=None):
