@@ -120,10 +120,10 @@ TEST_F(WalTest, RoomIsScarceOnlyOnAFullDiskWithoutASpareSegment) {
 
   disk_.set_faults({.capacity_bytes = 10 << 20});
   save(*wal, 1, 6, 1, 1 << 20);
-  EXPECT_NEAR(wal->scarce_room().value_or(0), 2 << 20, 4096);  // half of the free space
+  EXPECT_NEAR(wal->scarce_room().value_or(0), 2 << 20, options_.zero_ahead_bytes);  // half of the free space
   wal.reset();
   wal = std::move(open()->wal);
-  EXPECT_NEAR(wal->scarce_room().value_or(0), 2 << 20, 4096);
+  EXPECT_NEAR(wal->scarce_room().value_or(0), 2 << 20, options_.zero_ahead_bytes);
 
   disk_.set_faults({.capacity_bytes = 40 << 20});
   ASSERT_TRUE(wal->preparer()->prepare().ok());
