@@ -33,6 +33,17 @@ absl::Status CommittedEntries::open() {
   return open_segment();
 }
 
+// The files are listed first: a segment that has a successor is complete.
+absl::Status CommittedEntries::refresh() {
+  if (!decoder_) return open();
+  NullLogger quiet;
+  const auto segments = list_segments(files_, quiet, directory_);
+  RETURN_IF_ERROR(segments.status());
+  for (const SegmentName& name : *segments)
+    if (name.sequence == segments_.back().sequence + 1) segments_.push_back(name);
+  return decoder_->refresh();
+}
+
 absl::Status CommittedEntries::open_segment() {
   decoder_.reset();
   const std::string path = directory_ + "/" + segments_.front().text();
@@ -120,17 +131,18 @@ void CommittedEntries::commit_to(Index index) {
 
 absl::StatusOr<CommittedEntries::Piece> CommittedEntries::next(size_t bytes, Index known_index, Term known_term) {
   for (bool is_fresh = false; committed_bytes_ < bytes;) {
-    if (!decoder_ && committed_bytes_ != 0) break;
-    if (!decoder_ && std::exchange(is_fresh, true)) {
+    if (is_at_end_ && committed_bytes_ != 0) break;
+    if (is_at_end_ && std::exchange(is_fresh, true)) {
       if (known_index > after_) return missing();
       return Piece();
     }
-    if (!decoder_) RETURN_IF_ERROR(open());
+    if (is_at_end_ || !decoder_) RETURN_IF_ERROR(refresh());
+    is_at_end_ = false;
     const absl::StatusOr<bool> more = read_record();
     if (!more.ok()) return more.status();
     if (*more) continue;
     confirm(known_index, known_term);
-    decoder_.reset();  // what is written later needs a new one
+    is_at_end_ = true;
   }
   Piece piece{after_, after_term_.value_or(Term(0)), {}};
   for (size_t taken = 0; after_ < committed_ && (taken == 0 || taken + bytes_of(entries_.front()) <= bytes);) {

@@ -1,5 +1,5 @@
 // CommittedEntries reads old entries from the files of a log that is still being written, for a follower that is far
-// behind (docs/decisions/0098).
+// behind (docs/decisions/0098), and for the backup.
 //
 // The files also hold entries that a later leader has overwritten. So an entry is returned only when something shows
 // that it is committed: a later hard state or snapshot record, or the caller's knowledge of a later entry (Raft paper
@@ -38,6 +38,7 @@ class CommittedEntries {
 
  private:
   absl::Status open();
+  absl::Status refresh();
   absl::Status open_segment();
   absl::StatusOr<bool> read_record();
   absl::Status take(const Record& record);
@@ -58,6 +59,7 @@ class CommittedEntries {
   std::deque<SegmentName> segments_;  // the first is being read
   std::unique_ptr<env::File> file_;
   std::optional<Decoder> decoder_;
+  bool is_at_end_ = true;                 // of what was written when the files were last listed
   std::optional<uint32_t> previous_crc_;  // at the end of the segment before
 };
 

@@ -79,6 +79,15 @@ absl::Status Decoder::open_source() {
   return absl::OkStatus();
 }
 
+absl::Status Decoder::refresh() {
+  const absl::StatusOr<uint64_t> size = sources_[current_].file->size();
+  RETURN_IF_ERROR(size.status());
+  if (*size < offset_) return corrupt("file became shorter");
+  size_ = *size;
+  buffer_size_ = 0;
+  return absl::OkStatus();
+}
+
 absl::StatusOr<bool> Decoder::next(Record& record) {
   for (;;) {
     if (current_ >= sources_.size()) return false;

@@ -39,6 +39,9 @@ class Decoder {
   // returned too.
   absl::StatusOr<bool> next(Record& record);
 
+  // Makes next() see what was appended to the current segment since its end was reached.
+  absl::Status refresh();
+
   uint32_t crc() const { return crc_; }
   // Number of the current segment, from 0.
   size_t segment() const { return current_; }
