@@ -22,19 +22,17 @@ struct Founding {
   raft::SnapshotMetadata at;          // index and term of the last entry
 };
 
-absl::StatusOr<Founding> found(const startup::MemberConfig& config) {
-  auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
-  if (!members.ok()) return members.status();
+Founding found(const startup::MemberConfig& config, const std::vector<membership::MemberRecord>& members) {
   std::vector<MemberId> ids;
-  for (const membership::MemberRecord& member : *members) ids.push_back(member.id);
+  for (const membership::MemberRecord& member : members) ids.push_back(member.id);
   Founding founding;
   founding.self.cluster_id = membership::cluster_id(ids);
   founding.cluster = *membership::RaftCluster::from_records(founding.self.cluster_id, {});
-  for (const membership::MemberRecord& member : *members) {
+  for (const membership::MemberRecord& member : members) {
     if (member.name == config.name) founding.self.node_id = member.id;
     founding.cluster.add(member, founding.records);
   }
-  founding.entries = membership::founding_entries(*members);
+  founding.entries = membership::founding_entries(members);
   founding.at.term = founding.entries.back().term;
   founding.at.index = founding.entries.back().index;
   founding.at.conf_state = founding.cluster.conf_state();
@@ -80,10 +78,7 @@ absl::Status write_database(backend::Engine& database, const Founding& founding,
     wire::append_be64(term, founding.at.term.value);
     writer.put(Bucket::meta, backend::kConsistentIndexKey, index);
     writer.put(Bucket::meta, backend::kTermKey, term);
-    if (revision == Revision(0)) return;
-    const backend::RevisionKeyBytes at(backend::RevisionPair{revision.value, 0});
-    writer.put(Bucket::key, at, "");
-    writer.put(Bucket::meta, backend::kScheduledCompactKey, at);
+    if (revision) raise_revision(writer, revision);
   });
   RETURN_IF_ERROR(status);
   RETURN_IF_ERROR(database.settle());  // the commit before has the old cluster's members
@@ -94,11 +89,24 @@ absl::Status write_database(backend::Engine& database, const Founding& founding,
 
 absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
                             backend::Engine& database, Revision revision) {
-  const auto founding = found(config);
-  if (!founding.ok()) return founding.status();
-  RETURN_IF_ERROR(write_database(database, *founding, revision));
+  const auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
+  RETURN_IF_ERROR(members.status());
+  return create_cluster(environment, config, database, revision, *members);
+}
+
+absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
+                            backend::Engine& database, Revision revision,
+                            const std::vector<membership::MemberRecord>& members) {
+  const Founding founding = found(config, members);
+  RETURN_IF_ERROR(write_database(database, founding, revision));
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
-  return write_log(environment, config, *founding);
+  return write_log(environment, config, founding);
+}
+
+void raise_revision(backend::Engine::Writer& writer, Revision revision) {
+  const backend::RevisionKeyBytes at(backend::RevisionPair{revision.value, 0});
+  writer.put(Bucket::key, at, "");
+  writer.put(Bucket::meta, backend::kScheduledCompactKey, at);
 }
 
 }  // namespace holdfast::recovery

@@ -5,6 +5,7 @@
 
 #include "absl/status/status.h"
 #include "backend/engine.h"
+#include "membership/cluster.h"
 #include "startup/member_config.h"
 #include "wal/wal.h"
 
@@ -15,5 +16,12 @@ namespace holdfast::recovery {
 // it must be higher than the database's. The log is written last, because it makes the directory valid.
 absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
                             backend::Engine& database, Revision revision);
+// The same for members whose IDs don't follow from the flags.
+absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
+                            backend::Engine& database, Revision revision,
+                            const std::vector<membership::MemberRecord>& members);
+
+// Makes `revision` the current one, and all older ones compacted. It must be higher than the database's.
+void raise_revision(backend::Engine::Writer& writer, Revision revision);
 
 }  // namespace holdfast::recovery

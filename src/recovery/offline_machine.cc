@@ -1,0 +1,73 @@
+#include "recovery/offline_machine.h"
+
+#include "base/errors.h"
+
+namespace holdfast::recovery {
+
+namespace {
+absl::Status no_room() { return absl::ResourceExhaustedError("the disk has no room for the new database"); }
+}  // namespace
+
+env::TimerId OfflineMachine::TaskQueue::post_at(env::Instant when, Task task) {
+  if (when <= now()) post(std::move(task));
+  return 1;
+}
+
+bool OfflineMachine::TaskQueue::run() {
+  const bool has_tasks = !tasks_.empty();
+  while (!tasks_.empty()) {
+    Task task = std::move(tasks_.front());
+    tasks_.pop_front();
+    task();
+  }
+  return has_tasks;
+}
+
+absl::StatusOr<std::unique_ptr<OfflineMachine>> OfflineMachine::open(const wal::WalEnvironment& environment,
+                                                                     env::Process& process,
+                                                                     std::unique_ptr<backend::Engine> engine,
+                                                                     ClusterId cluster, Compactions compactions) {
+  std::unique_ptr<OfflineMachine> self(new OfflineMachine(compactions));
+  self->backend_ = std::make_unique<backend::Backend>(
+      std::move(engine), backend::BackendOptions(),
+      backend::BackendEnvironment{self->tasks_, self->tasks_, process, environment.metrics, environment.logger});
+  auto machine = apply::StateMachine::open(
+      *self->backend_, membership::RaftCluster::provisional(cluster, {}),
+      {.quota_backend_bytes = -1,
+       .max_learners = INT32_MAX,
+       .store = {.compaction_batch_limit = 10'000, .compaction_sleep_interval = {}}},
+      {self->tasks_, self->background_, process, environment.metrics, self->quiet_, self->users_, self->tokens_});
+  RETURN_IF_ERROR(machine.status());
+  self->machine_ = *std::move(machine);
+  RETURN_IF_ERROR(self->run_tasks());
+  return self;
+}
+
+OfflineMachine::~OfflineMachine() = default;
+
+absl::Status OfflineMachine::run_tasks() {
+  do tasks_.run();
+  while (compactions_ == Compactions::at_once && background_.run());
+  return backend_->waits_for_space() ? no_room() : absl::OkStatus();
+}
+
+absl::Status OfflineMachine::apply(const raft::Entry& entry) {
+  const bool should_apply = machine_->begin_entry(entry.index, entry.term);
+  if (entry.type == raft::EntryType::conf_change) {
+    if (const auto change = raft::decode_conf_change(entry.data); change.ok())
+      machine_->apply_conf_change(*change, should_apply);
+  } else if (entry.type == raft::EntryType::normal && !entry.data.empty()) {
+    if (const api::ParsedRequest* request = machine_->parse(entry)) machine_->apply(*request, {should_apply});
+  }
+  backend_->entry_boundary();
+  return run_tasks();
+}
+
+absl::Status OfflineMachine::close() {
+  bool committed = false;
+  backend_->close([&committed] { committed = true; });
+  tasks_.run();
+  return committed ? absl::OkStatus() : no_room();
+}
+
+}  // namespace holdfast::recovery
