@@ -101,6 +101,11 @@ void PeerReleases::raise(const membership::RaftCluster& cluster, api::Release re
   set_oldest(release);
 }
 
+void PeerReleases::follow(api::Release release) {
+  MutexLock lock(mutex_);
+  set_oldest(release);
+}
+
 void PeerReleases::load(backend::ReadView& view) {
   stored_learners_ = view.get(backend::Bucket::local, kMistakenLearnersKey).value_or("");
   for (const uint64_t id : numbers_in(stored_learners_)) mistaken_learners.emplace(id);

@@ -46,6 +46,9 @@ class PeerReleases {
   // committed when that was first so.
   void raise(const membership::RaftCluster& cluster, api::Release release);
 
+  // Sets oldest(), for the replay of entries whose rules were recorded.
+  void follow(api::Release release);
+
   // --- apply owner only ---
 
   void set_cluster_version(const std::optional<membership::Version>& version);

@@ -85,7 +85,7 @@ void ApplyOwner::begin_install(const raft::Snapshot& snapshot) {
   const raft::SnapshotMetadata& metadata = snapshot.metadata;
   CHECK(metadata.index > applied_, "unexpected leader snapshot at index {}, {} applied", metadata.index.value,
         applied_.value);
-  running_ = true;
+  running_ = is_installing_ = true;
   parts_.installer.install(snapshot, [this, metadata] { finish_install(metadata); });
 }
 
@@ -100,6 +100,7 @@ void ApplyOwner::finish_install(const raft::SnapshotMetadata& snapshot) {
   for (const auto& [id, member] : parts_.machine.cluster()->members())
     if (id != self_) parts_.peers.add(id, member.peer_urls);
   for (ApplyListener* listener : listeners_) listener->on_installed(applied_);
+  is_installing_ = false;
   run();
 }
 
@@ -169,6 +170,7 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
     for (ApplyListener* listener : listeners_) listener->on_first_commit_in_term(leading);
     return;
   }
+  if (entry_listener_ != nullptr && should_apply) entry_listener_->before_request(entry);
   const api::ParsedRequest* request = parts_.machine.parse(entry);
   if (request == nullptr) return;
   const uint64_t id = request->id();

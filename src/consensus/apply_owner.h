@@ -46,6 +46,12 @@ class ApplyOwner : public ApplySink {
   // It must propose the alarm and then run `answer`, even if the proposal fails.
   void on_no_space(std::function<void(Task answer)> raise) { raise_no_space_ = std::move(raise); }
   void add_listener(ApplyListener& listener) { listeners_.push_back(&listener); }
+  void set_entry_listener(EntryListener& listener) {
+    entry_listener_ = &listener;
+    add_listener(listener);
+  }
+  // On the executor. True from the start of a snapshot's installation until the listeners have heard of it.
+  bool is_installing() const { return is_installing_; }
   // Thread-safe.
   void apply(raft::Message request) override;
   // Thread-safe. Snapshots, which are shared with raft's messages, and apply() requests are processed in the order of the
@@ -81,6 +87,8 @@ class ApplyOwner : public ApplySink {
   env::Gauge& applied_total_;
   std::function<void(Task)> raise_no_space_;
   std::vector<ApplyListener*> listeners_;
+  EntryListener* entry_listener_ = nullptr;
+  bool is_installing_ = false;
   std::deque<Order> requests_;
   // Processing is paused until the backend has room or a snapshot is installed; run() then continues.
   bool running_ = false;

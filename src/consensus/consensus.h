@@ -67,6 +67,7 @@ class Consensus {
   // Must be called once, on the timers executor. Stops the parts in the order in which a proposal passes them.
   // Everything applied is committed to the backend. Then `stopped` runs on an executor of the backend.
   void stop(Task stopped);
+  LogWriter& log_writer() { return *writer_; }
 
   std::unique_ptr<RaftOwner> raft;
   std::unique_ptr<ReadIndex> reads;

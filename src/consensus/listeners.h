@@ -27,6 +27,13 @@ class ApplyListener {
   virtual void on_installed(Index index) {}
 };
 
+// An ApplyListener that also sees single entries.
+class EntryListener : public ApplyListener {
+ public:
+  // Called for each normal entry with data that the backend doesn't contain yet, before it is applied.
+  virtual void before_request(const raft::Entry& entry) = 0;
+};
+
 // Interfaces through which RaftOwner hands over the output of raft: entries to save, entries to apply, and changes of
 // leadership.
 

@@ -5,6 +5,7 @@
 
 #include "apply/entry_faults.h"
 #include "base/errors.h"
+#include "consensus/backup_source.h"
 #include "consensus/consensus.h"
 #include "consensus/member_dependencies.h"
 #include "consensus/received_snapshots.h"
@@ -132,6 +133,22 @@ consensus::MemberOperations& Member::operations() { return parts_->shared.operat
 std::shared_ptr<backend::Backend> Member::backend() const { return parts_->shared.view.backend(); }
 consensus::RepairSource& Member::repair_source() { return *parts_->consensus.repair_source; }
 consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.proposal_timer.get(); }
+
+consensus::BackupSource Member::backup_source() {
+  Parts& p = *parts_;
+  return {p.dependencies.executors.apply,
+          *p.consensus.apply,
+          *p.state.machine,
+          p.consensus.log_writer(),
+          p.shared.backend_snapshots,
+          p.shared.view,
+          p.services->proposer,
+          p.services->proposer,
+          p.jobs->backup_index,
+          p.dependencies.config.wal_path()};
+}
+
+Revision Member::revision_at(int64_t unix_nanoseconds) const { return parts_->jobs->timeline.at(unix_nanoseconds); }
 
 void Member::receive(std::vector<raft::Message> messages, Task taken) {
   Logger& log = parts_->dependencies.environment.log;

@@ -31,6 +31,10 @@
 #include "startup/member_config.h"
 #include "startup/remote_cluster.h"
 
+namespace holdfast::consensus {
+struct BackupSource;  // consensus/backup_source.h
+}
+
 namespace holdfast::server {
 
 class Member final : public consensus::PeerListener {
@@ -92,7 +96,9 @@ class Member final : public consensus::PeerListener {
   consensus::RequestProposer& proposer();     // thread-safe
   consensus::MemberOperations& operations();  // thread-safe
   consensus::RepairSource& repair_source();
-  std::shared_ptr<backend::Backend> backend() const;  // the current one
+  consensus::BackupSource backup_source();
+  Revision revision_at(int64_t unix_nanoseconds) const;  // see RevisionTimeline
+  std::shared_ptr<backend::Backend> backend() const;     // the current one
   // Null without MemberConfig::time_proposals.
   consensus::ProposalTimer* proposal_timer();
 

@@ -263,14 +263,26 @@ void MemberJobs::listen(Member::Events events) {
         StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
   add(std::make_unique<LeaseCheckpointer>(LeaseCheckpointer::Parts{
       executors.apply, state_.machine->leases(), services_.leadership, services_.proposer, environment.log}));
-  add(std::make_unique<PeriodicTask>(executors.timers, std::chrono::seconds(1), PeriodicJob::FirstRun::at_start,
-                                     [this] { state_.tokens->remove_expired(); }));
+  add(std::make_unique<PeriodicTask>(
+      executors.timers, std::chrono::seconds(1), PeriodicJob::FirstRun::at_start,
+      [this, committed = Index(UINT64_MAX)]() mutable {
+        state_.tokens->remove_expired();
+        const consensus::MemberView& view = shared_.view;
+        const bool keeps_up = view.applied() >= std::exchange(committed, view.committed()) && view.leader();
+        const Revision revision = keeps_up ? view.store()->current_revision() : Revision(0);
+        timeline.add(dependencies_.environment.clock.unix_nanoseconds(), revision);
+      }));
   add(std::make_unique<Purger>(
       executors.bulk, environment.files, environment.process, environment.log,
       Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),
                       static_cast<size_t>(config.max_snapshots), config.wal_segment_bytes,
-                      [this] { return consensus_.catch_up->needs(); },
-                      [this] { return shared_.view.db_size_in_use(); }}));
+                      [this] { return log_needs(); }, [this] { return shared_.view.db_size_in_use(); }}));
+}
+
+std::vector<consensus::LogNeed> MemberJobs::log_needs() const {
+  std::vector<consensus::LogNeed> needs = consensus_.catch_up->needs();
+  if (const Index index = backup_index.load()) needs.push_back({index});
+  return needs;
 }
 
 void MemberJobs::start() {

@@ -15,6 +15,7 @@
 #include "server/corruption_monitor.h"
 #include "server/member.h"
 #include "server/member_services.h"
+#include "server/revision_timeline.h"
 #include "startup/remote_cluster.h"
 
 namespace holdfast::server {
@@ -37,7 +38,11 @@ class MemberJobs {
   void announce_stop() { is_stopping_ = true; }
   void on_removed_by_peers();
 
+  std::atomic<Index> backup_index;  // see consensus::BackupSource::needed_index
+  RevisionTimeline timeline;
+
  private:
+  std::vector<consensus::LogNeed> log_needs() const;
   AskMemberVersions ask_versions(env::Duration timeout);
   std::function<void()> leadership_request() const;
   template <class C>
