@@ -115,6 +115,7 @@ std::string objection_to(const MemberStatus& self, const std::string& name, cons
   if (other->state == State::unusable) return fmt::format("{} has had data", name);
   if (other->state != State::empty) return fmt::format("{} is starting", name);
   if (other->token != self.token) return fmt::format("{} has another --initial-cluster-token", name);
+  if (other->restores != self.restores) return fmt::format("{} has another --restore-from-backup", name);
   if (other->wanted.empty()) return fmt::format("{} isn't ready", name);
   if (other->wanted != self.wanted) return fmt::format("{} has another list of members", name);
   return "";
@@ -158,6 +159,8 @@ Prospect find_prospect(const MemberStatus& self, const DataOwner& owner, const N
   }
   std::ranges::sort(origin.members, {}, &MemberRecord::id);
   origin.cluster = membership::founded_cluster_id(origin.members);
+  if (!self.restores.empty() && !self.wanted.empty() && self.wanted.begin()->first != self.name)
+    return waiting(fmt::format("all members are empty, and {} will restore the backup", self.wanted.begin()->first));
   return {.origin = std::move(origin), .is_first = true};
 }
 
@@ -171,7 +174,8 @@ AutoFinder::AutoFinder(Parts parts, const MemberConfig& config, absl::Status unu
       status_{.state = State::starting,
               .name = config.name,
               .is_auto = true,
-              .token = token_digest(config.initial_cluster_token)} {}
+              .token = token_digest(config.initial_cluster_token),
+              .restores = config.restore_from_backup} {}
 
 MemberStatus AutoFinder::status() const {
   const MutexLock lock(mutex_);
@@ -191,6 +195,21 @@ void AutoFinder::find(ClusterFinder::Done done) {
     began_ = leader_seen_ = parts_.executor.now();
     if (absl::Status status = prepare({}); !status.ok()) return done_(std::move(status));
     ask();
+  });
+}
+
+void AutoFinder::confirm_empty(UniqueFunction<void(absl::Status)> done) {
+  parts_.executor.post([this, done = std::move(done)]() mutable {
+    membership::InitialCluster asked = status().wanted;
+    asked.erase(config_.name);
+    ask_by_name(
+        {parts_.executor, parts_.remote, config_.request_timeout()}, std::move(asked),
+        [this, done = std::move(done)](const NamedStatuses& others) mutable {
+          for (const auto& [name, other] : others)
+            if (const std::string objection = objection_to(status(), name, other); !objection.empty())
+              return done(failed_precondition("the other members have changed during the restore: " + objection));
+          done(absl::OkStatus());
+        });
   });
 }
 
@@ -265,7 +284,12 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   if (!prospect.origin) return wait(std::move(prospect.waits_for));
   if (prospect.is_first && !may_found(*prospect.origin, before))
     return wait("all members are empty, and will found a cluster unless one calls");
-  finish(*std::move(prospect.origin));
+  ClusterOrigin origin = *std::move(prospect.origin);
+  if (prospect.is_first && !self.restores.empty()) {
+    std::erase_if(origin.members, [&](const MemberRecord& member) { return member.id != self.id; });
+    origin.cluster = membership::founded_cluster_id(origin.members);
+  }
+  finish(std::move(origin));
 }
 
 // Two equal rounds show that there was a moment at which all were empty. The answers of one round may be of any age.

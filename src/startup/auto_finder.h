@@ -3,7 +3,8 @@
 //
 // The member chooses a random ID, stores it, and tells it to whoever asks for its status. Then it asks the wanted
 // members for theirs, again and again, until one of two things happens:
-//  - All are empty, in two rounds in a row and with the same IDs. It founds the cluster that has these IDs.
+//  - All are empty, in two rounds in a row and with the same IDs. It founds the cluster that has these IDs. With
+//    --restore-from-backup, the first member by name founds it alone, and adds the others later.
 //  - A cluster lists its ID, because the founders have, or the leader has added it (server::AutoMembership). It joins.
 // An ID is used only once, so a member that has lost its data never votes under its former one.
 #pragma once
@@ -57,6 +58,8 @@ class AutoFinder {
   // Must be called once, on any thread. `done` runs on the executor, after unusable data has been set aside; the finder
   // must live until then. It gets an error if the disk fails, or if there is no other member that could ever help.
   void find(ClusterFinder::Done done);
+  // Any thread, after find(). Fails unless all other members still are empty, as a founder must know after a long restore.
+  void confirm_empty(UniqueFunction<void(absl::Status)> done);
 
   // Any thread.
   MemberStatus status() const;

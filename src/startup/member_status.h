@@ -37,6 +37,7 @@ struct MemberStatus {
   bool is_auto = false;
   std::string token = {};  // token_digest()
   membership::InitialCluster wanted = {};
+  std::string restores = {};   // --restore-from-backup, while it waits
   std::string waits_for = {};  // why it doesn't run, or why the cluster differs from `wanted`
 
   // Only while it runs.
