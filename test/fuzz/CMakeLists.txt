@@ -21,6 +21,7 @@ else()
 endif()
 
 holdfast_fuzz(answers_fuzz SOURCES answers_fuzz.cc DEPENDS proxy)
+holdfast_fuzz(backup_fuzz SOURCES backup_fuzz.cc DEPENDS s3)
 holdfast_fuzz(bbolt_fuzz SOURCES bbolt_fuzz.cc DEPENDS backend)
 holdfast_fuzz(certificate_fuzz SOURCES certificate_fuzz.cc DEPENDS net)
 holdfast_fuzz(client_wire_fuzz SOURCES client_wire_fuzz.cc DEPENDS grpc proto)

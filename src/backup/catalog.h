@@ -1,0 +1,66 @@
+// These functions find out which histories a store has, choose the one for a restore, and delete what has expired. They
+// read only names and headers, so they need no key. They block on the store, and return its errors.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "backup/object_format.h"
+#include "env/clock.h"
+
+namespace holdfast::backup {
+
+struct StoredHistory {
+  HistoryId id;
+  std::vector<uint64_t> logs;           // sequence numbers, ascending
+  std::vector<ObjectHeader> snapshots;  // the readable ones, ascending
+  std::optional<ObjectHeader> head;     // the newest readable object
+  uint64_t last_sequence = 0;           // of any object
+  std::vector<absl::Status> faults;     // of the headers that couldn't be read
+
+  // Returns the last log object after `sequence` that is missing.
+  std::optional<uint64_t> last_gap_after(uint64_t sequence) const;
+};
+
+// True if `later` seems to have taken the place of `earlier`, judging by their times and revisions.
+bool continues(const StoredHistory& later, const StoredHistory& earlier);
+
+// Both are ascending. Other names in the store are ignored.
+absl::StatusOr<std::vector<HistoryId>> list_histories(ObjectStore& store);
+absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const HistoryId& history, ObjectKind kind);
+
+absl::StatusOr<StoredHistory> read_history(ObjectStore& store, const HistoryId& id);
+// Returns all histories that have objects, in the order of their beginnings.
+using Catalog = std::vector<StoredHistory>;
+absl::StatusOr<Catalog> read_catalog(ObjectStore& store);
+
+// The moment to restore. At most one field may be set; none means the latest.
+struct RestoreTarget {
+  std::optional<int64_t> time = {};  // Unix nanoseconds
+  std::optional<Revision> revision = {};
+
+  bool is_latest() const { return !time && !revision; }
+  bool is_before(const Moment& moment) const {
+    return (time && *time < moment.time) || (revision && *revision < moment.revision);
+  }
+  bool is_reached_at(const Moment& moment) const {
+    return (time && *time <= moment.time) || (revision && *revision <= moment.revision);
+  }
+};
+
+// Returns the history that has `target`. `name` may be empty, unless several have it. For the latest moment, it may be
+// empty if the newest history continues all others in time and revision. Errors: NotFound for an empty catalog,
+// otherwise FailedPrecondition with the moments that are there.
+absl::StatusOr<const StoredHistory*> choose_history(const Catalog& catalog, const std::string& name,
+                                                    const RestoreTarget& target);
+
+// Returns a revision above all that clients of these histories may have seen.
+Revision revision_after(const Catalog& catalog);
+
+// Deletes the objects that no restore to `cutoff` (Unix nanoseconds) or later needs, and what crashes have left of
+// uploads. Other histories stay, because nothing proves that they are of the same cluster.
+absl::Status delete_expired(ObjectStore& store, const StoredHistory& history, int64_t cutoff);
+
+}  // namespace holdfast::backup

@@ -1,0 +1,114 @@
+#include "backup/object_store.h"
+
+#include <algorithm>
+#include <atomic>
+
+#include "base/errors.h"
+#include "fmt/format.h"
+
+namespace holdfast::backup {
+
+namespace {
+
+class DirectoryStore final : public ObjectStore {
+ public:
+  DirectoryStore(env::FileSystem& files, env::RandomSource& random, std::string path)
+      : files_(files), random_(random), root_(std::move(path) + "/") {}
+
+  absl::StatusOr<std::unique_ptr<Upload>> create(const std::string& name) override {
+    const std::string path = root_ + name;
+    RETURN_IF_ERROR(make_folder(env::parent_of(path)));
+    const std::string partial = fmt::format("{}{}{}", path, kPartialSuffix, random_.next());
+    auto file = files_.open(partial, env::OpenMode::create);
+    RETURN_IF_ERROR(file.status());
+    return std::make_unique<FileUpload>(*this, path, partial, *std::move(file));
+  }
+
+  absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) override {
+    RETURN_IF_ERROR(check_running());
+    const auto file = files_.open(root_ + name, env::OpenMode::read);
+    RETURN_IF_ERROR(file.status());
+    const absl::StatusOr<uint64_t> length = (*file)->size();
+    RETURN_IF_ERROR(length.status());
+    std::string bytes(std::min<uint64_t>(size, *length - std::min(*length, offset)), '\0');
+    const absl::StatusOr<size_t> count = (*file)->read_at(offset, bytes.data(), bytes.size());
+    RETURN_IF_ERROR(count.status());
+    bytes.resize(*count);
+    return bytes;
+  }
+
+  absl::StatusOr<std::vector<std::string>> list(const std::string& folder) override {
+    auto names = files_.list(root_ + folder);
+    return absl::IsNotFound(names.status()) ? std::vector<std::string>() : names;
+  }
+
+  absl::Status remove(const std::string& name) override {
+    RETURN_IF_ERROR(check_running());
+    if (const absl::Status status = files_.remove(root_ + name); !absl::IsNotFound(status)) RETURN_IF_ERROR(status);
+    // As in a bucket, folders disappear with their last object.
+    std::string folder = env::parent_of(name);
+    while (folder != "." && files_.remove(root_ + folder).ok()) folder = env::parent_of(folder);
+    return absl::OkStatus();
+  }
+
+  void cancel() override { cancelled_ = true; }
+
+ private:
+  class FileUpload final : public Upload {
+   public:
+    FileUpload(DirectoryStore& store, std::string path, std::string partial, std::unique_ptr<env::File> file)
+        : store_(store), path_(std::move(path)), partial_(std::move(partial)), file_(std::move(file)) {}
+    ~FileUpload() override { store_.files_.remove(partial_).IgnoreError(); }
+
+    absl::Status write(std::string_view bytes) override {
+      RETURN_IF_ERROR(store_.check_running());
+      const absl::StatusOr<env::DiskSpace> space = store_.files_.disk_space(store_.root_);
+      if (space.ok() && space->total_bytes != 0 && space->available_bytes < 4 * space->low_bytes() + bytes.size())
+        return absl::ResourceExhaustedError(fmt::format("the disk of {} is nearly full", store_.root_));
+      return env::write_gradually(*file_, std::exchange(size_, size_ + bytes.size()), bytes);
+    }
+
+    absl::Status finish() override {
+      env::FileSystem& files = store_.files_;
+      RETURN_IF_ERROR(file_->sync());
+      file_.reset();
+      if (!files.link(partial_, path_).ok()) {
+        const absl::StatusOr<bool> exists = files.exists(path_);
+        RETURN_IF_ERROR(exists.status());
+        if (*exists) return absl::AlreadyExistsError(path_ + " exists already");
+        RETURN_IF_ERROR(files.rename(partial_, path_));  // the file system has no hard links
+      }
+      return files.sync_directory(env::parent_of(path_));
+    }
+
+   private:
+    DirectoryStore& store_;
+    const std::string path_, partial_;
+    std::unique_ptr<env::File> file_;
+    uint64_t size_ = 0;
+  };
+
+  absl::Status check_running() const { return cancelled_ ? absl::CancelledError("stopped") : absl::OkStatus(); }
+
+  absl::Status make_folder(const std::string& path) {
+    const absl::StatusOr<bool> exists = files_.exists(path);
+    const std::string parent = env::parent_of(path);
+    if (exists.value_or(true) || parent == path) return exists.status();
+    RETURN_IF_ERROR(make_folder(parent));
+    RETURN_IF_ERROR(files_.create_directories(path));
+    return files_.sync_directory(parent);
+  }
+
+  env::FileSystem& files_;
+  env::RandomSource& random_;
+  const std::string root_;
+  std::atomic<bool> cancelled_ = false;
+};
+
+}  // namespace
+
+std::unique_ptr<ObjectStore> open_directory_store(env::FileSystem& files, env::RandomSource& random, std::string path) {
+  return std::make_unique<DirectoryStore>(files, random, std::move(path));
+}
+
+}  // namespace holdfast::backup

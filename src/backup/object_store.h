@@ -1,0 +1,50 @@
+// An ObjectStore keeps the objects of a backup under names with slashes. open_directory_store() implements it with
+// files, and s3::open_store() with a bucket.
+//
+// All calls block. Only one thread at a time may use a store. A write that has failed may still take effect, also later.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "env/file_system.h"
+#include "env/process.h"
+
+namespace holdfast::backup {
+
+class ObjectStore {
+ public:
+  // Writes one object, which appears as a whole or not at all. Its store must outlive it.
+  class Upload {
+   public:
+    virtual ~Upload() = default;
+    virtual absl::Status write(std::string_view bytes) = 0;
+    // Makes the object durable. AlreadyExists if the name is taken, which a repetition of this request may have done.
+    virtual absl::Status finish() = 0;
+  };
+
+  virtual ~ObjectStore() = default;
+
+  virtual absl::StatusOr<std::unique_ptr<Upload>> create(const std::string& name) = 0;
+  // Returns fewer than `size` bytes only at the object's end. NotFound only if the object doesn't exist.
+  virtual absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) = 0;
+  // Returns the objects and folders directly in `folder`, sorted and without slashes. `folder` is empty or ends with a
+  // slash. One that doesn't exist is empty.
+  virtual absl::StatusOr<std::vector<std::string>> list(const std::string& folder) = 0;
+  // OK if the object doesn't exist.
+  virtual absl::Status remove(const std::string& name) = 0;
+  // Any thread. Makes running and later calls fail soon.
+  virtual void cancel() = 0;
+};
+
+// A store may list what a crash has left of an upload, as the object's name with this text and a number after it.
+inline constexpr std::string_view kPartialSuffix = ".partial-";
+
+// The store refuses to fill its disk, because that may also be the member's.
+std::unique_ptr<ObjectStore> open_directory_store(env::FileSystem& files, env::RandomSource& random, std::string path);
+
+}  // namespace holdfast::backup

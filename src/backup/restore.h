@@ -1,0 +1,55 @@
+// restore() builds the database of a past moment from a backup, and verify() checks a backup's objects. They block on
+// the store and the disk.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "backup/catalog.h"
+#include "recovery/offline_machine.h"
+#include "startup/member_config.h"
+
+namespace holdfast::backup {
+
+// Gets a line about the current step, many times a second. An error ends the work, and is returned.
+using ShowProgress = std::function<absl::Status(const std::string&)>;
+
+struct BackupReader {
+  ObjectStore& store;
+  const EncryptionKey& key;
+  ShowProgress progress = [](const std::string&) { return absl::OkStatus(); };
+};
+
+struct RestorePlace {
+  wal::WalEnvironment environment;
+  env::Process& process;
+  startup::OpenEngine open_engine;
+  // Must exist and be empty. It needs room for two copies of the database. The caller must remove it afterwards.
+  std::string folder;
+
+  std::string database() const { return folder + "/db"; }
+};
+
+struct Restored {
+  std::unique_ptr<recovery::OfflineMachine> machine;  // closed; holds RestorePlace::database() open
+  Moment moment;
+  uint64_t entries = 0;  // that were replayed
+};
+
+// A revision is restored as it was right after the entry that made it. If a snapshot is damaged, an older one is used.
+// The error for a missing or damaged object names it, and the latest moment before it.
+absl::StatusOr<Restored> restore(const BackupReader& reader, const RestorePlace& place, const StoredHistory& history,
+                                 const RestoreTarget& target);
+
+struct Verification {
+  uint64_t objects = 0;  // that are sound
+  std::vector<absl::Status> faults;
+  std::vector<std::pair<Moment, Moment>> ranges;  // that can be restored
+};
+// Reads each object from the first snapshot on, and checks that it follows the one before. It applies no entries. Only
+// errors of the store and of `progress` are returned.
+absl::StatusOr<Verification> verify(const BackupReader& reader, const StoredHistory& history);
+
+}  // namespace holdfast::backup

@@ -1,0 +1,148 @@
+// The Uploader copies a member's committed entries and snapshots to an object store (docs/decisions/0107).
+//
+// Each member runs one, and they meet only in the store. In each round, an uploader reads the head of its history. It
+// appends to it if it leads, has written that head, or has seen nobody else do so. Before that, it checks that its own
+// log has the head's last entry. If no history can be continued, it begins a new one.
+#pragma once
+
+#include <atomic>
+#include <deque>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "backup/apply_recorder.h"
+#include "backup/catalog.h"
+#include "base/mutex.h"
+#include "startup/member_config.h"
+#include "wal/committed_entries.h"
+
+namespace holdfast::backup {
+
+class Uploader {
+ public:
+  // An executor that may block, and the store that it uses.
+  struct Lane {
+    env::Executor& executor;
+    ObjectStore& store;
+  };
+  struct Parts {
+    consensus::BackupSource source;
+    startup::Environment environment;
+    Lane log;
+    Lane bulk;  // for snapshots and deletions, which must not delay the log
+  };
+  struct Options {
+    env::Duration interval = std::chrono::seconds(10);
+    env::Duration retention{};  // 0: for ever
+    EncryptionKey key = {};
+    // Tests make these smaller. A log object is built in memory, and ends at this size.
+    size_t object_bytes = 8 << 20;
+    // So much log is replayed in a moment, and needs no snapshot even if the database is smaller.
+    uint64_t snapshot_log_bytes = 64 << 20;
+    size_t marks_max = 100'000;  // 3 MB
+    // Listing a store costs time and money, so a sound history is listed only once in so many rounds.
+    uint64_t audit_rounds = 60;
+  };
+  // Must be created before the member starts, and live until the executors of the member and the lanes have stopped.
+  Uploader(Parts parts, Options options);
+
+  // Any thread.
+  void start();
+  // Uploads what this member has applied, whatever its role, and starts no further round. `done` runs on a lane, also
+  // after an error.
+  void finish(Task done);
+
+  struct State {
+    std::string history;         // empty: none yet
+    bool is_restorable = false;  // this member has seen a complete history, and not its loss
+    env::Duration age{};         // of the newest restorable moment, or else the time since the start
+    std::string error;           // of the last attempts; empty after success
+  };
+  // Also sets the gauges.
+  State state();
+
+ private:
+  using Capture = ApplyRecorder::Capture;
+  using OpenedSnapshot = consensus::BackendSnapshots::Opened;
+  enum class Work : uint8_t { log, snapshot, audit };
+  enum class Match : uint8_t { same, other, unknown };
+  // A snapshot that waits for both of its parts. It belongs to the history once the log object at its state does.
+  struct PendingSnapshot {
+    std::optional<absl::StatusOr<OpenedSnapshot>> opened;
+    std::optional<absl::StatusOr<ObjectHeader>> header;
+  };
+
+  // On the log's lane.
+  void begin_round();
+  absl::Status read_store();
+  absl::Status follow_head();
+  absl::Status find_base();
+  void capture(bool is_current);
+  absl::Status write_store(const Capture& captured, bool is_current, bool has_snapshot);
+  absl::Status find_history(const Capture& captured, bool is_current);
+  absl::Status begin_history(const Capture& captured);
+  Match compare(const ObjectHeader& head, const Capture& captured);
+  absl::StatusOr<LogPosition> seek(Index index, const Capture& captured);
+  absl::Status append(const Capture& captured);
+  absl::Status write_log(ObjectHeader header, std::span<const TimeMark> marks, std::string_view entries);
+  void end_round(const absl::Status& status, const Capture& captured);
+  void set_head(const ObjectHeader& head);
+  void leave_history();
+  void lose_base();
+  bool leads() const;
+  bool needs_heartbeat() const;
+  bool is_snapshot_due() const;
+  void start_snapshot();
+  void start_audit();
+  void on_snapshot_ended(const absl::Status& status);
+
+  absl::Status check_conditional_writes(const HistoryId& history);                   // on the bulk lane
+  absl::Status write_snapshot(ObjectHeader header, const OpenedSnapshot& snapshot);  // on the bulk lane
+  void report(Work work, const absl::Status& status);                                // any thread
+
+  const Parts parts_;
+  const Options options_;
+  Logger& log_;
+  const int64_t clock_offset_;  // of the wall clock against the monotonic one, at the start
+  ApplyRecorder recorder_;
+  env::Gauge &age_, &restorable_;
+  env::Counter &uploaded_bytes_, &failures_;
+
+  // Used on the log's lane.
+  env::TimerId timer_ = 0;  // 0 during a round
+  env::Instant round_began_;
+  Index committed_;  // then
+  uint64_t rounds_ = 0;
+  bool has_failed_ = false;  // the last round
+  bool is_last_round_ = false;
+  Task finished_;
+
+  uint64_t newest_number_ = 0;            // of this cluster's histories
+  std::vector<ObjectHeader> candidates_;  // their heads, while this member has none
+  bool has_head_ = false;
+  ObjectHeader head_;
+  bool owns_head_ = false;
+  env::Instant head_seen_;
+  uint64_t waited_rounds_ = 0;  // in which there was work that nobody did
+
+  // The entries after head_.
+  std::unique_ptr<wal::CommittedEntries> reader_;
+  std::deque<raft::Entry> entries_;
+
+  std::optional<ObjectHeader> base_;  // the snapshot from which head_ can be restored
+  uint64_t lost_sequence_ = 0;        // a log object that is gone
+  PendingSnapshot pending_;
+  bool is_bulk_busy_ = false;
+  uint64_t snapshot_failures_ = 0, next_snapshot_round_ = 0, next_audit_round_ = 0;
+
+  bool has_conditional_writes_ = false;  // used on the bulk lane
+
+  Mutex mutex_;
+  State state_ ABSL_GUARDED_BY(mutex_);
+  env::Instant restorable_at_ ABSL_GUARDED_BY(mutex_);
+  std::array<std::string, 3> errors_ ABSL_GUARDED_BY(mutex_);  // by Work
+  env::Instant next_warning_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace holdfast::backup

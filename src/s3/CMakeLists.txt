@@ -1,0 +1,4 @@
+holdfast_library(s3
+  SOURCES aws_credentials.cc aws_http.cc s3_store.cc
+  DEPENDS base env json backup net http
+  PACKAGES absl::status absl::statusor absl::strings fmt::fmt-header-only OpenSSL::Crypto PkgConfig::EXPAT)

@@ -1,0 +1,182 @@
+#include "s3/aws_credentials.h"
+
+#include <cstdlib>
+
+#include "base/errors.h"
+#include "base/text.h"
+#include "fmt/format.h"
+#include "json/reader.h"
+
+namespace holdfast::s3 {
+
+namespace {
+
+constexpr uint64_t kFileBytesMax = 1 << 20;
+// AWS offers a new key at least five minutes before the old one expires.
+constexpr env::Duration kRefreshInterval = std::chrono::minutes(4);
+
+absl::StatusOr<AccessKey> parse_json_key(const absl::StatusOr<std::string>& text) {
+  RETURN_IF_ERROR(text.status());
+  AccessKey key;
+  const bool is_whole = json::JsonReader(*text).object([&](std::string_view name, json::JsonReader& value) {
+    if (name == "AccessKeyId") return value.string(key.id);
+    if (name == "SecretAccessKey") return value.string(key.secret);
+    return name == "Token" ? value.string(key.token) : value.skip();
+  });
+  if (!is_whole) return failed_precondition("the answer isn't JSON");
+  return key;
+}
+
+}  // namespace
+
+// A secret of Kubernetes often ends with a newline by mistake.
+std::string process_variable(const char* name) {
+  const char* const value = std::getenv(name);
+  return std::string(trim(value != nullptr ? value : ""));
+}
+
+std::string aws_host(std::string_view service, const std::string& region) {
+  return fmt::format("{}.{}.amazonaws.com{}", service, region, region.starts_with("cn-") ? ".cn" : "");
+}
+
+absl::StatusOr<AwsSettings> AwsSettings::load(env::FileSystem& files, const ReadVariable& variable) {
+  const std::string chosen = variable("AWS_PROFILE"), profile = chosen.empty() ? "default" : chosen;
+  AwsSettings settings;
+  bool is_found = profile == "default";
+  for (const auto& [name, usual] :
+       {std::pair("AWS_CONFIG_FILE", "/.aws/config"), std::pair("AWS_SHARED_CREDENTIALS_FILE", "/.aws/credentials")}) {
+    const std::string given = variable(name);
+    const auto text = env::read_file(files, given.empty() ? variable("HOME") + usual : given, kFileBytesMax);
+    if (!text.ok() && !given.empty()) return invalid_argument(fmt::format("{}: {}", name, message(text.status())));
+    for (const std::string& section : {profile, "profile " + profile})
+      is_found |= settings.add_section(text.value_or(""), section);
+  }
+  if (!is_found) return invalid_argument(fmt::format("AWS_PROFILE: the shared files have no profile {}", profile));
+  return settings;
+}
+
+bool AwsSettings::add_section(std::string_view file, const std::string& section) {
+  bool is_inside = false, is_found = false;
+  while (!file.empty()) {
+    const std::string_view whole = file.substr(0, file.find('\n')), line = trim(whole);
+    file.remove_prefix(std::min(file.size(), whole.size() + 1));
+    if (line.starts_with('[')) is_inside = trim(line.substr(1, line.find(']') - 1)) == section;
+    is_found |= is_inside;
+    if (const size_t equals = line.find('='); is_inside && equals != std::string_view::npos)
+      values_[ascii_lower(trim(line.substr(0, equals)))] = trim(line.substr(equals + 1));
+  }
+  return is_found;
+}
+
+std::string AwsSettings::operator[](const std::string& name) const {
+  const auto found = values_.find(name);
+  return found == values_.end() ? "" : found->second;
+}
+
+absl::StatusOr<AccessKey> CredentialChain::get(const std::string& region) {
+  if (!key_.id.empty() && clock_.now() - read_at_ < kRefreshInterval) return key_;
+  read_at_ = clock_.now();
+  absl::StatusOr<AccessKey> found = find(region);
+  if (found.ok() && (found->id.empty() || found->secret.empty()))
+    found = failed_precondition("the access key lacks its ID or its secret");
+  if (found.ok()) key_ = *found;
+  if (!key_.id.empty()) return key_;
+  if (absl::IsCancelled(found.status())) return found;
+  const bool is_transient = absl::IsUnavailable(found.status()) || absl::IsDeadlineExceeded(found.status());
+  return make_status(is_transient ? absl::StatusCode::kUnavailable : absl::StatusCode::kPermissionDenied,
+                     fmt::format("no credentials for S3: {}", message(found.status())));
+}
+
+absl::StatusOr<AccessKey> CredentialChain::find(const std::string& region) {
+  AccessKey key{variable_("AWS_ACCESS_KEY_ID"), variable_("AWS_SECRET_ACCESS_KEY"), variable_("AWS_SESSION_TOKEN")};
+  if (!key.id.empty() || !key.secret.empty()) return key;
+  if (const std::string file = variable_("AWS_WEB_IDENTITY_TOKEN_FILE"); !file.empty())
+    return assume_role(variable_("AWS_ROLE_ARN"), file, region);
+
+  const absl::StatusOr<AwsSettings> loaded = AwsSettings::load(files_, variable_);
+  RETURN_IF_ERROR(loaded.status());
+  const AwsSettings& profile = *loaded;
+  if (const std::string file = profile["web_identity_token_file"]; !file.empty())
+    return assume_role(profile["role_arn"], file, region);
+  for (const char* name : {"role_arn", "credential_process", "sso_session", "sso_start_url"})
+    if (!profile[name].empty())
+      return failed_precondition(
+          fmt::format("{} in the profile isn't supported; use `aws configure export-credentials`", name));
+  key = {profile["aws_access_key_id"], profile["aws_secret_access_key"], profile["aws_session_token"]};
+  if (!key.id.empty() || !key.secret.empty()) return key;
+
+  if (const std::string path = variable_("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"); !path.empty())
+    return ask_container("http://169.254.170.2" + path);
+  if (const std::string url = variable_("AWS_CONTAINER_CREDENTIALS_FULL_URI"); !url.empty()) return ask_container(url);
+  absl::StatusOr<AccessKey> found = ask_instance();
+  if (found.ok() || absl::IsCancelled(found.status())) return found;
+  return failed_precondition(
+      fmt::format("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE (EC2's "
+                  "metadata service: {})",
+                  message(found.status())));
+}
+
+absl::StatusOr<std::string> CredentialChain::fetch(const std::string& url, http::HttpClientRequest request) {
+  const absl::StatusOr<ServiceUrl> to = parse_service_url(url);
+  RETURN_IF_ERROR(to.status());
+  request.target = to->path + (to->path.empty() || url.ends_with('/') ? "/" : "");
+  request.timeout = request.timeout.value_or(std::chrono::seconds(10));
+  auto answer = http_.send(*to, std::move(request));
+  RETURN_IF_ERROR(answer.status());
+  if (answer->status == 200) return std::string(trim(answer->body));
+  const std::string reason = parse_xml(answer->body).value_or(XmlTexts()).first("/ErrorResponse/Error/Message");
+  return make_status(answer->status >= 500 || answer->status == 429 ? absl::StatusCode::kUnavailable
+                                                                    : absl::StatusCode::kFailedPrecondition,
+                     fmt::format("{} answers HTTP {} {}", to->authority(), answer->status, abbreviate(reason, 300)));
+}
+
+absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, const std::string& token_file,
+                                                       const std::string& region) {
+  const absl::StatusOr<std::string> token = env::read_file(files_, token_file, kFileBytesMax);
+  RETURN_IF_ERROR(token.status());
+  std::string url = variable_("AWS_ENDPOINT_URL_STS");
+  if (url.empty() && s3_endpoint_.find(".amazonaws.com") == std::string::npos)
+    url = s3_endpoint_;  // its token isn't for AWS
+  if (url.empty()) url = "https://" + aws_host("sts", region);
+  const std::string session = variable_("AWS_ROLE_SESSION_NAME");
+  Query form{{"Action", "AssumeRoleWithWebIdentity"},
+             {"RoleSessionName", session.empty() ? "holdfast" : session},
+             {"Version", "2011-06-15"},
+             {"WebIdentityToken", std::string(trim(*token))}};
+  if (!role.empty()) form["RoleArn"] = role;
+  const auto answer = fetch(url, {.method = "POST",
+                                  .fields = {{"content-type", "application/x-www-form-urlencoded"}},
+                                  .body = encode_query(form)});
+  RETURN_IF_ERROR(answer.status());
+  const XmlTexts texts = parse_xml(*answer).value_or(XmlTexts());
+  const std::string at = "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials/";
+  return AccessKey{texts.first(at + "AccessKeyId"), texts.first(at + "SecretAccessKey"),
+                   texts.first(at + "SessionToken")};
+}
+
+absl::StatusOr<AccessKey> CredentialChain::ask_container(const std::string& url) {
+  const std::string file = variable_("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+  const absl::StatusOr<std::string> token =
+      file.empty() ? variable_("AWS_CONTAINER_AUTHORIZATION_TOKEN") : env::read_file(files_, file, kFileBytesMax);
+  RETURN_IF_ERROR(token.status());
+  http::HttpClientRequest request;
+  if (!token->empty()) request.fields.emplace_back("authorization", trim(*token));
+  return parse_json_key(fetch(url, std::move(request)));
+}
+
+absl::StatusOr<AccessKey> CredentialChain::ask_instance() {
+  if (ascii_lower(variable_("AWS_EC2_METADATA_DISABLED")) == "true") return failed_precondition("disabled");
+  std::string url(trim(variable_("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/"));
+  if (url.empty()) url = "http://169.254.169.254";
+  const auto token = fetch(url + "/latest/api/token", {.method = "PUT",
+                                                       .fields = {{"x-aws-ec2-metadata-token-ttl-seconds", "60"}},
+                                                       .timeout = std::chrono::seconds(2)});
+  RETURN_IF_ERROR(token.status());
+  const http::HttpClientRequest request{.fields = {{"x-aws-ec2-metadata-token", *token}}};
+  url += "/latest/meta-data/iam/security-credentials/";
+  const auto role = fetch(url, request);
+  RETURN_IF_ERROR(role.status());
+  return parse_json_key(fetch(url + *role, request));
+}
+
+}  // namespace holdfast::s3

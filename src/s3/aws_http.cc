@@ -1,0 +1,202 @@
+#include "s3/aws_http.h"
+
+#include <expat.h>
+#include <openssl/hmac.h>
+#include <openssl/sha.h>
+
+#include <algorithm>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/numbers.h"
+#include "base/check.h"
+#include "base/errors.h"
+#include "base/text.h"
+#include "fmt/format.h"
+
+namespace holdfast::s3 {
+
+namespace {
+
+std::string sha256_hex(const std::string& bytes) {
+  std::string digest(SHA256_DIGEST_LENGTH, '\0');
+  SHA256(reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(),
+         reinterpret_cast<unsigned char*>(digest.data()));
+  return absl::BytesToHexString(digest);
+}
+
+std::string hmac(const std::string& key, const std::string& text) {
+  std::string digest(SHA256_DIGEST_LENGTH, '\0');
+  CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
+             reinterpret_cast<const unsigned char*>(text.data()), text.size(),
+             reinterpret_cast<unsigned char*>(digest.data()), nullptr) != nullptr);
+  return digest;
+}
+
+struct XmlCollector {
+  // A page of a listing has 1,000 objects of about ten elements each.
+  static constexpr size_t kPathBytesMax = 300, kElementsMax = 200'000;
+
+  static void on_start(void* data, const char* name, const char**) {
+    auto& self = *static_cast<XmlCollector*>(data);
+    self.path.append("/").append(name);
+    self.text.clear();
+    if (self.path.size() > kPathBytesMax || self.found.size() > kElementsMax) XML_StopParser(self.parser, XML_FALSE);
+  }
+  static void on_end(void* data, const char*) {
+    auto& self = *static_cast<XmlCollector*>(data);
+    self.found.emplace(self.path, std::exchange(self.text, ""));
+    self.path.resize(self.path.rfind('/'));
+  }
+  static void on_text(void* data, const char* text, int size) {
+    static_cast<XmlCollector*>(data)->text.append(text, static_cast<size_t>(size));
+  }
+  static void on_doctype(void* data, const char*, const char*, const char*, int) {
+    XML_StopParser(static_cast<XmlCollector*>(data)->parser, XML_FALSE);
+  }
+
+  XML_Parser parser;
+  std::string path, text;
+  XmlTexts found;
+};
+
+}  // namespace
+
+std::string ServiceUrl::authority() const {
+  return port == (is_tls ? 443 : 80) ? host : fmt::format("{}:{}", host, port);
+}
+
+absl::StatusOr<ServiceUrl> parse_service_url(std::string_view text) {
+  // The text isn't repeated, because it may contain a password.
+  const auto malformed = [] {
+    return invalid_argument("an endpoint must be https://HOST[:PORT] or http://HOST[:PORT]");
+  };
+  ServiceUrl url{.is_tls = text.starts_with("https://")};
+  if ((!url.is_tls && !text.starts_with("http://")) || !std::ranges::all_of(text, absl::ascii_isgraph))
+    return malformed();
+  text.remove_prefix(text.find("//") + 2);
+  while (text.ends_with('/')) text.remove_suffix(1);
+  url.host = text.substr(0, text.find('/'));
+  url.path = text.substr(url.host.size());
+  uint32_t port = url.is_tls ? 443 : 80;
+  if (const size_t colon = url.host.rfind(':'); colon != std::string::npos && !url.host.ends_with(']')) {
+    if (!absl::SimpleAtoi(url.host.substr(colon + 1), &port) || port == 0 || port > UINT16_MAX) return malformed();
+    url.host.resize(colon);
+  }
+  url.port = static_cast<uint16_t>(port);
+  if (url.host.empty() || url.host.find_first_of("@?#") != std::string::npos) return malformed();
+  return url;
+}
+
+std::string uri_encode(std::string_view text, Slashes slashes) {
+  const std::string_view plain = slashes == Slashes::kept ? "-._~/" : "-._~";
+  std::string out;
+  for (const char c : text)
+    out += absl::ascii_isalnum(c) || plain.find(c) != std::string_view::npos
+               ? std::string(1, c)
+               : fmt::format("%{:02X}", static_cast<uint8_t>(c));
+  return out;
+}
+
+std::string encode_query(const Query& query) {
+  std::string out;
+  for (const auto& [name, value] : query)
+    out += fmt::format("{}{}={}", out.empty() ? "" : "&", name, uri_encode(value, Slashes::encoded));
+  return out;
+}
+
+void sign(http::HttpClientRequest& request, const AccessKey& key, const std::string& region, int64_t unix_nanoseconds) {
+  std::string time = utc_text(unix_nanoseconds);
+  std::erase_if(time, [](char c) { return c == '-' || c == ':'; });
+  time = time.substr(0, time.find('.')) + "Z";
+  const std::string day = time.substr(0, time.find('T')), payload = sha256_hex(request.body);
+  request.fields.emplace_back("x-amz-content-sha256", payload);
+  request.fields.emplace_back("x-amz-date", time);
+  if (!key.token.empty()) request.fields.emplace_back("x-amz-security-token", key.token);
+  std::ranges::sort(request.fields);
+  std::string fields, names;
+  for (const auto& [name, value] : request.fields) {
+    fields += fmt::format("{}:{}\n", name, value);
+    names += names.empty() ? name : ";" + name;
+  }
+  const size_t question = request.target.find('?');
+  const std::string canonical =
+      fmt::format("{}\n{}\n{}\n{}\n{}\n{}", request.method, request.target.substr(0, question),
+                  question == std::string::npos ? "" : request.target.substr(question + 1), fields, names, payload);
+  const std::string scope = fmt::format("{}/{}/s3/aws4_request", day, region);
+  const std::string signature = hmac(hmac(hmac(hmac(hmac("AWS4" + key.secret, day), region), "s3"), "aws4_request"),
+                                     fmt::format("AWS4-HMAC-SHA256\n{}\n{}\n{}", time, scope, sha256_hex(canonical)));
+  request.fields.emplace_back(
+      "authorization", fmt::format("AWS4-HMAC-SHA256 Credential={}/{}, SignedHeaders={}, Signature={}", key.id, scope,
+                                   names, absl::BytesToHexString(signature)));
+}
+
+std::string XmlTexts::first(const std::string& path) const {
+  const auto found = lower_bound(path);
+  return found != end() && found->first == path ? found->second : "";
+}
+
+std::optional<XmlTexts> parse_xml(std::string_view document) {
+  document = trim(document);  // S3 sends spaces while it completes an upload
+  const std::unique_ptr<XML_ParserStruct, decltype(&XML_ParserFree)> parser(XML_ParserCreate(nullptr), XML_ParserFree);
+  if (parser == nullptr || document.size() > INT32_MAX) return std::nullopt;
+  XmlCollector collector{parser.get()};
+  XML_SetUserData(parser.get(), &collector);
+  XML_SetElementHandler(parser.get(), XmlCollector::on_start, XmlCollector::on_end);
+  XML_SetCharacterDataHandler(parser.get(), XmlCollector::on_text);
+  XML_SetStartDoctypeDeclHandler(parser.get(), XmlCollector::on_doctype);
+  if (XML_Parse(parser.get(), document.data(), static_cast<int>(document.size()), XML_TRUE) != XML_STATUS_OK)
+    return std::nullopt;
+  return std::move(collector.found);
+}
+
+BlockingHttp::BlockingHttp(const env::Clock& clock, std::string ca_file)
+    : ca_file_(std::move(ca_file)), thread_(clock, 1, "backup-io") {
+  thread_.start();
+}
+
+BlockingHttp::~BlockingHttp() {
+  thread_.at(0).post([this] { client_.reset(); });
+  thread_.stop();
+}
+
+absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http::HttpClientRequest request) {
+  for (const auto& [name, value] : request.fields)
+    if (std::ranges::any_of(value, absl::ascii_iscntrl))
+      return invalid_argument(fmt::format("the value for {} has a control character", name));
+  http::HttpClientOptions options{.address = std::string(trim(to.host, "[]")), .port = to.port, .host = to.authority()};
+  if (to.is_tls)
+    options.tls = {.trusted_ca_file = ca_file_,
+                   .server_name = options.address,
+                   .protocols = net::TlsClientOptions::Protocols::http1};
+  MutexLock lock(mutex_);
+  if (cancelled_) return absl::CancelledError("stopped");
+  answered_ = false;
+  thread_.at(0).post([this, options = std::move(options), request = std::move(request)]() mutable {
+    const std::string origin = (options.tls ? "https://" : "http://") + options.host;
+    if (std::exchange(origin_, origin) != origin) client_ = std::make_unique<http::HttpClient>(thread_.at(0), options);
+    client_->send(std::move(request), [this](const absl::Status& status, http::HttpResponse response) {
+      if (!status.ok()) origin_.clear();  // the next client reads the CA again
+      const MutexLock answer_lock(mutex_);
+      answer_ = status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status;
+      answered_ = true;
+      changed_.notify_all();
+    });
+  });
+  while (!answered_ && !cancelled_) changed_.wait(lock);
+  if (!answered_) return absl::CancelledError("stopped");
+  return std::move(answer_);
+}
+
+void BlockingHttp::wait(env::Duration time) {
+  MutexLock lock(mutex_);
+  changed_.wait_for(lock, time, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return cancelled_; });
+}
+
+void BlockingHttp::cancel() {
+  const MutexLock lock(mutex_);
+  cancelled_ = true;
+  changed_.notify_all();
+}
+
+}  // namespace holdfast::s3

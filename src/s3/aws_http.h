@@ -1,0 +1,72 @@
+// BlockingHttp sends requests to services of AWS and waits for the answers. The functions here parse their URLs and
+// XML, and sign requests with Signature Version 4; they are pure.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "absl/status/statusor.h"
+#include "base/mutex.h"
+#include "http/http_client.h"
+
+namespace holdfast::s3 {
+
+struct ServiceUrl {
+  bool is_tls = true;
+  std::string host;  // an IPv6 address has brackets
+  uint16_t port = 443;
+  std::string path = {};  // without a slash at its end
+
+  std::string authority() const;  // without a default port
+};
+// InvalidArgument unless it is http[s]://HOST[:PORT][/PATH].
+absl::StatusOr<ServiceUrl> parse_service_url(std::string_view text);
+
+enum class Slashes : uint8_t { kept, encoded };
+std::string uri_encode(std::string_view text, Slashes slashes);
+using Query = std::map<std::string, std::string>;
+std::string encode_query(const Query& query);  // in the canonical form
+
+struct AccessKey {
+  std::string id, secret, token;
+};
+// Adds the fields of the signature. The request must have a field "host", names in lower case, and an encoded target.
+void sign(http::HttpClientRequest& request, const AccessKey& key, const std::string& region, int64_t unix_nanoseconds);
+
+// The texts of a document's elements by their paths, such as "/Error/Code".
+struct XmlTexts : std::multimap<std::string, std::string> {
+  std::string first(const std::string& path) const;  // empty if there is none
+};
+// Returns nothing for a malformed document, and for one with a DTD or very long paths.
+std::optional<XmlTexts> parse_xml(std::string_view document);
+
+// Owns an I/O thread and one connection. Only one thread at a time may use it.
+class BlockingHttp {
+ public:
+  // An empty `ca_file` means the system's authorities.
+  BlockingHttp(const env::Clock& clock, std::string ca_file);
+  ~BlockingHttp();
+
+  // The request must have a timeout. Errors: those of http::HttpClient, and Cancelled.
+  absl::StatusOr<http::HttpResponse> send(const ServiceUrl& to, http::HttpClientRequest request);
+  void wait(env::Duration time);
+  // Any thread. Ends the running call and all later ones.
+  void cancel();
+
+ private:
+  const std::string ca_file_;
+  Mutex mutex_;
+  CondVar changed_;
+  bool cancelled_ ABSL_GUARDED_BY(mutex_) = false;
+  bool answered_ ABSL_GUARDED_BY(mutex_) = false;
+  absl::StatusOr<http::HttpResponse> answer_ ABSL_GUARDED_BY(mutex_);
+  net::IoPool thread_;
+  // Used on that thread.
+  std::string origin_;
+  std::unique_ptr<http::HttpClient> client_;
+};
+
+}  // namespace holdfast::s3

@@ -1,0 +1,32 @@
+// open_store() returns the object store for a --backup-url: a bucket of S3 or of a compatible service, or a directory.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "backup/object_store.h"
+#include "s3/aws_credentials.h"
+
+namespace holdfast::s3 {
+
+// s3://BUCKET/PREFIX?endpoint=URL&region=NAME&style=path|host&ca-file=PATH
+struct BucketUrl {
+  std::string bucket;
+  std::string prefix;  // empty, or ends with a slash
+  std::string endpoint, region, style, ca_file;
+};
+// InvalidArgument if it is malformed, or has an unknown parameter.
+absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text);
+
+// All must outlive the store.
+struct StoreParts {
+  env::FileSystem& files;
+  const env::Clock& clock;
+  env::RandomSource& random;
+  ReadVariable variable = process_variable;
+};
+// Sends no request. InvalidArgument for wrong settings. The store repeats a failed request for a few seconds.
+absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_store(const std::string& url, const StoreParts& parts);
+
+}  // namespace holdfast::s3

@@ -1,0 +1,51 @@
+// Tests signatures against the examples in AWS's "Signature Calculations for the Authorization Header", and the parsers.
+#include "s3/aws_http.h"
+
+#include <gtest/gtest.h>
+
+#include "s3/s3_store.h"
+
+namespace holdfast::s3 {
+namespace {
+
+std::string signature_of(http::HttpClientRequest request) {
+  request.fields.emplace_back("host", "examplebucket.s3.amazonaws.com");
+  sign(request, {"AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"}, "us-east-1",
+       1'369'353'600'000'000'000);
+  const std::string& value = request.fields.back().second;
+  return value.substr(value.rfind('=') + 1);
+}
+
+TEST(Signature, EqualsTheExamplesOfAws) {
+  EXPECT_EQ(signature_of({"GET", "/test.txt", {{"range", "bytes=0-9"}}}),
+            "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41");
+  EXPECT_EQ(signature_of({"PUT",
+                          uri_encode("/test$file.text", Slashes::kept),
+                          {{"date", "Fri, 24 May 2013 00:00:00 GMT"}, {"x-amz-storage-class", "REDUCED_REDUNDANCY"}},
+                          "Welcome to Amazon S3."}),
+            "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd");
+  EXPECT_EQ(signature_of({"GET", "/?" + encode_query({{"lifecycle", ""}})}),
+            "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543");
+  EXPECT_EQ(signature_of({"GET", "/?" + encode_query({{"prefix", "J"}, {"max-keys", "2"}})}),
+            "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7");
+}
+
+TEST(Urls, WhatIsNotUnderstoodIsRefused) {
+  const BucketUrl url = *parse_bucket_url("s3://b/p/q/?endpoint=http%3A//[::1]:80/&region=r");
+  EXPECT_EQ(url.prefix, "p/q/");
+  EXPECT_EQ(parse_service_url(url.endpoint)->authority(), "[::1]");
+  for (const char* bad : {"s3:/b", "gs://b", "s3://", "s3://h:9000/b", "s3://k:s@b", "s3://b/../c",
+                          "s3://b?endpoint=", "s3://b?endpiont=x", "s3://b?style=x"})
+    EXPECT_FALSE(parse_bucket_url(bad).ok()) << bad;
+  for (const char* bad : {"host:9000", "http://", "https://h:0", "https://h:70000", "https://u@h", "http://h\r\n"})
+    EXPECT_FALSE(parse_service_url(bad).ok()) << bad;
+}
+
+TEST(Xml, HasNoDoctypeAndIsWhole) {
+  EXPECT_EQ(parse_xml(" <?xml version='1.0'?><a><b>&amp;</b><b/></a>").value_or(XmlTexts()).first("/a/b"), "&");
+  EXPECT_FALSE(parse_xml("<!DOCTYPE a [<!ENTITY x 'y'>]><a>&x;</a>"));
+  EXPECT_FALSE(parse_xml("<a><b/>"));
+}
+
+}  // namespace
+}  // namespace holdfast::s3
