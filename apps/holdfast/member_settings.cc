@@ -76,6 +76,7 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   member.advertise_client_urls = config::url_texts(config.advertise_client_urls);
   member.strict_reconfig_check = config.strict_reconfig_check;
   member.max_learners = static_cast<int>(config.max_learners);
+  member.restore_from_backup = config.restore_from_backup;
   member.learner_serves_clients = config.learner_serves_clients;
   if (!config.max_cluster_version.empty()) {
     const auto version = membership::parse_version_or_major_minor(config.max_cluster_version);

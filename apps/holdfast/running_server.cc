@@ -10,6 +10,7 @@
 #include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/inspection.h"
 #include "apps/holdfast/limits.h"
+#include "apps/holdfast/member_backup.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_side.h"
 #include "apps/holdfast/profile_endpoints.h"
@@ -188,6 +189,7 @@ struct RunningServer::Parts {
   gateway::StartupProbes probes;
 
   std::unique_ptr<server::Member> member;
+  std::unique_ptr<MemberBackup> backup;        // null without --backup-url
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
   std::unique_ptr<rpc::AuditLog> audit;        // null without --audit-log
   std::unique_ptr<rpc::Traffic> traffic;
@@ -237,6 +239,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
     report_closed_connections(w.timers, w.peer_memory, "--limit-peer-memory", log_);
   });
   RETURN_IF_ERROR(open_span_output());
+  RETURN_IF_ERROR(open_backup());
   RETURN_IF_ERROR(find_names(interrupted));
   RETURN_IF_ERROR(open_peer_side());
   RETURN_IF_ERROR(bind_client_ports());
@@ -248,6 +251,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(find_cluster(interrupted));
   RETURN_IF_ERROR(parts_->settings.is_auto() ? open_or_replace_member(interrupted)
                                              : open_or_repair_member(interrupted));
+  if (parts_->backup) parts_->backup->attach(parts_->member->backup_source());
   RETURN_IF_ERROR(open_metrics_ports());
   open_services();
   export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
@@ -255,6 +259,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(parts_->peers->serve(*parts_->member));
   parts_->probes.set_step("applying the log and waiting for a leader");
   parts_->member->start({.ready = [this] { on_ready(); }, .removed = [this] { on_removed(); }});
+  if (parts_->backup) parts_->backup->uploader().start();
   return absl::OkStatus();
 }
 
@@ -461,8 +466,37 @@ absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& 
   for (const auto& listener : w.listeners) listener->choose_again();
   RETURN_IF_ERROR(wait_for(interrupted, "waiting for a cluster",
                            [&](auto done) { w.auto_finder->find(take_origin(w.origin, std::move(done))); }));
+  if (!config_.restore_from_backup.empty()) RETURN_IF_ERROR(restore_backup(interrupted));
   w.probes.set_refuses_clients(false);
   return open_member();
+}
+
+absl::Status RunningServer::open_backup() {
+  if (config_.backup_url.empty()) return absl::OkStatus();
+  Parts& w = *parts_;
+  auto opened =
+      MemberBackup::open(config_, {clock_, w.random, w.secrets, w.files, process_, w.faults, w.metrics, log_});
+  RETURN_IF_ERROR(opened.status());
+  w.backup = *std::move(opened);
+  return absl::OkStatus();
+}
+
+absl::Status RunningServer::restore_backup(const std::function<bool()>& interrupted) {
+  Parts& w = *parts_;
+  if (!w.origin || w.origin->kind != startup::ClusterOrigin::Kind::founded || w.origin->members.size() != 1)
+    return absl::OkStatus();
+  const absl::Status restored = w.backup->restore(
+      w.settings, w.origin->members.front(),
+      [&](const std::string& step) {
+        w.probes.set_step("restoring the backup: " + step);
+        return interrupted() ? absl::CancelledError("interrupted") : absl::OkStatus();
+      },
+      [&] {
+        return wait_for(interrupted, "asking the other members",
+                        [&](auto done) { w.auto_finder->confirm_empty(std::move(done)); });
+      });
+  if (restored.ok()) return absl::OkStatus();
+  return make_status(restored.code(), fmt::format("--restore-from-backup: {}", message(restored)));
 }
 
 absl::Status RunningServer::check_for_corruption() {
@@ -621,12 +655,15 @@ void RunningServer::open_monitor() {
                       Inspection(config_, w.settings.wal_path(), w.settings.backend_path(), log_, w.files, clock_),
                   &w, this](holdfastpb::InspectResponse& response) mutable {
     inspection.describe(response);
+    if (w.backup) w.backup->describe(*response.mutable_backup());
     response.set_protection(describe_protection(config_, users_and_roles(w.member->authenticator()), w.files).text);
   };
   w.monitor = std::make_unique<rpc::MonitorService>(rpc::MonitorService::Parts{
       w.services->rpc(), w.member->info(), w.member->lessor(), w.member->permissions(), *w.watch, *w.traffic,
       w.io.at(0), w.peers->remote(), log_, std::move(inspect), w.inspector, w.member->proposer(),
-      w.member->operations(), [&w] { return w.member->status(); }});
+      w.member->operations(), [&w] { return w.member->status(); },
+      [&w](int64_t time) { return w.member->revision_at(time); },
+      [&w] { return w.backup ? w.backup->uploader().state().history : ""; }});
   w.monitor->register_on(*w.grpc);
 }
 
@@ -635,6 +672,7 @@ std::string RunningServer::metrics_page(MetricsPort port) {
   Parts& w = *parts_;
   const bool keys_are_public = port == MetricsPort::client && !w.member->authenticator().enabled() &&
                                (config_.enable_grpc_gateway || config_.listen_client_http_urls.empty());
+  if (w.backup) w.backup->uploader().state();  // sets the age
   os::PrometheusMetrics traffic;
   if (config_.traffic_metrics == "always" || (config_.traffic_metrics == "auto" && keys_are_public))
     rpc::export_traffic(w.traffic->report(), traffic);
@@ -717,6 +755,7 @@ void RunningServer::stop() {
   for (const auto& reader : w.readers) reader->stop();  // before the store, which they read
   for (const auto& worker : w.passwords) worker->stop();
   w.inspector.stop();
+  if (w.backup) w.backup->stop();
   Latch stopped;
   w.member->stop(stopped.opener());
   stopped.wait();
@@ -735,6 +774,7 @@ void RunningServer::stop() {
   w.monitor.reset();
   w.watch.reset();
   w.services.reset();
+  w.backup.reset();
   w.member.reset();
   w.audit.reset();  // writes the last lines
 }

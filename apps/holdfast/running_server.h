@@ -53,6 +53,8 @@ class RunningServer {
   absl::Status find_certificates();
   absl::Status bind_client_ports();
   absl::Status bind_metrics_ports();
+  absl::Status open_backup();
+  absl::Status restore_backup(const std::function<bool()>& interrupted);
   absl::Status open_audit_log();
   absl::Status open_span_output();
   absl::Status open_metrics_ports();

@@ -14,6 +14,7 @@
 #include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/inspection.h"
 #include "apps/holdfast/limits.h"
+#include "apps/holdfast/member_backup.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_check.h"
 #include "apps/holdfast/protection.h"
@@ -93,6 +94,7 @@ class StartCheck {
       report_.expect(auth::JsonWebTokens::create(settings_.jwt, clock_).status());
     report_.expect(check_descriptor_limit(config_.io_threads));
     if (config_.memory_mlock) report_.expect(lock_memory());
+    if (!config_.backup_url.empty()) report_.expect(check_backup_settings(config_, files_, clock_));
     if (!config_.audit_log.empty()) report_.expect(check_writable(config_.audit_log));
     for (const std::string& output : config_.log_outputs)
       if (output != "default" && output != "stderr" && output != "stdout" && output != "systemd/journal")

@@ -133,6 +133,8 @@ struct ServerConfig {
   bool pre_vote = false;
   int64_t max_learners = 0;
   bool learner_serves_clients = false;
+  std::string backup_url, backup_key_file, restore_from_backup;
+  env::Duration backup_interval{}, backup_retention{};
   std::string max_cluster_version;
   std::string auto_compaction_mode;
   std::string auto_compaction_retention;

@@ -105,6 +105,14 @@ absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, Serve
                  [&](uint64_t& (*get)(ServerConfig&)) { return set_integer(get(config), node, flag.name, "uint"); },
                  [&](int64_t& (*get)(ServerConfig&)) { return set_integer(get(config), node, flag.name, "int64"); },
                  [&](env::Duration& (*get)(ServerConfig&)) {
+                   // etcd's own keys take only nanoseconds.
+                   if (flag.name.starts_with("backup-") && node.IsScalar()) {
+                     const absl::StatusOr<env::Duration> duration = parse_go_duration(node.Scalar());
+                     if (duration.ok()) {
+                       get(config) = *duration;
+                       return absl::OkStatus();
+                     }
+                   }
                    int64_t nanoseconds = 0;
                    auto status = set_integer(nanoseconds, node, flag.name, "time.Duration");
                    if (!status.ok()) return status;

@@ -87,7 +87,8 @@ std::string flags_markdown() {
 - On the command line, as `--name value` or `--name=value`. One dash is enough.
 - As an environment variable: `ETCD_` and the name in upper case, with `_` for `-`. `--data-dir` becomes `ETCD_DATA_DIR`.
 - In a YAML or JSON file named by `--config-file`. Flags and environment variables are then ignored. Durations in the file are
-  numbers of nanoseconds. The flags for certificates are keys in the sections `client-transport-security` and
+  numbers of nanoseconds; those of the backup may have a unit instead.
+  The flags for certificates are keys in the sections `client-transport-security` and
   `peer-transport-security`, as [TLS and auth](tls.md) shows. The error for a key in the wrong place says where it belongs.
 
 The column "supported" says "no effect" if Holdfast accepts any value and ignores it.

@@ -4,6 +4,7 @@
 #include <array>
 #include <utility>
 
+#include "base/errors.h"
 #include "base/text.h"
 #include "config/config_file.h"
 #include "config/flag_table.h"
@@ -180,6 +181,20 @@ absl::Status check_timing(const ServerConfig& config) {
   return absl::OkStatus();
 }
 
+absl::Status check_backup(const ServerConfig& config) {
+  if (config.backup_url.empty() && !config.restore_from_backup.empty())
+    return refuse("--restore-from-backup needs --backup-url");
+  if (config.backup_url.empty() && !config.backup_key_file.empty())
+    return refuse("--backup-key-file needs --backup-url");
+  if (!config.restore_from_backup.empty() && config.initial_cluster_state != "auto")
+    return refuse("--restore-from-backup needs --initial-cluster-state=auto");
+  if (config.backup_interval < std::chrono::seconds(1) || config.backup_interval > std::chrono::hours(1))
+    return refuse("--backup-interval must be from 1s to 1h");
+  if (config.backup_retention != env::Duration() && config.backup_retention < 5 * config.backup_interval)
+    return refuse("--backup-retention must be 0, or at least five times --backup-interval, such as 24h");
+  return absl::OkStatus();
+}
+
 // A plain number is in hours or revisions, depending on the mode. Anything else is a duration (etcd embed/etcd.go
 // parseCompactionRetention). In revision mode, a duration's nanoseconds are the number of revisions, as in etcd.
 absl::Status check_compaction(ServerConfig& config) {
@@ -312,6 +327,7 @@ absl::Status validate(ServerConfig& config, Notices& notices) {
   constexpr uint32_t kIoThreadsMax = 64;
   if (config.io_threads > kIoThreadsMax)
     return refuse(fmt::format("--io-threads must be at most {} (set to {})", kIoThreadsMax, config.io_threads));
+  RETURN_IF_ERROR(check_backup(config));
   if (auto status = check_compaction(config); !status.ok()) return status;
   if (auto status = check_features(config, notices); !status.ok()) return status;
   if (auto status = validate_tls(config); !status.ok()) return status;

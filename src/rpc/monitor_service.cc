@@ -131,6 +131,15 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
       [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
         if (permitted(*call, permissions.require_admin(context.caller))) hash_state(std::move(call), context);
       });
+  register_unary<holdfastpb::RevisionAtRequest>(
+      server, rpc, "/holdfastpb.Monitor/RevisionAt", OnLearner::served,
+      [this, permitted, &permissions](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+        if (!permitted(*call, permissions.require_user(context.caller))) return;
+        holdfastpb::RevisionAtResponse response;
+        response.set_revision(parts_.revision_at(request->unix_time_ns()).value);
+        response.set_backup_history(parts_.backup_history());
+        parts_.rpc.replies.answer(*call, response);
+      });
   register_unary<holdfastpb::PeersRequest>(
       server, rpc, "/holdfastpb.Monitor/Peers", OnLearner::served,
       [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {

@@ -46,6 +46,8 @@ class MonitorService {
     consensus::LinearizableReader& reader;
     consensus::MemberOperations& operations;
     std::function<startup::MemberStatus()> status;
+    std::function<Revision(int64_t unix_nanoseconds)> revision_at;
+    std::function<std::string()> backup_history;
   };
   // Starts `traffic`.
   explicit MonitorService(Parts parts);

@@ -6,6 +6,7 @@ import {
   bar,
   card,
   count,
+  duration,
   empty,
   fill,
   h,
@@ -108,6 +109,7 @@ function tiles(status, overview, values) {
   const voters = members.filter(member => !member.is_learner);
   const isUp = member => member.contact !== 'SILENT';
   const spare = voters.filter(isUp).length - Math.floor(voters.length / 2) - 1;
+  const backupAge = values.holdfast_backup_age_seconds;
   const quota = status.dbSizeQuota > 0 && [
     `of ${size(status.dbSizeQuota)}`,
     bar(values.holdfast_server_quota_used_ratio),
@@ -128,6 +130,14 @@ function tiles(status, overview, values) {
       `${count(values.etcd_debugging_mvcc_slow_watcher_total)} behind`,
     ),
     tile('Leases', count(overview.leases), 'in the cluster'),
+    backupAge !== undefined &&
+      tile(
+        'Backup',
+        values.holdfast_backup_restorable ? `${duration(Math.round(backupAge))} old` : 'none yet',
+        backupAge > 10 * values.holdfast_backup_interval_seconds
+          ? badge('warning', 'Behind: run holdfastctl doctor')
+          : 'newest restorable moment',
+      ),
   );
 }
 
