@@ -89,21 +89,12 @@ absl::Status write_database(Console& console, backend::Engine::Reader& state, co
   return (*file)->sync();
 }
 
-absl::Status write_database(Console& console, backend::Engine& engine, const std::string& path) {
-  const auto state = engine.make_reader();
-  state->begin();
-  absl::Status status = write_database(console, *state, path);
-  state->end();
-  if (!status.ok()) console.files.remove_all(path).IgnoreError();
-  return status;
-}
-
 // If a conversion is interrupted, the next start of etcd or Holdfast deletes this file (DIR-03).
 std::string temporary_database(const DataDir& dir) { return dir.paths().backend_path() + ".tmp-holdfast"; }
 
 // Writes the engine's state as etcd's database, atomically.
 absl::Status replace_etcd_database(Console& console, const DataDir& dir, backend::Engine& engine) {
-  RETURN_IF_ERROR(write_database(console, engine, temporary_database(dir)));
+  RETURN_IF_ERROR(write_bbolt_file(console, engine, temporary_database(dir)));
   return env::rename_durably(console.files, temporary_database(dir), dir.paths().backend_path());
 }
 
@@ -251,7 +242,7 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
   const std::string interim = dir.paths().interim_backend_path();
   const std::string kept = fmt::format("{}.kept-{:016x}", interim, applied.value);
   RETURN_IF_ERROR(lock_log(console, dir).status());
-  const absl::Status written = write_database(console, *database.engine, temporary_database(dir));
+  const absl::Status written = write_bbolt_file(console, *database.engine, temporary_database(dir));
   if (absl::IsResourceExhausted(written))
     return absl::ResourceExhaustedError(
         fmt::format("{}. The copy of the database needs about {}; the directory is still Holdfast's", message(written),
@@ -386,6 +377,15 @@ absl::Status check(Console& console, const DataDir& dir) {
     RETURN_IF_ERROR(startup::check_room_for_takeover(console.files, dir.paths(), found->takeover_bytes));
   fmt::print("A start {}.\n", found->is_etcd ? "would take the directory over and succeed" : "would succeed");
   return absl::OkStatus();
+}
+
+absl::Status write_bbolt_file(Console& console, backend::Engine& engine, const std::string& path) {
+  const auto state = engine.make_reader();
+  state->begin();
+  absl::Status status = write_database(console, *state, path);
+  state->end();
+  if (!status.ok()) console.files.remove_all(path).IgnoreError();
+  return status;
 }
 
 }  // namespace holdfast::utl

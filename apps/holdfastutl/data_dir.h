@@ -48,4 +48,7 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
 // damaged. Returns an error if a start would fail.
 absl::Status check(Console& console, const DataDir& dir);
 
+// Writes the engine's state as a database of etcd, and syncs it. Replaces a file at `path`.
+absl::Status write_bbolt_file(Console& console, backend::Engine& engine, const std::string& path);
+
 }  // namespace holdfast::utl

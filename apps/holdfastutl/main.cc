@@ -3,6 +3,7 @@
 #include <cstdio>
 #include <string>
 
+#include "apps/holdfastutl/backup_commands.h"
 #include "apps/holdfastutl/certs_command.h"
 #include "apps/holdfastutl/console.h"
 #include "apps/holdfastutl/data_dir.h"
@@ -135,7 +136,7 @@ int main(int argc, char** argv) {
       .family_flags = {format,
                        {"timeout", &options.console.lock_timeout, "time to wait for the member to stop; 0: no limit"}},
       .commands = {snapshot_command(options), hash_command(options), defrag_command(options), migrate_command(options),
-                   check_command(options), utl::recover_command(), utl::certs_command(options.console),
-                   version_command(name), cli::completion_command(name)}};
+                   check_command(options), utl::recover_command(), utl::backup_command(options.format),
+                   utl::certs_command(options.console), version_command(name), cli::completion_command(name)}};
   return cli::run(program, {argv + 1, argv + argc});
 }

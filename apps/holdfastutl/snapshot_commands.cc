@@ -344,22 +344,50 @@ absl::Status write_member(Console& console, const startup::MemberConfig& config,
 
 }  // namespace
 
+absl::Status create_data_directory(Console& console, const RestoreOptions& options,
+                                   absl::FunctionRef<absl::Status(const startup::MemberConfig&)> write) {
+  auto config = founding_config(options);
+  if (!config.ok()) return config.status();
+  RETURN_IF_ERROR(check_target(console, *config));
+  std::vector<std::string> created{config->wal_path(), config->snap_dir(), config->member_dir()};
+  std::erase_if(created, [&](const std::string& path) { return console.files.exists(path).value_or(true); });
+  const FileOwners owners(options.dir);
+  absl::Cleanup undo = [&] { undo_restore(console.files, *config, created); };
+  RETURN_IF_ERROR(write(*config));
+  std::move(undo).Cancel();
+  return absl::OkStatus();
+}
+
+absl::Status write_snapshot(Console& console, backend::Engine& engine, const std::string& path) {
+  RETURN_IF_ERROR(write_bbolt_file(console, engine, path));
+  const auto file = console.files.open(path, env::OpenMode::read_write);
+  RETURN_IF_ERROR(file.status());
+  const absl::StatusOr<uint64_t> size = (*file)->size();
+  RETURN_IF_ERROR(size.status());
+  const absl::StatusOr<std::string> digest = digest_of(**file, *size);
+  RETURN_IF_ERROR(digest.status());
+  RETURN_IF_ERROR((*file)->write_at(*size, *digest));
+  return (*file)->sync();
+}
+
+std::vector<cli::Flag> new_member_flags(RestoreOptions& options) {
+  return {{"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log; the default is inside the data directory"},
+          {"name", &options.name, "name of the member"},
+          {"initial-cluster", &options.initial_cluster, "all members, as `NAME=URL,...`"},
+          {"initial-cluster-token", &options.token, "distinguishes the new cluster from others"},
+          {"initial-advertise-peer-urls", &options.advertise_peer_urls, "`URLS` of the member for the others"}};
+}
+
 absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   if ((options.bump_revision > 0) != options.mark_compacted)
     return make_status(absl::StatusCode::kInvalidArgument, "--mark-compacted required if --revision-bump > 0");
   if (options.bump_revision > uint64_t{INT64_MAX} / 2)
     return make_status(absl::StatusCode::kInvalidArgument, "--bump-revision is too large");
   if (options.dir.path.empty()) options.dir.path = options.name + ".etcd";
-  auto config = founding_config(options);
-  if (!config.ok()) return config.status();
-  RETURN_IF_ERROR(check_target(console, *config));
-  if (!options.skip_hash_check) RETURN_IF_ERROR(check_digest(console, options.file, Digest::required));
-  std::vector<std::string> created{config->wal_path(), config->snap_dir(), config->member_dir()};
-  std::erase_if(created, [&](const std::string& path) { return console.files.exists(path).value_or(true); });
-  const FileOwners owners(options.dir);
-  absl::Cleanup undo = [&] { undo_restore(console.files, *config, created); };
-  RETURN_IF_ERROR(write_member(console, *config, options));
-  std::move(undo).Cancel();
+  RETURN_IF_ERROR(create_data_directory(console, options, [&](const startup::MemberConfig& config) {
+    if (!options.skip_hash_check) RETURN_IF_ERROR(check_digest(console, options.file, Digest::required));
+    return write_member(console, config, options);
+  }));
   if (backend::format_of(console.files, options.file).value_or(backend::FileFormat::unknown) ==
       backend::FileFormat::lmdb)
     console.log.warn(
@@ -379,18 +407,13 @@ cli::Command restore_command() {
   };
   const auto state = std::make_shared<State>();  // shared by the flags and the function
   RestoreOptions& restore = state->options;
-  return {
+  cli::Command command{
       .usage = "restore <filename> --data-dir {output dir} [options]",
       .summary = "Create the data directory of a member of a new cluster",
       .description =
           "Create the data directory of one member of a new cluster from a snapshot. Do this for each member, "
           "with\nthe same --initial-cluster, and then start them with the same flags.",
       .flags = {{"data-dir", &restore.dir.path, "`DIRECTORY` to create; the default is NAME.etcd"},
-                {"wal-dir", &restore.dir.wal_dir, "`DIRECTORY` of the log; the default is inside the data directory"},
-                {"name", &restore.name, "name of the member"},
-                {"initial-cluster", &restore.initial_cluster, "all members, as `NAME=URL,...`"},
-                {"initial-cluster-token", &restore.token, "distinguishes the new cluster from others"},
-                {"initial-advertise-peer-urls", &restore.advertise_peer_urls, "`URLS` of the member for the others"},
                 {"skip-hash-check", &restore.skip_hash_check,
                  "the file was copied from a data directory and has no hash"},
                 {"bump-revision", &restore.bump_revision,
@@ -404,6 +427,8 @@ cli::Command restore_command() {
         fmt::print(stderr, "added member {} of the new cluster {}\n", state->options.name,
                    state->options.initial_cluster);
       }};
+  for (cli::Flag& flag : new_member_flags(restore)) command.flags.push_back(std::move(flag));
+  return command;
 }
 
 }  // namespace holdfast::utl

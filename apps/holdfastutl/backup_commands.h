@@ -1,0 +1,60 @@
+// backup_command() returns `holdfastutl backup`. BackupAccess holds the flags that name a backup and a moment in it, and
+// restores that moment; `holdfastctl undo` uses it too. Errors end the program with cli::Exit.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "apps/holdfastutl/console.h"
+#include "backup/restore.h"
+#include "cli/command_tree.h"
+
+namespace holdfast::utl {
+
+// A new folder in `parent`, which is deleted with this object. Meanwhile, the first SIGINT, SIGTERM or SIGHUP only ends a restore.
+class ScratchFolder {
+ public:
+  ScratchFolder(env::FileSystem& files, const std::string& parent);
+  ScratchFolder(const ScratchFolder&) = delete;
+  ~ScratchFolder();
+  const std::string& path() const { return path_; }
+
+ private:
+  env::FileSystem& files_;
+  std::string path_;
+};
+
+class BackupAccess {
+ public:
+  std::vector<cli::Flag> store_flags();
+  std::vector<cli::Flag> target_flags();
+
+  backup::RestoreTarget target() const;
+  bool is_time_relative() const;
+  backup::BackupReader reader();  // shows its progress on standard error
+  backup::Catalog read_catalog();
+  backup::RestorePlace place(const ScratchFolder& folder);
+
+  Console console;
+  std::string url, history;
+
+ private:
+  // An empty shell variable must not select the latest moment.
+  static constexpr std::string_view kUnset = "none";
+  std::string key_file_, time_{kUnset}, revision_{kUnset};
+  os::SystemRandom random_;
+  backup::EncryptionKey key_;
+  std::unique_ptr<backup::ObjectStore> store_;
+};
+
+template <class T>
+T expect_value(absl::StatusOr<T> value) {
+  expect(value.status());
+  return *std::move(value);
+}
+
+// `format` is the variable of --write-out.
+cli::Command backup_command(const std::string& format);
+
+}  // namespace holdfast::utl
