@@ -4,7 +4,7 @@ holdfast_app(holdfastctl
                      kv_requests.cc lease_command.cc maintenance_commands.cc make_mirror_command.cc
                      member_changes.cc member_command.cc member_diagnosis.cc
                      output.cc session.cc state_comparison.cc terminal.cc top_command.cc
-                     utility_commands.cc watch_command.cc
+                     undo_command.cc utility_commands.cc watch_command.cc
              DEPENDS api client_grpc recipes cli config json membership startup net http grpc os proto utl)
 target_include_directories(holdfastctl PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(holdfastctl PRIVATE OpenSSL::Crypto OpenSSL::SSL)

@@ -19,6 +19,7 @@ cli::Command delete_command(CommandContext& session);
 cli::Command txn_command(CommandContext& session);
 cli::Command compaction_command(CommandContext& session);
 cli::Command watch_command(CommandContext& session);
+cli::Command undo_command(CommandContext& session);
 cli::Command lease_command(CommandContext& session);
 
 cli::Command endpoint_command(CommandContext& session);

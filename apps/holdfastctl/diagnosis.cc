@@ -50,6 +50,7 @@ class Examination {
       check_database(member);
       check_damage(member);
       check_disk(member);
+      check_backup(member);
       check_progress(member);
       check_watchers(member);
       check_clients(member);
@@ -318,6 +319,25 @@ class Examination {
           fmt::format("A disk of {} hangs, or has just done so: its log or its database has waited for more than an "
                       "election timeout.",
                       member.name()));
+  }
+
+  void check_backup(const MemberReport& member) {
+    if (!member.inspection.has_backup()) return;
+    const auto& state = member.inspection.backup();
+    const std::string age = go_duration(std::chrono::seconds(state.age_ms() / 1000));
+    const std::string seen = state.is_restorable()
+                                 ? fmt::format("The newest moment that it knows to be restorable is {} old.", age)
+                                 : fmt::format("It has known no complete backup for {}.", age);
+    const std::string advice = fmt::format(
+        "Read its log, and check the store and the credentials. The backup continues by itself. `holdfastutl backup "
+        "list "
+        "--backup-url={}` shows what is there.",
+        shell_word(state.url()));
+    if (!state.error().empty())
+      add(Severity::warning, "backup-fails", fmt::format("{} can't back up: {}.", member.name(), state.error()), seen,
+          advice);
+    else if (state.age_ms() > 10 * state.interval_ms())  // as in the alert and the console
+      add(Severity::warning, "backup-old", fmt::format("The backup of {} is behind.", member.name()), seen, advice);
   }
 
   void check_disk(const MemberReport& member) {
