@@ -34,7 +34,7 @@ using holdfast::sim::SimReport;
 
 constexpr const char* kUsage =
     R"(usage: holdfast-sim (--seed=N | --seeds=A..B) [--members=N] [--hours=H] [--until=T] [--jobs=N]
-                    [--leases] [--engine] [--direct] [--auth] [--auto] [--all-modes] [--require-marks] [--trace]
+                    [--leases] [--engine] [--direct] [--auth] [--auto] [--backup] [--all-modes] [--require-marks] [--trace]
        holdfast-sim --check-history=FILE
 Prints a line a run. Exits 1 if something was violated.
 
@@ -87,23 +87,25 @@ struct GivenTexts {
 };
 
 std::vector<holdfast::cli::Flag> declare(Flags& f, GivenTexts& given) {
-  return {{"seed", &given.seeds, "one run with the seed `N`"},
-          {"seeds", &given.seeds, "all seeds in `A..B`"},
-          {"members", &given.members, 1, 7, "`N` members; otherwise the seed says"},
-          {"hours", &given.hours, "`H` virtual hours with faults, fractions too; otherwise the seed says"},
-          {"until", &given.until, "stop at virtual second `T` without judging, to look at a beginning with --trace"},
-          {"jobs", &f.jobs, 1, 1024, "`N` processes at once"},
-          {"leases", &f.leases, "clients with leases instead of keys: none may end early"},
-          {"engine", &f.engine, "no cluster: the storage engine alone, with full disks and damaged meta pages"},
-          {"direct", &f.options.direct, "clients send each request to one member, once, without the client library"},
-          {"auth", &f.options.auth, "clients log in, and their rights change; not with --leases or --direct"},
-          {"auto", &f.options.auto_membership,
-           "--initial-cluster-state=auto: disks are lost, and the wanted members change"},
-          {"all-modes", &f.all_modes, "the seed chooses among --leases, --engine, --direct, --auth and --auto"},
-          {"require-marks", &f.require_marks, "list how many runs reached each mark (src/base/mark.h); each needs one"},
-          {"trace", &f.options.trace, "print what happens on stderr"},
-          {"check-history", &f.history, "no run: judge what real clients recorded in `FILE` (dev/sim/history_file.h)"},
-          {"help", &given.help, "print this text", 'h'}};
+  return {
+      {"seed", &given.seeds, "one run with the seed `N`"},
+      {"seeds", &given.seeds, "all seeds in `A..B`"},
+      {"members", &given.members, 1, 7, "`N` members; otherwise the seed says"},
+      {"hours", &given.hours, "`H` virtual hours with faults, fractions too; otherwise the seed says"},
+      {"until", &given.until, "stop at virtual second `T` without judging, to look at a beginning with --trace"},
+      {"jobs", &f.jobs, 1, 1024, "`N` processes at once"},
+      {"leases", &f.leases, "clients with leases instead of keys: none may end early"},
+      {"engine", &f.engine, "no cluster: the storage engine alone, with full disks and damaged meta pages"},
+      {"direct", &f.options.direct, "clients send each request to one member, once, without the client library"},
+      {"auth", &f.options.auth, "clients log in, and their rights change; not with --leases or --direct"},
+      {"auto", &f.options.auto_membership,
+       "--initial-cluster-state=auto: disks are lost, and the wanted members change"},
+      {"backup", &f.options.backup, "members back up to a store with faults; moments are restored at the end"},
+      {"all-modes", &f.all_modes, "the seed chooses among --leases, --engine, --direct, --auth, --auto and --backup"},
+      {"require-marks", &f.require_marks, "list how many runs reached each mark (src/base/mark.h); each needs one"},
+      {"trace", &f.options.trace, "print what happens on stderr"},
+      {"check-history", &f.history, "no run: judge what real clients recorded in `FILE` (dev/sim/history_file.h)"},
+      {"help", &given.help, "print this text", 'h'}};
 }
 
 // Completes `flags` after the `declared` ones were parsed. Returns an error message, or an empty string.
@@ -115,13 +117,14 @@ std::string take_over(const GivenTexts& given, const holdfast::cli::Flags& decla
   if (!given.hours.empty() && !parse_time(given.hours, kHour, flags.options.chaos)) return "--hours is out of range";
   if (!given.until.empty() && !parse_time(given.until, kSecond, flags.options.until)) return "--until is out of range";
   flags.options.members = static_cast<decltype(flags.options.members)>(given.members);
-  for (const char* name : {"members", "hours", "leases", "engine", "direct", "auth", "auto", "all-modes"})
+  for (const char* name : {"members", "hours", "leases", "engine", "direct", "auth", "auto", "backup", "all-modes"})
     if (const holdfast::cli::Flag& flag = *holdfast::cli::find_flag(declared, name); flag.changed)
       flags.repeated += " --" + flag.name + (flag.value() == "true" ? "" : "=" + flag.value());
   if (flags.engine && flags.repeated != " --engine") return "--engine can't be used with the flags for clusters";
   if (flags.options.auth && (flags.leases || flags.options.direct))
     return "--auth can't be used with --leases or --direct";
   if (flags.options.auto_membership && flags.leases) return "--auto can't be used with --leases";
+  if (flags.options.backup && flags.leases) return "--backup can't be used with --leases";
   if (flags.all_modes && (flags.options.auto_membership || flags.leases || flags.options.direct || flags.options.auth))
     return "--all-modes can't be used with --leases, --direct, --auth or --auto";
   return "";
@@ -179,6 +182,7 @@ Flags with_mode_of(uint64_t seed, Flags flags) {
   flags.options.direct = tenth < 6;
   flags.options.auth = tenth == 8;
   flags.options.auto_membership = tenth == 5 || tenth == 6;
+  flags.options.backup |= tenth == 4 || tenth == 7;
   return flags;
 }
 

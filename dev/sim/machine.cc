@@ -9,6 +9,7 @@
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
+#include "sim/simulated_backup.h"
 #include "sim/simulated_lmdb.h"
 #include "startup/bootstrap.h"
 #include "startup/member_identity.h"
@@ -242,6 +243,7 @@ void Machine::start() {
   bulk_ = &executor("bulk", all);
   timers_ = &executor("timers", all);
   rpc_ = &process_->add_executor("rpc");
+  if (backup_store != nullptr) backup_lanes_ = {&executor("backup-log", false), &executor("backup-bulk", false)};
   link_ = std::make_unique<Link>(*this, *process_);
   calls_ = std::make_unique<SimRemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);
   executors_ = std::make_unique<server::Member::Executors>(
@@ -307,6 +309,11 @@ void Machine::open_member(std::optional<startup::ClusterOrigin> origin) {
     return fetch_database(opened.status());
   if (!opened.ok()) return wait_for_cluster(opened.status());
   member_ = *std::move(opened);
+  if (backup_store != nullptr)
+    uploader_ = std::make_unique<backup::Uploader>(
+        backup::Uploader::Parts{
+            member_->backup_source(), world, {*backup_lanes_[0], *backup_store}, {*backup_lanes_[1], *backup_store}},
+        backup_store->options());
   has_had_data_ = true;
   cluster_ = member_->info().cluster_id();
   if (config_.is_auto() && !id_) begin_life(member_->info().member_id());
@@ -339,6 +346,7 @@ void Machine::take_part() {
       id_, address_,
       {[this](raft::Message m) { receive(std::move(m)); }, [this](MemberId to) { member_->report_unreachable(to); }});
   member_->start({.ready = [] {}, .removed = [this] { told_of_removal(); }});
+  if (uploader_) uploader_->start();
 }
 
 void Machine::receive(raft::Message message) {
@@ -467,6 +475,7 @@ void Machine::end(Loss loss) {
   deepest_queue_ = deepest_queue();
   disk_.set_hook(nullptr);
   watch_hub_.reset();
+  uploader_.reset();
   member_.reset();
   finder_.reset();
   auto_finder_.reset();

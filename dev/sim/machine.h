@@ -31,6 +31,10 @@
 #include "startup/auto_finder.h"
 #include "startup/database_fetcher.h"
 
+namespace holdfast::backup {
+class Uploader;  // backup/uploader.h
+}
+
 namespace holdfast::sim {
 
 // Metrics of a simulated machine: keeps the gauges without labels, which checkers read, and ignores everything else.
@@ -59,6 +63,7 @@ class SimMetrics final : public env::NullMetrics {
 };
 
 class SimRemoteCalls;
+class SimulatedBackup;
 
 // Which parts of the member share a thread (docs/decisions/0080). All variants must work.
 enum class Wiring : uint8_t { own_executors, raft_and_log_share, all_share };
@@ -177,6 +182,7 @@ class Machine {
   // Proposals of this process that are still pending.
   uint64_t proposals_pending() const { return static_cast<uint64_t>(metrics_.value("etcd_server_proposals_pending")); }
 
+  SimulatedBackup* backup_store = nullptr;  // for the next start; null: no backup
   // The text of --members-file, and whether the operator wants this machine.
   std::string members_file;
   bool is_wanted = true;
@@ -257,6 +263,8 @@ class Machine {
   std::unique_ptr<startup::AutoFinder> auto_finder_;
   std::unique_ptr<startup::DatabaseFetcher> fetcher_;
   std::unique_ptr<server::Member> member_;
+  std::unique_ptr<backup::Uploader> uploader_;
+  std::array<SimExecutor*, 2> backup_lanes_ = {};
   std::shared_ptr<mvcc::WatchHub> watch_hub_;
   bool started_ = false;  // member_->start() was called
   bool stopping_ = false;

@@ -12,6 +12,7 @@
 #include "sim/cluster_run.h"
 #include "sim/linearizability.h"
 #include "sim/rights.h"
+#include "sim/simulated_backup.h"
 #include "sim/watch_clients.h"
 #include "sim/workload.h"
 
@@ -52,6 +53,7 @@ class Simulation final : public ClusterRun {
   size_t leases_left() const;
   void probe(size_t machine);
   void learn_changes(mvcc::Store& store);
+  void judge_backup();
   void compare_digests();
   void add_digest(Machine& machine);
   void require(const Verdict& verdict, std::string_view what);
@@ -73,6 +75,7 @@ class Simulation final : public ClusterRun {
   std::unique_ptr<RightsChanger> changer_;  // null without auth
   std::unique_ptr<Workload> workload_;
   std::unique_ptr<WatchClients> watchers_;
+  std::unique_ptr<SimulatedBackup> backup_;  // may be null
   size_t probed_ = 0;
   bool probing_ = false;
 };
@@ -94,6 +97,8 @@ Simulation::Simulation(const SimOptions& options) : ClusterRun(options, knobs_of
   // A separate seed, so that they don't change the other random numbers.
   watchers_ = std::make_unique<WatchClients>(scheduler_, machines_, knobs_.clients, options.auth ? "root" : "",
                                              options.seed ^ 0x77617463);
+  if (options.backup) backup_ = std::make_unique<SimulatedBackup>(scheduler_, ~options.seed);
+  for (auto& machine : machines_) machine->backup_store = backup_.get();
   add_nemesis();
 }
 
@@ -113,6 +118,7 @@ void Simulation::stop_clients() {
     machine->read_time_max = {};
     machine->loses_messages = false;
   }
+  if (backup_) backup_->heal();
   workload_->stop();
   watchers_->settle();
   if (options_.auth) changer_->stop();
@@ -149,6 +155,7 @@ void Simulation::on_task(Machine& machine) {
   if (applied <= progress.comparable) return;
   const auto store = machine.member().info().store();
   const Revision revision = store->current_revision();
+  if (revision.value > last_change_ && backup_ && !machine.expects_damage) backup_->observe(*store);
   if (revision.value > last_change_) learn_changes(*store);
   scheduler_.note(applied.value << 20 ^ static_cast<uint64_t>(revision.value));
   require(digests_.add_applied(machine.id(), applied, revision.value), "state");
@@ -313,6 +320,16 @@ void Simulation::judge() {
   require(watchers_->check(), "watch");
   require(check_linearizable(workload_->history(), {}, changes_), "linearizability");
   for (auto& machine : machines_) require(check_queues(machine->name(), machine->deepest_queue()), "queues");
+  if (backup_) judge_backup();
+}
+
+void Simulation::judge_backup() {
+  const env::Instant deadline = scheduler_.now() + kConvergeMax;
+  while (!report_.lost_majority && !scheduler_.stopped() && !backup_->can_restore(Revision(last_change_))) {
+    if (scheduler_.now() > deadline) return violate(fmt::format("backup: it doesn't reach revision {}", last_change_));
+    scheduler_.run_until(scheduler_.now() + seconds(1));
+  }
+  require(backup_->check(), "backup");
 }
 
 void Simulation::report_clients(SimReport& report) {

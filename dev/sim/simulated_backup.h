@@ -1,0 +1,53 @@
+// SimulatedBackup is an object store that fails, delays and repeats requests. At the end of a run, it restores moments
+// from its objects, and compares them with what the members had.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "backup/restore.h"
+#include "backup/uploader.h"
+#include "sim/checkers.h"
+#include "sim/scheduler.h"
+
+namespace holdfast::sim {
+
+class SimulatedBackup final : public backup::ObjectStore {
+ public:
+  // Draws the faults and the uploaders' options.
+  SimulatedBackup(SimScheduler& scheduler, uint64_t seed);
+  const backup::Uploader::Options& options() const { return options_; }
+
+  // Remembers the keys of a member's current revision, now and then.
+  void observe(mvcc::Store& store);
+  void heal() { is_healed_ = true; }
+  // Only after heal().
+  bool can_restore(Revision revision);
+  Verdict check();
+
+  absl::StatusOr<std::unique_ptr<Upload>> create(const std::string& name) override;
+  absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) override;
+  absl::StatusOr<std::vector<std::string>> list(const std::string& folder) override;
+  absl::Status remove(const std::string& name) override;
+  void cancel() override {}
+
+ private:
+  class BufferedUpload;
+  bool strikes() { return !is_healed_ && random_.chance(fault_percent_, 100); }
+  absl::Status connect();
+  absl::Status change(const std::function<absl::Status()>& request);
+  absl::Status check_history(const backup::StoredHistory& history);
+
+  SimScheduler& scheduler_;
+  Random random_;
+  const uint64_t fault_percent_;
+  backup::Uploader::Options options_;
+  bool is_healed_ = false;
+  env::Instant down_until_;
+  std::map<std::string, std::string> objects_;
+  std::map<Revision, uint32_t> digests_;
+};
+
+}  // namespace holdfast::sim
