@@ -139,3 +139,11 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanize }} failed logins a minute on {{ $labels.instance }}"
           description: Somebody guesses passwords, or a client has an old one. The log has the user names and addresses ("invalid authentication was requested").
+
+      - alert: HoldfastBackupOld
+        expr: holdfast_backup_age_seconds > 10 * holdfast_backup_interval_seconds
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} knows no backup of the last {{ $value | humanizeDuration }}"
+          description: A disaster may lose the writes of that time. `holdfastctl doctor` has the error of the upload.

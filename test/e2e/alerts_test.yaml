@@ -77,3 +77,16 @@ tests:
           - {labels: 'ALERTS{alertname="HoldfastClientFloods", alertstate="firing", job="etcd", instance="a", client="x", severity="warning"}', value: 1}
           - {labels: 'ALERTS{alertname="EtcdSlowWatchers", alertstate="firing", job="etcd", instance="b", severity="warning"}', value: 1}
           - {labels: 'ALERTS{alertname="EtcdDatabaseNearlyFull", alertstate="firing", job="etcd", instance="c", severity="warning"}', value: 1}
+
+  - name: the backup of one member stops
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_backup_age_seconds{job="etcd", instance="a"}', values: '5+60x20'}
+      - {series: 'holdfast_backup_age_seconds{job="etcd", instance="b"}', values: '19x20'}
+      - {series: 'holdfast_backup_interval_seconds{job="etcd", instance="a"}', values: '10x20'}
+      - {series: 'holdfast_backup_interval_seconds{job="etcd", instance="b"}', values: '10x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="HoldfastBackupOld", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}

@@ -51,6 +51,13 @@ class Templates(unittest.TestCase):
             self.assertIn(expected, text)
         self.assertNotIn("ETCD_TRUSTED_CA_FILE", text)
 
+    def test_backup(self):
+        text = self.render("backup.url=s3://b/p", "backup.keySecret=k", "backup.credentialsSecret=c", "backup.restore=latest").stdout
+        for expected in 'URL, value: "s3://b/p"', 'secretName: "k"', 'secretRef: {name: "c"}', 'BACKUP, value: "latest"':
+            self.assertIn(expected, text)
+        self.assertNotIn("BACKUP", self.render().stdout)
+        self.assertIn("backup.url is missing", self.render("backup.restore=latest").stderr)
+
     def test_incomplete_tls_is_refused(self):
         for values in (["auth.client.secureTransport=true"], ["auth.peer.existingSecret=s"],
                        ["auth.peer.secureTransport=true", "auth.peer.useAutoTLS=true", "auth.peer.enableAuthentication=true"]):

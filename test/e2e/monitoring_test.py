@@ -42,7 +42,9 @@ class MonitoringTest(unittest.TestCase):
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_queries(self):
-        cluster = Cluster(*[harness.HOLDFAST] * 3).start()
+        cluster = Cluster(*[harness.HOLDFAST] * 3)
+        cluster.members[0].flags = [f"--backup-url={cluster.folder}/backup"]
+        cluster.start()
         self.addCleanup(cluster.close)
         folder = tempfile.TemporaryDirectory(prefix="holdfast-prometheus-")
         self.addCleanup(folder.cleanup)

@@ -56,6 +56,17 @@ extraEnvVars: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# The continuous backup; see docs/continuous-backup.md.
+backup:
+  url: ""  # s3://BUCKET/PREFIX, or a directory of extraVolumeMounts
+  interval: 10s
+  retention: 168h
+  keySecret: ""  # its entry `key` encrypts the backup
+  credentialsSecret: ""  # has variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  caSecret: ""  # its entry `ca.crt` verifies the store
+  serviceAccountName: ""  # an existing one, for a web identity
+  restore: ""  # if all volumes are empty: latest, if-any, or the name of a history
+
 persistence:
   enabled: true
   storageClass: ""  # "-" means none

@@ -3,6 +3,7 @@
 {{- $clientScheme := include "holdfast.scheme" .Values.auth.client }}
 {{- $peerScheme := include "holdfast.scheme" .Values.auth.peer }}
 {{- $files := dict "client" (include "holdfast.tls" (list . "client") | fromYaml) "peer" (include "holdfast.tls" (list . "peer") | fromYaml) }}
+{{- $backupSecrets := dict "backup-key" .Values.backup.keySecret "backup-ca" .Values.backup.caSecret }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -26,6 +27,9 @@ spec:
     spec:
       {{- include "holdfast.podSettings" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      {{- with .Values.backup.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
@@ -48,6 +52,9 @@ spec:
         - name: holdfast
           {{- include "holdfast.containerSettings" . | nindent 10 }}
           command: [holdfast]
+          {{- with .Values.backup.credentialsSecret }}
+          envFrom: [{secretRef: {name: {{ quote . }}}}]
+          {{- end }}
           env:
             - name: ETCD_NAME
               valueFrom:
@@ -83,6 +90,22 @@ spec:
             {{- if and $files.peer (not .Values.auth.peer.verifyAddress) }}
             - {name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
             {{- end }}
+            {{- with .Values.backup }}
+            {{- if or .url .restore .keySecret }}
+            - {name: ETCD_BACKUP_URL, value: {{ required "backup.url is missing" .url | quote }}}
+            - {name: ETCD_BACKUP_INTERVAL, value: {{ quote .interval }}}
+            - {name: ETCD_BACKUP_RETENTION, value: {{ quote .retention }}}
+            {{- end }}
+            {{- if .restore }}
+            - {name: ETCD_RESTORE_FROM_BACKUP, value: {{ quote .restore }}}
+            {{- end }}
+            {{- if .keySecret }}
+            - {name: ETCD_BACKUP_KEY_FILE, value: /etc/holdfast/backup-key/key}
+            {{- end }}
+            {{- if .caSecret }}
+            - {name: AWS_CA_BUNDLE, value: /etc/holdfast/backup-ca/ca.crt}
+            {{- end }}
+            {{- end }}
             {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: client, containerPort: 2379}
@@ -103,6 +126,11 @@ spec:
             - {name: {{ $kind }}-tls, mountPath: /etc/holdfast/{{ $kind }}, readOnly: true}
             {{- end }}
             {{- end }}
+            {{- range $volume, $secret := $backupSecrets }}
+            {{- if $secret }}
+            - {name: {{ $volume }}, mountPath: /etc/holdfast/{{ $volume }}, readOnly: true}
+            {{- end }}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - name: members
@@ -111,6 +139,12 @@ spec:
         {{- if $tls }}
         - name: {{ $kind }}-tls
           secret: {secretName: {{ $tls.secret }}, defaultMode: 288}  # 0440
+        {{- end }}
+        {{- end }}
+        {{- range $volume, $secret := $backupSecrets }}
+        {{- if $secret }}
+        - name: {{ $volume }}
+          secret: {secretName: {{ quote $secret }}, defaultMode: 288}
         {{- end }}
         {{- end }}
         {{- if not .Values.persistence.enabled }}
