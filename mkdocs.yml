@@ -25,6 +25,8 @@ nav:
       - auto.md
       - replace-member.md
       - backup.md
+      - continuous-backup.md
+      - undo.md
       - lost-majority.md
       - damage.md
       - tuning.md

@@ -11,17 +11,20 @@ holdfast_e2e_tests(cluster hanging_disk peer_tls snapshot stop watch OPTIONS PAR
 holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
                    lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
-holdfast_e2e_tests(auto OPTIONS PARTS core threads)
+holdfast_e2e_tests(auto backup OPTIONS PARTS core threads)
 holdfast_e2e_tests(footprint learner scripts OPTIONS PARTS core)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
 holdfast_e2e_tests(damage OPTIONS PARTS core threads SELECT "not endurance")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
 # `make test-long`.
-holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential discovery docs doctor doctor_random
+holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential discovery doctor doctor_random
                    large_answers lease_scale load_generator names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
                    OPTIONS PARTS e2e)
 holdfast_e2e_tests(space OPTIONS PARTS e2e SELECT "not reads_")
+holdfast_e2e_tests(docs OPTIONS PARTS e2e SELECT "not test_undo")
+holdfast_python_test(e2e_docs_undo docs_test.py SELECT test_undo NEEDS programs PARTS backup)
+holdfast_e2e_tests(s3 OPTIONS PARTS backup)
 holdfast_e2e_tests(console monitoring OPTIONS PARTS console)
 holdfast_e2e_tests(kubeadm OPTIONS PARTS kubeadm TIMEOUT 1200)
 holdfast_e2e_tests(helm OPTIONS PARTS helm TIMEOUT 1200)

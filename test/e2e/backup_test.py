@@ -1,0 +1,228 @@
+"""Tests the continuous backup into a directory, its restore, and `holdfastctl undo` (docs/continuous-backup.md)."""
+import datetime
+import os
+import random
+import shutil
+import subprocess
+
+import harness
+from backup_case import BackupCase
+from cluster_harness import harness_wait
+
+
+def now():
+    return datetime.datetime.now(datetime.timezone.utc).isoformat()
+
+
+def destroy(cluster):
+    for member in cluster.members:
+        member.kill()
+        shutil.rmtree(member.data_dir)
+
+
+class Restore(BackupCase):
+    def test_revisions_have_their_hashes_across_compactions_leaders_and_members(self):
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
+        cluster = self.cluster(harness.ETCD_37, harness.HOLDFAST, harness.HOLDFAST).start()
+        etcd, first, second = cluster.members
+        first.put("always", "there")
+        self.wait_for_backup(first)
+        hashes, choice = {}, random.Random(1)
+
+        def write(leader):
+            cluster.leader().etcdctl("move-leader", leader.hex_id(), check=False)
+            client = self.client(leader)
+            lease = client.LeaseGrant(TTL=600).ID
+            for step in range(40):
+                client.DeleteRange(key=b"%d" % choice.randrange(20))
+                revision = client.Put(key=b"%d" % choice.randrange(20), value=choice.randbytes(200),
+                                      lease=choice.choice([0, lease])).header.revision
+                hashes[revision] = client.HashKV().hash
+                if step == 20:
+                    client.Compact(revision=revision - 5, physical=True)
+            client.LeaseRevoke(ID=lease)
+        write(etcd)
+        self.wait_for_backup(etcd)
+        write(first)
+        first.kill()
+        first.start().wait_ready()
+        write(second)
+        second.etcdctl_when_healthy("member", "remove", etcd.hex_id())
+        etcd.kill()
+        write(first)
+        self.wait_for_backup(first)
+        self.assertEqual(len(self.histories()), 1)
+        self.backup("verify")
+        for revision in choice.sample(sorted(hashes), 100):
+            self.assertEqual(self.restored_hash(f"--to-revision={revision}"), (hashes[revision], revision))
+
+    def test_a_time_with_its_users_and_leases_for_holdfast_and_etcd(self):
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
+        cluster = self.cluster().start()
+        member, = cluster.members
+        self.wait_for_backup(member)
+        client = self.client(member)
+        client.Put(key=b"k", value=b"a secret value", lease=client.LeaseGrant(ID=0x77, TTL=600).ID)
+        member.etcdctl("user", "add", "early:x")
+        moment = now()
+        member.etcdctl("user", "delete", "early")
+        client.LeaseRevoke(ID=0x77)
+        self.wait_for_backup(member)
+        destroy(cluster)
+        self.assertFalse([file for file in self.store.glob("*/*/*") if b"secret" in file.read_bytes()])
+        place = ["--name", member.name, "--data-dir", member.data_dir, "--initial-cluster", cluster.initial_cluster(),
+                 "--initial-advertise-peer-urls", member.peer_url]
+
+        def check():
+            member.start().wait_ready()
+            self.assertEqual(member.get("k"), "a secret value")
+            self.assertIn("early", member.etcdctl("user", "list").stdout)
+            self.assertIn("77", member.etcdctl("lease", "list").stdout)
+            self.assertGreater(member.status()["header"]["revision"], 10**9)
+            self.assertIn("compacted", member.etcdctl("get", "k", "--rev=2", check=False).stderr)
+        self.backup("restore", "--to-time", moment, *place)
+        check()
+        self.assertIn("not empty", self.backup("restore", "--to-time", moment, *place, status=1))
+        self.wait_for_backup(member, histories=2)
+        destroy(cluster)
+        self.backup("restore", "--output", self.folder / "s.db")
+        self.run_tool(os.path.join(os.path.dirname(harness.ETCD_37), "etcdutl"), "snapshot", "restore", self.folder / "s.db", *place)
+        member.binary, member.flags = harness.ETCD_37, []
+        check()
+
+    def test_faults_are_named_with_the_latest_moment(self):
+        member, = self.cluster().start().members
+        for value in "abc":
+            self.wait_for_backup(member)
+            member.put("k", value)
+        self.wait_for_backup(member)
+        member.kill()
+        # Empty objects are smaller than those of the three puts.
+        objects = sorted(self.store.glob("*/log/" + "?" * 12))
+        victim = [each for each in objects if each.stat().st_size > objects[0].stat().st_size][-2]
+        sound, output = victim.read_bytes(), ["--output", self.folder / "out"]
+        for content in (sound[:-1], sound[:170] + bytes([sound[170] ^ 1]) + sound[171:], b"", objects[0].read_bytes(), None):
+            victim.unlink() if content is None else victim.write_bytes(content)
+            self.assertRegex(self.backup("restore", *output, status=1), f"{victim.name} is (damaged|missing).* revision 2 at")
+            self.assertIn(victim.name, self.backup("verify", status=1))
+            self.assertEqual(self.restored_hash("--to-revision=2")[1], 2)
+        self.assertIn("to revision 4", self.backup("restore", *output, "--to-revision=5", status=1))
+        for flag in "--to-time=", "--to-revision=", "--to-time=2026-01-01T00:00:00":
+            self.backup("restore", *output, flag, status=128)
+        (self.folder / "key").write_text("x" * 32)
+        self.assertIn("wrong key", self.backup("restore", *output, status=1))
+        self.assertEqual(sorted(os.listdir(self.folder)), ["key", "restored.db", "store"])
+
+    def test_a_cluster_with_the_same_id_gets_its_own_history(self):
+        cluster = self.cluster()
+        member, hashes = cluster.members[0], {}
+        for number, puts in (1, 2), (2, 9):
+            cluster.start()
+            self.wait_for_backup(member, number)
+            for _ in range(puts):
+                member.put("k", str(number))
+            hashes[self.wait_for_backup(member, number)["history"]] = member.hash_kv()
+            destroy(cluster)
+        self.assertIn("several histories", self.backup("restore", "--output", self.folder / "out", status=1))
+        self.assertEqual({name: self.restored_hash("--history", name) for name in hashes}, hashes)
+
+    def test_an_outage_is_reported_and_leaves_no_gap(self):
+        member, = self.cluster().start().members
+        self.wait_for_backup(member)
+        member.stop()
+        self.store.rename(self.folder / "away")
+        self.store.write_text("no directory")
+        member.start().wait_ready().put("k", "v")
+        harness_wait(lambda: member.metric("holdfast_backup_failures_total") > 1, 60, member.log)
+        self.assertEqual(member.metric("holdfast_backup_restorable"), 0)
+        self.assertIn("backup-fails", self.run_tool(harness.CTL, "--endpoints", member.url, "doctor", "-w", "json", status=None))
+        member.pause()
+        self.store.unlink()
+        (self.folder / "away").rename(self.store)
+        member.resume()
+        self.assertEqual(self.wait_for_backup(member)["firstRevision"], 1)
+
+    def test_retention_deletes_only_its_own_objects(self):
+        member, = self.cluster(flags=["--backup-retention=5s"]).start().members
+        log = self.store / self.wait_for_backup(member)["history"] / "log"
+        (log / "000000000000.notes").write_text("mine")
+        harness_wait(lambda: member.put("k", "v") or self.histories()[0]["firstRevision"] > 1, 120, member.log)
+        self.wait_for_backup(member)
+        expected = member.hash_kv()
+        member.stop()
+        self.assertTrue((log / "000000000000.notes").exists())
+        self.assertEqual(self.restored_hash(), expected)
+
+    def test_a_cluster_that_lost_all_volumes_starts_from_its_backup(self):
+        cluster = self.cluster(*[harness.HOLDFAST] * 3)
+
+        def start(choice):
+            for member in cluster.members:
+                member.start(f"--restore-from-backup={choice}", state="auto")
+        start("latest")
+        first = cluster.members[0]
+        harness_wait(lambda: not first.running(), 60, first.log)
+        self.assertIn("there is no backup", first.log())
+        destroy(cluster)
+        start("if-any")
+        first.wait_ready(60).put("k", "v")
+        self.wait_for_backup(first)
+        destroy(cluster)
+        start("latest")
+        for member in cluster.members:
+            harness_wait(lambda: "v" in member.etcdctl("get", "k", check=False).stdout, 120, member.log, member)
+        self.assertGreater(self.wait_for_backup(first, histories=2)["firstRevision"], 10**9)
+
+
+class Undo(BackupCase):
+    def setUp(self):
+        super().setUp()
+        self.member, = self.cluster(flags=["--max-txn-ops=40"]).start().members
+        self.wait_for_backup(self.member)
+        self.kv = self.client(self.member)
+        for number in range(250):
+            self.kv.Put(key=b"/a/%d" % number, value=b"old")
+        self.kv.Put(key=b"/a/kept", value=b"old", lease=self.kv.LeaseGrant(ID=1, TTL=600).ID)
+        self.before = self.pairs()
+        self.revision = self.kv.Put(key=b"/a/gone", value=b"old", lease=self.kv.LeaseGrant(ID=2, TTL=600).ID).header.revision
+        self.command = [harness.CTL, "--endpoints", self.member.url, "--command-timeout=60s", "undo", "--prefix=/a/"]
+
+    def make_mistake(self):
+        self.kv.DeleteRange(key=b"/a/", range_end=b"/a0")
+        self.kv.LeaseRevoke(ID=2)
+        return [self.kv.Put(key=key, value=b"new") for key in (b"/a/1", b"/a/new", b"/b")][-1].header.revision
+
+    def pairs(self):
+        return {kv.key: (kv.value, kv.lease) for kv in self.kv.Range(key=b"/a/", range_end=b"/a0").kvs}
+
+    def test_from_the_history(self):
+        def plan():
+            self.moment = now()
+            return self.run_tool(*self.command, "--to-time", self.moment, "--dry-run", status=None)
+        harness_wait(lambda: f"revision {self.revision}," in plan(), 60, plan)
+        self.make_mistake()
+        undo = [*self.command, "--to-time", self.moment]
+        self.run_tool(*undo, status=None, stdin="n\n")
+        self.assertEqual(len(self.pairs()), 2)
+        self.assertIn('skip    "/a/gone"', self.run_tool(*undo, "--yes", "--only-deleted"))
+        self.assertEqual(self.pairs(), self.before | {b"/a/1": (b"new", 0), b"/a/new": (b"new", 0)})
+        self.run_tool(*undo, "--yes", "--detach-leases")
+        self.assertEqual(self.pairs(), self.before | {b"/a/gone": (b"old", 0)})
+        self.assertIn("Nothing to change", self.run_tool(*undo, "--detach-leases"))
+        self.assertEqual(self.member.get("/b"), "new")
+
+    def test_from_the_backup_while_a_key_changes(self):
+        self.kv.Compact(revision=self.make_mistake())
+        self.wait_for_backup(self.member)
+        undo = [*self.command, f"--to-revision={self.revision}"]
+        self.assertIn("--backup-url", self.run_tool(*undo, status=1))
+        keyboard, terminal = os.openpty()
+        with subprocess.Popen([*undo, *self.access], stdin=terminal, stdout=subprocess.PIPE, text=True) as process:
+            next(line for line in process.stdout if line.startswith("Keys to skip"))
+            self.kv.Put(key=b"/a/7", value=b"newest")
+            os.write(keyboard, b"yes\n")
+            self.assertIn('"/a/7": it has changed meanwhile', process.stdout.read())
+        os.close(keyboard)
+        os.close(terminal)
+        self.assertEqual(process.returncode, 1)
+        self.assertEqual(self.pairs(), self.before | {b"/a/7": (b"newest", 0)})
