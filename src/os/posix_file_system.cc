@@ -110,7 +110,7 @@ class PosixFile final : public env::File {
     if (from >= size) return absl::OkStatus();
     // On ext4, a call that fails takes all free space and keeps it.
     if (size > allocated && !may_fit(size - allocated)) return errno_status(ENOSPC, "fallocate", path_);
-    const absl::Status status = allocate(from, size - from);
+    absl::Status status = allocate(from, size - from);
     if (absl::IsResourceExhausted(status)) truncate(*now).IgnoreError();
     if (!absl::IsUnimplemented(status)) return status;
     // The file system can't reserve space: set the length at least.

@@ -24,6 +24,7 @@ struct Founding {
 
 Founding found(const startup::MemberConfig& config, const std::vector<membership::MemberRecord>& members) {
   std::vector<MemberId> ids;
+  ids.reserve(members.size());
   for (const membership::MemberRecord& member : members) ids.push_back(member.id);
   Founding founding;
   founding.self.cluster_id = membership::cluster_id(ids);

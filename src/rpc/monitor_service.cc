@@ -133,7 +133,7 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
       });
   register_unary<holdfastpb::RevisionAtRequest>(
       server, rpc, "/holdfastpb.Monitor/RevisionAt", OnLearner::served,
-      [this, permitted, &permissions](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [this, permitted, &permissions](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
         if (!permitted(*call, permissions.require_user(context.caller))) return;
         holdfastpb::RevisionAtResponse response;
         response.set_revision(parts_.revision_at(request->unix_time_ns()).value);
