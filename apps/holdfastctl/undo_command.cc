@@ -85,7 +85,7 @@ class Undo {
     return session_.client().call(range, session_.short_call());
   }
 
-  // A member that was restarted or behind knows less than the others.
+  // Takes the earliest revision, because that of a member with a slow clock may contain the mistake.
   holdfastpb::RevisionAtResponse ask_members(int64_t time) {
     holdfastpb::RevisionAtRequest request;
     request.set_unix_time_ns(time);
@@ -97,7 +97,8 @@ class Undo {
           fmt::print(stderr, "warning: {}: {}\n", endpoint, error_text(answer.status()));
         continue;
       }
-      best.set_revision(std::max(best.revision(), answer->revision()));
+      if (answer->revision() != 0 && (best.revision() == 0 || answer->revision() < best.revision()))
+        best.set_revision(answer->revision());
       if (!answer->backup_history().empty()) best.set_backup_history(answer->backup_history());
     }
     return best;

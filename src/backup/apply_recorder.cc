@@ -19,7 +19,7 @@ int64_t wall_time(const env::Executor& executor) {
 }  // namespace
 
 ApplyRecorder::ApplyRecorder(const consensus::BackupSource& source, size_t marks_max)
-    : source_(source), marks_max_(marks_max), committed_at_start_(source.member.committed()), spacing_(kSpacingMin) {
+    : source_(source), marks_max_(marks_max), spacing_(kSpacingMin) {
   source_.apply.set_entry_listener(*this);
 }
 
@@ -31,7 +31,7 @@ void ApplyRecorder::before_request(const raft::Entry& entry) {
   if (marks_.empty())
     marks_.push_back(
         {entry.index - 1, {wall_time(source_.executor), source_.machine.store()->current_revision()}, rules, true});
-  const bool is_late = entry.index <= committed_at_start_;
+  const bool is_late = entry.index <= source_.last_index_at_start;
   if (rules != open_.rules || is_late != open_.is_late) close_mark();
   // The time is taken before any client has its answer.
   if (!open_.index) open_ = {.moment = {wall_time(source_.executor)}, .rules = rules, .is_late = is_late};

@@ -39,7 +39,6 @@ class ApplyRecorder final : private consensus::EntryListener {
 
   const consensus::BackupSource source_;
   const size_t marks_max_;
-  const Index committed_at_start_;
   std::atomic<Index> last_index_;
 
   // Used on the apply executor.

@@ -12,8 +12,6 @@ namespace holdfast::backup {
 namespace {
 
 constexpr size_t kSequenceDigits = 12;
-// Histories that overlap by more than this belong to clusters that ran at the same time. Less may be the clocks' fault.
-constexpr int64_t kClockSkewMax = env::Duration(std::chrono::seconds(2)).count();
 
 std::optional<uint64_t> parse_sequence(std::string_view name) {
   uint64_t sequence = 0;

@@ -12,6 +12,9 @@
 
 namespace holdfast::backup {
 
+// The members' clocks are taken to differ by at most this many nanoseconds.
+inline constexpr int64_t kClockSkewMax = env::Duration(std::chrono::seconds(2)).count();
+
 struct StoredHistory {
   HistoryId id;
   std::vector<uint64_t> logs;           // sequence numbers, ascending

@@ -120,6 +120,12 @@ absl::Status Uploader::read_store() {
     auto ids = list_histories(parts_.log.store);
     RETURN_IF_ERROR(ids.status());
     std::erase_if(*ids, [this](const HistoryId& id) { return id.cluster != parts_.source.member.cluster_id(); });
+    // A directory has the folder of a history before its first object, and also if that has failed.
+    for (; !ids->empty() && ids->back().number != newest_number_; ids->pop_back()) {
+      const auto history = read_history(parts_.log.store, ids->back());
+      RETURN_IF_ERROR(history.status());
+      if (history->head || !history->faults.empty()) break;
+    }
     const uint64_t newest = ids->empty() ? 0 : ids->back().number;
     if (std::exchange(newest_number_, newest) != newest) leave_history();
     candidates_.clear();
@@ -162,11 +168,18 @@ absl::Status Uploader::find_base() {
   if (!sequences->empty() && sequences->back() >= lost_sequence_)
     header = read_header(parts_.log.store, name_of(head_.history, ObjectKind::snapshot, sequences->back()));
   if (!is_lost(header.status())) RETURN_IF_ERROR(header.status());
-  base_ = header.ok() && header->began == head_.began ? std::optional(*header) : std::nullopt;
+  if (header.ok() && header->began == head_.began)
+    base_ = *header;
+  else if (base_)
+    lose_base();
   return absl::OkStatus();
 }
 
 void Uploader::set_head(const ObjectHeader& head) {
+  if (head.history != head_.history)
+    clock_step_sequence_ = 0;
+  else if (head.reached.time + kClockSkewMax < head_.reached.time)
+    clock_step_sequence_ = head.sequence;
   head_ = head;
   has_head_ = true;
   owns_head_ = false;
@@ -378,7 +391,9 @@ void Uploader::end_round(const absl::Status& status, const Capture& captured) {
   }
   if (is_last_round_ && !has_lost_race) return finished_();
   const bool lacks_snapshot = !base_ && !has_failed_ && is_snapshot_due();
-  if (owns_head_ && base_ && !is_bulk_busy_ && rounds_ >= next_audit_round_) start_audit();
+  // A store that refuses writes may be full.
+  const bool prunes = owns_head_ || (has_failed_ && captured.index);
+  if (prunes && base_ && !is_bulk_busy_ && rounds_ >= next_audit_round_) start_audit();
   env::Duration pause = options_.interval;
   if (status.ok() && !captured.index) pause = std::min<env::Duration>(pause, std::chrono::seconds(1));  // it starts
   if (finished_ || has_lost_race || lacks_snapshot) pause = {};
@@ -389,7 +404,7 @@ void Uploader::end_round(const absl::Status& status, const Capture& captured) {
 
 bool Uploader::is_snapshot_due() const {
   if (!owns_head_ || is_bulk_busy_ || rounds_ < next_snapshot_round_) return false;
-  if (!base_) return true;
+  if (!base_ || base_->sequence < clock_step_sequence_) return true;
   const auto database_bytes = static_cast<uint64_t>(parts_.source.member.db_size_in_use());
   const env::Duration age(std::abs(head_.reached.time - base_->reached.time));
   return head_.log_bytes > base_->log_bytes + std::max(database_bytes, options_.snapshot_log_bytes) ||
@@ -457,7 +472,8 @@ void Uploader::start_audit() {
   is_bulk_busy_ = true;
   next_audit_round_ = rounds_ + options_.audit_rounds;
   // A clock that has jumped ahead must not make everything expire.
-  const int64_t now = std::min(head_.reached.time, clock_offset_ + parts_.log.executor.now().nanoseconds);
+  const int64_t now =
+      std::min(parts_.environment.clock.unix_nanoseconds(), clock_offset_ + parts_.log.executor.now().nanoseconds);
   const int64_t cutoff = options_.retention > env::Duration() ? now - options_.retention.count() : -1;
   parts_.bulk.executor.post([this, id = head_.history, cutoff] {
     const absl::StatusOr<StoredHistory> history = read_history(parts_.bulk.store, id);

@@ -132,6 +132,8 @@ class Uploader {
 
   std::optional<ObjectHeader> base_;  // the snapshot from which head_ can be restored
   uint64_t lost_sequence_ = 0;        // a log object that is gone
+  // The time went back at this object. A replay to a time stops before it, so a later snapshot is needed.
+  uint64_t clock_step_sequence_ = 0;
   PendingSnapshot pending_;
   bool is_bulk_busy_ = false;
   uint64_t snapshot_failures_ = 0, next_snapshot_round_ = 0, next_audit_round_ = 0;

@@ -23,6 +23,7 @@ struct BackupSource {
   Proposer& proposer;
   std::atomic<Index>& needed_index;  // the log's files are kept from here on, as for an absent follower; 0: none
   std::string wal_dir;
+  Index last_index_at_start;  // of the log
 };
 
 }  // namespace holdfast::consensus

@@ -134,6 +134,7 @@ std::shared_ptr<backend::Backend> Member::backend() const { return parts_->share
 consensus::RepairSource& Member::repair_source() { return *parts_->consensus.repair_source; }
 consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.proposal_timer.get(); }
 
+// Only before start(), because it reads the log.
 consensus::BackupSource Member::backup_source() {
   Parts& p = *parts_;
   return {p.dependencies.executors.apply,
@@ -145,7 +146,8 @@ consensus::BackupSource Member::backup_source() {
           p.services->proposer,
           p.services->proposer,
           p.jobs->backup_index,
-          p.dependencies.config.wal_path()};
+          p.dependencies.config.wal_path(),
+          p.dependencies.log.wal->last_index()};
 }
 
 Revision Member::revision_at(int64_t unix_nanoseconds) const { return parts_->jobs->timeline.at(unix_nanoseconds); }

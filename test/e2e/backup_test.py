@@ -1,4 +1,5 @@
 """Tests the continuous backup into a directory, its restore, and `holdfastctl undo` (docs/continuous-backup.md)."""
+import contextlib
 import datetime
 import os
 import random
@@ -142,6 +143,24 @@ class Restore(BackupCase):
         member.resume()
         self.assertEqual(self.wait_for_backup(member)["firstRevision"], 1)
 
+    def test_a_full_store_leaves_no_empty_histories_and_is_pruned(self):
+        self.store.mkdir()
+        mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=10m", "tmpfs", self.store], capture_output=True)
+        harness.require(mounted.returncode == 0, "can't mount a tmpfs")
+        self.addCleanup(subprocess.run, ["umount", "--lazy", self.store])
+        filler = self.store / "filler"
+        filler.write_bytes(bytes(9 << 20))
+        member, = self.cluster().start().members
+        harness_wait(lambda: member.metric("holdfast_backup_failures_total") > 2, 60, member.log)
+        filler.unlink()
+        self.assertRegex(self.wait_for_backup(member)["history"], "-1$")
+        age = datetime.datetime.now() + datetime.timedelta(seconds=6)
+        member.kill()
+        harness_wait(lambda: datetime.datetime.now() > age, 60, member.log)  # or only the second audit would delete
+        filler.write_bytes(bytes(9 << 20))
+        member.start("--backup-retention=5s").wait_ready()
+        harness_wait(lambda: not any(self.store.glob("*/log/000000000000")), 180, member.log)
+
     def test_retention_deletes_only_its_own_objects(self):
         member, = self.cluster(flags=["--backup-retention=5s"]).start().members
         log = self.store / self.wait_for_backup(member)["history"] / "log"
@@ -217,11 +236,14 @@ class Undo(BackupCase):
         undo = [*self.command, f"--to-revision={self.revision}"]
         self.assertIn("--backup-url", self.run_tool(*undo, status=1))
         keyboard, terminal = os.openpty()
-        with subprocess.Popen([*undo, *self.access], stdin=terminal, stdout=subprocess.PIPE, text=True) as process:
+        with subprocess.Popen([*undo, *self.access], stdin=terminal, stdout=subprocess.PIPE, text=True) as process, \
+                contextlib.ExitStack() as cleanup:
+            cleanup.callback(process.kill)
             next(line for line in process.stdout if line.startswith("Keys to skip"))
             self.kv.Put(key=b"/a/7", value=b"newest")
             os.write(keyboard, b"yes\n")
             self.assertIn('"/a/7": it has changed meanwhile', process.stdout.read())
+            process.wait()
         os.close(keyboard)
         os.close(terminal)
         self.assertEqual(process.returncode, 1)
