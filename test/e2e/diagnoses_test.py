@@ -57,6 +57,26 @@ class Diagnoses(MonitorCase):
             self.assertTrue(f'"{name}": ' in cases or f'("{name}", ' in (HERE / "doctor_random_test.py").read_text(), name)
             self.assertTrue(f"| `{name}` |" in (HERE / "../../docs/monitoring.md").read_text(), name)
 
+    def test_backup(self):
+        store = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "store"
+        store.write_text("no directory")
+        flags = f"--backup-url={store}", "--backup-interval=1s"
+        first, = self.new_cluster(1, *flags).start().members
+        first.put("key", "value")
+        self.expect(first, {"backup-fails": "directory"})
+        store.unlink()
+        self.eventually(lambda: first.metric("holdfast_backup_restorable"), bool)
+        history, = store.iterdir()
+        second, = self.new_cluster(1, *flags).start().members
+        self.expect(second, {"backup-ambiguous": history.name})
+        # Opening a pipe blocks, like a network file system whose server is gone.
+        last = max(int(each.name) for each in history.glob("log/" + "?" * 12))
+        os.mkfifo(history / f"log/{last + 3:012}")
+        self.expect(first, {"backup-old": "behind"}, load=lambda: first.put("key", "value"))
+        first.process.terminate()
+        self.eventually(first.running, lambda is_running: not is_running)
+        self.assertIn("the backup's store doesn't answer", first.log())
+
     def test_members(self):
         cluster = self.new_cluster(2, "--strict-reconfig-check=false").start()
         first, second = cluster.members

@@ -8,7 +8,7 @@ import subprocess
 import unittest
 
 import harness
-from cluster_harness import Cluster
+from cluster_harness import Cluster, harness_wait
 from harness import HOLDFAST, Server
 from restore_test import digests
 
@@ -59,6 +59,9 @@ class TakeOver(unittest.TestCase):
         etcd, other = self.member(*flags), self.member(*flags)
         for i in range(12):
             etcd.etcdctl("put", "key", str(i)), other.etcdctl("put", "key", str(i))
+        if harness.version_of(ETCD) >= (3, 6):  # etcd stores it a little later, and until then `migrate` has nothing to do
+            harness_wait(lambda: json.loads(etcd.etcdctl("endpoint", "status", "-w", "json").stdout)[0]["Status"].get("storageVersion", "") >= "3.6",
+                         60, etcd.log)
         etcd.stop(), other.stop()
         data = os.path.join(etcd.folder, "data")
         before = files_under(data)
