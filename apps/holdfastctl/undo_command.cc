@@ -320,7 +320,7 @@ cli::Command undo_command(CommandContext& session) {
           "from its backup, which is restored in $TMPDIR. Shows the changes and asks first. They are ordinary\n"
           "writes, in several transactions; a key that changes meanwhile is left alone.",
       .group = kKeyValueGroup,
-      .flags = {{"prefix", &options->prefixes, "`PREFIX` of the keys; several are separated by commas"},
+      .flags = {{"prefix", &options->prefixes, "`PREFIX` of the keys; may be given several times"},
                 {"only-deleted", &options->only_deleted, "bring deleted keys back, and leave all others"},
                 {"detach-leases", &options->detaches,
                  "write keys whose lease is gone without one, instead of skipping them"},
@@ -330,6 +330,7 @@ cli::Command undo_command(CommandContext& session) {
         if (!arguments.empty()) refuse_arguments("undo takes no arguments; name the keys with --prefix");
         Undo(session, *options).run();
       }};
+  command.flags.front().splits_at_commas = false;
   for (const auto& flags : {options->backup.target_flags(), options->backup.store_flags()})
     command.flags.insert(command.flags.end(), flags.begin(), flags.end());
   return command;

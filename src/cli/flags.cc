@@ -179,7 +179,8 @@ absl::Status Flag::set(const std::string& text) {
                  },
                  [&](std::vector<std::string>* to) {
                    if (!changed) to->clear();
-                   if (text.empty()) return absl::OkStatus();
+                   if (!splits_at_commas) to->emplace_back(text);
+                   if (!splits_at_commas || text.empty()) return absl::OkStatus();
                    for (absl::string_view part : absl::StrSplit(text, ',')) to->emplace_back(part);
                    return absl::OkStatus();
                  }},

@@ -41,6 +41,7 @@ class Flag {
   std::vector<std::string> choices;    // for the completion in a shell
   bool hidden = false;                 // the help leaves it out
   bool required = false;               // the command doesn't run without it
+  bool splits_at_commas = true;        // of a list
   bool changed = false;                // set() was called
   std::string default_value;
 };
