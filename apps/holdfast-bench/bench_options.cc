@@ -83,6 +83,8 @@ std::vector<cli::Flag> flags(BenchOptions& o, GivenFlags& g) {
           {"value-size", &g.value_bytes, 0, kValueBytesMax, "length of a value in `BYTES`"},
           {"value-size-max", &g.value_bytes_max, 0, kValueBytesMax, "random lengths, from --value-size up to `BYTES`"},
           {"ttl", &g.ttl, 1, 9'000'000'000, "lease-grant: `SECONDS` that the leases live"},
+          {"value-random", &o.random_percent, 0, 100,
+           "`PERCENT` of each value that is new, so that a backup can't compress it"},
           {"sequential", &g.sequential, "keys in order instead of at random; lease-grant: ids from 1"},
           {"seed", &o.seed, "`N` chooses the random keys"},
           {"serializable", &g.serializable, "range: what this member has, without asking the others"},

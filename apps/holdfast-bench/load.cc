@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <cstring>
 #include <deque>
 #include <future>
 #include <memory>
@@ -78,7 +79,13 @@ std::string Requests::key(uint64_t n) const {
 
 std::string_view Requests::value() {
   const size_t spread = value_.size() - options_.value_bytes;
-  return std::string_view(value_).substr(spread == 0 ? 0 : random_.below(spread + 1));
+  const size_t begin = spread == 0 ? 0 : random_.below(spread + 1);
+  const size_t words = (value_.size() - begin) * options_.random_percent / 100 / sizeof(uint64_t);
+  for (size_t i = 1; i <= words; ++i) {
+    const uint64_t word = random_.next();
+    std::memcpy(&value_[value_.size() - i * sizeof word], &word, sizeof word);
+  }
+  return std::string_view(value_).substr(begin);
 }
 
 std::string Requests::make(uint64_t n) {

@@ -57,11 +57,11 @@ class Requests {
   std::string make(uint64_t n);
   // Returns "bench/000...0042", `options.key_bytes` long.
   std::string key(uint64_t n) const;
-  std::string_view value();
+  std::string_view value();  // valid until the next call
 
  private:
   const BenchOptions options_;
-  const std::string value_;
+  std::string value_;
   Random random_;
 };
 

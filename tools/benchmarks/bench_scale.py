@@ -8,13 +8,12 @@ import queue
 import re
 import socket
 import subprocess
-import tempfile
 import threading
 import time
 
 from bench_cluster import ask, leader_of
 
-NAMES = ["small", "read-trips", "compaction", "lists", "backup", "idle-clusters", "nodes"]
+NAMES = ["small", "read-trips", "compaction", "lists", "idle-clusters", "nodes"]
 LONG = {"idle-clusters", "nodes"}
 ROUND_TRIP_SECONDS = 0.02
 
@@ -150,26 +149,6 @@ class ScaleMeasurements:
                 lister.result()
             self.add("lists", "rate", label, puts.result()["rate"])
 
-    def measure_backup(self, label):
-        for count in (1, 3) if label == "holdfast" else ():
-            with tempfile.TemporaryDirectory(dir=self.folder) as folder:
-                store, url = pathlib.Path(folder), f"--backup-url={folder}"
-                with self.cluster_of([label] * count, [url, "--backup-interval=1s"]) as servers:
-                    for _ in range(600):
-                        if not any(store.glob("*/snapshots/" + "?" * 12)):
-                            time.sleep(0.1)
-                    before = sum(map(cpu_by_thread, servers), collections.Counter())
-                    self.holdfast_bench("backup", leader_of(servers), "put", f"--duration={self.args.seconds}s")
-                    time.sleep(2)
-                    used = sum(map(cpu_by_thread, servers), collections.Counter()) - before
-                own = used["backup-log"] + used["backup-bulk"]
-                self.add("backup", f"cpu {count}", label, own / (sum(used.values()) - own))
-                for later in sorted(store.glob("*/snapshots/*"))[1:]:
-                    later.unlink()
-                began = time.monotonic()
-                text = self.run("backup (restore)", [f"{self.args.bin}/holdfastutl", "backup", "restore", url, f"--data-dir={folder}/new"])
-                self.add("backup", "replay", label, int(re.search(r"(\d+) entries", text)[1]) / (time.monotonic() - began))
-
     def measure_nodes(self, label):
         """Measures the threads in the first half of the time, and restarts each member in the second."""
         seconds = self.args.nodes_seconds
@@ -218,9 +197,6 @@ class ScaleMeasurements:
             if least is not None:
                 aim, met = form.format(least), ours >= least
             rows.append((what, "-" if etcd is None else form.format(etcd), form.format(ours), "-", aim, met))
-        row("Backup: CPU time of its threads, against all others, one member", "backup", "cpu 1", "{:.1%}", 0.05)
-        row("  three members", "backup", "cpu 3", "{:.1%}", 0.05)
-        row("  entries that a restore replays", "backup", "replay", "{:,.0f}/s", least=200_000)
         row("An empty data directory", "small", "empty", "{:.1f} MiB", 8)
         row("Wake-ups of an idle member", "small", "wakes", "{:.1f}/s", 15)
         row("5 puts a second: written for each", "small", "bytes", "{:.1f} kB", 6)
