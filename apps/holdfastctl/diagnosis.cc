@@ -338,6 +338,11 @@ class Examination {
           advice);
     else if (state.age_ms() > 10 * state.interval_ms())  // as in the alert and the console
       add(Severity::warning, "backup-old", fmt::format("The backup of {} is behind.", member.name()), seen, advice);
+    if (!state.rival().empty())
+      add(Severity::warning, "backup-ambiguous",
+          fmt::format("The backup's URL also has the history {}, which may be another cluster's.", state.rival()),
+          fmt::format("A restore gets this cluster's history only by its name, {}.", state.history()),
+          "Give each cluster its own prefix. If the other history has ended, move its folder elsewhere.");
   }
 
   void check_disk(const MemberReport& member) {

@@ -2,12 +2,10 @@
 
 #include <set>
 
-#include "backend/memory_engine.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "fmt/format.h"
-#include "sim/sim_disk.h"
-#include "sim/sim_process.h"
+#include "sim/restoring_machine.h"
 
 namespace holdfast::sim {
 
@@ -22,24 +20,6 @@ absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store) {
           .status());
   return digest;
 }
-
-struct RestoringMachine final : env::Process, env::Clock {
-  [[noreturn]] void die(std::string_view text) override { throw ProcessDied{std::string(text)}; }
-  env::Instant now() const override { return {}; }
-  int64_t unix_nanoseconds() const override { return 0; }
-  backup::RestorePlace place() {
-    CHECK(disk.create_directories("/restore").ok());
-    const auto open_engine = [](const std::string&) {
-      return backend::make_memory_engine(std::make_shared<backend::MemoryImage>());
-    };
-    return {{disk, *this, log, metrics, faults}, *this, open_engine, "/restore"};
-  }
-
-  SimDisk disk{1};
-  NullLogger log;
-  env::NullMetrics metrics;
-  env::NoFaults faults;
-};
 
 }  // namespace
 

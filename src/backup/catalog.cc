@@ -149,6 +149,18 @@ absl::StatusOr<const StoredHistory*> choose_history(const Catalog& catalog, cons
   return found.front();
 }
 
+absl::StatusOr<std::string> find_rival(ObjectStore& store, const StoredHistory& history) {
+  const auto ids = list_histories(store);
+  RETURN_IF_ERROR(ids.status());
+  for (const HistoryId& id : *ids) {
+    if (id == history.id) continue;
+    const auto other = read_history(store, id);
+    RETURN_IF_ERROR(other.status());
+    if ((other->head || !other->faults.empty()) && !continues(history, *other)) return id.text();
+  }
+  return "";
+}
+
 Revision revision_after(const Catalog& catalog) {
   constexpr int64_t kUnsavedRevisionsMax = 1'000'000'000;
   Revision highest;

@@ -59,6 +59,9 @@ struct RestoreTarget {
 absl::StatusOr<const StoredHistory*> choose_history(const Catalog& catalog, const std::string& name,
                                                     const RestoreTarget& target);
 
+// Returns the name of a history that keeps choose_history() from taking `history` as the latest, or an empty text.
+absl::StatusOr<std::string> find_rival(ObjectStore& store, const StoredHistory& history);
+
 // Returns a revision above all that clients of these histories may have seen.
 Revision revision_after(const Catalog& catalog);
 

@@ -249,7 +249,17 @@ absl::StatusOr<Restored> restore(const BackupReader& reader, const RestorePlace&
 }
 
 absl::StatusOr<Verification> verify(const BackupReader& reader, const StoredHistory& history) {
-  return Verifier(reader, history).run();
+  for (StoredHistory listed = history;;) {
+    absl::StatusOr<Verification> found = Verifier(reader, listed).run();
+    if (!found.ok() || std::ranges::none_of(found->faults, absl::IsNotFound) || listed.snapshots.empty()) return found;
+    // The missing objects may have expired meanwhile.
+    absl::StatusOr<StoredHistory> again = read_history(reader.store, history.id);
+    RETURN_IF_ERROR(again.status());
+    if (again->snapshots.empty() || again->snapshots.front().sequence <= listed.snapshots.front().sequence ||
+        listed.snapshots.front().sequence > history.last_sequence)
+      return found;
+    listed = *std::move(again);
+  }
 }
 
 }  // namespace holdfast::backup

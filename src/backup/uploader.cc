@@ -60,6 +60,7 @@ void Uploader::start() {
 void Uploader::finish(Task done) {
   parts_.log.executor.post([this, done = std::move(done)]() mutable {
     finished_ = std::move(done);
+    if (rounds_ == 0) return finished_();
     if (timer_ == 0) return;
     parts_.log.executor.cancel(timer_);
     begin_round();
@@ -128,7 +129,7 @@ absl::Status Uploader::read_store() {
     }
     const uint64_t newest = ids->empty() ? 0 : ids->back().number;
     if (std::exchange(newest_number_, newest) != newest) leave_history();
-    candidates_.clear();
+    const std::vector<ObjectHeader> before = std::exchange(candidates_, {});
     for (size_t i = 0; !has_head_ && i < std::min(ids->size(), kCandidatesMax); ++i) {
       const auto history = read_history(parts_.log.store, (*ids)[ids->size() - 1 - i]);
       RETURN_IF_ERROR(history.status());
@@ -137,6 +138,7 @@ absl::Status Uploader::read_store() {
                                                                    head->key_id == options_.key.id())
         candidates_.push_back(*head);
     }
+    if (candidates_ != before || has_failed_) candidates_moved_round_ = rounds_;
   }
   // Another member may have made the snapshot that seems to be due.
   if (has_head_ && (looks_around || !base_ || is_snapshot_due())) return find_base();
@@ -207,7 +209,12 @@ void Uploader::capture(bool is_current) {
   ApplyRecorder::SnapshotDone on_snapshot;
   if (has_snapshot) {
     is_bulk_busy_ = true;
-    on_snapshot = [this, &lane](absl::StatusOr<OpenedSnapshot> opened) {
+    on_snapshot = [this, &lane](const absl::StatusOr<consensus::BackendSnapshots::Opened>& found) {
+      absl::StatusOr<OpenedSnapshot> opened;
+      if (found.ok())
+        opened.emplace(std::make_shared<GuardedSnapshot>(parts_.source, parts_.environment.files, *found))->watch();
+      else
+        opened = found.status();
       lane.post([this, opened = std::move(opened)]() mutable {
         pending_.opened = std::move(opened);
         start_snapshot();
@@ -264,7 +271,8 @@ absl::Status Uploader::write_store(const Capture& captured, bool is_current, boo
 }
 
 absl::Status Uploader::find_history(const Capture& captured, bool is_current) {
-  uint64_t patience = leads() ? 0 : kFollowerPatience;
+  const uint64_t usual_patience = leads() ? 0 : kFollowerPatience;
+  uint64_t patience = usual_patience;
   for (const ObjectHeader& candidate : candidates_) {
     const bool is_ahead = candidate.end.index > captured.index;
     if (is_ahead && !is_current) return absl::OkStatus();
@@ -274,7 +282,9 @@ absl::Status Uploader::find_history(const Capture& captured, bool is_current) {
       set_head(candidate);
       return find_base();
     }
-    if (match == Match::unknown && patience < kGapPatience) patience += kGapPatience;
+    // While its head moves, another member may be uploading a backlog, which ends within this member's log.
+    const bool is_moving = rounds_ < candidates_moved_round_ + kFollowerPatience + kGapPatience;
+    if (match == Match::unknown) patience = usual_patience + kGapPatience + (is_moving ? options_.audit_rounds : 0);
   }
   return is_current && waited_rounds_++ >= patience ? begin_history(captured) : absl::OkStatus();
 }
@@ -295,10 +305,6 @@ absl::Status Uploader::begin_history(const Capture& captured) {
   base_.reset();
   lost_sequence_ = 0;
   log_.info("began a new history of the backup", {{"history", head_.history.text()}});
-  if (newest_number_ > 1)
-    log_.warn(
-        "the backup has other histories with this cluster's ID; they don't expire, and a restore may ask which one is "
-        "meant");
   return absl::OkStatus();
 }
 
@@ -381,6 +387,7 @@ void Uploader::end_round(const absl::Status& status, const Capture& captured) {
   {
     const MutexLock lock(mutex_);
     state_.history = has_head_ ? head_.history.text() : "";
+    if (!owns_head_) state_.rival.clear();
     if (base_) {
       const env::Duration age(std::max<int64_t>(lane.clock().unix_nanoseconds() - head_.reached.time, 0));
       const bool has_all = captured.index == head_.end.index && captured.keeps_up;
@@ -418,26 +425,25 @@ void Uploader::start_snapshot() {
   pending_ = {};
   if (!header.ok() || !opened.ok()) return on_snapshot_ended(header.ok() ? opened.status() : header.status());
   parts_.bulk.executor.post([this, header = *header, opened = *std::move(opened)] {
-    parts_.log.executor.post([this, status = write_snapshot(header, opened)] { on_snapshot_ended(status); });
+    parts_.log.executor.post([this, status = write_snapshot(header, *opened)] { on_snapshot_ended(status); });
   });
 }
 
-absl::Status Uploader::write_snapshot(ObjectHeader header, const OpenedSnapshot& snapshot) {
+absl::Status Uploader::write_snapshot(ObjectHeader header, GuardedSnapshot& snapshot) {
   header.kind = ObjectKind::snapshot;
   parts_.environment.secrets.fill(header.salt.data(), sizeof header.salt);
   const env::Instant began = parts_.bulk.executor.now();
   auto writer = ObjectWriter::create(parts_.bulk.store, options_.key, header);
   RETURN_IF_ERROR(writer.status());
-  const std::unique_ptr<consensus::SnapshotBody> body = snapshot.read();
-  std::string piece(std::min<uint64_t>(kPieceBytes, snapshot.bytes), '\0');
+  std::string piece(std::min<uint64_t>(kPieceBytes, snapshot.bytes()), '\0');
   absl::StatusOr<size_t> size;
-  while ((size = body->read(piece)).value_or(0) != 0) RETURN_IF_ERROR(writer->write_frame({piece.data(), *size}));
+  while ((size = snapshot.read(piece)).value_or(0) != 0) RETURN_IF_ERROR(writer->write_frame({piece.data(), *size}));
   RETURN_IF_ERROR(size.status());
   // Only the writer of the log object uses this name.
   if (const absl::Status status = writer->finish(); !absl::IsAlreadyExists(status)) RETURN_IF_ERROR(status);
   uploaded_bytes_.add(static_cast<double>(writer->stored_bytes()));
   log_.info("uploaded a snapshot to the backup", {{"object", header.name()},
-                                                  {"bytes", snapshot.bytes},
+                                                  {"bytes", snapshot.bytes()},
                                                   {"stored-bytes", writer->stored_bytes()},
                                                   {"took", env::in_seconds(parts_.bulk.executor.now() - began)}});
   return absl::OkStatus();
@@ -468,6 +474,16 @@ absl::Status Uploader::check_conditional_writes(const HistoryId& history) {
   return has_conditional_writes_ ? absl::OkStatus() : status;
 }
 
+absl::Status Uploader::look_for_rival(const StoredHistory& history) {
+  const absl::StatusOr<std::string> rival = find_rival(parts_.bulk.store, history);
+  RETURN_IF_ERROR(rival.status());
+  const MutexLock lock(mutex_);
+  if (std::exchange(state_.rival, *rival) != *rival && !rival->empty())
+    log_.warn("the backup has another history that may be the latest, so a restore must name this cluster's",
+              {{"history", history.id.text()}, {"other-history", *rival}});
+  return absl::OkStatus();
+}
+
 void Uploader::start_audit() {
   is_bulk_busy_ = true;
   next_audit_round_ = rounds_ + options_.audit_rounds;
@@ -479,6 +495,7 @@ void Uploader::start_audit() {
     const absl::StatusOr<StoredHistory> history = read_history(parts_.bulk.store, id);
     absl::Status status = history.ok() ? delete_expired(parts_.bulk.store, *history, cutoff) : history.status();
     if (status.ok() && !has_conditional_writes_) status = check_conditional_writes(id);
+    if (status.ok()) status = look_for_rival(*history);
     report(Work::audit, status);
     const uint64_t gap = history.ok() ? history->last_gap_after(0).value_or(0) : 0;
     parts_.log.executor.post([this, id, gap] {

@@ -13,6 +13,7 @@
 
 #include "backup/apply_recorder.h"
 #include "backup/catalog.h"
+#include "backup/guarded_snapshot.h"
 #include "base/mutex.h"
 #include "startup/member_config.h"
 #include "wal/committed_entries.h"
@@ -58,13 +59,14 @@ class Uploader {
     bool is_restorable = false;  // this member has seen a complete history, and not its loss
     env::Duration age{};         // of the newest restorable moment, or else the time since the start
     std::string error;           // of the last attempts; empty after success
+    std::string rival;           // see find_rival(); only the member that uploads knows it
   };
   // Also sets the gauges.
   State state();
 
  private:
   using Capture = ApplyRecorder::Capture;
-  using OpenedSnapshot = consensus::BackendSnapshots::Opened;
+  using OpenedSnapshot = std::shared_ptr<GuardedSnapshot>;
   enum class Work : uint8_t { log, snapshot, audit };
   enum class Match : uint8_t { same, other, unknown };
   // A snapshot that waits for both of its parts. It belongs to the history once the log object at its state does.
@@ -97,9 +99,10 @@ class Uploader {
   void start_audit();
   void on_snapshot_ended(const absl::Status& status);
 
-  absl::Status check_conditional_writes(const HistoryId& history);                   // on the bulk lane
-  absl::Status write_snapshot(ObjectHeader header, const OpenedSnapshot& snapshot);  // on the bulk lane
-  void report(Work work, const absl::Status& status);                                // any thread
+  absl::Status check_conditional_writes(const HistoryId& history);              // on the bulk lane
+  absl::Status write_snapshot(ObjectHeader header, GuardedSnapshot& snapshot);  // on the bulk lane
+  absl::Status look_for_rival(const StoredHistory& history);                    // on the bulk lane
+  void report(Work work, const absl::Status& status);                           // any thread
 
   const Parts parts_;
   const Options options_;
@@ -120,6 +123,7 @@ class Uploader {
 
   uint64_t newest_number_ = 0;            // of this cluster's histories
   std::vector<ObjectHeader> candidates_;  // their heads, while this member has none
+  uint64_t candidates_moved_round_ = 0;
   bool has_head_ = false;
   ObjectHeader head_;
   bool owns_head_ = false;
@@ -138,7 +142,8 @@ class Uploader {
   bool is_bulk_busy_ = false;
   uint64_t snapshot_failures_ = 0, next_snapshot_round_ = 0, next_audit_round_ = 0;
 
-  bool has_conditional_writes_ = false;  // used on the bulk lane
+  // Used on the bulk lane.
+  bool has_conditional_writes_ = false;
 
   Mutex mutex_;
   State state_ ABSL_GUARDED_BY(mutex_);

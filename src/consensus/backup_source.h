@@ -14,6 +14,7 @@ namespace holdfast::consensus {
 
 struct BackupSource {
   env::Executor& executor;  // that of `apply` and `machine`
+  env::Executor& timers;
   ApplyOwner& apply;
   apply::StateMachine& machine;
   LogWriter& log;
@@ -22,7 +23,8 @@ struct BackupSource {
   LinearizableReader& reader;
   Proposer& proposer;
   std::atomic<Index>& needed_index;  // the log's files are kept from here on, as for an absent follower; 0: none
-  std::string wal_dir;
+  std::string wal_dir, snap_dir;
+  int64_t file_bytes_max;     // the quota, if the database's free pages count towards it; otherwise negative
   Index last_index_at_start;  // of the log
 };
 

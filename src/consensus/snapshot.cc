@@ -114,7 +114,10 @@ void BackendSnapshots::open(std::shared_ptr<backend::Backend> backend,
     background_.post([state = std::move(state), done = std::move(done)]() mutable {
       absl::StatusOr<uint64_t> bytes = state->count();
       if (!bytes.ok()) return done(bytes.status());
-      done(Opened{*bytes, [state = std::move(state)] { return std::make_unique<Body>(state); }});
+      const auto end = [weak = std::weak_ptr(state)] {
+        if (const std::shared_ptr<State> open = weak.lock()) open->end();
+      };
+      done(Opened{*bytes, [state = std::move(state)] { return std::make_unique<Body>(state); }, end});
     });
   };
   if (mutant("server.snapshot_sent_without_last_entries")) return begin();

@@ -69,6 +69,8 @@ class BackendSnapshots {
     // Returns the file, from its beginning. Several readers may read it independently. The snapshot stays open until
     // all of them and all copies of this function are gone.
     std::function<std::unique_ptr<SnapshotBody>()> read;
+    // Ends the snapshot early, so that reads fail with `stopped`. Any thread; waits for a running read.
+    std::function<void()> end;
   };
   // `background` computes the size of each snapshot, which needs a walk over all keys.
   BackendSnapshots(env::Executor& background, env::Metrics& metrics);

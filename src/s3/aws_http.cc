@@ -170,20 +170,27 @@ absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http
                    .server_name = options.address,
                    .protocols = net::TlsClientOptions::Protocols::http1};
   MutexLock lock(mutex_);
-  if (cancelled_) return absl::CancelledError("stopped");
+  const bool is_last = std::exchange(allows_last_, false);
+  if (cancelled_ && !is_last) return absl::CancelledError("stopped");
   answered_ = false;
-  thread_.at(0).post([this, options = std::move(options), request = std::move(request)]() mutable {
-    const std::string origin = (options.tls ? "https://" : "http://") + options.host;
-    if (std::exchange(origin_, origin) != origin) client_ = std::make_unique<http::HttpClient>(thread_.at(0), options);
-    client_->send(std::move(request), [this](const absl::Status& status, http::HttpResponse response) {
-      if (!status.ok()) origin_.clear();  // the next client reads the CA again
-      const MutexLock answer_lock(mutex_);
-      answer_ = status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status;
-      answered_ = true;
-      changed_.notify_all();
-    });
-  });
+  thread_.at(0).post(
+      [this, is_last, number = ++requests_, options = std::move(options), request = std::move(request)]() mutable {
+        const std::string origin = (options.tls ? "https://" : "http://") + options.host;
+        if (std::exchange(origin_, origin) != origin || is_last)
+          client_ = std::make_unique<http::HttpClient>(thread_.at(0), options);
+        client_->send(std::move(request), [this, number](const absl::Status& status, http::HttpResponse response) {
+          if (!status.ok()) origin_.clear();  // the next client reads the CA again
+          const MutexLock answer_lock(mutex_);
+          if (number != requests_) return;
+          answer_ = status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status;
+          answered_ = true;
+          changed_.notify_all();
+        });
+      });
   while (!answered_ && !cancelled_) changed_.wait(lock);
+  if (is_last)
+    changed_.wait_for(lock, std::chrono::seconds(1),
+                      [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return answered_; });
   if (!answered_) return absl::CancelledError("stopped");
   return std::move(answer_);
 }
@@ -191,6 +198,11 @@ absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http
 void BlockingHttp::wait(env::Duration time) {
   MutexLock lock(mutex_);
   changed_.wait_for(lock, time, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return cancelled_; });
+}
+
+void BlockingHttp::allow_last_request() {
+  const MutexLock lock(mutex_);
+  allows_last_ = cancelled_;
 }
 
 void BlockingHttp::cancel() {

@@ -55,12 +55,16 @@ class BlockingHttp {
   void wait(env::Duration time);
   // Any thread. Ends the running call and all later ones.
   void cancel();
+  // After cancel(), lets one more request take up to a second.
+  void allow_last_request();
 
  private:
   const std::string ca_file_;
   Mutex mutex_;
   CondVar changed_;
   bool cancelled_ ABSL_GUARDED_BY(mutex_) = false;
+  bool allows_last_ ABSL_GUARDED_BY(mutex_) = false;
+  uint64_t requests_ ABSL_GUARDED_BY(mutex_) = 0;
   bool answered_ ABSL_GUARDED_BY(mutex_) = false;
   absl::StatusOr<http::HttpResponse> answer_ ABSL_GUARDED_BY(mutex_);
   net::IoPool thread_;

@@ -109,7 +109,9 @@ class S3Store final : public backup::ObjectStore {
    public:
     MultipartUpload(S3Store& store, std::string key) : store_(store), key_(std::move(key)) {}
     ~MultipartUpload() override {
-      if (!id_.empty()) store_.attempt({"DELETE", key_, {{"uploadId", id_}}}).IgnoreError();
+      if (id_.empty()) return;
+      store_.http_.allow_last_request();  // the parts cost money until they are deleted
+      store_.attempt({"DELETE", key_, {{"uploadId", id_}}}).IgnoreError();
     }
 
     absl::Status write(std::string_view bytes) override {
@@ -316,9 +318,13 @@ absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text) {
 }
 
 // A mistyped URL must not become a directory on the member's own disk.
-absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_store(const std::string& url, const StoreParts& parts) {
+std::string directory_of(const std::string& url) {
   const std::string path = url.starts_with("file:///") ? url.substr(7) : url;
-  if (path.starts_with('/') || path.starts_with("./") || path.starts_with("../") || path == ".")
+  return path.starts_with('/') || path.starts_with("./") || path.starts_with("../") || path == "." ? path : "";
+}
+
+absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_store(const std::string& url, const StoreParts& parts) {
+  if (const std::string path = directory_of(url); !path.empty())
     return backup::open_directory_store(parts.files, parts.random, path);
   auto store = open_bucket(url, parts);
   if (!store.ok()) return invalid_argument(fmt::format("--backup-url: {}", message(store.status())));

@@ -19,6 +19,9 @@ struct BucketUrl {
 // InvalidArgument if it is malformed, or has an unknown parameter.
 absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text);
 
+// Returns an empty text unless the value of --backup-url names a directory.
+std::string directory_of(const std::string& url);
+
 // All must outlive the store.
 struct StoreParts {
   env::FileSystem& files;

@@ -138,6 +138,7 @@ consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.pr
 consensus::BackupSource Member::backup_source() {
   Parts& p = *parts_;
   return {p.dependencies.executors.apply,
+          p.dependencies.executors.timers,
           *p.consensus.apply,
           *p.state.machine,
           p.consensus.log_writer(),
@@ -147,6 +148,8 @@ consensus::BackupSource Member::backup_source() {
           p.services->proposer,
           p.jobs->backup_index,
           p.dependencies.config.wal_path(),
+          p.dependencies.config.snap_dir(),
+          p.dependencies.config.quota_like_etcd ? p.state.machine->quota().limit_bytes() : -1,
           p.dependencies.log.wal->last_index()};
 }
 

@@ -9,6 +9,7 @@ import unittest
 
 import harness
 import rpc
+from backup_case import BackupCase
 from cluster_harness import Cluster, harness_wait
 from harness import ETCD, HOLDFAST, UTL
 
@@ -103,3 +104,29 @@ class Rolling(unittest.TestCase):
             self.from_37_and_back()
         else:
             self.from_an_older_one_and_back_and_for_good()
+
+
+@unittest.skipUnless(SERIES, "etcd is not installed")
+@unittest.skipIf(SERIES == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
+class WithBackup(BackupCase):
+    def test_each_step_of_an_upgrade_can_be_restored(self):
+        cluster = self.cluster(*[ETCD] * 3).start()
+        hashes = {}
+        for member in [*cluster.members, None]:
+            if member:
+                member.stop()
+                member.binary, member.flags = HOLDFAST, [*self.access, "--backup-interval=1s"]
+                self.wait_for_backup(member.start().wait_ready())
+            else:
+                harness_wait(lambda: '"etcdcluster":"3.7' in cluster.members[0].version_json(), 60, cluster.members[0].log)
+            client = self.client(cluster.members[0])
+            for step in range(6):
+                client.Put(key=b"deleted")
+                deleted = client.DeleteRange(key=b"deleted").header.revision
+                if step == 2:  # releases differ in whether this keeps the tombstone
+                    client.Compact(revision=deleted, physical=True)
+                revision = client.Put(key=b"%d" % step).header.revision
+                hashes[revision] = client.HashKV().hash
+        self.wait_for_backup(cluster.members[0])
+        self.assertEqual(len(self.histories()), 1)
+        self.assertEqual({revision: self.restored_hash(f"--to-revision={revision}")[0] for revision in hashes}, hashes)

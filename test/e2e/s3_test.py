@@ -6,21 +6,18 @@ import http.server
 import itertools
 import json
 import os
-import pathlib
 import ssl
-import subprocess
 import tempfile
 import threading
-import urllib.request
 from unittest import mock
 
 import harness
+import seaweedfs
 from authority import Authority
 from backup_case import BackupCase
 from cluster_harness import harness_wait
 
-WEED = pathlib.Path(__file__).resolve().parents[2] / "build/seaweedfs/bin/weed"
-KEY = {"AccessKeyId": "id", "SecretAccessKey": "secret/+"}
+KEY = dict(zip(("AccessKeyId", "SecretAccessKey"), seaweedfs.CREDENTIALS.values()))
 
 
 class Proxy(http.server.BaseHTTPRequestHandler):
@@ -46,6 +43,9 @@ class Proxy(http.server.BaseHTTPRequestHandler):
             return self.answer(200, json.dumps(KEY).encode())
         self.server.requests.append(f"{self.command} {self.path}")
         fault = next(self.server.faults)
+        if fault == "parts hang" and "partNumber" in self.path:
+            self.close_connection = True
+            return self.rfile.read()
         if fault == "busy":
             return self.answer(503, b"<Error><Code>SlowDown</Code></Error>")
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.server.upstream)) as upstream:
@@ -64,25 +64,8 @@ class Proxy(http.server.BaseHTTPRequestHandler):
 class S3(BackupCase):
     @classmethod
     def setUpClass(cls):
-        harness.require(WEED.exists(), "no SeaweedFS: `make test-long backup` installs it with micromamba")
-        folder = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="holdfast-s3-")))
-        (folder / "s3.json").write_text(json.dumps({"identities": [{"name": "a", "actions": ["Admin"], "credentials": [
-            {"accessKey": KEY["AccessKeyId"], "secretKey": KEY["SecretAccessKey"]}]}]}))
-        names = [f"{part}.port{kind}" for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")]
-        cls.ports = dict(zip(names, harness.free_ports(len(names))))
-        log = cls.enterClassContext(open(folder / "log", "w"))
-        weed = cls.enterClassContext(subprocess.Popen(
-            [WEED, "server", "-s3", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.config=s3.json", "-s3.port.iceberg=0",
-             "-s3.domainName=localhost", "-volume.max=50", "-master.volumeSizeLimitMB=100", "-master.telemetry=false",
-             *(f"-{name}={port}" for name, port in cls.ports.items())], cwd=folder, stdout=log, stderr=log))
-        cls.addClassCleanup(weed.kill)
-        harness_wait(lambda: harness.listens(cls.ports["s3.port"]), 120, (folder / "log").read_text)
-        cls.plant("other")
-
-    @classmethod
-    def plant(cls, name):
-        url = f"http://127.0.0.1:{cls.ports['filer.port']}/buckets/bucket/{name}"
-        urllib.request.urlopen(urllib.request.Request(url, b"", method="PUT")).close()
+        harness.require(seaweedfs.WEED.exists(), seaweedfs.MISSING)
+        cls.weed = cls.enterClassContext(seaweedfs.SeaweedFS(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="holdfast-s3-"))))
 
     def setUp(self):
         super().setUp()
@@ -92,15 +75,14 @@ class S3(BackupCase):
         tls.load_cert_chain(*authority.issue("s3", "IP:127.0.0.1,DNS:bucket.localhost"))
         self.proxy = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy))
         self.proxy.socket = tls.wrap_socket(self.proxy.socket, server_side=True)
-        self.proxy.upstream, self.proxy.faults, self.proxy.requests = self.ports["s3.port"], itertools.repeat(None), []
+        self.proxy.upstream, self.proxy.faults, self.proxy.requests = self.weed.port, itertools.repeat(None), []
         threading.Thread(target=self.proxy.serve_forever).start()
         self.addCleanup(self.proxy.shutdown)
         self.endpoint, self.prefix = f"https://127.0.0.1:{self.proxy.server_port}", self._testMethodName
         self.access[0] = f"--backup-url=s3://bucket/{self.prefix}/a b+c?endpoint={self.endpoint}"
         clean = {name: value for name, value in os.environ.items() if not name.upper().startswith(("AWS_", "HTTPS_PROXY"))}
         self.enterContext(mock.patch.dict(os.environ, clean, clear=True, HOME=str(self.folder), AWS_CA_BUNDLE=authority.certificate,
-                                          AWS_EC2_METADATA_SERVICE_ENDPOINT=self.endpoint,
-                                          AWS_ACCESS_KEY_ID=KEY["AccessKeyId"], AWS_SECRET_ACCESS_KEY=KEY["SecretAccessKey"]))
+                                          AWS_EC2_METADATA_SERVICE_ENDPOINT=self.endpoint, **seaweedfs.CREDENTIALS))
 
     def test_large_objects_through_an_outage_and_lost_answers(self):
         self.proxy.faults = itertools.repeat("busy")
@@ -121,6 +103,31 @@ class S3(BackupCase):
         self.assertEqual(len(self.histories()), 1)
         self.backup("verify")
 
+    def test_an_upload_that_hangs_stops_no_write_and_is_aborted_at_a_stop(self):
+        member, = self.cluster().members
+        flags, member.flags = member.flags, []
+        client = self.client(member.start().wait_ready())
+        for number in range(20):
+            client.Put(key=b"%d" % number, value=os.urandom(10**6))
+        member.stop()
+        self.proxy.faults = itertools.repeat("parts hang")
+        member.start(*flags, "--quota-like-etcd", "--quota-backend-bytes=200000000")
+        harness_wait(lambda: any("partNumber" in request for request in self.proxy.requests), 60, member.log)
+        client = self.client(member)
+        for _ in range(300):  # the open snapshot would keep all their pages
+            client.Compact(revision=client.Put(key=b"0", value=bytes(10**6)).header.revision, physical=True)
+        member.stop()
+        self.assertRegex(self.proxy.requests[-1], "^DELETE .*uploadId")
+
+    def test_a_restore_at_the_start_ends_if_another_member_disappears(self):
+        cluster = self.cluster(harness.HOLDFAST, harness.HOLDFAST)
+        first, second = cluster.members
+        self.proxy.faults = itertools.chain((second.kill() and None for _ in range(1)), itertools.repeat(None))
+        for member in cluster.members:
+            member.start("--restore-from-backup=if-any", state="auto")
+        harness_wait(lambda: not first.running(), 60, first.log)
+        self.assertIn("the other members have changed", first.log())
+
     def test_credentials_styles_and_pages(self):
         member, = self.cluster().start().members
         self.wait_for_backup(member)
@@ -140,6 +147,6 @@ class S3(BackupCase):
             with mock.patch.dict(os.environ, {"AWS_EC2_METADATA_DISABLED": "true", **source}, AWS_ACCESS_KEY_ID="", AWS_SECRET_ACCESS_KEY=""):
                 self.backup("list")
         for number in range(1100):
-            self.plant(f"{self.prefix}/a%20b+c/0{number}")
+            self.weed.plant(f"{self.prefix}/a%20b+c/0{number}")
         self.assertEqual(len(self.histories()), 1)
         self.assertTrue(any("continuation-token" in request for request in self.proxy.requests))

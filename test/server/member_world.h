@@ -66,6 +66,7 @@ struct MemberWorld {
       refused = opened.status();
       if (!opened.ok()) return;
       member = *std::move(opened);
+      if (before_start) before_start();
       member->start({.ready = [this] { ready = true; }, .removed = {}});
     });
     ASSERT_TRUE(run_until([this] { return member != nullptr || !refused.ok(); }));
@@ -122,6 +123,7 @@ struct MemberWorld {
   std::function<void(const std::string&)> on_death = [](const std::string& message) {
     ADD_FAILURE() << "the member died: " << message;
   };
+  std::function<void()> before_start;
   env::Duration commit_time{};  // virtual time that a backend commit takes
   MapMetrics metrics;
   WarningCounter log;

@@ -1,0 +1,29 @@
+// RestoringMachine gives a restore of a backup its own simulated disk, and a database in memory.
+#pragma once
+
+#include "backend/memory_engine.h"
+#include "backup/restore.h"
+#include "sim/sim_disk.h"
+#include "sim/sim_process.h"
+
+namespace holdfast::sim {
+
+struct RestoringMachine final : env::Process, env::Clock {
+  [[noreturn]] void die(std::string_view text) override { throw ProcessDied{std::string(text)}; }
+  env::Instant now() const override { return {}; }
+  int64_t unix_nanoseconds() const override { return 0; }
+  backup::RestorePlace place() {
+    CHECK(disk.create_directories("/restore").ok());
+    const auto open_engine = [](const std::string&) {
+      return backend::make_memory_engine(std::make_shared<backend::MemoryImage>());
+    };
+    return {{disk, *this, log, metrics, faults}, *this, open_engine, "/restore"};
+  }
+
+  SimDisk disk{1};
+  NullLogger log;
+  env::NullMetrics metrics;
+  env::NoFaults faults;
+};
+
+}  // namespace holdfast::sim
