@@ -9,6 +9,7 @@
 #include "os/system.h"
 #include "recovery/new_cluster.h"
 #include "s3/s3_store.h"
+#include "startup/member_identity.h"
 
 namespace holdfast::app {
 
@@ -46,8 +47,12 @@ absl::Status MemberBackup::restore(const startup::MemberConfig& settings, const 
   const absl::StatusOr<backup::Catalog> catalog = backup::read_catalog(*bulk_store_);
   RETURN_IF_ERROR(catalog.status());
   if (catalog->empty() && choice == "if-any") {
+    if (const std::string path = s3::directory_of(config_.backup_url);
+        !path.empty() && !files.exists(path).value_or(false))
+      return failed_precondition(fmt::format("{} doesn't exist; mount it, or create it for an empty cluster", path));
     log.warn("there is no backup; starting an empty cluster", {{"backup-url", config_.backup_url}});
-    return confirm();
+    RETURN_IF_ERROR(confirm());
+    return startup::set_marker(files, settings, startup::Marker::restored_alone, true);
   }
   const auto history = backup::choose_history(*catalog, backup::HistoryId::parse(choice) ? choice : "", {});
   RETURN_IF_ERROR(history.status());
@@ -72,17 +77,29 @@ absl::Status MemberBackup::restore(const startup::MemberConfig& settings, const 
   RETURN_IF_ERROR(restored.status());
   restored->machine.reset();
 
-  // A database without a log stops the next start, so the long sync comes before the rename.
+  // The sync takes long, so it comes before the others are asked.
   if (const auto file = files.open(place.database(), env::OpenMode::read_write); file.ok())
     RETURN_IF_ERROR((*file)->sync());
   RETURN_IF_ERROR(confirm());
+  for (const startup::Marker marker : {startup::Marker::restoring, startup::Marker::restored_alone})
+    RETURN_IF_ERROR(startup::set_marker(files, settings, marker, true));
   RETURN_IF_ERROR(files.rename(place.database(), settings.backend_path()));
   const auto engine = place.open_engine(settings.backend_path());
   RETURN_IF_ERROR(engine.status());
   const Revision revision = backup::revision_after(*catalog);
   RETURN_IF_ERROR(recovery::create_cluster(place.environment, settings, **engine, revision, {founder}));
+  RETURN_IF_ERROR(startup::set_marker(files, settings, startup::Marker::restoring, false));
   log.warn("restored the backup", {{"moment", restored->moment.text()}, {"new-revision", revision}});
   return absl::OkStatus();
+}
+
+bool needs_second_voter(env::FileSystem& files, const startup::MemberConfig& settings,
+                        const startup::MemberStatus& status) {
+  if (!settings.restore_from_backup.empty() && status.wanted.size() != 1 &&
+      std::ranges::count(status.members, false, &membership::MemberRecord::is_learner) < 2)
+    return true;
+  startup::set_marker(files, settings, startup::Marker::restored_alone, false).IgnoreError();
+  return false;
 }
 
 void MemberBackup::attach(const consensus::BackupSource& source) {
@@ -99,6 +116,7 @@ void MemberBackup::describe(holdfastpb::InspectResponse::Backup& to) {
   to.set_age_ms(state.age / std::chrono::milliseconds(1));
   to.set_interval_ms(config_.backup_interval / std::chrono::milliseconds(1));
   to.set_error(state.error);
+  to.set_rival(state.rival);
 }
 
 void MemberBackup::stop() {
@@ -109,8 +127,13 @@ void MemberBackup::stop() {
     environment_.log.warn("stopping before the last entries are in the backup");
   log_store_->cancel();
   bulk_store_->cancel();
-  log_thread_.stop();
-  bulk_thread_.stop();
+  const std::future<void> joined = std::async(std::launch::async, [this] {
+    log_thread_.stop();
+    bulk_thread_.stop();
+  });
+  // Only the end of the process ends a call to a network file system that is gone.
+  if (joined.wait_for(std::chrono::seconds(10)) != std::future_status::ready)
+    environment_.process.die("the backup's store doesn't answer; ending without it");
 }
 
 }  // namespace holdfast::app

@@ -10,11 +10,17 @@
 #include "config/config.h"
 #include "monitor.pb.h"
 #include "os/thread_executor.h"
+#include "startup/member_status.h"
 
 namespace holdfast::app {
 
 // Checks the backup's flags and files, and sends no request.
 absl::Status check_backup_settings(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock);
+
+// True while a member that --restore-from-backup has started alone must not serve clients. The others still look empty,
+// so they would restore the backup again if this member were cut off and replaced. Otherwise removes Marker::restored_alone.
+bool needs_second_voter(env::FileSystem& files, const startup::MemberConfig& settings,
+                        const startup::MemberStatus& status);
 
 class MemberBackup {
  public:

@@ -252,14 +252,17 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(parts_->settings.is_auto() ? open_or_replace_member(interrupted)
                                              : open_or_repair_member(interrupted));
   if (parts_->backup) parts_->backup->attach(parts_->member->backup_source());
-  RETURN_IF_ERROR(open_metrics_ports());
+  const bool is_alone =
+      startup::has_marker(parts_->files, parts_->settings, startup::Marker::restored_alone).value_or(false);
+  if (!is_alone) RETURN_IF_ERROR(open_metrics_ports());
   open_services();
   export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
   RETURN_IF_ERROR(check_for_corruption());
   RETURN_IF_ERROR(parts_->peers->serve(*parts_->member));
   parts_->probes.set_step("applying the log and waiting for a leader");
-  parts_->member->start({.ready = [this] { on_ready(); }, .removed = [this] { on_removed(); }});
-  if (parts_->backup) parts_->backup->uploader().start();
+  parts_->member->start({.ready = [this, is_alone] { is_alone ? wait_for_second_voter(0) : on_ready(); },
+                         .removed = [this] { on_removed(); }});
+  if (parts_->backup && !is_alone) parts_->backup->uploader().start();
   return absl::OkStatus();
 }
 
@@ -299,13 +302,15 @@ absl::Status RunningServer::wait_for_database(const std::function<bool()>& inter
   const auto is_in_use = [&] {
     return backend::is_in_use(w.files, path) || backend::is_in_use(w.files, w.settings.interim_backend_path());
   };
-  if (!is_in_use()) return absl::OkStatus();
-  w.probes.set_step("waiting for another process to close the database");
-  log_.warn("db file is flocked by another process, or taking too long", {{"path", path}});
+  if (is_in_use()) {
+    w.probes.set_step("waiting for another process to close the database");
+    log_.warn("db file is flocked by another process, or taking too long", {{"path", path}});
+  }
   while (is_in_use()) {
     if (interrupted()) return absl::CancelledError("interrupted while waiting for another process");
     Latch().wait_for(kAskInterval);
   }
+  RETURN_IF_ERROR(startup::discard_unfinished_restore({w.files, clock_, log_, w.metrics, w.faults}, w.settings));
   w.has_log = server::Member::has_log(w.files, w.settings);  // the other process may have written it
   return absl::OkStatus();
 }
@@ -681,6 +686,25 @@ std::string RunningServer::metrics_page(MetricsPort port) {
 
 void RunningServer::on_removed() {
   if (!parts_->removed.exchange(true)) request_stop_();
+}
+
+// Until then, the probes say that the member is starting, and it begins no history of the backup.
+void RunningServer::wait_for_second_voter(uint64_t polls) {
+  constexpr char kStep[] = "waiting for a second member to get the restored data";
+  Parts& w = *parts_;
+  {
+    const MutexLock lock(w.serving);
+    if (w.stopping) return;
+    if (needs_second_voter(w.files, w.settings, w.member->status())) {
+      if (polls % (std::chrono::minutes(1) / kAskInterval) == 0) log_.warn(kStep);
+      w.probes.set_step(kStep);
+      w.inspector.post_after(kAskInterval, [this, polls] { wait_for_second_voter(polls + 1); });
+      return;
+    }
+    if (const absl::Status status = open_metrics_ports(); !status.ok()) process_.die(message(status));
+    if (w.backup) w.backup->uploader().start();
+  }
+  on_ready();
 }
 
 void RunningServer::on_ready() {

@@ -62,6 +62,7 @@ class RunningServer {
   void open_monitor();
   enum class MetricsPort : uint8_t { client, separate };
   std::string metrics_page(MetricsPort port);
+  void wait_for_second_voter(uint64_t polls);
   void on_ready();
 
   const config::ServerConfig& config_;

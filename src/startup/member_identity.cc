@@ -10,6 +10,7 @@
 #include "startup/data_owner.h"
 #include "startup/wanted_members.h"
 #include "wal/record.h"
+#include "wal/replay.h"
 
 namespace holdfast::startup {
 
@@ -20,7 +21,14 @@ constexpr char kNeedsNewIdPayload[] = "holdfast/needs-new-id";
 
 std::string next_id_path(const MemberConfig& config) { return config.data_dir + "/next-member-id"; }
 
-constexpr std::string_view kMarkerNames[] = {"lacks-entries", "retired", "wrongly-removed"};
+MemberId read_next_id(env::FileSystem& files, const MemberConfig& config) {
+  constexpr size_t kDigits = 16;
+  const std::string stored = env::read_file(files, next_id_path(config), kDigits).value_or("");
+  return stored.size() == kDigits ? membership::parse_member_key(stored).value_or(MemberId()) : MemberId();
+}
+
+constexpr std::string_view kMarkerNames[] = {"lacks-entries", "retired", "wrongly-removed", "restoring",
+                                             "restored-alone"};
 
 bool is_valid(MemberId id) { return id && !raft::is_local_target(id); }
 
@@ -116,11 +124,9 @@ absl::Status make_needs_new_id(absl::Status status) {
 
 absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& random, const MemberConfig& config,
                                  MemberId refused) {
-  constexpr size_t kDigits = 16;
   const std::string path = next_id_path(config);
   // Any error will do as a reason for a new ID: the cluster replaces one that it has added already.
-  const std::string stored = env::read_file(files, path, kDigits).value_or("");
-  MemberId id = stored.size() == kDigits ? membership::parse_member_key(stored).value_or(MemberId()) : MemberId();
+  MemberId id = read_next_id(files, config);
   const bool is_new = !is_valid(id) || id == refused;
   while (!is_valid(id) || id == refused) id = MemberId(random.next());
   RETURN_IF_ERROR(files.create_directories(config.data_dir));
@@ -137,6 +143,24 @@ absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& rand
 
 absl::Status forget_next_id(env::FileSystem& files, const MemberConfig& config) {
   return remove_durably(files, next_id_path(config));
+}
+
+absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, const MemberConfig& config) {
+  env::FileSystem& files = environment.files;
+  if (!has_marker(files, config, Marker::restoring).value_or(false)) return absl::OkStatus();
+  const bool has_log =
+      std::ranges::any_of(names_in(files, config.wal_path()), [](const auto& name) { return name.ends_with(".wal"); });
+  const MemberId id = read_next_id(files, config);
+  if (!id || (has_log && wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{}).node_id != id))
+    return failed_precondition(
+        fmt::format("a restore was interrupted ({}), but the data there may not be its own; move it away",
+                    marker_path(config, Marker::restoring)));
+  environment.logger.warn("deleting what an interrupted restore has left");
+  for (const std::string& folder : {config.wal_path(), config.snap_dir()})
+    for (const std::string& name : names_in(files, folder))
+      if (is_own_file(name)) RETURN_IF_ERROR(remove_durably(files, fmt::format("{}/{}", folder, name)));
+  RETURN_IF_ERROR(set_marker(files, config, Marker::restored_alone, false));
+  return set_marker(files, config, Marker::restoring, false);
 }
 
 absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const MemberConfig& config, MemberId next) {

@@ -11,6 +11,7 @@
 #include "env/process.h"
 #include "membership/cluster.h"
 #include "startup/member_config.h"
+#include "wal/wal.h"
 
 namespace holdfast::startup {
 
@@ -18,8 +19,10 @@ namespace holdfast::startup {
 enum class Marker : uint8_t {
   lacks_entries,  // the log has lost entries that the member has acknowledged
   // The others exist only with --initial-cluster-state=auto.
-  retired,         // the cluster has removed the member
-  wrongly_removed  // a peer says so, but the member had a quorum afterwards
+  retired,          // the cluster has removed the member
+  wrongly_removed,  // a peer says so, but the member had a quorum afterwards
+  restoring,        // the database and the log are being made from a backup, and may be incomplete
+  restored_alone    // from a backup, and no second voter has the data yet
 };
 std::string marker_path(const MemberConfig& config, Marker marker);
 absl::StatusOr<bool> has_marker(env::FileSystem& files, const MemberConfig& config, Marker marker);
@@ -42,6 +45,9 @@ absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& rand
                                  MemberId refused = {});
 // Must be called when the log exists, and before the member sends anything.
 absl::Status forget_next_id(env::FileSystem& files, const MemberConfig& config);
+
+// Deletes the database and the log if they have Marker::restoring. No other process may use them.
+absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, const MemberConfig& config);
 
 // Moves member/ into the folder set-aside-ID of the data directory, and the files of a --wal-dir into such a folder
 // there. Deletes the log and the database that were set aside before. Returns the folder. May be repeated after a

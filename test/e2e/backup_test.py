@@ -184,6 +184,11 @@ class Restore(BackupCase):
         self.assertIn("there is no backup", first.log())
         destroy(cluster)
         start("if-any")
+        harness_wait(lambda: not first.running(), 60, first.log)
+        self.assertIn("mount it", first.log())
+        destroy(cluster)
+        self.store.mkdir()
+        start("if-any")
         first.wait_ready(60).put("k", "v")
         self.wait_for_backup(first)
         destroy(cluster)
@@ -191,6 +196,36 @@ class Restore(BackupCase):
         for member in cluster.members:
             harness_wait(lambda: "v" in member.etcdctl("get", "k", check=False).stdout, 120, member.log, member)
         self.assertGreater(self.wait_for_backup(first, histories=2)["firstRevision"], 10**9)
+        destroy(cluster)
+        start(self.histories()[0]["history"])
+        harness_wait(lambda: not first.running(), 60, first.log)
+        self.assertIn("is newer than", first.log())
+
+    def test_the_restoring_member_serves_no_client_alone(self):
+        self.store.mkdir()
+        first, second = self.cluster(harness.HOLDFAST, harness.HOLDFAST).members
+        first.start("--restore-from-backup=if-any", state="auto")
+        second.start("--restore-from-backup=if-any", "--wal-dir=/proc/none", state="auto")  # it fails when it joins
+        harness_wait(lambda: first.has_said("waiting for a second member"), 60, first.log)
+        self.assertNotEqual(first.etcdctl("put", "k", "v", check=False).returncode, 0)
+        self.assertEqual(self.histories(), [])
+        first.stop()
+        first.start(state="auto").wait_ready().put("k", "v")
+
+    def test_a_restore_at_the_start_can_be_killed_at_any_step(self):
+        cluster = self.cluster().start()
+        member, = cluster.members
+        member.put("k", "v")
+        self.wait_for_backup(member)
+        for step in "restoring", "snap/db", "wal":
+            destroy(cluster)
+            member.start("--restore-from-backup=latest", state="auto")
+            while member.running() and not any(os.path.exists(f"{member.data_dir}/member/{name}") for name in (step, "wal")):
+                pass
+            member.kill()
+            member.start("--restore-from-backup=latest", state="auto").wait_ready(60)
+            self.assertEqual(member.get("k"), "v")
+            self.wait_for_backup(member)
 
 
 class Undo(BackupCase):
@@ -228,6 +263,7 @@ class Undo(BackupCase):
         self.run_tool(*undo, "--yes", "--detach-leases")
         self.assertEqual(self.pairs(), self.before | {b"/a/gone": (b"old", 0)})
         self.assertIn("Nothing to change", self.run_tool(*undo, "--detach-leases"))
+        self.assertIn("Nothing to change", self.run_tool(*undo, "--prefix=/x,/b"))
         self.assertEqual(self.member.get("/b"), "new")
 
     def test_from_the_backup_while_a_key_changes(self):
