@@ -144,6 +144,9 @@ absl::StatusOr<const StoredHistory*> choose_history(const Catalog& catalog, cons
   });
   if (found.size() > 1)
     return refuse_choice("several histories fit, which may be of different clusters. Name one of them:", catalog);
+  if (target.is_latest() && name.empty() && catalog.size() > 1 && found.front()->snapshots.empty())
+    return refuse_choice("the newest history has no snapshot. To do without its changes, name an earlier one:",
+                         catalog);
   if (found.empty() || !has_target(*found.front(), target))
     return refuse_choice("that moment can't be restored. The backup has:", catalog);
   return found.front();
