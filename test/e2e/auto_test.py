@@ -66,7 +66,7 @@ class Auto(MonitorCase):
 
     def expect_waiting(self, member, reason):
         self.eventually(lambda: readiness(member), lambda text: reason in text)
-        self.assertTrue(member.has_said(reason))
+        member.wait_until_said(reason)
         with self.assertRaises(ConnectionError):  # and no timeout, so that a balancer's clients move on
             urllib.request.urlopen(member.url + "/health", timeout=PATIENCE)
 

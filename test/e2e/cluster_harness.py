@@ -95,6 +95,10 @@ class Member:
         """Returns whether the log contains the text."""
         return self.times_said(text) > 0
 
+    def wait_until_said(self, text):
+        """Another thread writes the log, so a line can appear after what it reports."""
+        harness_wait(lambda: self.has_said(text), 30, lambda: f"{self.name} hasn't said {text!r}:\n{self.log()}")
+
     def times_said(self, text):
         with open(self.log_path) as f:
             return f.read().count(text)

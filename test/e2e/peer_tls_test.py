@@ -63,7 +63,7 @@ class PeerTls(unittest.TestCase):
                         "--streams=4", "--value-size=10", "--value-size-max=200000", "--timeout=60s"], check=True)
         absent.start().wait_ready()
         cluster.assert_equal_hashes(self)
-        self.assertTrue(absent.has_said("received and saved database snapshot"))
+        absent.wait_until_said("received and saved database snapshot")
 
     def calls(self, certificate, *flags, version=ssl.TLSVersion.TLSv1_3, ciphers="DEFAULT"):
         """Returns whether a member with these flags sends a request to a peer with this certificate."""

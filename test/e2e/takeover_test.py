@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 import unittest
+import urllib.request
 
 import harness
 from cluster_harness import Cluster, harness_wait
@@ -19,6 +20,11 @@ ETCD = harness.ETCD
 def restore_tool():
     """Returns the path of a tool that restores snapshots for that etcd. Up to 3.5, etcdctl does it."""
     return harness.ETCDUTL_37 if harness.version_of(ETCD) >= (3, 6) else "etcdctl"
+
+
+def storage_version(server):
+    with urllib.request.urlopen(server.url + "/version", timeout=30) as answer:
+        return json.load(answer)["storage"]
 
 
 def files_under(folder):
@@ -60,8 +66,7 @@ class TakeOver(unittest.TestCase):
         for i in range(12):
             etcd.etcdctl("put", "key", str(i)), other.etcdctl("put", "key", str(i))
         if harness.version_of(ETCD) >= (3, 6):  # etcd stores it a little later, and until then `migrate` has nothing to do
-            harness_wait(lambda: json.loads(etcd.etcdctl("endpoint", "status", "-w", "json").stdout)[0]["Status"].get("storageVersion", "") >= "3.6",
-                         60, etcd.log)
+            harness_wait(lambda: storage_version(etcd).startswith(("3.6", "3.7")), 60, etcd.log)
         etcd.stop(), other.stop()
         data = os.path.join(etcd.folder, "data")
         before = files_under(data)
