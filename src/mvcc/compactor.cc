@@ -69,6 +69,11 @@ void Compactor::request_index_snapshot() {
   start_next();
 }
 
+void Compactor::request_index_upgrade() {
+  upgrade_from_.emplace();
+  request_index_snapshot();
+}
+
 void Compactor::request_index_snapshot_regularly() {
   core_.post_step_after(core_.options.index_snapshot_interval, &Compactor::request_index_snapshot_regularly);
   snapshot_requested_ = true;
@@ -78,9 +83,13 @@ void Compactor::request_index_snapshot_regularly() {
 void Compactor::extend_snapshot() {
   constexpr uint64_t kSteps = 4;  // for index_snapshot_bytes; other jobs get the executor in between
   backend::SideBatch side;
-  snapshot_requested_ = extend_index_snapshot(core_.backend.committed_view().reader(),
-                                              core_.options.thresholds.index_snapshot_bytes / kSteps + 1, side)
-                            .value_or(false);
+  if (upgrade_from_) side = upgrade_index_snapshot(core_.backend.committed_view().reader(), *upgrade_from_);
+  if (side.puts.empty()) {
+    upgrade_from_.reset();
+    snapshot_requested_ = extend_index_snapshot(core_.backend.committed_view().reader(),
+                                                core_.options.thresholds.index_snapshot_bytes / kSteps + 1, side)
+                              .value_or(false);
+  }
   if (side.puts.empty()) return;
   running_ = true;
   core_.backend.commit_side(std::move(side),

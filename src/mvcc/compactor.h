@@ -50,6 +50,7 @@ class Compactor {
   void add(std::shared_ptr<CompactionJob> job);
   void on_scheduled(CompactionJob& job);
   void request_index_snapshot();
+  void request_index_upgrade();
   void request_index_snapshot_regularly();
   // Destroys the jobs' `done` tasks. No step may run afterwards. Any thread.
   void abandon_jobs() {
@@ -75,7 +76,8 @@ class Compactor {
   std::deque<std::shared_ptr<CompactionJob>> jobs_;
   bool running_ = false;  // a compaction, or a step of the index snapshot
   bool snapshot_requested_ = false;
-  bool has_many_uncovered_ = false;  // reading them maps much of the file
+  std::optional<std::string> upgrade_from_;  // see upgrade_index_snapshot()
+  bool has_many_uncovered_ = false;          // reading them maps much of the file
 
   // State of the running job.
   env::Instant began_, step_began_;

@@ -1,6 +1,7 @@
 #include "mvcc/index_snapshot.h"
 
 #include <algorithm>
+#include <span>
 #include <string>
 
 #include "base/check.h"
@@ -17,11 +18,13 @@ namespace {
 
 using backend::Bucket;
 
-// A chunk is a sequence of records, followed by their CRC-32C as 8 bytes, big-endian. A record is seven varints and the
-// end of its key:
+// A chunk is a sequence of records, followed by "SIZE" and their CRC-32C in 4 bytes, big-endian. A record is
+// eight varints and the end of its key:
 //   main revision - that of the previous record, sub revision * 2 + tombstone, main revision - create revision,
-//   version, lease, bytes shared with the previous key, number of other bytes.
-constexpr size_t kRecordNumbers = 7;
+//   version, lease, bytes shared with the previous key, number of other bytes, size of the value.
+// Holdfast 0.1 wrote zeros for "SIZE", and no size. It takes our chunks for damaged, and reads their records.
+constexpr uint64_t kHasSizes = uint64_t{0x53495a45} << 32;
+constexpr size_t kRecordNumbers = 8;
 constexpr size_t kChecksumBytes = 8;
 constexpr size_t kChunkBytes = 4076;  // an LMDB page without its header and the engine's checksum
 
@@ -42,6 +45,7 @@ class ChunkWriter {
     writer.varint(static_cast<uint64_t>(record.lease.value));
     writer.varint(shared);
     writer.varint(record.key.size() - shared);
+    writer.varint(record.value_bytes);
     chunk_.append(record.key.substr(shared));
     last_ = record.id;
     key_.assign(record.key);
@@ -49,7 +53,7 @@ class ChunkWriter {
 
   void flush() {
     if (chunk_.empty()) return;
-    wire::append_be64(chunk_, crc32c(chunk_));
+    wire::append_be64(chunk_, kHasSizes | crc32c(chunk_));
     side_.puts.push_back({Bucket::index, std::string(backend::RevisionKeyBytes(last_)), std::exchange(chunk_, {})});
     last_ = {};
     key_.clear();
@@ -62,26 +66,42 @@ class ChunkWriter {
   std::string key_;   // of the same
 };
 
-// Returns false and visits nothing if the chunk is damaged.
-bool visit_chunk(std::string_view chunk, absl::FunctionRef<void(const RecordSummary&)> visit) {
+// A damaged record counts without its value.
+size_t read_value_bytes(backend::Engine::Reader* state, const RevisionKey& id) {
+  if (state == nullptr || id.tombstone) return 0;
+  std::string_view bytes;
+  KeyValueView pair;
+  if (state->get(Bucket::key, backend::RevisionKeyBytes(id), bytes) && decode(bytes, pair)) return pair.value.size();
+  state->take_error().IgnoreError();
+  return 0;
+}
+
+// Returns false and visits nothing if the chunk is damaged. `state` may be null, if the sizes aren't needed.
+bool visit_chunk(backend::Engine::Reader* state, std::string_view chunk,
+                 absl::FunctionRef<void(const RecordSummary&)> visit) {
   if (chunk.size() <= kChecksumBytes) return false;
   chunk.remove_suffix(kChecksumBytes);
-  if (wire::read_be64(chunk.data() + chunk.size()) != crc32c(chunk)) return false;
+  const uint64_t format = wire::read_be64(chunk.data() + chunk.size()) ^ crc32c(chunk);
+  const bool is_old = format == 0;
+  if (!is_old && format != kHasSizes) return false;
   uint64_t main = 0;
   std::string key;
   while (!chunk.empty()) {
-    uint64_t numbers[kRecordNumbers];
-    for (uint64_t& number : numbers) CHECK(wire::consume_varint(chunk, number));
-    const auto [step, sub, age, version, lease, shared, others] = numbers;
+    uint64_t numbers[kRecordNumbers] = {};
+    for (uint64_t& number : std::span(numbers, kRecordNumbers - is_old)) CHECK(wire::consume_varint(chunk, number));
+    const auto [step, sub, age, version, lease, shared, others, value_bytes] = numbers;
     CHECK(shared <= key.size() && others <= chunk.size());
     main += step;
     key.erase(shared).append(chunk.substr(0, others));
     chunk.remove_prefix(others);
-    visit({.id = {{static_cast<int64_t>(main), static_cast<int64_t>(sub / 2)}, sub % 2 == 1},
+    const RevisionKey id{{static_cast<int64_t>(main), static_cast<int64_t>(sub / 2)}, sub % 2 == 1};
+    visit({.id = id,
            .key = key,
            .created = static_cast<int64_t>(main - age),
            .version = static_cast<int64_t>(version),
-           .lease = LeaseId(static_cast<int64_t>(lease))});
+           .lease = LeaseId(static_cast<int64_t>(lease)),
+           .value_bytes = is_old ? read_value_bytes(state, id) : value_bytes,
+           .is_from_old_chunk = is_old});
   }
   return true;
 }
@@ -102,7 +122,7 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
           fmt::format("mvcc: the record of revision {}.{} is damaged", id.revision.main, id.revision.sub));
       return false;
     }
-    visit({id, pair.key, pair.create_revision.value, pair.version, pair.lease});
+    visit({id, pair.key, pair.create_revision.value, pair.version, pair.lease, pair.value.size()});
     *bytes += value.size();
     return *bytes < bytes_max;
   });
@@ -114,7 +134,7 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
 
 void visit_indexed_records(std::string_view chunk,
                            absl::FunctionRef<void(const RevisionKey&, std::string_view key)> visit) {
-  visit_chunk(chunk, [&](const RecordSummary& record) { visit(record.id, record.key); });
+  visit_chunk(nullptr, chunk, [&](const RecordSummary& record) { visit(record.id, record.key); });
 }
 
 absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
@@ -131,7 +151,8 @@ absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
   absl::Status status;
   state.scan(Bucket::index, {}, {}, [&](std::string_view last, std::string_view chunk) {
     mark<"mvcc.index_restored_from_snapshot">();
-    if (!visit_chunk(chunk, count)) status = visit_records(state, from, key_after(last), UINT64_MAX, count).status();
+    if (!visit_chunk(&state, chunk, count))
+      status = visit_records(state, from, key_after(last), UINT64_MAX, count).status();
     from = key_after(last);
     return status.ok();
   });
@@ -159,6 +180,22 @@ absl::StatusOr<bool> extend_index_snapshot(backend::Engine::Reader& state, uint6
   return bytes.ok() && *bytes >= bytes_max;
 }
 
+backend::SideBatch upgrade_index_snapshot(backend::Engine::Reader& state, std::string& from) {
+  constexpr size_t kChunksMax = 64;
+  backend::SideBatch side;
+  ChunkWriter writer(side);
+  state.scan(Bucket::index, std::string(from), {}, [&](std::string_view last, std::string_view chunk) {
+    if (visit_chunk(&state, chunk, [&](const RecordSummary& record) { writer.add(record); }))
+      side.erased_chunks.emplace_back(last);
+    else
+      writer.flush();
+    from = key_after(last);
+    return side.erased_chunks.size() < kChunksMax;
+  });
+  writer.flush();
+  return state.take_error().ok() ? side : backend::SideBatch();
+}
+
 absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side) {
   if (side.erased.empty()) return absl::OkStatus();
   const backend::RevisionKeyBytes first_erased(side.erased.front()), last_erased(side.erased.back());
@@ -169,7 +206,7 @@ absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::Sid
     if (erased == side.erased.end() || record.id < *erased) writer.add(record);
   };
   state.scan(Bucket::index, first_erased, {}, [&](std::string_view last, std::string_view chunk) {
-    if (visit_chunk(chunk, keep_others)) {
+    if (visit_chunk(&state, chunk, keep_others)) {
       mark<"mvcc.index_snapshot_compacted">();
       side.erased_chunks.emplace_back(last);
     } else {

@@ -26,6 +26,8 @@ struct RecordSummary {
   int64_t created = 0;
   int64_t version = 0;
   LeaseId lease;
+  size_t value_bytes = 0;
+  bool is_from_old_chunk = false;  // of Holdfast 0.1, which lacks the size; so the record was read
 };
 
 // Visits all records in the order of their revisions. Returns the size in bytes of those that the snapshot doesn't
@@ -37,6 +39,10 @@ absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
 // After an error, `side` must not be committed.
 absl::StatusOr<bool> extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max,
                                            backend::SideBatch& side);
+
+// Rewrites some of the old chunks from `from` on, and moves `from` behind them. The result is empty at the end, and after
+// an error.
+backend::SideBatch upgrade_index_snapshot(backend::Engine::Reader& state, std::string& from);
 
 // Rewrites the chunks that list records of `side.erased`, which must be sorted. Errors: the same.
 absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side);

@@ -1,5 +1,8 @@
 #include "mvcc/key_index.h"
 
+#include <algorithm>
+#include <utility>
+
 #include "base/check.h"
 #include "base/mark.h"
 
@@ -15,7 +18,7 @@ bool KeyIndex::find(std::string_view key, int64_t at, KeyVersions::State& state)
   if (deferred != deferred_.end())
     for (auto change = deferred->second.rbegin(); change != deferred->second.rend(); ++change)
       if (change->modified.main <= at) {
-        state = *change;
+        state = {change->modified, change->created, change->version};
         return state.version != 0;
       }
   const KeyVersions* entry = tree_.find(key);
@@ -27,40 +30,42 @@ void KeyIndex::prefetch(const std::string_view* keys, size_t count) const {
   if (tree_.size() >= prefetch_keys_) tree_.prefetch(keys, count);
 }
 
-KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision) {
+KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision, size_t value_bytes) {
   WriteLock lock(mutex_);
   Before before;
   KeyVersions::State state;  // the newest one, which may be from the same transaction
   if (const TryWriteLock no_scan(scan_mutex_); no_scan) {
     merge_deferred();
-    KeyVersions& entry = *tree_.find_or_insert(key);
-    if (entry.newest().main != 0 && entry.get(INT64_MAX, state)) before = {true, state.created, state.version};
-    entry.put(revision);
+    tree_.update(key, [&](KeyVersions& entry) {
+      if (entry.newest().main != 0 && entry.get(INT64_MAX, state)) before = {true, state.created, state.version};
+      entry.put(revision, value_bytes);
+    });
   } else {
     if (find(key, INT64_MAX, state)) before = {true, state.created, state.version};
-    defer(key, {revision, before.existed ? before.created : revision.main, before.version + 1});
+    defer(key, {{revision, before.existed ? before.created : revision.main, before.version + 1}, value_bytes});
   }
   if (!before.existed) alive_.fetch_add(1, std::memory_order_relaxed);
+  written_bytes_.store(written_bytes() + revision_bytes(key.size(), value_bytes), std::memory_order_release);
   return before;
 }
 
 bool KeyIndex::tombstone(std::string_view key, RevisionPair revision) {
   WriteLock lock(mutex_);
+  if (KeyVersions::State state; !find(key, INT64_MAX, state)) return false;
   if (const TryWriteLock no_scan(scan_mutex_); no_scan) {
     merge_deferred();
-    KeyVersions* entry = tree_.find(key);
-    if (entry == nullptr || !entry->tombstone(revision)) return false;
+    tree_.update(key, [&](KeyVersions& entry) { entry.tombstone(revision); });
   } else {
-    if (KeyVersions::State state; !find(key, INT64_MAX, state)) return false;
-    defer(key, {revision});
+    defer(key, {{revision}});
   }
+  written_bytes_.store(written_bytes() + revision_bytes(key.size(), 0), std::memory_order_release);
   alive_.fetch_sub(1, std::memory_order_relaxed);
   return true;
 }
 
-void KeyIndex::defer(std::string_view key, const KeyVersions::State& state) {
-  if (deferred_.empty()) complete_to_ = state.modified.main - 1;
-  deferred_[std::string(key)].push_back(state);
+void KeyIndex::defer(std::string_view key, const DeferredChange& change) {
+  if (deferred_.empty()) complete_to_ = change.modified.main - 1;
+  deferred_[std::string(key)].push_back(change);
   // Overlapping scans of old revisions could keep the tree for ever.
   if (++deferred_changes_ >= step_keys_) complete_to_ = INT64_MIN;
 }
@@ -68,9 +73,10 @@ void KeyIndex::defer(std::string_view key, const KeyVersions::State& state) {
 void KeyIndex::merge_deferred() const {
   if (deferred_.empty()) return;
   for (const auto& [key, changes] : deferred_) {
-    KeyVersions& entry = *tree_.find_or_insert(key);
-    for (const KeyVersions::State& change : changes)
-      change.version == 0 ? void(entry.tombstone(change.modified)) : entry.put(change.modified);
+    for (const DeferredChange& change : changes)
+      tree_.update(key, [&](KeyVersions& entry) {
+        change.version == 0 ? void(entry.tombstone(change.modified)) : entry.put(change.modified, change.value_bytes);
+      });
   }
   deferred_.clear();
   deferred_changes_ = 0;
@@ -92,6 +98,13 @@ void continue_behind(std::string& from, std::string_view key) {
   from.push_back('\0');
 }
 
+// Returns an empty text if the key is in no folder.
+std::string_view folder_of(std::string_view key, size_t prefix_bytes, size_t depth) {
+  size_t end = std::max<size_t>(prefix_bytes, 1);
+  for (; depth > 0 && end != 0; --depth) end = key.find('/', end) + 1;
+  return key.substr(0, end);
+}
+
 }  // namespace
 
 KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t at, Found found) const {
@@ -99,7 +112,7 @@ KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t 
   size_t visited = 0;
   prepare_scan(at);
   ReadLock lock(scan_mutex_);
-  tree_.visit(from, [&](KeyVersions& entry) {
+  tree_.visit(from, [&](const KeyVersions& entry) {
     if (!before_end(entry.key(), end)) return false;
     KeyVersions::State state;
     if (entry.get(at, state) && !found(entry, state)) return false;
@@ -115,13 +128,78 @@ KeyIndex::Step KeyIndex::count(std::string& from, std::string_view end, uint64_t
   const uint64_t last = count + step_keys_;
   prepare_scan(INT64_MAX);
   ReadLock lock(scan_mutex_);
-  tree_.visit(from, [&](KeyVersions& entry) {
+  tree_.visit(from, [&](const KeyVersions& entry) {
     if (!before_end(entry.key(), end)) return false;
     if (++count < last) return true;
     continue_behind(from, entry.key());
     return false;
   });
   return count == last ? Step::more : Step::end;
+}
+
+Usage KeyIndex::usage(std::string_view from, std::string_view end) const {
+  ReadLock lock(mutex_);
+  Usage sum = tree_.usage(from, end == std::string_view("\0", 1) ? "" : end);
+  for (const auto& [key, changes] : deferred_) {
+    if (key < from || !before_end(key, end)) continue;
+    if (const KeyVersions* entry = tree_.find(key))
+      sum += {.keys = -entry->usage().keys, .live_bytes = -entry->usage().live_bytes};
+    for (const DeferredChange& change : changes)
+      sum += {.revisions = 1, .bytes = revision_bytes(key.size(), change.value_bytes)};
+    if (changes.back().version != 0)
+      sum += {.keys = 1, .live_bytes = revision_bytes(key.size(), changes.back().value_bytes)};
+  }
+  return sum;
+}
+
+KeyIndex::Step KeyIndex::visit_folders(std::string& from, std::string_view prefix, size_t depth,
+                                       FoundUsage found) const {
+  // From this size on, the tree's sums are faster than a folder's keys.
+  constexpr size_t kLargeFolderKeys = 200;
+  Step step = Step::end;
+  size_t visited = 0, in_folder = 0;
+  std::string_view folder;
+  Usage sum;
+  prepare_scan(INT64_MAX);
+  ReadLock lock(scan_mutex_);
+  tree_.visit_above(from, 0, [&](const KeyVersions& entry) {
+    const std::string_view key = entry.key();
+    if (folder.empty() || !key.starts_with(folder)) {
+      if (!key.starts_with(prefix)) return false;
+      if (!folder.empty()) found(folder, std::exchange(sum, {}));
+      folder = folder_of(key, prefix.size(), depth);
+      in_folder = 0;
+    }
+    folder.empty() ? found(key, entry.usage()) : void(sum += entry.usage());
+    if (++visited < step_keys_ && ++in_folder < kLargeFolderKeys) return true;
+    if (folder.empty()) {
+      continue_behind(from, key);
+    } else {
+      from = prefix_end(folder);
+      sum = tree_.usage(folder, from);
+    }
+    step = Step::more;
+    return false;
+  });
+  if (!folder.empty()) found(folder, sum);
+  return step;
+}
+
+KeyIndex::Step KeyIndex::visit_revised(std::string& from, std::string_view end, int64_t revisions,
+                                       FoundUsage found) const {
+  Step step = Step::end;
+  size_t visited = 0;
+  prepare_scan(INT64_MAX);
+  ReadLock lock(scan_mutex_);
+  tree_.visit_above(from, revisions, [&](const KeyVersions& entry) {
+    if (!before_end(entry.key(), end)) return false;
+    if (const Usage usage = entry.usage(); usage.revisions > revisions) found(entry.key(), usage);
+    if (++visited < step_keys_) return true;
+    continue_behind(from, entry.key());
+    step = Step::more;
+    return false;
+  });
+  return step;
 }
 
 KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<RevisionPair>& kept) {
@@ -131,7 +209,7 @@ KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<Revi
   WriteLock no_scan(scan_mutex_);
   WriteLock lock(mutex_);
   merge_deferred();
-  tree_.visit(from, [&](KeyVersions& entry) {
+  tree_.update_from(from, [&](KeyVersions& entry) {
     std::optional<RevisionPair> stays;
     if (entry.compact(at, stays) == KeyVersions::Left::nothing) dead.emplace_back(entry.key());
     if (stays) kept.push_back(*stays);
@@ -149,7 +227,7 @@ KeyIndex::Step KeyIndex::keep(std::string& from, int64_t at, std::vector<Revisio
   size_t visited = 0;
   prepare_scan(at);
   ReadLock lock(scan_mutex_);
-  tree_.visit(from, [&](KeyVersions& entry) {
+  tree_.visit(from, [&](const KeyVersions& entry) {
     if (auto stays = entry.keep(at)) kept.push_back(*stays);
     if (++visited < step_keys_) return true;
     continue_behind(from, entry.key());
@@ -165,11 +243,15 @@ void KeyIndex::restore(const std::string_view* keys, const Record* records, size
   WriteLock lock(mutex_);
   tree_.prefetch(keys, count);
   for (size_t i = 0; i < count; ++i)
-    if (!restore_one(keys[i], records[i])) ignored(records[i]);
+    tree_.update(
+        keys[i],
+        [&](KeyVersions& entry) {
+          if (!restore_one(entry, records[i])) ignored(records[i]);
+        },
+        KeyTree::Expected::absent);
 }
 
-bool KeyIndex::restore_one(std::string_view key, const Record& record) {
-  KeyVersions& entry = *tree_.find_or_insert(key, KeyTree::Expected::absent);
+bool KeyIndex::restore_one(KeyVersions& entry, const Record& record) {
   const bool first = entry.newest().main == 0;
   if (record.tombstone) {
     if (first) {
@@ -183,9 +265,9 @@ bool KeyIndex::restore_one(std::string_view key, const Record& record) {
   }
   if (first || !entry.alive()) alive_.fetch_add(1, std::memory_order_relaxed);
   if (first) {
-    entry.restore(record.revision, record.created, record.version);
+    entry.restore(record.revision, record.created, record.version, record.value_bytes);
   } else {
-    entry.put(record.revision);
+    entry.put(record.revision, record.value_bytes);
   }
   return true;
 }
@@ -201,7 +283,7 @@ void KeyIndex::check() const {
   tree_.check();
 }
 
-void KeyIndex::visit_entries(absl::FunctionRef<bool(KeyVersions&)> visit) const {
+void KeyIndex::visit_entries(KeyTree::Visitor visit) const {
   prepare_scan(INT64_MAX);
   ReadLock lock(mutex_);
   tree_.visit({}, visit);

@@ -43,7 +43,7 @@ class KeyIndex {
     int64_t created = 0;
     int64_t version = 0;
   };
-  Before put(std::string_view key, RevisionPair revision);
+  Before put(std::string_view key, RevisionPair revision, size_t value_bytes = 0);
   // Returns false if the key isn't alive.
   bool tombstone(std::string_view key, RevisionPair revision);
 
@@ -55,6 +55,16 @@ class KeyIndex {
   Step visit(std::string& from, std::string_view end, int64_t at, Found found) const;
   // The same, but adds the number of all keys to `count`, alive or not.
   Step count(std::string& from, std::string_view end, uint64_t& count) const;
+
+  // Adds up a range in logarithmic time. It doesn't wait for scans.
+  Usage usage(std::string_view from, std::string_view end) const;
+  // The bytes of all changes since the index was restored. No range has grown by more.
+  int64_t written_bytes() const { return written_bytes_.load(std::memory_order_acquire); }
+  // Both take one step, like visit(). The first finds the rows of a UsageQuery, and the second the keys with more than
+  // `revisions`. `from` must begin within the prefix.
+  using FoundUsage = absl::FunctionRef<void(std::string_view name, const Usage&)>;
+  Step visit_folders(std::string& from, std::string_view prefix, size_t depth, FoundUsage found) const;
+  Step visit_revised(std::string& from, std::string_view end, int64_t revisions, FoundUsage found) const;
 
   // One step of a compaction: removes the revisions that aren't needed at `at` or later, and appends those <= `at` that
   // must stay to `kept`.
@@ -69,6 +79,7 @@ class KeyIndex {
     bool tombstone = false;
     int64_t created = 0;  // 0 for a tombstone, as is `version`
     int64_t version = 0;
+    size_t value_bytes = 0;
   };
   static constexpr size_t kRestoreMax = kPrefetchMax;
   void restore(const std::string_view* keys, const Record* records, size_t count,
@@ -80,19 +91,22 @@ class KeyIndex {
   }  // keys whose newest revision isn't a tombstone
   void check() const;  // for tests
   // For tests: calls `visit` with every entry, holding the lock once for all of them.
-  void visit_entries(absl::FunctionRef<bool(KeyVersions&)> visit) const;
+  void visit_entries(KeyTree::Visitor visit) const;
 
  private:
-  // The deferred changes of one key, in order. A tombstone has version 0.
-  using Deferred = absl::InlinedVector<KeyVersions::State, 1>;
+  // A tombstone has version 0.
+  struct DeferredChange : KeyVersions::State {
+    size_t value_bytes = 0;
+  };
+  using Deferred = absl::InlinedVector<DeferredChange, 1>;  // of one key, in order
 
   bool find(std::string_view key, int64_t at, KeyVersions::State& state) const ABSL_SHARED_LOCKS_REQUIRED(mutex_);
-  void defer(std::string_view key, const KeyVersions::State& state) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void defer(std::string_view key, const DeferredChange& change) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // The caller must also hold scan_mutex_ for writing.
   void merge_deferred() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Makes sure that the tree has all changes up to `at`.
   void prepare_scan(int64_t at) const;
-  bool restore_one(std::string_view key, const Record& record) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool restore_one(KeyVersions& entry, const Record& record) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const size_t step_keys_;
   const size_t prefetch_keys_;
@@ -103,7 +117,7 @@ class KeyIndex {
   mutable absl::flat_hash_map<std::string, Deferred> deferred_ ABSL_GUARDED_BY(mutex_);
   mutable size_t deferred_changes_ ABSL_GUARDED_BY(mutex_) = 0;
   mutable std::atomic<int64_t> complete_to_ = INT64_MAX;  // a scan at a higher revision must merge first
-  std::atomic<int64_t> alive_ = 0;
+  std::atomic<int64_t> alive_ = 0, written_bytes_ = 0;
 };
 
 // Returns true if `key` is before `end`. An `end` of "\0" means no end (KV-02).

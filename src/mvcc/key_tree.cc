@@ -2,12 +2,16 @@
 
 #include <algorithm>
 #include <cstring>
+#include <span>
 #include <utility>
 
 #include "base/check.h"
 
 namespace holdfast::mvcc {
 namespace {
+
+// Entries are scattered in memory, so a scan loads them before they are needed.
+constexpr size_t kAhead = 8;
 
 size_t common_prefix(std::string_view a, std::string_view b) {
   const size_t limit = std::min(a.size(), b.size());
@@ -116,13 +120,19 @@ struct KeyTree::Node {
   uint16_t count = 0;  // number of keys
   uint32_t skip = 0;   // number of leading bytes that all keys share, at least
   uint32_t heads[kFanout];
+  Node* parent = nullptr;
+  Usage usage;
+  int64_t revisions_max = 0;  // no key below has more
 
+  void add(const Usage& more, int64_t revisions) {
+    usage += more;
+    revisions_max = std::max(revisions_max, revisions);
+  }
   explicit Node(uint16_t l) : level(l) {}
   // Loads the whole node into the cache. A binary search would wait for one cache line after the other.
-  void prefetch() const {
+  void prefetch(size_t bytes = sizeof(Node)) const {
     constexpr size_t kLineBytes = 64;
-    for (size_t at = 0; at < sizeof(Node); at += kLineBytes)
-      __builtin_prefetch(reinterpret_cast<const char*>(this) + at);
+    for (size_t at = 0; at < bytes; at += kLineBytes) __builtin_prefetch(reinterpret_cast<const char*>(this) + at);
   }
 };
 
@@ -199,7 +209,7 @@ KeyTree::Leaf* KeyTree::leaf_for(std::string_view key) const {
   return static_cast<Leaf*>(node);
 }
 
-KeyVersions* KeyTree::find(std::string_view key) const {
+const KeyVersions* KeyTree::find(std::string_view key) const {
   KeyVersions* entry = find_in(*likely_leaf_for(key), key);
   return entry != nullptr ? entry : find_in(*leaf_for(key), key);
 }
@@ -238,12 +248,38 @@ void KeyTree::prefetch(const std::string_view* keys, size_t count) const {
     if (place[i] != kFanout) static_cast<Leaf*>(at[i])->entries[place[i]]->prefetch();
 }
 
-KeyVersions* KeyTree::find_or_insert(std::string_view key, Expected expected) {
+// Also makes the node the parent of its children.
+void KeyTree::recount(Node& node) {
+  node.usage = {};
+  node.revisions_max = 0;
+  if (node.level == 0) {
+    for (const KeyVersions* entry : std::span(static_cast<Leaf&>(node).entries, node.count)) {
+      const Usage usage = entry->usage();
+      node.add(usage, usage.revisions);
+    }
+    return;
+  }
+  for (Node* child : std::span(static_cast<Inner&>(node).children, node.count + 1)) {
+    child->parent = &node;
+    node.add(child->usage, child->revisions_max);
+  }
+}
+
+void KeyTree::update(std::string_view key, absl::FunctionRef<void(KeyVersions&)> change, Expected expected) {
+  const auto [leaf, entry] = find_or_insert(key, expected);
+  const Usage before = entry->usage();
+  change(*entry);
+  const Usage after = entry->usage(), growth = after - before;
+  for (Node* node = leaf; node != nullptr; node = node->parent) node->add(growth, after.revisions);
+}
+
+KeyTree::Place KeyTree::find_or_insert(std::string_view key, Expected expected) {
   if (expected == Expected::there) {
-    if (KeyVersions* entry = find_in(*likely_leaf_for(key), key)) return entry;
+    Leaf* leaf = likely_leaf_for(key);
+    if (KeyVersions* entry = find_in(*leaf, key)) return {leaf, entry};
   }
   Split split;
-  KeyVersions* entry = insert_below(root_, key, split);
+  const Place place = insert_below(root_, key, split);
   if (split.right != nullptr) {
     auto* root = new Inner(static_cast<uint16_t>(root_->level + 1));
     root->children[0] = root_;
@@ -251,30 +287,31 @@ KeyVersions* KeyTree::find_or_insert(std::string_view key, Expected expected) {
     root->separators[0] = std::move(split.separator);
     root->count = 1;
     root->row().recompute(1);
+    recount(*root);
     root_ = root;
   }
-  return entry;
+  return place;
 }
 
-KeyVersions* KeyTree::insert_below(Node* node, std::string_view key, Split& split) {
+KeyTree::Place KeyTree::insert_below(Node* node, std::string_view key, Split& split) {
   if (node->level == 0) return insert_into_leaf(*static_cast<Leaf*>(node), key, split);
   auto& inner = *static_cast<Inner*>(node);
   const size_t child = inner.child_for(key);
   inner.children[child]->prefetch();
   Split below;
-  KeyVersions* entry = insert_below(inner.children[child], key, below);
+  const Place place = insert_below(inner.children[child], key, below);
   if (below.right != nullptr) insert_into_inner(inner, child, below, split);
-  return entry;
+  return place;
 }
 
-KeyVersions* KeyTree::insert_into_leaf(Leaf& leaf, std::string_view key, Split& split) {
+KeyTree::Place KeyTree::insert_into_leaf(Leaf& leaf, std::string_view key, Split& split) {
   size_t i = 0;
   bool is_place = false;
   if (key.size() >= leaf.skip && leaf.count > 0) {
     i = leaf.row().search_heads(key, leaf.count);
     // Compare the common bytes with a neighbour, which is in the cache by now.
     const std::string_view neighbour = leaf.entries[std::min<size_t>(i, leaf.count - 1)]->key();
-    if (neighbour == key) return leaf.entries[i];
+    if (neighbour == key) return {&leaf, leaf.entries[i]};
     is_place = std::memcmp(neighbour.data(), key.data(), leaf.skip) == 0;
   }
   if (!is_place) i = leaf.row().lower_bound(key, leaf.count);
@@ -292,6 +329,8 @@ KeyVersions* KeyTree::insert_into_leaf(Leaf& leaf, std::string_view key, Split& 
     leaf.count = static_cast<uint16_t>(middle);
     if (middle < kFanout) leaf.row().recompute(leaf.count);
     right->row().recompute(right->count);
+    if (middle < kFanout) recount(leaf);
+    recount(*right);
     if (i > middle || middle == kFanout) {
       target = right;
       i -= middle;
@@ -305,7 +344,7 @@ KeyVersions* KeyTree::insert_into_leaf(Leaf& leaf, std::string_view key, Split& 
   if (split.right != nullptr)
     split.separator =
         shortest_separator(leaf.entries[leaf.count - 1]->key(), static_cast<Leaf*>(split.right)->entries[0]->key());
-  return entry;
+  return {target, entry};
 }
 
 void KeyTree::insert_into_inner(Inner& inner, size_t child, Split& below, Split& split) {
@@ -333,6 +372,10 @@ void KeyTree::insert_into_inner(Inner& inner, size_t child, Split& below, Split&
   target->children[child + 1] = below.right;
   ++target->count;
   target->row().added(child, target->count);
+  below.right->parent = target;
+  if (split.right == nullptr) return;
+  recount(inner);
+  recount(*split.right);
 }
 
 void KeyTree::erase(std::string_view key) {
@@ -341,6 +384,7 @@ void KeyTree::erase(std::string_view key) {
     while (root_->level > 0 && root_->count == 0) {
       auto* inner = static_cast<Inner*>(root_);
       root_ = inner->children[0];
+      root_->parent = nullptr;
       delete inner;
     }
   }
@@ -353,6 +397,8 @@ bool KeyTree::erase_below(Node* node, std::string_view key) {
     auto* leaf = static_cast<Leaf*>(node);
     const size_t i = leaf->row().lower_bound(key, leaf->count);
     if (i == leaf->count || leaf->entries[i]->key() != key) return false;
+    for (Node* above = leaf; above != nullptr; above = above->parent)
+      above->usage = above->usage - leaf->entries[i]->usage();
     KeyVersions::destroy(leaf->entries[i]);
     close_gap(leaf->entries, i, leaf->count);
     close_gap(leaf->heads, i, leaf->count);
@@ -378,6 +424,7 @@ bool KeyTree::erase_below(Node* node, std::string_view key) {
       std::move(b->separators, b->separators + b->count, a->separators + a->count + 1);
       std::copy(b->children, b->children + b->count + 1, a->children + a->count + 1);
       a->count = static_cast<uint16_t>(a->count + b->count + 1);
+      recount(*a);
       a->row().recompute(a->count);
       remove_child(inner, left);
       delete b;
@@ -400,21 +447,79 @@ void KeyTree::merge_leaves(Inner& inner, size_t left) {
   std::copy(b->entries, b->entries + b->count, a->entries + a->count);
   a->count = static_cast<uint16_t>(a->count + b->count);
   a->next = b->next;
+  a->add(b->usage, b->revisions_max);
   a->row().recompute(a->count);
   remove_child(inner, left);
   delete b;
 }
 
-void KeyTree::visit(std::string_view from, absl::FunctionRef<bool(KeyVersions&)> visit) const {
+void KeyTree::visit(std::string_view from, Visitor visit) const {
   Leaf* leaf = leaf_for(from);
   size_t i = leaf->row().lower_bound(from, leaf->count);
-  constexpr size_t kAhead = 8;  // entries are scattered in memory: load them before they are needed
   for (; leaf != nullptr; leaf = leaf->next, i = 0) {
     for (; i < leaf->count; ++i) {
       if (i + kAhead < leaf->count) __builtin_prefetch(leaf->entries[i + kAhead]);
       if (!visit(*leaf->entries[i])) return;
     }
   }
+}
+
+void KeyTree::visit_above(std::string_view from, int64_t revisions, Visitor visit) const {
+  visit_below(root_, from, revisions, visit);
+}
+
+bool KeyTree::visit_below(Node* node, std::string_view from, int64_t revisions, Visitor visit) {
+  if (node->revisions_max <= revisions) return true;
+  if (node->level > 0) {
+    auto& inner = *static_cast<Inner*>(node);
+    for (size_t i = inner.child_for(from); i <= inner.count; ++i)
+      if (!visit_below(inner.children[i], std::exchange(from, {}), revisions, visit)) return false;
+    return true;
+  }
+  auto& leaf = *static_cast<Leaf*>(node);
+  const auto entry_at = [&](size_t i) {
+    if (i < leaf.count) return leaf.entries[i];
+    return leaf.next != nullptr && i - leaf.count < leaf.next->count ? leaf.next->entries[i - leaf.count]
+                                                                     : leaf.entries[0];
+  };
+  if (leaf.next != nullptr) leaf.next->prefetch(sizeof(Leaf));
+  for (size_t i = from.empty() ? 0 : leaf.row().lower_bound(from, leaf.count); i < leaf.count; ++i) {
+    entry_at(i + 2 * kAhead)->prefetch();
+    if (leaf.revisions_max > 1) entry_at(i + kAhead)->prefetch_history();
+    if (!visit(*leaf.entries[i])) return false;
+  }
+  return true;
+}
+
+void KeyTree::update_from(std::string_view from, absl::FunctionRef<bool(KeyVersions&)> change) {
+  Leaf* leaf = leaf_for(from);
+  size_t i = leaf->row().lower_bound(from, leaf->count);
+  for (bool continues = true; continues; leaf = leaf->next, i = 0) {
+    for (; continues && i < leaf->count; ++i) {
+      if (i + kAhead < leaf->count) __builtin_prefetch(leaf->entries[i + kAhead]);
+      continues = change(*leaf->entries[i]);
+    }
+    recount(*leaf);
+    continues = continues && leaf->next != nullptr;
+    if (continues && leaf->next->parent == leaf->parent) continue;
+    for (Node* node = leaf->parent; node != nullptr; node = node->parent) recount(*node);
+  }
+}
+
+Usage KeyTree::usage_below(Node* node, std::string_view from, std::string_view end) {
+  if (from.empty() && end.empty()) return node->usage;
+  Usage sum;
+  if (node->level == 0) {
+    auto& leaf = *static_cast<Leaf*>(node);
+    const size_t behind = end.empty() ? leaf.count : leaf.row().lower_bound(end, leaf.count);
+    for (size_t i = leaf.row().lower_bound(from, leaf.count); i < behind; ++i) sum += leaf.entries[i]->usage();
+    return sum;
+  }
+  auto& inner = *static_cast<Inner*>(node);
+  const size_t last = end.empty() ? inner.count : inner.child_for(end);
+  for (size_t i = inner.child_for(from); i <= last; ++i)
+    sum += usage_below(inner.children[i], std::exchange(from, {}), i == last ? end : std::string_view());
+  return sum;
 }
 
 void KeyTree::check() const {
@@ -424,7 +529,7 @@ void KeyTree::check() const {
   CHECK(count == size_);
   size_t linked = 0;
   std::string_view last;
-  visit({}, [&](KeyVersions& entry) {
+  visit({}, [&](const KeyVersions& entry) {
     CHECK(linked == 0 || last < entry.key());
     last = entry.key();
     ++linked;
@@ -449,10 +554,19 @@ void KeyTree::check_below(const Node* node, std::string_view low, std::string_vi
     CHECK(leaf_depth == 0 || leaf_depth == depth);
     leaf_depth = depth;
     count += leaf->count;
+    Leaf copy = *leaf;
+    recount(copy);
+    CHECK(copy.usage == leaf->usage && copy.revisions_max <= leaf->revisions_max);
     return check_row(leaf->row());
   }
   auto* inner = const_cast<Inner*>(static_cast<const Inner*>(node));
   check_row(inner->row());
+  Usage sum;
+  for (const Node* child : std::span(inner->children, inner->count + 1)) {
+    CHECK(child->parent == inner && child->revisions_max <= inner->revisions_max);
+    sum += child->usage;
+  }
+  CHECK(sum == inner->usage);
   for (size_t i = 0; i <= inner->count; ++i) {
     check_below(inner->children[i], i == 0 ? low : std::string_view(inner->separators[i - 1]),
                 i == inner->count ? high : std::string_view(inner->separators[i]), depth + 1, leaf_depth, count);

@@ -4,6 +4,8 @@
 // that it compares. This tree avoids most of them: a node knows how many leading bytes all its keys share, and stores
 // the next four bytes of each key (its "head") next to the pointers. A search then mostly stays inside the nodes and
 // follows only the last pointer.
+//
+// Each node also has the Usage of all keys below it, so entries may only be changed through update() and update_from().
 #pragma once
 
 #include <array>
@@ -27,17 +29,24 @@ class KeyTree {
 
   size_t size() const { return size_; }
   // Returns nullptr if the key isn't there. Entries don't move until they are erased.
-  KeyVersions* find(std::string_view key) const;
+  const KeyVersions* find(std::string_view key) const;
   // Loads the memory that a lookup of these keys needs into the cache, for all keys at the same time. This is faster
   // than waiting for one key's memory after the other. Changes nothing.
   static constexpr size_t kPrefetchMax = 32;
   void prefetch(const std::string_view* keys, size_t count) const;  // count <= kPrefetchMax
-  // Creates an entry without revisions if there is none. `expected` affects only the speed.
+  // Calls `change` with the entry, which is created without revisions if there is none. `expected` affects only the speed.
   enum class Expected : uint8_t { there, absent };
-  KeyVersions* find_or_insert(std::string_view key, Expected expected = Expected::there);
+  void update(std::string_view key, absl::FunctionRef<void(KeyVersions&)> change, Expected expected = Expected::there);
   void erase(std::string_view key);
-  // Visits keys >= from, ascending, until `visit` returns false. `visit` may change the entries but not the tree.
-  void visit(std::string_view from, absl::FunctionRef<bool(KeyVersions&)> visit) const;
+  // Visits keys >= from, ascending, until `visit` returns false.
+  using Visitor = absl::FunctionRef<bool(const KeyVersions&)>;
+  void visit(std::string_view from, Visitor visit) const;
+  // The same, for a visitor that reads usage(). It may skip keys with at most `revisions`.
+  void visit_above(std::string_view from, int64_t revisions, Visitor visit) const;
+  // The same, but `change` may change the entries.
+  void update_from(std::string_view from, absl::FunctionRef<bool(KeyVersions&)> change);
+  // Adds up the keys in [from, end), in logarithmic time. An empty `end` means none.
+  Usage usage(std::string_view from, std::string_view end) const { return usage_below(root_, from, end); }
 
   // For tests: ends the process if the tree's invariants don't hold.
   void check() const;
@@ -53,12 +62,21 @@ class KeyTree {
     Node* right = nullptr;
   };
 
+  struct Place {
+    Leaf* leaf;
+    KeyVersions* entry;
+  };
+
   static void destroy(Node* node);
+  static void recount(Node& node);
+  static Usage usage_below(Node* node, std::string_view from, std::string_view end);
+  static bool visit_below(Node* node, std::string_view from, int64_t revisions, Visitor visit);
+  Place find_or_insert(std::string_view key, Expected expected);
   Leaf* likely_leaf_for(std::string_view key) const;
   Leaf* leaf_for(std::string_view key) const;
   static KeyVersions* find_in(Leaf& leaf, std::string_view key);
-  KeyVersions* insert_below(Node* node, std::string_view key, Split& split);
-  KeyVersions* insert_into_leaf(Leaf& leaf, std::string_view key, Split& split);
+  Place insert_below(Node* node, std::string_view key, Split& split);
+  Place insert_into_leaf(Leaf& leaf, std::string_view key, Split& split);
   void insert_into_inner(Inner& inner, size_t child, Split& below, Split& split);
   bool erase_below(Node* node, std::string_view key);
   static void remove_child(Inner& inner, size_t child);

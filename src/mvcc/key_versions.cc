@@ -54,10 +54,11 @@ bool KeyVersions::get(int64_t at, State& state) const {
 void KeyVersions::push_newest_to_older() {
   if (!older_) older_ = std::make_unique<Older>();
   if (ended_) older_->ended.push_back({older_->revisions.size(), created_, version_});
-  older_->revisions.push_back({mod_main_, mod_sub_, ended_ != 0});
+  older_->revisions.push_back({mod_main_, mod_sub_, ended_, value_bytes_});
+  older_->bytes += revision_bytes(key_bytes_, value_bytes_);
 }
 
-void KeyVersions::put(RevisionPair revision) {
+void KeyVersions::put(RevisionPair revision, size_t value_bytes) {
   CHECK(newest() < revision, "put at {}.{}, but the key already has {}.{}", revision.main, revision.sub, mod_main_,
         mod_sub_);
   CHECK(revision.sub <= UINT32_MAX);
@@ -69,6 +70,7 @@ void KeyVersions::put(RevisionPair revision) {
     ended_ = 0;
   }
   ++version_;
+  value_bytes_ = static_cast<uint32_t>(value_bytes);
   mod_main_ = revision.main;
   mod_sub_ = static_cast<uint32_t>(revision.sub);
 }
@@ -77,18 +79,20 @@ bool KeyVersions::tombstone(RevisionPair revision) {
   if (ended_) return false;
   CHECK(newest() < revision && revision.sub <= UINT32_MAX);
   push_newest_to_older();
+  value_bytes_ = 0;
   ended_ = 1;
   mod_main_ = revision.main;
   mod_sub_ = static_cast<uint32_t>(revision.sub);
   return true;
 }
 
-void KeyVersions::restore(RevisionPair modified, int64_t created, int64_t version) {
+void KeyVersions::restore(RevisionPair modified, int64_t created, int64_t version, size_t value_bytes) {
   CHECK(mod_main_ == 0 && modified.sub <= UINT32_MAX);
   mod_main_ = modified.main;
   mod_sub_ = static_cast<uint32_t>(modified.sub);
   created_ = created;
   version_ = version;
+  value_bytes_ = static_cast<uint32_t>(value_bytes);
 }
 
 void KeyVersions::restore_tombstone(RevisionPair modified) {
@@ -113,12 +117,15 @@ KeyVersions::Left KeyVersions::compact(int64_t at, std::optional<RevisionPair>& 
   if (!newest) return Left::something;
   const Past old = at_position(*newest);
   if (old.tombstone && old.main < at) {
-    if (*newest + 1 == revision_count()) return Left::nothing;
+    const Left left = *newest + 1 == revision_count() ? Left::nothing : Left::something;
     drop_before(*newest + 1);
-    return Left::something;
+    return left;
   }
   kept = RevisionPair{old.main, old.sub};
-  drop_before(*newest);
+  // The backend keeps all records of `at`, so a restart would count them again.
+  size_t first = *newest;
+  while (first > 0 && at_position(first - 1).main == at) --first;
+  drop_before(first);
   return Left::something;
 }
 
@@ -137,6 +144,7 @@ void KeyVersions::drop_before(size_t position) {
     older_.reset();
     return;
   }
+  for (size_t i = 0; i < position; ++i) older_->bytes -= revision_bytes(key_bytes_, revisions[i].value_bytes);
   revisions.erase(revisions.begin(), revisions.begin() + static_cast<ptrdiff_t>(position));
   if (revisions.capacity() > 4 * revisions.size()) revisions.shrink_to_fit();
   std::erase_if(older_->ended, [&](const Ended& ended) { return ended.tombstone < position; });

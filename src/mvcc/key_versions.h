@@ -13,6 +13,7 @@
 
 #include "absl/container/inlined_vector.h"
 #include "backend/engine.h"
+#include "mvcc/usage.h"
 
 namespace holdfast::mvcc {
 
@@ -51,11 +52,11 @@ class KeyVersions {
   bool get(int64_t at, State& state) const;
 
   // `revision` must be above all earlier ones.
-  void put(RevisionPair revision);
+  void put(RevisionPair revision, size_t value_bytes = 0);
   // Returns false and changes nothing if the key isn't alive.
   bool tombstone(RevisionPair revision);
   // For the first record of a key that is read from the backend. Earlier ones may have been compacted.
-  void restore(RevisionPair modified, int64_t created, int64_t version);
+  void restore(RevisionPair modified, int64_t created, int64_t version, size_t value_bytes = 0);
   void restore_tombstone(RevisionPair modified);
 
   enum class Left : uint8_t { something, nothing };
@@ -69,12 +70,21 @@ class KeyVersions {
   std::optional<RevisionPair> keep(int64_t at) const;
 
   size_t revision_count() const { return (older_ ? older_->revisions.size() : 0) + 1; }
+  Usage usage() const {
+    if (mod_main_ == 0) return {};
+    const int64_t newest = revision_bytes(key_bytes_, value_bytes_);
+    return {ended_ ? 0 : 1, static_cast<int64_t>(revision_count()), ended_ ? 0 : newest,
+            newest + (older_ ? older_->bytes : 0)};
+  }
+  // Loads what usage() needs besides the entry.
+  void prefetch_history() const { __builtin_prefetch(older_.get()); }
 
  private:
   struct Past {
     int64_t main;
     uint32_t sub;
-    bool tombstone;
+    uint32_t tombstone : 1;
+    uint32_t value_bytes : 31;
   };
   // A generation that was ended by a tombstone in Older::revisions.
   struct Ended {
@@ -84,6 +94,7 @@ class KeyVersions {
     int64_t version;  // of the last put
   };
   struct Older {
+    int64_t bytes = 0;                       // as in Usage
     absl::InlinedVector<Past, 1> revisions;  // ascending
     std::vector<Ended> ended;                // ascending
   };
@@ -91,7 +102,7 @@ class KeyVersions {
   ~KeyVersions() = default;
   Past at_position(size_t i) const {
     if (older_ && i < older_->revisions.size()) return older_->revisions[i];
-    return {mod_main_, mod_sub_, ended_ != 0};
+    return {mod_main_, mod_sub_, ended_, value_bytes_};
   }
   void push_newest_to_older();
   std::optional<size_t> newest_at(int64_t at) const;
@@ -103,6 +114,7 @@ class KeyVersions {
   int64_t version_ = 0;
   std::unique_ptr<Older> older_;
   uint32_t mod_sub_ = 0;
+  uint32_t value_bytes_ = 0;
   uint32_t key_bytes_ : 31;
   uint32_t ended_ : 1 = 0;
   char key_[1];  // the first byte; the others follow

@@ -72,7 +72,7 @@ Revision WriteTxn::put(std::string_view key, std::string_view value, LeaseId lea
   ++puts_;
   put_bytes_ += static_cast<int64_t>(key.size() + value.size());
   const RevisionPair revision{begin_revision_.value + 1, static_cast<int64_t>(changes_.size())};
-  const KeyIndex::Before before = core_.index.put(key, revision);
+  const KeyIndex::Before before = core_.index.put(key, revision, value.size());
   const KeyValueView pair{.key = key,
                           .value = value,
                           .create_revision = Revision(before.existed ? before.created : revision.main),
@@ -161,6 +161,7 @@ Store::~Store() { core_->stop(); }
 bool Store::has_unread_answers() const { return core_->pins.any(); }
 void Store::retire() { core_->stop_compactions(); }
 
+const KeyIndex& Store::index() const { return core_->index; }
 ReadTxn Store::read() { return ReadTxn(*core_); }
 WriteTxn Store::write() { return WriteTxn(*core_); }
 

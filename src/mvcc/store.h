@@ -63,7 +63,8 @@ class NoLeases : public LeaseAttacher {
   LeaseId lease_of(std::string_view) const override { return LeaseId(0); }
 };
 
-class Pin;  // mvcc/pin.h
+class KeyIndex;  // mvcc/key_index.h
+class Pin;       // mvcc/pin.h
 class StoreCore;
 
 enum class RangeKind : uint8_t {
@@ -279,6 +280,9 @@ class Store {
   Revision compacted_revision() const;  // -1: never compacted
   // Returns how many keys a read of this range has to look at: also deleted ones that aren't compacted yet.
   uint64_t count_index_keys(std::string_view key, std::string_view end) const;
+
+  // For the usage of prefixes (mvcc/usage.h). It also has the changes of a write transaction that hasn't ended.
+  const KeyIndex& index() const;
 
   // Returns the key that this record has put, if that version is still in the index. Looks at all keys.
   std::optional<std::string> find_key(RevisionPair record) const;

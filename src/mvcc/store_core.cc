@@ -364,6 +364,7 @@ absl::StatusOr<uint64_t> StoreCore::restore_records(std::vector<std::pair<std::s
     const RevisionPair at = record.id.revision;
     if (at != RevisionPair{last, last_sub + 1} && at != RevisionPair{last + 1, 0})
       complete_after_ = at.main - (at.sub == 0 ? 1 : 0);
+    has_old_chunks_ = has_old_chunks_ || record.is_from_old_chunk;
     last = at.main;
     last_sub = at.sub;
     const std::string& key = key_bytes[waiting].assign(record.key);
@@ -373,7 +374,7 @@ absl::StatusOr<uint64_t> StoreCore::restore_records(std::vector<std::pair<std::s
       lease_of_key.erase(key);
     }
     keys[waiting] = key;
-    records[waiting] = {record.id.revision, record.id.tombstone, record.created, record.version};
+    records[waiting] = {record.id.revision, record.id.tombstone, record.created, record.version, record.value_bytes};
     if (++waiting == keys.size()) restore_waiting();
   });
   restore_waiting();
@@ -407,6 +408,7 @@ absl::Status StoreCore::restore() {
   metrics.current_revision.set(static_cast<double>(current.load()));
   metrics.compact_revision.set(static_cast<double>(compacted.load()));
   environment.log.info("kvstore restored", {{"current-rev", current.load()}});
+  if (has_old_chunks_) post_step(&Compactor::request_index_upgrade);
   add_uncovered_bytes(*uncovered);
   if (options.index_snapshot_interval > env::Duration(0))
     post_step_after(options.index_snapshot_interval, &Compactor::request_index_snapshot_regularly);

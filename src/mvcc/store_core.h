@@ -164,8 +164,9 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   env::Instant reads_since_ = environment.background.now();  // used by the compactor
   std::atomic<int> recent_reads_ = 0;                        // stops at about kManyReads
   uint64_t uncovered_bytes_ = 0;
-  int64_t complete_after_ = 1;  // no record of a later revision was missing when the store was opened
-  Mutex step_mutex_;            // held by every background step
+  bool has_old_chunks_ = false;  // when the store was opened
+  int64_t complete_after_ = 1;   // no record of a later revision was missing when the store was opened
+  Mutex step_mutex_;             // held by every background step
   bool stopped_ ABSL_GUARDED_BY(step_mutex_) = false;
   Mutex hash_mutex_;
   std::vector<CompactionHash> hashes_ ABSL_GUARDED_BY(hash_mutex_);  // by revision, at most kCompactionHashesMax

@@ -10,3 +10,4 @@ holdfast_test(mvcc_watch_matcher_test SOURCES watch_matcher_test.cc DEPENDS mvcc
 holdfast_test(mvcc_watch_hub_test SOURCES watch_hub_test.cc DEPENDS mvcc os proto)
 holdfast_test(mvcc_watch_model_test SOURCES watch_model_test.cc DEPENDS mvcc os proto)
 holdfast_test(mvcc_watch_threads_test SOURCES watch_threads_test.cc DEPENDS mvcc os proto)
+holdfast_test(mvcc_usage_test SOURCES usage_test.cc DEPENDS mvcc os)

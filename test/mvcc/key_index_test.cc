@@ -42,11 +42,12 @@ TEST(KeyIndex, ChangesDuringAScanNeitherWaitNorDiffer) {
       if (random.chance(1, 3)) {
         EXPECT_EQ(scanned.tombstone(key, {revision, sub}), plain.tombstone(key, {revision, sub}));
       } else {
-        const auto ours = scanned.put(key, {revision, sub}), theirs = plain.put(key, {revision, sub});
+        const auto ours = scanned.put(key, {revision, sub}, sub), theirs = plain.put(key, {revision, sub}, sub);
         EXPECT_EQ(std::tie(ours.existed, ours.created, ours.version),
                   std::tie(theirs.existed, theirs.created, theirs.version));
       }
       for (int64_t at = revision - 4; at <= revision; ++at) EXPECT_EQ(get(scanned, key, at), get(plain, key, at));
+      EXPECT_EQ(scanned.usage("k1", "k5"), plain.usage("k1", "k5"));
     }
   };
   for (int round = 0; round < 200; ++round) {

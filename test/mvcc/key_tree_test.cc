@@ -37,7 +37,11 @@ std::string some_key(Random& random) {
 class Checked {
  public:
   void insert(const std::string& key) {
-    KeyVersions* entry = tree_.find_or_insert(key);
+    KeyVersions* entry = nullptr;
+    tree_.update(key, [&](KeyVersions& found) {
+      entry = &found;
+      found.put({found.newest().main + 1, 0}, key.size());
+    });
     ASSERT_EQ(entry->key(), key);
     auto [it, is_new] = keys_.emplace(key, entry);
     ASSERT_EQ(it->second, entry);  // entries don't move
@@ -56,7 +60,7 @@ class Checked {
       ASSERT_EQ(tree_.find(from) != nullptr, keys_.contains(from));
       auto expected = keys_.lower_bound(from);
       int left = 100;
-      tree_.visit(from, [&](KeyVersions& entry) {
+      tree_.visit(from, [&](const KeyVersions& entry) {
         EXPECT_NE(expected, keys_.end());
         EXPECT_EQ(entry.key(), expected->first);
         ++expected;
@@ -124,13 +128,13 @@ TEST(KeyTree, ManyKeysInAnyOrder) {
                          : order == 1 ? static_cast<uint64_t>(kKeys - i)
                                       : random.next();
       std::string key = "key-" + std::string(20 - std::to_string(n).size(), '0') + std::to_string(n);
-      tree.find_or_insert(key);
+      tree.update(key, [](KeyVersions&) {});
       keys.insert(std::move(key));
     }
     tree.check();
     EXPECT_EQ(tree.size(), keys.size());
     auto expected = keys.begin();
-    tree.visit({}, [&](KeyVersions& entry) {
+    tree.visit({}, [&](const KeyVersions& entry) {
       EXPECT_EQ(entry.key(), *expected++);
       return true;
     });

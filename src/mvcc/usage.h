@@ -1,0 +1,66 @@
+// Usage says how much some keys occupy, and report_usage() breaks that of a prefix down by folder (docs/decisions/0108).
+// The numbers come from the index, and are the same on all members that have applied and compacted the same revisions.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "limits/stop_token.h"
+
+namespace holdfast::mvcc {
+
+// What one revision counts. The constant stands for its numbers and its place in a page.
+constexpr int64_t revision_bytes(size_t key_bytes, size_t value_bytes) {
+  return static_cast<int64_t>(key_bytes + value_bytes) + 64;
+}
+
+struct Usage {
+  int64_t keys = 0;        // that exist
+  int64_t revisions = 0;   // that aren't compacted, deletions included
+  int64_t live_bytes = 0;  // of the newest revisions of the keys that exist
+  int64_t bytes = 0;       // of all revisions
+
+  Usage& operator+=(const Usage& more) {
+    return *this = {keys + more.keys, revisions + more.revisions, live_bytes + more.live_bytes, bytes + more.bytes};
+  }
+  Usage operator-(const Usage& less) const {
+    return {keys - less.keys, revisions - less.revisions, live_bytes - less.live_bytes, bytes - less.bytes};
+  }
+  bool operator==(const Usage&) const = default;
+};
+
+// A folder, whose name ends with a slash, or a key.
+struct NamedUsage {
+  std::string name;
+  Usage usage;
+  bool operator==(const NamedUsage&) const = default;
+};
+
+struct UsageQuery {
+  std::string prefix;
+  size_t depth = 1;                   // a folder ends at this slash after the prefix; a key's first byte doesn't count
+  size_t rows = 0, revised_keys = 0;  // the lengths of the report's lists, at most
+};
+
+struct UsageReport {
+  Usage total;
+  std::vector<NamedUsage> rows;          // the largest first
+  int64_t other_rows = 0;                // that were left out; 0 if none were asked for
+  std::vector<NamedUsage> most_revised;  // keys with several revisions, those with most first
+};
+
+// Longer names are cut in a report.
+inline constexpr size_t kUsageNameBytesMax = 4096;
+
+class KeyIndex;
+// Takes time for each folder and for each key outside of one, but not for the keys in large folders. It is no snapshot:
+// writes go on between its steps. Any thread. Errors: that of `stop`.
+absl::StatusOr<UsageReport> report_usage(const KeyIndex& index, const UsageQuery& query, limits::StopToken& stop);
+
+// Returns the first key after all keys with the prefix, or "\0" if there is none (KV-02).
+std::string prefix_end(std::string_view prefix);
+
+}  // namespace holdfast::mvcc
