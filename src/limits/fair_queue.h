@@ -4,6 +4,7 @@
 #pragma once
 
 #include <algorithm>
+#include <cmath>
 #include <cstddef>
 #include <cstdint>
 #include <list>
@@ -25,9 +26,15 @@ class FairQueue {
     hosts_.add(client.host, bytes).add(group, bytes).add(client.connection, bytes).push({std::move(item), bytes});
   }
 
-  // These three must not be called if empty().
+  // These four must not be called if empty().
   const Item& next() const { return hosts_.next(); }
   Item pop(Turn turn = Turn::ends) { return hosts_.pop(turn).item; }
+  // Shares by cost instead of by items (deficit round robin): `cost(item)` returns how many turns of its group an item
+  // takes, which may be a fraction. All items must be of one host.
+  Item pop_by_cost(auto cost) {
+    hosts_.next_queue().skip_to_affordable(cost);
+    return pop(Turn::continues);
+  }
   // Removes the largest item of whoever holds most bytes; of equal ones, the oldest. Takes linear time.
   Item take_back() { return hosts_.take_back().item; }
 
@@ -89,6 +96,20 @@ class FairQueue {
       return found != queues_.end() ? &found->second : nullptr;
     }
     const Item& next() const { return queues_.at(turns_.front()).next(); }
+    Queue& next_queue() { return queues_.at(turns_.front()); }
+    void skip_to_affordable(auto cost) {
+      while (turns_.size() > 1) {
+        double shortfall = INFINITY;  // the smallest one
+        for (size_t i = 0; i < turns_.size(); ++i, turns_.splice(turns_.end(), turns_, turns_.begin())) {
+          Queue& queue = next_queue();
+          const double price = cost(queue.next());
+          if (queue.credit >= price) return void(queue.credit -= price);
+          shortfall = std::min(shortfall, price - ++queue.credit);
+        }
+        // Skips the rounds in which nobody could pay.
+        for (auto& [key, queue] : queues_) queue.credit += std::ceil(shortfall);
+      }
+    }
     Entry pop(Turn turn) {
       const auto queue = queues_.find(turns_.front());
       Entry entry = queue->second.pop(turn);
@@ -104,6 +125,8 @@ class FairQueue {
     }
     bool empty() const { return turns_.empty(); }
     size_t bytes() const { return bytes_; }
+
+    double credit = 0;  // the turns that this queue has saved up in its parent
 
    private:
     void on_removed(typename std::map<Key, Queue>::iterator queue, size_t bytes) {

@@ -40,6 +40,7 @@ struct Limits {
   Limit snapshot_pause_seconds{60};
   Limit received_snapshots{uint64_t{1} << 44};
   Limit compaction_delay_ms{180'000};
+  Limit proposed_bytes{1 << 20};
   Limit value_copies{2048};
   Limit txn_copied_bytes{256 << 20};
   Limit txn_repeated_keys{20'000'000};
@@ -118,6 +119,10 @@ inline constexpr LimitRow kLimitTable[] = {
      "quarter of the clients' memory (0: 180,000).",
      "The call fails. It also does if its client reads nothing for a third of this time. A database that a snapshot "
      "has replaced is kept as long for its unread answers."},
+    {&Limits::proposed_bytes, "limit-proposed-bytes", "bytes",
+     "With rules in --prefix-quotas-file: size of the writes that a member has proposed and not yet applied (0: 1 "
+     "MiB).",
+     "Further ones wait, and their prefixes take turns."},
     {&Limits::value_copies, "limit-value-copies", "puts",
      "Puts with ignore_value that may be in progress on one member (0: 2,048).",
      "Further ones wait for up to 10 s. If 64 MiB of requests wait, they get `too many requests`."},

@@ -1,0 +1,70 @@
+// PrefixRules parses the rules of --prefix-quotas-file, and finds those of a key (docs/quotas.md). It is immutable, and so
+// thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "absl/container/inlined_vector.h"
+#include "absl/status/statusor.h"
+
+namespace holdfast::limits {
+
+struct PrefixRule {
+  static constexpr int64_t kNoLimit = INT64_MAX;
+  bool is_nearly_full(int64_t bytes) const { return bytes > limit_bytes / 5 * 4; }
+
+  std::string pattern;             // as in the file
+  std::vector<std::string> parts;  // the bytes around its wildcards; a wildcard includes its slash
+  int64_t limit_bytes = kNoLimit;
+  double weight = 1;
+  bool only_warns = false;
+  int line = 0;
+};
+
+class PrefixRules {
+ public:
+  // InvalidArgument with the number of the line.
+  static absl::StatusOr<PrefixRules> parse(std::string_view text);
+
+  const std::vector<PrefixRule>& all() const { return rules_; }
+  // The same for texts that differ only in comments, order and units. Empty without rules.
+  const std::string& digest() const { return digest_; }
+
+  struct Match {
+    uint32_t rule;  // in all()
+    uint32_t prefix_bytes;
+  };
+  // Returns each prefix of the key that has a rule, the shortest first. Of several rules for one prefix, a name beats
+  // a wildcard where they first differ.
+  using Matches = absl::InlinedVector<Match, 4>;
+  Matches match(std::string_view key) const;
+  // Returns null unless a rule is for exactly this prefix.
+  const PrefixRule* find(std::string_view prefix) const;
+
+ private:
+  static constexpr uint32_t kNone = UINT32_MAX;
+  // A node of a radix tree. The others are named by their position in nodes_.
+  struct Node {
+    std::string label = {};               // the bytes that lead to it
+    std::vector<uint32_t> children = {};  // by the first byte of their labels; 0: none
+    uint32_t wildcard = kNone, rule = kNone;
+
+    uint32_t child(uint8_t byte) const { return byte < children.size() ? children[byte] : 0; }
+  };
+
+  absl::Status add(PrefixRule rule);
+  uint32_t descend(uint32_t node, std::string_view bytes);
+  uint32_t add_node(Node node);
+  void link(uint32_t parent, uint32_t child);
+  void match_below(uint32_t node, std::string_view key, size_t at, Matches& matches) const;
+
+  std::vector<PrefixRule> rules_;
+  std::vector<Node> nodes_{1};
+  std::string digest_;
+};
+
+}  // namespace holdfast::limits

@@ -1,0 +1,50 @@
+#include "limits/prefix_rules.h"
+
+#include "gmock/gmock.h"
+
+namespace holdfast::limits {
+namespace {
+
+TEST(PrefixRules, EachPrefixOfAKeyHasItsMostSpecificRule) {
+  const auto rules = PrefixRules::parse(R"(
+      /t/*/ limit=1kB  # each tenant
+      /t/big/ limit=1.5MiB weight=0.5 warn
+      /t/ weight=2
+      /*/big/ weight=2
+      /t/*/*/x weight=2
+      /t/bi\x20 weight=2)");
+  ASSERT_TRUE(rules.ok()) << rules.status();
+  const auto matched = [&](std::string_view key) {
+    std::string text;
+    for (const auto [rule, bytes] : rules->match(key))
+      text.append(key.substr(0, bytes)).append(std::to_string(rule) + " ");
+    return text;
+  };
+  EXPECT_EQ(matched("/t"), "");
+  EXPECT_EQ(matched("/t/big"), "/t/2 ");
+  EXPECT_EQ(matched("/t//"), "/t/2 /t//0 ");
+  EXPECT_EQ(matched("/t/big/a/xy"), "/t/2 /t/big/1 /t/big/a/x4 ");
+  EXPECT_EQ(matched("/t/bi g/"), "/t/2 /t/bi 5 /t/bi g/0 ");
+  EXPECT_EQ(matched("/u/big/"), "/u/big/3 ");
+  EXPECT_EQ(rules->find("/t/big/")->limit_bytes, 3 << 19);
+  EXPECT_EQ(rules->find("/t/big/a"), nullptr);
+}
+
+TEST(PrefixRules, AWrongRuleIsRefusedWithItsLine) {
+  for (const std::string rule :
+       {"/a/", "/a/ 1GB", "/a/ limit=100", "/a/ limit=-1MB", "/a/ limit=nanB", "/a/ limit=1 GB", "/a/ limit=9999999TB",
+        "/a/ weight=0", "/a/ weight=nan", "/a/ weight=1x", "/a/ warn", "/a/ limit=1B limit=2B", "/a/* limit=1B",
+        "/a*/ limit=1B", "limit=1B weight=1", "'/a/' limit=1B", "/a\\x2 limit=1B", "/\\x6fk/ limit=1B"})
+    EXPECT_THAT(PrefixRules::parse("/ok/ limit=1G\r\n\n" + rule).status().ToString(), testing::HasSubstr("line 3: "))
+        << rule;
+}
+
+TEST(PrefixRules, TheDigestFollowsTheMeaning) {
+  const auto digest = [](std::string_view text) { return PrefixRules::parse(text)->digest(); };
+  EXPECT_EQ(digest("a limit=1kB\nb weight=2"), digest("b weight=2.0 # c\na weight=1 limit=1000B"));
+  EXPECT_NE(digest("a limit=1kB"), digest("a limit=1kB warn"));
+  EXPECT_EQ(digest("# none"), "");
+}
+
+}  // namespace
+}  // namespace holdfast::limits
