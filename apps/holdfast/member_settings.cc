@@ -11,6 +11,7 @@
 #include "config/go_values.h"
 #include "fmt/format.h"
 #include "http/http.h"
+#include "limits/prefix_rules.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
 #include "os/posix_file_system.h"
@@ -70,6 +71,18 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
     // Only a hint, for the repair of a database.
     member.initial_cluster =
         startup::parse_members_file(member.read_members_file().value_or("")).value_or(membership::InitialCluster());
+  }
+  if (!config.prefix_quotas_file.empty()) {
+    member.read_prefix_rules = [path = config.prefix_quotas_file] {
+      constexpr uint64_t kBytesMax = 1 << 20;
+      os::PosixFileSystem files;
+      return env::read_file(files, path, kBytesMax);
+    };
+    const absl::StatusOr<std::string> text = member.read_prefix_rules();
+    if (const absl::Status status = text.ok() ? limits::PrefixRules::parse(*text).status() : text.status();
+        !status.ok())
+      return invalid_argument(fmt::format("--prefix-quotas-file: {}", message(status)));
+    member.first_prefix_rules = *text;
   }
   member.leader_priority = config.leader_priority;
   member.advertise_peer_urls = config::url_texts(config.initial_advertise_peer_urls);

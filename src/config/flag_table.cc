@@ -67,6 +67,9 @@ const ServerFlag kFlags[] = {
      "URLs on which to serve HTTP only. --listen-client-urls then serves gRPC only."},
     {"quota-backend-bytes", at<&C::quota_backend_bytes>, "0", "bytes", built, member, "",
      "Database size above which writes are rejected (0: 2 GiB; negative: no limit). Free pages don't count."},
+    {"prefix-quotas-file", at<&C::prefix_quotas_file>, "", "", built, member, "",
+     "File with lines such as `/tenants/*/ limit=100MB weight=1`, which give prefixes a quota and a share of the log. "
+     "Changes need no restart. etcd has no such flag."},
     {"quota-like-etcd", at<&C::quota_like_etcd>, "false", "", built, member, "",
      "Count the free pages of the database towards its quota, and keep the alarm NOSPACE until an operator clears it. "
      "etcd has no such flag."},

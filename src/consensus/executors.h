@@ -22,6 +22,8 @@ struct Executors {
   std::vector<env::Executor*> passwords = {};
   // CPU time that the thread of `apply` has used. Empty: unknown, and server::StallMonitor doesn't run.
   std::function<env::Duration()> apply_cpu_time = {};
+  // For server::PrefixQuotas, which an operator waits for. Null: `bulk`.
+  env::Executor* rules = nullptr;
 };
 
 }  // namespace holdfast::consensus

@@ -198,7 +198,7 @@ void RaftOwner::post_messages(std::vector<raft::Message> messages, Task taken) {
 }
 
 // Removes the conf changes that must wait from proposals_, except those that no client waits for any more.
-std::vector<RaftOwner::Proposal> RaftOwner::take_early_changes() {
+std::vector<Proposal> RaftOwner::take_early_changes() {
   const auto is_change = [](const Proposal& p) { return p.type != raft::EntryType::normal; };
   std::vector<Proposal> early;
   if (std::none_of(proposals_.begin(), proposals_.end(), is_change)) return early;
@@ -247,6 +247,12 @@ void RaftOwner::request_read_index(uint64_t request_id) {
 
 void RaftOwner::transfer_leader(MemberId to) {
   node_.transfer_leader(to);
+  schedule_ready();
+}
+
+void RaftOwner::set_gate(std::unique_ptr<PrefixGate> gate) {
+  if (gate_ != nullptr) gate_->release(proposals_);
+  gate_ = std::move(gate);
   schedule_ready();
 }
 
@@ -326,9 +332,11 @@ void RaftOwner::refuse_writes_beyond_log_room() {
 // table and by the limit on concurrent requests.
 void RaftOwner::submit_proposals() {
   drop_proposals_of_a_leader();
+  if (proposals_.empty() && (gate_ == nullptr || !gate_->is_holding())) return;
+  const bool must_wait = !node_.has_leader() || node_.raw().raft().lead_transferee() != raft::kNone;
+  if (gate_ != nullptr) must_wait ? gate_->release(proposals_) : gate_->filter(proposals_, executor_.now());
   refuse_writes_beyond_log_room();
-  if (proposals_.empty()) return;
-  if (!node_.has_leader() || node_.raw().raft().lead_transferee() != raft::kNone) {
+  if (must_wait) {
     std::erase_if(proposals_, [this](const Proposal& p) { return !waits_.contains(p.id); });
     return;
   }
@@ -359,6 +367,7 @@ void RaftOwner::repeat_lost_proposals(Term applied_term, const std::vector<uint6
         waits_.fail(p.id, error(EtcdError::not_leader));
       } else if (waits_.contains(p.id)) {
         mark<"consensus.lost_proposal_repeated">();
+        if (gate_ != nullptr) gate_->on_lost(p.id);
         proposals_.push_back(std::move(p));
         schedule_ready();
       }

@@ -15,6 +15,7 @@
 #include "consensus/guarded_node.h"
 #include "consensus/listeners.h"
 #include "consensus/peers.h"
+#include "consensus/prefix_gate.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/read_index.h"
 #include "consensus/request_path.h"
@@ -81,6 +82,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void repeat_lost_proposals(Term applied_term, const std::vector<uint64_t>& unanswered);
   void apply_conf_change(const raft::ConfChange& change, Index entry);
   void transfer_leader(MemberId to);
+  void set_gate(std::unique_ptr<PrefixGate> gate);  // null: none
   void campaign();
   void request_read_index(uint64_t request_id) override;
   void report_unreachable(MemberId id);
@@ -93,12 +95,6 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   env::Instant leader_elected_at() const { return leader_elected_at_; }
 
  private:
-  struct Proposal {
-    uint64_t id;
-    raft::EntryType type;
-    SharedBytes data;
-    bool only_as_leader = false;
-  };
   // Proposals that went to the leader of `term` together.
   struct Submitted {
     Term term;
@@ -148,6 +144,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   Mutex mutex_;
   std::vector<Proposal> arrived_ ABSL_GUARDED_BY(mutex_);  // not yet moved to proposals_
   std::vector<Proposal> proposals_;
+  std::unique_ptr<PrefixGate> gate_;
   std::deque<Submitted> submitted_;             // until a tick finds that no client waits for them
   std::atomic<bool> is_idle_follower_ = false;  // its log writer has nothing to do
   std::optional<uint64_t> log_room_;            // see Options::scarce_log_room

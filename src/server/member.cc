@@ -153,6 +153,9 @@ consensus::BackupSource Member::backup_source() {
           p.dependencies.log.wal->last_index()};
 }
 
+void Member::publish_load(const startup::MemberLoad& load) { parts_->jobs->publish_load(load); }
+const PrefixQuotas& Member::prefix_quotas() const { return parts_->jobs->prefix_quotas(); }
+
 Revision Member::revision_at(int64_t unix_nanoseconds) const { return parts_->jobs->timeline.at(unix_nanoseconds); }
 
 void Member::receive(std::vector<raft::Message> messages, Task taken) {

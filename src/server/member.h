@@ -37,6 +37,8 @@ struct BackupSource;  // consensus/backup_source.h
 
 namespace holdfast::server {
 
+class PrefixQuotas;  // server/prefix_quotas.h
+
 class Member final : public consensus::PeerListener {
  public:
   using Executors = consensus::Executors;
@@ -90,7 +92,9 @@ class Member final : public consensus::PeerListener {
   const auth::Permissions& permissions() const;
   ClusterServices cluster_services();
   const consensus::MemberInfo& info() const;
-  startup::MemberStatus status() const;  // thread-safe
+  startup::MemberStatus status() const;                // thread-safe
+  void publish_load(const startup::MemberLoad& load);  // for status(); thread-safe
+  const PrefixQuotas& prefix_quotas() const;
   // The feed of all changes to the store, shared with the watch hubs.
   const std::shared_ptr<mvcc::WatchFeed>& watch_feed();
   consensus::RequestProposer& proposer();     // thread-safe

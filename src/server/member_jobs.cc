@@ -128,7 +128,11 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
       corruption_(add(std::make_unique<CorruptionMonitor>(
           CorruptionMonitor::Parts{dependencies.executors.timers, shared.view, shared.operations, services.proposer,
                                    services.proposer, network.remote, dependencies.environment.log},
-          dependencies.config.corruption_checks, dependencies.config.request_timeout()))) {
+          dependencies.config.corruption_checks, dependencies.config.request_timeout()))),
+      prefix_quotas_(add(std::make_unique<PrefixQuotas>(PrefixQuotas::Parts{
+          dependencies.executors.rules != nullptr ? *dependencies.executors.rules : dependencies.executors.bulk,
+          dependencies.config, shared.view, *consensus.raft, shared.waits, services.client_proposer,
+          dependencies.environment.log}))) {
   if (!dependencies.config.is_auto() || remote_ == nullptr) return;
   auto_membership_ = &add(std::make_unique<AutoMembership>(AutoMembership::Parts{
       dependencies.executors.timers, dependencies.executors.bulk, dependencies.config, dependencies.environment,
@@ -165,7 +169,14 @@ startup::MemberStatus MemberJobs::status() const {
                         !view.backend()->damage().empty();
   status.leader_priority = is_unfit ? 0 : dependencies_.config.leader_priority;
   if (auto_membership_ != nullptr) auto_membership_->describe(status);
+  const MutexLock lock(mutex_);
+  status.load = load_;
   return status;
+}
+
+void MemberJobs::publish_load(const startup::MemberLoad& load) {
+  const MutexLock lock(mutex_);
+  load_ = load;
 }
 
 void MemberJobs::on_removed_by_peers() {

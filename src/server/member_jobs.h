@@ -15,6 +15,7 @@
 #include "server/corruption_monitor.h"
 #include "server/member.h"
 #include "server/member_services.h"
+#include "server/prefix_quotas.h"
 #include "server/revision_timeline.h"
 #include "startup/remote_cluster.h"
 
@@ -37,6 +38,8 @@ class MemberJobs {
   startup::MemberStatus status() const;
   void announce_stop() { is_stopping_ = true; }
   void on_removed_by_peers();
+  const PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
+  void publish_load(const startup::MemberLoad& load);
 
   std::atomic<Index> backup_index;  // see consensus::BackupSource::needed_index
   RevisionTimeline timeline;
@@ -56,8 +59,11 @@ class MemberJobs {
   MemberServices& services_;
   std::vector<std::unique_ptr<BackgroundJob>> jobs_;
   CorruptionMonitor& corruption_;
+  PrefixQuotas& prefix_quotas_;
   AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
   std::atomic<bool> is_stopping_ = false;
+  mutable Mutex mutex_;
+  startup::MemberLoad load_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::server

@@ -3,6 +3,7 @@
 #include <string>
 #include <utility>
 
+#include "api/checks.h"
 #include "apply/commands.h"
 #include "base/errors.h"
 #include "mvcc/store.h"
@@ -12,27 +13,47 @@ namespace holdfast::server {
 
 void StrangerGuard::propose_put(const api::CallContext& context, const api::PutView& request,
                                 consensus::ProposalDone done) {
-  if (is_stranger(context)) return propose(context, api::Command::put, request.bytes, std::move(done));
+  if (is_stranger(context) || (checks_permissions_ && !parts_.auth.may_put(context.caller, request.key).ok()))
+    return propose(context, api::Command::put, request.bytes, std::move(done));
   parts_.proposer.propose_put(context, request, std::move(done));
 }
 
 void StrangerGuard::propose(const api::CallContext& context, api::Command command, std::string_view request,
                             consensus::ProposalDone done) {
-  // The only alarm that gets here is the member's own, when a request finds the quota exceeded.
-  if (!is_stranger(context) || command == api::Command::alarm)
-    return parts_.proposer.propose(context, command, request, std::move(done));
-  if (request.size() > kWaitingStrangerBytesMax)
+  const absl::Status refusal = check(context, command, request);
+  if (refusal.ok()) return parts_.proposer.propose(context, command, request, std::move(done));
+  if (is_stranger(context) && request.size() > kWaitingStrangerBytesMax)
     return context.reply_on->post(
-        [result = answer(command), done = std::move(done)]() mutable { done(std::move(result)); });
+        [result = answer(command, refusal), done = std::move(done)]() mutable { done(std::move(result)); });
   parts_.reader.wait_read(context, [this, context, command, request = std::string(request),
                                     done = std::move(done)](absl::Status status) mutable {
     if (!status.ok()) return done(std::make_unique<apply::Result>(apply::Result{std::move(status)}));
-    if (!is_stranger(context)) return parts_.proposer.propose(context, command, request, std::move(done));
-    done(answer(command));
+    status = check(context, command, request);
+    if (status.ok()) return parts_.proposer.propose(context, command, request, std::move(done));
+    done(answer(command, std::move(status)));
   });
 }
 
-std::unique_ptr<apply::Result> StrangerGuard::answer(api::Command command) const {
+absl::Status StrangerGuard::check(const api::CallContext& context, api::Command command,
+                                  std::string_view request) const {
+  // The only alarm that gets here is the member's own, when a request finds the quota exceeded.
+  if (!parts_.auth.enabled() || command == api::Command::alarm) return absl::OkStatus();
+  if (is_stranger(context)) return error(EtcdError::user_empty);
+  if (!checks_permissions_) return absl::OkStatus();
+  const auto parsed = [&](auto message) {
+    message.ParseFromArray(request.data(), static_cast<int>(request.size()));  // the service has done so before
+    return message;
+  };
+  if (command == api::Command::put)
+    return parts_.auth.may_put(context.caller, api::parse_put(request).value_or(api::PutView()).key);
+  if (command == api::Command::delete_range)
+    return api::check_delete(parts_.auth, context.caller, parsed(etcdserverpb::DeleteRangeRequest()));
+  if (command != api::Command::txn) return absl::OkStatus();
+  const auto no_keys = [](LeaseId, std::string_view) { return std::nullopt; };  // apply checks the leases
+  return api::check_txn(parts_.auth, no_keys, context.caller, parsed(etcdserverpb::TxnRequest()));
+}
+
+std::unique_ptr<apply::Result> StrangerGuard::answer(api::Command command, absl::Status refusal) const {
   auto result = std::make_unique<apply::Result>();
   const apply::Handler& handler = apply::handler_of(command);
   if (command == api::Command::auth_status) {
@@ -44,7 +65,7 @@ std::unique_ptr<apply::Result> StrangerGuard::answer(api::Command command) const
     result->status = error(EtcdError::corrupt);
   } else {
     result->status =
-        error(handler.refused_if_full && parts_.alarms.has_nospace() ? EtcdError::no_space : EtcdError::user_empty);
+        handler.refused_if_full && parts_.alarms.has_nospace() ? error(EtcdError::no_space) : std::move(refusal);
   }
   return result;
 }

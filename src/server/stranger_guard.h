@@ -1,8 +1,10 @@
 // StrangerGuard keeps the requests of clients without a user out of raft's log while auth is on. etcd writes them to
 // every member's disk, and refuses them when it applies them. Here they cost a read index, which shows that auth hasn't
-// just been disabled. Thread-safe.
+// just been disabled. While there are rules for prefixes, it also stops a user's writes to keys without permission.
+// Otherwise these would take their owner's turns, and a refusal would tell how full the prefix is. Thread-safe.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <string_view>
 
@@ -13,7 +15,7 @@
 
 namespace holdfast::server {
 
-// A request that will probably be refused waits for a read index only up to this size, because it stays in memory
+// A request without a user waits for a read index only up to this size, because it stays in memory
 // meanwhile, even if its client has gone. For larger ones, this member's state must do.
 inline constexpr size_t kWaitingStrangerBytesMax = 64 << 10;
 
@@ -32,14 +34,19 @@ class StrangerGuard final : public consensus::Proposer {
                consensus::ProposalDone done) override;
   void propose_put(const api::CallContext& context, const api::PutView& request, consensus::ProposalDone done) override;
 
+  void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
+
  private:
   bool is_stranger(const api::CallContext& context) const {
     return parts_.auth.enabled() && context.caller.revision == 0;
   }
+  // Judges by this member's state, which may be behind.
+  absl::Status check(const api::CallContext& context, api::Command command, std::string_view request) const;
   // Returns the result that apply would have.
-  std::unique_ptr<apply::Result> answer(api::Command command) const;
+  std::unique_ptr<apply::Result> answer(api::Command command, absl::Status refusal) const;
 
   const Parts parts_;
+  std::atomic<bool> checks_permissions_ = false;
 };
 
 }  // namespace holdfast::server

@@ -55,6 +55,9 @@ struct MemberConfig {
   ClusterState initial_cluster_state = ClusterState::fresh;
   // Returns the text of --members-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_members_file;
+  // The same for --prefix-quotas-file, and a valid text that it had before the start.
+  std::function<absl::StatusOr<std::string>()> read_prefix_rules;
+  std::string first_prefix_rules;
   std::string restore_from_backup;  // that flag
   uint64_t leader_priority = 1;
   std::vector<std::string> advertise_peer_urls;

@@ -53,11 +53,13 @@ std::string to_json(const MemberStatus& s) {
   return fmt::format(
       R"({{"state":"{}","id":{},"name":{},"auto":{},"token":{},"wanted":{},"waitsFor":{},"cluster":{},"term":{},)"
       R"("leader":{},"applied":{},"members":{},"removed":{},"connected":{},"clusterVersion":{},"downgrading":{},)"
-      R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{}}})",
+      R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{},"requestsPerMinute":{},"p99Us":{},)"
+      R"("syncUs":{}}})",
       kStateNames[static_cast<size_t>(s.state)], s.id.value, json_text(s.name), s.is_auto, json_text(s.token),
       json_text(membership::to_string(s.wanted)), json_text(s.waits_for), s.cluster.value, s.term.value, s.leader.value,
       s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
-      s.is_downgrading, s.leader_priority, s.lacks_entries, s.has_slow_disk, json_text(s.restores));
+      s.is_downgrading, s.leader_priority, s.lacks_entries, s.has_slow_disk, json_text(s.restores),
+      s.load.requests_per_minute, s.load.p99_us, s.load.sync_us);
 }
 
 std::optional<MemberStatus> parse_member_status(std::string_view text) {
@@ -85,6 +87,9 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "lacksEntries") return value.boolean(s.lacks_entries);
     if (name == "slowDisk") return value.boolean(s.has_slow_disk);
     if (name == "restores") return value.string(s.restores);
+    if (name == "requestsPerMinute") return value.unsigned_number(s.load.requests_per_minute);
+    if (name == "p99Us") return value.unsigned_number(s.load.p99_us);
+    if (name == "syncUs") return value.unsigned_number(s.load.sync_us);
     return value.skip();
   });
   const auto known = std::ranges::find(kStateNames, state);

@@ -17,6 +17,14 @@ namespace holdfast::startup {
 
 inline constexpr uint64_t kDefaultLeaderPriority = 1;  // also that of a member of etcd
 
+// What a member has done in the last ten seconds or so, for the console.
+struct MemberLoad {
+  uint64_t requests_per_minute = 0;
+  uint64_t p99_us = 0;   // of the requests of its worst second
+  uint64_t sync_us = 0;  // the mean of the log's syncs; 0: there was none
+  bool operator==(const MemberLoad&) const = default;
+};
+
 struct MemberStatus {
   enum class State : uint8_t {
     empty,     // it waits for a cluster, and has never had data
@@ -53,6 +61,7 @@ struct MemberStatus {
   uint64_t leader_priority = kDefaultLeaderPriority;  // 0 while it stops, isn't wanted, or can't rely on its disk
   bool lacks_entries = false;                         // see consensus::GuardedNode
   bool has_slow_disk = false;                         // see server::StallMonitor
+  MemberLoad load = {};
 };
 
 // Stands for --initial-cluster-token, which some operators keep secret.

@@ -13,3 +13,4 @@ holdfast_test(server_cluster_test
           membership_plan_test.cc version_monitor_test.cc
   DEPENDS server)
 holdfast_test(server_purger_test SOURCES purger_test.cc DEPENDS server sim_disk)
+holdfast_test(server_prefix_quotas_test SOURCES prefix_quotas_test.cc DEPENDS server sim_world sim_disk)

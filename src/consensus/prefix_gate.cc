@@ -1,0 +1,278 @@
+#include "consensus/prefix_gate.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/crc32c.h"
+#include "base/errors.h"
+#include "base/wire.h"
+#include "mvcc/key_index.h"
+#include "rpc.pb.h"
+
+namespace holdfast::consensus {
+
+namespace {
+
+namespace pb = etcdserverpb;
+
+constexpr size_t kEntryCostBytes = 256;  // stands for the work that each entry makes
+constexpr double kTurnBytes = 4096;      // at weight 1
+// A put with ignore_value counts at least so much in flight, because another member may just be storing a large value.
+constexpr int64_t kCopyBytesMin = 16 << 10;
+constexpr size_t kAccountBytesMax = 16 << 20;
+
+size_t cost_of(const Proposal& proposal) { return kEntryCostBytes + proposal.data.size(); }
+
+// A put or a delete in a proposal.
+struct KeyChange {
+  std::string_view key;
+  size_t value_bytes = 0;
+  bool is_put = false, keeps_value = false;
+  size_t branch = 0;  // of the outermost transaction
+};
+
+int64_t stored_bytes(const mvcc::KeyIndex& index, const KeyChange& change) {
+  const int64_t bytes = mvcc::revision_bytes(change.key.size(), change.value_bytes);
+  return change.keeps_value ? std::max(bytes, index.usage(change.key, std::string(change.key) + '\0').live_bytes)
+                            : bytes;
+}
+
+// Takes the field from the front of a message, if it is there. It is faster than wire::Reader for long ones.
+bool take_bytes(std::string_view& message, uint32_t number, std::string_view& bytes) {
+  if (message.empty() || static_cast<uint8_t>(message[0]) != (number << 3 | static_cast<uint32_t>(wire::Type::bytes)))
+    return false;
+  size_t size = 0, at = 1;
+  for (unsigned shift = 0; at < message.size() && shift < 35; shift += 7) {
+    const auto byte = static_cast<uint8_t>(message[at++]);
+    size |= size_t{byte & 0x7fu} << shift;
+    if (byte < 0x80) break;
+  }
+  bytes = message.substr(at, size);
+  message.remove_prefix(at + bytes.size());
+  return true;
+}
+
+KeyChange parse_change(std::string_view request, bool is_put, size_t branch) {
+  KeyChange change{.is_put = is_put, .branch = branch};
+  if (std::string_view value; take_bytes(request, pb::PutRequest::kKeyFieldNumber, change.key) &&
+                              take_bytes(request, pb::PutRequest::kValueFieldNumber, value)) {
+    change.value_bytes = value.size();
+    return change;  // a put with a value can't keep one
+  }
+  wire::Reader reader(request);
+  for (wire::Field field; reader.next(field);) {
+    if (field.number == pb::PutRequest::kKeyFieldNumber) change.key = field.bytes;
+    if (field.number == pb::PutRequest::kValueFieldNumber) change.value_bytes = field.bytes.size();
+    if (field.number == pb::PutRequest::kIgnoreValueFieldNumber) change.keeps_value = field.as_bool();
+  }
+  return change;
+}
+
+// The request has been parsed before, which limits its depth.
+void visit_txn(std::string_view txn, std::optional<size_t> outer_branch,
+               absl::FunctionRef<void(const KeyChange&)> visit) {
+  wire::Reader reader(txn);
+  for (wire::Field field; reader.next(field);) {
+    if (field.number == pb::TxnRequest::kCompareFieldNumber) continue;
+    const size_t branch = outer_branch.value_or(field.number == pb::TxnRequest::kFailureFieldNumber);
+    wire::Reader operation(field.bytes);
+    for (wire::Field request; operation.next(request);) {
+      const bool is_put = request.number == pb::RequestOp::kRequestPutFieldNumber;
+      if (request.number == pb::RequestOp::kRequestTxnFieldNumber) visit_txn(request.bytes, branch, visit);
+      if (is_put || request.number == pb::RequestOp::kRequestDeleteRangeFieldNumber)
+        visit(parse_change(request.bytes, is_put, branch));
+    }
+  }
+}
+
+// Returns false if the proposal is no Put, DeleteRange or Txn.
+bool visit_changes(const Proposal& proposal, auto visit) {
+  if (proposal.type != raft::EntryType::normal) return false;
+  std::string_view entry = proposal.data.view(), request;
+  const auto is = [&](api::Command command) { return take_bytes(entry, static_cast<uint32_t>(command), request); };
+  if (const bool is_put = is(api::Command::put); is_put || is(api::Command::delete_range))
+    visit(parse_change(request, is_put, 0));
+  else if (is(api::Command::txn))
+    visit_txn(request, std::nullopt, visit);
+  else
+    return false;
+  return true;
+}
+
+}  // namespace
+
+PrefixGate::PrefixGate(Parts parts, Options options)
+    : parts_(std::move(parts)), options_(options), accounts_(parts_.rules->all().size()) {}
+
+void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
+  finish_batches(now);
+  const std::shared_ptr<mvcc::Store> store = parts_.store();
+  if (store != measured_store_.lock() || new_account_bytes_ > kAccountBytesMax) forget_measurements();
+  measured_store_ = store;
+  index_ = &store->index();
+  ++round_;
+
+  size_t bytes = proposed_bytes_;
+  for (const Proposal& proposal : proposals) bytes += cost_of(proposal);
+  const bool is_contended = is_holding() || bytes > options_.proposed_bytes.value;
+  std::vector<Proposal> admitted;
+  admitted.reserve(proposals.size());
+  Batch& batch = batches_.emplace_back(Batch{now + options_.batch_timeout});
+  retry_undecided(admitted);
+  for (Proposal& proposal : proposals)
+    (is_contended || !has_room()) && visit_changes(proposal, [](const KeyChange&) {}) ? enqueue(std::move(proposal))
+                                                                                      : admit(proposal, admitted);
+  while (!queue_.empty() && has_room()) {
+    Waiting next = queue_.pop_by_cost(
+        [this](const Waiting& each) { return parts_.waits.contains(each.proposal.id) ? each.turns : 0; });
+    if (parts_.waits.contains(next.proposal.id)) admit(next.proposal, admitted);
+  }
+  if (!queue_.empty() && !proposals.empty()) options_.proposed_bytes.count_action();
+  if (batch.bytes == 0) batches_.pop_back();
+  proposals = std::move(admitted);
+}
+
+// Entries are applied in their order, but a client may give up earlier. So both ends of a batch must be answered.
+void PrefixGate::finish_batches(env::Instant now) {
+  for (Batch& batch : batches_) {
+    const bool is_answered = !parts_.waits.contains(batch.last_id) && !parts_.waits.contains(batch.first_id);
+    if (is_answered || now >= batch.expires) proposed_bytes_ -= std::exchange(batch.bytes, 0);
+    if (is_answered)
+      for (const auto& [account, bytes] : std::exchange(batch.charges, {})) account->proposed -= bytes;
+  }
+  std::erase_if(batches_, [](const Batch& batch) { return batch.bytes == 0 && batch.charges.empty(); });
+}
+
+void PrefixGate::on_lost(uint64_t id) {
+  for (Batch& batch : batches_)
+    if (batch.first_id == id || batch.last_id == id) batch.first_id = batch.last_id = 0;
+}
+
+// Stops at the first write of an account that is undecided again, so that the others cost no time.
+void PrefixGate::retry_undecided(std::vector<Proposal>& admitted) {
+  for (Account* account : std::exchange(blocked_, {})) {
+    std::list<Proposal> waiting = std::exchange(account->undecided, {});
+    if (account->proposed == 0)
+      for (; !waiting.empty() && account->undecided.empty() && has_room(); waiting.pop_front())
+        if (parts_.waits.contains(waiting.front().id)) admit(waiting.front(), admitted, /*has_waited=*/true);
+    if (account->undecided.empty() && !waiting.empty()) blocked_.push_back(account);
+    account->undecided.splice(account->undecided.end(), waiting);
+  }
+}
+
+// A transaction waits with the prefix of its largest change. Keys without a rule share one turn.
+void PrefixGate::enqueue(Proposal proposal) {
+  std::string_view key;
+  int64_t largest = 0, copied = 0;
+  visit_changes(proposal, [&](const KeyChange& change) {
+    const int64_t bytes = stored_bytes(*index_, change);
+    if (change.keeps_value) copied += bytes;
+    if (bytes > largest) key = change.key;
+    largest = std::max(largest, bytes);
+  });
+  uint64_t group = 0;
+  double turns = static_cast<double>(cost_of(proposal) + static_cast<size_t>(copied)) / kTurnBytes;
+  if (const auto matches = parts_.rules->match(key); !matches.empty()) {
+    const auto [rule, prefix_bytes] = matches.back();
+    group = uint64_t{rule + 1} << 32 | crc32c(key.substr(0, prefix_bytes));
+    turns /= parts_.rules->all()[rule].weight;
+  }
+  queue_.push({}, {std::move(proposal), turns}, group);
+}
+
+// Returns true if it has claimed more than `bytes`, because the value to keep may be that of a put in flight.
+bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value) {
+  bool is_estimate = false;
+  for (const auto [number, prefix_bytes] : parts_.rules->match(key)) {
+    const limits::PrefixRule& rule = parts_.rules->all()[number];
+    if (rule.only_warns || rule.limit_bytes == limits::PrefixRule::kNoLimit) continue;
+    Account* account = &accounts_[number];
+    if (rule.parts.size() > 1) {
+      const auto [found, is_new] = wildcard_accounts_.try_emplace(absl::string_view(key.data(), prefix_bytes));
+      if (is_new) new_account_bytes_ += sizeof(*found) + prefix_bytes;
+      account = &found->second;
+    }
+    if (std::ranges::max(account->needed) == 0) claims_.push_back({account, key.substr(0, prefix_bytes), &rule});
+    const bool may_be_larger = keeps_value && account->proposed > 0 && account->largest_put > bytes;
+    account->needed[branch] += may_be_larger ? account->largest_put : bytes;
+    is_estimate = is_estimate || may_be_larger;
+  }
+  return is_estimate;
+}
+
+// Asks the index only if the prefix could be full with all that was written anywhere since the last time.
+PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
+  Account& account = *claim.account;
+  const int64_t room = claim.rule->limit_bytes - claim.bytes, written = index_->written_bytes();
+  if (account.measured >= 0 && account.measured + (written - account.written) + account.proposed <= room)
+    return Verdict::fits;
+  if (std::exchange(account.measured_round, round_) != round_) {
+    account.written = written;
+    account.measured = index_->usage(claim.prefix, mvcc::prefix_end(claim.prefix)).bytes;
+  }
+  if (account.measured > room) return Verdict::exceeds;
+  return account.measured + account.proposed > room ? Verdict::undecided : Verdict::fits;
+}
+
+[[gnu::flatten]] void PrefixGate::admit(Proposal& proposal, std::vector<Proposal>& admitted, bool has_waited) {
+  claims_.clear();
+  size_t cost = cost_of(proposal);
+  int64_t largest_put = 0;
+  bool is_estimate = false;
+  const bool is_write = visit_changes(proposal, [&](const KeyChange& change) {
+    if (!change.is_put) return;
+    const int64_t bytes = stored_bytes(*index_, change);
+    if (change.keeps_value) cost += static_cast<size_t>(std::max(bytes, kCopyBytesMin));
+    largest_put = std::max(largest_put, bytes);
+    is_estimate |= claim(change.key, bytes, change.branch, change.keeps_value);
+  });
+  if (!is_write) return admitted.push_back(std::move(proposal));
+
+  const Claim *exceeded = nullptr, *undecided = nullptr;
+  for (Claim& each : claims_) {
+    each.bytes = std::ranges::max(std::exchange(each.account->needed, {}));
+    const Verdict verdict = judge(each);
+    if (verdict == Verdict::exceeds && !(is_estimate && each.account->proposed > 0))
+      exceeded = &each;
+    else if (verdict != Verdict::fits || (!has_waited && !each.account->undecided.empty()))
+      undecided = &each;
+  }
+  if (exceeded != nullptr) {
+    parts_.on_refused(*exceeded->rule, exceeded->prefix, exceeded->account->measured);
+    return void(parts_.waits.fail(proposal.id, error(EtcdError::no_space)));
+  }
+  if (undecided != nullptr) {
+    if (undecided->account->undecided.empty()) blocked_.push_back(undecided->account);
+    return undecided->account->undecided.push_back(std::move(proposal));
+  }
+
+  Batch& batch = batches_.back();
+  for (const Claim& each : claims_) {
+    Account& account = *each.account;
+    account.largest_put = std::max(account.proposed > 0 ? account.largest_put : 0, largest_put);
+    account.proposed += each.bytes;
+    if (batch.charges.empty() || batch.charges.back().first != &account) batch.charges.emplace_back(&account, 0);
+    batch.charges.back().second += each.bytes;
+  }
+  if (batch.bytes == 0) batch.first_id = proposal.id;
+  batch.last_id = proposal.id;
+  batch.bytes += cost;
+  proposed_bytes_ += cost;
+  admitted.push_back(std::move(proposal));
+}
+
+void PrefixGate::forget_measurements() {
+  absl::erase_if(wildcard_accounts_,
+                 [](const auto& each) { return each.second.proposed == 0 && each.second.undecided.empty(); });
+  new_account_bytes_ = 0;
+  for (Account& account : accounts_) account.measured = -1;
+  for (auto& [prefix, account] : wildcard_accounts_) account.measured = -1;
+}
+
+void PrefixGate::release(std::vector<Proposal>& proposals) {
+  for (Account* account : std::exchange(blocked_, {}))
+    for (Proposal& proposal : std::exchange(account->undecided, {})) proposals.push_back(std::move(proposal));
+  while (!queue_.empty()) proposals.push_back(queue_.pop().proposal);
+}
+
+}  // namespace holdfast::consensus

@@ -1,0 +1,109 @@
+// PrefixGate enforces the rules of --prefix-quotas-file on a member's writes, just before raft gets them
+// (docs/decisions/0109). It refuses a write that doesn't fit into the limit of a prefix. While many bytes are proposed and
+// not applied, it holds writes back, and lets their prefixes take turns. Must be used on the raft executor.
+#pragma once
+
+#include <array>
+#include <functional>
+#include <list>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/container/node_hash_map.h"
+#include "consensus/wait_table.h"
+#include "limits/fair_queue.h"
+#include "limits/limit_table.h"
+#include "limits/prefix_rules.h"
+#include "mvcc/store.h"
+
+namespace holdfast::consensus {
+
+struct Proposal {
+  uint64_t id;  // in the wait table
+  raft::EntryType type;
+  SharedBytes data;
+  bool only_as_leader = false;
+};
+
+class PrefixGate {
+ public:
+  struct Parts {
+    std::shared_ptr<const limits::PrefixRules> rules;  // shared with the job that has read them
+    std::function<std::shared_ptr<mvcc::Store>()> store;
+    WaitTable& waits;
+    std::function<void(const limits::PrefixRule&, std::string_view prefix, int64_t used_bytes)> on_refused;
+  };
+  struct Options {
+    limits::Limit proposed_bytes;
+    // A batch holds others back for at most this long, because it may have been lost on its way to the leader.
+    env::Duration batch_timeout;
+  };
+  PrefixGate(Parts parts, Options options);
+
+  // Takes new proposals, and replaces them by those to propose now. It answers the refused ones with no_space. While
+  // is_holding(), it must be called again when entries were applied, and at each tick.
+  void filter(std::vector<Proposal>& proposals, env::Instant now);
+  bool is_holding() const { return !queue_.empty() || !blocked_.empty(); }
+  // Must be called before a proposal is repeated.
+  void on_lost(uint64_t id);
+  // Appends all that it holds.
+  void release(std::vector<Proposal>& proposals);
+
+ private:
+  // A prefix with a limit.
+  struct Account {
+    int64_t proposed = 0;           // bytes of the batches in flight
+    int64_t largest_put = 0;        // among them, at most
+    std::list<Proposal> undecided;  // they wait until nothing is in flight
+    // The prefix had `measured` bytes when KeyIndex::written_bytes() was `written`. Negative: unknown.
+    int64_t measured = -1, written = 0;
+    uint64_t measured_round = 0;
+    std::array<int64_t, 2> needed = {};  // by the write that is being checked, for each branch
+  };
+  struct Claim {
+    Account* account;
+    std::string_view prefix;
+    const limits::PrefixRule* rule;
+    int64_t bytes = 0;
+  };
+  struct Batch {
+    env::Instant expires;
+    uint64_t first_id = 0, last_id = 0;
+    size_t bytes = 0;
+    std::vector<std::pair<Account*, int64_t>> charges = {};
+  };
+  struct Waiting {
+    Proposal proposal;
+    double turns;
+  };
+  enum class Verdict : uint8_t { fits, undecided, exceeds };
+
+  void finish_batches(env::Instant now);
+  void enqueue(Proposal proposal);
+  bool has_room() const { return proposed_bytes_ < options_.proposed_bytes.value; }
+  void retry_undecided(std::vector<Proposal>& admitted);
+  void admit(Proposal& proposal, std::vector<Proposal>& admitted, bool has_waited = false);
+  bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
+  Verdict judge(const Claim& claim);
+  void forget_measurements();
+
+  const Parts parts_;
+  const Options options_;
+  limits::FairQueue<Waiting> queue_;
+  std::vector<Account*> blocked_;  // those with undecided writes
+  std::vector<Batch> batches_;
+  size_t proposed_bytes_ = 0;
+
+  std::vector<Account> accounts_;  // by rule, for those without wildcards
+  absl::node_hash_map<std::string, Account> wildcard_accounts_;
+  size_t new_account_bytes_ = 0;  // since unused ones were removed
+  std::weak_ptr<mvcc::Store> measured_store_;
+
+  // Valid during filter().
+  uint64_t round_ = 0;
+  const mvcc::KeyIndex* index_ = nullptr;
+  std::vector<Claim> claims_;
+};
+
+}  // namespace holdfast::consensus

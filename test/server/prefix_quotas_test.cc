@@ -1,0 +1,152 @@
+// Tests the limits and shares of prefixes in a whole member, in virtual time.
+#include "server/prefix_quotas.h"
+
+#include "rpc.pb.h"
+#include "test/server/member_world.h"
+
+namespace holdfast::server {
+namespace {
+
+using namespace std::chrono_literals;
+namespace pb = etcdserverpb;
+
+class Prefixes : public testing::Test {
+ protected:
+  void boot(const std::string& text) {
+    w.config.first_prefix_rules = file = text;
+    w.config.read_prefix_rules = [this] { return file; };
+    w.config.wal_segment_bytes = 4 << 20;
+    w.boot();
+  }
+  // `bytes` is what the revision counts.
+  static pb::PutRequest put_of(const std::string& key, size_t bytes) {
+    pb::PutRequest request;
+    request.set_key(key);
+    request.set_value(std::string(bytes - key.size() - 64, 'v'));
+    return request;
+  }
+  void send(api::Command command, const google::protobuf::Message& request, char mark = '+') {
+    w.member->proposer().propose(w.context(), command, request.SerializeAsString(), [this, mark](auto result) {
+      answers += result->status.ok() ? mark : is(result->status, EtcdError::no_space) ? '-' : '?';
+    });
+  }
+  void put(const std::string& key, size_t bytes, int count = 1, char mark = '+') {
+    for (int i = 0; i < count; ++i) send(api::Command::put, put_of(key, bytes), mark);
+  }
+  std::string in_order() {
+    w.run_for(6s);
+    return std::exchange(answers, {});
+  }
+  std::string outcomes() {
+    std::string all = in_order();
+    std::ranges::sort(all);
+    return all;
+  }
+
+  std::string file, answers;
+  MemberWorld w{1};
+};
+
+TEST_F(Prefixes, ABurstFillsALimitExactlyUntilACompaction) {
+  boot("/t/*/ limit=3kB\n/t/ limit=5kB");
+  put("/t/a/k", 1000, 5);
+  EXPECT_EQ(outcomes(), "+++--");
+  w.crash();
+  w.boot();
+  put("/t/b/k", 1000, 3);
+  EXPECT_EQ(outcomes(), "++-");
+  pb::TxnRequest erase;
+  erase.add_success()->mutable_request_delete_range()->set_key("/t/a/k");
+  send(api::Command::txn, erase);
+  put("/other", 9000);
+  put("/t/a/k", 100);
+  EXPECT_EQ(outcomes(), "++-");
+  EXPECT_TRUE(w.member->info().alarms().empty());
+  EXPECT_EQ(w.member->prefix_quotas().state().by_pattern["/t/*/"].fullest, "/t/a/");
+  pb::CompactionRequest compaction;
+  compaction.set_revision(w.member->info().store()->current_revision().value);
+  send(api::Command::compaction, compaction);
+  outcomes();
+  put("/t/a/k", 1000, 4);
+  EXPECT_EQ(outcomes(), "+++-");
+}
+
+TEST_F(Prefixes, ATransactionNeedsRoomForItsLargerBranchAndForKeptValues) {
+  boot("k limit=3kB");
+  pb::TxnRequest txn;
+  *txn.add_failure()->mutable_request_txn()->add_success()->mutable_request_put() = put_of("k", 2000);
+  for (int i = 0; i < 5; ++i) send(api::Command::txn, txn);
+  EXPECT_EQ(outcomes(), "+++++") << "writes without an effect make no other one fail";
+  *txn.add_success()->mutable_request_put() = put_of("k", 2000);
+  send(api::Command::txn, txn);
+  EXPECT_EQ(outcomes(), "+");
+  txn.clear_success();
+  send(api::Command::txn, txn);
+  pb::PutRequest keeping = put_of("k", 65);
+  keeping.set_ignore_value(true);
+  send(api::Command::put, keeping);
+  EXPECT_EQ(outcomes(), "--");
+}
+
+TEST_F(Prefixes, CopiesOfAValueInFlightCountWithItsSize) {
+  boot("k limit=3100B");
+  put("k", 100);
+  outcomes();
+  put("k", 1000);
+  pb::PutRequest keeping = put_of("k", 65);
+  keeping.set_ignore_value(true);
+  for (int i = 0; i < 5; ++i) send(api::Command::put, keeping);
+  EXPECT_EQ(outcomes(), "+++---");
+}
+
+TEST_F(Prefixes, CopiesTakeTurnsByTheSizeOfTheirValue) {
+  w.config.limits.proposed_bytes.value = 1;
+  boot("*/ weight=1");
+  put("a/", 50'000);
+  outcomes();
+  pb::PutRequest keeping = put_of("a/", 66);
+  keeping.set_ignore_value(true);
+  for (int i = 0; i < 10; ++i) send(api::Command::put, keeping, 'a');
+  put("b/", 5000, 10, 'b');
+  EXPECT_LT(in_order().rfind('b'), 12u);
+}
+
+TEST_F(Prefixes, WritesThatNobodyAwaitsTakeNoTurn) {
+  w.config.limits.proposed_bytes.value = 1;
+  boot("*/ weight=1");
+  w.block_apply(900ms);
+  put("a/", 5000, 20, 'a');
+  for (int i = 0; i < 30; ++i)
+    w.member->proposer().propose({w.io, w.clock.now()}, api::Command::put, put_of("b/", 5000).SerializeAsString(),
+                                 [](auto) {});
+  put("b/", 5000, 1, 'b');
+  EXPECT_LT(in_order().find('b'), 4u);
+}
+
+TEST_F(Prefixes, RulesFollowTheFileUnlessItIsWrong) {
+  boot("");
+  for (const auto& [text, expected] :
+       {std::pair("k limit=0B", "-"), {"k limit", "-"}, {"k limit=0B warn", "+"}, {"k limit=0B", "-"}, {"", "+"}}) {
+    file = text;
+    outcomes();
+    put("k", 100);
+    EXPECT_EQ(outcomes(), expected) << text;
+  }
+}
+
+TEST_F(Prefixes, TakeTurnsByBytesAndWeight) {
+  w.config.limits.proposed_bytes.value = 50'000;
+  boot("*/ weight=1\nc/ weight=3");
+  put("a/", 20'000, 40, 'a');
+  put("b/", 5'000, 100, 'b');
+  put("c/", 20'000, 50, 'c');
+  put("other", 100, 1, 'o');
+  const std::string order = in_order();
+  ASSERT_EQ(order.size(), 191u);
+  EXPECT_LT(order.find('o'), 3u);
+  for (const auto& [mark, share] : {std::pair('a', 10), {'b', 40}, {'c', 30}})
+    EXPECT_NEAR(static_cast<double>(std::ranges::count(order.substr(0, 81), mark)), share, 2) << order;
+}
+
+}  // namespace
+}  // namespace holdfast::server
