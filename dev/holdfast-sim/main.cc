@@ -34,7 +34,7 @@ using holdfast::sim::SimReport;
 
 constexpr const char* kUsage =
     R"(usage: holdfast-sim (--seed=N | --seeds=A..B) [--members=N] [--hours=H] [--until=T] [--jobs=N]
-                    [--leases] [--engine] [--direct] [--auth] [--auto] [--backup] [--all-modes] [--require-marks] [--trace]
+                    [--leases] [--engine] [--direct] [--auth] [--auto] [--backup] [--rules] [--all-modes] [--require-marks] [--trace]
        holdfast-sim --check-history=FILE
 Prints a line a run. Exits 1 if something was violated.
 
@@ -101,6 +101,7 @@ std::vector<holdfast::cli::Flag> declare(Flags& f, GivenTexts& given) {
       {"auto", &f.options.auto_membership,
        "--initial-cluster-state=auto: disks are lost, and the wanted members change"},
       {"backup", &f.options.backup, "members back up to a store with faults; moments are restored at the end"},
+      {"rules", &f.options.prefix_rules, "members have rules for prefixes"},
       {"all-modes", &f.all_modes, "the seed chooses among --leases, --engine, --direct, --auth, --auto and --backup"},
       {"require-marks", &f.require_marks, "list how many runs reached each mark (src/base/mark.h); each needs one"},
       {"trace", &f.options.trace, "print what happens on stderr"},
@@ -117,7 +118,8 @@ std::string take_over(const GivenTexts& given, const holdfast::cli::Flags& decla
   if (!given.hours.empty() && !parse_time(given.hours, kHour, flags.options.chaos)) return "--hours is out of range";
   if (!given.until.empty() && !parse_time(given.until, kSecond, flags.options.until)) return "--until is out of range";
   flags.options.members = static_cast<decltype(flags.options.members)>(given.members);
-  for (const char* name : {"members", "hours", "leases", "engine", "direct", "auth", "auto", "backup", "all-modes"})
+  for (const char* name :
+       {"members", "hours", "leases", "engine", "direct", "auth", "auto", "backup", "rules", "all-modes"})
     if (const holdfast::cli::Flag& flag = *holdfast::cli::find_flag(declared, name); flag.changed)
       flags.repeated += " --" + flag.name + (flag.value() == "true" ? "" : "=" + flag.value());
   if (flags.engine && flags.repeated != " --engine") return "--engine can't be used with the flags for clusters";

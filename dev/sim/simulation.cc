@@ -13,6 +13,7 @@
 #include "sim/linearizability.h"
 #include "sim/rights.h"
 #include "sim/simulated_backup.h"
+#include "sim/usage_check.h"
 #include "sim/watch_clients.h"
 #include "sim/workload.h"
 
@@ -87,6 +88,10 @@ Knobs knobs_of(Random& random, const SimOptions& options) {
   draw_watches(random, knobs);
   if (options.auth) draw_tokens(random, knobs.config);
   if (options.auto_membership) draw_auto(random, knobs);
+  if (options.prefix_rules) {
+    knobs.config.first_prefix_rules = "k1 limit=5kB\nk2 weight=0.1\nk3 weight=10";
+    knobs.config.limits.proposed_bytes.value = 1 + random.below(3000);
+  }
   return knobs;
 }
 
@@ -211,6 +216,7 @@ void Simulation::add_digest(Machine& machine) {
   if (!hash.ok()) return;
   require(digests_.add(machine.id(), hash->hash_revision.value, hash->compact_revision.value, hash->hash), "state");
   scheduler_.note(hash->hash);
+  if (!machine.expects_damage) require(check_usage(*store, *machine.member().backend()), "usage");
 }
 
 bool Simulation::agree() const {

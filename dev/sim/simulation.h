@@ -19,6 +19,7 @@ struct SimOptions {
   bool direct = false;             // clients call the members directly, without the client library
   bool auth = false;               // clients log in, and their rights change; not with `direct`
   bool auto_membership = false;    // --initial-cluster-state=auto, with lost disks and changing lists
+  bool prefix_rules = false;       // writes take turns, and one prefix has a limit
   bool backup = false;             // the members back up to a store with faults
 };
 
