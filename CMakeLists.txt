@@ -43,7 +43,7 @@ endforeach()
 foreach(library IN LISTS HOLDFAST_CLIENT_LIBRARIES)
   target_compile_options(holdfast_${library} PRIVATE -fPIC -fno-semantic-interposition)
 endforeach()
-foreach(folder apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-bench
+foreach(folder apps/console apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-bench
                dev/sim dev/holdfast-sim dev/raft-transcript dev/microbench)
   add_subdirectory(${folder})
 endforeach()

@@ -2,7 +2,7 @@ add_library(holdfast_main OBJECT
   client_ports.cc discovery_client.cc inspection.cc limits.cc main.cc member_backup.cc member_settings.cc peer_check.cc peer_side.cc
   profile_endpoints.cc protection.cc proxy_command.cc running_server.cc self_restart.cc start_check.cc tcp_gateway.cc
   web_console.cc)
-set(libraries server backup s3 rpc gateway tracing proxy net http grpc peer os config cli)
+set(libraries server backup s3 rpc gateway tracing proxy net http grpc peer os config cli console)
 list(TRANSFORM libraries PREPEND holdfast_)
 target_link_libraries(holdfast_main PUBLIC holdfast_flags ${libraries})
 target_include_directories(holdfast_main PRIVATE ${CMAKE_SOURCE_DIR})
@@ -18,14 +18,3 @@ holdfast_ship(holdfast)
 if(HOLDFAST_BUILD_TESTS OR HOLDFAST_BUILD_MICROBENCHMARKS)
   holdfast_app(holdfast-dynamic DEPENDS main)
 endif()
-
-# The web console is compiled into the server.
-file(GLOB console_files CONFIGURE_DEPENDS console/*)
-add_custom_command(OUTPUT console_files.inc
-  COMMAND ${CMAKE_COMMAND} -DFOLDER=${CMAKE_CURRENT_SOURCE_DIR}/console -DOUTPUT=console_files.inc
-          -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-  DEPENDS ${console_files} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
-add_custom_target(console_files DEPENDS console_files.inc)
-add_dependencies(holdfast_main console_files)
-add_dependencies(generated_sources console_files)
-target_include_directories(holdfast_main PRIVATE ${CMAKE_CURRENT_BINARY_DIR})

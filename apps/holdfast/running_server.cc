@@ -198,6 +198,7 @@ struct RunningServer::Parts {
   // Both are null without --enable-distributed-tracing.
   std::unique_ptr<SpanOutput> spans;
   std::unique_ptr<tracing::CallTracer> tracer;
+  std::unique_ptr<rpc::ClusterHistory> history;
   std::unique_ptr<rpc::MonitorService> monitor;
   std::unique_ptr<grpc::GrpcServer> grpc;
   std::unique_ptr<gateway::Gateway> gateway;
@@ -414,7 +415,8 @@ absl::Status RunningServer::open_member() {
   w.apply.post([&, done = opened.opener()]() mutable {
     auto member = server::Member::open(
         w.settings, {clock_, w.random, w.secrets, w.files, process_, w.faults, w.metrics, log_},
-        {w.raft, w.wal, w.apply, w.backend, w.bulk, w.timers, readers, passwords, [&w] { return w.apply.cpu_time(); }},
+        {w.raft, w.wal, w.apply, w.backend, w.bulk, w.timers, readers, passwords, [&w] { return w.apply.cpu_time(); },
+         &w.inspector},
         [&](const std::string& path) {
           return backend::open_lmdb_engine(
               {.path = path, .sync = w.settings.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes}, w.files,
@@ -663,12 +665,44 @@ void RunningServer::open_monitor() {
     if (w.backup) w.backup->describe(*response.mutable_backup());
     response.set_protection(describe_protection(config_, users_and_roles(w.member->authenticator()), w.files).text);
   };
-  w.monitor = std::make_unique<rpc::MonitorService>(rpc::MonitorService::Parts{
-      w.services->rpc(), w.member->info(), w.member->lessor(), w.member->permissions(), *w.watch, *w.traffic,
-      w.io.at(0), w.peers->remote(), log_, std::move(inspect), w.inspector, w.member->proposer(),
-      w.member->operations(), [&w] { return w.member->status(); },
-      [&w](int64_t time) { return w.member->revision_at(time); },
-      [&w] { return w.backup ? w.backup->uploader().state().history : ""; }});
+  const auto durations = [&w](const std::string& name, const env::Labels& labels) {
+    const auto [seconds, count] = w.metrics.total_of(name, labels);
+    return rpc::ClusterHistory::Durations{seconds, count};
+  };
+  w.history = std::make_unique<rpc::ClusterHistory>(rpc::ClusterHistory::Parts{
+      w.io.at(0), w.member->info(), *w.traffic, w.peers->remote(), [&w] { return w.member->status(); },
+      [&w](const startup::MemberLoad& load) { w.member->publish_load(load); },
+      [durations] { return durations("etcd_disk_wal_fsync_duration_seconds", {}); },
+      [durations](MemberId id) {
+        return durations("etcd_network_peer_round_trip_time_seconds", {{"To", fmt::format("{:x}", id.value)}});
+      }});
+  const auto console_metrics = [&w] {
+    if (w.backup) w.backup->uploader().state();  // sets the age
+    std::string text;
+    for (const char* name : kConsoleMetrics) text += w.metrics.render(name);
+    return text;
+  };
+  w.monitor = std::make_unique<rpc::MonitorService>(
+      rpc::MonitorService::Parts{w.services->rpc(),
+                                 w.member->info(),
+                                 w.member->lessor(),
+                                 w.member->permissions(),
+                                 *w.watch,
+                                 *w.traffic,
+                                 w.io.at(0),
+                                 w.peers->remote(),
+                                 log_,
+                                 std::move(inspect),
+                                 w.inspector,
+                                 w.member->proposer(),
+                                 w.member->operations(),
+                                 [&w] { return w.member->status(); },
+                                 [&w](int64_t time) { return w.member->revision_at(time); },
+                                 [&w] { return w.backup ? w.backup->uploader().state().history : ""; },
+                                 w.member->readers(),
+                                 w.member->prefix_quotas(),
+                                 *w.history,
+                                 console_metrics});
   w.monitor->register_on(*w.grpc);
 }
 
@@ -679,8 +713,10 @@ std::string RunningServer::metrics_page(MetricsPort port) {
                                (config_.enable_grpc_gateway || config_.listen_client_http_urls.empty());
   if (w.backup) w.backup->uploader().state();  // sets the age
   os::PrometheusMetrics traffic;
-  if (config_.traffic_metrics == "always" || (config_.traffic_metrics == "auto" && keys_are_public))
-    rpc::export_traffic(w.traffic->report(), traffic);
+  const bool names_prefixes =
+      config_.traffic_metrics == "always" || (config_.traffic_metrics == "auto" && keys_are_public);
+  if (names_prefixes) rpc::export_traffic(w.traffic->report(), traffic);
+  w.member->prefix_quotas().export_to(traffic, names_prefixes);
   return w.metrics.render() + traffic.render();
 }
 
@@ -727,6 +763,7 @@ void RunningServer::on_ready() {
       log_.info("serving client traffic insecurely; this is strongly discouraged!",
                 {{"traffic", traffic}, {"address", port.address}});
   }
+  log_console_address(config_, w.client_ports, log_);
   log_.info("ready to serve client requests");
   w.inspector.post([&w, this] {
     const Protection protection = describe_protection(config_, users_and_roles(w.member->authenticator()), w.files);

@@ -17,6 +17,7 @@
 #include "absl/strings/str_split.h"
 #include "apps/holdfastctl/diagnosis.h"
 #include "apps/holdfastctl/http_page.h"
+#include "apps/holdfastutl/du_command.h"
 #include "base/errors.h"
 #include "config/url.h"
 #include "fmt/format.h"
@@ -156,6 +157,12 @@ absl::Status inspect_member(CommandContext& session, MemberReport& report) {
   auto inspection = session.client().call(holdfastpb::InspectRequest(), call);
   if (!inspection.ok()) return inspection.status();
   report.inspection = *std::move(inspection);
+  if (report.status.errors().empty() &&
+      (report.status.dbsizequota() <= 0 || report.status.dbsize() < report.status.dbsizequota() / 2))
+    return absl::OkStatus();
+  report.usage = session.client()
+                     .call(utl::DuOptions{.rows = 3, .revised_keys = 1}.request(""), call)
+                     .value_or(holdfastpb::UsageResponse());
   return absl::OkStatus();
 }
 
@@ -442,15 +449,20 @@ ClusterReport survey_members(CommandContext& session) {
   return report;
 }
 
-ClusterReport collect_report(CommandContext& session) {
-  session.client();
-  choose_endpoint_for_login(session, session.client_options());
+ClusterReport inspect_members(CommandContext& session) {
   ClusterReport report = survey_members(session);
   if (!report.error.ok()) return report;
   for_all(report.members, [&](MemberReport& each) {
     if (each.answers()) each.inspection_error = with_cause(inspect_member(session, each));
   });
-  compare_data(session, report);
+  return report;
+}
+
+ClusterReport collect_report(CommandContext& session) {
+  session.client();
+  choose_endpoint_for_login(session, session.client_options());
+  ClusterReport report = inspect_members(session);
+  if (report.error.ok()) compare_data(session, report);
   return report;
 }
 

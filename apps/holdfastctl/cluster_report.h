@@ -29,6 +29,18 @@ constexpr holdfast::client::Method<HashStateResponse> method_of(const HashStateR
 constexpr holdfast::client::Method<RevisionAtResponse> method_of(const RevisionAtRequest*) {
   return {"/holdfastpb.Monitor/RevisionAt"};
 }
+constexpr holdfast::client::Method<OverviewResponse> method_of(const OverviewRequest*) {
+  return {"/holdfastpb.Monitor/Overview"};
+}
+constexpr holdfast::client::Method<UsageResponse> method_of(const UsageRequest*) {
+  return {"/holdfastpb.Monitor/Usage"};
+}
+constexpr holdfast::client::Method<HistoryResponse> method_of(const HistoryRequest*) {
+  return {"/holdfastpb.Monitor/History"};
+}
+constexpr holdfast::client::Method<DecodeResponse> method_of(const DecodeRequest*) {
+  return {"/holdfastpb.Monitor/Decode"};
+}
 }  // namespace holdfastpb
 
 namespace holdfast::ctl {
@@ -52,6 +64,7 @@ struct MemberReport {
   // Empty for a member of etcd, and after `inspection_error`.
   holdfastpb::InspectResponse inspection;
   holdfastpb::TopResponse top;
+  holdfastpb::UsageResponse usage;  // the largest prefixes, if the database may be full
   absl::Status inspection_error;
 
   std::string starting;  // what /readyz says that it waits for; empty once it serves
@@ -86,6 +99,8 @@ struct ClusterReport {
 
 // Asks all members at the same time. Takes at most a few times --command-timeout.
 ClusterReport collect_report(CommandContext& session);
+// The same without the comparison of their data, which reads all of it.
+ClusterReport inspect_members(CommandContext& session);
 // Finds out only which members run, make progress and reach each other. It reads none of their data.
 ClusterReport survey_members(CommandContext& session);
 

@@ -31,6 +31,10 @@ cli::Command snapshot_command(CommandContext& session);
 cli::Command downgrade_command(CommandContext& session);
 cli::Command doctor_command(CommandContext& session);
 cli::Command top_command(CommandContext& session);
+cli::Command du_command(CommandContext& session);
+cli::Command console_command(CommandContext& session);
+// Returns what `doctor --write-out=json` prints, without comparing the members' data.
+std::string quick_diagnosis_json(CommandContext& session);
 
 cli::Command lock_command(CommandContext& session);
 cli::Command elect_command(CommandContext& session);

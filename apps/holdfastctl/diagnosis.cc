@@ -7,6 +7,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
 #include "api/etcd_rules.h"
+#include "apps/holdfastutl/du_command.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -42,6 +43,7 @@ class Examination {
       check_old_etcds();
       check_clocks();
       check_voters();
+      check_rules();
     }
     for (const MemberReport& member : cluster_.members) {
       check_certificates(member);  // may be why it doesn't answer
@@ -85,6 +87,61 @@ class Examination {
                        command_(fmt::format("compaction --physical {}", revision)), command_("defrag --cluster"));
   }
 
+  // Returns sentences with a space before each, or nothing if no member of Holdfast has told.
+  std::string largest_prefixes() const {
+    const auto told = members([](const MemberReport& m) { return !m.usage.rows().empty(); });
+    if (told.empty()) return "";
+    std::vector<std::string> rows;
+    for (const holdfastpb::UsageRow& row : told.front()->usage.rows())
+      rows.push_back(fmt::format("{} ({}, of which {} is history)", go_quote(abbreviate(row.name(), 100)),
+                                 human_bytes(row.live_bytes() + row.history_bytes()),
+                                 human_bytes(row.history_bytes())));
+    std::string text = fmt::format(" Most is in {}.", fmt::join(rows, ", "));
+    for (const holdfastpb::UsageRow& key : told.front()->usage.most_revised())
+      text += fmt::format(" The key {} has {} revisions.", go_quote(abbreviate(key.name(), 100)), key.revisions());
+    return fmt::format("{} {} shows more.", text, command_("du", told.front()->endpoint));
+  }
+
+  void check_rules() {
+    std::map<std::string, std::vector<std::string>> by_digest;
+    std::map<std::string, const holdfastpb::InspectResponse::Rule*> full;
+    for (const MemberReport* member :
+         members([](const MemberReport& m) { return m.answers() && m.inspection_error.ok(); })) {
+      const holdfastpb::InspectResponse& told = member->inspection;
+      by_digest[told.rules_digest()].push_back(member->name() + (told.version().empty() ? " (etcd)" : ""));
+      if (!told.rules_error().empty())
+        add(Severity::warning, "rules-invalid",
+            fmt::format("{} can't use its --prefix-quotas-file: {}.", member->name(), told.rules_error()),
+            "Its last valid rules stay, but it wouldn't start again.", "Correct the file. That needs no restart.");
+      for (const auto& rule : told.full_rules())
+        if (rule.refuses() || !full.contains(rule.pattern())) full[rule.pattern()] = &rule;
+    }
+    std::vector<std::string> groups;
+    groups.reserve(by_digest.size());
+    for (const auto& [digest, names] : by_digest)
+      groups.push_back(fmt::format("{} on {}", digest.empty() ? "none" : "digest " + digest, fmt::join(names, ", ")));
+    if (groups.size() > 1)
+      add(Severity::warning, "rules-differ",
+          fmt::format("The members have different rules for prefixes: {}.", fmt::join(groups, "; ")),
+          "A write is checked only by the member that gets it from the client.",
+          "Give all members the same --prefix-quotas-file, and keep clients away from members of etcd.");
+    for (const auto& [pattern, rule] : full) {
+      const std::string& prefix = rule->fullest_prefix().empty() ? pattern : rule->fullest_prefix();
+      const bool is_plain = utl::printable_key(prefix) == prefix && !prefix.starts_with('-') &&
+                            prefix.find_first_of("`*") == std::string::npos;
+      add(Severity::warning, "prefix-full",
+          fmt::format("{} uses {} of its limit of {}.", go_quote(abbreviate(prefix, 100)), human_bytes(rule->bytes()),
+                      human_bytes(rule->limit_bytes())),
+          fmt::format("The rule {} {}.", pattern,
+                      rule->only_warns() ? "only warns"
+                      : rule->refuses()  ? "has refused writes in the last two minutes"
+                                         : "will refuse writes that don't fit"),
+          fmt::format("See what fills it with {}, and raise the limit. History and deleted keys count until they are "
+                      "compacted.",
+                      command_(is_plain ? "du " + shell_word(prefix) : "du")));
+    }
+  }
+
   void check_alarms() {
     absl::StatusOr<pb::AlarmResponse> listed = absl::UnavailableError("no voting member with a leader answers");
     for (const MemberReport& member : cluster_.members)
@@ -100,7 +157,7 @@ class Examination {
       if (alarm.alarm() == pb::NOSPACE)
         add(Severity::critical, "no-space",
             fmt::format("The database or the disk of member {:x} is full.", alarm.memberid()),
-            "The cluster rejects all writes that need space.",
+            "The cluster rejects all writes that need space." + largest_prefixes(),
             "If its disk is full, free some of it. Otherwise: " + advice_to_make_room() + disarm);
       if (alarm.alarm() == pb::CORRUPT)
         add(Severity::critical, "corrupt", fmt::format("Member {:x} has other data than the others.", alarm.memberid()),
@@ -248,7 +305,7 @@ class Examination {
       add(used >= kQuotaCritical ? Severity::critical : Severity::warning, "nearly-full",
           fmt::format("The database of {} fills {:.0f} % of its quota ({}).", member.name(), used * 100,
                       human_bytes(static_cast<int64_t>(quota))),
-          "At 100 %, the cluster rejects writes.", advice_to_make_room());
+          "At 100 %, the cluster rejects writes." + largest_prefixes(), advice_to_make_room());
     const int64_t unused = status.dbsize() - status.dbsizeinuse();
     const int64_t tolerated = quota > 0 ? std::min(kUnusedBytes, static_cast<int64_t>(quota / 4)) : kUnusedBytes;
     if (unused > tolerated && unused > status.dbsizeinuse())

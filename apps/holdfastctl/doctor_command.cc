@@ -164,6 +164,11 @@ void examine_cluster(CommandContext& session, const std::string& bundle, uint64_
 
 }  // namespace
 
+std::string quick_diagnosis_json(CommandContext& session) {
+  const ClusterReport report = inspect_members(session);
+  return to_json(report, diagnose(report, advice_command_of(session, report)));
+}
+
 cli::Command doctor_command(CommandContext& session) {
   const auto bundle = std::make_shared<std::string>();
   const auto flood_rate = std::make_shared<uint64_t>(kDefaultFloodRate);

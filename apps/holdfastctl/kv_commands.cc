@@ -3,10 +3,13 @@
 #include <memory>
 
 #include "absl/strings/ascii.h"
+#include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/kv_requests.h"
+#include "apps/holdfastutl/du_command.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "rpc/value_text.h"
 
 namespace holdfast::ctl {
 
@@ -21,14 +24,32 @@ pb::RangeResponse get_in_parts(CommandContext& session, const pb::RangeRequest& 
   return all;
 }
 
-void get(CommandContext& session, const GetOptions& options, const cli::Arguments& arguments) {
+struct DecodeOptions {
+  bool decodes = false, shows_secrets = false;
+};
+
+void decode_values(pb::RangeResponse& response, rpc::Secrets secrets) {
+  constexpr size_t kTextBytesMax = 64 << 20;
+  for (auto& pair : *response.mutable_kvs()) {
+    const rpc::DecodedValue decoded = rpc::decode_value(pair.key(), pair.value(), secrets, kTextBytesMax);
+    pair.set_value(decoded.is_hidden ? "(a secret; --show-secrets prints it)" : decoded.text);
+  }
+}
+
+void get(CommandContext& session, const GetOptions& options, const DecodeOptions& decode,
+         const cli::Arguments& arguments) {
   const pb::RangeRequest request = get_request(options, arguments);
   if (options.count_only && session.format() != Format::fields)
     refuse_arguments("--count-only is only for `--write-out=fields`");
   if (options.values_only && session.format() != Format::simple)
     refuse_arguments("print-value-only is only for `--write-out=simple`");
+  if (decode.decodes && (session.format() != Format::simple || session.options().hex))
+    refuse_arguments("--decode is only for `--write-out=simple`, without --hex");
+  if (decode.shows_secrets && !decode.decodes) refuse_arguments("--show-secrets is only for --decode");
   require_format<pb::RangeResponse>(session.format());
-  const pb::RangeResponse response = options.stream ? get_in_parts(session, request) : session.call(request);
+  pb::RangeResponse response = options.stream ? get_in_parts(session, request) : session.call(request);
+  if (decode.decodes && !options.keys_only)
+    decode_values(response, decode.shows_secrets ? rpc::Secrets::shown : rpc::Secrets::hidden);
   const Show show = options.values_only ? Show::value : Show::key_and_value;
   session.print(response, [&] { return simple_text(response, session.options().hex, show); });
 }
@@ -45,7 +66,13 @@ cli::Command get_command(CommandContext& session) {
   command.description = "Print a key and its value, or all keys from <key> up to, but not including [range_end].";
   command.group = kKeyValueGroup;
   command.flags = get_flags(*options);
-  command.run = [&session, options](const cli::Arguments& arguments) { get(session, *options, arguments); };
+  const auto decode = std::make_shared<DecodeOptions>();
+  command.flags.emplace_back("decode", &decode->decodes,
+                             "make JSON and the values of Kubernetes readable, and hide secrets");
+  command.flags.emplace_back("show-secrets", &decode->shows_secrets, "with --decode, print secrets too");
+  command.run = [&session, options, decode](const cli::Arguments& arguments) {
+    get(session, *options, *decode, arguments);
+  };
   command.complete = [&session](const cli::Arguments&, const std::string& typed) { return list_keys(session, typed); };
   return command;
 }
@@ -85,6 +112,34 @@ cli::Command delete_command(CommandContext& session) {
   command.run = [&session, options](const cli::Arguments& arguments) {
     session.show(delete_request(*options, arguments),
                  [&](const pb::DeleteRangeResponse& response) { return simple_text(response, session.options().hex); });
+  };
+  command.complete = [&session](const cli::Arguments&, const std::string& typed) { return list_keys(session, typed); };
+  return command;
+}
+
+cli::Command du_command(CommandContext& session) {
+  const auto options = std::make_shared<utl::DuOptions>();
+  cli::Command command;
+  command.usage = "du [options] [prefix]";
+  command.summary = "Show which prefixes fill the database";
+  command.description =
+      R"(Show the largest folders and keys under a prefix, and the keys with most revisions. A revision counts
+its key, its value and 64 bytes. History is what a compaction would free. With authentication,
+this needs the permission to read the whole prefix.)";
+  command.group = kClusterGroup;
+  command.flags = options->flags();
+  command.run = [&session, options](const cli::Arguments& arguments) {
+    if (arguments.size() > 1) refuse_arguments("du takes at most one prefix");
+    const Format format = session.format();
+    if (format == Format::fields || format == Format::protobuf) refuse_format(format);
+    const holdfastpb::UsageRequest request = options->request(arguments.empty() ? "" : arguments[0]);
+    auto usage = session.client().call(request, session.short_call());
+    for (const std::string& endpoint : session.endpoints(false))
+      if (absl::IsUnimplemented(usage.status())) usage = session.client().call(request, session.short_call(endpoint));
+    if (absl::IsUnimplemented(usage.status()))
+      throw cli::Exit{cli::kExitError, "only members of Holdfast 0.2 or later count by prefix",
+                      "Save a snapshot, and run `holdfastutl du` on it."};
+    write((format == Format::json ? utl::usage_json : utl::usage_text)(session.value(std::move(usage))));
   };
   command.complete = [&session](const cli::Arguments&, const std::string& typed) { return list_keys(session, typed); };
   return command;

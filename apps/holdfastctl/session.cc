@@ -35,7 +35,8 @@ constexpr Advice kAdvice[] = {
     {EtcdError::auth_failed, "Check --user and --password."},
     {EtcdError::root_user_not_exist, "Create it with `{0} user add root`."},
     {EtcdError::no_space,
-     "Delete keys or raise the server's --quota-backend-bytes. Then run `{0} compaction`, `{0} defrag` and "
+     "`{0} doctor` says whether the database or only the key's prefix is full, and `{0} du` what fills it. For the "
+     "database, delete keys or raise the server's --quota-backend-bytes. Then run `{0} compaction`, `{0} defrag` and "
      "`{0} alarm disarm`."},
     {EtcdError::corrupt, "`{0} endpoint hashkv --cluster` shows which member differs."},
     {EtcdError::compacted, "`{0} get KEY -w fields` shows the current revision."},

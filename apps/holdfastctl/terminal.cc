@@ -210,4 +210,36 @@ void ProgressLine::show(std::string_view text) {
   fmt::print(stderr, "{}{}", kClearLine, text);
 }
 
+Keyboard::Keyboard() { is_terminal_ = is_active() && tcgetattr(STDIN_FILENO, &saved_) == 0; }
+
+bool Keyboard::is_active() const {
+  const pid_t foreground = tcgetpgrp(STDIN_FILENO);
+  return is_terminal_ && (foreground <= 0 || foreground == getpgrp());
+}
+
+void Keyboard::restore() const {
+  if (is_active()) tcsetattr(STDIN_FILENO, TCSANOW, &saved_);
+}
+
+char Keyboard::next(std::chrono::nanoseconds timeout) {
+  // Set each time, because a shell resets it at Ctrl-Z.
+  termios raw = saved_;
+  raw.c_lflag &= ~static_cast<tcflag_t>(ICANON | ECHO);
+  raw.c_cc[VMIN] = 1;
+  if (is_active()) tcsetattr(STDIN_FILENO, TCSANOW, &raw);
+  const auto read_byte = [this](int64_t milliseconds) {
+    pollfd input{is_active() ? STDIN_FILENO : -1, POLLIN, 0};
+    char byte = 0;
+    if (poll(&input, 1, static_cast<int>(std::clamp<int64_t>(milliseconds, 0, INT32_MAX))) == 1 &&
+        read(STDIN_FILENO, &byte, 1) != 1)
+      byte = 'q';
+    return byte;
+  };
+  constexpr int kSequenceMs = 50;
+  const char key = read_byte(std::chrono::ceil<std::chrono::milliseconds>(timeout).count());
+  if (key != '\x1b' || read_byte(kSequenceMs) == 0) return key;
+  const char arrow = read_byte(kSequenceMs);
+  return arrow >= 'A' && arrow <= 'D' ? "kjlh"[arrow - 'A'] : '\0';
+}
+
 }  // namespace holdfast::ctl

@@ -1,6 +1,8 @@
-// run_program() runs a child process, Interruption lets a command finish its work after a signal, and ProgressLine
-// shows its progress on the terminal.
+// run_program() runs a child process, Interruption lets a command finish its work after a signal, ProgressLine
+// shows its progress on the terminal, and Keyboard reads single keys.
 #pragma once
+
+#include <termios.h>
 
 #include <atomic>
 #include <chrono>
@@ -68,6 +70,23 @@ class ProgressLine {
   const bool on_terminal_;
   std::chrono::steady_clock::time_point next_{};
   bool visible_ = false;
+};
+
+// Reads keys from standard input without echo, if that is a terminal with this process in its foreground.
+class Keyboard {
+ public:
+  Keyboard();
+  ~Keyboard() { restore(); }
+  Keyboard(const Keyboard&) = delete;
+
+  bool is_active() const;
+  // Returns a key, or 0 after the timeout. The arrows are h, j, k and l, and the end of the input is q.
+  char next(std::chrono::nanoseconds timeout);
+  void restore() const;  // any thread
+
+ private:
+  termios saved_{};
+  bool is_terminal_ = true;
 };
 
 }  // namespace holdfast::ctl

@@ -3,13 +3,16 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <csignal>
 #include <future>
 #include <map>
 #include <memory>
 #include <set>
 
+#include "absl/strings/escaping.h"
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
+#include "apps/holdfastutl/du_command.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "json/reader.h"
@@ -19,7 +22,7 @@ namespace holdfast::ctl {
 namespace {
 
 struct TopOptions {
-  bool cluster = false;
+  bool cluster = false, wide = false;
   env::Duration interval = std::chrono::seconds(2);
   uint64_t count = 0;
   uint64_t limit = 0;
@@ -85,14 +88,15 @@ struct TopTable {
 
 struct TopFrame {
   std::set<uint64_t> members;
+  std::string endpoint;                        // one that has answered
   std::map<std::string, absl::Status> errors;  // by endpoint
   TopTable prefixes{TopIn::prefixes}, clients{TopIn::clients};
 };
 
-TopFrame ask_for_frame(CommandContext& session, const std::vector<std::string>& endpoints) {
+TopFrame ask_for_frame(CommandContext& session, const std::vector<std::string>& endpoints, env::Duration timeout) {
   std::vector<std::future<absl::StatusOr<holdfastpb::TopResponse>>> answers;
   for (const std::string& endpoint : endpoints) {
-    const client::CallOptions options{.timeout = session.options().command_timeout, .endpoint = endpoint};
+    const client::CallOptions options{.timeout = timeout, .endpoint = endpoint};
     answers.push_back(std::async(std::launch::async, [&client = session.client(), options] {
       return client.call(holdfastpb::TopRequest(), options);
     }));
@@ -102,6 +106,7 @@ TopFrame ask_for_frame(CommandContext& session, const std::vector<std::string>& 
     const auto answer = answers[i].get();
     if (!answer.ok()) frame.errors[endpoints[i]] = answer.status();
     if (!answer.ok() || !frame.members.insert(answer->member_id()).second) continue;  // it may have several URLs
+    frame.endpoint = endpoints[i];
     const double seconds = answer->window_ms() / 1e3;
     for (const TopRow& row : answer->prefixes()) frame.prefixes.add(row, seconds);
     for (const TopRow& row : answer->clients()) frame.clients.add(row, seconds);
@@ -122,35 +127,78 @@ std::string top_cell(double value, TopUnit unit) {
   return value >= 1 ? fmt::format("{:.1f} s", value) : fmt::format("{:.{}f} ms", value * 1e3, value < 0.01 ? 2 : 0);
 }
 
-std::string top_table_text(const TopTable& table, size_t name_width, size_t width) {
+// Keeps the end of a long name, where names differ.
+std::string fitted(std::string_view name, size_t width) {
+  if (name.size() <= width) return fmt::format("{:<{}}", name, width);
+  name.remove_prefix(name.size() - width + 2);
+  while (!name.empty() && utf8_length(name) == 0) name.remove_prefix(1);
+  return fmt::format("..{:<{}}", name, width - 2);
+}
+
+// Reverses go_quote(). In C, a \x also takes the digits after its two.
+std::string unescaped(std::string_view name) {
+  std::string bytes;
+  for (size_t length = 0; !name.empty(); name.remove_prefix(std::min(length, name.size()))) {
+    length = name.starts_with("\\x")   ? 4
+             : name.starts_with("\\u") ? 6
+             : name.starts_with("\\U") ? 10
+             : name[0] == '\\'         ? 2
+                                       : 1;
+    if (std::string piece; absl::CUnescape(std::string(name.substr(0, length)), &piece)) bytes += piece;
+  }
+  return bytes;
+}
+
+struct TopLayout {
+  size_t width = 80;
+  size_t order = 0;            // in kTopColumns
+  size_t selected = SIZE_MAX;  // among the prefixes
+};
+
+std::string as_line(const std::string& text, bool is_selected) {
+  return is_selected ? "\x1b[7m" + text + "\x1b[m\n" : text + "\n";
+}
+
+std::string top_table_text(const TopTable& table, size_t name_width, const TopLayout& layout) {
   constexpr size_t kCellWidth = 8;
+  std::vector<size_t> columns;
+  for (size_t i = 0; i < std::size(kTopColumns); ++i) {
+    if (!table.has(i)) continue;
+    if (name_width + (columns.size() + 1) * kCellWidth <= layout.width)
+      columns.push_back(i);
+    else if (i == layout.order && !columns.empty())
+      columns.back() = i;
+  }
+  const size_t rest = layout.width - name_width - columns.size() * kCellWidth;
   const auto line_text = [&](std::string_view name, const auto& cell, std::string_view example) {
-    std::string text = fmt::format("{0:<{1}.{1}}", name, name_width);
-    size_t used = name_width;
-    for (size_t i = 0; i < std::size(kTopColumns); ++i)
-      if (table.has(i) && (used += kCellWidth) <= width) text += fmt::format(" {:>{}}", cell(i), kCellWidth - 1);
-    if (table.kind == TopIn::clients && used + 2 * kCellWidth < width)
-      text += fmt::format("  {:.{}}", example, width - used - 2);
-    return text + "\n";
+    std::string text = fitted(name, name_width);
+    for (const size_t i : columns) text += fmt::format(" {:>{}}", cell(i), kCellWidth - 1);
+    if (table.kind == TopIn::clients && rest > 2 * kCellWidth) text += fmt::format("  {:.{}}", example, rest - 2);
+    return text;
   };
-  std::string text = "\n" + line_text(
-                                table.kind == TopIn::clients ? "CLIENT" : "PREFIX",
-                                [](size_t i) { return kTopColumns[i].title; }, "FOR EXAMPLE");
-  for (const TopLine& line : table.lines)
-    text += line_text(line.name, [&](size_t i) { return top_cell(line.values[i], kTopColumns[i].unit); }, line.example);
+  std::string text = "\n" +
+                     line_text(
+                         table.kind == TopIn::clients ? "CLIENT" : "PREFIX",
+                         [](size_t i) { return kTopColumns[i].title; }, "FOR EXAMPLE") +
+                     "\n";
+  for (size_t row = 0; const TopLine& line : table.lines)
+    text +=
+        as_line(line_text(
+                    line.name, [&](size_t i) { return top_cell(line.values[i], kTopColumns[i].unit); }, line.example),
+                table.kind == TopIn::prefixes && row++ == layout.selected);
   return text;
 }
 
-std::string top_text(const TopFrame& frame, const TopOptions& options, size_t width) {
+std::string top_text(const TopFrame& frame, const TopLayout& layout) {
   std::string text = fmt::format("{} {}, the last 5 to 10 seconds, sorted by {}\n", frame.members.size(),
-                                 frame.members.size() == 1 ? "member" : "members", options.sort);
+                                 frame.members.size() == 1 ? "member" : "members", kTopColumns[layout.order].name);
   for (const auto& [endpoint, status] : frame.errors)
-    text += fmt::format("{:.{}}\n", top_error(endpoint, status), width);
+    text += fmt::format("{:.{}}\n", top_error(endpoint, status), layout.width);
   size_t name_width = std::string_view("PREFIX").size();
   for (const TopTable* table : {&frame.prefixes, &frame.clients})
     for (const TopLine& line : table->lines) name_width = std::max(name_width, line.name.size());
-  name_width = std::min(name_width, width * 2 / 5);
-  return text + top_table_text(frame.prefixes, name_width, width) + top_table_text(frame.clients, name_width, width);
+  name_width = std::min(name_width, layout.width * 2 / 5);
+  return text + top_table_text(frame.prefixes, name_width, layout) + top_table_text(frame.clients, name_width, layout);
 }
 
 std::string top_json(const TopFrame& frame) {
@@ -173,17 +221,150 @@ std::string top_json(const TopFrame& frame) {
   return text + "]}\n";
 }
 
-// Replaces what the terminal shows by as much of the frame as fits.
-void draw_top(TopFrame frame, const TopOptions& options) {
+winsize screen_size() {
   winsize size{};
-  if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) != 0 || size.ws_row == 0) size = {.ws_row = 24, .ws_col = 80};
-  const size_t headings = 6 + frame.errors.size();
-  auto &prefixes = frame.prefixes.lines, &clients = frame.clients.lines;
-  while (prefixes.size() + clients.size() > 2 && prefixes.size() + clients.size() + headings > size.ws_row)
-    (prefixes.size() > clients.size() ? prefixes : clients).pop_back();
-  constexpr const char* kClearScreen = "\x1b[H\x1b[J";
-  write(kClearScreen + top_text(frame, options, size.ws_col));
+  if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) != 0 || size.ws_row == 0) return {.ws_row = 24, .ws_col = 80};
+  return {.ws_row = std::max<uint16_t>(size.ws_row, 8), .ws_col = std::max<uint16_t>(size.ws_col, 50)};
 }
+
+TopFrame sorted_frame(TopFrame frame, size_t order, uint64_t limit) {
+  for (TopTable* table : {&frame.prefixes, &frame.clients}) {
+    std::ranges::stable_sort(table->lines, std::greater(), [&](const TopLine& line) { return line.values[order]; });
+    if (limit > 0 && table->lines.size() > limit) table->lines.resize(limit);
+  }
+  return frame;
+}
+
+// Shows the frames in a terminal, and follows the user's keys. Requests are counted only by short prefixes, so within one,
+// it shows how fast the revisions of each folder grow.
+class TopScreen {
+ public:
+  TopScreen(CommandContext& session, const TopOptions& options, size_t order)
+      : session_(session), options_(options), order_(order) {}
+  ~TopScreen() { write(kClearLine); }
+
+  // Returns false if the user quits.
+  bool show(TopFrame frame, env::Duration time) {
+    frame_ = std::move(frame);
+    read_folder();
+    for (const auto end = session_.client().now() + time;;) {
+      constexpr const char* kClearScreen = "\x1b[H\x1b[J";
+      const winsize size = screen_size();
+      write(kClearScreen + (path_.empty() ? traffic_text(size) : folder_text(size)) +
+            (keyboard_.is_active() ? "q quit  s sort  arrows move  Enter open  Esc back\r" : ""));
+      const char key = keyboard_.next(end - session_.client().now());
+      if (key == 'q') return false;
+      follow(key);
+      if (session_.client().now() >= end) return true;
+    }
+  }
+
+ private:
+  static constexpr const char* kClearLine = "\r\x1b[K";
+  static constexpr std::string_view kFolderTitles[] = {"CHANGE/s", "TOTAL", "HISTORY", "KEYS"};
+  struct FolderLine {
+    std::string name;
+    int64_t revisions;
+    std::array<double, std::size(kFolderTitles)> values;
+  };
+
+  void follow(char key) {
+    size_t& order = path_.empty() ? order_ : folder_order_;
+    const size_t columns = path_.empty() ? std::size(kTopColumns) : std::size(kFolderTitles);
+    if (key == 's' || key == 'S') order = (order + (key == 's' ? 1 : columns - 1)) % columns;
+    const size_t row = selected_row();
+    if (key == 'j' && row + 1 < names_.size()) selected_ = names_[row + 1];
+    if (key == 'k' && row > 0) selected_ = names_[row - 1];
+    const bool opens = (key == '\n' || key == 'l') && !names_.empty() &&
+                       (path_.empty() || (names_[row].ends_with('/') && names_[row] != path_.back()));
+    const bool closes = (key == '\x1b' || key == '\x7f' || key == 'h') && !path_.empty();
+    if (opens) path_.push_back(names_[row]);
+    if (closes) {
+      selected_ = path_.back();
+      path_.pop_back();
+    }
+    if (!opens && !closes) return;
+    folder_.clear();
+    read_folder();
+  }
+
+  size_t selected_row() const {
+    const auto found = std::ranges::find(names_, selected_);
+    return found == names_.end() ? 0 : static_cast<size_t>(found - names_.begin());
+  }
+
+  void read_folder() {
+    if (path_.empty()) return;
+    std::string prefix;  // "(other)" and "(no prefix)" open all keys
+    if (path_.back().ends_with('/')) prefix = unescaped(path_.back());
+    const auto usage =
+        session_.client().call(utl::DuOptions{1, 1000, 0}.request(prefix), session_.short_call(frame_.endpoint));
+    folder_error_ = usage.status();
+    const auto last = std::exchange(folder_time_, session_.client().now());
+    const std::vector<FolderLine> before = std::exchange(folder_, {});
+    if (!usage.ok()) return;
+    for (const holdfastpb::UsageRow& row : usage->rows()) {
+      const std::string name = utl::printable_key(row.name());
+      const auto old = std::ranges::find(before, name, &FolderLine::name);
+      const int64_t changes = old == before.end() ? 0 : std::max<int64_t>(row.revisions() - old->revisions, 0);
+      folder_.push_back({name,
+                         row.revisions(),
+                         {static_cast<double>(changes) / env::in_seconds(folder_time_ - last),
+                          static_cast<double>(row.live_bytes() + row.history_bytes()),
+                          static_cast<double>(row.history_bytes()), static_cast<double>(row.keys())}});
+    }
+  }
+
+  std::string traffic_text(const winsize& size) {
+    TopFrame frame = sorted_frame(frame_, order_, options_.limit);
+    const size_t headings = 6 + frame.errors.size();
+    auto &prefixes = frame.prefixes.lines, &clients = frame.clients.lines;
+    while (prefixes.size() + clients.size() > 2 && prefixes.size() + clients.size() + headings > size.ws_row)
+      (prefixes.size() > clients.size() ? prefixes : clients).pop_back();
+    names_.clear();
+    for (const TopLine& line : prefixes) names_.push_back(line.name);
+    return top_text(frame, {size.ws_col, order_, keyboard_.is_active() ? selected_row() : SIZE_MAX});
+  }
+
+  std::string folder_text(const winsize& size) {
+    std::ranges::stable_sort(folder_, std::greater(),
+                             [this](const FolderLine& line) { return line.values[folder_order_]; });
+    names_.clear();
+    for (const FolderLine& line : folder_) names_.push_back(line.name);
+    const size_t height = size.ws_row - 4, first = selected_row() / height * height;
+    const size_t width = size.ws_col - 9 * std::size(kFolderTitles);
+    std::string text = fmt::format("The largest folders and keys, sorted by {}\n{:.{}}\n{}{:>9}\n",
+                                   kFolderTitles[folder_order_], folder_error_.ok() ? "" : error_text(folder_error_),
+                                   size.ws_col, fitted(path_.back(), width), fmt::join(kFolderTitles, ""));
+    for (size_t row = first; row < std::min(first + height, names_.size()); ++row) {
+      const auto [changes, total, history, keys] = folder_[row].values;
+      text += as_line(
+          fmt::format("{}{:>9}{:>9}{:>9}{:>9.0f}", fitted(names_[row], width), top_cell(changes, TopUnit::per_second),
+                      human_bytes(static_cast<int64_t>(total)), human_bytes(static_cast<int64_t>(history)), keys),
+          row == selected_row());
+    }
+    return text;
+  }
+
+  CommandContext& session_;
+  const TopOptions& options_;
+  Keyboard keyboard_;
+  // Created before the client's threads.
+  const Interruption interruption_{[this] {
+    keyboard_.restore();
+    write(kClearLine);
+    _exit(128 + SIGINT);
+  }};
+  size_t order_, folder_order_ = 0;
+  TopFrame frame_;
+  // All names are escaped.
+  std::vector<std::string> path_;   // the prefixes that were opened
+  std::vector<std::string> names_;  // on the screen
+  std::string selected_;
+  std::vector<FolderLine> folder_;
+  absl::Status folder_error_;
+  std::chrono::nanoseconds folder_time_{};
+};
 
 std::vector<std::string> top_column_names() {
   std::vector<std::string> names;
@@ -198,28 +379,31 @@ void show_top(CommandContext& session, const TopOptions& options) {
   if (order == std::size(kTopColumns))
     refuse_arguments(fmt::format("--sort must be one of {}", fmt::join(top_column_names(), ", ")));
   if (options.interval < std::chrono::milliseconds(100)) refuse_arguments("--interval must be at least 100ms");
-  const bool live = format == Format::simple && options.count != 1 && isatty(STDOUT_FILENO) == 1;
+  const bool live = format == Format::simple && !options.wide && options.count != 1 && isatty(STDOUT_FILENO) == 1;
   const uint64_t count = options.count > 0 ? options.count : live ? UINT64_MAX : 1;
+  std::optional<TopScreen> screen;
+  if (live) screen.emplace(session, options, order);
   const std::vector<std::string> endpoints = session.endpoints(options.cluster);
 
   for (uint64_t shown = 0; shown < count; ++shown) {
-    if (shown > 0) wait_for(options.interval);
-    TopFrame frame = ask_for_frame(session, endpoints);
+    if (shown > 0 && !live) wait_for(options.interval);
+    // The keys wait meanwhile, also for a member that is down.
+    const bool hurries = live && shown > 0 && !session.is_set("command-timeout");
+    TopFrame frame =
+        ask_for_frame(session, endpoints, hurries ? std::chrono::seconds(1) : session.options().command_timeout);
     if (shown == 0 && frame.members.empty() && !frame.errors.empty()) {
       const auto& [endpoint, status] = *frame.errors.begin();
       if (absl::IsUnimplemented(status)) throw cli::Exit{cli::kExitError, top_error(endpoint, status), ""};
       session.fail(status);
     }
-    for (TopTable* table : {&frame.prefixes, &frame.clients}) {
-      std::ranges::stable_sort(table->lines, std::greater(), [&](const TopLine& line) { return line.values[order]; });
-      if (options.limit > 0 && table->lines.size() > options.limit) table->lines.resize(options.limit);
+    if (screen) {
+      if (!screen->show(std::move(frame), shown + 1 < count ? options.interval : env::Duration())) return;
+      continue;
     }
     constexpr size_t kAnyWidth = 1000;
-    if (live) {
-      draw_top(std::move(frame), options);
-    } else {
-      write(format == Format::json ? top_json(frame) : top_text(frame, options, kAnyWidth));
-    }
+    frame = sorted_frame(std::move(frame), order, options.limit);
+    write(format == Format::json ? top_json(frame)
+                                 : top_text(frame, {options.wide ? kAnyWidth : screen_size().ws_col, order}));
   }
 }
 
@@ -233,12 +417,14 @@ cli::Command top_command(CommandContext& session) {
       .usage = "top [options]",
       .summary = "Show requests, latency, watchers and leases by prefix and by client",
       .description = R"(Show the busiest key prefixes and clients of the endpoints, added up. In a terminal, the
-tables are updated until you press Ctrl-C. With authentication, this needs the role root.)",
+tables are updated until you press q. s and S change the order, the arrows choose a prefix,
+and Enter shows the folders and keys in it. With authentication, this needs the role root.)",
       .group = kClusterGroup,
       .flags = {{"cluster", &options->cluster, "use all endpoints from the cluster member list"},
                 {"count", &options->count, "end after `N` updates (default: never in a terminal, otherwise 1)", 'n'},
                 {"interval", &options->interval, "time between updates"},
                 {"limit", &options->limit, "show at most `N` prefixes and clients"},
+                {"wide", &options->wide, "print all columns and whole names, and take no keys"},
                 std::move(sort)},
       .run = [&session, options](const cli::Arguments& arguments) {
         if (!arguments.empty()) refuse_arguments("top takes no arguments");

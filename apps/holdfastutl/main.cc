@@ -7,6 +7,7 @@
 #include "apps/holdfastutl/certs_command.h"
 #include "apps/holdfastutl/console.h"
 #include "apps/holdfastutl/data_dir.h"
+#include "apps/holdfastutl/du_command.h"
 #include "apps/holdfastutl/recover_command.h"
 #include "apps/holdfastutl/snapshot_commands.h"
 #include "base/errors.h"
@@ -136,7 +137,8 @@ int main(int argc, char** argv) {
       .family_flags = {format,
                        {"timeout", &options.console.lock_timeout, "time to wait for the member to stop; 0: no limit"}},
       .commands = {snapshot_command(options), hash_command(options), defrag_command(options), migrate_command(options),
-                   check_command(options), utl::recover_command(), utl::backup_command(options.format),
-                   utl::certs_command(options.console), version_command(name), cli::completion_command(name)}};
+                   check_command(options), utl::du_command(options.console, options.format), utl::recover_command(),
+                   utl::backup_command(options.format), utl::certs_command(options.console), version_command(name),
+                   cli::completion_command(name)}};
   return cli::run(program, {argv + 1, argv + argc});
 }

@@ -147,3 +147,26 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} knows no backup of the last {{ $value | humanizeDuration }}"
           description: A disaster may lose the writes of that time. `holdfastctl doctor` has the error of the upload.
+
+      - alert: HoldfastPrefixNearlyFull
+        expr: max by (job, rule) (holdfast_prefix_quota_used_bytes / holdfast_prefix_quota_limit_bytes) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a prefix of the rule {{ $labels.rule }} fills {{ $value | humanizePercentage }} of its limit"
+          description: At the limit, its writes fail, unless the rule only warns. `holdfastctl doctor` names the prefix, and `holdfastctl du` shows what is in it.
+
+      - alert: HoldfastPrefixRefusesWrites
+        expr: sum by (job, rule) (rate(holdfast_prefix_quota_refusals_total[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the rule {{ $labels.rule }} refuses writes"
+          description: Stop the writer or raise the limit. History counts until it is compacted. `holdfastctl doctor` names the prefix.
+
+      - alert: HoldfastPrefixRulesInvalid
+        expr: holdfast_prefix_quota_file_invalid > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} can't use its --prefix-quotas-file"
+          description: Its last valid rules stay, but it wouldn't start again. `holdfastctl doctor` names the line.

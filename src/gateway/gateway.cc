@@ -77,6 +77,9 @@ inline constexpr GatewayPath kGatewayPaths[] = {
     {"election/resign", "v3electionpb.Election", "Resign"},
     {"holdfast/overview", "holdfastpb.Monitor", "Overview"},
     {"holdfast/top", "holdfastpb.Monitor", "Top"},
+    {"holdfast/usage", "holdfastpb.Monitor", "Usage"},
+    {"holdfast/history", "holdfastpb.Monitor", "History"},
+    {"holdfast/decode", "holdfastpb.Monitor", "Decode"},
 };
 
 namespace {

@@ -174,6 +174,26 @@ env::Histogram& PrometheusMetrics::histogram(const std::string& name, const std:
 
 void PrometheusMetrics::before_render(std::function<void()> refresh) { refreshes_.push_back(std::move(refresh)); }
 
+std::string PrometheusMetrics::render(const std::string& name) {
+  std::string out;
+  const MutexLock lock(mutex_);
+  if (const auto family = families_.find(name); family != families_.end())
+    for (const auto& [labels, series] : family->second.by_labels) print(out, name, labels, series);
+  return out;
+}
+
+std::pair<double, uint64_t> PrometheusMetrics::total_of(const std::string& name, const env::Labels& labels) {
+  const MutexLock lock(mutex_);
+  const auto family = families_.find(name);
+  if (family == families_.end()) return {};
+  const auto series = family->second.by_labels.find(label_text(labels));
+  if (series == family->second.by_labels.end()) return {};
+  const HistogramSeries& histogram = *std::get<std::unique_ptr<HistogramSeries>>(series->second);
+  uint64_t count = 0;
+  for (size_t i = 0; i <= histogram.bounds().size(); ++i) count += histogram.count(i);
+  return {histogram.sum(), count};
+}
+
 void PrometheusMetrics::print(std::string& out, const std::string& name, const std::string& labels,
                               const Series& series) {
   if (const auto* counter = std::get_if<std::unique_ptr<CounterSeries>>(&series)) {

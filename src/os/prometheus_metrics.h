@@ -47,6 +47,10 @@ class PrometheusMetrics final : public env::Metrics {
 
   // Returns the whole page.
   std::string render();
+  // Returns the samples of one metric, without comments. Empty if there is none.
+  std::string render(const std::string& name);
+  // Returns the sum and the number of a histogram's values; zeros if there is no such series.
+  std::pair<double, uint64_t> total_of(const std::string& name, const env::Labels& labels = {});
 
  private:
   class CounterSeries;

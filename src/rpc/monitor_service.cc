@@ -6,6 +6,8 @@
 #include "base/errors.h"
 #include "membership/cluster.h"
 #include "monitor.pb.h"
+#include "rpc/usage_messages.h"
+#include "rpc/value_text.h"
 #include "server/membership_plan.h"
 
 namespace holdfast::rpc {
@@ -67,6 +69,37 @@ void export_row(const Traffic::Row& row, const std::string& by, env::Metrics& me
   metrics.gauge(name + "_slow_watchers", "Watchers that are behind.", labels).set(row.gauges.slow_watchers);
 }
 
+absl::StatusOr<holdfastpb::DecodeResponse> answer_decode(const holdfastpb::DecodeRequest& request, limits::StopToken&) {
+  constexpr size_t kTextBytesMax = 256 << 10;
+  DecodedValue decoded = decode_value(request.key(), request.value(),
+                                      request.shows_secrets() ? Secrets::shown : Secrets::hidden, kTextBytesMax);
+  holdfastpb::DecodeResponse response;
+  response.set_format(decoded.format);
+  response.set_kind(decoded.kind);
+  response.set_text(std::move(decoded.text));
+  response.set_is_hidden(decoded.is_hidden);
+  return response;
+}
+
+void describe_rules(const server::PrefixQuotas::State& quotas, env::Instant now,
+                    holdfastpb::InspectResponse& response) {
+  constexpr int kRulesMax = 50;
+  response.set_rules_digest(quotas.rules->digest());
+  response.set_rules_error(quotas.file_error);
+  for (const limits::PrefixRule& rule : quotas.rules->all()) {
+    const server::PrefixQuotas::RuleState& state = quotas.by_pattern.at(rule.pattern);
+    const bool refuses = state.warned_at && now - *state.warned_at < std::chrono::minutes(2);
+    if ((!refuses && !rule.is_nearly_full(state.bytes)) || response.full_rules_size() == kRulesMax) continue;
+    holdfastpb::InspectResponse::Rule& to = *response.add_full_rules();
+    to.set_pattern(rule.pattern);
+    to.set_fullest_prefix(state.fullest);
+    to.set_bytes(state.bytes);
+    to.set_limit_bytes(rule.limit_bytes);
+    to.set_only_warns(rule.only_warns);
+    to.set_refuses(refuses);
+  }
+}
+
 }  // namespace
 
 void export_traffic(const Traffic::Report& report, env::Metrics& metrics) {
@@ -95,12 +128,55 @@ void MonitorService::survey(env::Executor& thread, Traffic::Found found) {
           {.watchers = watcher.weight, .slow_watchers = watcher.behind ? watcher.weight : 0});
   });
   if (&thread != &parts_.first_thread) return;
+  parts_.history.tick();
   parts_.lessor.with([&](const lease::Lessor& lessor) {
     lessor.sample(kSurveyedMax, [&](std::string_view key, uint32_t weight) { found(key, {}, {.leases = weight}); });
   });
 }
 
+template <class Request, class Read>
+void MonitorService::answer_by_reader(grpc::UnaryCallRef call, const api::CallContext& context,
+                                      std::unique_ptr<Request> request, Read read) {
+  struct Waiting {
+    api::CallContext context;
+    const limits::Requester& client;
+    grpc::UnaryCallRef call;
+    std::unique_ptr<Request> request;
+  };
+  parts_.readers.execute_on_reader(
+      std::make_unique<Waiting>(Waiting{context, *call, call, std::move(request)}),
+      [read](Waiting& waiting, limits::StopToken& stop) { return read(*waiting.request, stop); },
+      [this](Waiting& waiting, const auto& response) {
+        response.ok() ? parts_.rpc.replies.answer(*waiting.call, *response)
+                      : parts_.rpc.replies.answer(*waiting.call, response.status());
+      });
+}
+
+void MonitorService::register_readers(grpc::GrpcServer& server) {
+  register_unary<holdfastpb::UsageRequest>(
+      server, parts_.rpc, "/holdfastpb.Monitor/Usage", OnLearner::served,
+      [this](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+        const std::string first = std::max(request->prefix(), std::string(1, '\0'));
+        if (const absl::Status status =
+                parts_.permissions.may_range(context.caller, first, mvcc::prefix_end(request->prefix()));
+            !status.ok())
+          return parts_.rpc.replies.answer(*call, status);
+        answer_by_reader(std::move(call), context, std::move(request),
+                         [this](const auto& asked, limits::StopToken& stop) {
+                           return answer_usage(parts_.member.store()->index(), *parts_.quotas.rules(), asked, stop);
+                         });
+      });
+  register_unary<holdfastpb::DecodeRequest>(
+      server, parts_.rpc, "/holdfastpb.Monitor/Decode", OnLearner::served,
+      [this](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+        if (const absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
+          return parts_.rpc.replies.answer(*call, status);
+        answer_by_reader(std::move(call), context, std::move(request), answer_decode);
+      });
+}
+
 void MonitorService::register_on(grpc::GrpcServer& server) {
+  register_readers(server);
   const Rpc& rpc = parts_.rpc;
   const auth::Permissions& permissions = parts_.permissions;
   const auto permitted = [&rpc](grpc::UnaryCall& call, const absl::Status& status) {
@@ -111,6 +187,14 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
       server, rpc, "/holdfastpb.Monitor/Overview", OnLearner::served,
       [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
         if (permitted(*call, permissions.require_user(context.caller))) overview(*call);
+      });
+  register_unary<holdfastpb::HistoryRequest>(
+      server, rpc, "/holdfastpb.Monitor/History", OnLearner::served,
+      [this, permitted, &permissions](const grpc::UnaryCallRef& call, auto, const api::CallContext& context) {
+        if (!permitted(*call, permissions.require_user(context.caller))) return;
+        holdfastpb::HistoryResponse response;
+        parts_.history.describe(response);
+        parts_.rpc.replies.answer(*call, response);
       });
   register_unary<holdfastpb::TopRequest>(
       server, rpc, "/holdfastpb.Monitor/Top", OnLearner::served,
@@ -190,6 +274,7 @@ void MonitorService::hash_state(grpc::UnaryCallRef call, const api::CallContext&
 void MonitorService::overview(grpc::UnaryCall& call) {
   holdfastpb::OverviewResponse response;
   add_members(response);
+  response.set_metrics(parts_.console_metrics());
   const std::vector<Traffic::Sample> history = parts_.traffic.history();
   const env::Instant now = call.executor().now();
   for (const Traffic::Sample& sample : history) {
@@ -224,6 +309,7 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
     to.set_name(member.name);
     for (const std::string& url : member.client_urls) to.add_client_urls(url);
     to.set_is_learner(member.is_learner);
+    to.set_down_ms(static_cast<uint64_t>(parts_.history.time_down(id) / std::chrono::milliseconds(1)));
     const auto found = known.answers.find(id);
     if (found == known.answers.end()) continue;
     const auto& answer = found->second;
@@ -275,6 +361,7 @@ void MonitorService::inspect(grpc::UnaryCallRef call) {
   parts_.inspector.post([this, call = std::move(call)]() mutable {
     holdfastpb::InspectResponse response;
     if (!call->cancelled()) parts_.inspect(response);
+    describe_rules(parts_.quotas.state(), parts_.inspector.now(), response);
     response.set_unix_time_ns(parts_.inspector.clock().unix_nanoseconds());
     --inspections_;
     grpc::finish_on_own_thread(std::move(call), grpc::OutMessage{apply::serialize_small(response), {}});

@@ -15,9 +15,12 @@
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "env/metrics.h"
+#include "rpc/cluster_history.h"
 #include "rpc/rpc.h"
 #include "rpc/traffic.h"
 #include "rpc/watch_service.h"
+#include "server/long_reads.h"
+#include "server/prefix_quotas.h"
 #include "server/shared_runs.h"
 #include "startup/remote_cluster.h"
 
@@ -48,6 +51,10 @@ class MonitorService {
     std::function<startup::MemberStatus()> status;
     std::function<Revision(int64_t unix_nanoseconds)> revision_at;
     std::function<std::string()> backup_history;
+    server::LongReads& readers;
+    const server::PrefixQuotas& quotas;
+    ClusterHistory& history;                       // on `first_thread`
+    std::function<std::string()> console_metrics;  // see OverviewResponse
   };
   // Starts `traffic`.
   explicit MonitorService(Parts parts);
@@ -62,6 +69,10 @@ class MonitorService {
     Index committed;  // here, before they were asked
   };
 
+  void register_readers(grpc::GrpcServer& server);
+  template <class Request, class Read>
+  void answer_by_reader(grpc::UnaryCallRef call, const api::CallContext& context, std::unique_ptr<Request> request,
+                        Read read);
   void survey(env::Executor& thread, Traffic::Found found);
   void overview(grpc::UnaryCall& call);
   void add_members(holdfastpb::OverviewResponse& response);

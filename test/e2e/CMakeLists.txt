@@ -11,7 +11,7 @@ holdfast_e2e_tests(cluster hanging_disk peer_tls snapshot stop watch OPTIONS PAR
 holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
                    lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
-holdfast_e2e_tests(auto backup OPTIONS PARTS core threads)
+holdfast_e2e_tests(auto backup quotas OPTIONS PARTS core threads)
 holdfast_e2e_tests(footprint learner scripts OPTIONS PARTS core)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
 holdfast_e2e_tests(damage OPTIONS PARTS core threads SELECT "not endurance")
@@ -28,6 +28,7 @@ holdfast_e2e_tests(s3 OPTIONS PARTS backup)
 holdfast_e2e_tests(console monitoring OPTIONS PARTS console)
 holdfast_e2e_tests(kubeadm OPTIONS PARTS kubeadm TIMEOUT 1200)
 holdfast_e2e_tests(helm OPTIONS PARTS helm TIMEOUT 1200)
+holdfast_e2e_tests(console_kubernetes OPTIONS PARTS helm)
 holdfast_e2e_tests(hostile OPTIONS PARTS hostile)
 holdfast_e2e_tests(image kubernetes OPTIONS PARTS packages TIMEOUT 900)
 holdfast_python_test(e2e_faults_five_members faults_test.py SELECT five_members NEEDS programs PARTS endurance TIMEOUT 900)

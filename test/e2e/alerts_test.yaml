@@ -90,3 +90,21 @@ tests:
         eval_time: 10m
         exp_samples:
           - {labels: 'ALERTS{alertname="HoldfastBackupOld", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}
+
+  - name: a prefix is full
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_prefix_quota_used_bytes{job="etcd", instance="a", rule="x"}', values: '90x20'}
+      - {series: 'holdfast_prefix_quota_limit_bytes{job="etcd", instance="a", rule="x"}', values: '100x20'}
+      - {series: 'holdfast_prefix_quota_refusals_total{job="etcd", instance="a", rule="x"}', values: '0+1x20'}
+      - {series: 'holdfast_prefix_quota_used_bytes{job="etcd", instance="a", rule="y"}', values: '70x20'}
+      - {series: 'holdfast_prefix_quota_limit_bytes{job="etcd", instance="a", rule="y"}', values: '100x20'}
+      - {series: 'holdfast_prefix_quota_refusals_total{job="etcd", instance="a", rule="y"}', values: '5x20'}
+      - {series: 'holdfast_prefix_quota_file_invalid{job="etcd", instance="a"}', values: '1x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="HoldfastPrefixNearlyFull", alertstate="firing", job="etcd", rule="x", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="HoldfastPrefixRefusesWrites", alertstate="firing", job="etcd", rule="x", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="HoldfastPrefixRulesInvalid", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}

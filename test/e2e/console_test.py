@@ -1,22 +1,18 @@
-"""Tests who gets the web console, and uses it in Chromium. HOLDFAST_SCREENSHOTS=FOLDER saves a picture of each page."""
+"""Tests who gets the web console, and uses it in Chromium."""
 import contextlib
-import os
 import pathlib
-import shutil
+import re
 import socket
-import unittest
+import tempfile
+import urllib.error
+import urllib.request
 
 import harness
+from authority import Authority
+from browser_case import BrowserCase, Keys
 from monitor_case import MonitorCase, connect, enable_auth, encoded, post, put
 
-try:
-    from selenium import webdriver
-    from selenium.webdriver.chrome.service import Service
-    from selenium.webdriver.common.keys import Keys
-except ImportError:
-    webdriver = None
-
-FILES = pathlib.Path(__file__).resolve().parents[2] / "apps/holdfast/console"
+FILES = pathlib.Path(__file__).resolve().parents[2] / "apps/console/page"
 MARKUP = "<img src=x onerror=alert(1)>"
 
 
@@ -36,6 +32,7 @@ class Serving(MonitorCase):
             self.assertEqual(response.body, file.read_bytes(), file.name)
             self.assertIn("default-src 'none'", response.headers["Content-Security-Policy"])
         self.assertLess(sum(file.stat().st_size for file in FILES.iterdir()), 300_000)
+        member.wait_until_said(member.url + "/console/")
         self.assertEqual(get(member, "/console").headers["Location"], "/console/")
         self.assertEqual(get(member, "/console/../main.cc").status, 404)
 
@@ -62,74 +59,14 @@ class Serving(MonitorCase):
         self.assertIn(b"needs --enable-grpc-gateway", get(self.single("--enable-grpc-gateway=false")).body)
 
 
-@unittest.skipUnless(webdriver and harness.have("chromium", "chromedriver"),
-                     "chromium, chromium-driver or python3-selenium is not installed")
-class InBrowser(MonitorCase):
-    @classmethod
-    def setUpClass(cls):
-        options = webdriver.ChromeOptions()
-        for flag in "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-proxy-server":
-            options.add_argument(flag)
-        options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
-        service = Service(shutil.which("chromedriver"), port=harness.free_ports(1)[0])
-        cls.browser = webdriver.Chrome(service=service, options=options)
-        cls.addClassCleanup(cls.browser.quit)
-
-    def setUp(self):
-        self.emulate(1280, "light")
-
-    def tearDown(self):
-        # Exceptions, and violations of the content security policy.
-        errors = [entry for entry in self.browser.get_log("browser") if entry["source"] != "network"]
-        self.browser.get("about:blank")
-        self.assertEqual(errors, [])
-
-    def emulate(self, width, theme, height=800):
-        self.browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride",
-                                     {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600})
-        self.browser.execute_cdp_cmd("Emulation.setEmulatedMedia",
-                                     {"features": [{"name": "prefers-color-scheme", "value": theme}]})
-
-    def value(self, expression):
-        return self.browser.execute_script("return " + expression)
-
-    def text(self):
-        return " ".join(self.value("document.querySelector('main').innerText").split())
-
-    def see(self, *parts):
-        return self.eventually(self.text, lambda text: all(part in text for part in parts))
-
-    def open(self, member, page, *parts):
-        self.browser.get(f"{member.url}/console/#{page}")
-        return self.see(*parts)
-
-    def press(self, *keys):
-        webdriver.ActionChains(self.browser).send_keys(*keys).perform()
-
-    def click(self, text):
-        self.eventually(lambda: self.browser.execute_script("""
-            const control = [...document.querySelectorAll('a, button')].find(c => c.innerText === arguments[0]);
-            control?.click();
-            return Boolean(control)""", text), bool)
-
-    def check_layout(self, name):
-        """The page must fit a phone's width."""
-        folder = os.environ.get("HOLDFAST_SCREENSHOTS")
-        for width, theme in (375, "light"), *([(1280, "dark")] if folder else []), (1280, "light"):
-            self.emulate(width, theme)
-            self.eventually(lambda: self.value("document.documentElement.scrollWidth"), lambda used: used <= width)
-            if folder:
-                self.emulate(width, theme, self.value("document.body.scrollHeight") + 1)
-                self.browser.save_screenshot(f"{folder}/{name}-{width}-{theme}.png")
-        self.emulate(1280, "light")
-
+class InBrowser(BrowserCase):
     def test_overview_follows_the_cluster(self):
         cluster = self.new_cluster(3).start()
         member, other = cluster.followers()
         self.watch(member, "/app/jobs/1")
         self.eventually(lambda: post(member, "kv/put", key=encoded("/app/jobs/1")), lambda answer: "header" in answer)
         self.open(member, "overview", "Healthy", "3 of 3", "Keys 1 ", "/app/jobs/", f"{other.name} Up", other.hex_id())
-        self.eventually(lambda: self.value("document.querySelectorAll('.plot path.second').length"), lambda n: n == 2)
+        self.eventually(self.text, lambda text: re.search(r"Disk sync, mean( m\d [\d.]+ \S?s){3} .* leads in term", text) or member.put("/app/jobs/1", "v"))
         self.value("document.querySelector('.plot').focus()")
         self.press(Keys.LEFT)
         self.see(" s ago")
@@ -145,8 +82,8 @@ class InBrowser(MonitorCase):
                         lambda answer: "alarms" in answer)
         for victim in set(cluster.members) - {member}:
             victim.kill()
-        self.open(member, "overview", f"Alarm CORRUPT on {other.name}", f"member replace {other_id:x}", "No leader",
-                  "1 of 3", f"{other.name} No answer")
+        self.open(member, "overview", f"Alarm CORRUPT on {other.name}", f"{other.name} is disconnected", "No leader",
+                  "1 of 3", f"{other.name} No answer down since", "CORRUPT was raised")
         self.check_layout("alarms")
         member.kill()
         self.see("What you see may be out of date")
@@ -167,6 +104,49 @@ class InBrowser(MonitorCase):
         self.check_layout("keys")
         self.click("Show earlier versions")
         self.assertNotIn("value-1", self.see("value-2", "Earlier versions were compacted"))
+
+    def test_space_and_values(self):
+        member = self.single()
+        for number in range(3):
+            put(member, "/app/secrets/a", f'{{"same":0,"password":{number}}}')
+        self.assertNotIn("password", self.open(member, "watch?revision=1", "3 events"))
+        self.open(member, "keys", "/app/ 1 key · 303 B")
+        self.open(member, "space", "303 B in 1 key", "History 202 B")
+        self.check_layout("space")
+        self.click("/app/secrets/a")
+        self.assertNotIn("password", self.see("Version 1", "Show secret"))
+        self.click("Show secret")
+        self.see('"password": 2')
+        self.browser.find_element("xpath", "//button[.='Copy']").click()
+        self.press("/")
+        self.browser.switch_to.active_element.send_keys(Keys.CONTROL, "v")
+        self.assertIn('"password":2', self.value("document.activeElement.value"))
+        self.click("Compare with 2")
+        self.click("Compare with 1")
+        self.see('"same": 0, - "password": 0 + "password": 2 }')
+        folder = self.enterContext(tempfile.TemporaryDirectory())
+        self.browser.execute_cdp_cmd("Page.setDownloadBehavior", {"behavior": "allow", "downloadPath": folder})
+        self.click("Download")
+        self.eventually(lambda: [each.read_text() for each in pathlib.Path(folder).glob("a-4.json")], ['{"same":0,"password":2}'].__eq__)
+
+    def test_holdfastctl_serves_it_with_a_certificate(self):
+        authority, (member,), (port,) = Authority(), self.new_cluster(1).members, harness.free_ports(1)
+        self.addCleanup(authority.folder.cleanup)
+        certificate, key = authority.issue("root")
+        member.start(f"--listen-client-urls={member.url},https://127.0.0.1:{port}", "--client-cert-auth", "--enable-grpc-gateway=false",
+                     f"--trusted-ca-file={authority.certificate}", f"--cert-file={certificate}", f"--key-file={key}",
+                     "--backup-url=/proc/none").wait_ready()
+        enable_auth(member)
+        console = self.local_console(f"--endpoints=https://127.0.0.1:{port}", f"--cacert={authority.certificate}", f"--cert={certificate}", f"--key={key}")
+        self.open(console, "overview", "m1 can't back up", "Backup none yet")
+        self.check_layout("doctor")
+        self.open(console, "watch", "Live")
+        member.etcdctl("put", "k", "v", "--user=root:pw")
+        self.see("created k v")
+        self.open(console, "access", "alice app")
+        for url, status in (console.url + "/v3/kv/put", 404), (console.url[:-1] + "x/v3/kv/range", 403):
+            with self.assertRaisesRegex(urllib.error.HTTPError, str(status)):
+                urllib.request.urlopen(url, b'{"key":"aw=="}')
 
     def test_many_and_strange_keys(self):
         member = self.single()

@@ -77,6 +77,20 @@ class Diagnoses(MonitorCase):
         self.eventually(first.running, lambda is_running: not is_running)
         self.assertIn("the backup's store doesn't answer", first.log())
 
+    def test_prefixes(self):
+        cluster = self.new_cluster(2, "--quota-backend-bytes=3000000")
+        rules, member = pathlib.Path(cluster.folder, "rules"), cluster.members[0]
+        rules.write_text("/t/*/ limit=1MB warn")
+        member.flags = [f"--prefix-quotas-file={rules}"]
+        cluster.start()
+        for _ in range(25):
+            put(member, "/t/a/k", "v" * 100_000)
+        rules.write_text("wrong")
+        self.expect(member, {"prefix-full": "/t/a/.* 2.5 MB", "rules-differ": "none on m2", "rules-invalid": "line 1", "nearly-full": "m1"})
+        report = ctl(member, "doctor").stdout
+        self.assertRegex(report, 'Most is in "/t/a/" .*"/t/a/k" has 25 revisions')
+        self.assertIn(b"/t/a/k", subprocess.check_output([harness.CTL, *re.search("fills it with `holdfastctl (.*?)`", report)[1].split()]))
+
     def test_members(self):
         cluster = self.new_cluster(2, "--strict-reconfig-check=false").start()
         first, second = cluster.members
@@ -250,7 +264,7 @@ class Diagnoses(MonitorCase):
         measurements = json.loads(files["measurements.json"])
         self.assertTrue(measurements["disk_sync_microseconds"])
         self.assertIsNotNone(measurements["clock_ahead_seconds"])
-        self.assertTrue(member.has_said("hush"))
+        member.wait_until_said("hush")
         self.assertNotIn("hush", str(files))
         self.assertNotIn("doctor.tmp", os.listdir(f"{member.data_dir}/member/wal"))
 

@@ -175,3 +175,25 @@ class Cluster(unittest.TestCase):
         acknowledged = stop_load()
         self.assertGreater(len(acknowledged), 50)
         self.assertLessEqual(acknowledged, set(self.ctl("get", "key", "--prefix", "--keys-only").stdout.split()))
+
+    def test_backup_and_quotas(self):
+        (self.folder / "backup").mkdir()
+        self.api.call("POST", "secrets", {"metadata": {"name": "key"}, "stringData": {"key": "k" * 32}})
+        self.helm("install", "holdfast", CHART, *settings(
+            "auth.rbac.create=false", "backup.url=/backup,backup.interval=1s,backup.keySecret=key,backup.restore=if-any", "prefixQuotas=full/ limit=0B",
+            f"extraVolumes[0].name=b,extraVolumes[0].hostPath.path={self.folder}/backup", "extraVolumeMounts[0].name=b,extraVolumeMounts[0].mountPath=/backup"))
+        self.flags = [f"--endpoints=http://holdfast.{DOMAIN}:2379"]
+        self.wait_for_members(3)
+        self.assertIn("space exceeded", self.ctl("put", "full/k", "saved").stderr)
+        pods = self.ready_pods()
+        self.upgrade("prefixQuotas=full/ limit=1MB")
+        self.wait(lambda: self.ctl("put", "full/k", "saved").returncode == 0)
+        self.assertEqual(self.ready_pods(), pods)
+        self.upgrade("replicaCount=0")
+        self.wait(lambda: not self.node.pods)
+        for number in range(3):
+            self.api.call("DELETE", f"persistentvolumeclaims/data-holdfast-{number}")
+        self.wait(lambda: not self.api.call("GET", "persistentvolumeclaims")["items"])
+        self.upgrade("replicaCount=3")
+        self.wait_for_members(3)
+        self.assertIn("saved", self.ctl("get", "full/k").stdout)

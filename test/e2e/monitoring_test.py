@@ -43,7 +43,9 @@ class MonitoringTest(unittest.TestCase):
 
     def test_queries(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3)
-        cluster.members[0].flags = [f"--backup-url={cluster.folder}/backup"]
+        with open(f"{cluster.folder}/rules", "w") as rules:
+            rules.write("/ limit=1GB")
+        cluster.members[0].flags = [f"--backup-url={cluster.folder}/backup", f"--prefix-quotas-file={rules.name}"]
         cluster.start()
         self.addCleanup(cluster.close)
         folder = tempfile.TemporaryDirectory(prefix="holdfast-prometheus-")

@@ -33,7 +33,7 @@ class ControlPlane:
         self.programs, self.folder, self.token, self.processes = programs, folder, secrets.token_hex(16), []
         self.store, self.authority = harness.Server(harness.HOLDFAST, "--unsafe-no-fsync"), Authority()
 
-    def start(self):
+    def start(self, *flags):
         programs, folder = self.programs, self.folder
         self.store.start()
         certificate, key = self.authority.issue("api")
@@ -51,7 +51,7 @@ class ControlPlane:
                  "--advertise-address=fd00::1", "--service-cluster-ip-range=fd01::/112", "--endpoint-reconciler-type=none",
                  f"--tls-cert-file={certificate}", f"--tls-private-key-file={key}", f"--token-auth-file={folder}/tokens",
                  f"--service-account-key-file={certificate}", f"--service-account-signing-key-file={key}",
-                 "--service-account-issuer=test", "--disable-admission-plugins=ServiceAccount")
+                 "--service-account-issuer=test", "--disable-admission-plugins=ServiceAccount", *flags)
 
         def is_ready():
             assert self.processes[0].poll() is None, self.logs()
@@ -113,6 +113,8 @@ class Pod:
                 source = node.folder / "volumes" / found["metadata"]["uid"]
                 (source / "lost+found").mkdir(parents=True, exist_ok=True)
                 self.bind(source, target.removeprefix(self.container.root))
+            elif host := volume.get("hostPath"):
+                self.bind(host["path"], target.removeprefix(self.container.root))
             os.chown(target, 0, self.spec["securityContext"]["fsGroup"])
             os.chmod(target, 0o2775)
         self.write_files()

@@ -3,6 +3,7 @@ import fcntl
 import json
 import os
 import pty
+import re
 import struct
 import subprocess
 import termios
@@ -77,7 +78,7 @@ class Top(MonitorCase):
         self.eventually(lambda: self.rows(member), lambda rows: len(rows) > 30)
         screen, terminal = pty.openpty()
         fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 15, 80, 0, 0))
-        process = subprocess.Popen([CTL, f"--endpoints={member.url}", "top", "--interval=100ms"], stdout=terminal)
+        process = subprocess.Popen([CTL, f"--endpoints={member.url}", "top", "--interval=100ms"], stdin=subprocess.DEVNULL, stdout=terminal)
         os.close(terminal)
         self.addCleanup(os.close, screen)
         self.addCleanup(process.wait)
@@ -90,6 +91,24 @@ class Top(MonitorCase):
         self.assertNotIn("\x1b", frame)
         self.assertEqual(len(frame.splitlines()), 14)
         self.assertLessEqual(max(map(len, frame.splitlines())), 80)
+
+    def test_keys_sort_open_and_quit(self):
+        member = self.single()
+        self.watch(member, b"/a/\xffb/")
+        for folder in b"x", b"y":
+            put(member, b"/a/\xffb/" + folder + b"/" + folder * 100)
+        screen, terminal = pty.openpty()
+        self.addCleanup(os.close, screen)
+        self.addCleanup(os.close, terminal)
+        settings = termios.tcgetattr(terminal)
+        process = self.enterContext(subprocess.Popen([CTL, f"--endpoints={member.url}", "top", "--interval=300ms"], stdin=terminal, stdout=terminal))
+        self.addCleanup(process.kill)
+        for keys, expected in (b"", "/a/"), (b"SSS", "BYTES/s"), (b"\n", "/y/"), (b"\x1b[B\n", "..yyy"), (b"\x1b[Dh", "PREFIX"):
+            os.write(screen, keys)
+            frame = self.eventually(lambda: os.read(screen, 65536).decode(), lambda text: expected in text)
+            self.assertLessEqual(max(map(len, re.sub(r"\x1b\[\d?\w", "", frame).splitlines())), 80)
+        os.write(screen, b"q")
+        self.assertEqual((process.wait(PATIENCE), termios.tcgetattr(terminal)), (0, settings))
 
     def test_only_root_sees_prefixes(self):
         separate = f"http://127.0.0.1:{harness.free_ports(1)[0]}"
@@ -107,7 +126,7 @@ class Top(MonitorCase):
 
         def look():
             put(member, "/alice/key", source="127.0.0.2", token=token)
-            return ctl(member, "top", "--user=root:pw").stdout
+            return ctl(member, "top", "--wide", "--user=root:pw").stdout
         self.assertIn("/private/", self.eventually(look, lambda text: "(alice)" in text))
 
     def test_flag_decides_about_metrics(self):

@@ -243,7 +243,7 @@ TEST(JsonMapping, EveryRouteHasKnownTypes) {
   const grpc::GrpcServer grpc({});
   server::RecordingLogger log;
   const gateway::Gateway gateway(grpc, log, {});
-  EXPECT_EQ(gateway.route_count(), 53u);
+  EXPECT_EQ(gateway.route_count(), 56u);
   std::set<std::string> seen;
   for (const char* path :
        {"/v3/kv/txn", "/v3/watch", "/v3/election/campaign", "/v3/lock/lock", "/v3/maintenance/status",

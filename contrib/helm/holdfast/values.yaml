@@ -56,6 +56,9 @@ extraEnvVars: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# The rules of docs/quotas.md, a line each. A change restarts no pod.
+prefixQuotas: ""
+
 # The continuous backup; see docs/continuous-backup.md.
 backup:
   url: ""  # s3://BUCKET/PREFIX, or a directory of extraVolumeMounts

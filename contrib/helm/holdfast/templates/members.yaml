@@ -17,6 +17,7 @@ metadata:
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 data:
   count: {{ quote $count }}
+  prefix-quotas: {{ .Values.prefixQuotas | default "" | quote }}
   members: |
     {{- range until $count }}
     {{ $name }}-{{ . }}={{ include "holdfast.scheme" $.Values.auth.peer }}://{{ $name }}-{{ . }}.{{ include "holdfast.domain" $ }}:2380

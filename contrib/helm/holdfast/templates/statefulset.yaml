@@ -62,6 +62,7 @@ spec:
             - {name: ETCD_DATA_DIR, value: /var/lib/etcd/data}
             - {name: ETCD_INITIAL_CLUSTER_STATE, value: auto}
             - {name: ETCD_MEMBERS_FILE, value: /etc/holdfast/members/members}
+            - {name: ETCD_PREFIX_QUOTAS_FILE, value: /etc/holdfast/members/prefix-quotas}
             - {name: ETCD_INITIAL_CLUSTER_TOKEN, value: {{ .Values.initialClusterToken | default (print .Release.Namespace "/" $name) | quote }}}
             - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "{{ $peerScheme }}://$(ETCD_NAME).{{ $domain }}:2380"}
             - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "{{ $clientScheme }}://$(ETCD_NAME).{{ $domain }}:2379"}

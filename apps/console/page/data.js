@@ -1,7 +1,6 @@
 // The pages Keys, Watch, Leases and Access. They load large sets piece by piece.
 import {
   ApiError,
-  asText,
   call,
   callIfPermitted,
   escapeKey,
@@ -15,32 +14,30 @@ import {
   address,
   badge,
   bar,
+  breadcrumbs,
+  bytesOf,
   card,
   count,
   duration,
   empty,
   field,
   fill,
+  folderOf,
   form,
   go,
   h,
   heading,
-  hexId,
+  keyLink,
+  leaseLink,
   plural,
   size,
   table,
 } from './ui.js';
+import {valueSummary, Version} from './values.js';
 
 const PAGE_SIZE = 50;
 const VERSIONS_PER_PAGE = 5;
 const EVENTS_KEPT = 200;
-const VALUE_CHARACTERS_SHOWN = 20000;
-
-const folderOf = key => key.slice(0, key.lastIndexOf('/') + 1);
-const keyLink = key => h('a.mono', {href: address('keys', {prefix: folderOf(key), key})}, escapeKey(key));
-const leaseLink = id => h('a.mono', {href: address('leases', {id: hexId(id)})}, hexId(id));
-const shortened = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
-const valueText = (bytes, length) => shortened(asText(bytes) ?? escapeKey(bytes.slice(0, length + 1)), length);
 
 // Loads the first page, and returns a button for the next ones. `load` returns true if there is more.
 async function paged(view, title, load) {
@@ -94,13 +91,6 @@ async function listFolder(prefix, from, to) {
   return {entries, next: from};
 }
 
-function breadcrumbs(prefix) {
-  const parts = [...prefix.matchAll(/^\/?[^/]+\/?|[^/]*\/|[^/]+/g)].map(({0: part, index}) =>
-    h('a.mono', {href: address('keys', {prefix: prefix.slice(0, index + part.length)})}, escapeKey(part)),
-  );
-  return h('p', h('a', {href: address('keys')}, 'All keys'), prefix && ' › ', parts);
-}
-
 async function keyList(view, select) {
   const {prefix = '', from = prefix, to = prefixEnd(prefix)} = view.parameters;
   const list = h('ul.list');
@@ -108,7 +98,12 @@ async function keyList(view, select) {
     const text = escapeKey(name.slice(folderOf(prefix).length) || name);
     if (isFolder) {
       const limits = {from: from > name && from, to: to !== '\0' && to < prefixEnd(name) && to};
-      return h('a.mono.folder', {href: address('keys', {prefix: name, ...limits})}, text);
+      const usage = h('span.muted');
+      call('holdfast/usage', {prefix: btoa(name)}).then(
+        ({total}) => fill(usage, `${plural(total.keys ?? 0, 'key')} · ${size(bytesOf(total))}`),
+        () => {}, // the user may read only a part of it
+      );
+      return [h('a.mono.folder', {href: address('keys', {prefix: name, ...limits})}, text), usage];
     }
     // Keeps the list as it is, with all pages that were loaded.
     const onclick = event => {
@@ -140,21 +135,6 @@ async function readableKeys() {
   return [h('p.muted', text), readable.map(permittedRange)];
 }
 
-function versionOf(pair) {
-  const value = atob(pair.value ?? '');
-  return h(
-    'div.version',
-    h(
-      'div.row',
-      h('b', `Version ${count(pair.version)}`),
-      h('span.muted', `revision ${count(pair.mod_revision)} · ${size(value.length)}`),
-      asText(value) === null && badge('plain', 'binary'),
-      pair.lease && h('span.muted', 'lease ', leaseLink(pair.lease)),
-    ),
-    value && h('pre', {tabindex: 0}, valueText(value, VALUE_CHARACTERS_SHOWN)),
-  );
-}
-
 // Finds each earlier version by reading the key just before the revision of the later one.
 async function keyHistory(view, key) {
   const versions = h('div.stack');
@@ -167,7 +147,7 @@ async function keyHistory(view, key) {
     for (let i = 0; i < VERSIONS_PER_PAGE; ++i) {
       const {kvs: [pair] = []} = await call('kv/range', {key: btoa(key), revision: `${revision}`, serializable: true});
       if (!pair) return end("This key doesn't exist.");
-      versions.append(versionOf(pair));
+      versions.append(await new Version(view, pair).load());
       if (pair.version === '1') return end(`The key was created at revision ${count(pair.create_revision)}.`);
       revision = BigInt(pair.mod_revision) - 1n;
     }
@@ -204,8 +184,10 @@ export async function keysPage(view) {
     ),
     h('div.split', browser, details),
   );
-  const list = await keyList(view, select).catch(error => (error.denied ? readableKeys() : Promise.reject(error)));
-  fill(browser, breadcrumbs(prefix), list);
+  const list = await keyList(view, select).catch(error =>
+    error.denied && userName() ? readableKeys() : Promise.reject(error),
+  );
+  fill(browser, breadcrumbs('keys', prefix), list);
   if (key) await select(key);
 }
 
@@ -222,7 +204,7 @@ const EVENT_COLUMNS = [
 function summaryOf({type, kv}) {
   const change =
     type === 'DELETE' ? ['bad', 'deleted'] : kv.version === '1' ? ['good', 'created'] : ['accent', 'changed'];
-  const value = valueText(atob(kv.value ?? ''), 120);
+  const value = valueSummary(atob(kv.key), atob(kv.value ?? ''));
   return {time: new Date(), revision: kv.mod_revision, change, key: atob(kv.key), value};
 }
 
@@ -238,7 +220,7 @@ async function follow(request, signal, onState, onEvents) {
           throw new ApiError({message: response.cancel_reason ?? compacted});
         }
         if (response.created) onState('good', 'Live');
-        request.start_revision ??= after(response.header.revision);
+        if (response.header) request.start_revision ??= after(response.header.revision);
         if (!response.events) continue;
         request.start_revision = after(response.events.at(-1).kv.mod_revision);
         onEvents(response.events);

@@ -1,13 +1,15 @@
 // Starts the console: shows the page that the address names, and handles errors, logins, the theme and shortcuts.
-import {ApiError, logIn, logOut, userName} from './api.js';
+import {ApiError, localSession, logIn, logOut, userName} from './api.js';
 import {overviewPage, trafficPage} from './cluster.js';
 import {accessPage, keysPage, leasesPage, watchPage} from './data.js';
+import {spacePage} from './space.js';
 import {address, field, fill, form, h, heading, notice} from './ui.js';
 
 const PAGES = [
   {name: 'overview', title: 'Overview', show: overviewPage},
   {name: 'traffic', title: 'Traffic', show: trafficPage},
   {name: 'keys', title: 'Keys', show: keysPage},
+  {name: 'space', title: 'Space', show: spacePage},
   {name: 'watch', title: 'Watch', show: watchPage},
   {name: 'leases', title: 'Leases', show: leasesPage},
   {name: 'access', title: 'Access', show: accessPage},
@@ -40,7 +42,7 @@ class View {
       return true;
     } catch (error) {
       if (this.signal.aborted) return false;
-      if (error.needsLogin) showLogin();
+      if (error.needsLogin && !localSession) showLogin();
       else fill(this.#errors, errorNotice(error));
       return false;
     }
@@ -56,7 +58,7 @@ class View {
 }
 
 function errorNotice(error) {
-  if (error.denied) return notice('warning', 'Permission denied', `The user ${userName()} may not see this.`);
+  if (error.denied) return notice('warning', 'Permission denied', `${userName() ?? 'You'} may not see this.`);
   if (error instanceof ApiError) return notice('bad', 'The request failed', error.message);
   console.warn(error);
   return notice('bad', "The member doesn't answer", 'What you see may be out of date.', 'holdfastctl doctor');
@@ -72,7 +74,7 @@ function showPage() {
     document.querySelector('nav'),
     PAGES.map(p => h('a', {href: address(p.name), 'aria-current': p === page && 'page'}, p.title)),
   );
-  logoutButton.hidden = !userName();
+  logoutButton.hidden = Boolean(localSession) || !userName();
   logoutButton.textContent = `Log out ${userName()}`;
   if (view) main.focus({preventScroll: true});
   view?.close();

@@ -1,4 +1,5 @@
 // Builds the elements that the pages share, and formats numbers. Text always becomes text nodes, never markup.
+import {escapeKey} from './api.js';
 
 const present = children => children.flat(Infinity).filter(child => child || child === 0);
 
@@ -59,7 +60,21 @@ export function duration(seconds) {
   return `${count(Math.round(seconds / length))} ${unit}`;
 }
 
+export const timeAgo = ms => new Date(Date.now() - ms).toLocaleTimeString('en-GB');
+export const bytesOf = usage => Number(usage.live_bytes ?? 0) + Number(usage.history_bytes ?? 0);
+
 // --- parts of pages ---
+
+export const folderOf = key => key.slice(0, key.lastIndexOf('/') + 1);
+export const keyLink = key => h('a.mono', {href: address('keys', {prefix: folderOf(key), key})}, escapeKey(key));
+export const leaseLink = id => h('a.mono', {href: address('leases', {id: hexId(id)})}, hexId(id));
+
+export function breadcrumbs(page, prefix) {
+  const parts = [...prefix.matchAll(/^\/?[^/]+\/?|[^/]*\/|[^/]+/g)].map(({0: part, index}) =>
+    h('a.mono', {href: address(page, {prefix: prefix.slice(0, index + part.length)})}, escapeKey(part)),
+  );
+  return h('p', h('a', {href: address(page)}, 'All keys'), prefix && ' › ', parts);
+}
 
 export function address(page, parameters = {}) {
   const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value)).toString();
@@ -129,13 +144,15 @@ function roundUp(value) {
 export class Plot {
   #series;
   #format;
+  #minutes;
   #samples = [];
   #cursorMs = null; // age of the chosen sample
   #legend = h('div.row.legend');
   #image;
 
   // A series has a `name`, a `tone`, and a function `value` of a sample, which returns undefined for a gap.
-  constructor(title, format, series) {
+  constructor(title, format, series, minutes = 5) {
+    this.#minutes = minutes;
     this.#series = series;
     this.#format = format;
     this.#image = svg('svg', {
@@ -147,7 +164,7 @@ export class Plot {
       onpointerleave: () => this.#point(null),
       onblur: () => this.#point(null),
       onkeydown: event => {
-        const step = {ArrowLeft: 1000, ArrowRight: -1000}[event.key];
+        const step = {ArrowLeft: 200, ArrowRight: -200}[event.key] * this.#minutes;
         if (step) this.#point(Math.min(this.#spanMs, Math.max(0, this.#cursorMs + step)));
       },
     });
@@ -155,7 +172,8 @@ export class Plot {
     new ResizeObserver(() => this.#draw()).observe(this.element);
   }
 
-  show(samples) {
+  show(samples, series = this.#series) {
+    this.#series = series;
     this.#samples = samples.map(sample => ({age_ms: 0, ...sample}));
     this.#draw();
   }
@@ -164,7 +182,7 @@ export class Plot {
     return this.#image.clientWidth - 4;
   }
   get #spanMs() {
-    return Math.min(5, Math.ceil((this.#samples[0]?.age_ms || 1) / 60000)) * 60000;
+    return Math.min(this.#minutes, Math.ceil((this.#samples[0]?.age_ms || 1) / 60000)) * 60000;
   }
 
   #point(ageMs) {
@@ -187,7 +205,7 @@ export class Plot {
       svg('text', {x: right, y: PLOT.labels, 'text-anchor': 'end'}, 'now'),
     ];
     const lines = this.#series
-      .filter(({value}) => samples.some(value))
+      .filter(({value}) => samples.some(sample => value(sample) !== undefined))
       .map(({tone, value}) => {
         const steps = samples.map((sample, i) => {
           if (value(sample) === undefined) return '';
@@ -214,6 +232,6 @@ export class Plot {
         h('b', chosen && value(chosen) !== undefined ? this.#format(value(chosen)) : '–'),
       ),
     );
-    fill(this.#legend, legend, pointed && h('span.muted', `${Math.round(chosen.age_ms / 1000)} s ago`));
+    fill(this.#legend, legend, pointed && h('span.muted', `${duration(chosen.age_ms / 1000)} ago`));
   }
 }

@@ -17,7 +17,7 @@ export class ApiError extends Error {
 }
 
 // The token lasts as long as the browser's tab. The password isn't kept.
-export const userName = () => sessionStorage.getItem('user');
+export const userName = () => localSession.user || sessionStorage.getItem('user');
 export const logOut = () => sessionStorage.clear();
 
 export async function logIn(name, password) {
@@ -37,8 +37,8 @@ async function post(method, request, signal) {
   throw new ApiError(status.error?.message ? status.error : status);
 }
 
-export async function call(method, request = {}) {
-  return (await post(method, request, AbortSignal.timeout(TIMEOUT_MS))).json();
+export async function call(method, request = {}, timeoutMs = TIMEOUT_MS) {
+  return (await post(method, request, AbortSignal.timeout(timeoutMs))).json();
 }
 
 // Returns null if the user has no permission.
@@ -71,11 +71,8 @@ export async function* stream(method, request, signal) {
   }
 }
 
-// Returns the values of the metrics that have no labels, by name.
-export async function metrics() {
-  const page = await (await fetch('../metrics', {signal: AbortSignal.timeout(TIMEOUT_MS)})).text();
-  return Object.fromEntries([...page.matchAll(/^(\w+) (\S+)$/gm)].map(([, name, value]) => [name, Number(value)]));
-}
+// Set if `holdfastctl console` serves the page. That logs in by itself, and can run the doctor.
+export const localSession = /^\/[\da-f]{32}\//.test(location.pathname) && (await call('holdfast/session'));
 
 // Returns the first key after all keys with the prefix. "\0" means that there is none.
 export function prefixEnd(prefix) {

@@ -1,5 +1,6 @@
 // The pages Overview and Traffic. They work without a leader.
-import {call, callIfPermitted, metrics, unescapeKey} from './api.js';
+import {call, callIfPermitted, localSession, unescapeKey} from './api.js';
+import {Doctor, downSince, LastHour} from './history.js';
 import {
   address,
   badge,
@@ -25,13 +26,15 @@ import {
 const ENTRIES_BEHIND = 5000;
 const QUOTA_WARNING = 0.8;
 const ONLY_ROOT = 'Only users with the role root see prefixes and clients.';
+const doctor = new Doctor();
 
 const nameOf = member => member.name ?? hexId(member.id);
-const replaceCommand = member => `holdfastctl member replace ${hexId(member.id)} NAME --peer-urls=URL`;
+const byName = members => [...members].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
+const spaceLink = () => h('a', {href: address('space')}, 'See what fills it');
 
-// Yields the arguments for a notice about each problem, the worst first.
+// Yields the arguments for a notice about each problem, the worst first. The commands are harmless: the doctor names
+// those that destroy something, after it has checked more.
 function* problemsOf(status, members, quotaUsed) {
-  const compact = `holdfastctl compaction ${status.header.revision}`;
   if (!status.leader) {
     const silent = members
       .filter(member => member.contact === 'SILENT')
@@ -53,29 +56,20 @@ function* problemsOf(status, members, quotaUsed) {
       yield [
         'bad',
         title,
-        'The database or its disk is full, so writes fail. Delete keys, raise ' +
-          '--quota-backend-bytes, or discard the history:',
-        `${compact}\nholdfastctl defrag --cluster\nholdfastctl alarm disarm`,
+        ['The database or its disk is full, so writes fail. ', spaceLink(), ', and then how to make room:'],
+        'holdfastctl doctor',
       ];
-    } else if (id === '0') {
-      yield ['bad', title, "The members' data differ, so writes fail. Compare them:", 'holdfastctl doctor'];
     } else {
-      yield [
-        'bad',
-        title,
-        "The member's data differ from the others', so writes fail. Replace it:",
-        `${replaceCommand(member)}\nholdfastctl alarm disarm`,
-      ];
+      yield ['bad', title, "The members' data differ, so writes fail. Compare them:", 'holdfastctl doctor'];
     }
   }
   for (const member of members) {
     if (member.contact === 'SILENT' && status.leader) {
-      // a replacement needs a leader
       yield [
         'warning',
         `${nameOf(member)} doesn't answer`,
-        'The cluster tolerates fewer failures. Start the member, or replace it if its data are lost:',
-        replaceCommand(member),
+        'The cluster tolerates fewer failures. Read its log, and start it again. If that fails:',
+        'holdfastctl doctor',
       ];
     } else if (member.entries_behind > ENTRIES_BEHIND) {
       yield [
@@ -90,15 +84,15 @@ function* problemsOf(status, members, quotaUsed) {
     yield [
       'warning',
       'The database is nearly full',
-      'Writes fail when it is full. Delete keys, raise --quota-backend-bytes, or discard the history:',
-      compact,
+      ['Writes fail when it is full. ', spaceLink(), ', and then how to make room:'],
+      'holdfastctl doctor',
     ];
   }
 }
 
 function healthBadge(problems, members) {
   if (problems.some(([tone]) => tone === 'bad')) return badge('bad', 'Writes fail');
-  if (problems.length > 0) return badge('warning', 'Needs attention');
+  if (problems.length > 0 || doctor.hasProblems) return badge('warning', 'Needs attention');
   return members.every(member => member.contact) ? badge('good', 'Healthy') : badge('plain', 'Checking');
 }
 
@@ -127,7 +121,7 @@ function tiles(status, overview, values) {
     tile(
       'Watchers',
       count(values.etcd_debugging_mvcc_watcher_total),
-      `${count(values.etcd_debugging_mvcc_slow_watcher_total)} behind`,
+      `here, ${count(values.etcd_debugging_mvcc_slow_watcher_total)} behind`,
     ),
     tile('Leases', count(overview.leases), 'in the cluster'),
     backupAge !== undefined &&
@@ -149,7 +143,10 @@ function memberTable(status, members) {
     'Members',
     [
       {title: 'Name', cell: m => h('b', nameOf(m))},
-      {title: 'State', cell: m => badge(...(states[m.contact] ?? ['plain', 'Checking']))},
+      {
+        title: 'State',
+        cell: m => [badge(...(states[m.contact] ?? ['plain', 'Checking'])), m.down_ms && h('div.muted', `down ${downSince(m)}`)],
+      },
       {title: 'Role', cell: role},
       {title: 'ID', classes: 'wide-only', cell: m => h('code', hexId(m.id))},
       {
@@ -160,7 +157,7 @@ function memberTable(status, members) {
       {title: 'Version', classes: 'wide-only', cell: version},
       {title: 'Entries behind', classes: 'number', cell: m => (m.is_holdfast ? count(m.entries_behind) : '–')},
     ],
-    [...members].sort((a, b) => nameOf(a).localeCompare(nameOf(b))),
+    byName(members),
   );
 }
 
@@ -215,7 +212,7 @@ export function overviewPage(view) {
     new Plot('Requests per second', rate, [
       {name: 'Reads', tone: 'accent', value: perSecond('reads')},
       {name: 'Writes', tone: 'second', value: perSecond('writes')},
-      {name: 'Errors', tone: 'bad', value: perSecond('errors')},
+      {name: 'Errors', tone: 'bad', value: sample => sample.errors && perSecond('errors')(sample)},
     ]),
     new Plot('Latency', latency, [
       {name: 'Median', tone: 'accent', value: sample => sample.p50_us},
@@ -223,26 +220,37 @@ export function overviewPage(view) {
     ]),
   ];
   const [head, facts, memberCard, prefixCard] = Array.from({length: 4}, () => h('div.stack'));
+  const lastHour = new LastHour();
   const plotCards = h(
-    'div.pair',
+    'div.stack',
     {hidden: true},
-    plots.map(plot => plot.element),
+    localSession ? doctor.element : h('p.muted', 'To see the findings of the doctor here, run ', h('code', 'holdfastctl console'), '.'),
+    h('h2', 'All members, in the last hour'),
+    lastHour.element,
+    h('h2', 'This member, in the last five minutes'),
+    h(
+      'div.pair',
+      plots.map(plot => plot.element),
+    ),
   );
-  fill(view.content, head, facts, plotCards, memberCard, prefixCard);
+  fill(view.content, head, facts, memberCard, plotCards, prefixCard);
 
+  let polls = 0;
   let seesTraffic = true; // a refusal isn't repeated, because the audit log records each one
   return view.poll(async () => {
     const status = await call('maintenance/status');
-    const [overview, values, top] = await Promise.all([
+    const [overview, hour, top] = await Promise.all([
       call('holdfast/overview'),
-      metrics(),
+      polls++ % 3 === 0 && call('holdfast/history'),
       seesTraffic && callIfPermitted('holdfast/top'),
     ]);
     seesTraffic = Boolean(top);
-    const {members, history = []} = overview;
+    if (localSession) doctor.refresh();
+    const {members, history = [], metrics} = overview;
+    const values = Object.fromEntries([...metrics.matchAll(/^(\w+) (\S+)$/gm)].map(([, name, value]) => [name, Number(value)]));
     const self = members.find(member => member.id === status.header.member_id) ?? {id: status.header.member_id};
     const problems = [...problemsOf(status, members, values.holdfast_server_quota_used_ratio)];
-    const text = `Cluster ${hexId(status.header.cluster_id)}. Requests and watchers are those of ${nameOf(self)}.`;
+    const text = `Cluster ${hexId(status.header.cluster_id)}, as the member ${nameOf(self)} sees it.`;
     fill(
       head,
       heading('Overview', text, healthBadge(problems, members)),
@@ -251,6 +259,7 @@ export function overviewPage(view) {
     fill(facts, tiles(status, overview, values));
     plotCards.hidden = false;
     for (const plot of plots) plot.show(history);
+    if (hour) lastHour.show(hour, byName(members).map(member => ({id: member.id, name: nameOf(member)})));
     fill(memberCard, card('Members', memberTable(status, members)));
     fill(prefixCard, card('Busiest prefixes', top ? trafficTable(top, 'prefixes', {limit: 5}) : empty(ONLY_ROOT)));
   });

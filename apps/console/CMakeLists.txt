@@ -1,0 +1,12 @@
+add_library(holdfast_console STATIC console_files.cc)
+target_link_libraries(holdfast_console PUBLIC holdfast_http PRIVATE holdfast_flags)
+
+file(GLOB console_files CONFIGURE_DEPENDS page/*)
+add_custom_command(OUTPUT console_files.inc
+  COMMAND ${CMAKE_COMMAND} -DFOLDER=${CMAKE_CURRENT_SOURCE_DIR}/page -DOUTPUT=console_files.inc
+          -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
+  DEPENDS ${console_files} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
+add_custom_target(console_files DEPENDS console_files.inc)
+add_dependencies(holdfast_console console_files)
+add_dependencies(generated_sources console_files)
+target_include_directories(holdfast_console PRIVATE ${CMAKE_CURRENT_BINARY_DIR} ${CMAKE_SOURCE_DIR})

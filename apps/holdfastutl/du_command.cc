@@ -1,0 +1,126 @@
+#include "apps/holdfastutl/du_command.h"
+
+#include <algorithm>
+
+#include "apps/holdfastutl/data_dir.h"
+#include "base/text.h"
+#include "fmt/format.h"
+#include "fmt/ranges.h"
+#include "mvcc/key_index.h"
+#include "mvcc/key_value.h"
+#include "rpc/usage_messages.h"
+
+namespace holdfast::utl {
+
+namespace {
+
+using holdfastpb::UsageRow;
+
+std::string usage_line(const UsageRow& row, std::string_view name) {
+  const int64_t bytes = row.live_bytes() + row.history_bytes();
+  std::string line = fmt::format("{:>7} {:>7} {:>7} {:>9} {:>9}  {}", human_bytes(bytes), human_bytes(row.live_bytes()),
+                                 human_bytes(row.history_bytes()), row.keys(), row.revisions(), name);
+  if (row.is_limited())
+    line += fmt::format("  ({} {})", row.only_warns() ? "warns at" : "limit", human_bytes(row.limit_bytes()));
+  return line + "\n";
+}
+
+std::string usage_titles(std::string_view name) {
+  return fmt::format("  TOTAL    LIVE HISTORY      KEYS REVISIONS  {}\n", name);
+}
+
+std::string row_json(const UsageRow& row) {
+  std::string text = R"({"name":)";
+  append_json_string(text, printable_key(row.name()));
+  text += fmt::format(R"(,"keys":{},"revisions":{},"live_bytes":{},"history_bytes":{})", row.keys(), row.revisions(),
+                      row.live_bytes(), row.history_bytes());
+  if (row.is_limited())
+    text += fmt::format(R"(,"limit_bytes":{},"only_warns":{})", row.limit_bytes(), row.only_warns());
+  return text + "}";
+}
+
+// Holds the prefix's keys in memory, as a member does.
+holdfastpb::UsageResponse usage_in_file(Console& console, const std::string& path,
+                                        const holdfastpb::UsageRequest& request) {
+  const auto file = expect_value(open_database(console, path));
+  mvcc::KeyIndex index({});
+  mvcc::RevisionPair last;
+  expect(file->confirm(file->for_each(backend::Bucket::key, [&](const backend::DatabaseFile::Cursor& at) {
+    mvcc::RevisionKey id;
+    mvcc::KeyValueView pair;
+    if (!mvcc::decode_record(at.key(), at.value(), id, pair) || id.revision.main <= 0 ||
+        id.revision <= std::exchange(last, id.revision))
+      return absl::DataLossError("a record of bucket \"key\" can't be understood");
+    const mvcc::KeyIndex::Record record{id.revision, id.tombstone, pair.create_revision.value, pair.version,
+                                        pair.value.size()};
+    if (pair.key.starts_with(request.prefix())) index.restore(&pair.key, &record, 1, [](const auto&) {});
+    return absl::OkStatus();
+  })));
+  limits::StopToken never(limits::kOwnRequest);
+  return expect_value(rpc::answer_usage(index, {}, request, never));
+}
+
+}  // namespace
+
+std::vector<cli::Flag> DuOptions::flags() {
+  return {{"depth", &depth, 0, 100, "show the folders `N` levels below the prefix (default: 1, or 2 without a prefix)"},
+          {"limit", &rows, 0, rpc::kUsageRowsMax, "show the `N` largest folders and keys"},
+          {"revised", &revised_keys, 0, rpc::kUsageRowsMax, "show the `N` keys with most revisions"}};
+}
+
+holdfastpb::UsageRequest DuOptions::request(const std::string& prefix) const {
+  holdfastpb::UsageRequest request;
+  request.set_prefix(prefix);
+  request.set_depth(depth != 0 ? static_cast<uint32_t>(depth) : prefix.empty() ? 2 : 1);
+  request.set_rows(static_cast<uint32_t>(rows));
+  request.set_revised_keys(static_cast<uint32_t>(revised_keys));
+  return request;
+}
+
+std::string printable_key(std::string_view key) {
+  const std::string quoted = go_quote(key);
+  return quoted.substr(1, quoted.size() - 2);
+}
+
+std::string usage_text(const holdfastpb::UsageResponse& usage) {
+  std::string text = usage_titles("PREFIX");
+  UsageRow rest = usage.total();
+  rest.set_is_limited(false);
+  for (const UsageRow& row : usage.rows()) {
+    text += usage_line(row, printable_key(row.name()));
+    rest.set_keys(rest.keys() - row.keys());
+    rest.set_revisions(rest.revisions() - row.revisions());
+    rest.set_live_bytes(rest.live_bytes() - row.live_bytes());
+    rest.set_history_bytes(rest.history_bytes() - row.history_bytes());
+  }
+  if (usage.other_rows() > 0) text += usage_line(rest, fmt::format("({} more)", usage.other_rows()));
+  text += usage_line(usage.total(), "(total)");
+  if (!usage.most_revised().empty()) text += "\n" + usage_titles("KEYS WITH MOST REVISIONS");
+  for (const UsageRow& key : usage.most_revised()) text += usage_line(key, printable_key(key.name()));
+  return text;
+}
+
+std::string usage_json(const holdfastpb::UsageResponse& usage) {
+  std::vector<std::string> rows, keys;
+  std::ranges::transform(usage.rows(), std::back_inserter(rows), row_json);
+  std::ranges::transform(usage.most_revised(), std::back_inserter(keys), row_json);
+  return fmt::format(R"({{"total":{},"rows":[{}],"other_rows":{},"most_revised":[{}]}})"
+                     "\n",
+                     row_json(usage.total()), fmt::join(rows, ","), usage.other_rows(), fmt::join(keys, ","));
+}
+
+cli::Command du_command(Console& console, const std::string& format) {
+  const auto options = std::make_shared<DuOptions>();  // shared by the flags and the function
+  return {.usage = "du <filename> [prefix]",
+          .summary = "Show which prefixes fill a snapshot or database of Holdfast or etcd",
+          .flags = options->flags(),
+          .run = [&console, &format, options](const cli::Arguments& arguments) {
+            if (arguments.empty() || arguments.size() > 2)
+              throw cli::Exit{cli::kExitBadArguments, "du needs a file, and may have a prefix"};
+            const auto render = output_format(format) == Format::json ? usage_json : usage_text;
+            fmt::print("{}", render(usage_in_file(console, arguments[0],
+                                                  options->request(arguments.size() > 1 ? arguments[1] : ""))));
+          }};
+}
+
+}  // namespace holdfast::utl

@@ -1,0 +1,29 @@
+// `du` shows what fills a database, by prefix. holdfastutl reads a file, and holdfastctl asks a member; they share the
+// flags and the output.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "apps/holdfastutl/console.h"
+#include "cli/command_tree.h"
+#include "monitor.pb.h"
+
+namespace holdfast::utl {
+
+struct DuOptions {
+  std::vector<cli::Flag> flags();
+  holdfastpb::UsageRequest request(const std::string& prefix) const;
+
+  uint64_t depth = 0, rows = 20, revised_keys = 5;
+};
+
+// Escapes a key like a string in Go, without the quotes.
+std::string printable_key(std::string_view key);
+std::string usage_text(const holdfastpb::UsageResponse& usage);
+std::string usage_json(const holdfastpb::UsageResponse& usage);
+
+// Both arguments must outlive the command.
+cli::Command du_command(Console& console, const std::string& format);
+
+}  // namespace holdfast::utl

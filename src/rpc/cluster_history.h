@@ -1,0 +1,88 @@
+// ClusterHistory records what one member sees of all members, for the last hour: their load, their lag, and events such as
+// elections. It asks the connected ones for their status every ten seconds, so a member's past outlives it. Thread-safe.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "base/mutex.h"
+#include "consensus/member_info.h"
+#include "rpc/traffic.h"
+#include "startup/remote_cluster.h"
+
+namespace holdfastpb {
+class HistoryResponse;
+}  // namespace holdfastpb
+
+namespace holdfast::rpc {
+
+class ClusterHistory {
+ public:
+  // Of a histogram, since the start.
+  struct Durations {
+    double seconds = 0;
+    uint64_t count = 0;
+  };
+  struct Parts {
+    env::Executor& executor;
+    const consensus::MemberInfo& member;
+    const Traffic& traffic;
+    startup::RemoteCluster& remote;
+    std::function<startup::MemberStatus()> status;
+    std::function<void(const startup::MemberLoad&)> publish_load;
+    std::function<Durations()> syncs;
+    std::function<Durations(MemberId)> round_trips;
+  };
+  // The executor must be stopped before this object is destroyed.
+  explicit ClusterHistory(Parts parts);
+
+  // Must be called on the executor, about once a second.
+  void tick();
+  void describe(holdfastpb::HistoryResponse& response) const;
+  env::Duration time_down(MemberId id) const;  // 0 while it is connected
+
+ private:
+  struct Sample {
+    env::Instant time;
+    std::optional<startup::MemberLoad> load = {};
+    uint64_t entries_behind = 0, round_trip_us = 0;
+  };
+  struct Series {
+    std::string name;
+    bool is_learner = false, has_slow_disk = false, was_connected = false, was_reported_down = false;
+    std::optional<env::Instant> down_since;
+    Durations round_trips;
+    uint64_t round_trip_us = 0;  // the last one that was measured
+    std::deque<Sample> samples;
+  };
+  struct Event {
+    env::Instant time;
+    std::string text;
+    bool is_problem;
+  };
+
+  void note_members(const startup::MemberStatus& self) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void note_leader_and_alarms(const startup::MemberStatus& self) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void note(bool is_problem, std::string text) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  startup::MemberLoad measure_load();
+  void sample(const startup::MemberStatus& self);
+  void add_sample(MemberId id, const startup::MemberStatus* status, Index committed, env::Instant time);
+
+  const Parts parts_;
+  const env::Instant started_;
+  // Used on the executor.
+  env::Instant sampled_;
+  Durations syncs_;
+  MemberId leader_;
+  Term term_;
+  bool lacks_space_ = false, is_corrupt_ = false;
+
+  mutable Mutex mutex_;
+  std::map<MemberId, Series> series_ ABSL_GUARDED_BY(mutex_);
+  std::deque<Event> events_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace holdfast::rpc

@@ -1,0 +1,17 @@
+// answer_usage() answers a UsageRequest from a key index, for a member and for `holdfastutl du`. Any thread.
+#pragma once
+
+#include "limits/prefix_rules.h"
+#include "monitor.pb.h"
+#include "mvcc/usage.h"
+
+namespace holdfast::rpc {
+
+inline constexpr uint32_t kUsageRowsMax = 1000;
+
+// Errors: that of `stop`.
+absl::StatusOr<holdfastpb::UsageResponse> answer_usage(const mvcc::KeyIndex& index, const limits::PrefixRules& rules,
+                                                       const holdfastpb::UsageRequest& request,
+                                                       limits::StopToken& stop);
+
+}  // namespace holdfast::rpc

@@ -1,0 +1,79 @@
+"""Tests `du`, the limits of prefixes, and `get --decode` (docs/quotas.md)."""
+import json
+import pathlib
+import subprocess
+import tempfile
+
+import harness
+from cluster_harness import Cluster
+from monitor_case import MonitorCase, ctl, enable_auth, encoded, post, put
+
+
+def du(member, *arguments):
+    return json.loads(ctl(member, "du", "-w", "json", *arguments).stdout)
+
+
+class Quotas(MonitorCase):
+    def test_beside_etcd(self):
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
+        cluster = Cluster(harness.HOLDFAST, harness.ETCD_37)
+        self.addCleanup(cluster.close)
+        ours, etcd = cluster.members
+        rules, snapshot = pathlib.Path(cluster.folder, "rules"), f"{cluster.folder}/snapshot"
+        ours.flags = [f"--prefix-quotas-file={rules}"]
+        rules.write_text("\n/t/*/ limit=3")
+        self.assertIn("line 2: a limit needs", subprocess.run(ours.command(), capture_output=True, text=True).stderr)
+        rules.write_text("/t/*/ limit=3kB")
+        cluster.start()
+        for member in ours, etcd, etcd, etcd:
+            member.put("/t/a/k", "v" * 930)
+        ours.put("/t/b/k", "v" * 30)
+        self.assertIn("etcdserver: mvcc: database space exceeded", ours.etcdctl("put", "/t/a/x", "", check=False).stderr)
+        self.assertEqual(ours.etcdctl("alarm", "list").stdout, "")
+        self.assertEqual(du(ours)["rows"][0], {"name": "/t/a/", "keys": 1, "revisions": 4, "live_bytes": 1000, "history_bytes": 3000,
+                                               "limit_bytes": 3000, "only_warns": False})
+        self.assertRegex(ctl(ours, "du", "--limit=1").stdout, r"(?s)4.0 kB .*/t/a/  \(limit 3.0 kB\).*100 B .*1 more.*MOST.* 4  /t/a/k")
+        self.assertIn("holdfastutl du", ctl(etcd, "du").stderr)
+        self.eventually(lambda: ours.metric('holdfast_prefix_quota_used_bytes{rule="/t/*/"}'), lambda used: used == 4000)
+        ours.etcdctl("del", "/t/a/k")
+        rules.write_text("")
+        self.eventually(lambda: post(ours, "kv/put", key=encoded("/t/a/x")), lambda answer: "header" in answer)
+        cluster.assert_equal_hashes(self)
+        for member in ours, etcd:
+            member.etcdctl("snapshot", "save", snapshot)
+            self.assertEqual(json.loads(subprocess.check_output([harness.UTL, "du", snapshot, "/t/", "-w", "json"])), du(ours, "/t/"))
+
+    def test_du_needs_the_permission_to_read_the_prefix(self):
+        rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")
+        rules.write_text("\n/alice/ limit=1kB")
+        member = self.single(f"--prefix-quotas-file={rules}")
+        put(member, "/alice/k")
+        enable_auth(member)
+        self.assertEqual(member.metric('holdfast_prefix_quota_limit_bytes{rule="line 2"}'), 1000)
+        self.assertEqual(du(member, "/alice/", "--user=alice:pw")["total"]["keys"], 1)
+        for prefix in "", "/alice":
+            self.assertIn("permission denied", ctl(member, "du", prefix, "--user=alice:pw").stderr)
+        for method in "usage", "history", "decode":
+            self.assertIn("user name is empty", post(member, "holdfast/" + method)["message"])
+
+    def test_forbidden_writes_never_meet_a_rule(self):
+        rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")
+        rules.write_text("/*/ limit=1kB")
+        member = self.single(f"--prefix-quotas-file={rules}")
+        enable_auth(member)
+        token = post(member, "auth/authenticate", name="alice", password="pw")["token"]
+        before = post(member, "maintenance/status", token=token)["raftIndex"]
+        for key, expected in ("/bob/k", "permission denied"), ("/alice/k", "space exceeded"):
+            write = {"key": encoded(key), "value": encoded("v" * 100_000)}
+            nested = {"failure": [{"request_txn": {"success": [{"request_put": write}]}}]}
+            for method, request in ("put", write), ("txn", nested):
+                self.assertIn(expected, post(member, "kv/" + method, token=token, **request)["message"])
+        self.assertIn("permission denied", post(member, "kv/deleterange", token=token, key=encoded("/bob/k"))["message"])
+        self.assertEqual(member.metric('holdfast_prefix_quota_refusals_total{rule="line 1"}'), 2)
+        self.assertEqual(post(member, "maintenance/status", token=token)["raftIndex"], before)
+
+    def test_get_decodes(self):
+        member = self.single()
+        put(member, "/secrets/a", '{"password":1}')
+        self.assertNotIn("password", ctl(member, "get", "/secrets/a", "--decode").stdout)
+        self.assertEqual(ctl(member, "get", "/secrets/a", "--decode", "--show-secrets").stdout, '/secrets/a\n{\n  "password": 1\n}\n')
