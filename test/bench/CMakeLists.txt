@@ -12,3 +12,5 @@ holdfast_smoke_test(bench_auth_smoke tools/benchmarks/bench --smoke --only auth 
 holdfast_smoke_test(big_cluster tools/benchmarks/big --gigabytes=0.05 --members=3 --seconds=0.5)
 holdfast_smoke_test(big_database tools/benchmarks/big --gigabytes=1 --seconds=0.5)
 set_tests_properties(big_database PROPERTIES RUN_SERIAL ON)  # it keeps the disk busy
+holdfast_smoke_test(prefixes_runaway tools/benchmarks/prefixes runaway --seconds=1)
+holdfast_smoke_test(prefixes_du tools/benchmarks/prefixes du --seconds=1 --keys=10000)
