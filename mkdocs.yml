@@ -27,6 +27,7 @@ nav:
       - backup.md
       - continuous-backup.md
       - undo.md
+      - quotas.md
       - lost-majority.md
       - damage.md
       - tuning.md
