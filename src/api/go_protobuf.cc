@@ -172,14 +172,22 @@ bool is_canonical(std::string_view bytes, const Descriptor& type) {
   return canonical_size(bytes, type) == bytes.size();
 }
 
+void parse_accepted(std::string_view bytes, google::protobuf::Message& message) {
+  const auto parse = [&](std::string_view from) {
+    google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(from.data()),
+                                                 static_cast<int>(from.size()));
+    input.SetRecursionLimit(kGoNestingMax);
+    return message.ParseFromCodedStream(&input);
+  };
+  const Descriptor& type = *message.GetDescriptor();
+  CHECK(is_canonical(bytes, type) ? parse(bytes) : parse(without_unknown_fields(bytes, type)), "a {} has a fault",
+        type.full_name());
+}
+
 std::string canonical(std::string_view bytes, const Descriptor& type) {
-  const std::string known = without_unknown_fields(bytes, type);
-  google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(known.data()),
-                                               static_cast<int>(known.size()));
-  input.SetRecursionLimit(kGoNestingMax);
   const std::unique_ptr<google::protobuf::Message> message(
       google::protobuf::MessageFactory::generated_factory()->GetPrototype(&type)->New());
-  CHECK(message->ParseFromCodedStream(&input), "a {} has a fault", type.full_name());
+  parse_accepted(bytes, *message);
   return message->SerializeAsString();
 }
 

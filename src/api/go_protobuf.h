@@ -12,7 +12,8 @@
 
 namespace google::protobuf {
 class Descriptor;
-}
+class Message;
+}  // namespace google::protobuf
 
 namespace holdfast::api {
 
@@ -31,5 +32,14 @@ std::string without_unknown_fields(std::string_view bytes, const google::protobu
 bool is_canonical(std::string_view bytes, const google::protobuf::Descriptor& type);
 // Returns the message, as 3.7 reads it, in such an encoding. `bytes` must have no fault.
 std::string canonical(std::string_view bytes, const google::protobuf::Descriptor& type);
+// Parses a message that has no fault. protobuf's own functions give up at a depth of 100 and at some unknown fields, so
+// a check that used them would miss operations that apply executes.
+void parse_accepted(std::string_view bytes, google::protobuf::Message& message);
+template <class Message>
+Message parse_as(std::string_view bytes) {
+  Message message;
+  parse_accepted(bytes, message);
+  return message;
+}
 
 }  // namespace holdfast::api

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "api/checks.h"
+#include "api/go_protobuf.h"
 #include "apply/commands.h"
 #include "base/errors.h"
 #include "fmt/format.h"
@@ -13,17 +14,10 @@ namespace holdfast::server {
 
 namespace pb = etcdserverpb;
 using api::Command;
+using api::parse_as;
 using api::Rule;
 
 namespace {
-
-// The services have parsed the request before.
-template <class Request>
-Request parse_as(std::string_view bytes) {
-  Request request;
-  request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
-  return request;
-}
 
 bool changes_auth(Command command) {
   using enum Command;

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "api/checks.h"
+#include "api/go_protobuf.h"
 #include "apply/commands.h"
 #include "base/errors.h"
 #include "mvcc/store.h"
@@ -22,11 +23,13 @@ void StrangerGuard::propose(const api::CallContext& context, api::Command comman
                             consensus::ProposalDone done) {
   const absl::Status refusal = check(context, command, request);
   if (refusal.ok()) return parts_.proposer.propose(context, command, request, std::move(done));
-  if (is_stranger(context) && request.size() > kWaitingStrangerBytesMax)
+  if (request.size() > kWaitingStrangerBytesMax && (is_stranger(context) || waiting_bytes_ > kWaitingBytesMax))
     return context.reply_on->post(
         [result = answer(command, refusal), done = std::move(done)]() mutable { done(std::move(result)); });
+  waiting_bytes_ += request.size();
   parts_.reader.wait_read(context, [this, context, command, request = std::string(request),
                                     done = std::move(done)](absl::Status status) mutable {
+    waiting_bytes_ -= request.size();
     if (!status.ok()) return done(std::make_unique<apply::Result>(apply::Result{std::move(status)}));
     status = check(context, command, request);
     if (status.ok()) return parts_.proposer.propose(context, command, request, std::move(done));
@@ -40,17 +43,13 @@ absl::Status StrangerGuard::check(const api::CallContext& context, api::Command 
   if (!parts_.auth.enabled() || command == api::Command::alarm) return absl::OkStatus();
   if (is_stranger(context)) return error(EtcdError::user_empty);
   if (!checks_permissions_) return absl::OkStatus();
-  const auto parsed = [&](auto message) {
-    message.ParseFromArray(request.data(), static_cast<int>(request.size()));  // the service has done so before
-    return message;
-  };
   if (command == api::Command::put)
     return parts_.auth.may_put(context.caller, api::parse_put(request).value_or(api::PutView()).key);
   if (command == api::Command::delete_range)
-    return api::check_delete(parts_.auth, context.caller, parsed(etcdserverpb::DeleteRangeRequest()));
+    return api::check_delete(parts_.auth, context.caller, api::parse_as<etcdserverpb::DeleteRangeRequest>(request));
   if (command != api::Command::txn) return absl::OkStatus();
   const auto no_keys = [](LeaseId, std::string_view) { return std::nullopt; };  // apply checks the leases
-  return api::check_txn(parts_.auth, no_keys, context.caller, parsed(etcdserverpb::TxnRequest()));
+  return api::check_txn(parts_.auth, no_keys, context.caller, api::parse_as<etcdserverpb::TxnRequest>(request));
 }
 
 std::unique_ptr<apply::Result> StrangerGuard::answer(api::Command command, absl::Status refusal) const {

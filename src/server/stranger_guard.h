@@ -37,6 +37,8 @@ class StrangerGuard final : public consensus::Proposer {
   void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
 
  private:
+  static constexpr size_t kWaitingBytesMax = 64 << 20;  // beyond it, the large requests of users don't wait either
+
   bool is_stranger(const api::CallContext& context) const {
     return parts_.auth.enabled() && context.caller.revision == 0;
   }
@@ -47,6 +49,7 @@ class StrangerGuard final : public consensus::Proposer {
 
   const Parts parts_;
   std::atomic<bool> checks_permissions_ = false;
+  std::atomic<size_t> waiting_bytes_ = 0;
 };
 
 }  // namespace holdfast::server

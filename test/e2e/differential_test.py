@@ -342,6 +342,18 @@ class Differential(unittest.TestCase):
         count = self.put_nested_without_space()
         self.assertEqual(self.must(late.start().wait_ready(), "Range", key=b"/nested").count, count)
 
+    # VD-39
+    def test_no_depth_hides_a_forbidden_put(self):
+        self.cluster.start()
+        ours = self.add_voter(harness.HOLDFAST)
+        self.enable_auth()
+        for depth in 1, 55:  # protobuf parses 50 by default
+            request = inner = rpc.pb.TxnRequest()
+            for _ in range(depth):
+                inner = inner.success.add().request_txn
+            inner.success.add().request_put.key = b"/forbidden"
+            self.assertIn("permission denied", str(self.call(ours, "Txn", request, user="narrow")))
+
     # VD-39: a member that has missed the last etcd's departure still follows its rules.
     def test_member_that_is_behind(self):
         self.cluster.start()

@@ -65,7 +65,9 @@ class Quotas(MonitorCase):
         before = post(member, "maintenance/status", token=token)["raftIndex"]
         for key, expected in ("/bob/k", "permission denied"), ("/alice/k", "space exceeded"):
             write = {"key": encoded(key), "value": encoded("v" * 100_000)}
-            nested = {"failure": [{"request_txn": {"success": [{"request_put": write}]}}]}
+            nested = {"success": [{"request_put": write}]}
+            for _ in range(55):  # deeper than protobuf parses by default
+                nested = {"failure": [{"request_txn": nested}]}
             for method, request in ("put", write), ("txn", nested):
                 self.assertIn(expected, post(member, "kv/" + method, token=token, **request)["message"])
         self.assertIn("permission denied", post(member, "kv/deleterange", token=token, key=encoded("/bob/k"))["message"])
