@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/crc32c.h"
+#include "absl/hash/hash.h"
 #include "base/errors.h"
 #include "base/wire.h"
 #include "mvcc/key_index.h"
@@ -118,14 +118,18 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   std::vector<Proposal> admitted;
   admitted.reserve(proposals.size());
   Batch& batch = batches_.emplace_back(Batch{now + options_.batch_timeout});
-  retry_undecided(admitted);
+  for (Account* account : std::exchange(blocked_, {}))
+    account->proposed > 0 ? blocked_.push_back(account) : enqueue(account->undecided.front(), account);
   for (Proposal& proposal : proposals)
     (is_contended || !has_room()) && visit_changes(proposal, [](const KeyChange&) {}) ? enqueue(std::move(proposal))
                                                                                       : admit(proposal, admitted);
   while (!queue_.empty() && has_room()) {
     Waiting next = queue_.pop_by_cost(
         [this](const Waiting& each) { return parts_.waits.contains(each.proposal.id) ? each.turns : 0; });
-    if (parts_.waits.contains(next.proposal.id)) admit(next.proposal, admitted);
+    if (next.account != nullptr)
+      retry_undecided(*next.account, admitted);
+    else if (parts_.waits.contains(next.proposal.id))
+      admit(next.proposal, admitted);
   }
   if (!queue_.empty() && !proposals.empty()) options_.proposed_bytes.count_action();
   if (batch.bytes == 0) batches_.pop_back();
@@ -148,20 +152,17 @@ void PrefixGate::on_lost(uint64_t id) {
     if (batch.first_id == id || batch.last_id == id) batch.first_id = batch.last_id = 0;
 }
 
-// Stops at the first write of an account that is undecided again, so that the others cost no time.
-void PrefixGate::retry_undecided(std::vector<Proposal>& admitted) {
-  for (Account* account : std::exchange(blocked_, {})) {
-    std::list<Proposal> waiting = std::exchange(account->undecided, {});
-    if (account->proposed == 0)
-      for (; !waiting.empty() && account->undecided.empty() && has_room(); waiting.pop_front())
-        if (parts_.waits.contains(waiting.front().id)) admit(waiting.front(), admitted, /*has_waited=*/true);
-    if (account->undecided.empty() && !waiting.empty()) blocked_.push_back(account);
-    account->undecided.splice(account->undecided.end(), waiting);
-  }
+// Tries only the first write. The next one needs a turn of its own.
+void PrefixGate::retry_undecided(Account& account, std::vector<Proposal>& admitted) {
+  std::list<Proposal> waiting = std::exchange(account.undecided, {});
+  if (parts_.waits.contains(waiting.front().id)) admit(waiting.front(), admitted, /*has_waited=*/true);
+  waiting.pop_front();
+  if (account.undecided.empty() && !waiting.empty()) enqueue(waiting.front(), &account);
+  account.undecided.splice(account.undecided.end(), waiting);
 }
 
 // A transaction waits with the prefix of its largest change. Keys without a rule share one turn.
-void PrefixGate::enqueue(Proposal proposal) {
+void PrefixGate::enqueue(Proposal proposal, Account* account) {
   std::string_view key;
   int64_t largest = 0, copied = 0;
   visit_changes(proposal, [&](const KeyChange& change) {
@@ -174,10 +175,10 @@ void PrefixGate::enqueue(Proposal proposal) {
   double turns = static_cast<double>(cost_of(proposal) + static_cast<size_t>(copied)) / kTurnBytes;
   if (const auto matches = parts_.rules->match(key); !matches.empty()) {
     const auto [rule, prefix_bytes] = matches.back();
-    group = uint64_t{rule + 1} << 32 | crc32c(key.substr(0, prefix_bytes));
+    group = absl::Hash<std::string_view>()(key.substr(0, prefix_bytes));
     turns /= parts_.rules->all()[rule].weight;
   }
-  queue_.push({}, {std::move(proposal), turns}, group);
+  queue_.push({}, {std::move(proposal), turns, account}, group);
 }
 
 // Returns true if it has claimed more than `bytes`, because the value to keep may be that of a put in flight.
@@ -270,9 +271,14 @@ void PrefixGate::forget_measurements() {
 }
 
 void PrefixGate::release(std::vector<Proposal>& proposals) {
+  std::vector<Proposal> later;
+  while (!queue_.empty()) {
+    Waiting next = queue_.pop();
+    next.account != nullptr ? blocked_.push_back(next.account) : later.push_back(std::move(next.proposal));
+  }
   for (Account* account : std::exchange(blocked_, {}))
     for (Proposal& proposal : std::exchange(account->undecided, {})) proposals.push_back(std::move(proposal));
-  while (!queue_.empty()) proposals.push_back(queue_.pop().proposal);
+  for (Proposal& proposal : later) proposals.push_back(std::move(proposal));
 }
 
 }  // namespace holdfast::consensus

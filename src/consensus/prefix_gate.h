@@ -76,13 +76,14 @@ class PrefixGate {
   struct Waiting {
     Proposal proposal;
     double turns;
+    Account* account;  // if the proposal stands for the first of its undecided writes
   };
   enum class Verdict : uint8_t { fits, undecided, exceeds };
 
   void finish_batches(env::Instant now);
-  void enqueue(Proposal proposal);
+  void enqueue(Proposal proposal, Account* account = nullptr);
   bool has_room() const { return proposed_bytes_ < options_.proposed_bytes.value; }
-  void retry_undecided(std::vector<Proposal>& admitted);
+  void retry_undecided(Account& account, std::vector<Proposal>& admitted);
   void admit(Proposal& proposal, std::vector<Proposal>& admitted, bool has_waited = false);
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
   Verdict judge(const Claim& claim);
@@ -91,7 +92,7 @@ class PrefixGate {
   const Parts parts_;
   const Options options_;
   limits::FairQueue<Waiting> queue_;
-  std::vector<Account*> blocked_;  // those with undecided writes
+  std::vector<Account*> blocked_;  // those with undecided writes, unless the first one waits in queue_
   std::vector<Batch> batches_;
   size_t proposed_bytes_ = 0;
 

@@ -9,6 +9,7 @@ namespace holdfast::server {
 namespace {
 
 constexpr env::Duration kReloadInterval = std::chrono::seconds(1), kMeasurementInterval = std::chrono::seconds(5);
+constexpr env::Duration kMeasurementTimeMax = std::chrono::milliseconds(100);  // further rules wait for the next one
 constexpr int kMeasurementPauseFactor = 100;  // so that millions of prefixes take 1 % of a core
 constexpr int kBatchTimeoutHeartbeats = 10;
 
@@ -93,7 +94,9 @@ void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {
 void PrefixQuotas::measure() {
   const auto current = rules();
   const std::shared_ptr<mvcc::Store> store = parts_.member.store();
-  for (const limits::PrefixRule& rule : current->all()) {
+  const env::Instant end = parts_.executor.now() + kMeasurementTimeMax;
+  for (size_t i = 0; i < current->all().size() && parts_.executor.now() < end; ++i) {
+    const limits::PrefixRule& rule = current->all()[next_rule_++ % current->all().size()];
     FullestPrefix fullest{store->index(), *current, rule};
     fullest.search("", 0);
     const MutexLock lock(mutex_);

@@ -59,6 +59,7 @@ class PrefixQuotas final : public PeriodicJob {
   const Parts parts_;
   absl::StatusOr<std::string> last_read_, last_used_;
   env::Instant next_measurement_;
+  size_t next_rule_ = 0;  // to measure, modulo their number
 
   mutable Mutex mutex_;
   State state_ ABSL_GUARDED_BY(mutex_);

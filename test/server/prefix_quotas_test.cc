@@ -111,6 +111,22 @@ TEST_F(Prefixes, CopiesTakeTurnsByTheSizeOfTheirValue) {
   EXPECT_LT(in_order().rfind('b'), 12u);
 }
 
+TEST_F(Prefixes, WritesNearALimitTakeTurnsToo) {
+  w.config.limits.proposed_bytes.value = 10'000;
+  boot("a limit=12kB");
+  w.block_apply(500ms);
+  for (int i = 0; i < 30; ++i) {
+    pb::TxnRequest without_effect;
+    *without_effect.add_failure()->mutable_request_put() = put_of("a", i == 0 ? 3000 : 11'000);
+    send(api::Command::txn, without_effect, 'a');
+  }
+  w.run_for(100ms);
+  put("b", 11'000, 5, 'b');
+  const std::string order = in_order();
+  EXPECT_EQ(std::ranges::count(order, 'a'), 30);
+  EXPECT_LT(order.rfind('b'), 12u) << order;
+}
+
 TEST_F(Prefixes, WritesThatNobodyAwaitsTakeNoTurn) {
   w.config.limits.proposed_bytes.value = 1;
   boot("*/ weight=1");
