@@ -7,7 +7,6 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
 #include "api/etcd_rules.h"
-#include "apps/holdfastutl/du_command.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -127,7 +126,7 @@ class Examination {
           "Give all members the same --prefix-quotas-file, and keep clients away from members of etcd.");
     for (const auto& [pattern, rule] : full) {
       const std::string& prefix = rule->fullest_prefix().empty() ? pattern : rule->fullest_prefix();
-      const bool is_plain = utl::printable_key(prefix) == prefix && !prefix.starts_with('-') &&
+      const bool is_plain = go_quote(prefix) == '"' + prefix + '"' && !prefix.starts_with('-') &&
                             prefix.find_first_of("`*") == std::string::npos;
       add(Severity::warning, "prefix-full",
           fmt::format("{} uses {} of its limit of {}.", go_quote(abbreviate(prefix, 100)), human_bytes(rule->bytes()),
@@ -213,7 +212,8 @@ class Examination {
       const auto comparable = members([&](const MemberReport& m) {
         return m.hash && member->hash && m.hash->compact_revision() == member->hash->compact_revision();
       });
-      if (comparable.size() < 2)
+      const bool was_asked = member->hash || !member->hash_error.ok();  // not by the console
+      if (was_asked && comparable.size() < 2)
         add(Severity::note, "not-examined",
             fmt::format("The keys of {} weren't compared: {}.", member->name(),
                         member->hash ? "no other hash is for the same compaction" : cause_of(member->hash_error)),

@@ -333,9 +333,10 @@ class TopScreen {
     for (const FolderLine& line : folder_) names_.push_back(line.name);
     const size_t height = size.ws_row - 4, first = selected_row() / height * height;
     const size_t width = size.ws_col - 9 * std::size(kFolderTitles);
-    std::string text = fmt::format("The largest folders and keys, sorted by {}\n{:.{}}\n{}{:>9}\n",
-                                   kFolderTitles[folder_order_], folder_error_.ok() ? "" : error_text(folder_error_),
-                                   size.ws_col, fitted(path_.back(), width), fmt::join(kFolderTitles, ""));
+    std::string text = fmt::format(
+        "The largest folders and keys, sorted by {}\n{:.{}}\n{}{:>9}\n", kFolderTitles[folder_order_],
+        folder_error_.ok() ? "" : error_text(folder_error_), size.ws_col,
+        fitted(path_.back().ends_with('/') ? path_.back() : "(all keys)", width), fmt::join(kFolderTitles, ""));
     for (size_t row = first; row < std::min(first + height, names_.size()); ++row) {
       const auto [changes, total, history, keys] = folder_[row].values;
       text += as_line(

@@ -58,7 +58,9 @@ class LogCatchUpTest : public wal::WalTest, AppendSink, ApplySink, SnapshotSink,
     appends_.pop_front();
     const bool fits = append.index <= last_;
     EXPECT_EQ(append.log_term, term_at(append.index));
-    if (append.index < kCompacted) EXPECT_EQ(append.commit, append.index + append.entries.size());
+    if (append.index < kCompacted) {
+      EXPECT_EQ(append.commit, append.index + append.entries.size());
+    }
     entries_ += append.index < kCompacted ? append.entries.size() : 0;
     if (fits) last_ = std::max(last_, append.index + append.entries.size());
     answer({.type = raft::MessageType::app_resp,

@@ -129,6 +129,11 @@ class InBrowser(BrowserCase):
         self.click("Download")
         self.eventually(lambda: [each.read_text() for each in pathlib.Path(folder).glob("a-4.json")], ['{"same":0,"password":2}'].__eq__)
 
+    def test_its_doctor_has_no_note_about_the_data_that_it_skips(self):
+        member = self.new_cluster(3).start().members[0]
+        self.open(self.local_console(f"--endpoints={member.url}"), "overview", "Only holdfastctl doctor also compares")
+        self.assertNotIn("weren't compared", self.text())
+
     def test_holdfastctl_serves_it_with_a_certificate(self):
         authority, (member,), (port,) = Authority(), self.new_cluster(1).members, harness.free_ports(1)
         self.addCleanup(authority.folder.cleanup)
