@@ -118,11 +118,15 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   std::vector<Proposal> admitted;
   admitted.reserve(proposals.size());
   Batch& batch = batches_.emplace_back(Batch{now + options_.batch_timeout});
-  for (Account* account : std::exchange(blocked_, {}))
-    account->proposed > 0 ? blocked_.push_back(account) : enqueue(account->undecided.front(), account);
-  for (Proposal& proposal : proposals)
-    (is_contended || !has_room()) && visit_changes(proposal, [](const KeyChange&) {}) ? enqueue(std::move(proposal))
-                                                                                      : admit(proposal, admitted);
+  for (Account* account : blocked_)
+    if (account->may_retry) enqueue(account->undecided.front(), account);
+  std::erase_if(blocked_, [](const Account* account) { return account->may_retry; });
+  for (Proposal& proposal : proposals) {
+    if ((is_contended || !has_room()) && visit_changes(proposal, [](const KeyChange&) {}))
+      enqueue(std::move(proposal));
+    else
+      admit(proposal, admitted);
+  }
   while (!queue_.empty() && has_room()) {
     Waiting next = queue_.pop_by_cost(
         [this](const Waiting& each) { return parts_.waits.contains(each.proposal.id) ? each.turns : 0; });
@@ -142,7 +146,10 @@ void PrefixGate::finish_batches(env::Instant now) {
     const bool is_answered = !parts_.waits.contains(batch.last_id) && !parts_.waits.contains(batch.first_id);
     if (is_answered || now >= batch.expires) proposed_bytes_ -= std::exchange(batch.bytes, 0);
     if (is_answered)
-      for (const auto& [account, bytes] : std::exchange(batch.charges, {})) account->proposed -= bytes;
+      for (const auto& [account, bytes] : std::exchange(batch.charges, {})) {
+        account->proposed -= bytes;
+        account->may_retry = true;
+      }
   }
   std::erase_if(batches_, [](const Batch& batch) { return batch.bytes == 0 && batch.charges.empty(); });
 }
@@ -155,7 +162,7 @@ void PrefixGate::on_lost(uint64_t id) {
 // Tries only the first write. The next one needs a turn of its own.
 void PrefixGate::retry_undecided(Account& account, std::vector<Proposal>& admitted) {
   std::list<Proposal> waiting = std::exchange(account.undecided, {});
-  if (parts_.waits.contains(waiting.front().id)) admit(waiting.front(), admitted, /*has_waited=*/true);
+  if (parts_.waits.contains(waiting.front().id)) admit(waiting.front(), admitted);
   waiting.pop_front();
   if (account.undecided.empty() && !waiting.empty()) enqueue(waiting.front(), &account);
   account.undecided.splice(account.undecided.end(), waiting);
@@ -215,7 +222,7 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
   return account.measured + account.proposed > room ? Verdict::undecided : Verdict::fits;
 }
 
-[[gnu::flatten]] void PrefixGate::admit(Proposal& proposal, std::vector<Proposal>& admitted, bool has_waited) {
+[[gnu::flatten]] void PrefixGate::admit(Proposal& proposal, std::vector<Proposal>& admitted) {
   claims_.clear();
   size_t cost = cost_of(proposal);
   int64_t largest_put = 0;
@@ -235,7 +242,7 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
     const Verdict verdict = judge(each);
     if (verdict == Verdict::exceeds && !(is_estimate && each.account->proposed > 0))
       exceeded = &each;
-    else if (verdict != Verdict::fits || (!has_waited && !each.account->undecided.empty()))
+    else if (verdict != Verdict::fits)
       undecided = &each;
   }
   if (exceeded != nullptr) {
@@ -243,8 +250,12 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
     return void(parts_.waits.fail(proposal.id, error(EtcdError::no_space)));
   }
   if (undecided != nullptr) {
-    if (undecided->account->undecided.empty()) blocked_.push_back(undecided->account);
-    return undecided->account->undecided.push_back(std::move(proposal));
+    Account& account = *undecided->account;
+    if (account.undecided.empty()) {
+      account.may_retry = false;
+      blocked_.push_back(&account);
+    }
+    return account.undecided.push_back(std::move(proposal));
   }
 
   Batch& batch = batches_.back();
@@ -274,7 +285,10 @@ void PrefixGate::release(std::vector<Proposal>& proposals) {
   std::vector<Proposal> later;
   while (!queue_.empty()) {
     Waiting next = queue_.pop();
-    next.account != nullptr ? blocked_.push_back(next.account) : later.push_back(std::move(next.proposal));
+    if (next.account != nullptr)
+      blocked_.push_back(next.account);
+    else
+      later.push_back(std::move(next.proposal));
   }
   for (Account* account : std::exchange(blocked_, {}))
     for (Proposal& proposal : std::exchange(account->undecided, {})) proposals.push_back(std::move(proposal));

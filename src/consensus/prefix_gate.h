@@ -55,7 +55,8 @@ class PrefixGate {
   struct Account {
     int64_t proposed = 0;           // bytes of the batches in flight
     int64_t largest_put = 0;        // among them, at most
-    std::list<Proposal> undecided;  // they wait until nothing is in flight
+    std::list<Proposal> undecided;  // they fit only if writes in flight fail; others may overtake them
+    bool may_retry = false;         // a batch has finished since the first of them was tried
     // The prefix had `measured` bytes when KeyIndex::written_bytes() was `written`. Negative: unknown.
     int64_t measured = -1, written = 0;
     uint64_t measured_round = 0;
@@ -84,7 +85,7 @@ class PrefixGate {
   void enqueue(Proposal proposal, Account* account = nullptr);
   bool has_room() const { return proposed_bytes_ < options_.proposed_bytes.value; }
   void retry_undecided(Account& account, std::vector<Proposal>& admitted);
-  void admit(Proposal& proposal, std::vector<Proposal>& admitted, bool has_waited = false);
+  void admit(Proposal& proposal, std::vector<Proposal>& admitted);
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
   Verdict judge(const Claim& claim);
   void forget_measurements();

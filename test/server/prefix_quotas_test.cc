@@ -127,6 +127,15 @@ TEST_F(Prefixes, WritesNearALimitTakeTurnsToo) {
   EXPECT_LT(order.rfind('b'), 12u) << order;
 }
 
+TEST_F(Prefixes, AWriteThatFitsOvertakesThoseThatMayNot) {
+  boot("/ limit=12kB");
+  pb::TxnRequest without_effect;
+  *without_effect.add_failure()->mutable_request_put() = put_of("/a", 7000);
+  for (int i = 0; i < 30; ++i) send(api::Command::txn, without_effect, 'a');
+  put("/b", 100, 1, 'b');
+  EXPECT_EQ(in_order(), "ab" + std::string(29, 'a'));
+}
+
 TEST_F(Prefixes, WritesThatNobodyAwaitsTakeNoTurn) {
   w.config.limits.proposed_bytes.value = 1;
   boot("*/ weight=1");
