@@ -76,7 +76,9 @@ export const localSession = /^\/[\da-f]{32}\//.test(location.pathname) && (await
 
 // Returns the first key after all keys with the prefix. "\0" means that there is none.
 export function prefixEnd(prefix) {
-  const head = prefix.replace(/\xff+$/, '');
+  let length = prefix.length;
+  while (prefix[length - 1] === '\xff') length--;
+  const head = prefix.slice(0, length);
   return head ? head.slice(0, -1) + String.fromCharCode(head.charCodeAt(head.length - 1) + 1) : '\0';
 }
 

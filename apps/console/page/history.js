@@ -58,8 +58,8 @@ export class Doctor {
     let [content, isRefused] = [null, false];
     try {
       const {findings} = await call('holdfast/doctor', {}, 2 * DOCTOR_INTERVAL_MS);
-      this.hasProblems = findings.some(finding => finding.severity !== 'note');
       isRefused = findings.some(finding => /permission denied/.test(finding.problem)); // each is in the audit log
+      this.hasProblems = !isRefused && findings.some(finding => finding.severity !== 'note'); // or it would never end
       content = [
         findings.map(f => notice(tones[f.severity], f.problem, withCommands(`${f.meaning} ${f.advice}`))),
         h('p.muted', findings.length === 0 && 'No problem was found. ', "Only holdfastctl doctor also compares the members' data."),

@@ -94,7 +94,8 @@ export class Version {
           this.#button('Download', () => this.#download()),
         ];
     const equality = base?.pair.value === pair.value ? 'The values are equal.' : "They differ only in what isn't shown.";
-    const content = !base ? text : base.text === text ? equality : diffElements(base.text, text);
+    const difference = () => (base.text === text ? equality : diffElements(base.text, text));
+    const content = !base ? text : base.is_hidden ? 'The earlier version is a secret.' : difference();
     fill(
       this.#element,
       h(
@@ -106,6 +107,7 @@ export class Version {
         pair.lease && h('span.muted', 'lease ', leaseLink(pair.lease)),
       ),
       h('div.row', actions),
+      base && [text, base.text].some(each => each.trimEnd().endsWith('(the rest is left out)')) && h('p.muted', 'Only the beginnings are compared.'),
       content && h('pre', {tabindex: 0}, content),
     );
   }
