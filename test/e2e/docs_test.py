@@ -165,6 +165,7 @@ class Guides(unittest.TestCase):
     def test_one_after_another(self):
         """Later guides meet the files and variables that earlier ones have left."""
         replace = [*blocks("replace-member.md"), "wait $terminal", "rm terminal.log"]
+        restore = [*blocks("backup.md"), "sleep 1"]  # it names the old directory by the second
         lose_majority = ["on 'stop_unit holdfast@$NAME KILL; rm -r /var/lib/holdfast/$NAME' 2 3", *blocks("lost-majority.md")]
         follow_advice = """stop_unit holdfast@m3; rm -r /var/lib/holdfast/m3
             advice=$({ ETCDCTL_COMMAND_TIMEOUT=5s holdfastctl doctor -w json || true; } | grep -o '`[^`]*member replace[^`]*`' | tr -d '`')
@@ -173,7 +174,7 @@ class Guides(unittest.TestCase):
             systemctl start holdfast@m3; wait $terminal; rm terminal.log"""
         console = re.search(r"`(http://10\.0\.0\.1\S*/console/)`", (DOCS / "cluster.md").read_text())[1]
         self.run_commands([*MEMBER, "systemctl stop holdfast", *CLUSTER, f"prints '<html' curl -fs {console}", *blocks("monitoring.md"), *blocks("tuning.md"),
-                           *replace, *replace, follow_advice, *blocks("backup.md"), *blocks("backup.md"), *lose_majority, HAS_DATA])
+                           *replace, *replace, follow_advice, *restore, *restore, *lose_majority, HAS_DATA])
 
     def run_page(self, page):
         harness.require(page != "undo.md" or KUBERNETES.exists(), "no Kubernetes: `make test-long backup` installs it with micromamba")
