@@ -106,8 +106,8 @@ class FairQueue {
           if (queue.credit >= price) return void(queue.credit -= price);
           shortfall = std::min(shortfall, price - ++queue.credit);
         }
-        // Skips the rounds in which nobody could pay.
-        for (auto& [key, queue] : queues_) queue.credit += std::ceil(shortfall);
+        // Skips the rounds in which nobody could pay. Rounding can make the shortfall -1.
+        for (auto& [key, queue] : queues_) queue.credit += std::max(std::ceil(shortfall), 0.0);
       }
     }
     Entry pop(Turn turn) {

@@ -19,6 +19,18 @@ TEST(HostId, IsAnIpv4AddressOrAnIpv6Network) {
   EXPECT_EQ(HostId("fe80::1%eth0"), HostId("fe80::2"));
 }
 
+TEST(FairQueue, CreditThatIsARoundingErrorShortStillGrows) {
+  for (const double weight : {0.01, 0.3, 5.0, 10.0, 100.0})
+    for (int bytes = 300; bytes < 400; ++bytes) {
+      FairQueue<double> queue;
+      for (const int cost : {20'480 - bytes, bytes}) queue.push({}, cost / 4096.0 / weight, 1);
+      queue.push({}, 1e6, 2);
+      int asked = 0;
+      while (!queue.empty()) queue.pop_by_cost([&](double cost) { return ++asked < 100 ? cost : 0; });
+      ASSERT_LT(asked, 100) << weight << " " << bytes;
+    }
+}
+
 TEST(FairQueue, HostsAndThenConnectionsTakeTurns) {
   const HostId a("10.0.0.1"), b("10.0.0.2");
   FairQueue<std::string> queue;
