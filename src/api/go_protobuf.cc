@@ -139,9 +139,74 @@ struct MessageDraft {
   size_t size() const { return bytes.size() + length_bytes; }
 };
 
-void copy_known(std::string_view bytes, const Descriptor& type, MessageDraft& out) {
+// Reads all that wire::Reader does. It also skips fields with any large number and groups with any contents, and ignores
+// the bits of a number after the 64th.
+class LenientReader {
+ public:
+  explicit LenientReader(std::string_view bytes) : rest_(bytes) {}
+  bool ok() const { return ok_ && open_groups_ == 0; }
+
+  bool next(Field& field) {
+    while (ok_ && !rest_.empty()) {
+      const uint64_t key = take_varint();
+      field = {.number = static_cast<uint32_t>(key >> 3), .type = static_cast<Type>(key & 7)};
+      const bool is_in_group = open_groups_ > 0;
+      switch (field.type) {
+        case Type::varint:
+          field.varint = take_varint();
+          break;
+        case Type::bytes:
+          field.bytes = take(take_varint());
+          break;
+        case Type::fixed64:
+          if (const std::string_view value = take(8); ok_) field.varint = wire::read_le64(value.data());
+          break;
+        case Type::fixed32:
+          take(4);
+          break;
+        case Type::group_begin:
+          ++open_groups_;
+          break;
+        case Type::group_end:
+          ok_ = ok_ && --open_groups_ >= 0;
+          break;
+        default:
+          ok_ = false;
+      }
+      if (is_in_group) continue;
+      ok_ = ok_ && static_cast<int32_t>(field.number) > 0;
+      if (open_groups_ == 0 && key >> 32 == 0) return ok_;
+    }
+    return false;
+  }
+
+ private:
+  std::string_view take(uint64_t size) {
+    const std::string_view taken = rest_.substr(0, size);
+    rest_.remove_prefix(taken.size());
+    ok_ = ok_ && taken.size() == size;
+    return taken;
+  }
+  uint64_t take_varint() {
+    uint64_t value = 0;
+    for (size_t i = 0; i < wire::kVarintBytesMax && !rest_.empty(); ++i) {
+      const auto byte = static_cast<uint8_t>(take(1)[0]);
+      value |= uint64_t{byte & 0x7fu} << 7 * i;
+      if (byte < 0x80) return value;
+    }
+    ok_ = false;
+    return 0;
+  }
+
+  std::string_view rest_;
+  int64_t open_groups_ = 0;
+  bool ok_ = true;
+};
+
+bool copy_known(std::string_view bytes, const Descriptor& type, MessageDraft& out, int depth) {
+  if (depth == kGoNestingMax) return false;
   wire::Writer writer(out.bytes);
-  wire::Reader reader(bytes);
+  LenientReader reader(bytes);
   Field field;
   while (reader.next(field)) {
     const FieldDescriptor* descriptor = known(type, field);
@@ -152,7 +217,7 @@ void copy_known(std::string_view bytes, const Descriptor& type, MessageDraft& ou
       writer.tag(field.number, Type::bytes);
       const size_t length = out.lengths.size(), begin = out.size();
       out.lengths.push_back({out.bytes.size(), 0});
-      copy_known(field.bytes, *descriptor->message_type(), out);
+      if (!copy_known(field.bytes, *descriptor->message_type(), out, depth + 1)) return false;
       out.lengths[length].value = out.size() - begin;
       out.length_bytes += wire::varint_size(out.lengths[length].value);
     } else if (field.type == Type::bytes) {
@@ -162,6 +227,7 @@ void copy_known(std::string_view bytes, const Descriptor& type, MessageDraft& ou
     }
     // etcd's messages have no fixed32 fields.
   }
+  return reader.ok();
 }
 
 }  // namespace
@@ -192,8 +258,12 @@ std::string canonical(std::string_view bytes, const Descriptor& type) {
 }
 
 std::string without_unknown_fields(std::string_view bytes, const Descriptor& type) {
+  return without_malformed_unknown_fields(bytes, type).value_or("");
+}
+
+std::optional<std::string> without_malformed_unknown_fields(std::string_view bytes, const Descriptor& type) {
   MessageDraft draft;
-  copy_known(bytes, type, draft);
+  if (!copy_known(bytes, type, draft, 0)) return std::nullopt;
   std::string out;
   out.reserve(draft.size());
   size_t copied = 0;

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -26,6 +27,9 @@ WireFault find_wire_fault(std::string_view bytes, const google::protobuf::Descri
 
 // Returns the same message without unknown fields, each value in its shortest encoding. `bytes` must have no fault.
 std::string without_unknown_fields(std::string_view bytes, const google::protobuf::Descriptor& type);
+// The same for any bytes, with the unknown fields that only releases before 3.7 accept (VD-51). Returns nullopt if they are malformed.
+std::optional<std::string> without_malformed_unknown_fields(std::string_view bytes,
+                                                            const google::protobuf::Descriptor& type);
 // Returns true if all releases of etcd read the message alike: it has no unknown field, no single field or oneof twice, no
 // default value outside a oneof, and no number in a longer encoding than necessary. Before 3.7, an empty `range_end` that
 // is present means "all further keys", and a repeated oneof is replaced instead of merged (VD-34, VD-35).

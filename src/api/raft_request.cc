@@ -46,24 +46,25 @@ bool parse_whole(std::string_view data, pb::InternalRaftRequest& message) {
 
 }  // namespace
 
-bool ParsedRequest::parse(std::string_view data) {
+bool ParsedRequest::parse(std::string_view data, bool may_be_old) {
   if (message_ != nullptr) {
     message_ = nullptr;
     arena_->Reset();
   }
   bytes_ = data;
+  has_wire_fault_ = false;
   v2_request_.reset();
   if (parse_fast()) return true;  // it has a header
   if (parse_v2()) return true;
 
   auto* message = google::protobuf::Arena::CreateMessage<pb::InternalRaftRequest>(arena_.get());
   message_ = message;
-  if (!parse_whole(data, *message)) {
+  const google::protobuf::Descriptor& type = *pb::InternalRaftRequest::descriptor();
+  has_wire_fault_ = may_be_old && find_wire_fault(data, type) != WireFault::none;
+  if (has_wire_fault_ || !parse_whole(data, *message)) {
     // The message may contain unknown fields in an encoding that only Go accepts, from a client of an etcd member.
-    const google::protobuf::Descriptor& type = *message->GetDescriptor();
-    if (find_wire_fault(data, type) != WireFault::none) return false;
-    message->Clear();
-    if (!parse_whole(without_unknown_fields(data, type), *message)) return false;
+    const std::optional<std::string> known = without_malformed_unknown_fields(data, type);
+    if (!known || !parse_whole(*known, *message)) return false;
   }
   id_ = message->id() != 0 ? message->id() : message->header().id();
   caller_.username = message->header().username();

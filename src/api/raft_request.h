@@ -31,7 +31,9 @@ class ParsedRequest {
   // false if `data` isn't an InternalRaftRequest, or has neither an id nor a header; etcd panics then. The v2 requests
   // by which members before 3.6 set the cluster's version and their attributes are converted to the commands of later
   // versions (MEM-10).
-  bool parse(std::string_view data);
+  // `may_be_old` costs a further pass. It is needed if a release before 3.7 may have proposed the entry, because protobuf
+  // takes the unknown field 2^29 + 1 for field 1.
+  bool parse(std::string_view data, bool may_be_old = true);
 
   uint64_t id() const { return id_; }  // PUT-05
   const auth::Caller& caller() const { return caller_; }
@@ -40,6 +42,8 @@ class ParsedRequest {
   // For all other commands.
   const etcdserverpb::InternalRaftRequest& message() const { return *message_; }
   std::string_view bytes() const { return bytes_; }
+  // With `may_be_old`: true if only releases before 3.7 can read the entry (VD-51).
+  bool has_wire_fault() const { return has_wire_fault_; }
   // The entry's v2 request, if it is one. command() is then the one that later versions use instead.
   const std::optional<membership::V2Request>& v2_request() const { return v2_request_; }
 
@@ -54,6 +58,7 @@ class ParsedRequest {
 
   std::unique_ptr<google::protobuf::Arena> arena_;
   std::string_view bytes_;
+  bool has_wire_fault_ = false;
   uint64_t id_ = 0;
   auth::Caller caller_;
   Command command_ = Command::none;

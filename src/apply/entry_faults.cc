@@ -59,7 +59,8 @@ std::string_view find_fault(const raft::Entry& proposed) {
     return change.ok() ? find_fault(*change) : "the conf change can't be read";
   }
   api::ParsedRequest request;
-  if (proposed.data.empty() || !request.parse(proposed.data.view())) return "the request can't be read";
+  if (proposed.data.empty() || !request.parse(proposed.data.view()) || request.has_wire_fault())
+    return "the request can't be read";
   if (const std::string_view fault = find_fault(request); !fault.empty()) return fault;
   if (request.command() == api::Command::txn && !api::check_txn_request(request.message().txn(), INT_MAX).ok())
     return "the transaction is invalid";

@@ -203,7 +203,9 @@ void StateMachine::expect(const raft::Entry* entries, size_t count) {
 }
 
 const api::ParsedRequest* StateMachine::parse(const raft::Entry& entry) {
-  const std::string_view fault = request_.parse(entry.data.view()) ? find_fault(request_) : "the request can't be read";
+  const bool may_be_old = state_.releases.oldest_possible() != api::kOwnRelease;
+  const std::string_view fault =
+      request_.parse(entry.data.view(), may_be_old) ? find_fault(request_) : "the request can't be read";
   if (fault.empty()) return &request_;
   state_.environment.log.error(
       "skipping a log entry that can't be applied",

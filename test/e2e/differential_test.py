@@ -342,6 +342,17 @@ class Differential(unittest.TestCase):
         count = self.put_nested_without_space()
         self.assertEqual(self.must(late.start().wait_ready(), "Range", key=b"/nested").count, count)
 
+    # VD-51
+    def test_malformed_unknown_fields_that_etcd_accepts_are_applied(self):
+        self.cluster.start()
+        put = rpc.pb.PutRequest(key=b"/k").SerializeToString()
+        odd = ["7b00007c", "7b74", "808080802001", "8a808080100178", "f880808080800101", "78" + "ff" * 9 + "7f", "7a" + "80" * 9 + "02",
+               "7b" * 20_000 + "7c" * 20_000]
+        for field in odd:
+            self.call(self.etcd, "Put", put + bytes.fromhex(field))
+        for member in self.etcd, self.add_voter(harness.HOLDFAST):
+            self.assertEqual([pair.version for pair in self.must(member, "Range", key=b"/k").kvs], [len(odd)] if VERSION < (3, 7) else [])
+
     # VD-39
     def test_no_depth_hides_a_forbidden_put(self):
         self.cluster.start()
