@@ -332,7 +332,8 @@ void Http2Session::give_window(int32_t id, size_t size) {
 }
 
 void Http2Session::give_connection_window() {
-  if (connection_window_owed_ == 0 || held_.complete > kCompleteBytesMax) return;
+  if (connection_window_owed_ == 0) return;
+  if (held_.complete > kCompleteBytesMax && !(grpc_options().reads_ahead && memory().plentiful())) return;
   nghttp2_session_consume_connection(session_, std::exchange(connection_window_owed_, 0));
 }
 

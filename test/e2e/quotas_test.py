@@ -74,6 +74,16 @@ class Quotas(MonitorCase):
         self.assertEqual(member.metric('holdfast_prefix_quota_refusals_total{rule="line 1"}'), 2)
         self.assertEqual(post(member, "maintenance/status", token=token)["raftIndex"], before)
 
+    def test_a_backlog_on_one_connection_is_read_so_that_others_can_overtake_it(self):
+        rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")
+        rules.write_text("bench/ weight=1")
+        member, other = self.new_cluster(2, f"--prefix-quotas-file={rules}", f"--limit-client-memory={1 << 30}").start().members
+        other.kill()
+        flood = self.enterContext(subprocess.Popen([f"{harness.PROGRAMS}/holdfast-bench", "put", f"--endpoint={member.url}", "--connections=1",
+                                                    "--streams=200", "--value-size=500000", "--timeout=1m", "--duration=5m"]))
+        self.addCleanup(flood.kill)
+        self.eventually(lambda: member.metric("etcd_server_proposals_pending"), lambda pending: pending > 150)
+
     def test_get_decodes(self):
         member = self.single()
         put(member, "/secrets/a", '{"password":1}')
