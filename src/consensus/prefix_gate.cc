@@ -159,13 +159,13 @@ void PrefixGate::on_lost(uint64_t id) {
     if (batch.first_id == id || batch.last_id == id) batch.first_id = batch.last_id = 0;
 }
 
-// Tries only the first write. The next one needs a turn of its own.
+// Tries only the first write, which goes to the back if it is undecided again. The next one needs a turn of its own.
 void PrefixGate::retry_undecided(Account& account, std::vector<Proposal>& admitted) {
   std::list<Proposal> waiting = std::exchange(account.undecided, {});
   if (parts_.waits.contains(waiting.front().id)) admit(waiting.front(), admitted);
   waiting.pop_front();
   if (account.undecided.empty() && !waiting.empty()) enqueue(waiting.front(), &account);
-  account.undecided.splice(account.undecided.end(), waiting);
+  account.undecided.splice(account.undecided.begin(), waiting);
 }
 
 // A transaction waits with the prefix of its largest change. Keys without a rule share one turn.
@@ -196,7 +196,8 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
     if (rule.only_warns || rule.limit_bytes == limits::PrefixRule::kNoLimit) continue;
     Account* account = &accounts_[number];
     if (rule.parts.size() > 1) {
-      const auto [found, is_new] = wildcard_accounts_.try_emplace(absl::string_view(key.data(), prefix_bytes));
+      const auto [found, is_new] =
+          wildcard_accounts_.try_emplace(absl::string_view(key.data(), key.size()).substr(0, prefix_bytes));
       if (is_new) new_account_bytes_ += sizeof(*found) + prefix_bytes;
       account = &found->second;
     }

@@ -23,7 +23,8 @@ void StrangerGuard::propose(const api::CallContext& context, api::Command comman
                             consensus::ProposalDone done) {
   const absl::Status refusal = check(context, command, request);
   if (refusal.ok()) return parts_.proposer.propose(context, command, request, std::move(done));
-  if ((is_stranger(context) && request.size() > kWaitingStrangerBytesMax) || waiting_bytes_ > kWaitingBytesMax)
+  if (is_stranger(context) ? request.size() > kWaitingStrangerBytesMax || waiting_bytes_ > kWaitingBytesMax / 2
+                           : waiting_bytes_ > kWaitingBytesMax)
     return context.reply_on->post(
         [result = answer(command, refusal), done = std::move(done)]() mutable { done(std::move(result)); });
   waiting_bytes_ += request.size();

@@ -37,7 +37,7 @@ class StrangerGuard final : public consensus::Proposer {
   void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
 
  private:
-  static constexpr size_t kWaitingBytesMax = 64 << 20;  // beyond it, this member's state must do for all
+  static constexpr size_t kWaitingBytesMax = 64 << 20;  // of all such requests; strangers get half
 
   bool is_stranger(const api::CallContext& context) const {
     return parts_.auth.enabled() && context.caller.revision == 0;
