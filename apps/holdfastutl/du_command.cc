@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "apps/holdfastutl/backup_commands.h"
 #include "apps/holdfastutl/data_dir.h"
 #include "base/text.h"
 #include "fmt/format.h"

@@ -245,7 +245,7 @@ void KeyIndex::restore(const std::string_view* keys, const Record* records, size
   for (size_t i = 0; i < count; ++i)
     tree_.update(
         keys[i],
-        [&](KeyVersions& entry) {
+        [&](KeyVersions& entry) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
           if (!restore_one(entry, records[i])) ignored(records[i]);
         },
         KeyTree::Expected::absent);

@@ -135,7 +135,7 @@ void MonitorService::survey(env::Executor& thread, Traffic::Found found) {
 }
 
 template <class Request, class Read>
-void MonitorService::answer_by_reader(grpc::UnaryCallRef call, const api::CallContext& context,
+void MonitorService::answer_by_reader(const grpc::UnaryCallRef& call, const api::CallContext& context,
                                       std::unique_ptr<Request> request, Read read) {
   struct Waiting {
     api::CallContext context;
@@ -155,23 +155,22 @@ void MonitorService::answer_by_reader(grpc::UnaryCallRef call, const api::CallCo
 void MonitorService::register_readers(grpc::GrpcServer& server) {
   register_unary<holdfastpb::UsageRequest>(
       server, parts_.rpc, "/holdfastpb.Monitor/Usage", OnLearner::served,
-      [this](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
         const std::string first = std::max(request->prefix(), std::string(1, '\0'));
         if (const absl::Status status =
                 parts_.permissions.may_range(context.caller, first, mvcc::prefix_end(request->prefix()));
             !status.ok())
           return parts_.rpc.replies.answer(*call, status);
-        answer_by_reader(std::move(call), context, std::move(request),
-                         [this](const auto& asked, limits::StopToken& stop) {
-                           return answer_usage(parts_.member.store()->index(), *parts_.quotas.rules(), asked, stop);
-                         });
+        answer_by_reader(call, context, std::move(request), [this](const auto& asked, limits::StopToken& stop) {
+          return answer_usage(parts_.member.store()->index(), *parts_.quotas.rules(), asked, stop);
+        });
       });
   register_unary<holdfastpb::DecodeRequest>(
       server, parts_.rpc, "/holdfastpb.Monitor/Decode", OnLearner::served,
-      [this](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+      [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
         if (const absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
           return parts_.rpc.replies.answer(*call, status);
-        answer_by_reader(std::move(call), context, std::move(request), answer_decode);
+        answer_by_reader(call, context, std::move(request), answer_decode);
       });
 }
 

@@ -71,8 +71,8 @@ class MonitorService {
 
   void register_readers(grpc::GrpcServer& server);
   template <class Request, class Read>
-  void answer_by_reader(grpc::UnaryCallRef call, const api::CallContext& context, std::unique_ptr<Request> request,
-                        Read read);
+  void answer_by_reader(const grpc::UnaryCallRef& call, const api::CallContext& context,
+                        std::unique_ptr<Request> request, Read read);
   void survey(env::Executor& thread, Traffic::Found found);
   void overview(grpc::UnaryCall& call);
   void add_members(holdfastpb::OverviewResponse& response);

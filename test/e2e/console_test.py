@@ -10,7 +10,7 @@ import urllib.request
 import harness
 from authority import Authority
 from browser_case import BrowserCase, Keys
-from monitor_case import MonitorCase, connect, enable_auth, encoded, post, put
+from monitor_case import MonitorCase, connect, ctl, enable_auth, encoded, post, put
 
 FILES = pathlib.Path(__file__).resolve().parents[2] / "apps/console/page"
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -142,6 +142,7 @@ class InBrowser(BrowserCase):
                      f"--trusted-ca-file={authority.certificate}", f"--cert-file={certificate}", f"--key-file={key}",
                      "--backup-url=/proc/none").wait_ready()
         enable_auth(member)
+        self.eventually(lambda: ctl(member, "doctor", "--user=root:pw").stdout, lambda text: "can't back up" in text)
         console = self.local_console(f"--endpoints=https://127.0.0.1:{port}", f"--cacert={authority.certificate}", f"--cert={certificate}", f"--key={key}")
         self.open(console, "overview", "m1 can't back up", "Backup none yet")
         self.check_layout("doctor")
