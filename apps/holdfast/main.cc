@@ -73,7 +73,7 @@ void raise_descriptor_limit() {
 
 // The parsers' limits on nesting assume the usual stack. Threads would get only what `ulimit -s` says.
 void raise_thread_stack_size() {
-  constexpr size_t kBytesMin = 2 << 20;
+  constexpr size_t kBytesMin = 8 << 20;
   pthread_attr_t attributes;
   if (pthread_getattr_default_np(&attributes) != 0) return;
   if (size_t bytes = 0; pthread_attr_getstacksize(&attributes, &bytes) == 0 && bytes < kBytesMin) {

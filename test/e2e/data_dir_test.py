@@ -15,6 +15,7 @@ import unittest
 
 import harness
 import network
+import rpc
 from cluster_harness import harness_wait
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -338,6 +339,7 @@ class Flags(unittest.TestCase):
                 self.assertIn("file descriptor limit of etcd process is too low; please set higher", ran.stderr)
                 self.assertFalse(os.path.exists(os.path.join(folder, "d", "member", "wal")))
 
+    @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
     def test_nested_request_with_a_small_stack(self):
         server = harness.Server(harness.HOLDFAST)
         self.addCleanup(server.close)
@@ -347,6 +349,11 @@ class Flags(unittest.TestCase):
             with contextlib.closing(http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=60)) as connection:
                 connection.request("POST", "/v3/kv/txn", '{"success":[{"request_txn":' * depth + "{}" + "}]}" * depth)
                 self.assertIn(connection.getresponse().status, (200, 400))
+        txn = b""
+        for tag in b"\x22\x12" * 4999:  # as deep as Go parses
+            txn = bytes([tag, len(txn) & 127 | 128, len(txn) >> 7 & 127 | 128, len(txn) >> 14]) + txn
+        with contextlib.closing(rpc.Client(f"127.0.0.1:{server.client_port}")) as client:
+            self.assertRaisesRegex(rpc.grpc.RpcError, "failed to unmarshal", client.channel.unary_unary("/etcdserverpb.KV/Txn"), txn, 60)
 
     # TLS-13
     @unittest.skipUnless(network.may_make_networks(), "only root can mount a file system")
