@@ -202,7 +202,6 @@ absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member) {
 
 grpc::GrpcOptions grpc_settings(const config::ServerConfig& config, const limits::Limits& limits) {
   grpc::GrpcOptions options;
-  options.reads_ahead = !config.prefix_quotas_file.empty();
   options.unfinished_requests = limits.unfinished_requests;
   options.cancelled_calls = limits.cancelled_calls;
   options.compressed_answer = limits.compressed_answer;

@@ -626,8 +626,13 @@ void RunningServer::open_services() {
     w.tracer = std::make_unique<tracing::CallTracer>(
         tracing::CallTracer::Parts{w.services->observer(), *w.member->proposal_timer(), w.spans->exporter, w.random},
         config_.distributed_tracing_sampling_rate);
-  w.grpc = std::make_unique<grpc::GrpcServer>(grpc_settings(config_, w.limits),
-                                              w.tracer ? w.tracer.get() : &w.services->observer());
+  grpc::GrpcOptions grpc_options = grpc_settings(config_, w.limits);
+  grpc_options.read_ahead_bytes = [&w] {
+    const bool has_shares = !w.member->prefix_quotas().rules()->all().empty();
+    return has_shares ? std::min(w.limits.client_memory.value / 8, w.limits.connection_memory.value / 2) : 0;
+  };
+  w.grpc =
+      std::make_unique<grpc::GrpcServer>(std::move(grpc_options), w.tracer ? w.tracer.get() : &w.services->observer());
   w.watch = std::make_unique<rpc::WatchService>(
       w.services->rpc(), w.member->watch_feed(), w.metrics, log_,
       rpc::WatchService::Options{config_.max_request_bytes, config_.watch_progress_notify_interval, w.random.next(),

@@ -78,8 +78,9 @@ struct GrpcOptions {
   // grpc-go starts at 64 KiB and adapts. A fixed 1 MiB keeps a link of 1 Gbit/s with 8 ms latency busy.
   uint32_t stream_window_bytes = 1024 * 1024;
   uint32_t connection_window_bytes = 4 * 1024 * 1024;
-  // Reads any backlog of requests while memory is plentiful, so that later ones can overtake it.
-  bool reads_ahead = false;
+  // Returns a higher limit than the usual 32 MiB for one connection's unanswered requests, so that later ones can overtake
+  // them. May be empty. Called on the I/O threads.
+  std::function<size_t()> read_ahead_bytes = {};
   // Limit for the names and values of one request's headers, plus 32 bytes for each field. Real clients send less than
   // 1 KiB. The only large field is a JWT token of a few KiB, so 64 KiB is ample. grpc-go's 16 MiB would let a single
   // frame occupy that much memory.

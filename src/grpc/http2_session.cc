@@ -333,7 +333,8 @@ void Http2Session::give_window(int32_t id, size_t size) {
 
 void Http2Session::give_connection_window() {
   if (connection_window_owed_ == 0) return;
-  if (held_.complete > kCompleteBytesMax && !(grpc_options().reads_ahead && memory().plentiful())) return;
+  const auto& read_ahead_bytes = grpc_options().read_ahead_bytes;
+  if (held_.complete > kCompleteBytesMax && (!read_ahead_bytes || held_.complete > read_ahead_bytes())) return;
   nghttp2_session_consume_connection(session_, std::exchange(connection_window_owed_, 0));
 }
 
