@@ -258,7 +258,9 @@ std::string canonical(std::string_view bytes, const Descriptor& type) {
 }
 
 std::string without_unknown_fields(std::string_view bytes, const Descriptor& type) {
-  return without_malformed_unknown_fields(bytes, type).value_or("");
+  std::optional<std::string> known = without_malformed_unknown_fields(bytes, type);
+  CHECK(known.has_value(), "a {} has a fault", type.full_name());
+  return *std::move(known);
 }
 
 std::optional<std::string> without_malformed_unknown_fields(std::string_view bytes, const Descriptor& type) {
