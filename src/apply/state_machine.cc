@@ -204,7 +204,7 @@ void StateMachine::expect(const raft::Entry* entries, size_t count) {
 
 const api::ParsedRequest* StateMachine::parse(const raft::Entry& entry) {
   const auto& version = state_.cluster.version();
-  const bool may_be_old = !version || version->minor < api::kOwnRelease.minor;
+  const bool may_be_old = !version || version->minor < 7;  // VD-51
   const std::string_view fault =
       request_.parse(entry.data.view(), may_be_old) ? find_fault(request_) : "the request can't be read";
   if (fault.empty()) return &request_;

@@ -353,7 +353,7 @@ class Flags(unittest.TestCase):
         for tag in b"\x22\x12" * 4999:  # as deep as Go parses
             txn = bytes([tag, len(txn) & 127 | 128, len(txn) >> 7 & 127 | 128, len(txn) >> 14]) + txn
         with contextlib.closing(rpc.Client(f"127.0.0.1:{server.client_port}")) as client:
-            self.assertRaisesRegex(rpc.grpc.RpcError, "failed to unmarshal", client.channel.unary_unary("/etcdserverpb.KV/Txn"), txn, 60)
+            self.assertRaisesRegex(rpc.grpc.RpcError, "cannot parse", client.channel.unary_unary("/etcdserverpb.KV/Txn"), txn, 60)
 
     # TLS-13
     @unittest.skipUnless(network.may_make_networks(), "only root can mount a file system")
