@@ -77,12 +77,15 @@ class Quotas(MonitorCase):
     def test_a_backlog_on_one_connection_is_read_so_that_others_can_overtake_it(self):
         rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")
         rules.write_text("bench/ weight=1")
-        member, other = self.new_cluster(2, f"--prefix-quotas-file={rules}", f"--limit-client-memory={1 << 30}").start().members
+        cluster = self.new_cluster(2, f"--prefix-quotas-file={rules}", f"--limit-client-memory={1 << 30}")
+        member, other = cluster.members
+        member.flags = [*member.flags, "--election-timeout=50000"]  # so that no write times out while the others arrive
+        cluster.start()
         other.kill()
         flood = self.enterContext(subprocess.Popen([f"{harness.PROGRAMS}/holdfast-bench", "put", f"--endpoint={member.url}", "--connections=1",
-                                                    "--streams=200", "--value-size=500000", "--timeout=1m", "--duration=5m"]))
+                                                    "--streams=100", "--value-size=500000", "--timeout=5m", "--duration=5m"]))
         self.addCleanup(flood.kill)
-        self.eventually(lambda: member.metric("etcd_server_proposals_pending"), lambda pending: pending > 150)
+        self.eventually(lambda: member.metric("etcd_server_proposals_pending"), lambda pending: pending > 90)  # 45 MB
 
     def test_get_decodes(self):
         member = self.single()
