@@ -159,7 +159,7 @@ class LenientReader {
           field.bytes = take(take_varint());
           break;
         case Type::fixed64:
-          if (const std::string_view value = take(8); ok_) field.varint = wire::read_le64(value.data());
+          if (const std::string_view value = take(8); ok_) field.varint = wire::read_le64(&value.front());
           break;
         case Type::fixed32:
           take(4);
