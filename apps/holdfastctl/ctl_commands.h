@@ -1,4 +1,4 @@
-// The commands of holdfastctl. Each function returns a command with its subcommands. The session must outlive it.
+// These functions create the commands of holdfastctl, each with its subcommands. The session must outlive them.
 #pragma once
 
 #include "apps/holdfastctl/session.h"

@@ -1,4 +1,4 @@
-// Simulates a complete cluster in one thread from one seed. First, clients send requests while the nemesis injects
+// simulate() runs a complete cluster in one thread from one seed. First, clients send requests while the nemesis injects
 // faults. Then all faults are repaired, and the cluster must converge within a time limit and serve requests through
 // every member. Finally the recorded history is checked. The same seed and options give the same run, bit for bit.
 #pragma once

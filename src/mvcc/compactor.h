@@ -1,4 +1,4 @@
-// Runs compactions one after the other, in small steps on the bulk executor (KV-28..30; etcd
+// Compactor runs compactions one after the other, in small steps on the bulk executor (KV-28..30; etcd
 // server/storage/mvcc/kvstore_compaction.go). Private to mvcc/.
 //
 // One compaction:

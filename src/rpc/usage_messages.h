@@ -1,4 +1,4 @@
-// answer_usage() answers a UsageRequest from a key index, for a member and for `holdfastutl du`. Any thread.
+// answer_usage() reports the keys and bytes under each prefix, for a member and for `holdfastutl du`. Any thread.
 #pragma once
 
 #include "limits/prefix_rules.h"
