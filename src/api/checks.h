@@ -60,6 +60,11 @@ absl::Status check_delete(const auth::Permissions& permissions, const auth::Call
 // Checks both branches (TXN-14).
 absl::Status check_txn(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const etcdserverpb::TxnRequest& txn, Release rules = kOwnRelease);
+// The same, but ignores the other keys of the leases that its puts name.
+inline absl::Status check_txn_keys(const auth::Permissions& permissions, const auth::Caller& caller,
+                                   const etcdserverpb::TxnRequest& txn) {
+  return check_txn(permissions, [](LeaseId, std::string_view) { return std::nullopt; }, caller, txn);
+}
 // Requires the permission for all keys of the lease (LEA-04). Always OK for an admin. Looks at one key in each of the
 // caller's ranges, however many the lease has.
 absl::Status check_lease_keys(const auth::Permissions& permissions, const FirstLeaseKey& first_key,

@@ -20,9 +20,6 @@ using google::protobuf::FieldDescriptor;
 using wire::Field;
 using wire::Type;
 
-// protowire.DefaultRecursionLimit.
-constexpr int kGoNestingMax = 10'000;
-
 // Returns the wire type of a field that isn't packed.
 Type wire_type(const FieldDescriptor& field) {
   switch (field.type()) {
@@ -238,16 +235,18 @@ bool is_canonical(std::string_view bytes, const Descriptor& type) {
   return canonical_size(bytes, type) == bytes.size();
 }
 
+bool parse_nested(std::string_view bytes, google::protobuf::MessageLite& message, int nesting_max) {
+  google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(bytes.data()),
+                                               static_cast<int>(bytes.size()));
+  input.SetRecursionLimit(nesting_max);
+  return message.ParseFromCodedStream(&input) && input.ConsumedEntireMessage();
+}
+
 void parse_accepted(std::string_view bytes, google::protobuf::Message& message) {
-  const auto parse = [&](std::string_view from) {
-    google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(from.data()),
-                                                 static_cast<int>(from.size()));
-    input.SetRecursionLimit(kGoNestingMax);
-    return message.ParseFromCodedStream(&input);
-  };
   const Descriptor& type = *message.GetDescriptor();
-  CHECK(is_canonical(bytes, type) ? parse(bytes) : parse(without_unknown_fields(bytes, type)), "a {} has a fault",
-        type.full_name());
+  CHECK(is_canonical(bytes, type) ? parse_nested(bytes, message)
+                                  : parse_nested(without_unknown_fields(bytes, type), message),
+        "a {} has a fault", type.full_name());
 }
 
 std::string canonical(std::string_view bytes, const Descriptor& type) {

@@ -14,9 +14,12 @@
 namespace google::protobuf {
 class Descriptor;
 class Message;
+class MessageLite;
 }  // namespace google::protobuf
 
 namespace holdfast::api {
+
+inline constexpr int kGoNestingMax = 10'000;  // of messages in messages
 
 enum class WireFault : uint8_t { none, malformed, invalid_utf8 };
 
@@ -36,6 +39,8 @@ std::optional<std::string> without_malformed_unknown_fields(std::string_view byt
 bool is_canonical(std::string_view bytes, const google::protobuf::Descriptor& type);
 // Returns the message, as 3.7 reads it, in such an encoding. `bytes` must have no fault.
 std::string canonical(std::string_view bytes, const google::protobuf::Descriptor& type);
+// Like ParseFromString(), but with another limit than 100 on the nesting. Each nested transaction takes two levels.
+bool parse_nested(std::string_view bytes, google::protobuf::MessageLite& message, int nesting_max = kGoNestingMax);
 // Parses a message that has no fault. protobuf's own functions give up at a depth of 100 and at some unknown fields, so
 // a check that used them would miss operations that apply executes.
 void parse_accepted(std::string_view bytes, google::protobuf::Message& message);

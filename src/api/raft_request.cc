@@ -5,7 +5,6 @@
 #include "api/go_protobuf.h"
 #include "base/wire.h"
 #include "google/protobuf/arena.h"
-#include "google/protobuf/io/coded_stream.h"
 #include "raft_internal.pb.h"
 
 namespace holdfast::api {
@@ -19,10 +18,6 @@ using wire::Type;
 constexpr uint32_t kIdField = 1;
 constexpr uint32_t kHeaderField = 100;
 
-// Maximum depth of nested messages, as in Go. C++'s default of 100 is too low: txns may be nested as deeply as
-// --max-txn-ops allows.
-constexpr int kNestingMax = 10'000;
-
 // Size of the block that the arena keeps between two entries, so that most entries need no allocation.
 constexpr size_t kArenaBlockBytes = 16 * 1024;
 
@@ -34,17 +29,6 @@ ParsedRequest::ParsedRequest() {
   arena_ = std::make_unique<google::protobuf::Arena>(options);
 }
 ParsedRequest::~ParsedRequest() = default;
-
-namespace {
-
-bool parse_whole(std::string_view data, pb::InternalRaftRequest& message) {
-  google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(data.data()),
-                                               static_cast<int>(data.size()));
-  input.SetRecursionLimit(kNestingMax);
-  return message.ParseFromCodedStream(&input) && input.ConsumedEntireMessage();
-}
-
-}  // namespace
 
 bool ParsedRequest::parse(std::string_view data, bool may_be_old) {
   if (message_ != nullptr) {
@@ -61,10 +45,10 @@ bool ParsedRequest::parse(std::string_view data, bool may_be_old) {
   message_ = message;
   const google::protobuf::Descriptor& type = *pb::InternalRaftRequest::descriptor();
   has_wire_fault_ = may_be_old && find_wire_fault(data, type) != WireFault::none;
-  if (has_wire_fault_ || !parse_whole(data, *message)) {
+  if (has_wire_fault_ || !parse_nested(data, *message)) {
     // The message may contain unknown fields in an encoding that only Go accepts, from a client of an etcd member.
     const std::optional<std::string> known = without_malformed_unknown_fields(data, type);
-    if (!known || !parse_whole(*known, *message)) return false;
+    if (!known || !parse_nested(*known, *message)) return false;
   }
   id_ = message->id() != 0 ? message->id() : message->header().id();
   caller_.username = message->header().username();

@@ -7,7 +7,6 @@
 #include "base/text.h"
 #include "base/wire.h"
 #include "fmt/format.h"
-#include "google/protobuf/io/coded_stream.h"
 #include "rpc.pb.h"
 
 namespace holdfast::rpc {
@@ -116,10 +115,7 @@ absl::Status to_wire(absl::Status status) {
 }
 
 bool parse(std::string_view bytes, google::protobuf::MessageLite& message) {
-  google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(bytes.data()),
-                                               static_cast<int>(bytes.size()));
-  input.SetRecursionLimit(kRecursionLimit);
-  return message.ParseFromCodedStream(&input) && input.ConsumedEntireMessage();
+  return api::parse_nested(bytes, message, kRecursionLimit);
 }
 
 std::string_view parse_request(std::string_view bytes, google::protobuf::Message& message) {

@@ -133,8 +133,7 @@ void CostlyWrites::check_caller(const WritePtr& write) {
 }
 
 absl::Status CostlyWrites::permission_for(const Write& write) const {
-  const auto no_keys = [](LeaseId, std::string_view) { return std::nullopt; };  // apply checks the leases
-  return api::check_txn(parts_.permissions, no_keys, write.context.caller, *write.txn);
+  return api::check_txn_keys(parts_.permissions, write.context.caller, *write.txn);
 }
 
 void CostlyWrites::check_cost(const WritePtr& write) {

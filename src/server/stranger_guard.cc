@@ -49,8 +49,7 @@ absl::Status StrangerGuard::check(const api::CallContext& context, api::Command 
   if (command == api::Command::delete_range)
     return api::check_delete(parts_.auth, context.caller, api::parse_as<etcdserverpb::DeleteRangeRequest>(request));
   if (command != api::Command::txn) return absl::OkStatus();
-  const auto no_keys = [](LeaseId, std::string_view) { return std::nullopt; };  // apply checks the leases
-  return api::check_txn(parts_.auth, no_keys, context.caller, api::parse_as<etcdserverpb::TxnRequest>(request));
+  return api::check_txn_keys(parts_.auth, context.caller, api::parse_as<etcdserverpb::TxnRequest>(request));
 }
 
 std::unique_ptr<apply::Result> StrangerGuard::answer(api::Command command, absl::Status refusal) const {

@@ -284,8 +284,7 @@ void V3Server::execute(std::unique_ptr<WaitingTxn> waiting) {
 std::unique_ptr<apply::Result> V3Server::read_txn(const api::CallContext& context, const pb::TxnRequest& request,
                                                   limits::StopToken& stop) const {
   auto result = std::make_unique<apply::Result>();
-  const auto no_keys = [](LeaseId, std::string_view) { return std::nullopt; };  // a read-only txn attaches none
-  result->status = api::check_txn(parts_.permissions, no_keys, context.caller, request);
+  result->status = api::check_txn_keys(parts_.permissions, context.caller, request);
   if (!result->status.ok()) return result;
   const auto store = parts_.member.store();
   mvcc::ReadTxn txn = store->read();
