@@ -33,7 +33,7 @@ bool only_reads(const AsyncClient::Request& request) {
   const std::string_view path = request.path;
   if (path != path_of<pb::TxnRequest>) return path == path_of<pb::RangeRequest>;
   pb::RequestOp txn;
-  return txn.mutable_request_txn()->ParseFromString(request.message) && written_ranges(txn).empty();
+  return parse_message(request.message, *txn.mutable_request_txn()) && written_ranges(txn).empty();
 }
 
 }  // namespace

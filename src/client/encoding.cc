@@ -6,6 +6,7 @@
 #include "base/errors.h"
 #include "base/wire.h"
 #include "fmt/format.h"
+#include "google/protobuf/io/coded_stream.h"
 
 namespace holdfast::client {
 
@@ -25,8 +26,16 @@ std::string serialize_small(const google::protobuf::MessageLite& message) {
   return *std::move(bytes);
 }
 
+bool parse_message(std::string_view bytes, google::protobuf::MessageLite& message) {
+  constexpr int kNestingMax = 1000;
+  google::protobuf::io::CodedInputStream input(reinterpret_cast<const uint8_t*>(bytes.data()),
+                                               static_cast<int>(bytes.size()));
+  input.SetRecursionLimit(kNestingMax);
+  return message.ParseFromCodedStream(&input) && input.ConsumedEntireMessage();
+}
+
 absl::Status parse_response(std::string_view bytes, google::protobuf::MessageLite& response) {
-  if (response.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return absl::OkStatus();
+  if (parse_message(bytes, response)) return absl::OkStatus();
   return absl::InternalError("the response can't be parsed");
 }
 

@@ -22,7 +22,9 @@ absl::StatusOr<std::string> serialize(const google::protobuf::MessageLite& messa
 // For messages whose size has been checked, or is limited by the code. A larger one is a failed CHECK.
 std::string serialize_small(const google::protobuf::MessageLite& message);
 
-// Returns INTERNAL for malformed bytes.
+// Like ParseFromString(), but accepts transactions that are nested up to 500 deep instead of 50, as the server does.
+bool parse_message(std::string_view bytes, google::protobuf::MessageLite& message);
+// The same. Returns INTERNAL for malformed bytes.
 absl::Status parse_response(std::string_view bytes, google::protobuf::MessageLite& response);
 
 // Returns header.revision of an encoded response, or 0.

@@ -36,7 +36,7 @@ pb::RequestOp operation_of(const AsyncClient::Request& request) {
   if (path == path_of<pb::PutRequest>) message = operation.mutable_request_put();
   if (path == path_of<pb::DeleteRangeRequest>) message = operation.mutable_request_delete_range();
   if (path == path_of<pb::TxnRequest>) message = operation.mutable_request_txn();
-  if (message != nullptr && !message->ParseFromString(request.message)) operation.Clear();
+  if (message != nullptr && !parse_message(request.message, *message)) operation.Clear();
   return operation;
 }
 

@@ -76,7 +76,8 @@ std::unique_ptr<Message> request_of(const grpc::Call& call) {
       google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(info.service + "." + info.name);
   std::unique_ptr<Message> message(
       google::protobuf::MessageFactory::generated_factory()->GetPrototype(method->input_type())->New());
-  return parse(static_cast<const grpc::UnaryCall&>(call).request(), *message) ? std::move(message) : nullptr;
+  return parse_request(static_cast<const grpc::UnaryCall&>(call).request(), *message).empty() ? std::move(message)
+                                                                                              : nullptr;
 }
 
 }  // namespace

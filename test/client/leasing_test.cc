@@ -118,6 +118,21 @@ TEST_F(Claims, PauseForAWriterThatKeepsFindingNewOnes) {
   EXPECT_NE(pending("/Txn"), nullptr);
 }
 
+TEST_F(Claims, CoverWritesInDeeplyNestedTransactions) {
+  EXPECT_FALSE(is_cached());
+  grant_claim(5);
+  pb::TxnRequest txn, *inner = &txn;
+  pb::TxnResponse response, *inner_response = &response;
+  for (int depth = 0; depth < 60; ++depth) {
+    inner = inner->add_success()->mutable_request_txn();
+    inner_response = inner_response->add_responses()->mutable_response_txn();
+  }
+  *inner->add_success() = op::put("k", "v");
+  leasing.unary({path_of<pb::TxnRequest>, Retry::if_not_sent, serialize_small(txn)}, {}, nullptr);
+  EXPECT_FALSE(is_cached());
+  EXPECT_EQ(parse_response(serialize_small(response), response), absl::OkStatus());
+}
+
 TEST_F(Claims, StopAWriteThatArrivesAfterItsTimeout) {
   EXPECT_FALSE(is_cached());
   grant_claim(5);

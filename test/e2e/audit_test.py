@@ -8,6 +8,7 @@ import unittest
 import urllib.request
 
 import harness
+import rpc
 from auth_tokens_test import USERS, log_in, post, reads
 from cluster_harness import Cluster, harness_wait
 from proxy_harness import metric
@@ -76,6 +77,14 @@ class AuditLog(unittest.TestCase):
         for secret in ("-secret", ann.split(".")[0], "$2a$", "JDJh"):
             for where, content in (("log", server.log()), ("audit log", self.path.read_text()), ("metrics", metrics)):
                 self.assertNotIn(secret, content, where)
+
+    @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
+    def test_an_odd_encoding_does_not_hide_the_name_in_a_failed_login(self):
+        only_go_parses = b"\x7b\x88" + b"\x80" * 8 + b"\x00\x01\x7c"
+        with contextlib.closing(rpc.Client(f"127.0.0.1:{self.start().client_port}")) as client:
+            login = client.channel.unary_unary("/etcdserverpb.Auth/Authenticate")
+            self.assertRaisesRegex(rpc.grpc.RpcError, "authentication failed", login, b"\x0a\x06victim" + only_go_parses, 60)
+        harness_wait(lambda: "victim" in self.path.read_text(), 20, self.path.read_text)
 
     def test_each_member_records_the_changes_of_clients_that_gave_up(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--heartbeat-interval=500", "--election-timeout=5000"])
