@@ -159,6 +159,22 @@ TEST(AbuseLimits, LargeRequestsTakeTurns) {
   }
 }
 
+TEST(AbuseLimits, UnansweredRequestsAreReadAheadUpToALimit) {
+  for (const size_t mebibytes : {0u, 64u}) {
+    EchoServer server(1, {}, {.read_ahead_bytes = [=] { return mebibytes << 20; }});
+    BlockingGrpc client(server.listener->port());
+    client.run([&] {
+      for (int i = 0; i < 8000; ++i)
+        client.client().unary("/test.Echo/Hang", std::string(16'000, 'p'), {},
+                              [](const absl::Status&, std::string_view) {});
+    });
+    const size_t limit = std::max<size_t>(mebibytes, 32) << 20;
+    EXPECT_TRUE(eventually([&] { return server.listener->stats().bytes_in > limit; }));
+    std::this_thread::sleep_for(300ms);  // lets a server without the limit go on
+    EXPECT_LT(server.listener->stats().bytes_in, limit + (16 << 20));
+  }
+}
+
 // CVE-2025-8671: requests that make the server do the resetting. Their header lists are too long.
 TEST_F(AbuseTest, ProvokedServerResets) {
   RawSocket raw(server.listener->port());
