@@ -93,13 +93,9 @@ absl::Status MemberBackup::restore(const startup::MemberConfig& settings, const 
   return absl::OkStatus();
 }
 
-bool needs_second_voter(env::FileSystem& files, const startup::MemberConfig& settings,
-                        const startup::MemberStatus& status) {
-  if (!settings.restore_from_backup.empty() && status.wanted.size() != 1 &&
-      std::ranges::count(status.members, false, &membership::MemberRecord::is_learner) < 2)
-    return true;
-  startup::set_marker(files, settings, startup::Marker::restored_alone, false).IgnoreError();
-  return false;
+bool needs_second_voter(const startup::MemberConfig& settings, const startup::MemberStatus& status) {
+  return !settings.restore_from_backup.empty() && status.wanted.size() != 1 &&
+         std::ranges::count(status.members, false, &membership::MemberRecord::is_learner) < 2;
 }
 
 void MemberBackup::attach(const consensus::BackupSource& source) {

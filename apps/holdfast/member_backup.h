@@ -18,9 +18,8 @@ namespace holdfast::app {
 absl::Status check_backup_settings(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock);
 
 // True while a member that --restore-from-backup has started alone must not serve clients. The others still look empty,
-// so they would restore the backup again if this member were cut off and replaced. Otherwise removes Marker::restored_alone.
-bool needs_second_voter(env::FileSystem& files, const startup::MemberConfig& settings,
-                        const startup::MemberStatus& status);
+// so they would restore the backup again if this member were cut off and replaced.
+bool needs_second_voter(const startup::MemberConfig& settings, const startup::MemberStatus& status);
 
 class MemberBackup {
  public:

@@ -262,7 +262,8 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(parts_->peers->serve(*parts_->member));
   parts_->probes.set_step("applying the log and waiting for a leader");
   parts_->member->start({.ready = [this, is_alone] { is_alone ? wait_for_second_voter(0) : on_ready(); },
-                         .removed = [this] { on_removed(); }});
+                         .removed = [this] { on_removed(); }},
+                        is_alone ? server::Member::LeaseExpiry::suspended : server::Member::LeaseExpiry::running);
   if (parts_->backup && !is_alone) parts_->backup->uploader().start();
   return absl::OkStatus();
 }
@@ -729,19 +730,21 @@ void RunningServer::on_removed() {
   if (!parts_->removed.exchange(true)) request_stop_();
 }
 
-// Until then, the probes say that the member is starting, and it begins no history of the backup.
+// Until then, the probes say that the member is starting, no lease expires, and no history of the backup begins.
 void RunningServer::wait_for_second_voter(uint64_t polls) {
   constexpr char kStep[] = "waiting for a second member to get the restored data";
   Parts& w = *parts_;
   {
     const MutexLock lock(w.serving);
     if (w.stopping) return;
-    if (needs_second_voter(w.files, w.settings, w.member->status())) {
+    if (needs_second_voter(w.settings, w.member->status())) {
       if (polls % (std::chrono::minutes(1) / kAskInterval) == 0) log_.warn(kStep);
       w.probes.set_step(kStep);
       w.inspector.post_after(kAskInterval, [this, polls] { wait_for_second_voter(polls + 1); });
       return;
     }
+    startup::set_marker(w.files, w.settings, startup::Marker::restored_alone, false).IgnoreError();
+    w.member->resume_lease_expiry();
     if (const absl::Status status = open_metrics_ports(); !status.ok()) process_.die(message(status));
     if (w.backup) w.backup->uploader().start();
   }

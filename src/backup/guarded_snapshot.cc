@@ -49,7 +49,8 @@ absl::StatusOr<size_t> GuardedSnapshot::read(std::span<char> buffer) {
   absl::StatusOr<size_t> size = body_->read(buffer);
   if (size.value_or(0) == 0) end_();
   if (size.ok() || !was_ended_) return size;
-  return absl::ResourceExhaustedError("the store took a snapshot so slowly that the database's file grew too much");
+  return absl::ResourceExhaustedError(
+      "the database's file grew too much for its disk or quota while the store took a snapshot");
 }
 
 }  // namespace holdfast::backup

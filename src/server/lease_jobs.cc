@@ -65,8 +65,15 @@ LeaseExpirer::LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases
       due_max_(thresholds.expired_leases),
       under_way_max_(thresholds.lease_revokes) {}
 
+void LeaseExpirer::resume() {
+  executor_.post([this] {
+    if (std::exchange(is_suspended_, false) && is_leading_) leases_.promote(election_timeout_, executor_.now());
+  });
+}
+
 void LeaseExpirer::on_first_commit_in_term(bool leading) {
-  if (leading) leases_.promote(election_timeout_, executor_.now());
+  is_leading_ = leading;
+  if (leading && !is_suspended_) leases_.promote(election_timeout_, executor_.now());
 }
 
 void LeaseExpirer::on_leadership(MemberId, raft::StateType state) {
@@ -74,6 +81,7 @@ void LeaseExpirer::on_leadership(MemberId, raft::StateType state) {
 }
 
 void LeaseExpirer::demote() {
+  is_leading_ = false;
   due_.clear();
   leases_.demote();
 }

@@ -49,6 +49,11 @@ class LeaseExpirer : public PeriodicJob, public consensus::ApplyListener, public
                const consensus::Leadership& leadership, consensus::Proposer& proposer, Logger& log,
                env::Metrics& metrics, env::Duration election_timeout, const Thresholds& thresholds = {});
 
+  // Between these two calls the lessor isn't promoted, so the time of leases doesn't run. Call suspend() before the
+  // consensus starts, and resume() on any thread.
+  void suspend() { is_suspended_ = true; }
+  void resume();
+
   void on_first_commit_in_term(bool leading) override;
   void on_leadership(MemberId lead, raft::StateType state) override;
 
@@ -70,6 +75,8 @@ class LeaseExpirer : public PeriodicJob, public consensus::ApplyListener, public
   const size_t due_max_, under_way_max_;
   std::deque<LeaseId> due_;
   size_t under_way_ = 0;
+  bool is_suspended_ = false;
+  bool is_leading_ = false;  // and an entry of its term is applied
 };
 
 }  // namespace holdfast::server

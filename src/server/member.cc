@@ -74,9 +74,10 @@ void Member::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
   parts_->jobs->check_for_corruption(std::move(done));
 }
 
-void Member::start(Events events) {
+void Member::start(Events events, LeaseExpiry expiry) {
   const consensus::MemberDependencies& dependencies = parts_->dependencies;
   parts_->jobs->listen(std::move(events));
+  if (expiry == LeaseExpiry::suspended) parts_->jobs->lease_expirer().suspend();
   const auto cluster = parts_->state.machine->cluster();
   const MemberId self = dependencies.log.member;
   for (const membership::MemberRecord& remote : dependencies.log.remotes)
@@ -86,6 +87,8 @@ void Member::start(Events events) {
   parts_->consensus.start();
   parts_->jobs->start();
 }
+
+void Member::resume_lease_expiry() { parts_->jobs->lease_expirer().resume(); }
 
 void Member::hand_over(Task done) {
   Parts& p = *parts_;

@@ -75,7 +75,11 @@ class Member final : public consensus::PeerListener {
     Task ready;
     Task removed;
   };
-  void start(Events events);
+  // `suspended` is for a member that may lead before clients can reach the cluster to renew their leases.
+  enum class LeaseExpiry : uint8_t { running, suspended };
+  void start(Events events, LeaseExpiry expiry = LeaseExpiry::running);
+  // Any thread; only before stop(). The leases then get their time as under a new leader (LEA-13).
+  void resume_lease_expiry();
   // Any thread; only before stop(). A leader tries to transfer leadership to another member (OPS-11), unless that has
   // timed out before. `done` runs on the timers' executor.
   void hand_over(Task done);

@@ -12,7 +12,6 @@
 #include "server/database_repair.h"
 #include "server/leader_preference.h"
 #include "server/leader_transfer.h"
-#include "server/lease_jobs.h"
 #include "server/periodic_job.h"
 #include "server/publisher.h"
 #include "server/purger.h"
@@ -204,6 +203,7 @@ void MemberJobs::listen(Member::Events events) {
   auto& leases = add(std::make_unique<LeaseExpirer>(executors.apply, state_.machine->leases(), state_.auth,
                                                     services_.leadership, services_.proposer, environment.log,
                                                     environment.metrics, config.election_timeout(), config.thresholds));
+  lease_expirer_ = &leases;
   consensus_.apply->add_listener(leases);
   consensus_.raft->add_listener(leases);
   if (auto_membership_ != nullptr) events.removed = nullptr;  // the others may still need this member's vote

@@ -13,6 +13,7 @@
 #include "server/auto_membership.h"
 #include "server/background_job.h"
 #include "server/corruption_monitor.h"
+#include "server/lease_jobs.h"
 #include "server/member.h"
 #include "server/member_services.h"
 #include "server/prefix_quotas.h"
@@ -39,6 +40,7 @@ class MemberJobs {
   void announce_stop() { is_stopping_ = true; }
   void on_removed_by_peers();
   const PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
+  LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
   void publish_load(const startup::MemberLoad& load);
 
   std::atomic<Index> backup_index;  // see consensus::BackupSource::needed_index
@@ -60,6 +62,7 @@ class MemberJobs {
   std::vector<std::unique_ptr<BackgroundJob>> jobs_;
   CorruptionMonitor& corruption_;
   PrefixQuotas& prefix_quotas_;
+  LeaseExpirer* lease_expirer_ = nullptr;
   AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
   std::atomic<bool> is_stopping_ = false;
   mutable Mutex mutex_;

@@ -1,10 +1,13 @@
 """Tests the continuous backup into a directory, its restore, and `holdfastctl undo` (docs/continuous-backup.md)."""
 import contextlib
 import datetime
+import json
 import os
+import pathlib
 import random
 import shutil
 import subprocess
+import time
 
 import harness
 from backup_case import BackupCase
@@ -211,6 +214,38 @@ class Restore(BackupCase):
         self.assertEqual(self.histories(), [])
         first.stop()
         first.start(state="auto").wait_ready().put("k", "v")
+
+    def test_leases_expire_only_when_clients_can_renew_them(self):
+        cluster = self.cluster(harness.HOLDFAST, harness.HOLDFAST).start()
+        first, second = cluster.members
+        lease = first.etcdctl("lease", "grant", "600").stdout.split()[1]
+        self.wait_for_backup(first)
+        destroy(cluster)
+        first.start("--restore-from-backup=latest", state="auto")
+        second.start("--restore-from-backup=latest", "--wal-dir=/proc/none", state="auto")  # it fails when it joins
+        harness_wait(lambda: first.has_said("waiting for a second member") and not second.running(), 60, first.log)
+        time.sleep(5)
+        unreachable_until = time.monotonic()
+        second.start("--restore-from-backup=latest", state="auto")
+        left = json.loads(first.wait_ready(120).etcdctl("lease", "timetolive", lease, "-w", "json").stdout)["ttl"]
+        self.assertTrue(599 - (time.monotonic() - unreachable_until) <= left < 660, left)
+
+    def test_an_interrupted_restore_deletes_only_its_own_data(self):
+        member, = self.cluster().start().members
+        member.put("k", "old")
+        self.wait_for_backup(member)
+        own = json.loads(member.etcdctl("get", "k", "-w", "json").stdout)["header"]["member_id"]
+        member.stop()
+        pathlib.Path(member.data_dir, "member/restoring").touch()
+        next_id = pathlib.Path(member.data_dir, "next-member-id")
+        next_id.write_text(f"{own ^ 1:016x}")
+        member.start("--restore-from-backup=latest", state="auto")
+        harness_wait(lambda: not member.running(), 60, member.log)
+        self.assertIn("may not be its own", member.log())
+        self.assertTrue(list(pathlib.Path(member.data_dir).glob("member/wal/*.wal")))
+        next_id.write_text(f"{own:016x}")
+        self.assertEqual(member.start("--restore-from-backup=latest", state="auto").wait_ready(60).get("k"), "old")
+        self.assertTrue(member.has_said("deleting what an interrupted restore has left"))
 
     def test_a_restore_at_the_start_can_be_killed_at_any_step(self):
         cluster = self.cluster().start()

@@ -294,6 +294,24 @@ TEST_F(LeaseRequestsTest, LeaseAccessRequiresPermissionOnItsKeys) {
 
 // --- chores ---
 
+TEST_F(LeaseRequestsTest, ASuspendedExpirerIsPromotedLaterIfItStillLeads) {
+  const auth::AuthStore auth;
+  const auto is_primary = [&] {
+    return l.lessor.with([](const lease::Lessor& lessor) { return lessor.is_primary(); });
+  };
+  for (const bool is_deposed : {false, true}) {
+    l.lessor.demote();
+    LeaseExpirer expirer(w.world.owner, l.lessor, auth, l.leadership, w.proposer, w.log, w.metrics, seconds(1));
+    expirer.suspend();
+    expirer.on_first_commit_in_term(true);
+    EXPECT_FALSE(is_primary());
+    if (is_deposed) expirer.on_leadership(MemberId(), raft::StateType::follower);
+    expirer.resume();
+    w.world.run_ready();
+    EXPECT_EQ(is_primary(), !is_deposed);
+  }
+}
+
 // LEA-14: sixteen at a time, and none while leadership is unsure.
 TEST_F(LeaseRequestsTest, ExpiredLeasesAreRevokedByTheLeaderOnly) {
   const auth::AuthStore auth;
