@@ -224,7 +224,9 @@ class Restore(BackupCase):
         first.start("--restore-from-backup=latest", state="auto")
         second.start("--restore-from-backup=latest", "--wal-dir=/proc/none", state="auto")  # it fails when it joins
         harness_wait(lambda: first.has_said("waiting for a second member") and not second.running(), 60, first.log)
-        time.sleep(5)
+        first.kill()
+        first.start("--restore-from-backup=latest", state="auto")
+        time.sleep(8)
         unreachable_until = time.monotonic()
         second.start("--restore-from-backup=latest", state="auto")
         left = json.loads(first.wait_ready(120).etcdctl("lease", "timetolive", lease, "-w", "json").stdout)["ttl"]

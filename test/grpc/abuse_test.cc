@@ -170,7 +170,9 @@ TEST(AbuseLimits, UnansweredRequestsAreReadAheadUpToALimit) {
     });
     const size_t limit = std::max<size_t>(mebibytes, 32) << 20;
     EXPECT_TRUE(eventually([&] { return server.listener->stats().bytes_in > limit; }));
-    std::this_thread::sleep_for(300ms);  // lets a server without the limit go on
+    // Each call is a round of the only I/O thread, in which a server without the limit would read more.
+    BlockingGrpc neighbour(server.listener->port());
+    for (int i = 0; i < 2000; ++i) ASSERT_EQ(neighbour.unary("/test.Echo/Unary", "fine").message, "fine");
     EXPECT_LT(server.listener->stats().bytes_in, limit + (16 << 20));
   }
 }
