@@ -17,6 +17,10 @@ namespace holdfast::ctl {
 
 namespace {
 
+constexpr std::string_view kNoSpaceAdvice =
+    "\nFirst raise the quota or the prefix's limit (see `holdfastctl doctor`). Don't compact beyond that revision:\n"
+    "afterwards only a backup has the old values.";
+
 struct UndoOptions {
   utl::BackupAccess backup;
   std::vector<std::string> prefixes;
@@ -285,9 +289,10 @@ class Undo {
       committed_ += batch.size();
     } else if (!answer.ok() && !absl::IsInvalidArgument(status) && !is(status, EtcdError::lease_not_found) &&
                message(status).find("larger than max") == std::string_view::npos) {
-      throw cli::Exit{cli::kExitError, error_text(status),
-                      fmt::format("At least {} of {} keys are changed. For the rest, run the command with {}.",
-                                  committed_, changes_.size(), fixed_target_)};
+      throw cli::Exit{
+          cli::kExitError, error_text(status),
+          fmt::format("At least {} of {} keys are changed. For the rest, run the command with {}.{}", committed_,
+                      changes_.size(), fixed_target_, is(status, EtcdError::no_space) ? kNoSpaceAdvice : "")};
     } else if (batch.size() > 1) {
       commit(batch.first(batch.size() / 2));
       commit(batch.subspan(batch.size() / 2));

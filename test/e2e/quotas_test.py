@@ -56,6 +56,14 @@ class Quotas(MonitorCase):
         for method in "usage", "history", "decode":
             self.assertIn("user name is empty", post(member, "holdfast/" + method)["message"])
 
+    def test_undo_at_a_limit_warns_against_compacting(self):
+        rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")
+        rules.write_text("/a/ limit=1kB")
+        member = self.single(f"--prefix-quotas-file={rules}")
+        put(member, "/a/k", "v" * 600)
+        ctl(member, "del", "/a/k")
+        self.assertIn("Don't compact", ctl(member, "undo", "--prefix=/a/", "--to-revision=2", "--yes").stderr)
+
     def test_forbidden_writes_never_meet_a_rule(self):
         rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")
         rules.write_text("/*/ limit=1kB")
