@@ -59,7 +59,8 @@ def unread_answers(target):
             return
 
 
-@hostile(sees("gRPC OK", 4000))
+# If it sends faster than the member answers, up to 65,536 streams of 2 KiB are open.
+@hostile(sees("gRPC OK", 4000), megabytes=200)
 def thousands_of_calls(target):
     "Range calls, thousands in each packet, whose answers are read."
     while not target.over():
