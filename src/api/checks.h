@@ -1,4 +1,4 @@
-// Checks the fields of client requests before the requests are processed (etcd v3rpc/key.go; KV-01,
+// These functions validate the fields of client requests (etcd v3rpc/key.go; KV-01,
 // KV-10, KV-23, KV-24, RS-02, TXN-01..04). They return the errors of base/errors.h. Pure functions.
 //
 // A second group of functions checks that the caller has permission for the keys of a write or a lease.
@@ -60,7 +60,7 @@ absl::Status check_delete(const auth::Permissions& permissions, const auth::Call
 // Checks both branches (TXN-14).
 absl::Status check_txn(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const etcdserverpb::TxnRequest& txn, Release rules = kOwnRelease);
-// The same, but ignores the other keys of the leases that its puts name.
+// The same, but ignores the other keys of the leases that its puts name. Apply checks those.
 inline absl::Status check_txn_keys(const auth::Permissions& permissions, const auth::Caller& caller,
                                    const etcdserverpb::TxnRequest& txn) {
   return check_txn(permissions, [](LeaseId, std::string_view) { return std::nullopt; }, caller, txn);

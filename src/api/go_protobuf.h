@@ -1,4 +1,4 @@
-// Functions that check whether Go's protobuf parser accepts a message. Its rules differ slightly from those of the C++
+// These functions check whether Go's protobuf parser accepts a message. Its rules differ slightly from those of the C++
 // parser. An etcd member crashes on an entry that it can't unmarshal, so such a request must never get into the log.
 // And we must be able to read every entry that etcd can read.
 // Source: google.golang.org/protobuf v1.36, internal/impl/decode.go. Pure; any thread.

@@ -1,5 +1,5 @@
-// Encodes protobuf messages, as apply/serialize.h does for the server. Protobuf's own functions return an empty string
-// for a message of more than 2 GiB. Other functions here parse a response, or read only its revision.
+// These functions encode the client's protobuf messages, and parse the responses. Protobuf's own encoder returns an
+// empty string for a message of more than 2 GiB.
 #pragma once
 
 #include <cstddef>

@@ -1,5 +1,5 @@
-// The leader's background jobs for leases: LeaseExpirer revokes expired leases, and LeaseCheckpointer records the
-// remaining time of long ones.
+// LeaseExpirer revokes expired leases, and LeaseCheckpointer records the remaining time of long ones. Both are
+// background jobs of the leader.
 #pragma once
 
 #include <deque>
