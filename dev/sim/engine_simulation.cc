@@ -149,7 +149,8 @@ void EngineRun::commit(Records next) {
 void EngineRun::write() {
   note("write");
   const bool compacts = random_.chance(1, 6);
-  commit(changed(records_, random_.below(30), compacts ? random_.below(records_.size() + 1) : random_.below(3)));
+  const uint64_t erasures = compacts ? random_.below(records_.size() + 1) : random_.below(3);
+  commit(changed(records_, random_.below(30), erasures));
 }
 
 void EngineRun::begin_read() {

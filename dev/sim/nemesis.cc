@@ -284,7 +284,10 @@ void Nemesis::kill_all() {
   }
 }
 
-void Nemesis::pause() { pause(any_machine(), a_while(seconds(10))); }
+void Nemesis::pause() {
+  const env::Duration duration = a_while(seconds(10));
+  pause(any_machine(), duration);
+}
 
 // Long enough for an election, and for leases to expire from the old leader's point of view.
 void Nemesis::pause_leader() {
@@ -327,7 +330,10 @@ void Nemesis::partition() {
   });
 }
 
-void Nemesis::isolate() { isolate(any_machine(), a_while(seconds(20))); }
+void Nemesis::isolate() {
+  const env::Duration duration = a_while(seconds(20));
+  isolate(any_machine(), duration);
+}
 
 void Nemesis::isolate(Machine& machine, env::Duration time) {
   note("isolate", machine.name());
