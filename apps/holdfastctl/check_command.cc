@@ -254,12 +254,12 @@ void check_data_scale(CommandContext& session, const CheckOptions& options) {
                                      return n < load.puts && !interruption.requested();
                                    }});
   }
-  const std::optional<double> after =
-      interruption.requested() ? std::nullopt : std::optional(memory_of(session, "after"));
+  const bool interrupted = interruption.requested();
+  const double after = interrupted ? 0 : memory_of(session, "after");
   clean_up(session, options);
-  if (!after) throw cli::Exit{cli::kExitInterrupted, "interrupted", ""};
+  if (interrupted) throw cli::Exit{cli::kExitInterrupted, "interrupted", ""};
   if (!report_errors(statistics)) throw cli::Exit{cli::kExitError, "", ""};
-  write(fmt::format("PASS: Approximate system memory used : {:.2f} MB.\n", (*after - before) / (1024 * 1024)));
+  write(fmt::format("PASS: Approximate system memory used : {:.2f} MB.\n", (after - before) / (1024 * 1024)));
 }
 
 std::vector<cli::Flag> check_flags(CheckOptions& o) {

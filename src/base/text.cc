@@ -238,7 +238,7 @@ std::string go_duration(std::chrono::nanoseconds duration) {
   // `value` in units of 10^-digits, without trailing zeros.
   const auto decimal = [](uint64_t value, int digits) {
     std::string text = fmt::format("{:0{}}", value, digits + 1);
-    text.insert(text.size() - static_cast<size_t>(digits), ".");
+    text.insert(text.size() - static_cast<size_t>(digits), 1, '.');
     text.erase(text.find_last_not_of('0') + 1);
     if (text.back() == '.') text.pop_back();
     return text;

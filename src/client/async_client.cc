@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "client/client.h"
 #include "client/encoding.h"
 #include "client/txn.h"
 #include "fmt/format.h"

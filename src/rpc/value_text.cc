@@ -16,7 +16,7 @@ namespace holdfast::rpc {
 
 namespace {
 
-constexpr size_t kDepthMax = 64, kKindBytesMax = 200;
+constexpr size_t kValueDepthMax = 64, kKindBytesMax = 200;
 constexpr std::string_view kProtobufMagic("k8s\0", 4), kCborMagic = "\xd9\xd9\xf7", kEncryptedMagic = "k8s:enc:";
 
 // `controls` are the control characters that may occur.
@@ -158,7 +158,7 @@ void outline_message(std::string_view bytes, std::string_view message, size_t de
       out.add_bytes(at, scalar_text(field_of(field.bytes, 1).bytes), field_of(field.bytes, 2).bytes);
     } else if (type == "time" || type == "size") {
       out.add(at, name, type == "time" ? time_text(field.bytes) : fmt::format("({} bytes)", field.bytes.size()));
-    } else if (type != "string" && depth < kDepthMax && is_message(field.bytes) && !is_printable(field.bytes)) {
+    } else if (type != "string" && depth < kValueDepthMax && is_message(field.bytes) && !is_printable(field.bytes)) {
       out.add(at, name);
       outline_message(field.bytes, type, at + 1, out);
       out.ends_with_dash = false;
@@ -242,7 +242,7 @@ class CborOutliner {
     for (uint64_t i = 0; i < container.number; ++i) {
       Head key, value;
       if (container.major == map && (!read(key) || key.major > text)) return false;
-      if (depth > kDepthMax || !read(value)) return false;
+      if (depth > kValueDepthMax || !read(value)) return false;
       if (depth == 0 && key.content == "kind") type_.kind = value.content;
       if (depth == 0 && key.content == "apiVersion") type_.version = value.content;
       const std::string name = container.major == map ? text_of(key) : "-";
@@ -281,7 +281,7 @@ bool indent_json(std::string_view text, TypeMeta& type, Outline& out) {
     if (kWhiteSpace.find(c) != std::string_view::npos) continue;
     const bool opens = c == '{' || c == '[', closes = c == '}' || c == ']';
     depth -= closes;
-    if (needs_line != closes) out.text.append("\n").append(2 * std::min(depth, kDepthMax), ' ');
+    if (needs_line != closes) out.text.append("\n").append(2 * std::min(depth, kValueDepthMax), ' ');
     out.text.append(1, c).append(c == ':' ? " " : "");
     depth += opens;
     needs_line = opens || c == ',';
