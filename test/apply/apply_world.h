@@ -15,23 +15,9 @@
 #include "gtest/gtest.h"
 #include "raft_internal.pb.h"
 #include "test/backend/test_world.h"
+#include "test/support/recording_logger.h"
 
 namespace holdfast::apply {
-
-// Stores the messages of level `lowest` and above as text.
-class Lines : public Logger {
- public:
-  explicit Lines(LogLevel lowest) : lowest_(lowest) {}
-  void write(LogLevel, std::string_view message, const std::vector<LogField>& fields, const char*, int) override {
-    lines += std::string(message) + "\n";
-    for (const LogField& field : fields) lines += "  " + field.name + " " + field.json + "\n";
-  }
-  bool enabled(LogLevel level) const override { return level >= lowest_; }
-  std::string lines;
-
- private:
-  const LogLevel lowest_;
-};
 
 struct ApplyWorld : backend::TestWorld {
   StateMachine::Options options{.self = MemberId(0x11)};

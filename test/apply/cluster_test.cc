@@ -118,7 +118,7 @@ TEST_F(Clusters, AttributesOfMembers) {
 
 // MEM-10: a member's attributes and the cluster's version, as etcd up to 3.5 writes them into the log.
 TEST_F(Clusters, V2RequestsAreAppliedOnce) {
-  Lines lines(LogLevel::info);
+  RecordingLogger lines(LogLevel::info);
   logger = &lines;
   close();
   open();
@@ -137,21 +137,21 @@ TEST_F(Clusters, V2RequestsAreAppliedOnce) {
   commit();
   close();
   open();
-  lines.lines.clear();
+  lines.clear();
   hand_in(log[1]);
   hand_in(log[2]);
   EXPECT_EQ(machine->cluster()->find(MemberId(0x11))->name, "new");
   EXPECT_EQ(machine->cluster()->version()->to_string(), "3.7.0");
   const auto skipped = [](std::string_view message, std::string_view path) {
-    return fmt::format("{}\n  request \"RequestV2{{ID:7 Method:\\\"PUT\\\" Path:\\\"{}\\\"}}\"\n", message, path);
+    return fmt::format("{} request=\"RequestV2{{ID:7 Method:\\\"PUT\\\" Path:\\\"{}\\\"}}\"\n", message, path);
   };
-  EXPECT_EQ(lines.lines, skipped("dropping legacy v2 WAL request", "/0/members/11/attributes") +
-                             skipped("dropping legacy v2 WAL request", "/0/version"));
+  EXPECT_EQ(lines.text(), skipped("dropping legacy v2 WAL request", "/0/members/11/attributes") +
+                              skipped("dropping legacy v2 WAL request", "/0/version"));
 
   // A client of a member of etcd 3.4 that runs with --enable-v2.
-  lines.lines.clear();
+  lines.clear();
   append_put("/1/key", "value");
-  EXPECT_EQ(lines.lines, skipped("keys of etcd's v2 API are not supported; skipping a request", "/1/key"));
+  EXPECT_EQ(lines.text(), skipped("keys of etcd's v2 API are not supported; skipping a request", "/1/key"));
 }
 
 // CLU-05, CLU-08, MEM-06, MEM-07, MEM-15, ERR-16, ERR-17, ERR-20, ERR-21, ERR-23

@@ -188,15 +188,15 @@ TEST_F(Commands, IdInFieldOneOverridesHeaderId) {
 }
 
 TEST_F(Commands, GarbageInTheLogIsSkipped) {
-  Lines lines(LogLevel::error);
+  RecordingLogger lines(LogLevel::error);
   logger = &lines;
   close();
   open();
   log.push_back({.term = Term(2), .index = Index(1), .data = SharedBytes(std::string_view("\x22\x05z", 3))});
   EXPECT_EQ(hand_in(log.back()), nullptr);
-  EXPECT_EQ(lines.lines,
-            "skipping a log entry that can't be applied\n"
-            "  index 1\n  term 2\n  size 3\n  error \"the request can't be read\"\n");
+  EXPECT_EQ(lines.text(),
+            "skipping a log entry that can't be applied"
+            " index=1 term=2 size=3 error=\"the request can't be read\"\n");
   EXPECT_EQ(submit({}), nullptr);  // no command
   EXPECT_EQ(machine->consistent_index(), Index(2));
 }
@@ -220,7 +220,7 @@ TEST_F(Commands, OnlyValidEntriesAreProposedForOthers) {
     message.entries = raft::Entries(std::move(entries));
     return message;
   };
-  Lines lines(LogLevel::error);
+  RecordingLogger lines(LogLevel::error);
   const raft::Entry put = append(parse("put { key: 'a' }"));
   const raft::Entry newer = append(parse("cluster_version_set { ver: '3.99.0' }"));
   const raft::Entry garbage{.data = SharedBytes(std::string("\xff\xff"))};
@@ -246,7 +246,7 @@ TEST_F(Commands, OnlyValidEntriesAreProposedForOthers) {
   EXPECT_EQ(mixed.entries, raft::Entries{put});
   raft::Message bad = proposal({garbage, conf_change_v2, {}, append(long_name)});
   EXPECT_FALSE(keep_valid_entries(bad, lines));
-  EXPECT_NE(lines.lines.find("the cluster version is newer than this member"), std::string::npos);
+  EXPECT_NE(lines.text().find("the cluster version is newer than this member"), std::string::npos);
 }
 
 TEST(Result, ResponseOfAnotherCommandIsDropped) {

@@ -31,31 +31,31 @@ class SlowApply : public ApplyTest {
     ASSERT_TRUE(opened.ok()) << opened.status();
     machine = *std::move(opened);
   }
-  Lines lines{LogLevel::warn};
+  RecordingLogger lines{LogLevel::warn};
   SlowToAllow slow{clock};
 };
 
 TEST_F(SlowApply, IsLoggedWithoutTheValue) {
   slow.took = std::chrono::milliseconds(50);
   say("put { key: 'a' value: 'secret' }");
-  EXPECT_EQ(lines.lines, "");
+  EXPECT_EQ(lines.text(), "");
   slow.took = std::chrono::milliseconds(51);
   expect("put { key: 'a' value: 'secret' }", "header { revision: 3 }");
-  EXPECT_EQ(lines.lines,
-            "apply request took too long\n  took \"51ms\"\n"
-            "  request \"header:<ID:2> put:<key:\\\"a\\\" value_size:6>\"\n  response \"\"\n"
-            "  expected-duration \"50ms\"\n  prefix \"\"\n");
+  EXPECT_EQ(lines.text(),
+            "apply request took too long took=\"51ms\""
+            " request=\"header:<ID:2> put:<key:\\\"a\\\" value_size:6>\" response=\"\""
+            " expected-duration=\"50ms\" prefix=\"\"\n");
 }
 
 TEST_F(SlowApply, LogsFailuresExceptCompactedErrors) {
   say("compaction { revision: 1 }");
   say("compaction { revision: 1 }");
-  EXPECT_EQ(lines.lines, "");
+  EXPECT_EQ(lines.text(), "");
   expect("put { key: 'a' lease: 9 }", "etcdserver: requested lease not found");
-  EXPECT_EQ(lines.lines,
-            "failed to apply request\n  took \"0s\"\n"
-            "  request \"header:<ID:3> put:<key:\\\"a\\\" lease:9>\"\n  response \"\"\n"
-            "  error \"etcdserver: requested lease not found\"\n");
+  EXPECT_EQ(lines.text(),
+            "failed to apply request took=\"0s\""
+            " request=\"header:<ID:3> put:<key:\\\"a\\\" lease:9>\" response=\"\""
+            " error=\"etcdserver: requested lease not found\"\n");
 }
 
 }  // namespace

@@ -214,8 +214,8 @@ TEST_F(Txns, WritesTheSameDataWithoutAWaiter) {
   for (const raft::Entry& entry : log) other.hand_in(entry, false);
   const char* txns[] = {
       "txn { success { request_range { key: 'a' } } success { request_put { key: 'c' value: 'v' lease: 7 } } }",
-      "txn { success { request_put { key: 'b' ignore_value: true ignore_lease: true } } "
-      "success { request_delete_range { key: 'a' range_end: 'b' prev_kv: true } } }",
+      ("txn { success { request_put { key: 'b' ignore_value: true ignore_lease: true } } "
+       "success { request_delete_range { key: 'a' range_end: 'b' prev_kv: true } } }"),
       "txn { success { request_range { key: 'a' revision: 99 } } success { request_put { key: 'd' } } }",
   };
   for (const char* txn : txns) {

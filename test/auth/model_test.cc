@@ -11,7 +11,7 @@
 namespace holdfast::auth {
 namespace {
 
-const std::string kOpen(1, '\0');
+const std::string kOpenEnd(1, '\0');
 
 class Reference {
  public:
@@ -24,8 +24,8 @@ class Reference {
     bool contains(const std::string& key) const { return begin <= key && key < end; }
   };
   static Range range_of(const std::string& key, const std::string& end) {
-    if (end.empty()) return {key, key + kOpen};
-    return {key, end == kOpen ? "\xff" : end};
+    if (end.empty()) return {key, key + kOpenEnd};
+    return {key, end == kOpenEnd ? "\xff" : end};
   }
 
   bool may(const std::string& user, int32_t type, const std::string& key, const std::string& end) const {
@@ -61,7 +61,7 @@ std::string random_key(Random& random) {
 
 std::string random_end(Random& random) {
   if (random.chance(1, 3)) return "";
-  return random.chance(1, 6) ? kOpen : random_key(random);
+  return random.chance(1, 6) ? kOpenEnd : random_key(random);
 }
 
 // The records in the backend.
@@ -147,7 +147,7 @@ void run(uint64_t seed) {
       case 9: {
         const Permission permission{static_cast<int32_t>(random.below(3)), key, end};
         changed = save(store->grant_permission(role, &permission));
-        const bool valid = end.empty() || end == kOpen || key < end;
+        const bool valid = end.empty() || end == kOpenEnd || key < end;
         ASSERT_EQ(changed, valid && reference.roles.contains(role));
         if (!changed) break;
         // The type is replaced only if the permission is the first one with its key.
@@ -184,7 +184,7 @@ void run(uint64_t seed) {
       const Caller caller{who, store->revision()};
       const std::string from = random_key(random);
       std::string to = random_end(random);
-      if (!to.empty() && to != kOpen && to <= from) to.clear();
+      if (!to.empty() && to != kOpenEnd && to <= from) to.clear();
       ASSERT_EQ(store->may_range(caller, from, to).ok(), reference.may(who, kRead, from, to)) << seed << ' ' << step;
       ASSERT_EQ(store->may_delete(caller, from, to).ok(), reference.may(who, kWrite, from, to)) << seed << ' ' << step;
       ASSERT_EQ(store->may_put(caller, from).ok(), reference.may(who, kWrite, from, "")) << seed << ' ' << step;

@@ -7,8 +7,8 @@
 #include "backend/memory_engine.h"
 #include "gtest/gtest.h"
 #include "os/posix_file_system.h"
-#include "test/backend/temporary_folder.h"
 #include "test/backend/test_world.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::backend {
 namespace {
@@ -64,7 +64,7 @@ class BackendTest : public testing::TestWithParam<Kind> {
   }
 
   TestWorld world;
-  TemporaryFolder folder;
+  TemporaryDirectory folder;
   os::PosixFileSystem files;
   std::shared_ptr<MemoryImage> image = std::make_shared<MemoryImage>();
   std::unique_ptr<Backend> backend;

@@ -9,7 +9,7 @@
 #include "base/random.h"
 #include "gtest/gtest.h"
 #include "test/backend/bbolt_fixture.h"
-#include "test/backend/temporary_folder.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::backend {
 namespace {
@@ -189,7 +189,7 @@ TEST(Bbolt, TerminatesOnPageCycles) {
 // etcd's tool opens the file with bbolt itself, runs its consistency check and counts (TRP-58, UTL-03).
 TEST(Bbolt, EtcdReadsIt) {
   if (std::system("command -v etcdctl >/dev/null") != 0) GTEST_SKIP() << "no etcdctl here";
-  TemporaryFolder folder;
+  TemporaryDirectory folder;
   Contents contents;
   for (int i = 0; i < 20'000; ++i) contents[{"key", revision(i + 2)}] = std::string(static_cast<size_t>(i % 700), 'v');
   contents[{"key", revision(30'000)}] = std::string(3 << 20, 'v');

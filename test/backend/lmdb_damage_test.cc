@@ -9,7 +9,7 @@
 #include "base/random.h"
 #include "gtest/gtest.h"
 #include "os/posix_file_system.h"
-#include "test/backend/temporary_folder.h"
+#include "test/support/temporary_directory.h"
 #include "test/throwing_process.h"
 
 namespace holdfast::backend {
@@ -82,7 +82,7 @@ class LmdbDamageTest : public testing::Test {
     return is_found;
   }
 
-  TemporaryFolder folder;
+  TemporaryDirectory folder;
   LmdbOptions options{.path = folder.path() + "/db", .sync = Sync::no, .map_bytes = 1 << 30, .reserve_bytes = 16 << 10};
   os::PosixFileSystem files;
   ThrowingProcess process;

@@ -15,8 +15,8 @@
 #include "base/log.h"
 #include "gtest/gtest.h"
 #include "os/posix_file_system.h"
-#include "test/backend/temporary_folder.h"
 #include "test/backend/test_world.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::backend {
 namespace {
@@ -48,7 +48,7 @@ class LmdbEngineTest : public testing::Test {
     return n;
   }
 
-  TemporaryFolder folder;
+  TemporaryDirectory folder;
   const std::string path = folder.path() + "/db";
   os::PosixFileSystem files;
   ThrowingProcess process;

@@ -9,8 +9,8 @@
 #include "base/errors.h"
 #include "gtest/gtest.h"
 #include "os/posix_file_system.h"
-#include "test/backend/temporary_folder.h"
 #include "test/failing_file_system.h"
+#include "test/support/temporary_directory.h"
 #include "test/throwing_process.h"
 
 namespace holdfast::backend {
@@ -56,7 +56,7 @@ class LmdbErrorTest : public testing::Test {
   std::string file_bytes() { return *env::read_file(files, options.path, 1 << 30); }
   std::string with_path(std::string_view form) { return fmt::format(fmt::runtime(form), options.path); }
 
-  TemporaryFolder folder;
+  TemporaryDirectory folder;
   LmdbOptions options{.path = folder.path() + "/db"};
   os::PosixFileSystem files;
   ThrowingProcess process;

@@ -8,7 +8,7 @@
 #include "base/random.h"
 #include "gtest/gtest.h"
 #include "os/posix_file_system.h"
-#include "test/backend/temporary_folder.h"
+#include "test/support/temporary_directory.h"
 #include "test/throwing_process.h"
 
 namespace holdfast::backend {
@@ -43,7 +43,7 @@ class LmdbFileTest : public testing::Test {
     return found;
   }
 
-  TemporaryFolder folder;
+  TemporaryDirectory folder;
   const std::string path = folder.path() + "/db";
   os::PosixFileSystem files;
   ThrowingProcess process;

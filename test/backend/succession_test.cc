@@ -8,18 +8,18 @@
 #include "gtest/gtest.h"
 #include "os/posix_file_system.h"
 #include "test/backend/bbolt_fixture.h"
-#include "test/backend/temporary_folder.h"
 #include "test/backend/test_world.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::backend {
 namespace {
 
-enum class Kind : uint8_t { lmdb, memory };
+enum class EngineKind : uint8_t { lmdb, memory };
 
-class Succession : public testing::TestWithParam<Kind> {
+class Succession : public testing::TestWithParam<EngineKind> {
  protected:
   std::unique_ptr<Engine> open() {
-    if (GetParam() == Kind::memory) return make_memory_engine(image);
+    if (GetParam() == EngineKind::memory) return make_memory_engine(image);
     auto engine = open_lmdb_engine({.path = path}, files, process, log);
     EXPECT_TRUE(engine.ok()) << engine.status();
     return engine.ok() ? *std::move(engine) : nullptr;
@@ -37,7 +37,7 @@ class Succession : public testing::TestWithParam<Kind> {
   }
   static std::string get(Engine& engine) { return get(*engine.make_reader()); }
 
-  TemporaryFolder folder;
+  TemporaryDirectory folder;
   const std::string path = folder.path() + "/db";
   os::PosixFileSystem files;
   ThrowingProcess process;
@@ -108,7 +108,7 @@ TEST_P(Succession, OneAfterTheOther) {
 }
 
 TEST_P(Succession, FileStaysLocked) {
-  if (GetParam() == Kind::memory) GTEST_SKIP() << "only for one engine: it has no file";
+  if (GetParam() == EngineKind::memory) GTEST_SKIP() << "only for one engine: it has no file";
   auto old = open();
   auto next = old->make_successor();
   ASSERT_TRUE(next.ok());
@@ -140,8 +140,8 @@ TEST_P(Succession, ImportsABboltFile) {
   reader->end();
 }
 
-INSTANTIATE_TEST_SUITE_P(, Succession, testing::Values(Kind::lmdb, Kind::memory),
-                         [](const auto& kind) { return kind.param == Kind::lmdb ? "lmdb" : "memory"; });
+INSTANTIATE_TEST_SUITE_P(, Succession, testing::Values(EngineKind::lmdb, EngineKind::memory),
+                         [](const auto& kind) { return kind.param == EngineKind::lmdb ? "lmdb" : "memory"; });
 
 }  // namespace
 }  // namespace holdfast::backend

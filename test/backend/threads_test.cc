@@ -11,14 +11,14 @@
 #include "os/posix_file_system.h"
 #include "os/system.h"
 #include "os/thread_executor.h"
-#include "test/backend/temporary_folder.h"
 #include "test/backend/test_world.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::backend {
 namespace {
 
 TEST(BackendThreads, APublishedRevisionIsAlwaysFound) {
-  TemporaryFolder folder;
+  TemporaryDirectory folder;
   os::PosixFileSystem files;
   os::SystemClock clock;
   ThrowingProcess process;

@@ -20,6 +20,7 @@
 
 #include "client/client.h"
 #include "fmt/format.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::client {
 
@@ -27,17 +28,12 @@ class ServerProcess {
  public:
   explicit ServerProcess(std::string program, std::vector<std::string> flags = {}, std::string scheme = "http")
       : program_(std::move(program)), flags_(std::move(flags)), scheme_(std::move(scheme)) {
-    std::string pattern = (std::filesystem::temp_directory_path() / "holdfast-client-XXXXXX").string();
-    folder_ = mkdtemp(pattern.data());
     const int first = listening_socket(client_port_);
     const int second = listening_socket(peer_port_);
     close(first);
     close(second);
   }
-  ~ServerProcess() {
-    stop(SIGKILL);
-    std::filesystem::remove_all(folder_);
-  }
+  ~ServerProcess() { stop(SIGKILL); }
 
   // Makes one cluster of these members. Must be called before their start.
   static void join(const std::vector<ServerProcess*>& members) {
@@ -54,7 +50,7 @@ class ServerProcess {
     const std::string peer = peer_url();
     std::vector<std::string> words = {program_,
                                       "--name=" + name_,
-                                      "--data-dir=" + folder_ + "/data",
+                                      "--data-dir=" + directory_.path() + "/data",
                                       "--listen-client-urls=" + url(),
                                       "--advertise-client-urls=" + url(),
                                       "--listen-peer-urls=" + peer,
@@ -69,7 +65,7 @@ class ServerProcess {
     arguments.push_back(nullptr);
     posix_spawn_file_actions_t actions;
     posix_spawn_file_actions_init(&actions);
-    const std::string log = folder_ + "/log";
+    const std::string log = directory_.path() + "/log";
     posix_spawn_file_actions_addopen(&actions, 1, log.c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600);
     posix_spawn_file_actions_adddup2(&actions, 1, 2);
     ASSERT_EQ(posix_spawn(&process_, program_.c_str(), &actions, nullptr, arguments.data(), environ), 0);
@@ -86,7 +82,7 @@ class ServerProcess {
   std::string endpoint() const { return fmt::format("127.0.0.1:{}", client_port_); }
   std::string peer_url() const { return fmt::format("http://127.0.0.1:{}", peer_port_); }
   std::string url() const { return scheme_ + "://" + endpoint(); }
-  const std::string& folder() const { return folder_; }
+  const std::string& folder() const { return directory_.path(); }
 
  private:
   static int listening_socket(uint16_t& port) {
@@ -106,7 +102,7 @@ class ServerProcess {
   const std::string scheme_;
   std::string name_ = "m";
   std::string cluster_;
-  std::string folder_;
+  TemporaryDirectory directory_;
   uint16_t client_port_ = 0;
   uint16_t peer_port_ = 0;
   pid_t process_ = 0;

@@ -18,7 +18,7 @@ ServerConfig read(std::string_view text) {
   return config;
 }
 
-std::string error(std::string_view text) {
+std::string file_error(std::string_view text) {
   ServerConfig config = default_config();
   std::vector<Notice> notices;
   return std::string(apply_config_file(text, config, notices).message());
@@ -106,13 +106,13 @@ TEST(ConfigFile, NoFlagIsIgnoredInTheWrongPlace) {  // FLG-03
     for (const std::string section : {"", "client-transport-security", "peer-transport-security", "socket-options"}) {
       const std::string path = section.empty() ? name : fmt::format("{}/{}", section, name);
       if (file_key(flag) == "-" || std::ranges::count(flag_table(), path, file_key) > 0) continue;
-      EXPECT_NE(error(fmt::format("{}{}{}: 1", section, section.empty() ? "" : ":\n  ", name))
+      EXPECT_NE(file_error(fmt::format("{}{}{}: 1", section, section.empty() ? "" : ":\n  ", name))
                     .find("would have no effect; write `"),
                 std::string::npos)
           << path;
     }
   }
-  EXPECT_EQ(error("peer-client-cert-auth: true"),
+  EXPECT_EQ(file_error("peer-client-cert-auth: true"),
             "the key `peer-client-cert-auth` would have no effect; write `client-cert-auth` in the section "
             "`peer-transport-security`");
 }
@@ -144,10 +144,10 @@ TEST(ConfigFile, SecuritySettingsThatWouldBeLostAreRefused) {
            "discovery-config: {client: {secure: {ca-cert: /ca}}}",
            "peer-transport-security: &a {<<: *a}",
        })
-    EXPECT_NE(error(text), "") << text;
-  EXPECT_EQ(error("peer-transport-security: {trusted-ca: /ca}"),
+    EXPECT_NE(file_error(text), "") << text;
+  EXPECT_EQ(file_error("peer-transport-security: {trusted-ca: /ca}"),
             "unknown key `peer-transport-security/trusted-ca`; remove it");
-  EXPECT_EQ(error("peer-transport-security: {certfile: /c}"),
+  EXPECT_EQ(file_error("peer-transport-security: {certfile: /c}"),
             "unknown key `peer-transport-security/certfile`; did you mean `cert-file`?");
 }
 
@@ -219,33 +219,33 @@ TEST(ConfigFile, KeysOfOlderEtcdsWorkAndNameTheirSuccessors) {
 }
 
 TEST(ConfigFile, WrongTypes) {
-  EXPECT_EQ(error("max-wals: '5'"),
+  EXPECT_EQ(file_error("max-wals: '5'"),
             "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal string into Go "
             "struct field configYAML.max-wals of type uint");
   // Durations are numbers of nanoseconds (TRP-61).
-  EXPECT_NE(error("grpc-keepalive-timeout: 5s").find("of type time.Duration"), std::string::npos);
-  EXPECT_EQ(error("corrupt-check-time: -1"), "corrupt-check-time must not be negative (set to -1)");
-  EXPECT_NE(error("pre-vote: 'true'").find("of type bool"), std::string::npos);
-  EXPECT_NE(error("pre-vote: 1").find("of type bool"), std::string::npos);
-  EXPECT_NE(error("name: [a]").find("cannot unmarshal array"), std::string::npos);
-  EXPECT_NE(error("max-concurrent-streams: 4294967296").find("uint32"), std::string::npos);
-  EXPECT_EQ(error("peer-transport-security: yes"), "invalid peer-transport-security");
-  EXPECT_EQ(error("listen-peer-urls: tcp://x:1"),
+  EXPECT_NE(file_error("grpc-keepalive-timeout: 5s").find("of type time.Duration"), std::string::npos);
+  EXPECT_EQ(file_error("corrupt-check-time: -1"), "corrupt-check-time must not be negative (set to -1)");
+  EXPECT_NE(file_error("pre-vote: 'true'").find("of type bool"), std::string::npos);
+  EXPECT_NE(file_error("pre-vote: 1").find("of type bool"), std::string::npos);
+  EXPECT_NE(file_error("name: [a]").find("cannot unmarshal array"), std::string::npos);
+  EXPECT_NE(file_error("max-concurrent-streams: 4294967296").find("uint32"), std::string::npos);
+  EXPECT_EQ(file_error("peer-transport-security: yes"), "invalid peer-transport-security");
+  EXPECT_EQ(file_error("listen-peer-urls: tcp://x:1"),
             "unexpected error setting up listen-peer-urls: URL scheme must be http, https, unix, or "
             "unixs: tcp://x:1");
-  EXPECT_EQ(error("feature-gates: X=true"), "unrecognized feature gate: X");
-  EXPECT_NE(error("[1, 2]").find("cannot unmarshal array"), std::string::npos);
-  EXPECT_NE(error("a: b: c").find("yaml: "), std::string::npos);
-  EXPECT_NE(error("{\"a\": ").find("yaml: "), std::string::npos);
+  EXPECT_EQ(file_error("feature-gates: X=true"), "unrecognized feature gate: X");
+  EXPECT_NE(file_error("[1, 2]").find("cannot unmarshal array"), std::string::npos);
+  EXPECT_NE(file_error("a: b: c").find("yaml: "), std::string::npos);
+  EXPECT_NE(file_error("{\"a\": ").find("yaml: "), std::string::npos);
 }
 
 TEST(ConfigFile, DeepAndAliasedInputEndsInBoundedTime) {
-  EXPECT_NE(error(std::string(100'000, '[')), "");
-  EXPECT_NE(error(std::string(100'000, '{')), "");
+  EXPECT_NE(file_error(std::string(100'000, '[')), "");
+  EXPECT_NE(file_error(std::string(100'000, '{')), "");
   std::string bomb = "a: &a [x, x]\n";
   for (char c = 'b'; c <= 'z'; ++c)
     bomb += std::string(1, c) + ": &" + c + " [*" + char(c - 1) + ", *" + char(c - 1) + "]\n";
-  EXPECT_EQ(error(bomb), "the file has too many keys or merges");
+  EXPECT_EQ(file_error(bomb), "the file has too many keys or merges");
 }
 
 // TLS-13

@@ -23,7 +23,7 @@ class StorageVersionTest : public apply::ApplyTest {
   std::optional<MemberView> view;
   std::optional<StorageVersion> version;
   int lowered = 0;
-  apply::Lines lines{LogLevel::info};
+  RecordingLogger lines{LogLevel::info};
 };
 
 // BKT-03, VER-04, VER-05, VD-01: the schema before 3.6 has no such key.
@@ -49,7 +49,7 @@ TEST_F(StorageVersionTest, FollowsADowngrade) {
   set_version("3.6.0");
   EXPECT_EQ(stored(), "3.6.0");
   EXPECT_EQ(lowered, 1) << "a snapshot is to be taken";
-  EXPECT_EQ(lines.lines, "The server is ready to downgrade\n  target-version \"3.6.0\"\n  server-version \"3.7.4\"\n");
+  EXPECT_EQ(lines.text(), "The server is ready to downgrade target-version=\"3.6.0\" server-version=\"3.7.4\"\n");
   expect("downgrade_info_set { enabled: true ver: '3.5.0' }", "ok");
   set_version("3.5.0");
   EXPECT_EQ(stored(), "(none)");

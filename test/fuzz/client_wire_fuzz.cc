@@ -12,6 +12,7 @@
 #include "test/fuzz/fuzz_call.h"
 #include "test/fuzz/fuzz_input.h"
 #include "test/manual_executor.h"
+#include "test/support/temporary_directory.h"
 
 namespace {
 
@@ -19,18 +20,13 @@ using namespace holdfast;
 
 struct Listener {
   Listener() {
-    CHECK(mkdtemp(folder.data()) != nullptr);
     sockaddr_un address{.sun_family = AF_UNIX};
     path().copy(address.sun_path, sizeof address.sun_path - 1);
     CHECK(bind(socket, reinterpret_cast<sockaddr*>(&address), sizeof address) == 0 && listen(socket, 16) == 0);
   }
-  ~Listener() {
-    unlink(path().c_str());
-    rmdir(folder.c_str());
-  }
-  std::string path() const { return folder + "/socket"; }
+  std::string path() const { return directory.file("socket"); }
 
-  std::string folder = "/tmp/client-wire-fuzz-XXXXXX";
+  TemporaryDirectory directory;
   const int socket = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
 };
 

@@ -7,6 +7,7 @@
 #include "os/posix_file_system.h"
 #include "sim/sim_disk.h"
 #include "test/fuzz/fuzz_input.h"
+#include "test/support/temporary_directory.h"
 #include "test/throwing_process.h"
 
 namespace {
@@ -18,12 +19,12 @@ constexpr size_t kPageBytes = 4096;
 
 // Has a branch page, a value on pages of its own, and free pages. The reserved space behind them is cut off.
 std::string sound_file() {
-  std::string folder = "/tmp/lmdb-fuzz-XXXXXX";
-  CHECK(mkdtemp(folder.data()) != nullptr);
+  const TemporaryDirectory directory;
   os::PosixFileSystem files;
   ThrowingProcess process;
   NullLogger log;
-  auto engine = open_lmdb_engine({.path = folder + "/db", .sync = Sync::no, .map_bytes = 1 << 30}, files, process, log);
+  auto engine =
+      open_lmdb_engine({.path = directory.file("db"), .sync = Sync::no, .map_bytes = 1 << 30}, files, process, log);
   CHECK(engine.ok());
   CHECK((*engine)
             ->commit([](Engine::Writer& writer) {
@@ -33,8 +34,7 @@ std::string sound_file() {
             })
             .ok());
   engine->reset();
-  std::string bytes = *env::read_file(files, folder + "/db", 1 << 30);
-  CHECK(files.remove_all(folder).ok());
+  std::string bytes = *env::read_file(files, directory.file("db"), 1 << 30);
   bytes.resize((bytes.find_last_not_of('\0') / kPageBytes + 1) * kPageBytes);
   return bytes;
 }

@@ -16,6 +16,7 @@
 #include "grpc/grpc_client.h"
 #include "http/http_client.h"
 #include "test/grpc/fixture.h"
+#include "test/support/eventually.h"
 
 namespace holdfast::grpc {
 
@@ -228,16 +229,6 @@ inline std::string h2_answer(RawSocket& socket) {
   }
   nghttp2_hd_inflate_del(inflater);
   return fields;
-}
-
-// Waits up to two minutes until the condition is true, which another thread makes it. Returns false after that.
-template <class Condition>
-bool eventually(Condition condition) {
-  for (int i = 0; i < 120'000; ++i) {
-    if (condition()) return true;
-    ::poll(nullptr, 0, 1);
-  }
-  return false;
 }
 
 }  // namespace holdfast::grpc

@@ -9,7 +9,7 @@ namespace {
 TEST(Clients, CurlHttp1) {
   if (missing("curl")) GTEST_SKIP() << "no curl";
   EchoServer server(2);
-  TempFolder folder;
+  TemporaryDirectory folder;
   EXPECT_EQ(output_of("curl -s -m 20 " + url(server, "/chunks")), "piece 0\npiece 1\npiece 2\n");
   std::string body(3'000'000, 'c');
   std::string file = folder.write("body", body);
@@ -25,7 +25,7 @@ TEST(Clients, CurlHttp1) {
 TEST(Clients, CurlHttp2PriorKnowledge) {
   if (missing("curl")) GTEST_SKIP() << "no curl";
   EchoServer server(1);
-  TempFolder folder;
+  TemporaryDirectory folder;
   std::string body = folder.write("body", std::string("\0\0\0\0\3abc", 8));
   std::string call = "curl -s -m 20 -i --http2-prior-knowledge -H 'te: trailers' --data-binary @" + body;
   std::string answer = output_of(call + " -H 'content-type: application/grpc' " + url(server, "/test.Echo/Unary"));
@@ -43,7 +43,7 @@ TEST(Clients, CurlHttp2PriorKnowledge) {
 TEST(Clients, Nghttp) {
   if (missing("nghttp")) GTEST_SKIP() << "no nghttp";
   EchoServer server(1);
-  TempFolder folder;
+  TemporaryDirectory folder;
   std::string body = folder.write("body", std::string("\0\0\0\0\3abc", 8));
   std::string answer =
       output_of("nghttp -v -t 20 -H ':method: POST' -H 'content-type: application/grpc' -H 'te: trailers' -d " + body +
@@ -55,7 +55,7 @@ TEST(Clients, Nghttp) {
 TEST(Clients, H2load) {
   if (missing("h2load")) GTEST_SKIP() << "no h2load";
   EchoServer server(2);
-  TempFolder folder;
+  TemporaryDirectory folder;
   std::string body = folder.write("body", std::string(5, '\0'));
   std::string answer =
       output_of("timeout 60 h2load -n 20000 -c 10 -m 50 -d " + body +

@@ -3,12 +3,11 @@
 
 #include <cstdio>
 #include <cstdlib>
-#include <filesystem>
-#include <fstream>
 #include <string>
 #include <string_view>
 
 #include "test/grpc/fixture.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::grpc {
 
@@ -26,23 +25,6 @@ inline std::string output_of(const std::string& command) {
 }
 
 inline bool has(const std::string& text, std::string_view part) { return text.find(part) != std::string::npos; }
-
-class TempFolder {
- public:
-  TempFolder() {
-    std::string pattern = (std::filesystem::temp_directory_path() / "net-test-XXXXXX").string();
-    path_ = mkdtemp(pattern.data());
-  }
-  ~TempFolder() { std::filesystem::remove_all(path_); }
-  std::string file(const std::string& name) const { return path_ + "/" + name; }
-  std::string write(const std::string& name, std::string_view bytes) const {
-    std::ofstream(file(name), std::ios::binary) << bytes;
-    return file(name);
-  }
-
- private:
-  std::string path_;
-};
 
 inline std::string url(const EchoServer& server, const std::string& path, const std::string& scheme = "http") {
   return scheme + "://127.0.0.1:" + std::to_string(server.listener->port()) + path;

@@ -14,9 +14,9 @@
 
 #include "base/check.h"
 #include "base/random.h"
-#include "test/backend/temporary_folder.h"
-#include "test/base/reserved_port.h"
 #include "test/mvcc/store_world.h"
+#include "test/support/reserved_port.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::mvcc {
 namespace {
@@ -93,7 +93,7 @@ class Etcd {
   }
 
  private:
-  backend::TemporaryFolder folder_;
+  TemporaryDirectory folder_;
   test::ReservedPort client_port_, peer_port_;
   std::string endpoint_;
   pid_t process_ = -1;

@@ -5,9 +5,9 @@
 #include "backend/lmdb_engine.h"
 #include "base/random.h"
 #include "os/posix_file_system.h"
-#include "test/backend/temporary_folder.h"
 #include "test/mvcc/store_oracle.h"
 #include "test/mvcc/store_world.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::mvcc {
 namespace {
@@ -237,7 +237,7 @@ class Model : public StoreWorld {
 
   Random random_;
   const bool on_lmdb_;
-  backend::TemporaryFolder folder_;
+  TemporaryDirectory folder_;
   os::PosixFileSystem files_;
   StoreOracle oracle_;
   std::vector<Entry> log_entries_;

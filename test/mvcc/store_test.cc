@@ -6,8 +6,8 @@
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "os/posix_file_system.h"
-#include "test/backend/temporary_folder.h"
 #include "test/mvcc/store_world.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::mvcc {
 namespace {
@@ -475,7 +475,7 @@ TEST_F(StoreTest, StoreIsDestroyedDuringCompaction) {
 
 TEST(StoreOnLmdb, SurvivesReopening) {
   StoreWorld world;
-  backend::TemporaryFolder folder;
+  TemporaryDirectory folder;
   os::PosixFileSystem files;
   for (int round = 0; round < 4; ++round) {
     auto engine = backend::open_lmdb_engine({.path = folder.path() + "/db", .sync = backend::Sync::no}, files,

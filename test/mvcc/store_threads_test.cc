@@ -12,8 +12,8 @@
 #include "os/posix_file_system.h"
 #include "os/system.h"
 #include "os/thread_executor.h"
-#include "test/backend/temporary_folder.h"
 #include "test/backend/test_world.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::mvcc {
 namespace {
@@ -36,7 +36,7 @@ int64_t sum_of(ReadTxn& txn, Revision at, int64_t& accounts) {
 }
 
 TEST(StoreThreads, EverySnapshotIsConsistent) {
-  backend::TemporaryFolder folder;
+  TemporaryDirectory folder;
   os::PosixFileSystem files;
   os::SystemClock clock;
   ThrowingProcess process;

@@ -13,7 +13,7 @@ namespace {
 
 const std::string kNoEnd("\0", 1);
 
-class Oracle {
+class MatcherOracle {
  public:
   struct Entry {
     std::string key, end;
@@ -52,12 +52,12 @@ TEST(WatchMatcher, MatchesLinearSearch) {
   for (uint64_t seed = 0; seed < 30; ++seed) {
     Random random(seed);
     WatchMatcher matcher;
-    Oracle oracle;
+    MatcherOracle oracle;
     uint32_t next = 0;
     const bool shrinking = seed % 3 == 0;
     for (int step = 0; step < 2000; ++step) {
       if (oracle.entries.empty() || random.below(10) < (shrinking && step > 1000 ? 2 : 6)) {
-        Oracle::Entry entry{.key = random_key(random), .end = {}, .place = {}};
+        MatcherOracle::Entry entry{.key = random_key(random), .end = {}, .place = {}};
         const uint64_t kind = random.below(3);
         if (kind == 1) entry.end = kNoEnd;
         if (kind == 2) entry.end = random_key(random);

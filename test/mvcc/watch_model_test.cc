@@ -8,9 +8,9 @@
 namespace holdfast::mvcc {
 namespace {
 
-class Model {
+class WatchModelRun {
  public:
-  explicit Model(uint64_t seed) : random_(seed) {
+  explicit WatchModelRun(uint64_t seed) : random_(seed) {
     // Most events need several turns.
     if (seed % 2 == 1) world_.hub = world_.make_hub({.thresholds = {.watch_turn_matches = seed % 20}});
   }
@@ -129,7 +129,7 @@ TEST(WatchModel, DeliversEveryEventExactlyOnce) {
   size_t events = 0, compacted = 0;
   for (uint64_t seed = 0; seed < 60 && !testing::Test::HasFailure(); ++seed) {
     SCOPED_TRACE(seed);
-    Model model(seed);
+    WatchModelRun model(seed);
     model.run(1500);
     events += model.events();
     compacted += model.compacted();

@@ -9,33 +9,16 @@
 #include <mutex>
 
 #include "fmt/format.h"
+#include "gmock/gmock.h"
 #include "grpc/grpc_client.h"
 #include "http/http_client.h"
 #include "net/tls_files.h"
 #include "test/grpc/programs.h"
+#include "test/support/eventually.h"
+#include "test/support/recording_logger.h"
 
 namespace holdfast::net {
 namespace {
-
-struct Lines final : Logger {
-  void write(LogLevel, std::string_view message, const std::vector<LogField>& fields, const char*, int) override {
-    std::string line(message);
-    for (const LogField& field : fields)
-      if (field.name != "remote-addr") line += fmt::format(" {}={}", field.name, field.json);
-    std::lock_guard lock(mutex);
-    all += line + "\n";
-    written.notify_all();
-  }
-  bool enabled(LogLevel level) const override { return level >= LogLevel::warn; }
-  std::string wait_for(std::string_view text) {
-    std::unique_lock lock(mutex);
-    written.wait_for(lock, std::chrono::seconds(20), [&] { return grpc::has(all, text); });
-    return all;
-  }
-  std::mutex mutex;
-  std::condition_variable written;
-  std::string all;
-};
 
 // TRP-68, TLS-08
 class Tls : public ::testing::Test {
@@ -73,7 +56,7 @@ class Tls : public ::testing::Test {
             .server_name = "localhost",
             .protocols = TlsClientOptions::Protocols::http1};
   }
-  grpc::TempFolder folder;
+  TemporaryDirectory folder;
 };
 
 TEST_F(Tls, BothProtocolsOnOnePort) {
@@ -176,7 +159,7 @@ TEST_F(Tls, FilesAreParsedOncePerChange) {
 
 // TLS-03, TLS-04: who is refused hears why, in Go's words, and the server says whom it refused.
 TEST_F(Tls, RejectionsAreReported) {
-  Lines log;
+  RecordingLogger log(LogLevel::warn);
   grpc::SystemClock clock;
   IoPool pool(clock, 2, "refusing");
   pool.start();
@@ -197,13 +180,13 @@ TEST_F(Tls, RejectionsAreReported) {
   EXPECT_TRUE(grpc::has(why_refused(pool, listener.port(), client),
                         "tls: failed to verify certificate: x509: certificate is valid for localhost, not elsewhere"));
   grpc::output_of("curl -s -m 20 " + fmt::format("http://127.0.0.1:{}/later", listener.port()));
-  const std::string all = log.wait_for("first record");
   for (const char* line :
-       {"rejected server-name=\"localhost\" error=\"tls: client didn't provide a certificate\"\n",
+       {"rejected remote-addr=[^ ]+ server-name=\"localhost\" error=\"tls: client didn't provide a certificate\"\n",
         "error=\"client certificate authentication failed\"\n",
-        "rejected server-name=\"elsewhere\" error=\"remote error: tls: bad certificate\"\n",
-        "rejected server-name=\"\" error=\"tls: first record does not look like a TLS handshake\"\n"})
-    EXPECT_TRUE(grpc::has(all, line)) << line << "in\n" << all;
+        "rejected remote-addr=[^ ]+ server-name=\"elsewhere\" error=\"remote error: tls: bad certificate\"\n",
+        "rejected remote-addr=[^ ]+ server-name=\"\" error=\"tls: first record does not look like a TLS handshake\"\n"})
+    EXPECT_TRUE(eventually([&] { return testing::Value(log.text(), testing::ContainsRegex(line)); })) << line << "in\n"
+                                                                                                      << log.text();
 }
 
 TEST_F(Tls, UnusableFilesAreNamed) {
@@ -258,7 +241,7 @@ TEST_F(Tls, TrustedAuthorityIsReloaded) {
   IoPool pool(clock, 1, "io");
   pool.start();
   grpc::EchoHttp http;
-  Lines log;
+  RecordingLogger log(LogLevel::warn);
   TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
   serving.trusted_ca_file = folder.file("trusted.pem");
   copy("ca.pem", "trusted.pem");
@@ -271,8 +254,8 @@ TEST_F(Tls, TrustedAuthorityIsReloaded) {
   EXPECT_EQ(why_refused(pool, listener.port(), as_client()), "");
   run("rm trusted.pem");
   for (int i = 0; i < 2; ++i) EXPECT_EQ(why_refused(pool, listener.port(), as_client()), "");
-  EXPECT_EQ(log.all, "cannot reload TLS files; the previous certificates stay in use error=\"open " +
-                         folder.file("trusted.pem") + ": no such file or directory\"\n");
+  EXPECT_EQ(log.text(), "cannot reload TLS files; the previous certificates stay in use error=\"open " +
+                            folder.file("trusted.pem") + ": no such file or directory\"\n");
 }
 
 // A client certificate is verified for each connection, because it may have expired or been revoked since the last one.
@@ -316,7 +299,7 @@ TEST_F(Tls, CiphersAndGroupsAreThoseOfGo) {
 
 // Each KeyUpdate costs the server time and an answer.
 TEST_F(Tls, KeyUpdatesHaveALimit) {
-  Lines log;
+  RecordingLogger log(LogLevel::warn);
   const auto context = TlsContext::for_server(options(), log);
   ASSERT_TRUE(context.ok());
   const std::unique_ptr<SSL_CTX, decltype(&SSL_CTX_free)> clients(SSL_CTX_new(TLS_client_method()), SSL_CTX_free);

@@ -7,19 +7,15 @@
 #include <fstream>
 
 #include "os/posix_file_system.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::os {
 namespace {
 
 class FileOwner : public testing::Test {
  protected:
-  FileOwner() {
-    char path[] = "/tmp/holdfast-owner-XXXXXX";
-    folder_ = mkdtemp(path);
-  }
-  ~FileOwner() override { std::filesystem::remove_all(folder_); }
-
-  std::string folder_;
+  const TemporaryDirectory directory_;
+  const std::string folder_ = directory_.path();
   // Nobody has this number, so no file belongs to it.
   const uid_t stranger_ = 54'321;
 };

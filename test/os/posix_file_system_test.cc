@@ -8,6 +8,7 @@
 
 #include "base/errors.h"
 #include "gtest/gtest.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::os {
 namespace {
@@ -16,13 +17,6 @@ using env::OpenMode;
 
 class PosixFileSystemTest : public ::testing::Test {
  protected:
-  void SetUp() override {
-    std::string pattern = ::testing::TempDir() + "/holdfast-os-XXXXXX";
-    ASSERT_NE(::mkdtemp(pattern.data()), nullptr);
-    dir_ = pattern;
-  }
-  void TearDown() override { EXPECT_TRUE(fs_.remove_all(dir_).ok()); }
-
   std::string path(const std::string& name) const { return dir_ + "/" + name; }
   mode_t mode_of(const std::string& p) {
     struct stat info = {};
@@ -31,7 +25,8 @@ class PosixFileSystemTest : public ::testing::Test {
   }
 
   PosixFileSystem fs_;
-  std::string dir_;
+  const TemporaryDirectory temporary_;
+  const std::string dir_ = temporary_.path();
 };
 
 TEST_F(PosixFileSystemTest, WritesReadsAndGrows) {

@@ -8,7 +8,7 @@
 #include <fstream>
 #include <thread>
 
-#include "test/backend/temporary_folder.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::os {
 namespace {
@@ -28,7 +28,7 @@ class CpuQuota : public testing::Test {
     return cgroup_cpu_quota(root_.path());
   }
 
-  backend::TemporaryFolder root_;
+  TemporaryDirectory root_;
 };
 
 TEST_F(CpuQuota, IsRoundedUp) {

@@ -11,6 +11,8 @@
 #include <future>
 #include <sstream>
 
+#include "test/support/temporary_directory.h"
+
 namespace holdfast::os {
 namespace {
 
@@ -170,11 +172,6 @@ TEST_F(ZapLoggerTest, DestructorWritesWhatIsPending) {
 
 class LogFileTest : public ZapLoggerTest {
  protected:
-  LogFileTest() {
-    std::string pattern = std::filesystem::temp_directory_path() / "holdfast-log-XXXXXX";
-    directory_ = mkdtemp(pattern.data());
-  }
-  ~LogFileTest() override { std::filesystem::remove_all(directory_); }
   std::string path(const std::string& name) const { return directory_ / name; }
   static std::string content(const std::string& path) {
     std::ostringstream out;
@@ -188,7 +185,8 @@ class LogFileTest : public ZapLoggerTest {
     return names;
   }
 
-  std::filesystem::path directory_;
+  const TemporaryDirectory temporary_;
+  const std::filesystem::path directory_ = temporary_.path();
 };
 
 // TLS-13

@@ -23,9 +23,11 @@
 #include "peer/peer_endpoints.h"
 #include "peer/peer_status.h"
 #include "peer/raft_transport.h"
-#include "test/base/reserved_port.h"
 #include "test/grpc/fixture.h"
 #include "test/manual_executor.h"
+#include "test/support/eventually.h"
+#include "test/support/recording_logger.h"
+#include "test/support/reserved_port.h"
 
 namespace holdfast::peer {
 namespace {
@@ -121,29 +123,6 @@ class Notes : public consensus::PeerListener {
   os::PosixFileSystem files_;
 };
 
-// Counts lines, so that a test can wait for what the transport says it did.
-class Lines : public Logger {
- public:
-  void write(LogLevel, std::string_view message, const std::vector<LogField>& fields, const char*, int) override {
-    std::lock_guard lock(mutex_);
-    std::string line(message);
-    for (const LogField& f : fields)
-      if (f.name == "stream-writer-type" || f.name == "stream-reader-type") line += " " + f.name;
-    ++lines_[line];
-    changed_.notify_all();
-  }
-  bool enabled(LogLevel) const override { return true; }
-  bool wait(const std::string& line, int count) {
-    std::unique_lock lock(mutex_);
-    return changed_.wait_for(lock, kPatience, [&] { return lines_[line] >= count; });
-  }
-
- private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  std::map<std::string, int> lines_;
-};
-
 // One member's transport and port.
 struct Node {
   explicit Node(uint64_t member, env::Duration write_timeout = kPatience)
@@ -181,7 +160,8 @@ struct Node {
   void add(const Node& other) { transport->add(other.id, {other.url}); }
   // Both streams on which we write to one peer.
   bool wait_streams() {
-    return log.wait("established TCP streaming connection with remote peer stream-writer-type", 2);
+    return eventually(
+        [&] { return log.count("established TCP streaming connection with remote peer stream-writer-type") >= 2; });
   }
   void send(MemberId to, MessageType type, uint64_t index, size_t bytes = 0) {
     std::vector<Message> messages(1);
@@ -199,7 +179,7 @@ struct Node {
   const MemberId id;
   const std::string folder;
   grpc::SystemClock clock;
-  Lines log;
+  RecordingLogger log{LogLevel::debug};
   env::NullMetrics metrics;
   os::PosixFileSystem files;
   Notes host;
@@ -598,7 +578,7 @@ TEST(Transport, StalledPeerHasBoundedQueueAndDoesNotBlockOthers) {
   Glutton glutton;
   a.transport->add(MemberId(3), {glutton.url});
   // So that the port knows it as a peer.
-  ASSERT_TRUE(a.log.wait("added remote peer", 2));
+  ASSERT_TRUE(eventually([&] { return a.log.count("added remote peer") >= 2; }));
   glutton.open_stream(a.listener->port(), "/raft/stream/msgapp");
   glutton.open_stream(a.listener->port(), "/raft/stream/message");
   // 400 MB in all, one array in memory: what is held is in the queues of the transport.
@@ -621,7 +601,8 @@ TEST(Transport, StalledPeerHasBoundedQueueAndDoesNotBlockOthers) {
   for (uint64_t i = 1; i <= 100; ++i) a.send(b.id, MessageType::heartbeat, i);
   EXPECT_TRUE(b.host.wait([](const Notes& n) { return indexes(n, MessageType::heartbeat) == counted(1, 100); }));
   // A connection that takes nothing for so long is cut; the queue goes with it.
-  EXPECT_TRUE(a.log.wait("lost TCP streaming connection with remote peer stream-writer-type", 1));
+  EXPECT_TRUE(eventually(
+      [&] { return a.log.count("lost TCP streaming connection with remote peer stream-writer-type") >= 1; }));
   // It listens, though: nobody says that it is gone.
   EXPECT_TRUE(a.host.wait([](const Notes& n) { return n.gone_.empty(); }));
 }

@@ -15,14 +15,14 @@ std::string unhex(std::string_view hex) {
   return out;
 }
 
-const ConfState kMembers{.voters = {MemberId(1), MemberId(2), MemberId(300)},
-                         .learners = {MemberId(4)},
-                         .voters_outgoing = {MemberId(1), MemberId(2), MemberId(5)},
-                         .learners_next = {MemberId(5)},
-                         .auto_leave = true};
+const ConfState kConfState{.voters = {MemberId(1), MemberId(2), MemberId(300)},
+                           .learners = {MemberId(4)},
+                           .voters_outgoing = {MemberId(1), MemberId(2), MemberId(5)},
+                           .learners_next = {MemberId(5)},
+                           .auto_leave = true};
 const Entry kEntry{.term = Term(3), .index = Index(300), .data = SharedBytes("hello")};
 
-Snapshot snapshot() { return {.data = SharedBytes("snap"), .metadata = {kMembers, Index(11), Term(2)}}; }
+Snapshot snapshot() { return {.data = SharedBytes("snap"), .metadata = {kConfState, Index(11), Term(2)}}; }
 
 Message message(MessageType type, uint64_t from, uint64_t to, uint64_t term) {
   Message m;
@@ -40,7 +40,7 @@ TEST(Codec, WritesWhatEtcdWrites) {
   EXPECT_EQ(encoded(Entry{.term = Term(1), .index = Index(2), .type = EntryType::conf_change, .data = SharedBytes("")}),
             unhex("0801100118022200"));
   EXPECT_EQ(encoded(HardState{Term(5), kNone, Index(7)}), unhex("080510001807"));
-  EXPECT_EQ(encoded(kMembers), unhex("0801080208ac02100418011802180520052801"));
+  EXPECT_EQ(encoded(kConfState), unhex("0801080208ac02100418011802180520052801"));
   EXPECT_EQ(encoded(snapshot()), unhex("0a04736e617012190a130801080208ac02100418011802180520052801100b1802"));
   EXPECT_EQ(encoded(ConfChange{.node_id = MemberId(0x8e9e05c52164694d), .context = SharedBytes("ctx"), .id = 77}),
             unhex("084d100018cdd2918bd2b881cf8e012203637478"));

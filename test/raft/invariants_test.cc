@@ -56,7 +56,7 @@ struct Made {
   const Raft& raft() const { return node->raft(); }
 
   MemoryStorage storage;
-  RecordingLogger logger;
+  RecordingTextLogger logger;
   std::optional<RawNode> node;
 };
 

@@ -122,7 +122,7 @@ TEST(MemoryStorage, SnapshotsOnlyMoveForward) {
 }
 
 TEST(Unstable, MatchesVectorModel) {
-  RecordingLogger logger;
+  RecordingTextLogger logger;
   Random random(5);
   for (int round = 0; round < 50; ++round) {
     uint64_t offset = random.below(10) + 1;
@@ -193,7 +193,7 @@ TEST(Unstable, MatchesVectorModel) {
 struct Whole {
   explicit Whole(uint64_t limit = kNoLimit) : log(storage, logger, limit) {}
   MemoryStorage storage;
-  RecordingLogger logger;
+  RecordingTextLogger logger;
   Log log;
 };
 
@@ -276,7 +276,7 @@ TEST(Log, SlicesSpanStableAndUnstableEntries) {
   for (uint64_t stable = 0; stable <= 40; stable += 5) {
     MemoryStorage storage;
     storage.append(std::vector<Entry>(model.begin(), model.begin() + static_cast<long>(stable)));
-    RecordingLogger logger;
+    RecordingTextLogger logger;
     Log log(storage, logger, kNoLimit);
     log.append(std::vector<Entry>(model.begin() + static_cast<long>(stable), model.end()));
     for (int i = 0; i < 500; ++i) {

@@ -20,7 +20,7 @@
 namespace holdfast::raft {
 
 // Stores the log lines.
-class RecordingLogger : public TextLogger {
+class RecordingTextLogger : public TextLogger {
  public:
   bool enabled(LogLevel) const override { return true; }
   void write(LogLevel, std::string_view line) override { lines.emplace_back(line); }
@@ -57,7 +57,7 @@ class Cluster {
 
   struct Node {
     Disk storage{*this};
-    RecordingLogger logger;
+    RecordingTextLogger logger;
     std::unique_ptr<RawNode> raw;
     Invariants invariants;
     std::vector<std::string> applied;  // payloads of normal entries

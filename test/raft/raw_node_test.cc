@@ -26,7 +26,7 @@ struct Single {
   }
 
   MemoryStorage storage;
-  RecordingLogger logger;
+  RecordingTextLogger logger;
   Config config;
   std::optional<RawNode> node;
 };

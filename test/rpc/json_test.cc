@@ -241,7 +241,7 @@ void visit(const google::protobuf::Descriptor* type, std::set<std::string>& seen
 // What the mapping leaves out, no route needs.
 TEST(JsonMapping, EveryRouteHasKnownTypes) {
   const grpc::GrpcServer grpc({});
-  server::RecordingLogger log;
+  RecordingLogger log;
   const gateway::Gateway gateway(grpc, log, {});
   EXPECT_EQ(gateway.route_count(), 56u);
   std::set<std::string> seen;

@@ -209,10 +209,10 @@ TEST(MemberErrors, TokensThatCannotBeSavedOnlyCostALogin) {
         world.propose(api::Command::authenticate, login)->as<etcdserverpb::AuthenticateResponse>().token();
     world.run_for(std::chrono::seconds(1));
 
-    const int warnings = world.log.warnings;
+    const size_t warnings = world.log.lines().size();
     failure.begin();
     world.stop_unless_it_ends();
-    const bool lost = !world.runs() || world.log.warnings > warnings;
+    const bool lost = !world.runs() || world.log.lines().size() > warnings;
     EXPECT_TRUE(!lost || !failure.failed().empty());
     world.restart(FailingMember::End::exit);
     ASSERT_TRUE(world.wait_until([&] { return world.ready; }));

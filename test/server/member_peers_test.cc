@@ -154,7 +154,7 @@ TEST_F(MemberPeers, MemberThatStartsFirstLogsFewWarnings) {
   phantoms->silent = true;
   world->start();
   world->run_for(std::chrono::seconds(10));
-  EXPECT_LE(world->log.warnings, 20);
+  EXPECT_LE(world->log.lines().size(), 20u);
 }
 
 // RAFT-27: the leader of the two others hears of an entry only when a crash can't take it away any more.

@@ -15,15 +15,9 @@
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
 #include "test/server/v3_world.h"
+#include "test/support/recording_logger.h"
 
 namespace holdfast::server {
-
-class WarningCounter final : public Logger {
- public:
-  void write(LogLevel, std::string_view, const std::vector<LogField>&, const char*, int) override { ++warnings; }
-  bool enabled(LogLevel level) const override { return level >= LogLevel::warn; }
-  int warnings = 0;  // and errors
-};
 
 struct MemberWorld {
   explicit MemberWorld(uint64_t seed) : scheduler(seed), disk(seed) {
@@ -126,7 +120,7 @@ struct MemberWorld {
   std::function<void()> before_start;
   env::Duration commit_time{};  // virtual time that a backend commit takes
   MapMetrics metrics;
-  WarningCounter log;
+  RecordingLogger log{LogLevel::warn};
   consensus::NoPeers nobody;
   consensus::Peers* peers = &nobody;
   std::unique_ptr<sim::SimProcess> process;

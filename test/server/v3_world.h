@@ -20,6 +20,7 @@
 #include "rpc.pb.h"
 #include "server/v3_server.h"
 #include "test/backend/test_world.h"
+#include "test/support/recording_logger.h"
 
 namespace holdfast::server {
 
@@ -76,25 +77,6 @@ class MapMetrics : public env::Metrics {
   }
   mutable std::mutex mutex_;
   std::map<std::string, std::unique_ptr<Series>> series_;
-};
-
-class RecordingLogger : public Logger {
- public:
-  void write(LogLevel level, std::string_view message, const std::vector<LogField>& fields, const char*, int) override {
-    std::string line = std::string(message);
-    for (const LogField& field : fields) line += " " + field.name + "=" + field.json;
-    const std::lock_guard lock(mutex_);
-    lines_.push_back(std::move(line));
-  }
-  bool enabled(LogLevel level) const override { return level >= LogLevel::info; }
-  std::vector<std::string> lines() const {
-    const std::lock_guard lock(mutex_);
-    return lines_;
-  }
-
- private:
-  mutable std::mutex mutex_;
-  std::vector<std::string> lines_;
 };
 
 class FakeMember : public consensus::MemberInfo, public consensus::MemberOperations {

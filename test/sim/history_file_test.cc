@@ -17,7 +17,7 @@ std::string hex(const google::protobuf::MessageLite& message) {
   return bytes.empty() ? "-" : absl::BytesToHexString(bytes);
 }
 
-std::string put(std::string_view steps, std::string_view outcome, const std::string& value, int64_t revision) {
+std::string put_line(std::string_view steps, std::string_view outcome, const std::string& value, int64_t revision) {
   pb::PutRequest request;
   request.set_key("k");
   request.set_value(value);
@@ -36,7 +36,7 @@ mvccpb::KeyValue pair(const std::string& value, int64_t revision) {
   return kv;
 }
 
-std::string get(std::string_view steps, const std::string& value, int64_t revision) {
+std::string get_line(std::string_view steps, const std::string& value, int64_t revision) {
   pb::RangeRequest request;
   request.set_key("k");
   pb::RangeResponse response;
@@ -62,9 +62,9 @@ std::string event(std::string_view what, const std::string& value, int64_t revis
 
 // One put that was answered, one that was not, and happened.
 std::string good() {
-  return put("1 2", "ok", "a", 2) + put("3 -", "unknown", "b", 0) + get("4 5", "a", 2) + get("6 7", "b", 3) +
-         "watch w 6b - 1 3\n" + event("told w", "a", 2) + event("told w", "b", 3) + event("change", "a", 2) +
-         event("change", "b", 3) + store("m1", "b", 3) + store("m2", "b", 3);
+  return put_line("1 2", "ok", "a", 2) + put_line("3 -", "unknown", "b", 0) + get_line("4 5", "a", 2) +
+         get_line("6 7", "b", 3) + "watch w 6b - 1 3\n" + event("told w", "a", 2) + event("told w", "b", 3) +
+         event("change", "a", 2) + event("change", "b", 3) + store("m1", "b", 3) + store("m2", "b", 3);
 }
 
 Verdict judge(const std::string& text) {
@@ -90,16 +90,16 @@ TEST(HistoryFile, AcceptsValidHistory) {
 }
 
 TEST(HistoryFile, DetectsViolations) {
-  EXPECT_TRUE(judge(good() + get("8 9", "a", 2)).violated()) << "an old answer";
-  EXPECT_TRUE(judge(good() + put("8 9", "ok", "c", 4)).violated()) << "a lost put";
-  EXPECT_TRUE(judge(good() + put("8 9", "ok", "c", 3)).violated()) << "a revision twice";
-  EXPECT_TRUE(judge(without(good(), put("3 -", "unknown", "b", 0))).violated()) << "a change by nobody";
+  EXPECT_TRUE(judge(good() + get_line("8 9", "a", 2)).violated()) << "an old answer";
+  EXPECT_TRUE(judge(good() + put_line("8 9", "ok", "c", 4)).violated()) << "a lost put";
+  EXPECT_TRUE(judge(good() + put_line("8 9", "ok", "c", 3)).violated()) << "a revision twice";
+  EXPECT_TRUE(judge(without(good(), put_line("3 -", "unknown", "b", 0))).violated()) << "a change by nobody";
   EXPECT_TRUE(judge(without(good(), event("told w", "b", 3))).violated()) << "a watch without its last event";
   EXPECT_TRUE(judge(good() + event("told w", "b", 3)).violated()) << "an event twice";
   EXPECT_TRUE(judge(good() + store("m3", "a", 2)).violated()) << "a member that is behind";
   EXPECT_TRUE(judge(good() + store("m3", "x", 3)).violated()) << "members that differ";
   EXPECT_TRUE(judge(without(good(), event("change", "b", 3))).violated()) << "no truth";
-  EXPECT_TRUE(judge(put("1 2", "ok", "a", 2)).violated()) << "no store";
+  EXPECT_TRUE(judge(put_line("1 2", "ok", "a", 2)).violated()) << "no store";
 }
 
 TEST(HistoryFile, ChecksReadsAgainstCompactions) {

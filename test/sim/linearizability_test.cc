@@ -312,7 +312,7 @@ struct RandomRun {
   std::vector<size_t> answered;
 };
 
-KvOp random_op(Random& random, int client, int n) {
+KvOp random_client_op(Random& random, int client, int n) {
   const std::string key(1, static_cast<char>('a' + random.below(4)));
   const std::string value = std::to_string(client) + "." + std::to_string(n);
   switch (random.below(8)) {
@@ -366,7 +366,7 @@ RandomRun random_run(uint64_t seed, int operations) {
     const auto c = static_cast<size_t>(random.below(clients.size()));
     Client& client = clients[c];
     if (!client.busy) {
-      client = {true, false, 0, random_op(random, static_cast<int>(c), n++), {}};
+      client = {true, false, 0, random_client_op(random, static_cast<int>(c), n++), {}};
       client.entry = recorder.invoke(static_cast<int>(c), MemberId(1 + random.below(3)), client.op);
     } else if (!client.done && random.below(10) == 0) {
       recorder.finish(client.entry, Outcome::unknown);

@@ -7,7 +7,7 @@
 namespace holdfast::wal {
 namespace {
 
-constexpr char kDir[] = "/data/member/snap";
+constexpr char kSnapDir[] = "/data/member/snap";
 
 raft::Snapshot snap(uint64_t index, uint64_t term, std::string_view data = "{}") {
   return {SharedBytes(data), {raft::ConfState{.voters = {MemberId(1), MemberId(2)}}, Index(index), Term(term)}};
@@ -16,10 +16,10 @@ raft::Snapshot snap(uint64_t index, uint64_t term, std::string_view data = "{}")
 class SnapshotterTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    ASSERT_TRUE(disk_.create_directories(kDir).ok());
+    ASSERT_TRUE(disk_.create_directories(kSnapDir).ok());
     for (const char* d : {"/", "/data", "/data/member"}) ASSERT_TRUE(disk_.sync_directory(d).ok());
   }
-  std::string path(const std::string& name) const { return std::string(kDir) + "/" + name; }
+  std::string path(const std::string& name) const { return std::string(kSnapDir) + "/" + name; }
   void put(const std::string& name, std::string_view content) {
     auto file = *disk_.open(path(name), env::OpenMode::create_or_open);
     ASSERT_TRUE(file->truncate(0).ok());
@@ -29,7 +29,7 @@ class SnapshotterTest : public ::testing::Test {
 
   sim::SimDisk disk_{1};
   TestWorld test_{disk_};
-  Snapshotter snapshotter_{test_.world, kDir};
+  Snapshotter snapshotter_{test_.world, kSnapDir};
 };
 
 // SNP-01
@@ -41,14 +41,14 @@ TEST_F(SnapshotterTest, FileNameAndBytes) {
   EXPECT_EQ(file.substr(file.size() - data.size()), data);
   EXPECT_EQ(*snapshotter_.load(), snap(0x1a, 2, "v2"));
   EXPECT_TRUE(snapshotter_.save_snap({}).ok());
-  EXPECT_EQ(disk_.files_under(kDir).size(), 1u) << "an empty snapshot is not written";
+  EXPECT_EQ(disk_.files_under(kSnapDir).size(), 1u) << "an empty snapshot is not written";
 }
 
 TEST_F(SnapshotterTest, SavedFileSurvivesACrashWithItsName) {
   for (uint64_t seed = 0; seed < 30; ++seed) {
     auto copy = disk_.clone(seed);
     TestWorld test(*copy);
-    Snapshotter snapshotter(test.world, kDir);
+    Snapshotter snapshotter(test.world, kSnapDir);
     ASSERT_TRUE(snapshotter.save_snap(snap(5, 1)).ok());
     copy->crash();
     EXPECT_EQ(*snapshotter.load(), snap(5, 1));
@@ -58,7 +58,7 @@ TEST_F(SnapshotterTest, SavedFileSurvivesACrashWithItsName) {
 TEST_F(SnapshotterTest, FailedSaveLeavesNoFile) {
   disk_.set_faults({.write_error_ppm = 1'000'000});
   EXPECT_FALSE(snapshotter_.save_snap(snap(5, 1)).ok());
-  EXPECT_TRUE(disk_.files_under(kDir).empty());
+  EXPECT_TRUE(disk_.files_under(kSnapDir).empty());
 }
 
 // SNP-02
@@ -84,13 +84,13 @@ TEST_F(SnapshotterTest, NewestAvailableHasARecordInTheLog) {
 
 TEST_F(SnapshotterTest, NewestFileByItsName) {
   EXPECT_EQ(newest_snapshot_file(disk_, "/nowhere"), Index(0));
-  EXPECT_EQ(newest_snapshot_file(disk_, kDir), Index(0));
+  EXPECT_EQ(newest_snapshot_file(disk_, kSnapDir), Index(0));
   for (const auto& [index, term] : {std::pair(0x1fu, 1u), {0x2eu, 1u}, {0x2au, 2u}})
     ASSERT_TRUE(snapshotter_.save_snap(snap(index, term)).ok());
   for (const char* other : {"z.snap", "0000000000000009-000000000000000z.snap", "0000000000000009.snap.db",
                             "0000000000000009-0000000000000009.snap.broken"})
     put(other, "");
-  EXPECT_EQ(newest_snapshot_file(disk_, kDir), Index(0x2a));
+  EXPECT_EQ(newest_snapshot_file(disk_, kSnapDir), Index(0x2a));
 }
 
 TEST(SnapshotFile, DetectsEveryBitFlipAndTruncation) {
@@ -112,14 +112,14 @@ TEST(SnapshotFile, DetectsEveryBitFlipAndTruncation) {
 TEST_F(SnapshotterTest, LeftoversAreDeleted) {
   for (const char* name : {"tmp123", "db.tmp.1", "db", "0000000000000005.snap.db"}) put(name, "x");
   ASSERT_TRUE(snapshotter_.remove_leftovers().ok());
-  EXPECT_EQ(*disk_.list(kDir), (std::vector<std::string>{"0000000000000005.snap.db", "db"}));
+  EXPECT_EQ(*disk_.list(kSnapDir), (std::vector<std::string>{"0000000000000005.snap.db", "db"}));
 }
 
 // SNP-03
 TEST_F(SnapshotterTest, OlderDatabasesAreReleased) {
   for (const char* name : {"0000000000000005.snap.db", "0000000000000009.snap.db", "zz.snap.db"}) put(name, "x");
   ASSERT_TRUE(snapshotter_.release_databases(Index(9)).ok());
-  EXPECT_EQ(*disk_.list(kDir), (std::vector<std::string>{"0000000000000009.snap.db", "zz.snap.db"}));
+  EXPECT_EQ(*disk_.list(kSnapDir), (std::vector<std::string>{"0000000000000009.snap.db", "zz.snap.db"}));
   EXPECT_TRUE(test_.logger.has("failed to parse index from filename"));
 }
 
@@ -127,16 +127,16 @@ TEST_F(SnapshotterTest, OlderDatabasesAreReleased) {
 TEST_F(SnapshotterTest, PurgeKeepsTheNewest) {
   for (uint64_t i = 1; i <= 7; ++i) ASSERT_TRUE(snapshotter_.save_snap(snap(i, 1)).ok());
   put("db", "x");
-  EXPECT_EQ(*purge(disk_, test_.logger, kDir, {.suffix = ".snap", .keep = 0}), 0u);
-  EXPECT_EQ(*purge(disk_, test_.logger, kDir, {.suffix = ".snap", .keep = 5}), 2u);
-  EXPECT_EQ(*purge(disk_, test_.logger, kDir, {.suffix = ".snap", .keep = 5}), 0u);
+  EXPECT_EQ(*purge(disk_, test_.logger, kSnapDir, {.suffix = ".snap", .keep = 0}), 0u);
+  EXPECT_EQ(*purge(disk_, test_.logger, kSnapDir, {.suffix = ".snap", .keep = 5}), 2u);
+  EXPECT_EQ(*purge(disk_, test_.logger, kSnapDir, {.suffix = ".snap", .keep = 5}), 0u);
   EXPECT_FALSE(has(snapshot_file_name(Term(1), Index(2))));
   EXPECT_TRUE(has(snapshot_file_name(Term(1), Index(3))));
   EXPECT_TRUE(has("db"));
   disk_.set_hook([](const sim::DiskOperation& op) {
     return op.action == sim::DiskAction::remove ? absl::DataLossError("remove: Input/output error") : absl::OkStatus();
   });
-  EXPECT_FALSE(purge(disk_, test_.logger, kDir, {.suffix = ".snap", .keep = 1}).ok());
+  EXPECT_FALSE(purge(disk_, test_.logger, kSnapDir, {.suffix = ".snap", .keep = 1}).ok());
 }
 
 TEST_F(SnapshotterTest, PurgeOfTheLogStopsAtALockedSegment) {

@@ -12,7 +12,7 @@
 namespace holdfast::wal {
 namespace {
 
-constexpr char kDir[] = "/data/wal";
+constexpr char kCrashDir[] = "/data/wal";
 
 class Model {
  public:
@@ -38,7 +38,7 @@ class Model {
   void create() {
     ASSERT_TRUE(disk_.create_directories("/data").ok());
     ASSERT_TRUE(disk_.sync_directory("/").ok());
-    auto wal = Wal::create(test_.world, options_, kDir, "somedata");
+    auto wal = Wal::create(test_.world, options_, kCrashDir, "somedata");
     ASSERT_TRUE(wal.ok()) << wal.status();
     wal_ = *std::move(wal);
   }
@@ -103,9 +103,9 @@ class Model {
 
   void recover() {
     wal_.reset();
-    const auto valid = valid_snapshot_entries(test_.world, kDir);
+    const auto valid = valid_snapshot_entries(test_.world, kCrashDir);
     ASSERT_TRUE(valid.ok()) << valid.status();
-    auto opened = Wal::open_repairing(test_.world, options_, kDir, {});
+    auto opened = Wal::open_repairing(test_.world, options_, kCrashDir, {});
     ASSERT_TRUE(opened.ok()) << opened.status();
     const Contents& found = opened->contents;
     EXPECT_EQ(found.metadata, "somedata");
@@ -118,7 +118,7 @@ class Model {
       EXPECT_TRUE(std::find(valid->begin(), valid->end(), s) != valid->end())
           << "lost snapshot record " << s.index << ", commit " << found.hard_state.commit;
     if (!snapshots_.empty()) {
-      EXPECT_TRUE(verify(test_.world, kDir, snapshots_.back()).ok());
+      EXPECT_TRUE(verify(test_.world, kCrashDir, snapshots_.back()).ok());
     }
 
     log_ = found.entries;
@@ -249,7 +249,7 @@ TEST(WalCrash, ReceivedSnapshotLeavesNoHole) {
       ASSERT_TRUE(disk.sync_directory("/").ok());
       TestWorld test(disk);
       const WalOptions options{.segment_bytes = 4096, .zero_ahead_bytes = 512};
-      auto wal = Wal::create(test.world, options, kDir, "somedata");
+      auto wal = Wal::create(test.world, options, kCrashDir, "somedata");
       ASSERT_TRUE(wal.ok());
       ASSERT_TRUE((*wal)->save(state(1, 1, 3), before).ok());
       run_until_power_fails(disk, operation, [&] {
@@ -259,9 +259,9 @@ TEST(WalCrash, ReceivedSnapshotLeavesNoHole) {
       wal->reset();
       disk.crash();
 
-      const auto newest = newest_snapshot_entry(test.world, kDir);
+      const auto newest = newest_snapshot_entry(test.world, kCrashDir);
       ASSERT_TRUE(newest.ok()) << newest.status();
-      const auto opened = Wal::open_repairing(test.world, options, kDir, {newest->index, newest->term, {}});
+      const auto opened = Wal::open_repairing(test.world, options, kCrashDir, {newest->index, newest->term, {}});
       ASSERT_TRUE(opened.ok()) << "operation " << operation << " seed " << seed << ": " << opened.status();
       const Contents& contents = opened->contents;
       if (newest->index == Index(0)) {

@@ -10,13 +10,13 @@
 namespace holdfast::wal {
 namespace {
 
-constexpr char kDir[] = "/wal";
+constexpr char kCorruptDir[] = "/wal";
 
 class WalDamageTest : public ::testing::Test {
  protected:
   // Three segments with entries of many sizes, long runs of zero bytes among them.
   void SetUp() override {
-    auto wal = *Wal::create(test_.world, options_, kDir, "somedata");
+    auto wal = *Wal::create(test_.world, options_, kCorruptDir, "somedata");
     Random random(7);
     uint64_t index = 0;
     while (wal->held_segments() < 3 || wal->tail_offset() < 2000) {
@@ -35,7 +35,7 @@ class WalDamageTest : public ::testing::Test {
     tail_ = wal->tail_name();
     tail_end_ = wal->tail_offset();
     wal.reset();
-    pristine_ = Wal::open(test_.world, options_, kDir, {})->contents;
+    pristine_ = Wal::open(test_.world, options_, kCorruptDir, {})->contents;
   }
 
   bool intact(const Contents& c) const {
@@ -51,7 +51,7 @@ class WalDamageTest : public ::testing::Test {
 };
 
 TEST_F(WalDamageTest, DamagedBytesAreNoTornTail) {
-  const std::string path = std::string(kDir) + "/" + tail_;
+  const std::string path = std::string(kCorruptDir) + "/" + tail_;
   for (const uint64_t bytes : {1, 3, 6})
     for (uint64_t offset = 0; offset + bytes <= tail_end_; ++offset) {
       const auto damage = [&] {
@@ -59,20 +59,20 @@ TEST_F(WalDamageTest, DamagedBytesAreNoTornTail) {
           for (const int bit : {4, 6}) disk_.flip_bit(path, at, bit);
       };
       damage();
-      const absl::Status status = Wal::open(test_.world, options_, kDir, {}).status();
+      const absl::Status status = Wal::open(test_.world, options_, kCorruptDir, {}).status();
       ASSERT_EQ(fault_of(status), Fault::corrupt) << bytes << " at " << offset << ": " << status;
       damage();
     }
 }
 
 TEST_F(WalDamageTest, EveryFlippedBitIsFound) {
-  for (const std::string& path : disk_.files_under(kDir)) {
+  for (const std::string& path : disk_.files_under(kCorruptDir)) {
     const bool tail = path.ends_with(tail_);
     const uint64_t end = tail ? tail_end_ : env::read_file(disk_, path, 1 << 20)->size();
     for (uint64_t offset = 0; offset < end; ++offset) {
       for (int bit = 0; bit < 8; ++bit) {
         disk_.flip_bit(path, offset, bit);
-        const auto opened = Wal::open(test_.world, options_, kDir, {});
+        const auto opened = Wal::open(test_.world, options_, kCorruptDir, {});
         ASSERT_FALSE(opened.ok()) << path << " at " << offset << " bit " << bit;
         ASSERT_EQ(fault_of(opened.status()), Fault::corrupt)
             << path << " at " << offset << " bit " << bit << ": " << opened.status();
@@ -82,18 +82,18 @@ TEST_F(WalDamageTest, EveryFlippedBitIsFound) {
       }
     }
   }
-  EXPECT_TRUE(intact(Wal::open(test_.world, options_, kDir, {})->contents));
+  EXPECT_TRUE(intact(Wal::open(test_.world, options_, kCorruptDir, {})->contents));
 }
 
 // Behind the end nothing is acknowledged: a flip there may be refused or wiped away, but never costs an entry.
 TEST_F(WalDamageTest, BitFlipAfterTheEndIsHarmless) {
-  const std::string path = std::string(kDir) + "/" + tail_;
+  const std::string path = std::string(kCorruptDir) + "/" + tail_;
   for (uint64_t offset = tail_end_; offset < std::min<uint64_t>(tail_end_ + 700, 4096); ++offset) {
     for (int bit = 0; bit < 8; ++bit) {
       auto copy = disk_.clone(1);
       TestWorld test(*copy);
       copy->flip_bit(path, offset, bit);
-      const auto opened = Wal::open_repairing(test.world, options_, kDir, {});
+      const auto opened = Wal::open_repairing(test.world, options_, kCorruptDir, {});
       if (opened.ok()) {
         ASSERT_TRUE(intact(opened->contents)) << "at " << offset << " bit " << bit;
       } else {
@@ -106,14 +106,14 @@ TEST_F(WalDamageTest, BitFlipAfterTheEndIsHarmless) {
 // A cut in an earlier segment is refused; in the last one it is a torn tail or an early end, and what remains is a
 // prefix.
 TEST_F(WalDamageTest, TruncationAtEveryByte) {
-  for (const std::string& path : disk_.files_under(kDir)) {
+  for (const std::string& path : disk_.files_under(kCorruptDir)) {
     const bool tail = path.ends_with(tail_);
     const uint64_t size = tail ? tail_end_ : env::read_file(disk_, path, 1 << 20)->size();
     for (uint64_t cut = 0; cut < size; cut += tail ? 1 : 7) {
       auto copy = disk_.clone(1);
       TestWorld test(*copy);
       ASSERT_TRUE((*copy->open(path, env::OpenMode::read_write))->truncate(cut).ok());
-      const auto opened = Wal::open_repairing(test.world, options_, kDir, {});
+      const auto opened = Wal::open_repairing(test.world, options_, kCorruptDir, {});
       if (!tail || !opened.ok()) {
         ASSERT_EQ(fault_of(opened.status()), Fault::corrupt) << path << " cut at " << cut;
         ASSERT_TRUE(!tail || cut < 64) << "cut at " << cut << ": " << opened.status();
@@ -128,7 +128,7 @@ TEST_F(WalDamageTest, TruncationAtEveryByte) {
 
 // A sector that was lost: in an earlier segment corruption; in the last one torn or corrupt, and never served changed.
 TEST_F(WalDamageTest, EveryLostSector) {  // TRP-52
-  for (const std::string& path : disk_.files_under(kDir)) {
+  for (const std::string& path : disk_.files_under(kCorruptDir)) {
     const bool tail = path.ends_with(tail_);
     const uint64_t size = tail ? tail_end_ : env::read_file(disk_, path, 1 << 20)->size();
     for (uint64_t sector = 0; sector + 512 <= size; sector += 512) {
@@ -141,7 +141,7 @@ TEST_F(WalDamageTest, EveryLostSector) {  // TRP-52
       if (before == zeros) continue;
       ASSERT_TRUE(file->write_at(sector, zeros).ok());
       file.reset();
-      const auto opened = Wal::open_repairing(test.world, options_, kDir, {});
+      const auto opened = Wal::open_repairing(test.world, options_, kCorruptDir, {});
       if (!tail || !opened.ok()) {
         ASSERT_EQ(fault_of(opened.status()), Fault::corrupt) << path << " sector at " << sector;
         continue;

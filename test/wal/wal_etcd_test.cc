@@ -12,7 +12,8 @@
 #include "gtest/gtest.h"
 #include "os/posix_file_system.h"
 #include "raft/raftpb.h"
-#include "test/base/reserved_port.h"
+#include "test/support/reserved_port.h"
+#include "test/support/temporary_directory.h"
 #include "wal/decoder.h"
 #include "wal/snap_file.h"
 #include "wal_fixture.h"
@@ -44,17 +45,11 @@ int wait_for(pid_t pid) {
 class EtcdLogTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    std::string pattern = ::testing::TempDir() + "/holdfast-wal-XXXXXX";
-    ASSERT_NE(::mkdtemp(pattern.data()), nullptr);
-    dir_ = pattern;
     output_ = dir_ + "/output";
     if (wait_for(start({"etcd", "--version"}, output_)) != 0 || wait_for(start({"etcdctl", "version"}, output_)) != 0)
       GTEST_SKIP() << "etcd or etcdctl is not installed";
   }
-  void TearDown() override {
-    stop();
-    EXPECT_TRUE(fs_.remove_all(dir_).ok());
-  }
+  void TearDown() override { stop(); }
 
   void start_etcd(std::vector<std::string> more = {}) {
     const std::string client = client_port_.url();
@@ -96,7 +91,9 @@ class EtcdLogTest : public ::testing::Test {
 
   os::PosixFileSystem fs_;
   TestWorld test_{fs_};
-  std::string dir_, output_, endpoint_;
+  const TemporaryDirectory temporary_;
+  const std::string dir_ = temporary_.path();
+  std::string output_, endpoint_;
   test::ReservedPort client_port_, peer_port_;
   pid_t etcd_ = 0;
 };

@@ -10,6 +10,7 @@
 #include "env/clock.h"
 #include "env/metrics.h"
 #include "env/process.h"
+#include "test/support/recording_logger.h"
 #include "wal/wal.h"
 
 namespace holdfast::wal {
@@ -21,28 +22,11 @@ class FixedClock : public env::Clock {
   int64_t now_ns = 0;
 };
 
-class LinesLogger : public Logger {
- public:
-  void write(LogLevel level, std::string_view message, const std::vector<LogField>& fields, const char*, int) override {
-    std::string line(to_string(level));
-    line.append(" ").append(message);
-    for (const LogField& f : fields) line.append(" ").append(f.name).append("=").append(f.json);
-    lines.push_back(line);
-  }
-  bool enabled(LogLevel) const override { return true; }
-  bool has(std::string_view text) const {
-    for (const std::string& line : lines)
-      if (line.find(text) != std::string::npos) return true;
-    return false;
-  }
-  std::vector<std::string> lines;
-};
-
 // WAL environment that uses `files`. It owns everything else.
 struct TestWorld {
   explicit TestWorld(env::FileSystem& files) : world{files, clock, logger, metrics, faults} {}
   FixedClock clock;
-  LinesLogger logger;
+  RecordingLogger logger{LogLevel::debug};
   env::NullMetrics metrics;
   env::NoFaults faults;
   WalEnvironment world;
