@@ -1,7 +1,6 @@
-"""Reserves free ports of 127.0.0.1 for servers that stop and restart. `free_ports.py COUNT` prints some."""
+"""Reserves free ports of 127.0.0.1 for servers that stop and restart."""
 import random
 import socket
-import sys
 
 RESERVED = []  # the sockets that hold the ports
 
@@ -24,7 +23,3 @@ def free_ports(count):
         RESERVED.append(s)
         ports.append(port)
     return ports
-
-
-if __name__ == "__main__":
-    print(*free_ports(int(sys.argv[1])))
