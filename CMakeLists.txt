@@ -20,6 +20,8 @@ option(HOLDFAST_STATIC "Link the programs statically (needs the static version o
 option(HOLDFAST_FAULT_POINTS "Compile fault points in (simulation and tests only)" OFF)
 option(HOLDFAST_MUTANTS "Build with planted bugs, for tools/mutants alone" OFF)
 option(HOLDFAST_FUZZ "Build libFuzzer targets (needs clang)" OFF)
+set(HOLDFAST_DEBUG_LEVEL 1 CACHE STRING "Debug information: 0 for none, 1 for line numbers, 2 for variables")
+set(HOLDFAST_LINKER "" CACHE STRING "The argument of -fuse-ld, or empty for the default linker")
 set(HOLDFAST_SANITIZE "" CACHE STRING "address (with undefined) or thread")
 
 list(APPEND CMAKE_MODULE_PATH ${CMAKE_SOURCE_DIR}/cmake)
@@ -38,10 +40,6 @@ add_custom_target(generated_sources)
 add_subdirectory(proto)
 foreach(library IN LISTS HOLDFAST_LIBRARIES)
   add_subdirectory(src/${library})
-endforeach()
-# So that they can be linked into shared libraries.
-foreach(library IN LISTS HOLDFAST_CLIENT_LIBRARIES)
-  target_compile_options(holdfast_${library} PRIVATE -fPIC -fno-semantic-interposition)
 endforeach()
 foreach(folder apps/console apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-bench
                dev/sim dev/holdfast-sim dev/raft-transcript dev/microbench)

@@ -31,15 +31,15 @@ packed = $(programs) holdfast-bench holdfast-client
 .PHONY: help deps build release image demo run cluster check test coverage hostile package docs bench lint tidy fuzz clean
 
 help:
-	@echo 'make demo      a member, from the first put to kill -9 and back'
+	@echo 'make demo      three members survive a crash, corruption, a wiped disk and an accidental delete'
 	@echo 'make run       a member in ./default.etcd; ARGS="--name=..." for flags'
-	@echo 'make cluster   three members on this machine until Ctrl-C; ARGS="--snapshot-count=..." for flags'
-	@echo 'make build     holdfast, holdfastctl and holdfastutl in build/release/bin'
+	@echo 'make cluster   three members on this machine until Ctrl-C (development build); ARGS="--snapshot-count=..." for flags'
+	@echo 'make build     optimized holdfast, holdfastctl and holdfastutl in build/release/bin'
 	@echo 'make release   archives, packages, images and the Helm chart for amd64 and arm64, in dist'
 	@echo 'make package   Debian packages in build/release/packages; ARCH=arm64 cross-compiles, in build/arm64'
 	@echo 'make image     OCI archive for docker load, podman load; ARCH=arm64 cross-compiles'
-	@echo 'make check     T=NAME builds and runs one test; PRESET=test, asan or tsan instead of debug'
-	@echo 'make test      unit tests, simulator, core end-to-end tests, clusters under TSan, clang-tidy'
+	@echo 'make check     T=NAME builds and runs one test; PRESET=debug, test (optimized), asan or tsan'
+	@echo 'make test      unit tests, simulator and core end-to-end tests (development build)'
 	@echo 'make test-long [PART...]  all other tests; tools/run-tests --help lists the parts'
 	@echo 'make coverage  the lines that the tests reach, for each library and in build/coverage/html'
 	@echo 'make hostile   honest clients beside hostile ones: latencies and memory, beside etcd; ARGS="--seconds=2 NAME"'
@@ -51,7 +51,7 @@ help:
 	@echo 'make deps      install the Debian packages that `make test` needs'
 
 deps:
-	@tools/install-deps build test lint
+	@tools/install-deps build dev test
 
 build:
 	@tools/install-deps build
@@ -70,8 +70,9 @@ image:
 	@tools/release --only=image --output=build build/$(preset)
 
 demo:
-	@tools/install-deps build demo
-	@tools/build release holdfast
+	@echo 'Using an unoptimized development build; the first run takes 2 to 5 minutes on two cores. `make build` optimizes.'
+	@tools/install-deps build dev demo
+	@tools/build dev holdfast holdfastctl
 	@tools/demo
 
 run:
@@ -80,16 +81,14 @@ run:
 	build/release/bin/holdfast $(ARGS)
 
 cluster:
-	@tools/install-deps build demo
-	@tools/build release holdfast
+	@tools/install-deps build dev demo
+	@tools/build dev holdfast holdfastctl
 	@tools/cluster $(ARGS)
 
-check:
-	@tools/install-deps python
+check: deps
 	@tools/run-tests --check='$(T)' $(PRESET:%=--preset=%)
 
-test coverage:
-	@tools/install-deps python
+test coverage: deps
 	@tools/run-tests $@ $(record)
 
 hostile:
@@ -114,7 +113,7 @@ bench:
 	@tools/benchmarks/bench $(ARGS)
 
 lint:
-	@tools/install-deps build test lint
+	@tools/install-deps build dev test lint
 	@tools/lint $(ARGS)
 
 tidy:
@@ -122,7 +121,7 @@ tidy:
 	@tools/tidy
 
 fuzz:
-	@tools/install-deps build fuzz
+	@tools/install-deps build dev sanitizers
 	@tools/build fuzz fuzz_targets
 	@tools/fuzz
 

@@ -4,8 +4,12 @@
 # file timestamps.
 if(HOLDFAST_CCACHE)
   find_program(CCACHE ccache REQUIRED)
-  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
-                                  CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_MAXSIZE=10G ${CCACHE})
+  set(settings CCACHE_DEPEND=1 CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_MAXSIZE=10G)
+  # Checkouts can't share clang's results, because its precompiled headers contain absolute paths.
+  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
+    list(APPEND settings CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1)
+  endif()
+  set(CMAKE_CXX_COMPILER_LAUNCHER env ${settings} ${CCACHE})
 endif()
 
 # Another Abseil or Protobuf, in /usr/local or in a conda environment, would be mixed with the system's libraries.
@@ -31,6 +35,10 @@ find_package(PkgConfig REQUIRED)
 find_package(absl REQUIRED)
 find_package(Boost CONFIG REQUIRED)
 find_package(fmt REQUIRED)
+# src/base/fmt_library.cc supports the versions in Debian 12 and 13. With other versions, the system's library is linked.
+if(fmt_VERSION MATCHES "^(9|10)\\.1\\.")
+  set(HOLDFAST_COMPILE_FMT ON)
+endif()
 find_package(OpenSSL 3 REQUIRED)
 # Since version 22, only Protobuf's own description names the libraries that it needs. Debian's version has none.
 find_package(Protobuf CONFIG QUIET)
@@ -46,29 +54,31 @@ pkg_check_modules(NETTLE REQUIRED IMPORTED_TARGET nettle)
 pkg_check_modules(LMDB REQUIRED IMPORTED_TARGET lmdb)
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 
-# Optimizing the tests themselves takes much longer than it saves.
-set(optimization "$<IF:$<BOOL:$<TARGET_PROPERTY:HOLDFAST_IS_TEST>>,-O0,-O2>")
-add_library(holdfast_flags INTERFACE)
-target_compile_options(holdfast_flags INTERFACE -Wall -Wextra -Wno-unused-parameter
-                                                -Wno-missing-field-initializers -Werror=return-type
-                                                -fno-omit-frame-pointer
-                                                "$<$<CONFIG:Debug>:-O0;-g1>"
-                                                "$<$<CONFIG:Release>:${optimization};-g1>")
-# False warnings of g++ 12: for "text" + std::string, and for source files that a unity build includes.
-target_compile_options(holdfast_flags INTERFACE "$<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-restrict;-Wno-subobject-linkage>")
-target_compile_options(holdfast_flags INTERFACE "$<$<COMPILE_LANG_AND_ID:CXX,Clang>:-Werror=thread-safety>")
+add_compile_options(-Wall -Wextra -Wno-unused-parameter -Wno-missing-field-initializers -Werror=return-type)
+if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
+  # False warnings of g++ 12: for "text" + std::string, and for source files that a unity build includes.
+  add_compile_options(-Wno-restrict -Wno-subobject-linkage)
+  # Collecting garbage only above 1 GiB saves about 7 % of the compile time, and costs 15 % more memory.
+  add_compile_options(--param=ggc-min-heapsize=1048576)
+else()
+  add_compile_options(-Werror=thread-safety "SHELL:-Xclang -fno-pch-timestamp")  # ccache needs the latter
+  # False warnings with libstdc++: for std::stable_sort, and for classes with a unique_ptr. g++ still checks both.
+  add_compile_options(-Wno-deprecated-declarations -Wno-invalid-offsetof)
+endif()
+# The client library may be linked into shared libraries. All other code has the same flags, to share its precompiled header.
+add_compile_options(-fPIC -fno-semantic-interposition)
+add_link_options(LINKER:--as-needed)  # the default of Debian's g++, but not of clang
+if(HOLDFAST_LINKER)
+  add_link_options(-fuse-ld=${HOLDFAST_LINKER})
+endif()
 # Hardening (docs/decisions/0095; test/tools/hardening_test.py checks the programs). Sanitizers have their own checks.
-add_compile_options(-fPIE -fstack-protector-strong -fstack-clash-protection)
+add_compile_options(-fstack-protector-strong -fstack-clash-protection)
 add_compile_definitions(_GLIBCXX_ASSERTIONS)
 add_link_options($<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-pie> LINKER:-z,relro,-z,now,-z,noexecstack)
 if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
   add_compile_options(-fcf-protection=full)
 elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL "aarch64")
   add_compile_options(-mbranch-protection=standard)
-endif()
-if(NOT HOLDFAST_SANITIZE AND NOT HOLDFAST_FUZZ)
-  set(is_optimized "$<AND:$<NOT:$<CONFIG:Debug>>,$<NOT:$<BOOL:$<TARGET_PROPERTY:HOLDFAST_IS_TEST>>>>")
-  add_compile_options("$<${is_optimized}:-U_FORTIFY_SOURCE;-D_FORTIFY_SOURCE=3>")
 endif()
 # The programs don't depend on where they were built.
 if(HOLDFAST_STATIC)
@@ -86,23 +96,71 @@ if(HOLDFAST_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=undefined)
   add_link_options(-fsanitize=address,undefined)
 endif()
+if(HOLDFAST_SANITIZE OR HOLDFAST_FUZZ)
+  add_compile_definitions(HOLDFAST_SANITIZED=1)
+endif()
 if(HOLDFAST_FAULT_POINTS)
   add_compile_definitions(HOLDFAST_FAULT_POINTS=1)
 endif()
 if(HOLDFAST_MUTANTS)
   add_compile_definitions(HOLDFAST_MUTANTS=1)
 endif()
-# Several source files are compiled as one, since most of a compiler's time goes into headers that they share.
-set(CMAKE_UNITY_BUILD ON CACHE BOOL "Compile several source files as one (docs/decisions/0030)")
-set(CMAKE_UNITY_BUILD_BATCH_SIZE 16)
+# Each target is one translation unit, because its source files share most headers and template instantiations.
+set(CMAKE_UNITY_BUILD ON CACHE BOOL "Compile the source files of a target as one (docs/decisions/0111)")
+set(CMAKE_UNITY_BUILD_BATCH_SIZE 0)
 # NDEBUG stays off everywhere: our code uses CHECK, and assert() in libraries is worth the overhead.
 set(CMAKE_CXX_FLAGS_RELEASE "")
 set(CMAKE_CXX_FLAGS_DEBUG "")
 
-# holdfast_library(name SOURCES ... [DEPENDS library...] [PACKAGES ...]): the static library holdfast_NAME.
+set(CMAKE_PCH_PROLOGUE "")  # the default would silence warnings in our own headers
+
+# holdfast_profile(name OPTIONS ... [HEADERS ...]): compiler options, and a precompiled header that is built with them.
+# HEADERS are precompiled in addition to cmake/precompiled.h.
+function(holdfast_profile name)
+  cmake_parse_arguments(ARG "" "" "OPTIONS;HEADERS" ${ARGN})
+  add_library(profile_${name} INTERFACE)
+  target_compile_options(profile_${name} INTERFACE ${ARG_OPTIONS} -fno-omit-frame-pointer -g${HOLDFAST_DEBUG_LEVEL})
+  if(NOT "-O0" IN_LIST ARG_OPTIONS AND NOT HOLDFAST_SANITIZE AND NOT HOLDFAST_FUZZ)
+    target_compile_options(profile_${name} INTERFACE -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3)
+  endif()
+  target_include_directories(profile_${name} INTERFACE ${CMAKE_SOURCE_DIR}/src ${CMAKE_SOURCE_DIR})
+  # The precompiled header needs the include directories of these packages. Each library links what it uses.
+  target_include_directories(profile_${name} SYSTEM INTERFACE ${HOLDFAST_PROTO_DIR} ${HOLDFAST_PROTO_DIR}/holdfast)
+  foreach(package absl::status fmt::fmt protobuf::libprotobuf)
+    target_include_directories(profile_${name} SYSTEM INTERFACE $<TARGET_PROPERTY:${package},INTERFACE_INCLUDE_DIRECTORIES>)
+  endforeach()
+  file(CONFIGURE OUTPUT ${CMAKE_BINARY_DIR}/empty.cc CONTENT "")
+  add_library(pch_${name} OBJECT EXCLUDE_FROM_ALL ${CMAKE_BINARY_DIR}/empty.cc)
+  set_target_properties(pch_${name} PROPERTIES UNITY_BUILD OFF)
+  target_link_libraries(pch_${name} PRIVATE profile_${name})
+  target_precompile_headers(pch_${name} PRIVATE <cmake/precompiled.h> ${ARG_HEADERS})
+  add_dependencies(pch_${name} proto_sources)
+endfunction()
+
+# `cold` is for code outside the request path, such as flag parsing and the command-line tools.
+set(HOLDFAST_PROTO_DIR ${CMAKE_BINARY_DIR}/proto/gen)
+if(CMAKE_BUILD_TYPE STREQUAL Debug)
+  holdfast_profile(default OPTIONS -O0)
+else()
+  holdfast_profile(default OPTIONS -O2)
+  holdfast_profile(cold OPTIONS -O1)
+endif()
+
+# holdfast_use_profile(target [profile]): compiles the target with a profile's options and precompiled header.
+# A profile that this build doesn't have means `default`.
+function(holdfast_use_profile target)
+  set(profile ${ARGN})
+  if(NOT TARGET profile_${profile})
+    set(profile default)
+  endif()
+  target_link_libraries(${target} PRIVATE profile_${profile})
+  target_precompile_headers(${target} REUSE_FROM pch_${profile})
+endfunction()
+
+# holdfast_library(name [PROFILE profile] SOURCES ... [DEPENDS library...] [PACKAGES ...]): the static library holdfast_NAME.
 # PACKAGES are CMake targets or plain library names for the linker.
 function(holdfast_library name)
-  cmake_parse_arguments(ARG "" "" "SOURCES;DEPENDS;PACKAGES" ${ARGN})
+  cmake_parse_arguments(ARG "" "PROFILE" "SOURCES;DEPENDS;PACKAGES" ${ARGN})
   list(FIND HOLDFAST_LIBRARIES ${name} own)
   foreach(dependency IN LISTS ARG_DEPENDS)
     list(FIND HOLDFAST_LIBRARIES ${dependency} other)
@@ -112,20 +170,21 @@ function(holdfast_library name)
   endforeach()
   list(TRANSFORM ARG_DEPENDS PREPEND holdfast_)
   add_library(holdfast_${name} STATIC ${ARG_SOURCES})
-  target_include_directories(holdfast_${name} PUBLIC ${CMAKE_SOURCE_DIR}/src)
+  holdfast_use_profile(holdfast_${name} ${ARG_PROFILE})
   if(own EQUAL -1)  # a library in dev/
     target_include_directories(holdfast_${name} PUBLIC ${CMAKE_SOURCE_DIR}/dev)
   endif()
-  target_link_libraries(holdfast_${name} PUBLIC holdfast_flags Threads::Threads ${ARG_DEPENDS} ${ARG_PACKAGES})
+  target_link_libraries(holdfast_${name} PUBLIC Threads::Threads ${ARG_DEPENDS} ${ARG_PACKAGES})
   set_property(GLOBAL APPEND PROPERTY HOLDFAST_DECLARED_LIBRARIES ${name})
 endfunction()
 
-# holdfast_app(name SOURCES ... [DEPENDS library...] [PACKAGES ...]): a program in <build>/bin.
+# holdfast_app(name [PROFILE profile] SOURCES ... [DEPENDS library...] [PACKAGES ...]): a program in <build>/bin.
 function(holdfast_app name)
-  cmake_parse_arguments(ARG "" "" "SOURCES;DEPENDS;PACKAGES" ${ARGN})
+  cmake_parse_arguments(ARG "" "PROFILE" "SOURCES;DEPENDS;PACKAGES" ${ARGN})
   list(TRANSFORM ARG_DEPENDS PREPEND holdfast_)
   add_executable(${name} ${ARG_SOURCES})
-  target_link_libraries(${name} PRIVATE holdfast_flags ${ARG_DEPENDS} ${ARG_PACKAGES})
+  holdfast_use_profile(${name} ${ARG_PROFILE})
+  target_link_libraries(${name} PRIVATE ${ARG_DEPENDS} ${ARG_PACKAGES})
 endfunction()
 
 # Marks a program that users run. With HOLDFAST_STATIC, it is linked statically, and <build>/NAME.inputs lists the files

@@ -8,45 +8,26 @@ find_package(GTest CONFIG REQUIRED)
 if(NOT TARGET GTest::gmock)
   message(FATAL_ERROR "The tests need GoogleMock as well as GoogleTest (Debian: libgmock-dev). `make test` installs it.")
 endif()
-pkg_check_modules(GRPCPP IMPORTED_TARGET grpc++)
-if(NOT GRPCPP_FOUND)
+# Not through pkg-config, which needs ten seconds to resolve grpc++'s dependencies on Debian 12.
+find_library(GRPCPP_LIBRARY grpc++)
+if(NOT GRPCPP_LIBRARY)
   message(FATAL_ERROR "The tests need grpc++ (Debian: libgrpc++-dev). `make test` installs it.")
 endif()
-find_program(LLD ld.lld REQUIRED)
+find_library(GRPC_LIBRARY grpc REQUIRED)
+find_library(GPR_LIBRARY gpr REQUIRED)
+add_library(grpcpp INTERFACE)
+target_link_libraries(grpcpp INTERFACE ${GRPCPP_LIBRARY} ${GRPC_LIBRARY} ${GPR_LIBRARY} absl::cord absl::synchronization)
 find_program(PYTHON python3 REQUIRED)
-add_link_options(-fuse-ld=lld)  # for this folder and those below it
+if(NOT HOLDFAST_LINKER)
+  find_program(LLD ld.lld REQUIRED)
+  add_link_options(-fuse-ld=lld)  # for this directory and those below it
+endif()
 
 set(reports ${CMAKE_BINARY_DIR}/reports)
 
-# Most of a test's compile time goes into these headers, so they are compiled once: without and with etcd's messages.
-file(CONFIGURE OUTPUT ${CMAKE_BINARY_DIR}/empty.cc CONTENT "")
-function(holdfast_test_headers name)
-  add_library(${name} OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
-  set_target_properties(${name} PROPERTIES HOLDFAST_IS_TEST ON UNITY_BUILD OFF)
-  target_link_libraries(${name} PRIVATE holdfast_flags fmt::fmt-header-only GTest::gmock)
-  target_precompile_headers(${name} PRIVATE
-    <algorithm> <chrono> <condition_variable> <deque> <filesystem> <fstream> <functional> <future> <map> <mutex>
-    <optional> <set> <span> <thread> <variant> <absl/container/btree_map.h> <absl/container/flat_hash_map.h>
-    <absl/container/flat_hash_set.h> <absl/status/statusor.h> <fmt/format.h> <gmock/gmock.h> <gtest/gtest.h> ${ARGN})
-endfunction()
-holdfast_test_headers(test_headers)
-holdfast_test_headers(test_headers_with_messages <rpc.pb.h>)
-target_link_libraries(test_headers_with_messages PRIVATE holdfast_proto)
-
-# Sets `result` to whether one of the targets links etcd's messages.
-function(holdfast_links_messages result)
-  set(found OFF)
-  list(FILTER ARGN INCLUDE REGEX "^holdfast_")
-  foreach(target IN LISTS ARGN)
-    if(target STREQUAL holdfast_proto)
-      set(found ON)
-    elseif(NOT found)
-      get_target_property(linked ${target} INTERFACE_LINK_LIBRARIES)
-      holdfast_links_messages(found ${linked})
-    endif()
-  endforeach()
-  set(${result} ${found} PARENT_SCOPE)
-endfunction()
+# Optimizing the tests themselves takes much longer than it saves.
+holdfast_profile(test OPTIONS -O0 HEADERS <filesystem> <fstream> <gmock/gmock.h> <gtest/gtest.h>)
+target_link_libraries(profile_test INTERFACE GTest::gmock)
 
 # holdfast_command_test(name COMMAND ... PARTS part... [NEEDS target...] [ENVIRONMENT NAME=VALUE...] [TIMEOUT seconds]
 #                       [BUSY])
@@ -94,17 +75,8 @@ endfunction()
 # A GoogleTest program. Its default part is `unit`, which also runs under the sanitizers.
 function(holdfast_test name)
   cmake_parse_arguments(ARG "" "TIMEOUT" "SOURCES;DEPENDS;PACKAGES;PARTS;NEEDS;ENVIRONMENT" ${ARGN})
-  holdfast_app(${name} SOURCES ${ARG_SOURCES} DEPENDS ${ARG_DEPENDS} PACKAGES ${ARG_PACKAGES} GTest::gmock GTest::gtest_main)
+  holdfast_app(${name} PROFILE test SOURCES ${ARG_SOURCES} DEPENDS ${ARG_DEPENDS} PACKAGES ${ARG_PACKAGES} GTest::gtest_main)
   holdfast_use_test_files(${ARG_SOURCES})
-  set_property(TARGET ${name} PROPERTY HOLDFAST_IS_TEST ON)
-  target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
-  list(TRANSFORM ARG_DEPENDS PREPEND holdfast_)
-  holdfast_links_messages(with_messages ${ARG_DEPENDS})
-  if(with_messages)
-    target_precompile_headers(${name} REUSE_FROM test_headers_with_messages)
-  else()
-    target_precompile_headers(${name} REUSE_FROM test_headers)
-  endif()
   if(NOT ARG_PARTS)
     set(ARG_PARTS unit)
   endif()

@@ -1,6 +1,6 @@
 set(names kv version membership auth rpc raft_internal lease v3lock v3election health otlp monitor)
 set(sources)
-set(gen ${CMAKE_CURRENT_BINARY_DIR}/gen)
+set(gen ${HOLDFAST_PROTO_DIR})
 # Protobuf ends a process that has two files of one name. So they are compiled as holdfast/NAME.proto, and a program with
 # the client library can have its own auth.proto.
 foreach(name IN LISTS names)
@@ -26,4 +26,5 @@ target_include_directories(holdfast_proto SYSTEM PUBLIC ${gen} ${gen}/holdfast)
 target_link_libraries(holdfast_proto PUBLIC protobuf::libprotobuf)
 # Generated files define the same names.
 set_target_properties(holdfast_proto PROPERTIES UNITY_BUILD OFF)
-target_compile_options(holdfast_proto PRIVATE "$<$<CONFIG:Release>:-O2>" -w)
+holdfast_use_profile(holdfast_proto)
+target_compile_options(holdfast_proto PRIVATE -w)

@@ -29,9 +29,10 @@ holdfast_check_test_files()
 
 # Each library must link with only the dependencies that it declares.
 file(CONFIGURE OUTPUT link_test.cc CONTENT "int main() { return 0; }\n")
+add_library(empty_main OBJECT ${CMAKE_CURRENT_BINARY_DIR}/link_test.cc)
 get_property(libraries GLOBAL PROPERTY HOLDFAST_DECLARED_LIBRARIES)
 foreach(library IN LISTS libraries)
-  add_executable(${library}_link_test ${CMAKE_CURRENT_BINARY_DIR}/link_test.cc)
+  add_executable(${library}_link_test $<TARGET_OBJECTS:empty_main>)
   target_link_libraries(${library}_link_test PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,holdfast_${library}>)
   holdfast_command_test(${library}_link_test COMMAND ${library}_link_test PARTS core)
 endforeach()

@@ -61,7 +61,7 @@ def find_go():
 
 def build(version):
     folder = ROOT / "build" / f"etcd-{version}"
-    flags = ["-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", f"{folder}/"]
+    flags = ["-buildvcs=false", "-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-s -w", "-o", f"{folder}/"]
     if version == REFERENCE:
         go(find_go(), MODULE, "build", *flags, "./...")
     elif not (folder / "etcd").exists():

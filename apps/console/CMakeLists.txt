@@ -1,5 +1,6 @@
 add_library(holdfast_console STATIC console_files.cc)
-target_link_libraries(holdfast_console PUBLIC holdfast_http PRIVATE holdfast_flags)
+holdfast_use_profile(holdfast_console)
+target_link_libraries(holdfast_console PUBLIC holdfast_http)
 
 file(GLOB console_files CONFIGURE_DEPENDS page/*)
 add_custom_command(OUTPUT console_files.inc
@@ -9,4 +10,4 @@ add_custom_command(OUTPUT console_files.inc
 add_custom_target(console_files DEPENDS console_files.inc)
 add_dependencies(holdfast_console console_files)
 add_dependencies(generated_sources console_files)
-target_include_directories(holdfast_console PRIVATE ${CMAKE_CURRENT_BINARY_DIR} ${CMAKE_SOURCE_DIR})
+target_include_directories(holdfast_console PRIVATE ${CMAKE_CURRENT_BINARY_DIR})

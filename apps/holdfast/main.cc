@@ -21,6 +21,7 @@
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "cli/command_tree.h"
+#include "config/build_info.h"
 #include "config/command_line.h"
 #include "env/file_system.h"
 #include "os/crash_report.h"
@@ -131,6 +132,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
   }
   os::ZapLogger& log = **opened;
   log_notices(outcome, log);
+  config::warn_if_unoptimized(log);
   // Before the server's threads exist, because they need descriptors.
   if (const absl::Status status = check_descriptor_limit(outcome.config.io_threads); !status.ok()) {
     log.fatal("discovery failed", {{"error", message(status)}});

@@ -15,6 +15,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/command_tree.h"
+#include "config/build_info.h"
 #include "config/flag_table.h"
 #include "config/validate.h"
 #include "fmt/format.h"
@@ -286,6 +287,7 @@ void serve_proxy(const ProxySettings& settings, const sigset_t& signals) {
   if (settings.server.enable_pprof) proxy.enable_profiles();
   proxy.bind(proxy_ports(settings, clock, *log));
   if (!proxy.start(options, signals)) return;
+  config::warn_if_unoptimized(*log);
   log->info("started gRPC proxy", {{"address", settings.listen_address}});
   os::notify_systemd("READY=1");
   int signal = 0;

@@ -11,6 +11,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/command_tree.h"
+#include "config/build_info.h"
 #include "config/url.h"
 #include "fmt/format.h"
 #include "http/http_client.h"
@@ -117,6 +118,7 @@ void start(const Settings& settings, const std::vector<std::string>& arguments) 
   outputs.push_back(os::log_to_descriptor(STDERR_FILENO));
   os::ZapLogger log({}, std::move(outputs), clock);
   log.info("Running: ", {{"args", arguments}});
+  config::warn_if_unoptimized(log);
 
   std::vector<net::ProxyEndpoint> endpoints;
   for (const SrvEndpoint& found : discover_endpoints(settings.discovery, log)) endpoints.push_back(found.endpoint);

@@ -1,4 +1,4 @@
-holdfast_app(holdfastctl
+holdfast_app(holdfastctl PROFILE cold
              SOURCES main.cc auth_commands.cc check_command.cc cluster_report.cc concurrency_commands.cc console_command.cc diagnosis.cc
                      doctor_command.cc endpoint_command.cc http_page.cc kv_commands.cc
                      kv_requests.cc lease_command.cc maintenance_commands.cc make_mirror_command.cc
@@ -6,7 +6,5 @@ holdfast_app(holdfastctl
                      output.cc session.cc state_comparison.cc terminal.cc top_command.cc
                      undo_command.cc utility_commands.cc watch_command.cc
              DEPENDS api client_grpc recipes cli config json membership startup net http grpc os proto rpc utl console)
-target_include_directories(holdfastctl PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(holdfastctl PRIVATE OpenSSL::Crypto OpenSSL::SSL)
-set_source_files_properties(utility_commands.cc PROPERTIES COMPILE_DEFINITIONS HOLDFAST_VERSION="${PROJECT_VERSION}")
 holdfast_ship(holdfastctl)

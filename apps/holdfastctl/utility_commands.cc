@@ -1,5 +1,6 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/kv_requests.h"
+#include "config/build_info.h"
 #include "fmt/format.h"
 #include "membership/version.h"
 
@@ -71,8 +72,10 @@ cli::Command version_command(CommandContext& session) {
   command.run = [&session](const cli::Arguments&) {
     const auto api = membership::own_version();
     // Scripts that call etcdctl expect etcd's version.
-    const std::string_view version = session.program() == "etcdctl" ? membership::kEtcdVersion : HOLDFAST_VERSION;
-    write(fmt::format("{} version: {}\nAPI version: {}\n", session.program(), version, api.major_minor()));
+    const bool is_etcdctl = session.program() == "etcdctl";
+    const std::string_view version = is_etcdctl ? membership::kEtcdVersion : config::kHoldfastVersion;
+    write(fmt::format("{} version: {}\nAPI version: {}\n{}", session.program(), version, api.major_minor(),
+                      is_etcdctl ? "" : config::build_notice()));
   };
   return command;
 }

@@ -12,6 +12,7 @@
 #include "apps/holdfastutl/snapshot_commands.h"
 #include "base/errors.h"
 #include "cli/command_tree.h"
+#include "config/build_info.h"
 #include "fmt/format.h"
 #include "membership/version.h"
 #include "os/crash_report.h"
@@ -116,8 +117,10 @@ Command version_command(const std::string& program) {
           .summary = "Show the versions of the program and of the API",
           .run = [program](const Arguments&) {
             const auto api = membership::own_version();
-            fmt::print("{} version: {}\nAPI version: {}\n", program,
-                       program == "etcdutl" ? membership::kEtcdVersion : HOLDFAST_VERSION, api.major_minor());
+            const bool is_etcdutl = program == "etcdutl";
+            fmt::print("{} version: {}\nAPI version: {}\n{}", program,
+                       is_etcdutl ? membership::kEtcdVersion : config::kHoldfastVersion, api.major_minor(),
+                       is_etcdutl ? "" : config::build_notice());
           }};
 }
 

@@ -1,7 +1,7 @@
 // Memory allocator for small objects, only for the simulator, which allocates them all the time and spent an eighth of
 // its time in malloc. It keeps free lists by size and finds an object's size by its address. Larger objects use malloc.
 // Not used with sanitizers, because these check malloc.
-#if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
+#ifndef HOLDFAST_SANITIZED
 
 #include <sys/mman.h>
 

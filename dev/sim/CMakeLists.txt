@@ -2,7 +2,7 @@
 holdfast_library(sim_disk
   SOURCES disk_node.cc sim_disk.cc
   DEPENDS base env
-  PACKAGES absl::status absl::statusor fmt::fmt-header-only)
+  PACKAGES absl::status absl::statusor)
 
 # LMDB on the simulated disk: a copy of its static library, with the functions of simulated_lmdb.cc in place of the system's.
 # Its objects go into the program itself, so that they take precedence over the shared library.
@@ -18,13 +18,14 @@ add_custom_command(OUTPUT ${lmdb_object}
   COMMAND ${CMAKE_OBJCOPY} ${renamed} ${lmdb_object}
   DEPENDS ${LMDB_STATIC_LIBRARY} VERBATIM)
 add_library(holdfast_sim_lmdb STATIC simulated_lmdb.cc ${lmdb_object})
+holdfast_use_profile(holdfast_sim_lmdb)
 target_link_libraries(holdfast_sim_lmdb PUBLIC holdfast_sim_disk INTERFACE -Wl,--undefined=mdb_txn_renew)
 
 # Virtual time, processes, network and checkers, without server code.
 holdfast_library(sim_world
   SOURCES checkers.cc kv_model.cc linearizability.cc network.cc scheduler.cc sim_process.cc
   DEPENDS base env raft
-  PACKAGES absl::flat_hash_map absl::flat_hash_set fmt::fmt-header-only)
+  PACKAGES absl::flat_hash_map absl::flat_hash_set)
 
 # Simulated machines that run complete members.
 holdfast_library(sim
@@ -32,5 +33,5 @@ holdfast_library(sim
           lease_simulation.cc library_client.cc machine.cc nemesis.cc nemesis_disks.cc peer_traffic.cc rights.cc simulation.cc
           simulated_backup.cc slow_reading.cc watch_clients.cc workload.cc
   DEPENDS sim_lmdb sim_world sim_disk base env raft auth membership wal backend mvcc api apply client startup consensus server backup proto
-  PACKAGES absl::status absl::statusor absl::strings fmt::fmt-header-only)
+  PACKAGES absl::status absl::statusor absl::strings)
 set_source_files_properties(check_failed.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -3,4 +3,4 @@ holdfast_library(backend
           database_file.cc engine.cc lmdb_engine.cc lmdb_env.cc lmdb_file.cc lmdb_reader.cc lmdb_state.cc lmdb_sweeps.cc
           lmdb_tree.cc lmdb_writer.cc memory_engine.cc page_pin.cc
   DEPENDS base env
-  PACKAGES PkgConfig::LMDB absl::cord absl::status absl::statusor fmt::fmt-header-only)
+  PACKAGES PkgConfig::LMDB absl::cord absl::status absl::statusor)

@@ -94,7 +94,7 @@ std::string flags_markdown() {
 The column "supported" says "no effect" if Holdfast accepts any value and ignores it.
 [Flags of older etcd versions](#flags-of-older-etcd-versions) lists what replaces them.
 
-This page is generated from `flag_table.cc`. After a change there, run `config_help_test` with `HOLDFAST_REWRITE=1`.
+This page is generated from `flag_table.cc`. After a change there, run `config_test` with `HOLDFAST_REWRITE=1`.
 )";
   for (const Group group : kGroups) {
     text +=
@@ -131,8 +131,8 @@ and logs a warning that names the successor. If both are given, the successor wi
 
 std::string version_text() {
   // Scripts written for etcd read the first line.
-  return fmt::format("etcd Version: {}\nHoldfast Version: {}\nGit SHA: {}\nCompiler: {}\nOS/Arch: {}\n", kEtcdVersion,
-                     kHoldfastVersion, git_sha(), compiler(), kPlatform);
+  return fmt::format("etcd Version: {}\nHoldfast Version: {}\nGit SHA: {}\nCompiler: {}\nOS/Arch: {}\n{}", kEtcdVersion,
+                     kHoldfastVersion, git_sha(), compiler(), kPlatform, build_notice());
 }
 
 }  // namespace holdfast::config

@@ -6,21 +6,13 @@
 #include <vector>
 
 #include "base/log.h"
+#include "config/build_info.h"
 #include "config/config.h"
 #include "membership/version.h"
 
 namespace holdfast::config {
 
-// Version information: Holdfast's version, the matching etcd version, the commit and the compiler.
 using membership::kEtcdVersion;
-extern const std::string_view kHoldfastVersion;
-#if defined(__aarch64__)
-inline constexpr std::string_view kPlatform = "linux/arm64";
-#else
-inline constexpr std::string_view kPlatform = "linux/amd64";
-#endif
-std::string_view git_sha();   // commit of the source tree at build time; "unknown" outside git
-std::string_view compiler();  // "g++ 12.2.0"
 
 // Builds the log line with all settings at the start, with etcd's field names (etcd server/embed/etcd.go print). People
 // and etcd's own tests search for it.

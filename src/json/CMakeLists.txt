@@ -1,4 +1,4 @@
 holdfast_library(json
   SOURCES cursor.cc reader.cc scanner.cc
   DEPENDS base
-  PACKAGES absl::function_ref absl::strings fmt::fmt-header-only)
+  PACKAGES absl::function_ref absl::strings)

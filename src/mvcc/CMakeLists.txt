@@ -4,4 +4,4 @@ holdfast_library(mvcc
           watch_scans.cc watch_sender.cc watch_sink.cc watcher_table.cc
   DEPENDS base env limits backend
   PACKAGES absl::btree absl::flat_hash_map absl::flat_hash_set absl::hash absl::inlined_vector absl::status
-           absl::statusor fmt::fmt-header-only)
+           absl::statusor)

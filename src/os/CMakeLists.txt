@@ -2,7 +2,8 @@ holdfast_library(os
   SOURCES allocator.cc code_segments.cc crash_report.cc default_host.cc journal.cc log_file.cc posix_file_system.cc profile.cc
           prometheus_metrics.cc resources.cc system.cc thread_executor.cc zap_logger.cc
   DEPENDS base env limits
-  PACKAGES absl::flat_hash_map absl::status absl::statusor absl::strings fmt::fmt-header-only ZLIB::ZLIB)
+  PACKAGES absl::flat_hash_map absl::status absl::statusor absl::strings ZLIB::ZLIB)
 
 add_library(holdfast_static_program OBJECT static_program.cc)
-target_link_libraries(holdfast_static_program PRIVATE holdfast_flags OpenSSL::Crypto)
+holdfast_use_profile(holdfast_static_program)
+target_link_libraries(holdfast_static_program PRIVATE OpenSSL::Crypto)

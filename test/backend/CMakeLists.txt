@@ -1,7 +1,4 @@
-holdfast_test(backend_test SOURCES backend_test.cc caretaker_test.cc DEPENDS backend os)
-holdfast_test(backend_batch_test SOURCES batch_test.cc DEPENDS backend)
-holdfast_test(backend_lmdb_test SOURCES lmdb_engine_test.cc lmdb_error_test.cc lmdb_file_test.cc DEPENDS backend os)
-holdfast_test(backend_damage_test SOURCES lmdb_damage_test.cc DEPENDS backend os)
-holdfast_test(backend_threads_test SOURCES threads_test.cc DEPENDS backend os)
-holdfast_test(backend_bbolt_test SOURCES bbolt_error_test.cc bbolt_test.cc DEPENDS backend sim_disk)
-holdfast_test(backend_succession_test SOURCES succession_test.cc DEPENDS backend os)
+holdfast_test(backend_test
+  SOURCES backend_test.cc batch_test.cc bbolt_error_test.cc bbolt_test.cc caretaker_test.cc lmdb_damage_test.cc
+          lmdb_engine_test.cc lmdb_error_test.cc lmdb_file_test.cc succession_test.cc threads_test.cc
+  DEPENDS backend os sim_disk)

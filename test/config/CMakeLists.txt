@@ -1,7 +1,4 @@
-holdfast_test(config_values_test SOURCES values_test.cc DEPENDS config)
-holdfast_test(config_command_line_test SOURCES command_line_test.cc DEPENDS config)
-holdfast_test(config_start_test SOURCES start_test.cc DEPENDS config)
-holdfast_test(config_file_test SOURCES file_test.cc DEPENDS config)
-holdfast_test(config_validate_test SOURCES validate_test.cc DEPENDS config)
-holdfast_test(config_help_test SOURCES help_test.cc DEPENDS config)
-holdfast_test(config_flag_defaults_test SOURCES flag_defaults_test.cc DEPENDS config)
+holdfast_test(config_test
+  SOURCES command_line_test.cc file_test.cc flag_defaults_test.cc help_test.cc start_test.cc validate_test.cc
+          values_test.cc
+  DEPENDS config)

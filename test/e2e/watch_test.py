@@ -183,7 +183,7 @@ class OneServer(unittest.TestCase):
 
 
 class ProgressNotify(unittest.TestCase):
-    # WAT-16 F-099; rpc_watch_test tests the interval's effect, because its client can request notifications.
+    # WAT-16 F-099; rpc_grpc_test tests the interval's effect, because its client can request notifications.
     @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
     def test_interval_reaches_the_service(self):
         server = harness.Server(harness.HOLDFAST, "--watch-progress-notify-interval", "10ms").start()

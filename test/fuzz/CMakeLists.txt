@@ -1,13 +1,11 @@
 # holdfast_fuzz(name SOURCES ... DEPENDS library...): a libFuzzer program with HOLDFAST_FUZZ. Otherwise a unit test that
 # runs the corpus and mutations of it from a fixed seed.
 function(holdfast_fuzz name)
-  holdfast_app(${name} ${ARGN})
-  target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
+  holdfast_app(${name} PROFILE test ${ARGN})
   if(HOLDFAST_FUZZ)
     target_link_options(${name} PRIVATE -fsanitize=fuzzer)
     add_dependencies(fuzz_targets ${name})
   else()
-    set_property(TARGET ${name} PROPERTY HOLDFAST_IS_TEST ON)
     target_link_libraries(${name} PRIVATE replay_driver)
     holdfast_command_test(${name} COMMAND ${name} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name} PARTS unit)
   endif()
@@ -17,6 +15,7 @@ if(HOLDFAST_FUZZ)
   add_custom_target(fuzz_targets)
 else()
   add_library(replay_driver OBJECT replay_driver.cc)
+  holdfast_use_profile(replay_driver test)
   target_link_libraries(replay_driver PUBLIC holdfast_base)
 endif()
 

@@ -1,10 +1,8 @@
-add_executable(grpc_echo_server echo_server.cc)
-target_link_libraries(grpc_echo_server PRIVATE holdfast_flags holdfast_grpc)
-target_include_directories(grpc_echo_server PRIVATE ${CMAKE_SOURCE_DIR})
+holdfast_app(grpc_echo_server SOURCES echo_server.cc DEPENDS grpc)
 
-holdfast_test(grpc_wire_test SOURCES grpc_wire_test.cc DEPENDS grpc)
-holdfast_test(grpc_outbox_test SOURCES grpc_outbox_test.cc DEPENDS grpc)
-holdfast_test(grpc_server_test SOURCES grpc_server_test.cc DEPENDS grpc)
-holdfast_test(grpc_abuse_test SOURCES abuse_test.cc unread_answers_test.cc DEPENDS grpc)
-holdfast_test(grpc_clients_test SOURCES clients_test.cc DEPENDS grpc PARTS core)
-holdfast_test(grpc_grpcpp_test SOURCES grpcpp_test.cc DEPENDS grpc PACKAGES PkgConfig::GRPCPP PARTS core)
+holdfast_test(grpc_test
+  SOURCES abuse_test.cc grpc_outbox_test.cc grpc_server_test.cc grpc_wire_test.cc unread_answers_test.cc
+  DEPENDS grpc)
+holdfast_test(grpc_clients_test
+  SOURCES clients_test.cc grpcpp_test.cc
+  DEPENDS grpc PACKAGES grpcpp PARTS core)

@@ -1,2 +1,3 @@
-holdfast_test(http_test SOURCES http_request_parser_test.cc http_test.cc websocket_test.cc DEPENDS grpc)
-holdfast_test(http_client_test SOURCES http_client_test.cc DEPENDS grpc)
+holdfast_test(http_test
+  SOURCES http_client_test.cc http_request_parser_test.cc http_test.cc websocket_test.cc
+  DEPENDS grpc)

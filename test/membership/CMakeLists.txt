@@ -1,4 +1,3 @@
-holdfast_test(membership_member_test SOURCES member_test.cc DEPENDS membership)
-holdfast_test(membership_cluster_test SOURCES cluster_test.cc DEPENDS membership)
-holdfast_test(membership_version_test SOURCES version_test.cc DEPENDS membership)
-holdfast_test(membership_v2_store_test SOURCES v2_store_test.cc DEPENDS membership)
+holdfast_test(membership_test
+  SOURCES cluster_test.cc member_test.cc v2_store_test.cc version_test.cc
+  DEPENDS membership)

@@ -1,13 +1,5 @@
-holdfast_test(mvcc_key_value_test SOURCES key_value_test.cc DEPENDS mvcc)
-holdfast_test(mvcc_key_versions_test SOURCES key_versions_test.cc DEPENDS mvcc)
-holdfast_test(mvcc_key_tree_test SOURCES key_tree_test.cc DEPENDS mvcc)
-holdfast_test(mvcc_key_index_test SOURCES key_index_test.cc DEPENDS mvcc)
-holdfast_test(mvcc_store_test SOURCES store_test.cc DEPENDS mvcc os)
-holdfast_test(mvcc_store_model_test SOURCES store_model_test.cc DEPENDS mvcc os)
-holdfast_test(mvcc_store_threads_test SOURCES store_threads_test.cc DEPENDS mvcc os)
-holdfast_test(mvcc_hash_etcd_test SOURCES hash_etcd_test.cc DEPENDS mvcc)
-holdfast_test(mvcc_watch_matcher_test SOURCES watch_matcher_test.cc DEPENDS mvcc)
-holdfast_test(mvcc_watch_hub_test SOURCES watch_hub_test.cc DEPENDS mvcc os proto)
-holdfast_test(mvcc_watch_model_test SOURCES watch_model_test.cc DEPENDS mvcc os proto)
-holdfast_test(mvcc_watch_threads_test SOURCES watch_threads_test.cc DEPENDS mvcc os proto)
-holdfast_test(mvcc_usage_test SOURCES usage_test.cc DEPENDS mvcc os)
+holdfast_test(mvcc_test
+  SOURCES hash_etcd_test.cc key_index_test.cc key_tree_test.cc key_value_test.cc key_versions_test.cc
+          store_model_test.cc store_test.cc store_threads_test.cc usage_test.cc watch_hub_test.cc watch_matcher_test.cc
+          watch_model_test.cc watch_threads_test.cc
+  DEPENDS mvcc os proto)

@@ -1,5 +1,4 @@
-holdfast_test(net_https_proxy_test SOURCES https_proxy_test.cc DEPENDS net)
-holdfast_test(net_io_thread_test SOURCES io_thread_test.cc DEPENDS grpc)
-holdfast_test(net_socket_poller_test SOURCES socket_poller_test.cc DEPENDS net)
-holdfast_test(net_tcp_proxy_test SOURCES tcp_proxy_test.cc DEPENDS net)
+holdfast_test(net_test
+  SOURCES https_proxy_test.cc io_thread_test.cc socket_poller_test.cc tcp_proxy_test.cc
+  DEPENDS net grpc)
 holdfast_test(net_tls_test SOURCES tls_test.cc DEPENDS grpc PARTS core)

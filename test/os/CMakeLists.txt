@@ -1,6 +1,4 @@
-holdfast_test(os_file_system_test SOURCES posix_file_system_test.cc DEPENDS os)
-holdfast_test(os_file_owner_test SOURCES file_owner_test.cc DEPENDS os)
-holdfast_test(os_thread_executor_test SOURCES thread_executor_test.cc DEPENDS os)
-holdfast_test(os_process_test SOURCES process_test.cc resources_test.cc DEPENDS os)
-holdfast_test(os_zap_logger_test SOURCES zap_logger_test.cc DEPENDS os)
-holdfast_test(os_prometheus_metrics_test SOURCES prometheus_metrics_test.cc DEPENDS os)
+holdfast_test(os_test
+  SOURCES file_owner_test.cc posix_file_system_test.cc process_test.cc prometheus_metrics_test.cc resources_test.cc
+          thread_executor_test.cc zap_logger_test.cc
+  DEPENDS os)

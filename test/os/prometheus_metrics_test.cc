@@ -132,7 +132,7 @@ TEST(ProcessMetrics, Page) {
   EXPECT_EQ(value_of(page, "os_fd_used"), value_of(page, "process_open_fds"));
   EXPECT_EQ(value_of(page, "os_fd_limit"), value_of(page, "process_max_fds"));
   EXPECT_GE(value_of(page, "go_threads"), 1);
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#ifdef HOLDFAST_SANITIZED
   // A sanitizer's allocator keeps no such statistics.
   EXPECT_GE(value_of(page, "go_memstats_alloc_bytes"), 0);
 #else

@@ -1,1 +1,1 @@
-holdfast_test(s3_http_test SOURCES aws_http_test.cc DEPENDS s3)
+holdfast_test(s3_test SOURCES aws_http_test.cc DEPENDS s3)

@@ -1,30 +1,33 @@
-holdfast_test(sim_disk_test SOURCES sim_disk_test.cc DEPENDS sim_disk)
-holdfast_test(sim_kv_model_test SOURCES kv_model_test.cc DEPENDS sim_world)
-holdfast_test(sim_linearizability_test SOURCES linearizability_test.cc DEPENDS sim_world)
-holdfast_test(sim_checkers_test SOURCES checkers_test.cc DEPENDS sim_world)
-holdfast_test(sim_world_test SOURCES world_test.cc DEPENDS sim_world)
-holdfast_test(sim_cluster_parts_test SOURCES cluster_parts_test.cc mistakes_test.cc DEPENDS sim)
-# Not a unit test, because its 100 simulations take minutes with sanitizers.
-holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery PARTS core)
-holdfast_test(sim_history_file_test SOURCES history_file_test.cc DEPENDS sim)
+holdfast_test(sim_test
+  SOURCES checkers_test.cc cluster_parts_test.cc history_file_test.cc kv_model_test.cc linearizability_test.cc
+          mistakes_test.cc sim_disk_test.cc world_test.cc
+  DEPENDS sim_disk sim_world sim)
+# Not a unit test, because its 100 simulations are slow without optimization.
+holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery PARTS optimized)
 
 # Fault points are compiled out of releases. This test recompiles the WAL with them, overriding the library's objects.
 file(GLOB wal_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/wal/*.cc)
 add_library(wal_with_fault_points OBJECT ${wal_sources})
 target_compile_definitions(wal_with_fault_points PRIVATE HOLDFAST_FAULT_POINTS=1)
-target_link_libraries(wal_with_fault_points PRIVATE holdfast_flags holdfast_wal)
+target_link_libraries(wal_with_fault_points PRIVATE profile_default holdfast_wal)
 holdfast_test(sim_fault_points_test SOURCES fault_points_test.cc $<TARGET_OBJECTS:wal_with_fault_points> DEPENDS sim)
 
-holdfast_python_test(holdfast_sim_test holdfast_sim_test.py NEEDS holdfast-sim PARTS core BUSY)
+holdfast_python_test(holdfast_sim_test holdfast_sim_test.py SELECT "not ManySeeds" NEEDS holdfast-sim PARTS core BUSY)
+holdfast_python_test(holdfast_sim_seeds_test holdfast_sim_test.py SELECT ManySeeds NEEDS holdfast-sim PARTS optimized BUSY
+                     ENVIRONMENT HOLDFAST_DEV_SIM=${CMAKE_SOURCE_DIR}/build/dev/bin/holdfast-sim)
 
-# Fixed seeds that every change must pass.
-function(holdfast_simulation name part)
-  holdfast_command_test(simulation_${name} COMMAND holdfast-sim ${ARGN} NEEDS holdfast-sim PARTS ${part} BUSY TIMEOUT 1800)
+# Fixed seeds that every change must pass. The development build is ten times slower, so `make test` runs only a sample.
+function(holdfast_simulation name seeds)
+  math(EXPR sample "${seeds} / 25")
+  set(options NEEDS holdfast-sim BUSY TIMEOUT 1800)
+  holdfast_command_test(simulation_${name} COMMAND holdfast-sim --seeds=1..${seeds} ${ARGN} PARTS optimized ${options})
+  holdfast_command_test(simulation_${name}_sample COMMAND holdfast-sim --seeds=1..${sample} ${ARGN} PARTS simulator ${options})
 endfunction()
-holdfast_simulation(direct simulator --seeds=1..300 --direct)
-holdfast_simulation(direct_leases simulator --seeds=1..200 --direct --leases)
-holdfast_simulation(library simulator --seeds=1..100)
-holdfast_simulation(library_leases simulator --seeds=1..100 --leases)
-holdfast_simulation(backup simulator --seeds=1..100 --direct --backup)
-holdfast_simulation(rules simulator --seeds=1..50 --direct --rules)
-holdfast_simulation(auth simulator --seeds=1..100 --auth)
+holdfast_simulation(direct 300 --direct)
+holdfast_simulation(direct_leases 200 --direct --leases)
+holdfast_simulation(library 100)
+holdfast_simulation(library_leases 100 --leases)
+holdfast_simulation(backup 100 --direct --backup)
+holdfast_simulation(rules 50 --direct --rules)
+holdfast_simulation(auth 100 --auth)
+holdfast_simulation(engine 50 --engine)

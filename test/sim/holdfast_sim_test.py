@@ -12,8 +12,8 @@ LINE = re.compile(r"^seed (\d+) members (\d) virtual ([\d.]+) s events (\d+) ope
                   r"( UNDECIDED| without a majority)?$")
 
 
-def run(*flags):
-    return subprocess.run([SIM, *flags], capture_output=True, text=True, check=False)
+def run(*flags, binary=SIM):
+    return subprocess.run([binary, *flags], capture_output=True, text=True, check=False)
 
 
 class HoldfastSim(unittest.TestCase):
@@ -40,25 +40,6 @@ class HoldfastSim(unittest.TestCase):
         match = LINE.match(result.stdout.strip())
         self.assertEqual(match[2], "4")
         self.assertGreater(float(match[3]), 72)
-
-    # LEA-08 LEA-13 TRP-25 TRP-27
-    def test_no_lease_ends_early(self):
-        result = run("--leases", "--seeds=1..12")
-        self.assertEqual(result.returncode, 0, result.stdout)
-        self.assertEqual(result.stdout, run("--leases", "--seeds=1..12").stdout)
-
-    def test_engine_survives_full_disks_and_flipped_meta_pages(self):
-        result = run("--engine", "--seeds=1..20")
-        self.assertEqual(result.returncode, 0, result.stdout)
-        self.assertEqual(result.stdout, run("--engine", "--seeds=1..20").stdout)
-
-    # AUT-17 AUT-18 CLI-06
-    def test_rights_change_under_load(self):
-        result = run("--auth", "--seeds=1..8")
-        self.assertEqual((result.returncode, result.stderr), (0, ""), result.stdout)
-        self.assertEqual(result.stdout, run("--auth", "--seeds=1..8").stdout)
-        for counter in ("rights", "denied", "acknowledged"):
-            self.assertGreater(sum(map(int, re.findall(rf" {counter} (\d+)", result.stdout))), 30, counter)
 
     def test_marks_come_from_the_source(self):
         sources = [path for top in ("src", "dev") for path in (pathlib.Path(__file__).resolve().parents[2] / top).glob("*/*")]
@@ -95,3 +76,32 @@ class HoldfastSim(unittest.TestCase):
     def test_largest_seeds(self):
         result = run(f"--seeds={2**64 - 2}..{2**64 - 1}", "--until=1")
         self.assertEqual((result.returncode, len(result.stdout.splitlines())), (0, 2))
+
+
+class ManySeeds(unittest.TestCase):
+    # LEA-08 LEA-13 TRP-25 TRP-27
+    def test_no_lease_ends_early(self):
+        result = run("--leases", "--seeds=1..12")
+        self.assertEqual(result.returncode, 0, result.stdout)
+        self.assertEqual(result.stdout, run("--leases", "--seeds=1..12").stdout)
+
+    def test_engine_survives_full_disks_and_flipped_meta_pages(self):
+        result = run("--engine", "--seeds=1..20")
+        self.assertEqual(result.returncode, 0, result.stdout)
+        self.assertEqual(result.stdout, run("--engine", "--seeds=1..20").stdout)
+
+    # AUT-17 AUT-18 CLI-06
+    def test_rights_change_under_load(self):
+        result = run("--auth", "--seeds=1..8")
+        self.assertEqual((result.returncode, result.stderr), (0, ""), result.stdout)
+        self.assertEqual(result.stdout, run("--auth", "--seeds=1..8").stdout)
+        for counter in ("rights", "denied", "acknowledged"):
+            self.assertGreater(sum(map(int, re.findall(rf" {counter} (\d+)", result.stdout))), 30, counter)
+
+    def test_seeds_reproduce_in_the_development_build(self):
+        # g++ and clang evaluate function arguments in opposite orders, so two arguments must not both draw random numbers.
+        other = os.environ["HOLDFAST_DEV_SIM"]
+        if not os.path.exists(other):
+            self.skipTest("needs `tools/build dev holdfast-sim`")
+        for flags in ["--seeds=1..16", "--all-modes"], ["--seeds=1..2", "--engine"], ["--seeds=1..2", "--direct", "--rules"]:
+            self.assertEqual(run(*flags).stdout, run(*flags, binary=other).stdout)

@@ -42,7 +42,7 @@ class Lint(unittest.TestCase):
     def test_the_base_is_the_last_recorded_run(self):
         head = self.lint.git("rev-parse", "--short", "HEAD").strip()
         for commit, base in (head, head), ("0123abc", "HEAD~1"), ("", "HEAD~1"):
-            self.write("docs/conformance.md", f"| `test` | all | 2026-12-25 | {commit} | 19 |\n")
+            self.write("docs/conformance.md", f"| `lint` | all | 2026-12-25 | {commit} | 19 |\n")
             self.assertEqual(self.lint.default_base(), base)
             (self.root / "docs/conformance.md").unlink()
 

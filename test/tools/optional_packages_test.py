@@ -14,7 +14,7 @@ OPTIONAL = ["libgtest-dev", "libgmock-dev", "libgrpc++-dev", "libbenchmark-dev",
 # Copies of our dependencies that can't work, in a prefix such as /usr/local.
 FOREIGN_SOFTWARE = """
     mkdir -p "$prefix"/{bin,include/fmt,lib/pkgconfig}
-    for program in cmake ninja protoc c++ g++ pkg-config ccache; do
+    for program in cmake ninja protoc c++ g++ clang++-19 ld.lld-19 pkg-config ccache; do
       printf '#!/bin/sh\\nexit 1\\n' >"$prefix/bin/$program" && chmod +x "$prefix/bin/$program"
     done
     for package in absl fmt Boost; do
@@ -52,8 +52,8 @@ class OptionalPackages(unittest.TestCase):
         recipes = subprocess.run(["make", "--dry-run", *TARGETS], cwd=ROOT, capture_output=True, text=True, check=True).stdout
         builds = re.findall(r"(?m)^tools/build (\w+) (.*)", recipes)
         assert len(builds) == len(TARGETS), recipes
-        (preset,) = {preset for preset, _ in builds}
-        cls.list_commands = f"tools/build {preset} -t commands {' '.join(targets for _, targets in builds)}"
+        cls.list_commands = " && ".join(
+            f"tools/build {preset} -t commands {' '.join(targets for each, targets in builds if each == preset)}" for preset in dict(builds))
         cls.usual = on_machine("", cls.list_commands).stdout
 
     def assert_same_build(self, changes):
@@ -74,8 +74,11 @@ class OptionalPackages(unittest.TestCase):
     def test_with_other_versions_in_usr_local(self):
         changes = "prefix=/usr/local" + FOREIGN_SOFTWARE
         self.assert_same_build(changes)
-        result = on_machine(changes, "CCACHE_DISABLE=1 tools/build release src/base/CMakeFiles/holdfast_base.dir/check.cc.o")
+        result = on_machine(changes, "CCACHE_DISABLE=1 tools/build dev src/base/CMakeFiles/holdfast_base.dir/check.cc.o")
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    def test_with_a_newer_gcc_that_has_no_cpp_headers(self):
+        self.assert_same_build("gcc=/usr/lib/gcc/$(g++ -dumpmachine)/99 && mkdir $gcc && touch $gcc/crtbegin.o")
 
     def test_in_a_conda_environment(self):
         self.assert_same_build("prefix=/usr/conda" + FOREIGN_SOFTWARE + """
