@@ -155,7 +155,10 @@ int run(Program& program, const Arguments& arguments) {
   program.root.commands.push_back(help_command(program));
   if (!arguments.empty() && arguments[0].starts_with("__complete")) return print_completions(program.root, arguments);
 
-  const auto [path, rest] = find_command(program.root, arguments);
+  // `--version` is an alias for the version command, if the program has one.
+  const bool wants_version =
+      arguments == Arguments{"--version"} && std::ranges::count(program.root.commands, "version", &Command::usage) > 0;
+  const auto [path, rest] = find_command(program.root, wants_version ? Arguments{"version"} : arguments);
   const Command& command = *path.back();
   bool help = false;
   Flag help_flag("help", &help, "", 'h');

@@ -6,13 +6,14 @@ function(holdfast_e2e_tests)
   endforeach()
 endfunction()
 
-# `make test`. The part `threads` runs once more with a server under TSan.
+# `make test`. `make test-long tsan` runs those with the label `threads` again, with a server under TSan.
 holdfast_e2e_tests(cluster hanging_disk peer_tls snapshot stop watch OPTIONS PARTS core threads)
 holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
                    lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
 holdfast_e2e_tests(auto backup quotas OPTIONS PARTS core threads)
 holdfast_e2e_tests(footprint learner scripts OPTIONS PARTS core)
+holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$<CONFIG:Debug>)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
 holdfast_e2e_tests(damage OPTIONS PARTS core threads SELECT "not endurance")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
