@@ -116,7 +116,7 @@ class Cluster:
         return {"name": member.name, "data-dir": str(member.data_dir),
                 "listen-client-urls": member.url, "advertise-client-urls": member.url,
                 "listen-peer-urls": member.peer_url, "initial-advertise-peer-urls": member.peer_url,
-                "initial-cluster": ",".join(f"{m.name}={m.peer_url}" for m in self.members)}
+                "initial-cluster": ",".join(f"{m.name}={m.peer_url}" for m in self.members), "initial-cluster-state": "auto"}
 
     def spawn(self, arguments, output, cwd=None):
         self.processes.append(subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=output, cwd=cwd,
@@ -167,7 +167,7 @@ class Cluster:
 
     def read(self, member, prefix):
         """Returns the keys under the prefix and their values, from the member's own database (a linearizable read)."""
-        end = prefix[:-1] + chr(ord(prefix[-1]) + 1)
-        response = self.wait_for(f"{member.name} to return {prefix}",
-                                 lambda: member.call("kv/range", key=encode(prefix), range_end=encode(end)))
+        start, end = (prefix, prefix[:-1] + chr(ord(prefix[-1]) + 1)) if prefix else ("\0", "\0")
+        response = self.wait_for(f"{member.name} to return {prefix or 'all keys'}",
+                                 lambda: member.call("kv/range", key=encode(start), range_end=encode(end)))
         return {base64.b64decode(kv["key"]).decode(): base64.b64decode(kv.get("value", "")) for kv in response.get("kvs", [])}
