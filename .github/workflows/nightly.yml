@@ -11,9 +11,10 @@ jobs:
       fail-fast: false
       matrix:
         # All parts of tools/run-tests. test/packages/release_test.py compares the lists.
-        part: [optimized, tsan, lint,
+        part: [optimized, optimized-unit, tsan, lint,
                e2e, etcd-releases, chaos, hostile, honest, clients, console, packages, release, kubeadm, backup, helm, benchmarks,
-               endurance, mutants, seeds, asan, tsan-unit, coverage, demo-debian-12, test-debian-12, demo-debian-13, test-debian-13]
+               endurance, mutants, seeds, asan, tsan-unit, coverage, demo-debian-12, test-debian-12, demo-debian-13, test-debian-13,
+               build-debian-13]
     runs-on: ubuntu-24.04
     container:
       image: debian:12

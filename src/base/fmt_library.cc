@@ -1,5 +1,10 @@
 // Compiles the non-inline part of fmt 9.1 or 10.1, because Debian 12 has no static library of it. In header-only mode,
 // every object file would contain its own copy of the formatter.
+#include "fmt/format.h"
+
+// Weak symbols let users of the client library link their own copy of fmt.
+#undef FMT_FUNC
+#define FMT_FUNC __attribute__((weak))
 #include "fmt/format-inl.h"
 
 namespace fmt::detail {

@@ -3,7 +3,7 @@ holdfast_test(sim_test
           mistakes_test.cc sim_disk_test.cc world_test.cc
   DEPENDS sim_disk sim_world sim)
 # Not a unit test, because its 100 simulations are slow without optimization.
-holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery PARTS optimized)
+holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery PARTS optimized coverage)
 
 # Fault points are compiled out of releases. This test recompiles the WAL with them, overriding the library's objects.
 file(GLOB wal_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/wal/*.cc)

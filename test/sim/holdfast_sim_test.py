@@ -101,7 +101,9 @@ class ManySeeds(unittest.TestCase):
     def test_seeds_reproduce_in_the_development_build(self):
         # g++ and clang evaluate function arguments in opposite orders, so two arguments must not both draw random numbers.
         other = os.environ["HOLDFAST_DEV_SIM"]
-        if not os.path.exists(other):
-            self.skipTest("needs `tools/build dev holdfast-sim`")
+        if not os.path.exists(other) or os.path.samefile(other, SIM):
+            self.skipTest("needs both builds: `make test-long optimized`")
         for flags in ["--seeds=1..16", "--all-modes"], ["--seeds=1..2", "--engine"], ["--seeds=1..2", "--direct", "--rules"]:
-            self.assertEqual(run(*flags).stdout, run(*flags, binary=other).stdout)
+            result = run(*flags)
+            self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+            self.assertEqual(result.stdout, run(*flags, binary=other).stdout)
