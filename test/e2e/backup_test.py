@@ -219,6 +219,7 @@ class Restore(BackupCase):
         cluster = self.cluster(harness.HOLDFAST, harness.HOLDFAST).start()
         first, second = cluster.members
         lease = first.etcdctl("lease", "grant", "600").stdout.split()[1]
+        first.put("k", "v")  # wait_for_backup() compares revisions, and a lease grant creates none
         self.wait_for_backup(first)
         destroy(cluster)
         first.start("--restore-from-backup=latest", state="auto")
