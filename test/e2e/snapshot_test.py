@@ -84,11 +84,15 @@ class AmongEtcd(CatchUp):
         cluster = self.cluster(*binaries)
         late = cluster.members[2]
         load(cluster.members[0], 100)
-        late.kill()
-        cluster.leader(cluster.members[:2])
-        load(cluster.members[0], puts)
-        late.start().wait_ready()
-        cluster.assert_equal_hashes(self)
+        # A leader that still has the missed entries may send them instead. Lengthen the outage until it sends a snapshot.
+        for factor in 1, 2, 4:
+            late.kill()
+            cluster.leader(cluster.members[:2])
+            load(cluster.members[0], puts * factor)
+            late.start().wait_ready()
+            cluster.assert_equal_hashes(self)
+            if late.metric("etcd_network_snapshot_receive_success"):
+                break
         for member in cluster.members:
             member.put("by", member.name)
         cluster.assert_equal_hashes(self)
