@@ -1,4 +1,4 @@
-// Builds what the server reports at its start: its version, and the log line with all settings.
+// Builds the startup log line that lists the server's version and settings.
 #pragma once
 
 #include <string>

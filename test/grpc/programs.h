@@ -1,4 +1,4 @@
-// Runs other people's programs in tests: curl, openssl, nghttp, h2load.
+// Runs external command-line tools in tests: curl, openssl, nghttp, h2load.
 #pragma once
 
 #include <cstdio>

@@ -1,4 +1,4 @@
-// In-memory cluster of raft nodes whose network can be cut. Invariants are checked after every step.
+// Runs a Raft cluster in memory, with simulated network partitions. Invariants are checked after every step.
 #pragma once
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// Runs a complete member in virtual time, with its log on a simulated disk and its backend in memory. The seed decides
+// Runs a complete member in virtual time, with its WAL on a simulated disk and its backend in memory. The seed decides
 // the order of the tasks on its executors. It can be stopped, or crashed with loss of unsynced data.
 #pragma once
 
