@@ -35,6 +35,7 @@ std::string sound_file() {
             .ok());
   engine->reset();
   std::string bytes = *env::read_file(files, directory.file("db"), 1 << 30);
+  CHECK(files.remove_all(directory.path()).ok());
   bytes.resize((bytes.find_last_not_of('\0') / kPageBytes + 1) * kPageBytes);
   return bytes;
 }

@@ -17,6 +17,8 @@ using env::OpenMode;
 
 class PosixFileSystemTest : public ::testing::Test {
  protected:
+  void TearDown() override { EXPECT_TRUE(fs_.remove_all(dir_).ok()); }
+
   std::string path(const std::string& name) const { return dir_ + "/" + name; }
   mode_t mode_of(const std::string& p) {
     struct stat info = {};

@@ -74,8 +74,9 @@ class OptionalPackages(unittest.TestCase):
     def test_with_other_versions_in_usr_local(self):
         changes = "prefix=/usr/local" + FOREIGN_SOFTWARE
         self.assert_same_build(changes)
-        result = on_machine(changes, "CCACHE_DISABLE=1 tools/build dev src/base/CMakeFiles/holdfast_base.dir/check.cc.o")
-        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        for preset in "dev", "release":
+            result = on_machine(changes, f"CCACHE_DISABLE=1 tools/build {preset} src/base/CMakeFiles/holdfast_base.dir/check.cc.o")
+            self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_with_a_newer_gcc_that_has_no_cpp_headers(self):
         self.assert_same_build("gcc=/usr/lib/gcc/$(g++ -dumpmachine)/99 && mkdir $gcc && touch $gcc/crtbegin.o")

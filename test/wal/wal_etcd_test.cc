@@ -49,7 +49,10 @@ class EtcdLogTest : public ::testing::Test {
     if (wait_for(start({"etcd", "--version"}, output_)) != 0 || wait_for(start({"etcdctl", "version"}, output_)) != 0)
       GTEST_SKIP() << "etcd or etcdctl is not installed";
   }
-  void TearDown() override { stop(); }
+  void TearDown() override {
+    stop();
+    EXPECT_TRUE(fs_.remove_all(dir_).ok());
+  }
 
   void start_etcd(std::vector<std::string> more = {}) {
     const std::string client = client_port_.url();

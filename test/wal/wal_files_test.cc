@@ -271,6 +271,7 @@ TEST_F(WalTest, MetricsAndSlowSyncWarning) {
   });
   save(*wal, 2, 2);
   EXPECT_TRUE(test_.logger.has("slow fdatasync took=\"1.5s\" expected-duration=\"1s\"", LogLevel::warn));
+  EXPECT_FALSE(test_.logger.has("slow fdatasync", LogLevel::error));
   EXPECT_EQ(metrics.series["etcd_disk_wal_fsync_duration_seconds"].values.back(), 1.5);
   EXPECT_EQ(metrics.series["etcd_disk_wal_write_bytes_total"].total, wal->tail_offset());
 }
