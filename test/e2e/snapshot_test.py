@@ -10,6 +10,9 @@ from cluster_harness import Cluster
 
 BENCH = harness.BENCH
 ETCD = harness.ETCD
+# Too few to trigger a snapshot. A member that is killed just after it received one catches up from the leader's WAL files
+# instead of a second snapshot (docs/decisions/0098).
+PUTS_BEFORE_OUTAGE = 20
 
 
 # Errors while there is no leader. On a busy machine a leader may lose its role, and the test repeats the request.
@@ -47,7 +50,7 @@ class CatchUp(unittest.TestCase):
         cluster = self.cluster(*[harness.HOLDFAST] * 3)
         late = cluster.followers()[0]
         others = [m for m in cluster.members if m is not late]
-        load(others[0], 300)
+        load(others[0], PUTS_BEFORE_OUTAGE)
         late.kill()
         load(others[0], 1500)
         late.start()
@@ -83,16 +86,12 @@ class AmongEtcd(CatchUp):
     def catch_up(self, binaries, puts):
         cluster = self.cluster(*binaries)
         late = cluster.members[2]
-        load(cluster.members[0], 100)
-        # A leader that still has the missed entries may send them instead. Lengthen the outage until it sends a snapshot.
-        for factor in 1, 2, 4:
-            late.kill()
-            cluster.leader(cluster.members[:2])
-            load(cluster.members[0], puts * factor)
-            late.start().wait_ready()
-            cluster.assert_equal_hashes(self)
-            if late.metric("etcd_network_snapshot_receive_success"):
-                break
+        load(cluster.members[0], PUTS_BEFORE_OUTAGE)
+        late.kill()
+        cluster.leader(cluster.members[:2])
+        load(cluster.members[0], puts)
+        late.start().wait_ready()
+        cluster.assert_equal_hashes(self)
         for member in cluster.members:
             member.put("by", member.name)
         cluster.assert_equal_hashes(self)
