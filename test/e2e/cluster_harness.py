@@ -164,7 +164,7 @@ class Member:
         return answer["hash"], answer["header"]["revision"]
 
 
-def harness_wait(condition, seconds, describe, member=None):
+def harness_wait(condition, seconds=20, describe=lambda: "timed out waiting for a condition", member=None):
     """Waits until the condition is true. Fails after `seconds`, which is only a limit, or if `member` has exited."""
     end = time.monotonic() + seconds
     while not condition():

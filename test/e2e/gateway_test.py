@@ -8,10 +8,10 @@ import os
 import socket
 import struct
 import threading
-import time
 import unittest
 
 import harness
+from cluster_harness import harness_wait
 
 
 def b64(text):
@@ -216,7 +216,7 @@ class BesideEtcd(unittest.TestCase):
             waiting = threading.Thread(target=lambda: answers.append(  # pylint: disable=cell-var-from-loop
                 gateway.ask("/v3/lock/lock", {"name": b64("q"), "lease": "51"})))
             waiting.start()
-            self.until(lambda: len(gateway.ask("/v3/kv/range", {"key": b64("q/"), "range_end": b64("q0")})[1][0]["kvs"]) == 2)
+            harness_wait(lambda: len(gateway.ask("/v3/kv/range", {"key": b64("q/"), "range_end": b64("q0")})[1][0]["kvs"]) == 2)
             self.assertEqual(answers, [])
             gateway.ask("/v3/lock/unlock", {"key": first["key"]})
             waiting.join(20)
@@ -233,7 +233,7 @@ class BesideEtcd(unittest.TestCase):
             standing = threading.Thread(target=lambda: answers.append(  # pylint: disable=cell-var-from-loop
                 gateway.ask("/v3/election/campaign", {"name": b64("o"), "lease": "51", "value": b64("c")})))
             standing.start()
-            self.until(lambda: len(gateway.ask("/v3/kv/range", {"key": b64("o/"), "range_end": b64("o0")})[1][0]["kvs"]) == 2)
+            harness_wait(lambda: len(gateway.ask("/v3/kv/range", {"key": b64("o/"), "range_end": b64("o0")})[1][0]["kvs"]) == 2)
             gateway.ask("/v3/lease/revoke", {"ID": "50"})
             standing.join(20)
             self.assertEqual(answers[-1][1][0]["leader"]["key"], b64("o/33"))
@@ -253,11 +253,11 @@ class BesideEtcd(unittest.TestCase):
             waiting = Stream(gateway, path)
             waiting.send({"name": b64("w")})
             waiting.finish()
-            self.until(lambda: watchers.format(1) in gateway.request("/metrics", None, "GET")[1])
+            harness_wait(lambda: watchers.format(1) in gateway.request("/metrics", None, "GET")[1])
             waiting.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             waiting.close()
-            self.until(lambda: watchers.format(0) in gateway.request("/metrics", None, "GET")[1])
-            self.until(lambda: gateway.ask("/v3/kv/range", {"key": b64("w/"), "range_end": b64("w0")})[1][0]["count"] == "1")
+            harness_wait(lambda: watchers.format(0) in gateway.request("/metrics", None, "GET")[1])
+            harness_wait(lambda: gateway.ask("/v3/kv/range", {"key": b64("w/"), "range_end": b64("w0")})[1][0]["count"] == "1")
 
     def test_a_slow_observer_misses_no_value(self):  # ELC-04
         _, gateway = self.own_server()
@@ -280,13 +280,6 @@ class BesideEtcd(unittest.TestCase):
         for user, expected in (("guest", "permission denied"), ("root", '"key"')):
             token = gateway.ask("/v3/auth/authenticate", {"name": user, "password": "pw"})[1][0]["token"]
             self.assertIn(expected, gateway.request("/v3/lock/lock", json.dumps({"name": b64("p")}), Authorization=token)[1])
-
-    def until(self, condition):
-        for _ in range(400):
-            if condition():
-                return
-            time.sleep(0.05)
-        self.fail("what was waited for did not come")
 
     def test_errors(self):
         for path, message, http_status, code, text in (

@@ -7,6 +7,7 @@ import unittest
 
 import cluster_harness
 import harness
+from cluster_harness import harness_wait
 
 
 def lease_id(output):
@@ -97,14 +98,6 @@ class Concurrency(unittest.TestCase):
         self.assertTrue(second.stdout.readline().startswith("e/"))
         listener.stdout.readline()
         self.assertEqual(listener.stdout.readline(), "two\n")
-
-
-def harness_wait(condition, seconds=20):
-    end = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > end:
-            raise AssertionError("what was waited for did not come")
-        time.sleep(0.1)
 
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
