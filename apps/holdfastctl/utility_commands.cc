@@ -2,7 +2,6 @@
 #include "apps/holdfastctl/kv_requests.h"
 #include "config/build_info.h"
 #include "fmt/format.h"
-#include "membership/version.h"
 
 namespace holdfast::ctl {
 
@@ -69,14 +68,7 @@ cli::Command version_command(CommandContext& session) {
   command.usage = "version";
   command.summary = "Show the versions of the program and of the API";
   command.group = kUtilityGroup;
-  command.run = [&session](const cli::Arguments&) {
-    const auto api = membership::own_version();
-    // Scripts that call etcdctl expect etcd's version.
-    const bool is_etcdctl = session.program() == "etcdctl";
-    const std::string_view version = is_etcdctl ? membership::kEtcdVersion : config::kHoldfastVersion;
-    write(fmt::format("{} version: {}\nAPI version: {}\n{}", session.program(), version, api.major_minor(),
-                      is_etcdctl ? "" : config::build_notice()));
-  };
+  command.run = [&session](const cli::Arguments&) { write(config::tool_version_text(session.program())); };
   return command;
 }
 

@@ -14,7 +14,6 @@
 #include "cli/command_tree.h"
 #include "config/build_info.h"
 #include "fmt/format.h"
-#include "membership/version.h"
 #include "os/crash_report.h"
 
 namespace {
@@ -115,13 +114,7 @@ Command check_command(Options& options) {
 Command version_command(const std::string& program) {
   return {.usage = "version",
           .summary = "Show the versions of the program and of the API",
-          .run = [program](const Arguments&) {
-            const auto api = membership::own_version();
-            const bool is_etcdutl = program == "etcdutl";
-            fmt::print("{} version: {}\nAPI version: {}\n{}", program,
-                       is_etcdutl ? membership::kEtcdVersion : config::kHoldfastVersion, api.major_minor(),
-                       is_etcdutl ? "" : config::build_notice());
-          }};
+          .run = [program](const Arguments&) { fmt::print("{}", config::tool_version_text(program)); }};
 }
 
 }  // namespace

@@ -1,6 +1,7 @@
 // Describes how this binary was built: its version, commit, compiler and optimization.
 #pragma once
 
+#include <string>
 #include <string_view>
 
 #include "base/log.h"
@@ -19,6 +20,10 @@ std::string_view compiler();  // "g++ 12.2.0"
 
 // Returns the line that an unoptimized binary appends to its version output, including the newline. Empty otherwise.
 std::string_view build_notice();
+
+// Returns the output of a tool's `version` command. A tool that was invoked as etcdctl or etcdutl reports etcd's version,
+// because scripts parse it.
+std::string tool_version_text(std::string_view program);
 
 // Logs a warning if this is an unoptimized development build, such as the one of `make demo`.
 void warn_if_unoptimized(Logger& log);

@@ -1,4 +1,4 @@
-// Builds the startup log line that lists the server's version and settings.
+// Builds the startup log line that lists the server's version and settings. It uses etcd's field names, because operators and etcd's tests search for them.
 #pragma once
 
 #include <string>
@@ -13,9 +13,6 @@
 namespace holdfast::config {
 
 using membership::kEtcdVersion;
-
-// Builds the log line with all settings at the start, with etcd's field names (etcd server/embed/etcd.go print). People
-// and etcd's own tests search for it.
 
 // Settings that are only known during the start.
 struct StartFacts {
