@@ -5,10 +5,8 @@
 if(HOLDFAST_CCACHE)
   find_program(CCACHE ccache REQUIRED)
   set(settings CCACHE_DEPEND=1 CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_MAXSIZE=10G)
-  # Checkouts can't share clang's results, because its precompiled headers contain absolute paths.
-  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
-    list(APPEND settings CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1)
-  endif()
+  # Checkouts must not share results. A precompiled header contains absolute paths, which would end up in the binaries.
+  list(APPEND settings CCACHE_BASEDIR=)
   set(CMAKE_CXX_COMPILER_LAUNCHER env ${settings} ${CCACHE})
 endif()
 
