@@ -63,7 +63,7 @@ absl::Status MemberBackup::restore(const startup::MemberConfig& settings, const 
           fmt::format("{} is newer than {}; name that, or use `holdfastutl backup restore`", other.id.text(), choice));
   log.warn("all members are empty; restoring the backup", {{"history", (*history)->id.text()}});
 
-  const backup::RestorePlace place{{files, environment_.clock, log, unexported_metrics_, environment_.faults},
+  const backup::RestorePlace place{{files, environment_.clock, log, unexported_metrics_},
                                    environment_.process,
                                    [&](const std::string& path) {
                                      return backend::open_lmdb_engine({.path = path, .sync = backend::Sync::no}, files,

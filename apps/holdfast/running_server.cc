@@ -152,7 +152,6 @@ struct RunningServer::Parts {
   os::SystemRandom random;
   os::SystemSecretRandom secrets;
   os::PosixFileSystem files;
-  env::NoFaults faults;
   const limits::Limits limits;
   limits::MemoryBudget client_memory{{limits.connection_memory, limits.client_memory}, metrics, "client"};
   // Of its own, so that clients can't exhaust it.
@@ -312,7 +311,7 @@ absl::Status RunningServer::wait_for_database(const std::function<bool()>& inter
     if (interrupted()) return absl::CancelledError("interrupted while waiting for another process");
     Latch().wait_for(kAskInterval);
   }
-  RETURN_IF_ERROR(startup::discard_unfinished_restore({w.files, clock_, log_, w.metrics, w.faults}, w.settings));
+  RETURN_IF_ERROR(startup::discard_unfinished_restore({w.files, clock_, log_, w.metrics}, w.settings));
   w.has_log = server::Member::has_log(w.files, w.settings);  // the other process may have written it
   return absl::OkStatus();
 }
@@ -356,7 +355,7 @@ absl::Status RunningServer::check_versions_of_peers() {
   // The takeover reports errors.
   if (backend::format_of(w.files, path).value_or(backend::FileFormat::unknown) != backend::FileFormat::bbolt)
     return absl::OkStatus();
-  const auto peers = startup::read_stored_peers({w.files, clock_, log_, w.metrics, w.faults}, w.settings, path);
+  const auto peers = startup::read_stored_peers({w.files, clock_, log_, w.metrics}, w.settings, path);
   if (!peers.ok() || !membership::is_too_old_for_a_peer(peers->cluster_version.value_or(membership::Version())))
     return absl::OkStatus();
   absl::Status status;
@@ -415,7 +414,7 @@ absl::Status RunningServer::open_member() {
   for (const auto& worker : w.passwords) passwords.push_back(worker.get());
   w.apply.post([&, done = opened.opener()]() mutable {
     auto member = server::Member::open(
-        w.settings, {clock_, w.random, w.secrets, w.files, process_, w.faults, w.metrics, log_},
+        w.settings, {clock_, w.random, w.secrets, w.files, process_, w.metrics, log_},
         {w.raft, w.wal, w.apply, w.backend, w.bulk, w.timers, readers, passwords, [&w] { return w.apply.cpu_time(); },
          &w.inspector},
         [&](const std::string& path) {
@@ -438,15 +437,14 @@ absl::Status RunningServer::open_member() {
 
 absl::Status RunningServer::open_or_repair_member(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
-  RETURN_IF_ERROR(startup::check_same_cluster({w.files, clock_, log_, w.metrics, w.faults}, w.settings));
+  RETURN_IF_ERROR(startup::check_same_cluster({w.files, clock_, log_, w.metrics}, w.settings));
   absl::Status status = open_member();
   const bool is_etcd = backend::format_of(w.files, w.settings.backend_path()).value_or(backend::FileFormat::unknown) ==
                        backend::FileFormat::bbolt;
   if (!backend::is_damage(status) || !w.has_log || is_etcd) return status;
   w.probes.set_step("fetching the database from another member, because this one's is damaged");
   w.fetcher = std::make_unique<startup::DatabaseFetcher>(
-      startup::DatabaseFetcher::Parts{w.bulk, w.peers->remote(), {w.files, clock_, log_, w.metrics, w.faults}},
-      w.settings);
+      startup::DatabaseFetcher::Parts{w.bulk, w.peers->remote(), {w.files, clock_, log_, w.metrics}}, w.settings);
   RETURN_IF_ERROR(
       wait_for(interrupted, "fetching a database", [&](auto done) { w.fetcher->fetch(status, std::move(done)); }));
   note_repair();
@@ -466,8 +464,7 @@ absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& 
           w.bulk, w.peers->remote(), w.names, w.files, w.random, process_, log_,
           [&w](const std::string& reason) { w.probes.set_step("waiting for a cluster: " + reason); }},
       w.settings, unusable,
-      unusable.ok() ? startup::DataOwner()
-                    : startup::read_data_owner({w.files, clock_, log_, w.metrics, w.faults}, w.settings));
+      unusable.ok() ? startup::DataOwner() : startup::read_data_owner({w.files, clock_, log_, w.metrics}, w.settings));
   note_repair();  // a member that has got this far waits before its next restart
   w.peers->serve_while_waiting(*w.auto_finder);
   w.probes.set_refuses_clients(true);  // a removed member may wait for ever
@@ -482,8 +479,7 @@ absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& 
 absl::Status RunningServer::open_backup() {
   if (config_.backup_url.empty()) return absl::OkStatus();
   Parts& w = *parts_;
-  auto opened =
-      MemberBackup::open(config_, {clock_, w.random, w.secrets, w.files, process_, w.faults, w.metrics, log_});
+  auto opened = MemberBackup::open(config_, {clock_, w.random, w.secrets, w.files, process_, w.metrics, log_});
   RETURN_IF_ERROR(opened.status());
   w.backup = *std::move(opened);
   return absl::OkStatus();

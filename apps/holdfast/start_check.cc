@@ -243,10 +243,9 @@ class StartCheck {
         fmt::format("the data would be set aside when its cluster has added this member anew: {}", message(unusable)));
     report_.begin("cluster");
     env::NullMetrics metrics;
-    env::NoFaults faults;
     NullLogger quiet;
     return check_auto_start(startup::MemberStatus::State::unusable,
-                            startup::read_data_owner({files_, clock_, quiet, metrics, faults}, settings_));
+                            startup::read_data_owner({files_, clock_, quiet, metrics}, settings_));
   }
 
   // Asks the wanted members once, as a start would.
@@ -282,9 +281,8 @@ class StartCheck {
 
   std::string check_restart() {
     env::NullMetrics metrics;
-    env::NoFaults faults;
     const auto data =
-        startup::read_data_directory({files_, clock_, report_, metrics, faults}, settings_,
+        startup::read_data_directory({files_, clock_, report_, metrics}, settings_,
                                      [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     absl::Status unusable = startup::check_markers(files_, settings_);
@@ -299,7 +297,7 @@ class StartCheck {
     }
     const auto has_others = [&] {
       NullLogger quiet;
-      const auto sources = startup::find_repair_sources({files_, clock_, quiet, metrics, faults}, settings_);
+      const auto sources = startup::find_repair_sources({files_, clock_, quiet, metrics}, settings_);
       return sources.ok() && !sources->urls.empty();
     };
     const absl::Status& damage = !data->both.ok() ? data->both : data->database;

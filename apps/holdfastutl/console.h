@@ -54,9 +54,8 @@ struct Console {
   Warnings log;
   os::ProcessExit process{log};
   env::NullMetrics metrics;
-  env::NoFaults faults;
   env::Duration lock_timeout = std::chrono::seconds(10);  // for a member to stop; 0: no limit (UTL-01)
-  wal::WalEnvironment wal_environment() { return {files, clock, log, metrics, faults}; }
+  wal::WalEnvironment wal_environment() { return {files, clock, log, metrics}; }
 };
 
 }  // namespace holdfast::utl

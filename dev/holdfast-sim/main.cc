@@ -261,6 +261,7 @@ int check_history(const std::string& path) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  holdfast::checks_invariants = true;
   Flags flags;
   GivenTexts given;
   std::vector<holdfast::cli::Flag> table = declare(flags, given);

@@ -55,8 +55,7 @@ void save_batches(benchmark::State& run, env::FileSystem& files, const std::stri
   os::SystemClock clock;
   NullLogger logger;
   env::NullMetrics metrics;
-  env::NoFaults faults;
-  const wal::WalEnvironment world{files, clock, logger, metrics, faults};
+  const wal::WalEnvironment world{files, clock, logger, metrics};
   auto wal = wal::Wal::create(world, {}, directory, std::string(18, 'm'));
   if (!wal.ok()) {
     run.SkipWithError("cannot create the log");

@@ -275,8 +275,7 @@ void Machine::wait_for_cluster(absl::Status unusable) {
     fail_start(unusable);
   id_ = {};
   startup::DataOwner owner;
-  if (!unusable.ok())
-    owner = startup::read_data_owner({disk_, clock_, world_.log, metrics_, process_->faults()}, config_);
+  if (!unusable.ok()) owner = startup::read_data_owner({disk_, clock_, world_.log, metrics_}, config_);
   auto_finder_ = std::make_unique<startup::AutoFinder>(
       startup::AutoFinder::Parts{*bulk_, *calls_, addresses, disk_, process_->random(), *process_, world_.log}, config_,
       std::move(unusable), std::move(owner));
@@ -300,8 +299,8 @@ void Machine::find_cluster() {
 }
 
 void Machine::open_member(std::optional<startup::ClusterOrigin> origin) {
-  const startup::Environment world{
-      clock_, process_->random(), process_->secrets(), disk_, *process_, process_->faults(), metrics_, world_.log};
+  const startup::Environment world{clock_,    process_->random(), process_->secrets(), disk_,
+                                   *process_, metrics_,           world_.log};
   auto opened = server::Member::open(
       config_, world, *executors_, [this](const std::string& path) { return open_engine(path); },
       {*link_, calls_.get(), calls_.get()}, std::move(origin));
@@ -332,8 +331,7 @@ void Machine::fetch_database(absl::Status damage) {
   if (fetcher_ != nullptr) process_->restart(fmt::format("the database is damaged again: {}", message(damage)));
   if (!expects_damage) world_.violation(fmt::format("{} finds damage: {}", name(), message(damage)));
   fetcher_ = std::make_unique<startup::DatabaseFetcher>(
-      startup::DatabaseFetcher::Parts{*bulk_, *calls_, {disk_, clock_, world_.log, metrics_, process_->faults()}},
-      config_);
+      startup::DatabaseFetcher::Parts{*bulk_, *calls_, {disk_, clock_, world_.log, metrics_}}, config_);
   fetcher_->fetch(std::move(damage), [this](const absl::Status& status) {
     if (!status.ok()) return wait_for_cluster(status);
     apply_->post([this] { open_member({}); });

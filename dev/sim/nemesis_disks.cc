@@ -263,8 +263,7 @@ void Nemesis::rot_snapshot(Machine& machine, BitRot& rot) {
   note("a bit of a snapshot file flips", machine.name());
   const std::unique_ptr<SimDisk> copy = machine.disk().clone(0);
   env::NullMetrics metrics;
-  env::NoFaults faults;
-  wal::Snapshotter snapshotter({*copy, machine.clock(), log_, metrics, faults}, machine.snap_dir());
+  wal::Snapshotter snapshotter({*copy, machine.clock(), log_, metrics}, machine.snap_dir());
   const auto loaded = snapshotter.load();
   CHECK(copy->exists(files.back() + ".broken").value_or(false), "{} is damaged, and was not put aside", files.back());
   // A file that a power cut left incomplete doesn't count either.

@@ -17,13 +17,12 @@ struct RestoringMachine final : env::Process, env::Clock {
     const auto open_engine = [](const std::string&) {
       return backend::make_memory_engine(std::make_shared<backend::MemoryImage>());
     };
-    return {{disk, *this, log, metrics, faults}, *this, open_engine, "/restore"};
+    return {{disk, *this, log, metrics}, *this, open_engine, "/restore"};
   }
 
   SimDisk disk{1};
   NullLogger log;
   env::NullMetrics metrics;
-  env::NoFaults faults;
 };
 
 }  // namespace holdfast::sim

@@ -61,22 +61,12 @@ void SimClock::jump(env::Duration forward) {
 
 void SimClock::jump_wall(env::Duration by) { wall_offset_ += by.count(); }
 
-bool SimFaultPoints::strike(std::string_view name) {
-  auto found = ppm_.find(name);
-  if (found == ppm_.end() || random_.below(1'000'000) >= found->second) return false;
-  ++strikes_;
-  return true;
-}
-
-void SimFaultPoints::set(std::string_view name, uint32_t ppm) { ppm_.insert_or_assign(std::string(name), ppm); }
-
 SimProcess::SimProcess(SimScheduler& scheduler, SimClock& clock, const Options& options)
     : scheduler_(scheduler),
       clock_(clock),
       options_(options),
       random_(options.seed),
       secrets_(options.seed),
-      faults_(options.seed + 1),
       timing_(options.seed + 2) {
   clock_.on_change([this] { arm_all(); });
 }

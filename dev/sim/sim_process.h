@@ -1,4 +1,4 @@
-// SimProcess simulates a process with its clock, executors, random source and fault points. It runs one member from
+// SimProcess simulates a process with its clock, executors and random source. It runs one member from
 // start to end, and ends by die(), kill() or destruction. SimClock is a clock that may drift and jump. Each SimExecutor
 // keeps its tasks in a TaskQueue, ordered by the time at which they are ready.
 //
@@ -131,21 +131,6 @@ class SimSecretRandom final : public env::SecretRandom {
   Random random_;
 };
 
-// Fault points that trigger at random. The probability is set per name; others never trigger. Deterministic for a seed.
-class SimFaultPoints final : public env::FaultPoints {
- public:
-  explicit SimFaultPoints(uint64_t seed) : random_(seed) {}
-  bool strike(std::string_view name) override;
-  void set(std::string_view name, uint32_t ppm);
-  // Number of triggered faults, all names together.
-  uint64_t strikes() const { return strikes_; }
-
- private:
-  Random random_;
-  std::map<std::string, uint32_t, std::less<>> ppm_;
-  uint64_t strikes_ = 0;
-};
-
 // Thrown by die() and caught by the executor.
 struct ProcessDied {
   std::string message;
@@ -194,7 +179,6 @@ class SimProcess final : public env::Process {
   SimClock& clock() { return clock_; }
   SimRandom& random() { return random_; }
   SimSecretRandom& secrets() { return secrets_; }
-  SimFaultPoints& faults() { return faults_; }
   SimScheduler& scheduler() { return scheduler_; }
   // Virtual time at which the current task's next action takes effect.
   env::Instant effect_time();
@@ -211,7 +195,6 @@ class SimProcess final : public env::Process {
   const Options options_;
   SimRandom random_;
   SimSecretRandom secrets_;
-  SimFaultPoints faults_;
   Random timing_;
   std::vector<std::unique_ptr<SimExecutor>> executors_;
   std::function<env::Duration()> take_busy_time_;

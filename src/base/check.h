@@ -1,6 +1,7 @@
-// CHECK ends the process if a condition is false, in release builds too: a member must not continue with broken state.
-// It prints the file, the line and a message. INVARIANT does the same for conditions that are expensive to check. It is
-// only compiled in with fault points, that is, for tests and simulation.
+// Assertions. CHECK aborts the process if its condition is false, even in release builds, because a member must not
+// continue with broken state. INVARIANT is for conditions that are too expensive to evaluate in production.
+//
+// Assert only what the code itself guarantees. Input from a client, a peer or a file must get an error instead.
 #pragma once
 
 #include <string>
@@ -13,6 +14,10 @@ namespace holdfast {
 // Writes one line to stderr and aborts.
 [[noreturn]] void check_failed(const char* file, int line, const char* condition, std::string_view message);
 
+// Whether INVARIANT evaluates its condition. True in unoptimized and sanitized builds, which include the fuzzers. The
+// simulator sets it at startup, because it shares the optimized libraries with the server.
+extern bool checks_invariants;
+
 }  // namespace holdfast
 
 // CHECK(condition) or CHECK(condition, "format {}", args...)
@@ -22,10 +27,4 @@ namespace holdfast {
       ::holdfast::check_failed(__FILE__, __LINE__, #condition, ::std::string{__VA_OPT__(::fmt::format(__VA_ARGS__))}); \
   } while (false)
 
-#ifdef HOLDFAST_FAULT_POINTS
-#define INVARIANT(condition, ...) CHECK(condition __VA_OPT__(, ) __VA_ARGS__)
-#else
-#define INVARIANT(condition, ...) \
-  do {                            \
-  } while (false)
-#endif
+#define INVARIANT(condition, ...) CHECK(!::holdfast::checks_invariants || (condition)__VA_OPT__(, ) __VA_ARGS__)

@@ -47,9 +47,7 @@ class RaftLog : public raft::TextLogger {
 };
 
 struct MemberDependencies {
-  wal::WalEnvironment wal_environment() const {
-    return {environment.files, environment.clock, environment.log, environment.metrics, environment.faults};
-  }
+  wal::WalEnvironment wal_environment() const { return environment.for_wal(); }
 
   const startup::MemberConfig config;
   const startup::Environment environment;

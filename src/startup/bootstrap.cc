@@ -292,8 +292,7 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
     if (!by_flags.ok()) return by_flags.status();
     origin = *std::move(by_flags);
   }
-  const wal::WalEnvironment wal_environment{environment.files, environment.clock, environment.log, environment.metrics,
-                                            environment.faults};
+  const wal::WalEnvironment wal_environment = environment.for_wal();
   absl::StatusOr<StoredLog> log;
   const auto open_log = [&] {
     log = directory->has_log ? reopen_log(wal_environment, config)

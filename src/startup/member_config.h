@@ -21,6 +21,7 @@
 #include "env/process.h"
 #include "limits/limit_table.h"
 #include "limits/memory_budget.h"
+#include "wal/wal.h"
 
 namespace holdfast::startup {
 
@@ -143,9 +144,10 @@ struct Environment {
   env::SecretRandom& secrets;
   env::FileSystem& files;
   env::Process& process;
-  env::FaultPoints& faults;
   env::Metrics& metrics;
   Logger& log;
+
+  wal::WalEnvironment for_wal() const { return {files, clock, log, metrics}; }
 };
 
 // Opens the backend's storage engine, or creates it if `path` doesn't exist.

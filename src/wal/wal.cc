@@ -349,8 +349,6 @@ absl::Status Wal::poison(absl::Status status) {
 absl::Status Wal::flush() {
   const std::string_view bytes = writer_.buffered();
   if (bytes.empty()) return absl::OkStatus();
-  if (FAULT_POINT(environment_.faults, "wal.before_write"))
-    return poison(absl::AbortedError("fault point wal.before_write"));
   const env::Instant start = environment_.clock.now();
   const absl::Status status = segments_.back().file->write_at(written_, bytes);
   instruments_->write_seconds.observe(env::in_seconds(environment_.clock.now() - start));
@@ -384,8 +382,6 @@ absl::Status Wal::zero_ahead(size_t last_write_bytes) {
 absl::Status Wal::flush_and_sync() {
   RETURN_IF_ERROR(flush());
   if (options_.fsync == Fsync::unsafe_no) return absl::OkStatus();
-  if (FAULT_POINT(environment_.faults, "wal.before_sync"))
-    return poison(absl::AbortedError("fault point wal.before_sync"));
   if (mutant("wal.ack_before_sync")) return absl::OkStatus();
   const env::Instant start = environment_.clock.now();
   const absl::Status status = segments_.back().file->sync_data();
@@ -396,8 +392,6 @@ absl::Status Wal::flush_and_sync() {
     environment_.logger.warn("slow fdatasync",
                              {{"took", fmt::format("{:.9g}s", env::in_seconds(took))}, {"expected-duration", "1s"}});
   }
-  if (FAULT_POINT(environment_.faults, "wal.after_sync"))
-    return poison(absl::AbortedError("fault point wal.after_sync"));
   return absl::OkStatus();
 }
 
@@ -432,7 +426,6 @@ absl::Status Wal::cut() {
 
   if (absl::Status s = environment_.files.rename(next->path, path); !s.ok()) return poison(s);
   if (absl::Status s = sync_directory_timed(directory_); !s.ok()) return poison(s);
-  if (FAULT_POINT(environment_.faults, "wal.after_cut")) return poison(absl::AbortedError("fault point wal.after_cut"));
   environment_.logger.info("created a new WAL segment", {{"path", path}});
   return absl::OkStatus();
 }

@@ -43,7 +43,6 @@ struct WalEnvironment {
   const env::Clock& clock;
   Logger& logger;
   env::Metrics& metrics;
-  env::FaultPoints& faults;
 };
 
 enum class Fsync : uint8_t { yes, unsafe_no };  // unsafe_no: --unsafe-no-fsync

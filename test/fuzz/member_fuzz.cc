@@ -73,7 +73,7 @@ class MemberRun {
       CHECK(disk_.open(path, env::OpenMode::create_or_open).ok());
       return backend::make_memory_engine(std::make_shared<backend::MemoryImage>());
     };
-    auto opened = server::Member::open(config, {clock_, random_, secrets_, disk_, process_, faults_, metrics_, log_},
+    auto opened = server::Member::open(config, {clock_, random_, secrets_, disk_, process_, metrics_, log_},
                                        {tasks_, tasks_, tasks_, tasks_, tasks_, tasks_}, open_engine, {peers_});
     CHECK(opened.ok(), "{}", opened.status().ToString());
     member_ = *std::move(opened);
@@ -178,7 +178,6 @@ class MemberRun {
   SeededSecrets secrets_;
   sim::SimDisk disk_{1};
   ThrowingProcess process_;
-  env::NoFaults faults_;
   env::NullMetrics metrics_;
   NullLogger log_;
   consensus::NoPeers peers_;

@@ -178,7 +178,7 @@ TEST(MemberErrors, StopDuringAnInstallationLeavesItToTheNextStart) {
     for (int i = 0; i < tasks; ++i) world.scheduler.run_one();
     installed = world.revision() == 50;
     world.stop_unless_it_ends();
-    const wal::WalEnvironment log{world.disk, world.clock, world.log, world.metrics, world.process->faults()};
+    const wal::WalEnvironment log{world.disk, world.clock, world.log, world.metrics};
     const bool is_logged = wal::newest_snapshot_entry(log, world.config.wal_path()).value().index == Index(100);
     postponed += is_logged && world.revision() != 50;
     world.restart();

@@ -180,8 +180,7 @@ TEST_F(MemberPeers, AcknowledgesWhatIsOnTheDisk) {
     ASSERT_TRUE(world->run_until([&] { return acknowledged; }));
     world->crash();
     sim::SimProcess reader(world->scheduler, world->clock, sim::SimProcess::Options{.seed = seed});
-    const auto log =
-        startup::reopen_log({world->disk, world->clock, world->log, world->metrics, reader.faults()}, world->config);
+    const auto log = startup::reopen_log({world->disk, world->clock, world->log, world->metrics}, world->config);
     ASSERT_TRUE(log.ok()) << log.status();
     EXPECT_EQ(log->contents.entries.back().index, Index(4)) << "seed " << seed;
   }
@@ -199,8 +198,7 @@ TEST_F(MemberPeers, RequestsVotesAfterPersistingItsOwn) {
     ASSERT_TRUE(world->run_until([&] { return asked > Term(0); }));
     world->crash();
     sim::SimProcess reader(world->scheduler, world->clock, sim::SimProcess::Options{.seed = seed});
-    const auto log =
-        startup::reopen_log({world->disk, world->clock, world->log, world->metrics, reader.faults()}, world->config);
+    const auto log = startup::reopen_log({world->disk, world->clock, world->log, world->metrics}, world->config);
     ASSERT_TRUE(log.ok()) << log.status();
     EXPECT_GE(log->contents.hard_state.term, asked) << "seed " << seed;
   }
@@ -327,9 +325,8 @@ TEST_F(MemberPeers, StartsWithoutSnapshotFiles) {
   EXPECT_NE(decoded->data.view().find("/0/members/"), std::string_view::npos);
   world->stop();
   // WAL-15: the log notes each, so that a 3.6 can start from it.
-  env::NoFaults faults;
-  const auto noted = wal::valid_snapshot_entries({world->disk, world->clock, world->log, world->metrics, faults},
-                                                 world->config.wal_path());
+  const auto noted =
+      wal::valid_snapshot_entries({world->disk, world->clock, world->log, world->metrics}, world->config.wal_path());
   ASSERT_TRUE(noted.ok()) << noted.status();
   for (const std::string& name : snapshots()) {
     const auto file = wal::decode_snapshot_file(*env::read_file(world->disk, folder + "/" + name, 1 << 20));

@@ -54,9 +54,9 @@ struct MemberWorld {
         process->add_executor("raft"),    process->add_executor("log"),  *apply_,
         process->add_executor("backend"), process->add_executor("bulk"), process->add_executor("timers")};
     apply_->post([this, executors] {
-      auto opened = Member::open(
-          config, {clock, process->random(), process->secrets(), *files, *process, process->faults(), metrics, log},
-          executors, [this](const std::string& path) { return open_engine(path); }, {*peers, nullptr});
+      auto opened =
+          Member::open(config, {clock, process->random(), process->secrets(), *files, *process, metrics, log},
+                       executors, [this](const std::string& path) { return open_engine(path); }, {*peers, nullptr});
       refused = opened.status();
       if (!opened.ok()) return;
       member = *std::move(opened);

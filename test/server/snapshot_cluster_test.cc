@@ -191,16 +191,15 @@ void Machine::open() {
   config.advertise_client_urls = {fmt::format("http://{}:2379", name)};
   config.snapshot_count = 100;
   config.snapshot_catchup_entries = 50;
-  auto opened = Member::open(
-      config, {clock_, process_->random(), process_->secrets(), disk, *process_, process_->faults(), metrics_, log_},
-      *executors_,
-      [this](const std::string& path) -> absl::StatusOr<std::unique_ptr<backend::Engine>> {
-        auto file = disk.open(path, env::OpenMode::create_or_open);
-        if (!file.ok()) return file.status();
-        if (absl::Status s = disk.sync_directory("/data/member/snap"); !s.ok()) return s;
-        return backend::make_memory_engine(image_);
-      },
-      {*this});
+  auto opened = Member::open(config, {clock_, process_->random(), process_->secrets(), disk, *process_, metrics_, log_},
+                             *executors_,
+                             [this](const std::string& path) -> absl::StatusOr<std::unique_ptr<backend::Engine>> {
+                               auto file = disk.open(path, env::OpenMode::create_or_open);
+                               if (!file.ok()) return file.status();
+                               if (absl::Status s = disk.sync_directory("/data/member/snap"); !s.ok()) return s;
+                               return backend::make_memory_engine(image_);
+                             },
+                             {*this});
   if (!opened.ok()) process_->die(message(opened.status()));
   member_ = *std::move(opened);
   id = member_->info().member_id();

@@ -5,13 +5,6 @@ holdfast_test(sim_test
 # Not a unit test, because its 100 simulations are slow without optimization.
 holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery PARTS optimized coverage)
 
-# Fault points are compiled out of releases. This test recompiles the WAL with them, overriding the library's objects.
-file(GLOB wal_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/wal/*.cc)
-add_library(wal_with_fault_points OBJECT ${wal_sources})
-target_compile_definitions(wal_with_fault_points PRIVATE HOLDFAST_FAULT_POINTS=1)
-target_link_libraries(wal_with_fault_points PRIVATE profile_default holdfast_wal)
-holdfast_test(sim_fault_points_test SOURCES fault_points_test.cc $<TARGET_OBJECTS:wal_with_fault_points> DEPENDS sim)
-
 holdfast_python_test(holdfast_sim_test holdfast_sim_test.py SELECT "not ManySeeds" NEEDS holdfast-sim PARTS core BUSY)
 holdfast_python_test(holdfast_sim_seeds_test holdfast_sim_test.py SELECT ManySeeds NEEDS holdfast-sim PARTS optimized BUSY
                      ENVIRONMENT HOLDFAST_DEV_SIM=${CMAKE_SOURCE_DIR}/build/dev/bin/holdfast-sim)

@@ -55,7 +55,7 @@ struct Wreck {
     return backend::open_lmdb_engine({.path = path, .map_bytes = 1 << 30, .reserve_bytes = 64 << 10}, files, process,
                                      log);
   }
-  wal::WalEnvironment world_on(SimDisk& files) { return {files, clock, log, metrics, faults}; }
+  wal::WalEnvironment world_on(SimDisk& files) { return {files, clock, log, metrics}; }
 
   SimDisk disk{1};
   std::vector<Directory> directories;
@@ -67,7 +67,6 @@ struct Wreck {
   ManualClock clock;
   NullLogger log;
   env::NullMetrics metrics;
-  env::NoFaults faults;
 };
 
 Knobs wreck_knobs(Random& random, const SimOptions&) {

@@ -82,8 +82,7 @@ struct Directory {
 
   absl::StatusOr<MemberOrigins> start(Failure& failure) {
     files.emplace(disk, failure);
-    const Environment world{healthy.clock, random,         secrets,         *files,
-                            process,       healthy.faults, healthy.metrics, healthy.logger};
+    const Environment world{healthy.clock, random, secrets, *files, process, healthy.metrics, healthy.logger};
     return find_origins(config, world, engine_opener(failure), {});
   }
   absl::StatusOr<MemberOrigins> start() { return start(no_failure); }

@@ -257,7 +257,7 @@ TEST_F(WalTest, ReadErrorIsNotTreatedAsCorruption) {
 // MET-20, WAL-12
 TEST_F(WalTest, MetricsAndSlowSyncWarning) {
   RecordingMetrics metrics;
-  WalEnvironment world{disk_, test_.clock, test_.logger, metrics, test_.faults};
+  WalEnvironment world{disk_, test_.clock, test_.logger, metrics};
   auto wal = *Wal::create(world, options_, kDir, "m");
   const double head = metrics.series["etcd_disk_wal_write_bytes_total"].total;
   EXPECT_EQ(head, wal->tail_offset());

@@ -24,11 +24,10 @@ class FixedClock : public env::Clock {
 
 // WAL environment that uses `files`. It owns everything else.
 struct TestWorld {
-  explicit TestWorld(env::FileSystem& files) : world{files, clock, logger, metrics, faults} {}
+  explicit TestWorld(env::FileSystem& files) : world{files, clock, logger, metrics} {}
   FixedClock clock;
   RecordingLogger logger{LogLevel::debug};
   env::NullMetrics metrics;
-  env::NoFaults faults;
   WalEnvironment world;
 };
 
