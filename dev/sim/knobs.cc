@@ -49,7 +49,6 @@ void draw_settings(Random& random, Knobs& knobs) {
       c.backend_batch_limit >= 100 && c.backend_batch_interval <= milliseconds(100) ? 4096 : 0;
   knobs.database.reserve_bytes = pick<uint64_t>(random, {16 << 10, 64 << 10, 1 << 20});
   knobs.database.verified_bytes = pick<uint64_t>(random, {0, knobs.database.verified_bytes});
-  knobs.database.with_checksums = !random.chance(1, 10);
   c.limits.client_memory.value = pick<uint64_t>(random, {1, 10'000, 1 << 30});
   c.limits.compaction_delay_ms.value = pick<uint64_t>(random, {300, 3'000, 180'000});
   if (random.chance(4, 5)) c.thresholds = Thresholds::draw(random);

@@ -132,7 +132,7 @@ void Nemesis::start() {
   if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { strike(); });
   if (rot_random_.chance(1, 4)) rot_later();
   // Both need a majority that is sound and stays.
-  if (knobs_.members < 3 || knobs_.between_changes.count() != 0 || !knobs_.database.with_checksums) return;
+  if (knobs_.members < 3 || knobs_.between_changes.count() != 0) return;
   if (lie_random_.chance(1, 3))
     lie_later();
   else if (lie_random_.chance(2, 3))

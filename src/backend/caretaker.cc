@@ -35,10 +35,8 @@ Caretaker::Caretaker(Engine& engine, const BackendOptions& options, const Backen
           "etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not.")),
       scrubs_(environment.metrics.counter("holdfast_backend_scrubs_total",
                                           "Passes in which the whole database was verified.")),
-      has_checksums_(environment.metrics.gauge("holdfast_backend_has_checksums",
-                                               "0 until the database of an early version is defragmented, then 1.")),
       next_scrub_(environment.committer.clock().now() + std::chrono::milliseconds(options.thresholds.scrub_pause_ms)) {
-  has_checksums_.set(engine.has_checksums());
+  environment.metrics.gauge("holdfast_backend_has_checksums", "Always 1. Kept for compatibility with 0.1.0.").set(1);
 }
 
 void Caretaker::defragment(std::function<void(absl::Status)> done) {
@@ -97,7 +95,6 @@ void Caretaker::end_defragmentation(const absl::Status& outcome) {
   defragment_seconds_.observe(env::in_seconds(now - defragmentation_began_));
   if (!stopped_) {
     publish_sizes_();
-    has_checksums_.set(engine_.has_checksums());
     const EngineSizes after = engine_.sizes();
     if (outcome.ok())
       environment_.log.info("finished defragmenting", {{"current-db-size-bytes", after.file_bytes},
@@ -129,9 +126,7 @@ void Caretaker::defragment_if_due(env::Instant now) {
       (space.available_bytes + free >= 2 * space.low_bytes() ||
        static_cast<uint64_t>(sizes.file_bytes) > space.total_bytes / 4))
     return begin_defragmentation(Holes::allowed);
-  if (!engine_.has_checksums()) environment_.log.info("adding checksums to the database by a defragmentation");
-  if (!engine_.has_checksums() ||
-      (spare_since_ && now - *spare_since_ >= std::chrono::milliseconds(thresholds.spare_ms)))
+  if (spare_since_ && now - *spare_since_ >= std::chrono::milliseconds(thresholds.spare_ms))
     begin_defragmentation(Holes::forbidden);
 }
 

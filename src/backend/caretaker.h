@@ -43,7 +43,6 @@ class Caretaker {
   env::Histogram& defragment_seconds_;
   env::Gauge& defragment_inflight_;
   env::Counter& scrubs_;
-  env::Gauge& has_checksums_;
 
   bool stopped_ = false;
   std::optional<Holes> defragmenting_;

@@ -230,8 +230,6 @@ class Engine {
   virtual std::shared_ptr<void> take_replaced_file() { return nullptr; }
   // Takes all steps of a defragmentation.
   absl::Status defragment();
-  // False for the file of an early version, until it is defragmented. Committer only.
-  virtual bool has_checksums() const { return true; }
   // The space of the engine's disk, if it has a limit.
   virtual std::optional<env::DiskSpace> disk_space() { return std::nullopt; }
 

@@ -121,7 +121,6 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   absl::StatusOr<bool> punch_step() override;
   bool has_replaced_files() const override { return !replaced_.empty(); }
   std::shared_ptr<void> take_replaced_file() override;
-  bool has_checksums() const override { return own_env().state().has_checksums; }
   std::optional<env::DiskSpace> disk_space() override;
   bool scrub_step(size_t bytes) override;
   void tick() override;
@@ -211,9 +210,7 @@ absl::StatusOr<bool> LmdbEngine::continue_copy(size_t bytes) {
   const lmdb::FileState state = own_env().state_in_file();
   RETURN_IF_ERROR(check_room_for_copy(copy_ ? bytes : state.used_pages() * state.meta.page_bytes));
   if (!copy_) {
-    LmdbOptions options = options_;
-    options.with_checksums = true;
-    auto target = create_env(options, kDefragmentSuffix, files_, log_);
+    auto target = create_env(options_, kDefragmentSuffix, files_, log_);
     if (!target.ok()) return target.status();
     copy_.emplace(*std::move(target));
   }

@@ -35,8 +35,6 @@ struct LmdbOptions {
   uint64_t reserve_bytes = 8 << 20;
   // A file whose used pages are at most this large is verified completely when it is opened.
   uint64_t verified_bytes = 64 << 20;
-  // False creates the file of an early version, for tests.
-  bool with_checksums = true;
 };
 
 // Opens the LMDB file at `options.path`, or creates it. LMDB opens the path itself, and must find the same file as

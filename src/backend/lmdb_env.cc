@@ -125,7 +125,7 @@ absl::Status LmdbEnv::open_with_lmdb() {
   return absl::OkStatus();
 }
 
-// Creates the trees that are missing, and the summary of a new file.
+// Opens the trees. In a new file, creates them and the summary.
 absl::Status LmdbEnv::open_trees() {
   MDB_stat main;
   mdb_env_stat(env_, &main);
@@ -135,7 +135,7 @@ absl::Status LmdbEnv::open_trees() {
   int rc = mdb_dbi_open(txn, nullptr, 0, &main_);
   for (size_t i = 0; rc == 0 && i < lmdb::kTreeCount; ++i)
     rc = mdb_dbi_open(txn, std::string(lmdb::tree_name(i)).c_str(), MDB_CREATE, &dbis_[i]);
-  if (rc == 0 && main.ms_entries == 0 && options_.with_checksums) {
+  if (rc == 0 && main.ms_entries == 0) {
     const std::string summary = lmdb::encode_summary(mdb_txn_id(txn), {});
     MDB_val key = to_val(lmdb::kSummaryKey), value = to_val(summary);
     rc = mdb_put(txn, main_, &key, &value, 0);
@@ -257,11 +257,9 @@ absl::Status LmdbEnv::commit(absl::FunctionRef<void(LmdbWriter&)> fill, const On
   LmdbWriter writer(*this, begun, on_change);
   fill(writer);
   RETURN_IF_ERROR(lmdb::in_file(writer.damage(), options_.path));
-  // A file without a summary gets one for a moment, because LMDB doesn't commit a transaction without changes.
   const std::string summary = lmdb::encode_summary(mdb_txn_id(begun), writer.digests());
   MDB_val key = to_val(lmdb::kSummaryKey), value = to_val(summary);
-  int rc = writer.error() != 0 ? writer.error() : mdb_put(begun, main_, &key, &value, 0);
-  if (rc == 0 && !state().has_checksums) rc = mdb_del(begun, main_, &key, nullptr);
+  const int rc = writer.error() != 0 ? writer.error() : mdb_put(begun, main_, &key, &value, 0);
   if (rc != 0) return write_error(rc, "write");
   errno = 0;
   RETURN_IF_ERROR(write_error(mdb_txn_commit(txn.release()), "commit"));
@@ -354,7 +352,6 @@ EngineSizes LmdbEnv::sizes() {
   const uint64_t counted = counted_bytes(), length = std::max(counted, file_->size().value_or(0));
   const uint64_t holes = length - std::min(length, file_->allocated_bytes().value_or(length));
   sizes.file_bytes = std::max(sizes.in_use_bytes, static_cast<int64_t>(counted - std::min(counted, holes)));
-  if (!state().has_checksums) return sizes;
   // bbolt has a page for each meta page, its free list and its list of buckets, and a header for each record.
   uint64_t in_etcd = 4 * bbolt::kPageBytes;
   for (size_t tree = 0; tree < lmdb::kTreeCount; ++tree)

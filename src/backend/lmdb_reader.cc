@@ -60,14 +60,14 @@ absl::Status BucketCursor::read_long_entries() {
     if (!entry.ok()) return entry.status();
     found += lmdb::Digest::of(lmdb::kLongKeysTree, cursor.key(), *entry);
     std::string_view key, value;
-    if ((state_.has_checksums && !lmdb::verify_record(lmdb::kLongKeysTree, cursor.key(), *entry)) ||
+    if (!lmdb::verify_record(lmdb::kLongKeysTree, cursor.key(), *entry) ||
         !lmdb::split_long_entry(*entry, key, value) || found.bytes > state_.pages.count * state_.pages.page_bytes)
       return lmdb::damaged_record(lmdb::kLongKeysTree, cursor.key(), cursor.page());
     if (static_cast<uint8_t>(cursor.key().front()) != tree_ || key < from_) continue;
     if (state_.pages.map == nullptr) lmdb::split_long_entry(long_bytes_.emplace_back(*entry), key, value);
     long_entries_.emplace(key, value);
   }
-  if (!more.ok() || !state_.has_checksums) return more.status();
+  if (!more.ok()) return more.status();
   return lmdb::compare_digests(lmdb::kLongKeysTree, found, state_.digests[lmdb::kLongKeysTree]);
 }
 
@@ -77,10 +77,7 @@ absl::StatusOr<bool> BucketCursor::next_in_tree() {
   absl::StatusOr<bool> more = is_first && !from_.empty() ? cursor_.seek(from_) : cursor_.next();
   if (!more.ok()) return more;
   if (!*more) {
-    if (std::exchange(compares_, false))
-      RETURN_IF_ERROR(state_.has_checksums
-                          ? lmdb::compare_digests(tree_, found_, state_.digests[tree_])
-                          : lmdb::compare_digests(tree_, {found_.records}, {state_.trees[tree_].entries}));
+    if (std::exchange(compares_, false)) RETURN_IF_ERROR(lmdb::compare_digests(tree_, found_, state_.digests[tree_]));
     return false;
   }
   if (verifies_) {
@@ -94,7 +91,6 @@ absl::StatusOr<bool> BucketCursor::next_in_tree() {
   if (compares_) found_ += lmdb::Digest::of(tree_, cursor_.key(), tree_value_);
   if (found_.bytes > state_.pages.count * state_.pages.page_bytes)
     return lmdb::damaged_page(cursor_.page(), "leads to more data than the file has");
-  if (!state_.has_checksums) return true;
   if (!verifies_) tree_value_.remove_suffix(std::min(tree_value_.size(), lmdb::kChecksumBytes));
   if (!verifies_ || lmdb::verify_record(tree_, cursor_.key(), tree_value_)) return true;
   // The damage may be in the key, whose place can't be repaired.
@@ -163,8 +159,7 @@ bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& valu
   if (bucket != Bucket::key) return get_by_scan(bucket, key, value);
   const lmdb::Found found = lmdb::find_record(state_.pages, state_.trees[lmdb::kKeyTree], key,
                                               may_block ? nullptr : &env_->residency(), value);
-  if (found == lmdb::Found::yes && (!state_.has_checksums || lmdb::verify_record(lmdb::kKeyTree, key, value)))
-    return true;
+  if (found == lmdb::Found::yes && lmdb::verify_record(lmdb::kKeyTree, key, value)) return true;
   // The slow way checks more, and describes the damage.
   if (found != lmdb::Found::not_in_memory) return get_by_scan(bucket, key, value);
   error_.Update(would_block_error());

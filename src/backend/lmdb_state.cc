@@ -33,7 +33,6 @@ absl::Status parse_summary(std::string_view bytes, FileState& state) {
     return damaged_page(state.meta.main.root,
                         fmt::format("belongs to transaction {}, not {}", number(0), state.meta.transaction));
   for (size_t i = 0; i < kTreeCount; ++i) state.digests[i] = {number(1 + 3 * i), number(2 + 3 * i), number(3 + 3 * i)};
-  state.has_checksums = true;
   return absl::OkStatus();
 }
 
@@ -48,13 +47,12 @@ absl::Status check_tree(const FileState& state, size_t tree, TreeCursor& cursor,
     found += Digest::of(tree, cursor.key(), *stored);
     if (found.bytes > state.pages.count * state.pages.page_bytes)
       return damaged_page(cursor.page(), "leads to more data than the file has");
-    if (!state.has_checksums || verify_record(tree, cursor.key(), *stored) || tree == kIndexTree) continue;
+    if (verify_record(tree, cursor.key(), *stored) || tree == kIndexTree) continue;
     RETURN_IF_ERROR(tree == kKeyTree ? on_damaged_value(cursor.key(), cursor.page())
                                      : damaged_record(tree, cursor.key(), cursor.page()));
   }
   if (!more.ok()) return more.status();
-  return state.has_checksums ? compare_digests(tree, found, state.digests[tree])
-                             : compare_digests(tree, {found.records}, {state.trees[tree].entries});
+  return compare_digests(tree, found, state.digests[tree]);
 }
 
 absl::Status check_parts(const FileState& state, Needed needed) {
@@ -254,6 +252,7 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
   TreeCursor names(pages, meta.main, TreeCursor::Keys::names);
   std::array<bool, kTreeCount> named{};
   uint64_t entries = 0, foreign = 0;
+  bool has_summary = false;
   absl::StatusOr<bool> more;
   for (; (more = names.next()).value_or(false); ++entries) {
     const absl::StatusOr<std::string_view> value = names.value();
@@ -262,6 +261,7 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
     while (tree < kTreeCount && tree_name(tree) != names.key()) ++tree;
     if (names.key() == kSummaryKey) {
       RETURN_IF_ERROR(parse_summary(*value, state));
+      has_summary = true;
     } else if (tree < kTreeCount && names.is_tree() && value->size() == Tree::kBytes) {
       state.trees[tree] = Tree::parse(&value->front());
       named[tree] = true;
@@ -273,12 +273,14 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
   if (entries == meta.main.entries && foreign == entries)
     return failed_precondition("is an LMDB file of another program");
   if (entries != meta.main.entries || foreign != 0) return damaged_page(meta.main.root, "has a wrong list of buckets");
+  if (!has_summary)
+    return failed_precondition(
+        "has no checksums, so a development version before 0.1.0 wrote it. Run Holdfast 0.1.0 on it until "
+        "the metric holdfast_backend_has_checksums is 1. Nothing was changed");
   for (size_t i = 0; i < kTreeCount; ++i) {
     const Tree& tree = state.trees[i];
-    const bool is_optional = !state.has_checksums && i >= kIndexTree;  // it came in a later version
-    if ((!named[i] && !is_optional) || tree.flags != 0 || (tree.root == kNoPage) != (tree.entries == 0) ||
-        (tree.root == kNoPage) != (tree.depth == 0) ||
-        (state.has_checksums && tree.entries != state.digests[i].records))
+    if (!named[i] || tree.flags != 0 || (tree.root == kNoPage) != (tree.entries == 0) ||
+        (tree.root == kNoPage) != (tree.depth == 0) || tree.entries != state.digests[i].records)
       return damaged_page(meta.main.root, fmt::format("has a wrong entry for the bucket \"{}\"", tree_name(i)));
   }
   return state;

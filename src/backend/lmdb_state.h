@@ -79,8 +79,7 @@ struct FileState {
   MetaPage meta;
   Pages pages;
   std::array<Tree, kTreeCount> trees;
-  bool has_checksums = false;
-  Digests digests;  // only with checksums
+  Digests digests;
 };
 
 // Reads the main tree. `pages.count` is the length of the file.

@@ -47,14 +47,14 @@ absl::StatusOr<bool> Scrub::check(const lmdb::FileState& state, size_t bytes, Fi
     const size_t tree = position_.tree;
     absl::StatusOr<bool> done = position_.advance(state, bytes, [&](auto& cursor, std::string_view stored) {
       found_ += lmdb::Digest::of(tree, cursor.key(), stored);
-      if (!state.has_checksums || lmdb::verify_record(tree, cursor.key(), stored)) return absl::OkStatus();
+      if (lmdb::verify_record(tree, cursor.key(), stored)) return absl::OkStatus();
       if (RevisionKey id; !lmdb::has_repairable_values(tree) || !parse_revision_key(cursor.key(), id))
         return lmdb::damaged_record(tree, cursor.key(), cursor.page());
       (tree == lmdb::kKeyTree ? findings.records : findings.chunks).emplace_back(cursor.key());
       return absl::OkStatus();
     });
     if (!done.value_or(false)) return done;
-    if (state.has_checksums) RETURN_IF_ERROR(lmdb::compare_digests(tree, found_, state.digests[tree]));
+    RETURN_IF_ERROR(lmdb::compare_digests(tree, found_, state.digests[tree]));
     found_ = {};
   }
   RETURN_IF_ERROR(lmdb::check_page_count(state));
@@ -71,11 +71,9 @@ void PackedCopy::on_change(size_t tree, std::string_view key, const lmdb::Digest
 
 absl::Status PackedCopy::copy(const lmdb::FileState& state, size_t bytes, LmdbWriter& writer) {
   const auto put = [&](size_t tree, const lmdb::TreeCursor& cursor, std::string_view stored) {
-    if (state.has_checksums && stored.size() < lmdb::kChecksumBytes)
-      return lmdb::damaged_record(tree, cursor.key(), cursor.page());
-    const size_t size = stored.size() - (state.has_checksums ? lmdb::kChecksumBytes : 0);
-    writer.put_in_tree(tree, cursor.key(), stored.substr(0, size),
-                       state.has_checksums ? std::optional(lmdb::load<uint32_t>(stored.data() + size)) : std::nullopt);
+    if (stored.size() < lmdb::kChecksumBytes) return lmdb::damaged_record(tree, cursor.key(), cursor.page());
+    const size_t size = stored.size() - lmdb::kChecksumBytes;
+    writer.put_in_tree(tree, cursor.key(), stored.substr(0, size), lmdb::load<uint32_t>(stored.data() + size));
     return absl::OkStatus();
   };
   std::array<std::optional<lmdb::TreeCursor>, lmdb::kTreeCount> cursors;
@@ -108,9 +106,7 @@ absl::StatusOr<bool> PackedCopy::step(const lmdb::FileState& state, size_t bytes
   if (position_.tree < lmdb::kTreeCount) return false;
   const lmdb::FileState& copied = target_->state();
   for (size_t tree = 0; tree < lmdb::kTreeCount && !mutant("backend.copy_misses_changes"); ++tree)
-    RETURN_IF_ERROR(state.has_checksums
-                        ? lmdb::compare_digests(tree, copied.digests[tree], state.digests[tree])
-                        : lmdb::compare_digests(tree, {copied.trees[tree].entries}, {state.trees[tree].entries}));
+    RETURN_IF_ERROR(lmdb::compare_digests(tree, copied.digests[tree], state.digests[tree]));
   return true;
 }
 

@@ -42,8 +42,7 @@ absl::Status check_count_of_pages(const lmdb::TreeCursor& cursor, const lmdb::Fi
                                   std::string_view key) {
   if (!cursor.has_spare_pages() || cursor.key() != key) return absl::OkStatus();
   // If the value is damaged, it is its size that is wrong, and not the count.
-  if (std::string_view stored = cursor.value_in_map(); state.has_checksums && !lmdb::verify_record(tree, key, stored))
-    return absl::OkStatus();
+  if (std::string_view stored = cursor.value_in_map(); !lmdb::verify_record(tree, key, stored)) return absl::OkStatus();
   uint64_t pages = 0;
   lmdb::TreeCursor all(state.pages, state.trees[tree]);
   all.on_pages = [&](uint64_t, uint64_t count) { pages += count; };
@@ -71,7 +70,7 @@ std::optional<std::string_view> LmdbWriter::find(size_t tree, std::string_view k
   OpenTree* const opened = open(tree);
   if (opened == nullptr) return std::nullopt;
   if (!mutant("backend.writer_trusts_its_pages")) damage_ = opened->committed.check_for_write(key);
-  if (!failed() && env_.state().has_checksums) damage_ = check_pages_are_own(opened->committed, tree, key);
+  if (!failed()) damage_ = check_pages_are_own(opened->committed, tree, key);
   if (!failed()) damage_ = check_count_of_pages(opened->committed, env_.state(), tree, key);
   if (failed()) return std::nullopt;
   MDB_val at = to_val(key), stored;
@@ -97,15 +96,12 @@ void LmdbWriter::put_in_tree(size_t tree, std::string_view key, std::string_view
     if (const auto old = find(tree, key)) change -= lmdb::Digest::of(tree, key, *old);
     if (failed()) return;
   }
-  const bool has_checksums = env_.state().has_checksums;
-  MDB_val at = to_val(key), room{value.size() + (has_checksums ? lmdb::kChecksumBytes : 0), nullptr};
+  MDB_val at = to_val(key), room{value.size() + lmdb::kChecksumBytes, nullptr};
   error_ = mdb_cursor_put(opened->cursor, &at, &room, MDB_RESERVE | (appends ? MDB_APPEND : 0));
   if (error_ != 0) return;
   char* const behind = std::ranges::copy(value, static_cast<char*>(room.mv_data)).out;
-  if (has_checksums) {
-    const uint32_t sum = checksum ? *checksum : lmdb::record_checksum(tree, key, value);
-    std::memcpy(behind, &sum, sizeof sum);
-  }
+  const uint32_t sum = checksum ? *checksum : lmdb::record_checksum(tree, key, value);
+  std::memcpy(behind, &sum, sizeof sum);
   if (appends) opened->last_key.assign(key);
   count(tree, key, change += lmdb::Digest::of(tree, key, to_view(room)));
 }
@@ -122,8 +118,7 @@ std::optional<std::string> LmdbWriter::find_long(const std::string& place) {
   std::optional<std::string_view> entry = find(lmdb::kLongKeysTree, place);
   if (!entry) return std::nullopt;
   std::string_view key, value;
-  if ((!env_.state().has_checksums || lmdb::verify_record(lmdb::kLongKeysTree, place, *entry)) &&
-      lmdb::split_long_entry(*entry, key, value))
+  if (lmdb::verify_record(lmdb::kLongKeysTree, place, *entry) && lmdb::split_long_entry(*entry, key, value))
     return std::string(*entry);
   damage_ = lmdb::damaged_record(lmdb::kLongKeysTree, place, open(lmdb::kLongKeysTree)->committed.page());
   return std::nullopt;
@@ -162,7 +157,7 @@ void LmdbWriter::erase(Bucket bucket, std::string_view key) {
 void LmdbWriter::repair(Bucket bucket, std::string_view key, std::string_view value) {
   const auto tree = static_cast<size_t>(bucket);
   std::optional<std::string_view> stored = find(tree, key);
-  if (!stored || !env_.state().has_checksums || lmdb::verify_record(tree, key, *stored)) return;
+  if (!stored || lmdb::verify_record(tree, key, *stored)) return;
   mark<"backend.record_repaired">();
   put_in_tree(tree, key, value);
 }

@@ -1,9 +1,12 @@
 // Damages every part of an LMDB file in turn. No read may return a wrong record, and the scrubber must find whatever a
 // read could run into (docs/decisions/0096).
+#include <lmdb.h>
+
 #include <map>
 
 #include "backend/database_file.h"
 #include "backend/lmdb_engine.h"
+#include "backend/lmdb_state.h"
 #include "backend/lmdb_tree.h"
 #include "base/log.h"
 #include "base/random.h"
@@ -248,20 +251,25 @@ TEST_F(LmdbDamageTest, SweepsSeeTheCommitsBetweenTheirSteps) {
   EXPECT_TRUE(engine->damage().empty());
 }
 
-TEST_F(LmdbDamageTest, FileOfAnEarlyVersionGetsChecksums) {
-  options.with_checksums = false;
-  create();
-  options.with_checksums = true;
-  auto engine = *open();
-  EXPECT_FALSE(engine->has_checksums());
-  put(*engine, 100, 30);
-  ASSERT_EQ(engine->defragment(), absl::OkStatus());
-  engine.reset();
-  engine = *open();
-  EXPECT_TRUE(engine->has_checksums());
-  EXPECT_EQ(read_all(*engine), 0u);
-  write(env::read_file(files, options.path, 1 << 30)->find(records[key_of(40)]), "!");
-  EXPECT_EQ(read_all(*engine), 1u);
+// It must not count as corrupt, or the member would replace it.
+TEST_F(LmdbDamageTest, FileWithoutChecksumsIsRefusedAndKept) {
+  MDB_env* env = nullptr;
+  ASSERT_EQ(mdb_env_create(&env), 0);
+  mdb_env_set_maxdbs(env, lmdb::kTreeCount);
+  ASSERT_EQ(mdb_env_open(env, options.path.c_str(), MDB_NOSUBDIR, 0600), 0);
+  for (size_t tree = 0; tree < lmdb::kTreeCount; ++tree) {
+    MDB_txn* txn = nullptr;
+    MDB_dbi dbi = 0;
+    ASSERT_EQ(mdb_txn_begin(env, nullptr, 0, &txn), 0);
+    ASSERT_EQ(mdb_dbi_open(txn, std::string(lmdb::tree_name(tree)).c_str(), MDB_CREATE, &dbi), 0);
+    ASSERT_EQ(mdb_txn_commit(txn), 0);
+  }
+  mdb_env_close(env);
+  const std::string before = *env::read_file(files, options.path, 1 << 30);
+  const absl::Status status = open().status();
+  EXPECT_TRUE(absl::IsFailedPrecondition(status) && !is_damage(status)) << status;
+  EXPECT_NE(status.message().find("0.1.0"), std::string::npos) << status;
+  EXPECT_EQ(*env::read_file(files, options.path, 1 << 30), before);
 }
 
 }  // namespace
