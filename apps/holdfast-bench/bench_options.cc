@@ -5,6 +5,7 @@
 #include "absl/strings/str_split.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "cli/flags.h"
 #include "fmt/format.h"
 
@@ -29,21 +30,13 @@ constexpr std::pair<std::string_view, Operation> kOperations[] = {
 
 // Parses host:port, with or without http:// or https://.
 absl::Status set_endpoint(std::string_view text, BenchOptions& options) {
-  if (const size_t end = text.find("://"); end != std::string_view::npos) {
-    const std::string scheme = ascii_lower(text.substr(0, end));
-    if (scheme != "http" && scheme != "https")
-      return invalid_argument("the scheme of --endpoint must be http or https");
-    if (scheme == "https" && !options.tls) options.tls.emplace();
-    text.remove_prefix(end + 3);
-  }
-  const size_t colon = text.rfind(':');
-  const uint64_t port = cli::parse_uint(text.substr(colon + 1), 10).value_or(0);
-  if (colon == std::string_view::npos || colon == 0 || port < 1 || port > UINT16_MAX)
+  const Url url = split_url(text);
+  if (!url.scheme.empty() && !url.is_http()) return invalid_argument("the scheme of --endpoint must be http or https");
+  if (url.is_tls() && !options.tls) options.tls.emplace();
+  options.address = url.hostname() == "localhost" ? "127.0.0.1" : url.hostname();
+  options.port = url.port_number().value_or(0);
+  if (options.address.empty() || options.port == 0)
     return invalid_argument("--endpoint must be ADDRESS:PORT with a port from 1 to 65535");
-  std::string_view host = text.substr(0, colon);
-  if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
-  options.address = host == "localhost" ? "127.0.0.1" : std::string(host);
-  options.port = static_cast<uint16_t>(port);
   return absl::OkStatus();
 }
 

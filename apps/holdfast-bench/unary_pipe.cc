@@ -193,7 +193,7 @@ void UnaryPipeProtocol::on_headers(const Frame& frame) {
     if (left == 0 && !(flags & NGHTTP2_HD_INFLATE_EMIT)) break;
   }
   if (!(frame.flags & NGHTTP2_FLAG_END_STREAM)) return;
-  if (status != "0") return fail(fmt::format("a call failed with status {}: {}", status, grpc::percent_decode(text)));
+  if (status != "0") return fail(fmt::format("a call failed with status {}: {}", status, percent_decode(text)));
   Call* call = find(frame.stream);
   if (call == nullptr) return fail("an answer to no call");
   if (call->message_bytes < grpc::MessageReader::kPrefixBytes) return fail("an answer without a message");

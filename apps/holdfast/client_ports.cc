@@ -39,7 +39,7 @@ net::TlsServerOptions tls_settings(const config::ServerConfig& config, const con
 
 absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logger& log, const config::TlsFiles& given,
                                                    net::SelfSignedUse use, const std::string& directory,
-                                                   const std::vector<config::Url>& listen_urls, int64_t unix_seconds,
+                                                   const std::vector<Url>& listen_urls, int64_t unix_seconds,
                                                    uint64_t years) {
   if (!given.auto_tls) return given;
   if (!given.empty()) {
@@ -62,7 +62,7 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
   if (*has_certificate && *has_key) return made;
   RETURN_IF_ERROR(files.create_directories(directory));
   std::vector<std::string> hosts;
-  for (const config::Url& url : listen_urls) hosts.push_back(url.hostname());
+  for (const Url& url : listen_urls) hosts.push_back(url.hostname());
   const net::PemPair pair = net::make_self_signed(hosts, use, unix_seconds, static_cast<int64_t>(years));
   log.warn("automatically generate certificates", {{"validity-years", years}});
   RETURN_IF_ERROR(os::write_private_file(made.cert_file, pair.certificate));
@@ -75,9 +75,9 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
 namespace {
 
 // TLS-09.
-std::string address_of(const config::Url& url) { return url.is_unix() ? url.socket_path() : url.host; }
+std::string address_of(const Url& url) { return url.is_unix() ? url.socket_path() : url.host; }
 
-void add_url(const config::ServerConfig& config, const config::TlsFiles& tls, const config::Url& url, Port& port) {
+void add_url(const config::ServerConfig& config, const config::TlsFiles& tls, const Url& url, Port& port) {
   port.secure = port.secure || url.is_tls();
   port.insecure = port.insecure || !url.is_tls();
   if (url.is_tls()) {
@@ -87,7 +87,7 @@ void add_url(const config::ServerConfig& config, const config::TlsFiles& tls, co
   if (port.secure && port.insecure) port.options.plain_text_beside_tls = net::ListenerOptions::PlainText::served;
 }
 
-absl::Status check_certificates(const config::TlsFiles& tls, const config::Url& url, Logger& log) {
+absl::Status check_certificates(const config::TlsFiles& tls, const Url& url, Logger& log) {
   if (url.is_tls() && tls.empty())
     return invalid_argument(fmt::format(
         "TLS key/cert (--cert-file, --key-file) must be provided for client url {} with HTTPS scheme", url.text()));
@@ -108,13 +108,13 @@ absl::Status check_certificates(const config::TlsFiles& tls, const config::Url& 
   return absl::OkStatus();
 }
 
-Port* find(std::vector<Port>& ports, const config::Url& url) {
+Port* find(std::vector<Port>& ports, const Url& url) {
   const auto it =
       std::find_if(ports.begin(), ports.end(), [&](const Port& port) { return port.address == address_of(url); });
   return it == ports.end() ? nullptr : &*it;
 }
 
-absl::Status add(const config::ServerConfig& config, const config::TlsFiles& tls, const config::Url& url,
+absl::Status add(const config::ServerConfig& config, const config::TlsFiles& tls, const Url& url,
                  std::vector<Port>& ports) {
   Port* port = find(ports, url);
   if (port == nullptr) {
@@ -135,7 +135,7 @@ absl::Status remove_socket_file(env::FileSystem& files, const net::ListenerOptio
   return status.code() == absl::StatusCode::kNotFound ? absl::OkStatus() : status;
 }
 
-absl::StatusOr<Port> port_of(const config::ServerConfig& config, const config::Url& url) {
+absl::StatusOr<Port> port_of(const config::ServerConfig& config, const Url& url) {
   Port port;
   port.address = address_of(url);
   if (url.is_unix()) {
@@ -155,15 +155,15 @@ absl::StatusOr<Port> port_of(const config::ServerConfig& config, const config::U
 absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& config, const config::TlsFiles& tls,
                                                Logger& log) {
   for (const auto* urls : {&config.listen_client_urls, &config.listen_client_http_urls})
-    for (const config::Url& url : *urls) RETURN_IF_ERROR(check_certificates(tls, url, log));
+    for (const Url& url : *urls) RETURN_IF_ERROR(check_certificates(tls, url, log));
 
   std::vector<Port> ports;
-  for (const config::Url& url : config.listen_client_urls) RETURN_IF_ERROR(add(config, tls, url, ports));
+  for (const Url& url : config.listen_client_urls) RETURN_IF_ERROR(add(config, tls, url, ports));
   if (config.listen_client_http_urls.empty()) return ports;
 
   for (Port& port : ports) port.http = false;
   std::vector<Port> http_ports;
-  for (const config::Url& url : config.listen_client_http_urls) {
+  for (const Url& url : config.listen_client_http_urls) {
     if (find(ports, url) != nullptr)
       return invalid_argument(fmt::format(
           "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {}", url.text()));
@@ -178,7 +178,7 @@ absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& confi
 
 absl::StatusOr<std::vector<Port>> metrics_ports(const config::ServerConfig& config, const config::TlsFiles& tls) {
   std::vector<Port> ports;
-  for (const config::Url& url : config.listen_metrics_urls) {
+  for (const Url& url : config.listen_metrics_urls) {
     if (url.is_tls() && tls.empty())
       return invalid_argument("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url");
     RETURN_IF_ERROR(add(config, tls, url, ports));

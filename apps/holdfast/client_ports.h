@@ -29,7 +29,7 @@ net::TlsServerOptions tls_settings(const config::ServerConfig& config, const con
 // and key.pem in `directory`, which are created unless both exist. Otherwise returns the given ones.
 absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logger& log, const config::TlsFiles& given,
                                                    net::SelfSignedUse use, const std::string& directory,
-                                                   const std::vector<config::Url>& listen_urls, int64_t unix_seconds,
+                                                   const std::vector<Url>& listen_urls, int64_t unix_seconds,
                                                    uint64_t years);
 
 struct Port {
@@ -47,7 +47,7 @@ struct Port {
 absl::Status remove_socket_file(env::FileSystem& files, const net::ListenerOptions& options);
 
 // Returns the port of a listen URL, without TLS. Returns InvalidArgument if the port number is invalid.
-absl::StatusOr<Port> port_of(const config::ServerConfig& config, const config::Url& url);
+absl::StatusOr<Port> port_of(const config::ServerConfig& config, const Url& url);
 
 // Returns the ports for --listen-client-urls and --listen-client-http-urls. `tls` is config.client_tls, or the
 // certificates that --auto-tls created. URLs with the same address share a port, which then accepts both TLS and plain

@@ -55,7 +55,7 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   member.initial_cluster_token = config.initial_cluster_token;
   if (!config.discovery.endpoints.empty()) {
     // Contains only this member until discovery has found the others.
-    member.initial_cluster = {{config.name, config::url_texts(config.initial_advertise_peer_urls)}};
+    member.initial_cluster = {{config.name, url_texts(config.initial_advertise_peer_urls)}};
     member.initial_cluster_token = config.discovery.token;
   }
   const config::ClusterState state = config.resolved.cluster_state;
@@ -85,8 +85,8 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
     member.first_prefix_rules = *text;
   }
   member.leader_priority = config.leader_priority;
-  member.advertise_peer_urls = config::url_texts(config.initial_advertise_peer_urls);
-  member.advertise_client_urls = config::url_texts(config.advertise_client_urls);
+  member.advertise_peer_urls = url_texts(config.initial_advertise_peer_urls);
+  member.advertise_client_urls = url_texts(config.advertise_client_urls);
   member.strict_reconfig_check = config.strict_reconfig_check;
   member.max_learners = static_cast<int>(config.max_learners);
   member.restore_from_backup = config.restore_from_backup;
@@ -221,7 +221,7 @@ size_t json_bytes_max(const config::ServerConfig& config) {
   return (config.max_request_bytes + kGrpcOverheadBytes) / 3 * 4 + kGrpcOverheadBytes;
 }
 
-absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::ServerConfig& config, const config::Url& url,
+absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::ServerConfig& config, const Url& url,
                                                             const config::TlsFiles& files) {
   auto port = port_of(config, url);
   if (!port.ok()) return port.status();
@@ -308,8 +308,10 @@ absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env
   if (!cluster.ok()) return failed(message(cluster.status()));
   settings.initial_cluster = *std::move(cluster);
   // Certificates of public authorities contain the domain.
-  if (text->find("https://") != std::string::npos && config.peer_tls.trusted_ca_file.empty())
-    peer_tls_name = config.discovery.srv_domain;
+  for (const auto& [name, urls] : settings.initial_cluster)
+    for (const std::string& url : urls)
+      if (split_url(url).is_tls() && config.peer_tls.trusted_ca_file.empty())
+        peer_tls_name = config.discovery.srv_domain;
   return absl::OkStatus();
 }
 

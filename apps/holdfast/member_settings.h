@@ -42,7 +42,7 @@ struct PeerDialling {
 // Options of the transport to the peers. Received snapshots are stored in the member's snapshot directory.
 peer::TransportSettings transport_settings(const config::ServerConfig& config, const startup::MemberConfig& member,
                                            const config::TlsFiles& tls, const PeerDialling& dialling, Logger& log);
-absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::ServerConfig& config, const config::Url& url,
+absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::ServerConfig& config, const Url& url,
                                                             const config::TlsFiles& tls);
 http::HttpOptions peer_http_settings(const config::ServerConfig& config);
 // Largest request body of the JSON gateway in bytes. Base64 makes a message a third longer.

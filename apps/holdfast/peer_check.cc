@@ -298,7 +298,7 @@ class PeerCheck {
     const auto choose = grpc::choose_protocol({.http = &arrivals, .http_options = peer_http_settings(config_)});
     const auto tls = tls_.auto_tls ? make_certificate() : tls_;
     if (!tls.ok()) return false;
-    for (const config::Url& url : config_.listen_peer_urls) {
+    for (const Url& url : config_.listen_peer_urls) {
       auto options = peer_listener_settings(config_, url, *tls);
       if (!options.ok() || url.is_unix()) return false;
       options->reuse_port = false;
@@ -335,7 +335,7 @@ class PeerCheck {
 
   // Peers may have other settings than this member, so a failure counts only if they couldn't all be tried.
   void check_own_handshakes(bool peers_work) {
-    const auto listen_url = std::ranges::find_if(config_.listen_peer_urls, &config::Url::is_tls);
+    const auto listen_url = std::ranges::find_if(config_.listen_peer_urls, &Url::is_tls);
     if (listen_url == config_.listen_peer_urls.end()) return;
     const auto options = peer_listener_settings(config_, *listen_url, tls_);
     if (!options.ok()) return;
@@ -360,7 +360,7 @@ class PeerCheck {
   std::vector<std::string> own_urls() const {
     if (!listed_urls_.empty()) return listed_urls_;
     const auto self = std::ranges::find(task_.members, task_.self, &MemberRecord::id);
-    return self != task_.members.end() ? self->peer_urls : config::url_texts(config_.initial_advertise_peer_urls);
+    return self != task_.members.end() ? self->peer_urls : url_texts(config_.initial_advertise_peer_urls);
   }
 
   const config::ServerConfig& config_;

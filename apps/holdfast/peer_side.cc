@@ -31,7 +31,7 @@ PeerSide::PeerSide(const config::ServerConfig& config, const startup::MemberConf
 }
 
 absl::Status PeerSide::bind() {
-  for (const config::Url& url : config_.listen_peer_urls) {
+  for (const Url& url : config_.listen_peer_urls) {
     auto options = peer_listener_settings(config_, url, tls_);
     if (!options.ok()) return options.status();
     options->memory = &parts_.memory;

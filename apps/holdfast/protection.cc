@@ -11,7 +11,7 @@ namespace holdfast::app {
 
 namespace {
 
-bool is_local(const config::Url& url) { return url.is_unix() || config::is_loopback_host(url.hostname()); }
+bool is_local(const Url& url) { return url.is_unix() || is_loopback_host(url.hostname()); }
 
 // An empty name allows each certificate without a common name.
 bool restricts_names(const config::TlsFiles& tls) {
@@ -25,11 +25,11 @@ struct PortProtection {
 };
 
 // Describes the weakest of the URLs.
-PortProtection protection_of(const std::vector<config::Url>& urls, const config::TlsFiles& tls) {
-  const auto is_remote_and_plain = [](const config::Url& url) { return !url.is_tls() && !is_local(url); };
+PortProtection protection_of(const std::vector<Url>& urls, const config::TlsFiles& tls) {
+  const auto is_remote_and_plain = [](const Url& url) { return !url.is_tls() && !is_local(url); };
   if (std::ranges::any_of(urls, is_remote_and_plain)) return {.how = "no TLS", .is_exposed = true};
-  if (std::ranges::none_of(urls, &config::Url::is_tls)) return {.how = "no TLS, on this machine only"};
-  const std::string but = std::ranges::all_of(urls, &config::Url::is_tls) ? "" : ", and no TLS on this machine";
+  if (std::ranges::none_of(urls, &Url::is_tls)) return {.how = "no TLS, on this machine only"};
+  const std::string but = std::ranges::all_of(urls, &Url::is_tls) ? "" : ", and no TLS on this machine";
   const bool is_remote = !std::ranges::all_of(urls, is_local);
   const bool names_some = restricts_names(tls);
   if (tls.auto_tls && tls.empty())
@@ -59,12 +59,12 @@ bool peers_trust_clients(const config::ServerConfig& config, env::FileSystem& fi
 }  // namespace
 
 Protection describe_protection(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files) {
-  std::vector<config::Url> client_urls = config.listen_client_urls;
+  std::vector<Url> client_urls = config.listen_client_urls;
   client_urls.insert(client_urls.end(), config.listen_client_http_urls.begin(), config.listen_client_http_urls.end());
   const config::TlsFiles &client_tls = config.client_tls, &peer_tls = config.peer_tls;
   const PortProtection clients = protection_of(client_urls, client_tls);
   PortProtection peers = protection_of(config.listen_peer_urls, peer_tls);
-  if (!peers.is_exposed && std::ranges::any_of(config.listen_peer_urls, &config::Url::is_tls) &&
+  if (!peers.is_exposed && std::ranges::any_of(config.listen_peer_urls, &Url::is_tls) &&
       peers_trust_clients(config, files))
     peers = {.how = "mutual TLS, but it trusts the clients' CA",
              .is_exposed = !std::ranges::all_of(config.listen_peer_urls, is_local)};
@@ -72,7 +72,7 @@ Protection describe_protection(const config::ServerConfig& config, UsersAndRoles
   std::vector<std::string> safe, open;
   // With passwords, a client needs no certificate. With --client-cert-auth, any certificate names a user.
   const bool logins_suffice = users == UsersAndRoles::on && !client_tls.client_cert_auth && !client_tls.empty() &&
-                              std::ranges::all_of(client_urls, &config::Url::is_tls);
+                              std::ranges::all_of(client_urls, &Url::is_tls);
   (clients.needs_certificate || logins_suffice ? safe : open).push_back(fmt::format("client port ({})", clients.how));
   (peers.needs_certificate ? safe : open).push_back(fmt::format("peer port ({})", peers.how));
   if (!config.listen_metrics_urls.empty()) {

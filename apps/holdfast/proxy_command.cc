@@ -164,7 +164,7 @@ proxy::GrpcProxy::Options proxy_options(ProxySettings s, const limits::Limits& l
 // Replaces a host name by its address. Like Go, it prefers IPv4, and listens everywhere if there is no host.
 void resolve_listen_address(std::string& host) {
   if (host.empty()) host = "0.0.0.0";
-  if (config::is_ip_address(host)) return;
+  if (is_ip_address(host)) return;
   const std::vector<std::string> addresses = required(net::SystemNameResolver().addresses(host));
   for (const std::string& address : addresses) {
     host = address;
@@ -175,10 +175,10 @@ void resolve_listen_address(std::string& host) {
 // Returns the port for clients, and then that for metrics.
 std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, Logger& log) {
   config::ServerConfig config = s.server;
-  require_ok(config::split_host_port(s.listen_address).status());
+  require_ok(split_host_port(s.listen_address).status());
   const bool secure = config.client_tls.auto_tls || !config.client_tls.empty();
   config.listen_client_urls = {{secure ? "https" : "http", s.listen_address}};
-  if (!s.metrics_url.empty()) config.listen_metrics_urls = required(config::parse_urls(s.metrics_url));
+  if (!s.metrics_url.empty()) config.listen_metrics_urls = required(parse_urls(s.metrics_url));
   os::PosixFileSystem files;
   const config::TlsFiles tls = required(self_signed_files(
       files, log, config.client_tls, net::SelfSignedUse::server, s.data_dir + "/fixtures/proxy",

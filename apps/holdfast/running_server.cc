@@ -327,7 +327,7 @@ absl::Status RunningServer::open_peer_side() {
       std::make_unique<PeerSide>(config_, w.settings, *std::move(tls), w.dialling,
                                  PeerSide::Parts{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections,
                                                  w.client_connections, w.limits.lease_connections, w.io.size() / 2});
-  log_.info("configuring peer listeners", {{"listen-peer-urls", config::url_texts(config_.listen_peer_urls)}});
+  log_.info("configuring peer listeners", {{"listen-peer-urls", url_texts(config_.listen_peer_urls)}});
   absl::Status bound = w.peers->bind();
   if (!bound.ok()) log_.error("creating peer listener failed", {{"error", message(bound)}});
   return bound;
@@ -517,7 +517,7 @@ absl::Status RunningServer::check_for_corruption() {
 
 // Creates the certificates if --auto-tls is set.
 absl::Status RunningServer::find_certificates() {
-  std::vector<config::Url> urls = config_.listen_client_urls;
+  std::vector<Url> urls = config_.listen_client_urls;
   urls.insert(urls.end(), config_.listen_client_http_urls.begin(), config_.listen_client_http_urls.end());
   auto files = self_signed_files(parts_->files, log_, config_.client_tls, net::SelfSignedUse::server,
                                  config_.data_dir + "/fixtures/client", urls, clock_.unix_nanoseconds() / 1'000'000'000,
@@ -531,7 +531,7 @@ absl::Status RunningServer::find_certificates() {
 // until the member is ready.
 absl::Status RunningServer::bind_client_ports() {
   Parts& w = *parts_;
-  log_.info("configuring client listeners", {{"listen-client-urls", config::url_texts(config_.listen_client_urls)}});
+  log_.info("configuring client listeners", {{"listen-client-urls", url_texts(config_.listen_client_urls)}});
   RETURN_IF_ERROR(find_certificates());
   auto ports = client_ports(config_, w.client_tls, log_);
   if (!ports.ok()) return ports.status();

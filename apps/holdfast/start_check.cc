@@ -110,7 +110,7 @@ class StartCheck {
   }
 
   void check_ports() {
-    for (const config::Url& url : config_.listen_peer_urls)
+    for (const Url& url : config_.listen_peer_urls)
       if (auto options = peer_listener_settings(config_, url, peer_tls_); report_.expect(options.status()))
         check_port("peers", url.is_unix() ? url.socket_path() : url.host, *options, peer_tls_);
     if (auto ports = client_ports(config_, client_tls_, report_); report_.expect(ports.status()))
@@ -143,9 +143,9 @@ class StartCheck {
     check_certificates("peers", peer_tls_, config_.initial_advertise_peer_urls, {});  // check_peers() tries the names
   }
 
-  void check_certificates(std::string_view use, const config::TlsFiles& tls, const std::vector<config::Url>& urls,
-                          const std::vector<config::Url>& named) {
-    if (std::ranges::none_of(urls, &config::Url::is_tls)) return report_.good(fmt::format("{} don't use TLS", use));
+  void check_certificates(std::string_view use, const config::TlsFiles& tls, const std::vector<Url>& urls,
+                          const std::vector<Url>& named) {
+    if (std::ranges::none_of(urls, &Url::is_tls)) return report_.good(fmt::format("{} don't use TLS", use));
     if (tls.auto_tls) return report_.good(fmt::format("{} get a self-signed certificate", use));
     check_certificate(tls.cert_file, named);
     check_certificate(tls.client_cert_file, {});
@@ -157,7 +157,7 @@ class StartCheck {
 
   // Checks the dates, and that the certificate names the hosts of `urls`. Files that can't be read are reported where
   // they are loaded.
-  void check_certificate(const std::string& path, const std::vector<config::Url>& urls) {
+  void check_certificate(const std::string& path, const std::vector<Url>& urls) {
     const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
     const std::unique_ptr<X509, decltype(&X509_free)> certificate(
         file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr, X509_free);
@@ -172,7 +172,7 @@ class StartCheck {
       report_.warning(fmt::format("{} expires in {} days", path, days));
     else
       report_.good(fmt::format("{} is valid for {} more days", path, days));
-    for (const config::Url& url : urls) {
+    for (const Url& url : urls) {
       const std::string host = url.hostname();
       if (url.is_tls() && !url.is_unix() && !net::carries_name(certificate.get(), host))
         report_.warning(fmt::format("{} doesn't name {}, so it is rejected at {}", path, host, url.text()));

@@ -10,9 +10,9 @@
 #include "absl/strings/str_join.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "cli/command_tree.h"
 #include "config/build_info.h"
-#include "config/url.h"
 #include "fmt/format.h"
 #include "http/http_client.h"
 #include "net/addresses.h"
@@ -38,17 +38,12 @@ struct Settings {
 }
 
 // Parses "host:port", or a URL, of which only host and port matter.
-net::ProxyEndpoint parse_endpoint(std::string text) {
-  if (const size_t scheme = text.find("://"); scheme != std::string::npos) {
-    text.erase(0, scheme + 3);
-    text.erase(std::min(text.find('/'), text.size()));
-  }
-  const auto parts = config::split_host_port(text);
-  uint16_t port = 0;
-  const char* const end = parts.ok() ? parts->port.data() + parts->port.size() : nullptr;
-  if (!parts.ok() || std::from_chars(parts->port.data(), end, port).ptr != end || port == 0)
-    fail(fmt::format("error parsing endpoint {}", go_quote(text)), "An endpoint has the form host:port.");
-  return {parts->host, port};
+net::ProxyEndpoint parse_endpoint(const std::string& text) {
+  const Url url = split_url(text);
+  const uint16_t port = url.port_number().value_or(0);
+  if (port == 0)
+    fail(fmt::format("error parsing endpoint {}", go_quote(url.host)), "An endpoint has the form host:port.");
+  return {url.hostname(), port};
 }
 
 // Returns true if the endpoint has a certificate for `domain` that the trusted CAs have signed.

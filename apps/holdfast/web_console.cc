@@ -4,7 +4,7 @@
 
 #include "apps/console/console_files.h"
 #include "base/text.h"
-#include "config/url.h"
+#include "base/url.h"
 #include "fmt/format.h"
 #include "gateway/http_endpoints.h"
 #include "http/http_replies.h"
@@ -13,14 +13,12 @@ namespace holdfast::app {
 
 WebConsole::WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener,
                        http::HttpHandler& next)
-    : config_(config),
-      on_loopback_(listener.unix_path.empty() && config::is_loopback_host(listener.address)),
-      next_(next) {}
+    : config_(config), on_loopback_(listener.unix_path.empty() && is_loopback_host(listener.address)), next_(next) {}
 
 bool WebConsole::is_enabled_for(const http::HttpRequest& request) const {
   if (config_.explicitly_set.contains("enable-console")) return config_.enable_console;
   // Another host name means a reverse proxy, or DNS rebinding.
-  return on_loopback_ && config::is_loopback_host(gateway::host_name(request.field("host").value_or("")));
+  return on_loopback_ && is_loopback_host(gateway::host_name(request.field("host").value_or("")));
 }
 
 void WebConsole::handle(http::HttpExchangeRef exchange) {
@@ -36,9 +34,8 @@ void WebConsole::handle(http::HttpExchangeRef exchange) {
 
 void log_console_address(const config::ServerConfig& config, const std::vector<Port>& ports, Logger& log) {
   for (const Port& port : ports) {
-    const bool is_enabled = config.explicitly_set.contains("enable-console")
-                                ? config.enable_console
-                                : config::is_loopback_host(port.options.address);
+    const bool is_enabled = config.explicitly_set.contains("enable-console") ? config.enable_console
+                                                                             : is_loopback_host(port.options.address);
     const bool needs_certificate =
         !port.insecure && (config.client_tls.client_cert_auth || !config.client_tls.trusted_ca_file.empty());
     if (is_enabled && config.enable_grpc_gateway && port.http && port.options.unix_path.empty() && !needs_certificate)

@@ -19,7 +19,7 @@
 #include "apps/holdfastctl/http_page.h"
 #include "apps/holdfastutl/du_command.h"
 #include "base/errors.h"
-#include "config/url.h"
+#include "base/url.h"
 #include "fmt/format.h"
 #include "net/resolver.h"
 
@@ -49,8 +49,8 @@ double unix_time() {
   return std::chrono::duration<double>(now).count();
 }
 
-int connect_to(const config::Url& url, env::Duration timeout) {
-  const auto port = static_cast<uint16_t>(cli::parse_uint(url.port(), 10).value_or(0));
+int connect_to(const Url& url, env::Duration timeout) {
+  const uint16_t port = url.port_number().value_or(0);
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(timeout).count();
   const timeval limit{std::max<time_t>(seconds, 1), 0};
   for (const auto& address : net::wait_for_addresses(url.hostname()).value_or(net::Addresses())) {
@@ -66,7 +66,7 @@ int connect_to(const config::Url& url, env::Duration timeout) {
 
 // Returns the days until the server's certificate expires; negative if it has expired. Doesn't verify it, because a
 // client with the wrong CA can see the date, too.
-std::optional<int> certificate_days(const config::Url& url, env::Duration timeout) {
+std::optional<int> certificate_days(const Url& url, env::Duration timeout) {
   if (!url.is_tls() || url.is_unix()) return std::nullopt;
   const int descriptor = connect_to(url, timeout);
   if (descriptor < 0) return std::nullopt;
@@ -104,7 +104,7 @@ absl::Status with_cause(const absl::Status& status) {
 
 // Reads what a member tells without gRPC, and so without a login.
 void read_pages(const client::Options& options, env::Duration timeout, MemberReport& report) {
-  const auto urls = config::parse_urls(report.endpoint);
+  const auto urls = parse_urls(report.endpoint);
   if (!urls.ok()) return;
   report.certificate_days = certificate_days(urls->front(), options.dial_timeout);
   if (!report.answers()) {
@@ -222,7 +222,7 @@ MemberReport probe(CommandContext& session, const client::Options& options, cons
 std::vector<MemberReport> probe_endpoints(CommandContext& session, const client::Options& options) {
   std::vector<MemberReport> given;
   for (const std::string& endpoint : options.endpoints) {
-    const bool has_scheme = endpoint.find("://") != std::string::npos || endpoint.starts_with("unix:");
+    const bool has_scheme = !split_url(endpoint).scheme.empty();
     given.push_back({.endpoint = (has_scheme ? "" : options.tls ? "https://" : "http://") + endpoint});
   }
   for_all(given, [&](MemberReport& report) { report = probe(session, options, report.endpoint); });

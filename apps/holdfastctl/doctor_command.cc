@@ -7,6 +7,7 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/diagnosis.h"
 #include "base/errors.h"
+#include "base/url.h"
 #include "config/settings_report.h"
 #include "fmt/format.h"
 #include "http/gzip.h"
@@ -34,7 +35,7 @@ std::vector<std::string> protection_lines(const ClusterReport& report) {
   if (!report.error.ok()) return {};
   std::map<std::string, std::vector<std::string>> members;
   for (const MemberReport& member : report.members) {
-    const auto is_plain = [](const std::string& url) { return url.starts_with("http://"); };
+    const auto is_plain = [](const std::string& url) { return split_url(url).scheme == "http"; };
     const std::string unknown = std::ranges::any_of(member.member.peerurls(), is_plain)
                                     ? "open: peer port (no TLS); not checked: the rest"
                                     : "not checked";

@@ -12,7 +12,7 @@
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
 #include "base/text.h"
-#include "config/url.h"
+#include "base/url.h"
 #include "fmt/format.h"
 
 namespace holdfast::ctl {
@@ -330,7 +330,7 @@ void check_outcome(CommandContext& session, const Replacement& plan, const pb::M
 
 google::protobuf::RepeatedPtrField<std::string> peer_urls_of(const std::string& flag) {
   if (flag.empty()) refuse_arguments("member peer urls not provided", "Give them with --peer-urls=URL[,URL...].");
-  const auto parsed = config::parse_urls(flag);
+  const auto parsed = parse_urls(flag);
   if (!parsed.ok()) throw cli::Exit{cli::kExitError, std::string(message(parsed.status())), ""};
   const std::vector<std::string> urls = absl::StrSplit(flag, ',');
   return {urls.begin(), urls.end()};

@@ -15,6 +15,7 @@
 #include "absl/strings/str_replace.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "client/client.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
@@ -99,7 +100,7 @@ std::vector<std::string> discover(const GlobalOptions& options) {
   if (found.empty()) throw cli::Exit{cli::kExitError, "dns lookup errors: " + errors, ""};
   if (!options.insecure_discovery) {
     std::erase_if(found, [](const std::string& endpoint) {
-      if (!endpoint.starts_with("http://")) return false;
+      if (split_url(endpoint).scheme != "http") return false;
       fmt::print(stderr, "ignoring discovered insecure endpoint {}\n", go_quote(endpoint));
       return true;
     });

@@ -8,6 +8,7 @@
 
 #include "apps/holdfastutl/certificate_folder.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "fmt/format.h"
 
 namespace holdfast::utl {
@@ -35,12 +36,10 @@ void check_name(const std::string& name) {
 
 // Takes a host, with or without the scheme and the port of a URL. Returns it as a certificate has it.
 std::string host_of(const std::string& given) {
-  const size_t scheme = given.find("://");
-  std::string host = ascii_lower(scheme == std::string::npos ? given : given.substr(scheme + 3));
-  if (host.starts_with('['))
-    host = host.substr(1, host.find(']') - 1);
-  else if (std::ranges::count(host, ':') == 1)
-    host.resize(host.find(':'));
+  const Url url = split_url(given);
+  require(url.user.empty() && (url.path.empty() || !url.scheme.empty()),
+          fmt::format("{} is no host name or IP address", go_quote(given)));
+  std::string host = ascii_lower(url.hostname());
   for (const int family : {AF_INET, AF_INET6}) {
     in6_addr address{};
     char text[INET6_ADDRSTRLEN];

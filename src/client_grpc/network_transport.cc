@@ -2,13 +2,13 @@
 
 #include <algorithm>
 #include <cctype>
-#include <charconv>
 #include <chrono>
 #include <utility>
 #include <vector>
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "fmt/format.h"
 
 namespace holdfast::client {
@@ -95,50 +95,33 @@ std::vector<std::string> files_of(const Options& options) {
 }  // namespace
 
 absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoint, const Options& options) {
-  const size_t colon = endpoint.find(':');
-  std::string scheme = ascii_lower(endpoint.substr(0, colon == std::string::npos ? 0 : colon));
-  std::string rest = endpoint;
-  const bool is_unix = scheme == "unix" || scheme == "unixs";
-  if (colon != std::string::npos && endpoint.compare(colon, 3, "://") == 0) {
-    if (!is_unix && scheme != "http" && scheme != "https")
-      return invalid_argument(
-          fmt::format("endpoint \"{}\" has an unknown scheme; use https, http, unixs or unix", endpoint));
-    rest = endpoint.substr(colon + 3);
-  } else if (is_unix) {
-    rest = endpoint.substr(colon + 1);
-  } else {
-    scheme.clear();
-  }
+  const Url url = split_url(endpoint);
+  if (!url.scheme.empty() && !url.is_unix() && !url.is_http())
+    return invalid_argument(
+        fmt::format("endpoint \"{}\" has an unknown scheme; use https, http, unixs or unix", endpoint));
   grpc::GrpcClientOptions client;
   std::string server_name;
-  if (is_unix) {
-    if (rest.empty()) return unusable_endpoint(endpoint);
-    client.unix_path = rest;
-    const std::string file = rest.substr(rest.rfind('/') + 1);
+  if (url.is_unix()) {
+    client.unix_path = url.user + url.socket_path();
+    if (client.unix_path.empty()) return unusable_endpoint(endpoint);
+    const std::string file = client.unix_path.substr(client.unix_path.rfind('/') + 1);
     const auto is_plain = [](unsigned char c) {
       return std::isalnum(c) || c == ':' || c == '.' || c == '-' || c == '_';
     };
     client.authority = !file.empty() && std::all_of(file.begin(), file.end(), is_plain) ? file : "localhost";
     server_name = file.substr(0, file.rfind(':'));
   } else {
-    if (const size_t slash = rest.find('/'); slash != std::string::npos) rest.resize(slash);
-    const size_t port = rest.rfind(':');
-    if (port == std::string::npos) return unusable_endpoint(endpoint);
-    const auto parsed = std::from_chars(rest.data() + port + 1, rest.data() + rest.size(), client.port);
-    if (parsed.ec != std::errc() || parsed.ptr != rest.data() + rest.size()) return unusable_endpoint(endpoint);
+    const std::optional<uint16_t> port = url.port_number();
+    if (!port) return unusable_endpoint(endpoint);
+    client.port = *port;
     // NET-05: without a host, Go connects to this machine.
-    client.authority = port == 0 ? "localhost" + rest : rest;
-    client.address = port == 0 ? "localhost" : rest.substr(0, port);
-    if (const size_t zone = client.address.find("%25"); zone != std::string::npos) client.address.erase(zone + 1, 2);
-    if (client.address.starts_with('[') && client.address.ends_with(']'))
-      client.address = client.address.substr(1, client.address.size() - 2);
-    server_name = client.address;
+    const bool has_host = !url.host.starts_with(':');
+    client.authority = has_host ? url.host : "localhost" + url.host;
+    server_name = client.address = has_host ? url.hostname() : "localhost";
   }
-  const bool must_encrypt = scheme == "https" || scheme == "unixs";
   // In etcd's client, the first endpoint's scheme holds for the others.
-  const bool first_encrypts =
-      !options.endpoints.empty() && ascii_lower(options.endpoints.front()).starts_with("https://");
-  if (must_encrypt || (options.tls && scheme != "http") || (first_encrypts && scheme.empty())) {
+  const bool first_encrypts = !options.endpoints.empty() && split_url(options.endpoints.front()).scheme == "https";
+  if (url.is_tls() || (options.tls && url.scheme != "http") || (first_encrypts && url.scheme.empty())) {
     client.tls = tls_options(options.tls.value_or(TlsOptions()));
     if (client.tls->server_name.empty()) client.tls->server_name = server_name;
   }

@@ -8,12 +8,12 @@ add_custom_target(holdfast_git_sha
 pkg_check_modules(YAML_CPP REQUIRED IMPORTED_TARGET yaml-cpp)
 holdfast_library(config PROFILE cold
   SOURCES build_info.cc command_line.cc config.cc config_file.cc feature_gates.cc flag_table.cc go_values.cc help.cc
-          settings_report.cc unknown_settings.cc url.cc validate.cc
+          settings_report.cc unknown_settings.cc validate.cc
   DEPENDS base env limits membership
   PACKAGES PkgConfig::YAML_CPP)
 add_dependencies(holdfast_config holdfast_git_sha)
 add_dependencies(generated_sources holdfast_git_sha)
 target_include_directories(holdfast_config PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/generated)
-# Programs that need only these files shouldn't load yaml-cpp.
-set_source_files_properties(go_values.cc url.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+# Programs that need only this file shouldn't load yaml-cpp.
+set_source_files_properties(go_values.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 set_source_files_properties(build_info.cc PROPERTIES COMPILE_DEFINITIONS HOLDFAST_VERSION="${PROJECT_VERSION}")

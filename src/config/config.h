@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/url.h"
 #include "config/feature_gates.h"
-#include "config/url.h"
 #include "env/clock.h"
 #include "limits/limit_table.h"
 

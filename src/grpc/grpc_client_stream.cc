@@ -3,6 +3,7 @@
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "grpc/grpc_client_parts.h"
 #include "grpc/http2_fields.h"
 

@@ -88,25 +88,6 @@ std::string percent_encode(std::string_view text) {
   return out;
 }
 
-std::string percent_decode(std::string_view text) {
-  std::string out;
-  out.reserve(text.size());
-  for (size_t i = 0; i < text.size(); ++i) {
-    int high = -1, low = -1;
-    if (text[i] == '%' && i + 2 < text.size()) {
-      high = hex_value(text[i + 1]);
-      low = hex_value(text[i + 2]);
-    }
-    if (high >= 0 && low >= 0) {
-      out += static_cast<char>(high << 4 | low);
-      i += 2;
-    } else {
-      out += text[i];
-    }
-  }
-  return out;
-}
-
 bool is_grpc_content_type(std::string_view value) {
   constexpr std::string_view kBase = "application/grpc";
   if (!value.starts_with(kBase)) return false;

@@ -22,8 +22,6 @@ std::string format_grpc_timeout(env::Duration timeout);
 
 // Encodes grpc-message: '%' and bytes outside ' '..'~' become %XX; invalid UTF-8 becomes U+FFFD.
 std::string percent_encode(std::string_view text);
-// Leaves invalid escapes unchanged.
-std::string percent_decode(std::string_view text);
 
 // Accepts "application/grpc", alone or followed by '+' or ';' and any text.
 bool is_grpc_content_type(std::string_view value);

@@ -9,6 +9,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
+#include "base/url.h"
 #include "fmt/format.h"
 #include "net/addresses.h"
 
@@ -23,20 +24,6 @@ std::optional<ip::address_v6> as_v6(const std::string& text) {
   const ip::address address = ip::make_address(text, error);
   if (error) return std::nullopt;
   return address.is_v6() ? address.to_v6() : ip::make_address_v6(ip::v4_mapped, address.to_v4());
-}
-
-struct HostAndPort {
-  std::string host;
-  std::string port;  // may be empty
-};
-
-HostAndPort split_port(const std::string& text) {
-  const size_t colon = text.rfind(':');
-  const bool has_port = colon != std::string::npos && !text.ends_with(']') && !as_v6(text);
-  HostAndPort parts{has_port ? text.substr(0, colon) : text, has_port ? text.substr(colon + 1) : ""};
-  if (parts.host.starts_with('[') && parts.host.ends_with(']'))
-    parts.host = parts.host.substr(1, parts.host.size() - 2);
-  return parts;
 }
 
 bool is_in_network(const ip::address_v6& address, const std::string& network) {
@@ -56,7 +43,8 @@ bool is_excepted(const std::string& entry, const std::string& host, uint16_t por
   if (entry == "*") return true;
   const auto address = as_v6(host);
   if (entry.find('/') != std::string::npos) return address && is_in_network(*address, entry);
-  const HostAndPort wanted = split_port(entry);
+  const Url url = split_url(entry);
+  const HostPort wanted{url.hostname(), url.port()};
   if (wanted.host.empty() || (!wanted.port.empty() && wanted.port != std::to_string(port))) return false;
   if (address) return as_v6(wanted.host) == address;
   // A leading dot leaves out the domain itself.
@@ -64,36 +52,18 @@ bool is_excepted(const std::string& entry, const std::string& host, uint16_t por
   return host == domain || host.ends_with(domain.starts_with('.') ? domain : '.' + domain);
 }
 
-std::string percent_decoded(std::string_view text) {
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    const bool is_escape =
-        text[i] == '%' && i + 2 < text.size() && absl::ascii_isxdigit(text[i + 1]) && absl::ascii_isxdigit(text[i + 2]);
-    out += is_escape ? static_cast<char>(std::stoi(std::string(text.substr(i + 1, 2)), nullptr, 16)) : text[i];
-    if (is_escape) i += 2;
-  }
-  return out;
-}
-
-std::optional<HttpsProxy> parse_proxy(std::string_view url) {
-  constexpr uint32_t kHttpPort = 80;
+std::optional<HttpsProxy> parse_proxy(std::string_view text) {
+  constexpr uint16_t kHttpPort = 80;
+  const Url url = split_url(text);
+  const std::optional<uint16_t> port = url.port_number(kHttpPort);
+  if (url.hostname().empty() || !port) return std::nullopt;
   HttpsProxy proxy;
-  if (const size_t scheme = url.find("://"); scheme != std::string_view::npos) {
-    proxy.is_plain_http = absl::AsciiStrToLower(std::string(url.substr(0, scheme))) == "http";
-    url.remove_prefix(scheme + 3);
-  }
-  url = url.substr(0, url.find('/'));
-  if (const size_t at = url.rfind('@'); at != std::string_view::npos) {
-    const std::string_view user = url.substr(0, at);
-    proxy.credentials = percent_decoded(user) + (user.find(':') == std::string_view::npos ? ":" : "");
-    url.remove_prefix(at + 1);
-  }
-  const HostAndPort parts = split_port(std::string(url));
-  uint32_t port = kHttpPort;
-  if (parts.host.empty() || (!parts.port.empty() && !absl::SimpleAtoi(parts.port, &port)) || port > UINT16_MAX)
-    return std::nullopt;
-  proxy.host = parts.host;
-  proxy.port = static_cast<uint16_t>(port);
+  proxy.is_plain_http = url.scheme.empty() || url.scheme == "http";
+  if (!url.user.empty())
+    proxy.credentials =
+        percent_decode(url.user.substr(0, url.user.size() - 1)) + (url.user.find(':') == std::string::npos ? ":" : "");
+  proxy.host = url.hostname();
+  proxy.port = *port;
   return proxy;
 }
 

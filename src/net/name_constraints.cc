@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "base/text.h"
+#include "base/url.h"
 #include "net/certificate_names.h"
 
 namespace holdfast::net {
@@ -21,15 +22,11 @@ std::string_view bytes_of(const GENERAL_NAME& name) {
 // Returns the domain of a DNS name, mailbox or URI in lower case; "" if it has no valid one.
 std::string domain_of(const GENERAL_NAME& name) {
   std::string_view text = bytes_of(name);
-  if (name.type == GEN_URI) {
-    const size_t scheme = text.find("://");
-    if (scheme == std::string_view::npos) return "";
-    text.remove_prefix(scheme + 3);
-    text = text.substr(0, text.find_first_of("/?#"));
-  }
+  const Url url = name.type == GEN_URI ? split_url(text) : Url();
+  if (name.type == GEN_URI && url.scheme.empty()) return "";
+  if (name.type == GEN_URI) text = std::string_view(url.host).substr(0, url.host.find(':'));
   if (name.type == GEN_EMAIL && text.find('@') == std::string_view::npos) return "";
-  if (name.type != GEN_DNS) text.remove_prefix(text.rfind('@') + 1);
-  if (name.type == GEN_URI) text = text.substr(0, text.find(':'));
+  if (name.type == GEN_EMAIL) text.remove_prefix(text.rfind('@') + 1);
   const std::string domain = ascii_lower(text);
   const bool is_address = name.type == GEN_URI && (domain.starts_with('[') || is_ip_address(domain));
   const bool is_valid = !domain.starts_with('.') && !domain.ends_with('.') && domain.find("..") == std::string::npos &&

@@ -1,7 +1,8 @@
 #include "peer/dialer.h"
 
-#include <charconv>
 #include <utility>
+
+#include "base/url.h"
 
 namespace holdfast::peer {
 
@@ -19,32 +20,15 @@ std::optional<DialAddress> socket_address(DialAddress address, std::string_view 
 
 }  // namespace
 
-std::optional<DialAddress> parse_address(std::string_view url) {
-  DialAddress address;
-  address.url = url;
-  if (url.starts_with("http://")) {
-    url.remove_prefix(7);
-  } else if (url.starts_with("https://")) {
-    url.remove_prefix(8);
-    address.tls = true;
-  } else if (url.starts_with("unix://")) {
-    return socket_address(std::move(address), url.substr(7));
-  } else if (url.starts_with("unixs://")) {
-    address.tls = true;
-    return socket_address(std::move(address), url.substr(8));
-  } else {
-    return std::nullopt;
-  }
-  while (url.ends_with('/')) url.remove_suffix(1);
-  const size_t colon = url.rfind(':');
-  if (colon == std::string_view::npos || colon == 0) return std::nullopt;
-  const std::string_view port = url.substr(colon + 1);
-  const auto parsed = std::from_chars(port.data(), port.data() + port.size(), address.port);
-  if (parsed.ec != std::errc() || parsed.ptr != port.data() + port.size()) return std::nullopt;
-  address.host = url;
-  std::string_view name = url.substr(0, colon);
-  if (name.starts_with('[') && name.ends_with(']')) name = name.substr(1, name.size() - 2);
-  address.name = name;
+std::optional<DialAddress> parse_address(std::string_view text) {
+  const Url url = split_url(text);
+  DialAddress address{.url = std::string(text), .tls = url.is_tls()};
+  if (url.is_unix()) return socket_address(std::move(address), url.socket_path());
+  const std::optional<uint16_t> port = url.port_number();
+  if (!url.is_http() || !port || url.hostname().empty()) return std::nullopt;
+  address.host = url.host;
+  address.name = url.hostname();
+  address.port = *port;
   return address;
 }
 

@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "fmt/format.h"
 
 namespace holdfast::s3 {
@@ -67,25 +68,14 @@ std::string ServiceUrl::authority() const {
 }
 
 absl::StatusOr<ServiceUrl> parse_service_url(std::string_view text) {
-  // The text isn't repeated, because it may contain a password.
-  const auto malformed = [] {
+  const Url url = split_url(text);
+  const uint16_t port = url.port_number(url.is_tls() ? 443 : 80).value_or(0);
+  const std::string host = url.host.starts_with('[') ? fmt::format("[{}]", url.hostname()) : url.hostname();
+  // The error doesn't repeat the text, which may contain a password.
+  if (!url.is_http() || !url.user.empty() || host.empty() || port == 0 || (!url.path.empty() && url.path[0] != '/') ||
+      !std::ranges::all_of(text, absl::ascii_isgraph))
     return invalid_argument("an endpoint must be https://HOST[:PORT] or http://HOST[:PORT]");
-  };
-  ServiceUrl url{.is_tls = text.starts_with("https://")};
-  if ((!url.is_tls && !text.starts_with("http://")) || !std::ranges::all_of(text, absl::ascii_isgraph))
-    return malformed();
-  text.remove_prefix(text.find("//") + 2);
-  while (text.ends_with('/')) text.remove_suffix(1);
-  url.host = text.substr(0, text.find('/'));
-  url.path = text.substr(url.host.size());
-  uint32_t port = url.is_tls ? 443 : 80;
-  if (const size_t colon = url.host.rfind(':'); colon != std::string::npos && !url.host.ends_with(']')) {
-    if (!absl::SimpleAtoi(url.host.substr(colon + 1), &port) || port == 0 || port > UINT16_MAX) return malformed();
-    url.host.resize(colon);
-  }
-  url.port = static_cast<uint16_t>(port);
-  if (url.host.empty() || url.host.find_first_of("@?#") != std::string::npos) return malformed();
-  return url;
+  return ServiceUrl{url.is_tls(), host, port, url.path.substr(0, url.path.find_last_not_of('/') + 1)};
 }
 
 std::string uri_encode(std::string_view text, Slashes slashes) {

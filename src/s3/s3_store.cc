@@ -10,6 +10,7 @@
 #include "absl/strings/str_replace.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "fmt/format.h"
 
 namespace holdfast::s3 {
@@ -31,16 +32,6 @@ constexpr size_t kNamesMax = 32'000'000, kPagesMax = 100'000, kNameBytesMax = 64
 bool is_plain_name(std::string_view text) {
   return !text.empty() &&
          std::ranges::all_of(text, [](char c) { return absl::ascii_isalnum(c) || c == '-' || c == '.' || c == '_'; });
-}
-
-std::string percent_decoded(std::string_view text) {
-  std::string out;
-  for (; !text.empty(); text.remove_prefix(1)) {
-    const bool is_escape = text.size() >= 3 && text[0] == '%' && hex_value(text[1]) >= 0 && hex_value(text[2]) >= 0;
-    out += is_escape ? static_cast<char>(hex_value(text[1]) * 16 + hex_value(text[2])) : text[0];
-    if (is_escape) text.remove_prefix(2);
-  }
-  return out;
 }
 
 class S3Store final : public backup::ObjectStore {
@@ -287,14 +278,15 @@ absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_bucket(const std::stri
 }  // namespace
 
 absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text) {
-  if (!text.starts_with("s3://"))
+  const Url parts = split_url(text);
+  if (parts.scheme != "s3")
     return invalid_argument("it must be s3://BUCKET/PREFIX, or a directory that begins with / or ./");
-  text.remove_prefix(5);
+  text = parts.path;
   const std::string_view path = text.substr(0, text.find('?'));
-  BucketUrl url{.bucket = std::string(path.substr(0, path.find('/')))};
-  if (!is_plain_name(url.bucket))
+  BucketUrl url{.bucket = parts.host};
+  if (!parts.user.empty() || !is_plain_name(url.bucket) || path.starts_with('#'))
     return invalid_argument("the bucket's name is malformed; another server than AWS is named with ?endpoint=URL");
-  url.prefix = trim(path.substr(url.bucket.size()), "/");
+  url.prefix = trim(path, "/");
   if (!url.prefix.empty()) url.prefix += '/';
   for (const char* odd : {"//", "/./", "/../"})
     if (("/" + url.prefix).find(odd) != std::string::npos)
@@ -310,7 +302,7 @@ absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text) {
           fmt::format("unknown parameter {}; there are endpoint, region, style and ca-file", go_quote(name)));
     if (pair.size() <= name.size() + 1 || !found->second->empty())
       return invalid_argument(fmt::format("the parameter {} needs exactly one value", name));
-    *found->second = percent_decoded(pair.substr(name.size() + 1));
+    *found->second = percent_decode(pair.substr(name.size() + 1));
   }
   if (!url.style.empty() && url.style != "path" && url.style != "host")
     return invalid_argument("the style must be path or host");
@@ -319,7 +311,8 @@ absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text) {
 
 // A mistyped URL must not become a directory on the member's own disk.
 std::string directory_of(const std::string& url) {
-  const std::string path = url.starts_with("file:///") ? url.substr(7) : url;
+  const Url parts = split_url(url);
+  const std::string path = parts.scheme == "file" && parts.user.empty() && parts.host.empty() ? parts.path : url;
   return path.starts_with('/') || path.starts_with("./") || path.starts_with("../") || path == "." ? path : "";
 }
 

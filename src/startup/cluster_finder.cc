@@ -5,6 +5,7 @@
 #include <set>
 
 #include "base/errors.h"
+#include "base/url.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
@@ -65,37 +66,23 @@ absl::Status not_advertised(const MemberConfig& config, const absl::Status& why)
                                          fmt::join(advertised, ","), own, message(why)));
 }
 
-struct HostPort {
-  std::string front;  // "http://"
-  std::string host;   // without brackets
-  std::string port;   // ":2380"
-};
-HostPort split(const std::string& url) {
-  const size_t scheme = url.find("://");
-  const size_t begin = scheme == std::string::npos ? 0 : scheme + 3;
-  const size_t colon = url.rfind(':');
-  HostPort parts{url.substr(0, begin), url.substr(begin, colon - begin),
-                 colon == std::string::npos ? "" : url.substr(colon)};
-  if (parts.host.starts_with('[')) parts.host = parts.host.substr(1, parts.host.size() - 2);
-  return parts;
-}
-
 // Replaces host names by addresses. Keeps "localhost" and unix sockets. Unavailable if a name can't be resolved.
 absl::StatusOr<std::vector<std::string>> resolved(env::NameResolver& names, const std::vector<std::string>& urls) {
   std::vector<std::string> result;
   for (const std::string& url : urls) {
-    const HostPort parts = split(url);
-    if (parts.front.starts_with("unix") || parts.host == "localhost") {
+    const Url parts = split_url(url);
+    if (parts.is_unix() || parts.hostname() == "localhost") {
       result.push_back(url);
       continue;
     }
-    auto addresses = names.addresses(parts.host);
+    auto addresses = names.addresses(parts.hostname());
     if (!addresses.ok())
       return make_status(absl::StatusCode::kUnavailable,
                          fmt::format("failed to resolve \"{}\" ({})", url, message(addresses.status())));
     // Like Go, it prefers IPv4.
     const auto ipv4 = std::ranges::find_if(*addresses, [](const std::string& each) { return !each.starts_with('['); });
-    result.push_back(parts.front + (ipv4 != addresses->end() ? *ipv4 : addresses->front()) + parts.port);
+    result.push_back(
+        fmt::format("{}://{}:{}", parts.scheme, ipv4 != addresses->end() ? *ipv4 : addresses->front(), parts.port()));
   }
   std::sort(result.begin(), result.end());
   return result;

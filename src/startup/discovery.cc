@@ -7,6 +7,7 @@
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
@@ -16,8 +17,7 @@ namespace holdfast::startup {
 namespace {
 
 // Returns "address:port". Prefers an IPv4 address, as Go's ResolveTCPAddr does.
-absl::StatusOr<std::string> resolve(env::NameResolver& names, std::string host, std::string_view port) {
-  if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
+absl::StatusOr<std::string> resolve(env::NameResolver& names, const std::string& host, std::string_view port) {
   auto addresses = names.addresses(host);
   if (!addresses.ok()) return addresses.status();
   const auto v4 = std::find_if(addresses->begin(), addresses->end(),
@@ -30,11 +30,10 @@ absl::StatusOr<std::map<std::string, std::string>> own_addresses(env::NameResolv
                                                                  const std::vector<std::string>& advertised) {
   std::map<std::string, std::string> own;
   for (const std::string& url : advertised) {
-    const std::string host = url.substr(url.find("://") + 3);
-    const size_t colon = host.rfind(':');
-    if (colon == std::string::npos)
-      return failed_precondition(fmt::format("address {}: missing port in address", host));
-    auto address = resolve(names, host.substr(0, colon), host.substr(colon + 1));
+    const Url parts = split_url(url);
+    if (parts.port().empty())
+      return failed_precondition(fmt::format("address {}: missing port in address", parts.socket_path()));
+    auto address = resolve(names, parts.hostname(), parts.port());
     if (!address.ok()) return address.status();
     own[*address] = url;
   }
@@ -69,7 +68,7 @@ absl::StatusOr<std::vector<std::string>> members_from_dns(env::NameResolver& nam
     }
     const std::string url = fmt::format("{}://{}:{}", service.scheme, host, record.port);
     const auto mine = own->find(*address);
-    if (mine != own->end() && !mine->second.starts_with(service.scheme + "://")) {
+    if (mine != own->end() && split_url(mine->second).scheme != service.scheme) {
       last =
           failed_precondition(fmt::format("bootstrap at {} from DNS for {} has scheme mismatch with expected peer {}",
                                           url, service.name, mine->second));

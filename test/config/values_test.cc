@@ -4,7 +4,6 @@
 #include "base/text.h"
 #include "config/feature_gates.h"
 #include "config/go_values.h"
-#include "config/url.h"
 
 namespace holdfast::config {
 namespace {
@@ -65,59 +64,6 @@ TEST(GoValues, DurationText) {
   EXPECT_EQ(go_duration(-3500ms), "-3.5s");
   EXPECT_EQ(go_duration(1h + 1ns), "1h0m0.000000001s");
   EXPECT_EQ(go_duration(env::Duration(INT64_MIN)), "-2562047h47m16.854775808s");
-}
-
-// FLG-09
-TEST(Urls, AreSortedAndUnique) {
-  const auto urls = parse_urls("http://b:2, https://a:1,http://b:2,HTTP://b:1");
-  ASSERT_TRUE(urls.ok());
-  EXPECT_EQ(join_urls(*urls), "http://b:1,http://b:2,https://a:1");
-  EXPECT_TRUE(urls->back().is_tls());
-  EXPECT_EQ(urls->back().hostname(), "a");
-  EXPECT_EQ(urls->back().port(), "1");
-}
-
-TEST(Urls, UnixSockets) {
-  const auto urls = parse_urls("unix://localhost:12345,unixs:///tmp/member.sock");
-  ASSERT_TRUE(urls.ok());
-  EXPECT_EQ(urls->at(0).socket_path(), "localhost:12345");
-  EXPECT_EQ(urls->at(1).socket_path(), "/tmp/member.sock");
-  EXPECT_TRUE(urls->at(1).is_unix());
-  EXPECT_TRUE(urls->at(1).is_tls());
-}
-
-TEST(Urls, Errors) {
-  const auto error = [](const char* text) { return text_of(parse_urls(text).status()); };
-  EXPECT_EQ(error("http://localhost"), "URL address does not have the form \"host:port\": http://localhost");
-  EXPECT_EQ(error("http://localhost:1/x"), "URL must not contain a path: http://localhost:1/x");
-  EXPECT_EQ(error("localhost:2379"), "URL scheme must be http, https, unix, or unixs: localhost:2379");
-  EXPECT_EQ(error("127.0.0.1:2379"), "parse \"127.0.0.1:2379\": first path segment in URL cannot contain colon");
-  EXPECT_EQ(error("http://a:b"), "parse \"http://a:b\": invalid port \":b\" after host");
-  EXPECT_EQ(error(":x"), "parse \":x\": missing protocol scheme");
-  EXPECT_EQ(error("http://a:1,"), "URL scheme must be http, https, unix, or unixs: ");
-  EXPECT_EQ(error("http://[::1:2"), "parse \"http://[::1:2\": missing ']' in host");
-  EXPECT_EQ(error("http://\x01:2"), "parse \"http://\\x01:2\": net/url: invalid control character in URL");
-}
-
-TEST(Urls, HostAndPort) {
-  EXPECT_EQ(split_host_port("[::1]:80")->host, "::1");
-  EXPECT_EQ(split_host_port(":80")->host, "");
-  EXPECT_EQ(text_of(split_host_port("a").status()), "address a: missing port in address");
-  EXPECT_EQ(text_of(split_host_port("::1:80").status()), "address ::1:80: too many colons in address");
-  EXPECT_EQ(text_of(split_host_port("[::1]").status()), "address [::1]: missing port in address");
-  EXPECT_TRUE(is_ip_address("10.0.0.1"));
-  EXPECT_TRUE(is_ip_address("fe80::1"));
-  EXPECT_FALSE(is_ip_address("010.0.0.1"));
-  EXPECT_FALSE(is_ip_address("example.com"));
-}
-
-TEST(Urls, NamedUrls) {
-  const auto named = parse_named_urls("b=http://b:1,a=http://a:2,,a=http://a:1");
-  ASSERT_TRUE(named.ok());
-  ASSERT_EQ(named->size(), 2u);
-  EXPECT_EQ(named->at(0).first, "a");
-  EXPECT_EQ(join_urls(named->at(0).second), "http://a:1,http://a:2");
-  EXPECT_FALSE(parse_named_urls("a").ok());
 }
 
 // FG-01..FG-09

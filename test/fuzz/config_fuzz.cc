@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "base/check.h"
+#include "base/url.h"
 #include "config/command_line.h"
 #include "config/config_file.h"
 #include "config/flag_table.h"
@@ -75,7 +76,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     }
     case 3: {
       (void)parse_log_rotation(input);
-      (void)parse_named_urls(input);
+      (void)holdfast::split_url(input).hostname();
+      (void)holdfast::split_url(input).port_number();
+      (void)holdfast::percent_decode(input);
       FeatureGates gates;
       (void)gates.set(input);
       break;

@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "grpc/grpc_wire.h"
 
 namespace {
@@ -51,7 +52,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   CHECK(read_all(bytes, SIZE_MAX) == read_all(bytes, 1 + data[0]));
 
   std::string encoded = holdfast::grpc::percent_encode(bytes);
-  std::string decoded = holdfast::grpc::percent_decode(encoded);
+  std::string decoded = holdfast::percent_decode(encoded);
   CHECK(holdfast::grpc::percent_encode(decoded) == encoded);
   CHECK(holdfast::decode_base64(holdfast::encode_base64(bytes)) == bytes);
   (void)holdfast::decode_base64(bytes);

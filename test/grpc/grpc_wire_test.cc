@@ -4,6 +4,7 @@
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "http/gzip.h"
 
 namespace holdfast::grpc {
