@@ -55,7 +55,7 @@ class NameResolver {
   virtual absl::StatusOr<std::vector<std::string>> addresses(const std::string& host) = 0;
 
   // Returns the SRV records of `name` ("_service._tcp.domain"), at least one, ordered by priority (lowest first) and
-  // then by weight (highest first). RFC 2782 would choose by weight at random. Errors: NotFound, DataLoss.
+  // then by weight (highest first). RFC 2782 would choose by weight at random. Errors: NotFound.
   struct Service {
     std::string target;  // may end in a dot
     uint16_t port = 0;

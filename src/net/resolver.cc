@@ -1,6 +1,7 @@
 #include "net/resolver.h"
 
 #include <ares.h>
+#include <arpa/nameser.h>
 #include <netdb.h>
 #include <unistd.h>
 
@@ -111,6 +112,9 @@ class Query : public std::enable_shared_from_this<Query> {
     unsplit_host_ = host;
     ask(host, AF_UNSPEC, on_addresses);
   }
+  void find_services(const std::string& name) {
+    if (!finished_) ares_query(channel_, name.c_str(), ns_c_in, ns_t_srv, on_services, this);
+  }
   void find_names(const asio::ip::address& address) {
     if (finished_) return;
     if (address.is_v4())
@@ -126,6 +130,7 @@ class Query : public std::enable_shared_from_this<Query> {
   int status() const { return status_; }
   const Addresses& addresses() const { return addresses_; }
   const std::vector<std::string>& names() const { return names_; }
+  const std::vector<env::NameResolver::Service>& services() const { return services_; }
 
  private:
   using Clock = asio::steady_timer::clock_type;
@@ -166,6 +171,14 @@ class Query : public std::enable_shared_from_this<Query> {
       if (std::ranges::count(query.addresses_, endpoint.address()) == 0) query.addresses_.push_back(endpoint.address());
     }
     if (found != nullptr) ares_freeaddrinfo(found);
+  }
+  static void on_services(void* self, int status, int, unsigned char* response, int size) {
+    ares_srv_reply* found = nullptr;
+    Query& query = finish(self, status == ARES_SUCCESS ? ares_parse_srv_reply(response, size, &found) : status);
+    for (const ares_srv_reply* each = found; each != nullptr; each = each->next)
+      query.services_.push_back(
+          {.target = each->host, .port = each->port, .priority = each->priority, .weight = each->weight});
+    ares_free_data(found);
   }
   static void on_names(void* self, int status, int, hostent* found) {
     Query& query = finish(self, status);
@@ -241,6 +254,7 @@ class Query : public std::enable_shared_from_this<Query> {
   bool finished_ = false;
   Addresses addresses_;
   std::vector<std::string> names_;
+  std::vector<env::NameResolver::Service> services_;
 };
 
 // Returns each address of /etc/hosts with each of its names. c-ares would stop at the first line with an address, and
@@ -304,14 +318,15 @@ struct Search {
   std::deque<std::string> names;
   size_t first_server = 0;
   int status = ARES_SUCCESS;  // the most telling error so far
-  std::function<void(const absl::StatusOr<Addresses>&)> done;
+  void (Query::*find)(const std::string& name);
+  std::function<void(const absl::Status&, const Query& last)> done;
 };
 
 void try_next_name(asio::io_context& io, Search search) {
   const auto query = std::make_shared<Query>(io, search.settings, search.first_server);
-  query->find_addresses(search.names.front());
+  (*query.*search.find)(search.names.front());
   query->wait([&io, search = std::move(search)](const Query& found) mutable {
-    if (!found.addresses().empty()) return search.done(found.addresses());
+    if (!found.addresses().empty() || !found.services().empty()) return search.done(absl::OkStatus(), found);
     if (is_unknown(search.status)) search.status = found.status();
     // A server that doesn't recurse gives empty answers, and c-ares doesn't tell these from real ones.
     const bool is_empty = found.status() == ARES_SUCCESS || found.status() == ARES_ENODATA;
@@ -320,8 +335,19 @@ void try_next_name(asio::io_context& io, Search search) {
       search.names.pop_front();
     }
     if (!search.names.empty()) return try_next_name(io, std::move(search));
-    search.done(absl::NotFoundError(fmt::format("lookup {}: {}", search.host, reason(search.status))));
+    search.done(absl::NotFoundError(fmt::format("lookup {}: {}", search.host, reason(search.status))), found);
   });
+}
+
+// Runs `find` for the names that the search list makes of `host`, until one has records.
+void search_dns(asio::io_context& io, const std::string& host, decltype(Search::find) find,
+                decltype(Search::done) done) {
+  const Settings settings = read_settings();
+  try_next_name(io, {.host = host,
+                     .settings = settings,
+                     .names = names_to_try(host, settings),
+                     .find = find,
+                     .done = std::move(done)});
 }
 
 }  // namespace
@@ -330,9 +356,24 @@ void look_up_addresses(asio::io_context& io, const std::string& host,
                        std::function<void(const absl::StatusOr<Addresses>&)> done) {
   if (Addresses addresses = local_addresses(host); !addresses.empty())
     return asio::post(io, [addresses = std::move(addresses), done = std::move(done)] { done(addresses); });
-  const Settings settings = read_settings();
-  try_next_name(io,
-                {.host = host, .settings = settings, .names = names_to_try(host, settings), .done = std::move(done)});
+  search_dns(io, host, &Query::find_addresses,
+             [done = std::move(done)](const absl::Status& status, const Query& found) {
+               status.ok() ? done(found.addresses()) : done(status);
+             });
+}
+
+absl::StatusOr<std::vector<env::NameResolver::Service>> wait_for_services(const std::string& name) {
+  asio::io_context io;
+  absl::Status status;
+  std::vector<env::NameResolver::Service> services;
+  search_dns(io, name, &Query::find_services, [&](const absl::Status& outcome, const Query& found) {
+    status = outcome;
+    services = found.services();
+  });
+  io.run();
+  if (!status.ok()) return status;
+  std::ranges::stable_sort(services, {}, [](const auto& each) { return std::pair(each.priority, -each.weight); });
+  return services;
 }
 
 absl::StatusOr<Addresses> wait_for_addresses(const std::string& host) {

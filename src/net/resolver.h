@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "env/process.h"
 
 namespace holdfast::net {
 
@@ -23,6 +24,9 @@ void look_up_addresses(boost::asio::io_context& io, const std::string& host,
 
 // The same, but it blocks any thread that calls it. `host` may be an IP address.
 absl::StatusOr<Addresses> wait_for_addresses(const std::string& host);
+
+// Blocks until it has the SRV records of `name`, sorted as env::NameResolver::services() describes. Errors are the same.
+absl::StatusOr<std::vector<env::NameResolver::Service>> wait_for_services(const std::string& name);
 
 // Finds all names of the address; none after an error.
 void look_up_names(boost::asio::io_context& io, const boost::asio::ip::address& address,

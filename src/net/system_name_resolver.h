@@ -14,8 +14,4 @@ class SystemNameResolver final : public env::NameResolver {
   absl::StatusOr<std::vector<Service>> services(const std::string& name) override;
 };
 
-// Parses the SRV records of a DNS answer and sorts them by priority, then by descending weight. Exposed for tests,
-// because the input is untrusted.
-absl::StatusOr<std::vector<env::NameResolver::Service>> parse_srv_answer(const unsigned char* answer, size_t size);
-
 }  // namespace holdfast::net
